@@ -38,9 +38,7 @@ fn main() -> io::Result<()> {
 fn find_sources(folder: &Path, found: &mut Vec<PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
-        let is_source = path
-            .extension()
-            .is_some_and(|end| end == "py" || end == "typed" || end == "java");
+        let is_source = path.extension().is_some_and(|end| end == "py" || end == "typed" || end == "java");
         if path.is_dir() {
             find_sources(&path, found)?;
         } else if is_source {

@@ -21,10 +21,7 @@ pub struct CountersigningResults {
 pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<CountersigningResults> {
     let directory = directory.join("countersigning");
     let consortium = Consortium::from_keys(keys)?;
-    let settings = Settings {
-        releases_per_second: Some(u32::MAX),
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { releases_per_second: Some(u32::MAX), ..Settings::on_free_port()? };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
     node.start().await?;
     consortium.activate_and_open(&node).await?;
@@ -32,9 +29,7 @@ pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Countersignin
     let owners: Vec<_> = consortium.members.iter().collect();
     study::agree(&node, &consortium, &room, &study::terms(&owners, 1)).await?;
     let api = node.api(Some(consortium.first()))?;
-    api.put(&study::path("secrets/key"), &json!({"value": "the key"}))
-        .await?
-        .expect_status(200)?;
+    api.put(&study::path("secrets/key"), &json!({"value": "the key"})).await?.expect_status(200)?;
     let key = study::path(&format!("secrets/{}_key", consortium.first().id));
     let anonymous = node.api(None)?;
     let without = median_release(&anonymous, &key, &room.request()).await?;
@@ -55,10 +50,7 @@ pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Countersignin
     let idle_writes = last_seqno(&api).await? - before;
     drop(agents);
     node.stop().await?;
-    Ok(CountersigningResults {
-        added: with - without,
-        idle_writes,
-    })
+    Ok(CountersigningResults { added: with - without, idle_writes })
 }
 
 async fn median_release(api: &Api, path: &str, request: &Value) -> Result<f64> {
@@ -73,9 +65,5 @@ async fn median_release(api: &Api, path: &str, request: &Value) -> Result<f64> {
 
 async fn last_seqno(api: &Api) -> Result<f64> {
     let id = api.get(&study::path("terms")).await?.transaction.unwrap_or_default();
-    Ok(id
-        .split_once('.')
-        .ok_or("the response names no transaction")?
-        .1
-        .parse()?)
+    Ok(id.split_once('.').ok_or("the response names no transaction")?.1.parse()?)
 }

@@ -31,9 +31,7 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
     let api = service.node.api(Some(service.consortium.first()))?;
     let secret = json!({"value": "x".repeat(SECRET_BYTES as usize)});
     for number in 0..(STATE_MEBIBYTES << 20) / SECRET_BYTES {
-        api.put(&format!("/app/contracts/bench/secrets/key-{number}"), &secret)
-            .await?
-            .expect_status(200)?;
+        api.put(&format!("/app/contracts/bench/secrets/key-{number}"), &secret).await?.expect_status(200)?;
     }
     let mut outages = Vec::new();
     for round in 0..options.rounds {
@@ -49,10 +47,7 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
         let rounds = (0..options.rounds).map(|round| service.verify(&format!("{length}-{round}")));
         *seconds = median(rounds.collect::<Result<_>>()?);
     }
-    Ok(CustodyResults {
-        outage: median(outages),
-        verification,
-    })
+    Ok(CustodyResults { outage: median(outages), verification })
 }
 
 impl Service {
@@ -64,32 +59,21 @@ impl Service {
         let removals = [1, 2].map(|index| action("remove_member", &json!({"member_id": consortium.members[index].id})));
         consortium.pass(&node.api(None)?, &removals).await?;
         consortium.members.truncate(1);
-        Ok(Self {
-            directory,
-            node,
-            consortium,
-        })
+        Ok(Self { directory, node, consortium })
     }
 
     /// Returns the directory of a new profile.
     fn log_in(&self, name: &str) -> Result<PathBuf> {
         let profiles = self.directory.join(format!("profile-{name}"));
-        self.node
-            .log_in(&profiles, "member", self.consortium.first(), &[])?
-            .expect_success("cgs login")?;
+        self.node.log_in(&profiles, "member", self.consortium.first(), &[])?.expect_success("cgs login")?;
         Ok(profiles)
     }
 
     async fn hand_over(&mut self, round: usize) -> Result<f64> {
         let profiles = self.log_in(&round.to_string())?;
         cgs(&profiles, &["member", "rehearse"])?.expect_success("cgs member rehearse")?;
-        let settings = Settings {
-            successor: true,
-            ..Settings::on_free_port()?
-        };
-        let mut successor = self
-            .node
-            .prepare_newcomer(&self.directory.join(format!("successor-{round}")), settings)?;
+        let settings = Settings { successor: true, ..Settings::on_free_port()? };
+        let mut successor = self.node.prepare_newcomer(&self.directory.join(format!("successor-{round}")), settings)?;
         successor.spawn()?;
         successor.wait_for_log("waits as a successor")?;
         let [old, new] = [&self.node, &successor].map(|node| node.url().replace("https://", ""));
@@ -123,9 +107,7 @@ impl Service {
         };
         for number in current().await?..length {
             let change = json!({"member_id": self.consortium.first().id, "member_data": {"number": number}});
-            self.consortium
-                .pass(&api, &[action("set_member_data", &change)])
-                .await?;
+            self.consortium.pass(&api, &[action("set_member_data", &change)]).await?;
         }
         match current().await? {
             reached if reached == length => Ok(()),
@@ -135,18 +117,13 @@ impl Service {
 
     fn verify(&self, profile: &str) -> Result<f64> {
         let started = Instant::now();
-        cgs(
-            &self.log_in(profile)?,
-            &["service", "verify", "--accept", "virtual-platform"],
-        )?
-        .expect_success("cgs service verify")?;
+        cgs(&self.log_in(profile)?, &["service", "verify", "--accept", "virtual-platform"])?
+            .expect_success("cgs service verify")?;
         Ok(started.elapsed().as_secs_f64())
     }
 }
 
 async fn write(api: &Api) -> bool {
-    let written = api
-        .put("/app/contracts/bench/secrets/probe", &json!({"value": "text"}))
-        .await;
+    let written = api.put("/app/contracts/bench/secrets/probe", &json!({"value": "text"})).await;
     written.is_ok_and(|response| response.status == 200)
 }

@@ -36,19 +36,14 @@ pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<DecisionResul
     let folder = directory.join("members");
     std::fs::create_dir_all(&folder)?;
     let names = (consortium.members.len()..LARGE_CONSORTIUM_SIZE).map(|number| format!("more{number}"));
-    let others: Vec<Member> = names
-        .map(|name| Member::create(&folder, &name))
-        .collect::<Result<_>>()?;
+    let others: Vec<Member> = names.map(|name| Member::create(&folder, &name)).collect::<Result<_>>()?;
     admit(&mut consortium, &node, others).await?;
     let of_many = measure_decision(&consortium, &node, process, "many").await?;
 
     let mut proposed = String::new();
     for number in 0..OPEN_PROPOSALS {
         let actions = [contract(&format!("open-{number}"))];
-        let answer = consortium
-            .propose(&api, number % LARGE_CONSORTIUM_SIZE, &actions)
-            .await?
-            .json()?;
+        let answer = consortium.propose(&api, number % LARGE_CONSORTIUM_SIZE, &actions).await?.json()?;
         proposed = answer["proposalId"].as_str().unwrap_or_default().to_owned();
     }
     let before = cpu_time(process)?;
@@ -63,12 +58,7 @@ pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<DecisionResul
     consortium.acknowledge(&api, &last).await?;
     let activation = asked.elapsed().as_secs_f64();
     node.stop().await?;
-    Ok(DecisionResults {
-        of_three,
-        of_many,
-        activation,
-        vote,
-    })
+    Ok(DecisionResults { of_three, of_many, activation, vote })
 }
 
 fn contract(id: &str) -> Value {
@@ -123,12 +113,7 @@ fn cpu_time(process: u32) -> Result<f64> {
         };
         // The executable name can contain any character, so split at the last closing parenthesis.
         let fields: Vec<&str> = rest.rsplit(") ").next().unwrap_or_default().split(' ').collect();
-        let number = |at: usize| {
-            fields
-                .get(at)
-                .and_then(|field| field.parse::<u64>().ok())
-                .unwrap_or_default()
-        };
+        let number = |at: usize| fields.get(at).and_then(|field| field.parse::<u64>().ok()).unwrap_or_default();
         if id.parse() == Ok(process) {
             // Count the process's own CPU time and the time used by its exited children.
             ticks += (11..15).map(number).sum::<u64>();

@@ -38,19 +38,11 @@ pub fn measure() -> Result<Vec<EvidenceThroughput>> {
     }
     let genuine = genuine.into_iter().map(|(name, document)| {
         let evidence = document.evidence();
-        Ok(EvidenceThroughput {
-            name,
-            anew: measure_rate(0, evidence)?,
-            remembered: Some(measure_rate(1, evidence)?),
-        })
+        Ok(EvidenceThroughput { name, anew: measure_rate(0, evidence)?, remembered: Some(measure_rate(1, evidence)?) })
     });
-    let simulated = simulate_evidence()?.into_iter().map(|(name, evidence)| {
-        Ok(EvidenceThroughput {
-            name,
-            anew: measure_rate(0, &*evidence)?,
-            remembered: None,
-        })
-    });
+    let simulated = simulate_evidence()?
+        .into_iter()
+        .map(|(name, evidence)| Ok(EvidenceThroughput { name, anew: measure_rate(0, &*evidence)?, remembered: None }));
     genuine.chain(simulated).collect()
 }
 
@@ -78,10 +70,7 @@ fn simulate_evidence() -> Result<Vec<(&'static str, Box<dyn ParsedEvidence>)>> {
         ("Intel TDX guest with an NVIDIA GPU", reported),
         ("Intel TDX guest with an NVIDIA GPU and reference values", compared),
         ("AWS Nitro enclave (`nitro`)", Box::new(enclave.evidence(&report_data)?)),
-        (
-            "Verifier token (`verifier-token`)",
-            Box::new(VerifierToken::new(token, Some(issuer.keys()))),
-        ),
+        ("Verifier token (`verifier-token`)", Box::new(VerifierToken::new(token, Some(issuer.keys())))),
     ])
 }
 

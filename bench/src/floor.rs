@@ -29,16 +29,8 @@ impl BaselineServer {
         let mut line = String::new();
         let output = child.stdout.take().ok_or("cannot read the baseline server's output")?;
         BufReader::new(output).read_line(&mut line)?;
-        let url = line
-            .split(' ')
-            .nth(1)
-            .ok_or("the baseline server did not print its address")?
-            .to_owned();
-        Ok(Self {
-            child,
-            url,
-            certificate: directory.join("cert.pem"),
-        })
+        let url = line.split(' ').nth(1).ok_or("the baseline server did not print its address")?.to_owned();
+        Ok(Self { child, url, certificate: directory.join("cert.pem") })
     }
 }
 
@@ -53,26 +45,9 @@ impl Drop for BaselineServer {
 fn make_certificate(directory: &Path) -> Result<()> {
     let mut command = Command::new("openssl");
     command.current_dir(directory);
-    command.args([
-        "req",
-        "-x509",
-        "-newkey",
-        "ec",
-        "-pkeyopt",
-        "ec_paramgen_curve:P-384",
-        "-nodes",
-        "-days",
-        "2",
-    ]);
+    command.args(["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-384", "-nodes", "-days", "2"]);
     command.args(["-subj", "/CN=floor", "-addext", "subjectAltName=IP:127.0.0.1"]);
-    command.args([
-        "-addext",
-        "basicConstraints=critical,CA:FALSE",
-        "-keyout",
-        "key.pem",
-        "-out",
-        "cert.pem",
-    ]);
+    command.args(["-addext", "basicConstraints=critical,CA:FALSE", "-keyout", "key.pem", "-out", "cert.pem"]);
     run(&mut command)?.expect_success("openssl req")?;
     Ok(())
 }

@@ -42,12 +42,7 @@ pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<StartupTimes>
         run(Command::new(cgs_binary()).arg("demo"))?.expect_success("cgs demo")?;
         demo.push(started.elapsed().as_secs_f64());
     }
-    Ok(StartupTimes {
-        answering: median(answering),
-        open: median(open),
-        back: median(back),
-        demo: median(demo),
-    })
+    Ok(StartupTimes { answering: median(answering), open: median(open), back: median(back), demo: median(demo) })
 }
 
 async fn measure_first_start(directory: &Path, keys: &KeyFolder) -> Result<(f64, f64)> {

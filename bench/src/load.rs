@@ -31,11 +31,7 @@ pub struct LoadCase {
 impl LoadCase {
     /// Returns a load case that only fills the service with writes before a measurement.
     pub fn fill(connections: u32) -> Self {
-        Self {
-            name: "fill",
-            kind: RequestKind::Write,
-            connections,
-        }
+        Self { name: "fill", kind: RequestKind::Write, connections }
     }
 }
 
@@ -58,10 +54,7 @@ pub struct CaseResults {
 
 impl CaseResults {
     pub fn new(case: LoadCase) -> Self {
-        Self {
-            case,
-            rounds: Vec::new(),
-        }
+        Self { case, rounds: Vec::new() }
     }
 
     pub fn add(&mut self, node: LoadSample, floor: LoadSample) {
@@ -120,23 +113,13 @@ impl Target {
     /// Targets the node under test, authenticating as `member`.
     pub fn node(node: &Node, member: &Member) -> Self {
         let identity = Some((member.certificate_file.clone(), member.key_file.clone()));
-        Self {
-            url: node.url(),
-            authority: node.service_certificate(),
-            identity,
-            read_path: "/app/contracts/bench",
-        }
+        Self { url: node.url(), authority: node.service_certificate(), identity, read_path: "/app/contracts/bench" }
     }
 
     /// Targets the baseline server, authenticating as `member`.
     pub fn baseline(floor: &BaselineServer, member: &Member) -> Self {
         let identity = Some((member.certificate_file.clone(), member.key_file.clone()));
-        Self {
-            url: floor.url.clone(),
-            authority: floor.certificate.clone(),
-            identity,
-            read_path: "/",
-        }
+        Self { url: floor.url.clone(), authority: floor.certificate.clone(), identity, read_path: "/" }
     }
 
     /// Removes the client certificate from this target.
@@ -155,16 +138,9 @@ impl Target {
     pub fn load_with(&self, case: LoadCase, seconds: u64, request: &Request<'_>) -> Result<LoadSample> {
         let result = self.generate(case, request, &["--seconds", &seconds.to_string(), "--warmup", "1"])?;
         let number = |path: &str| {
-            result
-                .pointer(path)
-                .and_then(Value::as_f64)
-                .ok_or("a figure is missing from the load generator's report")
+            result.pointer(path).and_then(Value::as_f64).ok_or("a figure is missing from the load generator's report")
         };
-        Ok(LoadSample {
-            rate: number("/rps")?,
-            p50: number("/latency_ms/p50")?,
-            p99: number("/latency_ms/p99")?,
-        })
+        Ok(LoadSample { rate: number("/rps")?, p50: number("/latency_ms/p50")?, p99: number("/latency_ms/p99")? })
     }
 
     /// Creates exactly `count` new contracts.
@@ -174,14 +150,9 @@ impl Target {
 
     /// Sends `request` exactly `count` times.
     pub fn send_many(&self, case: LoadCase, count: u32, request: &Request<'_>) -> Result<()> {
-        let result = self.generate(
-            case,
-            request,
-            &["--requests", &count.to_string(), "--warmup", "0", "--seconds", "600"],
-        )?;
-        let statuses = result["statuses"]
-            .as_object()
-            .ok_or("the load generator's report contains no status codes")?;
+        let result =
+            self.generate(case, request, &["--requests", &count.to_string(), "--warmup", "0", "--seconds", "600"])?;
+        let statuses = result["statuses"].as_object().ok_or("the load generator's report contains no status codes")?;
         let answered: u64 = statuses.values().filter_map(Value::as_u64).sum();
         if answered == u64::from(count) {
             Ok(())
@@ -192,27 +163,15 @@ impl Target {
 
     fn default_request<'a>(&self, case: LoadCase, body: &'a str) -> Request<'a> {
         match case.kind {
-            RequestKind::Write => Request {
-                method: "PUT",
-                path: "/app/contracts/b-{r}-{n}",
-                body,
-            },
-            RequestKind::Read | RequestKind::FreshRead => Request {
-                method: "POST",
-                path: self.read_path,
-                body,
-            },
+            RequestKind::Write => Request { method: "PUT", path: "/app/contracts/b-{r}-{n}", body },
+            RequestKind::Read | RequestKind::FreshRead => Request { method: "POST", path: self.read_path, body },
         }
     }
 
     fn generate(&self, case: LoadCase, request: &Request<'_>, options: &[&str]) -> Result<Value> {
         let mut command = Command::new(crate::tool("loadgen")?);
         let connections = case.connections.to_string();
-        command
-            .args(["--json", "--connections", &connections])
-            .args(options)
-            .arg("--ca")
-            .arg(&self.authority);
+        command.args(["--json", "--connections", &connections]).args(options).arg("--ca").arg(&self.authority);
         if let Some((certificate, key)) = &self.identity {
             command.arg("--cert").arg(certificate).arg("--key").arg(key);
         }
@@ -222,12 +181,7 @@ impl Target {
         if !request.body.is_empty() {
             command.args(["--header", "content-type: application/json", "--body", request.body]);
         }
-        command.args([
-            "--method",
-            request.method,
-            "--url",
-            &format!("{}{}", self.url, request.path),
-        ]);
+        command.args(["--method", request.method, "--url", &format!("{}{}", self.url, request.path)]);
         let result: Value = serde_json::from_str(&run(&mut command)?.expect_success("loadgen")?)?;
         if result["non_2xx"] != 0 || result["errors"] != 0 {
             return Err(format!("{}: some requests failed: {result}", case.name).into());

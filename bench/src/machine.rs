@@ -23,19 +23,13 @@ impl MachineConditions {
     pub fn now(directory: &Path) -> Result<Self> {
         let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
         let load = load.split(' ').next().unwrap_or("?").to_owned();
-        Ok(Self {
-            load,
-            sync: probe(&directory.join("probe"))?,
-        })
+        Ok(Self { load, sync: probe(&directory.join("probe"))? })
     }
 
     /// Formats the conditions as one line for the benchmark report.
     pub fn describe(&self) -> String {
         let (median, most) = self.sync;
-        format!(
-            "load average {}; 1.5 KiB append with fdatasync: p50 {median:.2} ms, p90 {most:.2} ms",
-            self.load
-        )
+        format!("load average {}; 1.5 KiB append with fdatasync: p50 {median:.2} ms, p90 {most:.2} ms", self.load)
     }
 }
 
@@ -60,10 +54,7 @@ fn probe(path: &Path) -> Result<(f64, f64)> {
 
 pub fn describe_cpus() -> String {
     let processor = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let name = processor
-        .lines()
-        .find_map(|line| line.strip_prefix("model name"))
-        .unwrap_or_default();
+    let name = processor.lines().find_map(|line| line.strip_prefix("model name")).unwrap_or_default();
     let processors = std::thread::available_parallelism().map_or(0, usize::from);
     format!("{processors} processors, {}", name.trim_start_matches(['\t', ' ', ':']))
 }

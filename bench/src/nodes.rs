@@ -12,11 +12,7 @@ use crate::options::Options;
 use crate::{memory, recovery};
 
 const CLUSTER_SIZE: usize = 3;
-const WRITES: LoadCase = LoadCase {
-    name: "Durable write",
-    kind: RequestKind::Write,
-    connections: 64,
-};
+const WRITES: LoadCase = LoadCase { name: "Durable write", kind: RequestKind::Write, connections: 64 };
 /// The number of times that the failover benchmark kills the leader is `--transactions` divided by this value, so that
 /// `--quick` runs fewer failovers.
 const TRANSACTIONS_PER_KILL: u32 = 10_000;
@@ -105,10 +101,7 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
     let mut failovers = Vec::new();
     for kill in 1..=(options.transactions / TRANSACTIONS_PER_KILL).max(1) {
         failovers.push(failover(&mut group).await?);
-        println!(
-            "failover {kill}: first write after {:.2} s",
-            failovers.last().unwrap_or(&f64::NAN)
-        );
+        println!("failover {kill}: first write after {:.2} s", failovers.last().unwrap_or(&f64::NAN));
     }
     let failovers = Outages::new(failovers);
     drop(group);
@@ -118,13 +111,7 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
     let join = large.join().await?.as_secs_f64();
     let peak = memory::read_status_mebibytes(large.nodes[1].1.pid().ok_or("the node has exited")?, "VmHWM:")?;
     println!("joined with {mebibytes} MiB of state in {join:.1} s, peak {peak:.0} MiB");
-    Ok(ClusterResults {
-        writes,
-        failovers,
-        mebibytes,
-        join,
-        peak,
-    })
+    Ok(ClusterResults { writes, failovers, mebibytes, join, peak })
 }
 
 /// Alternates write load between the single node and the cluster, so that both run under similar machine conditions.
@@ -177,10 +164,7 @@ async fn power_cut(group: &mut Group, cut: u32) -> Result<f64> {
 
 /// Sends writes to `nodes` in round-robin order, and returns the seconds from `since` until the first write succeeds.
 async fn first_write(group: &Group, nodes: &[(String, Node)], since: Instant, name: &str) -> Result<f64> {
-    let apis: Vec<_> = nodes
-        .iter()
-        .map(|(_, node)| node.api(Some(group.consortium.first())))
-        .collect::<Result<_>>()?;
+    let apis: Vec<_> = nodes.iter().map(|(_, node)| node.api(Some(group.consortium.first()))).collect::<Result<_>>()?;
     for (attempt, api) in apis.iter().cycle().enumerate() {
         let path = format!("/app/contracts/after-{name}-{attempt}");
         let answer = tokio::time::timeout(WRITE_ATTEMPT_TIMEOUT, api.put(&path, &json!({"data": attempt}))).await;

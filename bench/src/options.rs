@@ -87,10 +87,7 @@ impl Options {
 
     /// Describes the number and length of rounds for the benchmark report.
     pub fn describe(&self) -> String {
-        format!(
-            "median of {} alternating rounds of {} s, each after a 1 s warm-up",
-            self.rounds, self.seconds
-        )
+        format!("median of {} alternating rounds of {} s, each after a 1 s warm-up", self.rounds, self.seconds)
     }
 }
 
@@ -117,13 +114,7 @@ mod tests {
         assert!(options.wants("memory") && options.wants("lives") && !options.wants("load"));
         assert!(parse("").unwrap().wants("load") && !parse("").unwrap().wants(STEADY));
         assert_eq!(parse("--only steady --minutes 2").unwrap().minutes, 2);
-        for refused in [
-            "--only nothing",
-            "--only memory --write",
-            "--rounds",
-            "--rounds x",
-            "--nope",
-        ] {
+        for refused in ["--only nothing", "--only memory --write", "--rounds", "--rounds x", "--nope"] {
             assert!(parse(refused).is_err(), "{refused}");
         }
     }

@@ -39,13 +39,7 @@ impl VerificationResults {
 
     /// Returns the median speed-up of `cgs ledger verify` over CCF's Python package.
     pub fn ratio(&self) -> f64 {
-        median(
-            self.theirs
-                .iter()
-                .zip(&self.ours)
-                .map(|(theirs, ours)| theirs / ours)
-                .collect(),
-        )
+        median(self.theirs.iter().zip(&self.ours).map(|(theirs, ours)| theirs / ours).collect())
     }
 }
 
@@ -81,29 +75,16 @@ fn verify(ledger: &Path) -> Result<VerificationResults> {
     let mut report = Value::Null;
     for _ in 0..ROUNDS {
         let started = Instant::now();
-        let said = run(Command::new(cgs_binary())
-            .args(["--output", "json", "ledger", "verify"])
-            .arg(ledger))?;
+        let said = run(Command::new(cgs_binary()).args(["--output", "json", "ledger", "verify"]).arg(ledger))?;
         ours.push(started.elapsed().as_secs_f64());
         report = serde_json::from_str(&said.expect_success("cgs ledger verify")?)?;
         let started = Instant::now();
         run(Command::new(python()).arg(&script).arg(ledger))?.expect_success("Python ccf")?;
         theirs.push(started.elapsed().as_secs_f64());
     }
-    let last = report["last"]
-        .as_str()
-        .and_then(|last| last.split('.').nth(1)?.parse().ok());
-    let signatures = report["signatures"]
-        .as_u64()
-        .filter(|count| report["coseSignatures"] == *count);
-    let (transactions, signatures) = last
-        .zip(signatures)
-        .ok_or("a figure is missing from the verification report")?;
+    let last = report["last"].as_str().and_then(|last| last.split('.').nth(1)?.parse().ok());
+    let signatures = report["signatures"].as_u64().filter(|count| report["coseSignatures"] == *count);
+    let (transactions, signatures) = last.zip(signatures).ok_or("a figure is missing from the verification report")?;
     println!("{transactions} transactions: {ours:.2?} s, Python {theirs:.2?} s");
-    Ok(VerificationResults {
-        transactions,
-        signatures,
-        ours,
-        theirs,
-    })
+    Ok(VerificationResults { transactions, signatures, ours, theirs })
 }

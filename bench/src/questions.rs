@@ -55,10 +55,7 @@ pub struct AuditTime {
 pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<QuestionResults> {
     let [few, short, long, many] = if options.is_quick { QUICK_SIZES } else { SIZES };
     let consortium = Consortium::from_keys(keys)?;
-    let settings = Settings {
-        releases_per_second: Some(u32::MAX),
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { releases_per_second: Some(u32::MAX), ..Settings::on_free_port()? };
     let mut node = Node::prepare(&directory.join("questions"), keys.path(), settings)?;
     node.start().await?;
     consortium.activate_and_open(&node).await?;
@@ -72,12 +69,7 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
     study.fill(many).await?;
     let many = study.time_requests().await?;
     node.stop().await?;
-    Ok(QuestionResults {
-        few,
-        many,
-        short_audit,
-        long_audit,
-    })
+    Ok(QuestionResults { few, many, short_audit, long_audit })
 }
 
 /// A contract whose only party asks the questions and approves the answers, and its clean room.
@@ -141,12 +133,7 @@ impl<'a> Study<'a> {
             self.answer_and_approve(&id).await?;
             show.push(milliseconds(self.as_member.get(&path(&format!("questions/{id}")))).await?);
         }
-        Ok(RequestTimes {
-            questions,
-            ask: median(ask),
-            poll: median(poll),
-            show: median(show),
-        })
+        Ok(RequestTimes { questions, ask: median(ask), poll: median(poll), show: median(show) })
     }
 
     /// Returns the ID and request body of the next question. The IDs are hashes, like those of `cgs ask`.

@@ -46,12 +46,7 @@ impl RecoveryResults {
 
     /// Returns the median ratio of total recovery time (both phases) to verification time.
     pub fn ratio(&self) -> f64 {
-        median(
-            self.rounds
-                .iter()
-                .map(|[verified, public, private]| (public + private) / verified)
-                .collect(),
-        )
+        median(self.rounds.iter().map(|[verified, public, private]| (public + private) / verified).collect())
     }
 }
 
@@ -94,27 +89,13 @@ pub async fn fill_state(node: &Node, consortium: &Consortium, kibibytes: u32) ->
     let half = kibibytes / 2;
     let body = |bytes: u32| "x".repeat(bytes as usize);
     let api = node.api(Some(consortium.first()))?;
-    api.put("/app/contracts/bench", &json!({"data": "large"}))
-        .await?
-        .expect_status(200)?;
+    api.put("/app/contracts/bench", &json!({"data": "large"})).await?.expect_status(200)?;
     let target = Target::node(node, consortium.first());
     let contract = json!({"data": {"text": body(CONTRACT_SIZE)}}).to_string();
-    target.write_many(
-        LoadCase::fill(CONNECTIONS),
-        (half / (CONTRACT_SIZE >> 10)).max(1),
-        &contract,
-    )?;
+    target.write_many(LoadCase::fill(CONNECTIONS), (half / (CONTRACT_SIZE >> 10)).max(1), &contract)?;
     let value = json!({"value": body(SECRET_SIZE)}).to_string();
-    let request = Request {
-        method: "PUT",
-        path: "/app/contracts/bench/secrets/key-{n}",
-        body: &value,
-    };
-    target.send_many(
-        LoadCase::fill(CONNECTIONS),
-        (half / (SECRET_SIZE >> 10)).max(1),
-        &request,
-    )
+    let request = Request { method: "PUT", path: "/app/contracts/bench/secrets/key-{n}", body: &value };
+    target.send_many(LoadCase::fill(CONNECTIONS), (half / (SECRET_SIZE >> 10)).max(1), &request)
 }
 
 async fn recover(keys: &KeyFolder, lost: &Node, name: String) -> Result<RecoveryResults> {
@@ -128,21 +109,13 @@ async fn recover(keys: &KeyFolder, lost: &Node, name: String) -> Result<Recovery
         let copy = lost.directory().join("copy");
         let mut node = Node::for_recovery(&copy, &ledger, &lost.identity()?, Settings::on_free_port()?)?;
         let (public, private) = measure_phases(&mut node, keys, &lost.identity()?).await?;
-        peak = peak.max(memory::read_status_mebibytes(
-            node.pid().ok_or("the node has exited")?,
-            "VmHWM:",
-        )?);
+        peak = peak.max(memory::read_status_mebibytes(node.pid().ok_or("the node has exited")?, "VmHWM:")?);
         node.kill()?;
         std::fs::remove_dir_all(copy)?;
         rounds.push([verified, public, private]);
     }
     println!("{name}: verification, public tables and private tables took {rounds:.2?} s, peak {peak:.0} MiB");
-    Ok(RecoveryResults {
-        name,
-        mebibytes: ledger_size(&ledger)? >> 20,
-        peak,
-        rounds,
-    })
+    Ok(RecoveryResults { name, mebibytes: ledger_size(&ledger)? >> 20, peak, rounds })
 }
 
 /// Times the two recovery phases in which the node reads the ledger. The members' vote between the phases is not timed.
@@ -175,11 +148,7 @@ async fn wait_for(node: &mut Node, path: &str, status: u16) -> Result<()> {
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    Err(format!(
-        "{path} did not return {status} within {PHASE_TIMEOUT:?}:\n{}",
-        node.log_tail()
-    )
-    .into())
+    Err(format!("{path} did not return {status} within {PHASE_TIMEOUT:?}:\n{}", node.log_tail()).into())
 }
 
 fn ledger_size(ledger: &Path) -> Result<u64> {

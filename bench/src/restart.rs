@@ -38,9 +38,7 @@ pub async fn measure(directory: &Path, keys: &KeyFolder, transactions: u32) -> R
     consortium.activate_and_open(&node).await?;
     let contracts = fill(&node, consortium.first(), transactions).await?;
     let before = snapshots(&node).0;
-    consortium
-        .pass(&node.api(None)?, &[action("trigger_snapshot", &json!(null))])
-        .await?;
+    consortium.pass(&node.api(None)?, &[action("trigger_snapshot", &json!(null))]).await?;
     let snapshot_bytes = wait_for_new_snapshot(&node, before).await?;
     let mut times = Vec::new();
     for _ in 0..RESTARTS {
@@ -66,11 +64,7 @@ pub async fn fill(node: &Node, member: &Member, transactions: u32) -> Result<u32
     let target = Target::node(node, member);
     target.write_many(LoadCase::fill(CONNECTIONS), contracts, &body.to_string())?;
     let value = json!({"value": "x".repeat(crate::CONTRACT_TEXT_LENGTH)}).to_string();
-    let request = Request {
-        method: "PUT",
-        path: "/app/contracts/bench/secrets/key-{n}",
-        body: &value,
-    };
+    let request = Request { method: "PUT", path: "/app/contracts/bench/secrets/key-{n}", body: &value };
     for written in (contracts..transactions).step_by(SECRETS as usize) {
         let count = SECRETS.min(transactions - written);
         target.send_many(LoadCase::fill(CONNECTIONS), count, &request)?;
@@ -86,11 +80,7 @@ async fn time_restart(node: &mut Node, member: &Member) -> Result<f64> {
             return Err(format!("the node exited during startup:\n{}", node.log_tail()).into());
         }
         let api = node.api(Some(member))?;
-        if api
-            .post("/app/contracts/bench")
-            .await
-            .is_ok_and(|answer| answer.status == 200)
-        {
+        if api.post("/app/contracts/bench").await.is_ok_and(|answer| answer.status == 200) {
             return Ok(started.elapsed().as_secs_f64());
         }
         tokio::time::sleep(Duration::from_millis(2)).await;
@@ -116,10 +106,6 @@ fn snapshots(node: &Node) -> (usize, u64) {
     let Ok(names) = std::fs::read_dir(node.directory().join("snapshots")) else {
         return (0, 0);
     };
-    let complete = names
-        .flatten()
-        .filter(|entry| entry.file_name().to_string_lossy().ends_with(".committed"));
-    complete.fold((0, 0), |(count, bytes), one| {
-        (count + 1, bytes + one.metadata().map_or(0, |data| data.len()))
-    })
+    let complete = names.flatten().filter(|entry| entry.file_name().to_string_lossy().ends_with(".committed"));
+    complete.fold((0, 0), |(count, bytes), one| (count + 1, bytes + one.metadata().map_or(0, |data| data.len())))
 }

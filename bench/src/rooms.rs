@@ -31,10 +31,7 @@ struct BenchmarkRequest {
 /// Benchmarks each request with many connections and with one, alternating between the node and the baseline server.
 pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<Vec<CaseResults>> {
     let consortium = Consortium::from_keys(keys)?;
-    let settings = Settings {
-        releases_per_second: Some(u32::MAX),
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { releases_per_second: Some(u32::MAX), ..Settings::on_free_port()? };
     let mut node = Node::prepare(&directory.join("rooms"), keys.path(), settings)?;
     node.start().await?;
     let questions = prepare(&node, &consortium, options.transactions / WRITES_PER_EVENT).await?;
@@ -49,11 +46,7 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
         )?;
         let ground = Target::baseline(&floor, member);
         for connections in [64, 1] {
-            let case = LoadCase {
-                name: question.name,
-                kind: question.kind,
-                connections,
-            };
+            let case = LoadCase { name: question.name, kind: question.kind, connections };
             figures.push(run_alternating_rounds(options, case, question, &server, &ground)?);
         }
     }
@@ -69,11 +62,7 @@ fn run_alternating_rounds(
     ground: &Target,
 ) -> Result<CaseResults> {
     let mut figure = CaseResults::new(case);
-    let request = Request {
-        method: question.method,
-        path: &question.path,
-        body: &question.body,
-    };
+    let request = Request { method: question.method, path: &question.path, body: &question.body };
     for round in 1..=options.rounds {
         let measured = server.load_with(case, options.seconds, &request)?;
         let lowest = ground.load(case, options.seconds, &question.body)?;
@@ -91,9 +80,7 @@ fn run_alternating_rounds(
 async fn response_size(node: &Node, consortium: &Consortium, question: &BenchmarkRequest) -> Result<usize> {
     let api = node.api(question.is_member.then(|| consortium.first()))?;
     let body = question.body.clone().into_bytes();
-    let answer = api
-        .send(question.method.parse()?, &question.path, "application/json", body)
-        .await?;
+    let answer = api.send(question.method.parse()?, &question.path, "application/json", body).await?;
     if answer.status >= 300 {
         return Err(format!("{}: {answer:?}", question.name).into());
     }
@@ -107,31 +94,18 @@ async fn prepare(node: &Node, consortium: &Consortium, events: u32) -> Result<Ve
     let room = CleanRoom::genuine()?;
     room.admit(consortium, node, CONTRACT).await?;
     let issuer = json!({"issuer_url": format!("{}/app/oidc", node.url())});
-    let actions = [
-        action("enable_oidc_issuer", &json!({"kid": "key"})),
-        action("set_oidc_issuer_url", &issuer),
-    ];
+    let actions = [action("enable_oidc_issuer", &json!({"kid": "key"})), action("set_oidc_issuer_url", &issuer)];
     consortium.pass(&node.api(None)?, &actions).await?;
     let api = node.api(Some(consortium.first()))?;
     api.post("/app/oidc/generateSigningKey").await?.expect_status(200)?;
     let path = format!("/app/contracts/{CONTRACT}/secrets/data");
-    let put = api
-        .put(&path, &json!({"value": SECRET}))
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let put = api.put(&path, &json!({"value": SECRET})).await?.expect_status(200)?.json()?;
     let secret = put["secretId"].as_str().ok_or("the response contains no secret ID")?;
 
     let mut questions = clean_room_requests(&room, secret)?;
     let event = questions.last().ok_or("no clean room requests are defined")?;
-    let request = Request {
-        method: event.method,
-        path: &event.path,
-        body: &event.body,
-    };
-    Target::node(node, consortium.first())
-        .anonymous()
-        .send_many(LoadCase::fill(64), events.max(200), &request)?;
+    let request = Request { method: event.method, path: &event.path, body: &event.body };
+    Target::node(node, consortium.first()).anonymous().send_many(LoadCase::fill(64), events.max(200), &request)?;
     questions.push(event_page_request(&api, events.max(200)).await?);
     Ok(questions)
 }
@@ -140,53 +114,18 @@ async fn prepare(node: &Node, consortium: &Consortium, events: u32) -> Result<Ve
 fn clean_room_requests(room: &CleanRoom, secret: &str) -> Result<Vec<BenchmarkRequest>> {
     let asks = room.request().to_string();
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
-    let token = format!(
-        "iat={}&exp={}&jti=1&sub={CONTRACT}&tid=t&aud=bench",
-        now.as_secs(),
-        now.as_secs() + 3000
-    );
+    let token = format!("iat={}&exp={}&jti=1&sub={CONTRACT}&tid=t&aud=bench", now.as_secs(), now.as_secs() + 3000);
     let mut event = room.signed(&json!({"source": "bench", "message": "x".repeat(200)}))?;
     event["timestamp"] = now.as_millis().to_string().into();
     let question = |name, kind, method, path: String, body| {
         let path = format!("/app/contracts/{CONTRACT}/{path}");
-        BenchmarkRequest {
-            name,
-            kind,
-            method,
-            path,
-            body,
-            is_member: false,
-        }
+        BenchmarkRequest { name, kind, method, path, body, is_member: false }
     };
     Ok(vec![
-        question(
-            "Secret release",
-            RequestKind::Write,
-            "POST",
-            format!("secrets/{secret}"),
-            asks.clone(),
-        ),
-        question(
-            "Token issuance",
-            RequestKind::Write,
-            "POST",
-            format!("oauth/token?{token}"),
-            asks.clone(),
-        ),
-        question(
-            "Consent check",
-            RequestKind::Read,
-            "POST",
-            "runtimeoptions/execution/status".into(),
-            asks,
-        ),
-        question(
-            "Event write",
-            RequestKind::Write,
-            "PUT",
-            "events".into(),
-            event.to_string(),
-        ),
+        question("Secret release", RequestKind::Write, "POST", format!("secrets/{secret}"), asks.clone()),
+        question("Token issuance", RequestKind::Write, "POST", format!("oauth/token?{token}"), asks.clone()),
+        question("Consent check", RequestKind::Read, "POST", "runtimeoptions/execution/status".into(), asks),
+        question("Event write", RequestKind::Write, "PUT", "events".into(), event.to_string()),
     ])
 }
 
@@ -195,10 +134,7 @@ async fn event_page_request(api: &suites::Api, events: u32) -> Result<BenchmarkR
     let path = format!("/app/contracts/{CONTRACT}/events");
     let last = api.get(&path).await?.expect_status(200)?.json()?;
     let last = last["value"][0]["seqno"].as_u64().ok_or("no event was recorded")?;
-    let path = format!(
-        "{path}?from_seqno={}&to_seqno={last}&max_seqno_per_page=100",
-        last - u64::from(events) / 2
-    );
+    let path = format!("{path}?from_seqno={}&to_seqno={last}&max_seqno_per_page=100", last - u64::from(events) / 2);
     Ok(BenchmarkRequest {
         name: "Page of 100 events",
         kind: RequestKind::Read,

@@ -37,16 +37,10 @@ pub async fn measure(minutes: u64, directory: &Path, keys: &KeyFolder) -> Result
     let leader = group.primary().await?;
     let member = group.consortium.first();
     let api = group.nodes[leader].1.api(Some(member))?;
-    api.put("/app/contracts/steady", &json!({"data": "steady"}))
-        .await?
-        .expect_status(200)?;
+    api.put("/app/contracts/steady", &json!({"data": "steady"})).await?.expect_status(200)?;
     let target = Target::node(&group.nodes[leader].1, member);
     let value = json!({"value": "x".repeat(crate::CONTRACT_TEXT_LENGTH)}).to_string();
-    let request = Request {
-        method: "PUT",
-        path: "/app/contracts/steady/secrets/key",
-        body: &value,
-    };
+    let request = Request { method: "PUT", path: "/app/contracts/steady/secrets/key", body: &value };
     let began = Instant::now();
     let length = Duration::from_secs(minutes * 60);
     let mut samples: Vec<Vec<f64>> = Vec::new();
@@ -59,27 +53,16 @@ pub async fn measure(minutes: u64, directory: &Path, keys: &KeyFolder) -> Result
         });
         samples.push(resident.collect::<Result<_>>()?);
         if samples.len() % BURSTS_PER_LINE == 1 {
-            println!(
-                "{} min: {:.0?} MiB resident",
-                began.elapsed().as_secs() / 60,
-                samples[samples.len() - 1]
-            );
+            println!("{} min: {:.0?} MiB resident", began.elapsed().as_secs() / 60, samples[samples.len() - 1]);
         }
         tokio::time::sleep(BURST_INTERVAL.saturating_sub(started.elapsed())).await;
     }
     let tenth = samples.len().div_ceil(10);
     let early = median_per_node(&samples[tenth.min(samples.len() - 1)..(2 * tenth).clamp(2, samples.len())]);
     let late = median_per_node(&samples[samples.len() - tenth..]);
-    Ok(SustainedLoadResults {
-        minutes,
-        writes: samples.len() as u64 * u64::from(WRITES_PER_BURST),
-        early,
-        late,
-    })
+    Ok(SustainedLoadResults { minutes, writes: samples.len() as u64 * u64::from(WRITES_PER_BURST), early, late })
 }
 
 fn median_per_node(samples: &[Vec<f64>]) -> Vec<f64> {
-    (0..CLUSTER_SIZE)
-        .map(|node| crate::load::median(samples.iter().map(|sample| sample[node]).collect()))
-        .collect()
+    (0..CLUSTER_SIZE).map(|node| crate::load::median(samples.iter().map(|sample| sample[node]).collect())).collect()
 }

@@ -69,15 +69,7 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
     fs::remove_dir_all(&directory)?;
     let [download, decrypt, sidecar, ratio, exact_ratio] =
         std::array::from_fn(|column| median(rounds.iter().map(|round| round[column]).collect()));
-    Ok(StorageResults {
-        bytes,
-        download,
-        decrypt,
-        sidecar,
-        ratio,
-        exact_ratio,
-        peak_memory,
-    })
+    Ok(StorageResults { bytes, download, decrypt, sidecar, ratio, exact_ratio, peak_memory })
 }
 
 /// Opens the service with a contract and a token issuer. Returns the issuer's URL.
@@ -114,8 +106,7 @@ impl Owner {
         minio.mc(&["mb", &format!("{}/{BUCKET}", Minio::ALIAS)])?;
         let home = directory.join("owner");
         fs::create_dir_all(&home)?;
-        node.log_in(&home.join("profiles"), "owner", consortium.first(), &[])?
-            .expect_success("cgs login")?;
+        node.log_in(&home.join("profiles"), "owner", consortium.first(), &[])?.expect_success("cgs login")?;
         Ok(Self { minio, home })
     }
 
@@ -169,15 +160,7 @@ fn start_sidecar(node: &Node, directory: &Path) -> Result<(ChildGuard, String)> 
     let port = reserve_port()?.to_string();
     let mut command = Command::new(sidecar_binary());
     command
-        .args([
-            "sidecar",
-            "--contract",
-            CONTRACT,
-            "--port",
-            &port,
-            "--endpoint",
-            &node.url(),
-        ])
+        .args(["sidecar", "--contract", CONTRACT, "--port", &port, "--endpoint", &node.url()])
         .arg("--service-cert")
         .arg(node.service_certificate())
         .arg("--attestation-report")

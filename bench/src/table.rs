@@ -25,16 +25,8 @@ const END: &str = "<!-- end of figures -->";
 
 // Column headings for each result table.
 const RESULTS: [&str; 3] = ["Measurement", "Result", "Goal"];
-const REQUESTS: [&str; 8] = [
-    "Request",
-    "Connections",
-    "Node",
-    "Baseline",
-    "Throughput ratio (range)",
-    "Latency ratio",
-    "p50 (ms)",
-    "p99 (ms)",
-];
+const REQUESTS: [&str; 8] =
+    ["Request", "Connections", "Node", "Baseline", "Throughput ratio (range)", "Latency ratio", "p50 (ms)", "p99 (ms)"];
 const RECOVERIES: [&str; 8] = [
     "Ledger",
     "Size (MiB)",
@@ -45,14 +37,8 @@ const RECOVERIES: [&str; 8] = [
     "Ratio of recovery to verification",
     "Goal",
 ];
-const PROOFS: [&str; 6] = [
-    "Transactions",
-    "Signatures",
-    "`cgs ledger verify` (s)",
-    "Python `ccf` (s)",
-    "Speed-up",
-    "Goal",
-];
+const PROOFS: [&str; 6] =
+    ["Transactions", "Signatures", "`cgs ledger verify` (s)", "Python `ccf` (s)", "Speed-up", "Goal"];
 const EVIDENCE: [&str; 3] = ["Evidence", "Without caches", "With cached chain and endorsement"];
 
 #[derive(Default)]
@@ -119,23 +105,11 @@ impl BenchmarkResults {
             table("Queries", &RESULTS, self.questions.iter().flat_map(question_rows)),
             table("Owners' storage", &RESULTS, self.storage.iter().flat_map(storage_rows)),
             table("Three nodes", &RESULTS, cluster),
-            table(
-                "Disaster recovery",
-                &RECOVERIES,
-                self.recoveries.iter().map(recovery_row),
-            ),
+            table("Disaster recovery", &RECOVERIES, self.recoveries.iter().map(recovery_row)),
             table("Custody", &RESULTS, self.custody.iter().flat_map(custody_rows)),
-            table(
-                "Countersigning",
-                &RESULTS,
-                self.countersigning.iter().flat_map(countersigning_rows),
-            ),
+            table("Countersigning", &RESULTS, self.countersigning.iter().flat_map(countersigning_rows)),
             table("Ledger verification", &PROOFS, self.proofs.iter().map(proof_row)),
-            table(
-                "Evidence verification",
-                &EVIDENCE,
-                self.evidence.iter().map(evidence_row),
-            ),
+            table("Evidence verification", &EVIDENCE, self.evidence.iter().map(evidence_row)),
         ]
         .concat()
     }
@@ -148,11 +122,7 @@ fn table(title: &str, columns: &[&str], rows: impl Iterator<Item = String>) -> S
         return String::new();
     }
     let rule = "|---".repeat(columns.len());
-    format!(
-        "\n### {title}\n\n| {} |\n{rule}|\n{}\n",
-        columns.join(" | "),
-        rows.join("\n")
-    )
+    format!("\n### {title}\n\n| {} |\n{rule}|\n{}\n", columns.join(" | "), rows.join("\n"))
 }
 
 fn row(name: &str, result: f64, digits: usize, goal: &str) -> String {
@@ -205,19 +175,11 @@ fn memory_rows(memory: &MemoryUsage) -> [String; 3] {
 }
 
 fn storage_rows(storage: &StorageResults) -> [String; 6] {
-    let download = format!(
-        "Time to download {} MB from MinIO with `curl` (s)",
-        storage.bytes / 1_000_000
-    );
+    let download = format!("Time to download {} MB from MinIO with `curl` (s)", storage.bytes / 1_000_000);
     let exact = "The same ratio with a grant of one exact file (`--only`)";
     [
         row(&download, storage.download, 2, ""),
-        row(
-            "Time to decrypt that file with `cgs data decrypt` (s)",
-            storage.decrypt,
-            2,
-            "",
-        ),
+        row("Time to decrypt that file with `cgs data decrypt` (s)", storage.decrypt, 2, ""),
         row("Time to read that file through the sidecar (s)", storage.sidecar, 2, ""),
         row_with_limit("Ratio of reading to downloading and decrypting", storage.ratio, 2, 1.5),
         row_with_limit(exact, storage.exact_ratio, 2, 1.5),
@@ -229,24 +191,9 @@ fn decision_rows(decisions: &DecisionResults) -> [String; 5] {
     let activation = "Time to activate a member with 1000 open proposals (s)";
     [
         row_with_limit("CPU time per decision with 3 members (ms)", decisions.of_three, 0, 15.0),
-        row_with_limit(
-            "CPU time per decision with 50 members (ms)",
-            decisions.of_many,
-            0,
-            100.0,
-        ),
-        row_with_limit(
-            "Ratio of the two decisions",
-            decisions.of_many / decisions.of_three,
-            1,
-            8.0,
-        ),
-        row_with_limit(
-            "CPU time per vote with 1000 open proposals (ms)",
-            decisions.vote,
-            0,
-            20.0,
-        ),
+        row_with_limit("CPU time per decision with 50 members (ms)", decisions.of_many, 0, 100.0),
+        row_with_limit("Ratio of the two decisions", decisions.of_many / decisions.of_three, 1, 8.0),
+        row_with_limit("CPU time per vote with 1000 open proposals (ms)", decisions.vote, 0, 20.0),
         row_with_limit(activation, decisions.activation, 2, 0.5),
     ]
 }
@@ -279,18 +226,8 @@ fn pagination_rows(pages: &PaginationResults) -> [String; 2] {
     let (few, many) = pages.states;
     let (short, long) = pages.milliseconds;
     [
-        row_with_limit(
-            &format!("Time to read 100 states from a history of {many} (ms)"),
-            long,
-            2,
-            20.0,
-        ),
-        row_with_limit(
-            &format!("Ratio to the time for a history of {few}"),
-            long / short,
-            2,
-            2.0,
-        ),
+        row_with_limit(&format!("Time to read 100 states from a history of {many} (ms)"), long, 2, 20.0),
+        row_with_limit(&format!("Ratio to the time for a history of {few}"), long / short, 2, 2.0),
     ]
 }
 
@@ -302,18 +239,8 @@ fn cluster_rows(nodes: &ClusterResults) -> [String; 7] {
     let join = format!("Time to join with {} MiB of state (s)", nodes.mebibytes);
     [
         row("Durable writes per second with one node, 64 connections", one, 0, ""),
-        row(
-            "Durable writes per second with three nodes, 64 connections",
-            three,
-            0,
-            "",
-        ),
-        row(
-            "Throughput ratio of three nodes to one",
-            ratio,
-            2,
-            &at_least(0.5, ratio),
-        ),
+        row("Durable writes per second with three nodes, 64 connections", three, 0, ""),
+        row("Throughput ratio of three nodes to one", ratio, 2, &at_least(0.5, ratio)),
         row(&failover("median"), median, 2, ""),
         row_with_limit(&failover("p99"), p99, 2, 2.0),
         row(&join, nodes.join, 1, ""),
@@ -324,30 +251,17 @@ fn cluster_rows(nodes: &ClusterResults) -> [String; 7] {
 fn power_cut_rows(outages: &Outages) -> [String; 2] {
     let (cuts, median, p99) = outages.spread();
     let name = |statistic: &str| format!("Time to resume after a power cut, {statistic} of {cuts} (s)");
-    [
-        row(&name("median"), median, 2, ""),
-        row_with_limit(&name("p99"), p99, 2, 3.0),
-    ]
+    [row(&name("median"), median, 2, ""), row_with_limit(&name("p99"), p99, 2, 3.0)]
 }
 
 fn sustained_load_rows(steady: &SustainedLoadResults) -> [String; 3] {
     let per_node = |part: &str, memory: &[f64]| {
         let values: Vec<String> = memory.iter().map(|mebibytes| format!("{mebibytes:.0}")).collect();
-        format!(
-            "| Resident memory per node {part} in the sustained load (MiB) | {} |  |",
-            values.join(", ")
-        )
+        format!("| Resident memory per node {part} in the sustained load (MiB) | {} |  |", values.join(", "))
     };
     let growth = steady.late.iter().sum::<f64>() / steady.early.iter().sum::<f64>();
-    let name = format!(
-        "Memory growth factor over {} minutes and {} writes",
-        steady.minutes, steady.writes
-    );
-    [
-        per_node("early", &steady.early),
-        per_node("late", &steady.late),
-        row_with_limit(&name, growth, 2, 1.1),
-    ]
+    let name = format!("Memory growth factor over {} minutes and {} writes", steady.minutes, steady.writes);
+    [per_node("early", &steady.early), per_node("late", &steady.late), row_with_limit(&name, growth, 2, 1.1)]
 }
 
 fn figure_row(figure: &CaseResults) -> String {
@@ -374,14 +288,8 @@ fn countersigning_rows(results: &CountersigningResults) -> [String; 2] {
 
 fn custody_rows(custody: &CustodyResults) -> [String; 4] {
     let [short, long] = custody.verification;
-    let verification = |(length, seconds)| {
-        row(
-            &format!("First verification with {length} custody entries (s)"),
-            seconds,
-            2,
-            "",
-        )
-    };
+    let verification =
+        |(length, seconds)| row(&format!("First verification with {length} custody entries (s)"), seconds, 2, "");
     let outage = format!("Outage of a handover with {STATE_MEBIBYTES} MiB of state (s)");
     [
         row_with_limit(&outage, custody.outage, 2, 5.0),
@@ -393,9 +301,7 @@ fn custody_rows(custody: &CustodyResults) -> [String; 4] {
 
 fn recovery_row(recovery: &RecoveryResults) -> String {
     let [verified, public, private] = recovery.seconds();
-    let RecoveryResults {
-        name, mebibytes, peak, ..
-    } = recovery;
+    let RecoveryResults { name, mebibytes, peak, .. } = recovery;
     let ratio = recovery.ratio();
     let goal = at_most(1.5, ratio);
     format!("| {name} | {mebibytes} | {public:.1} | {private:.1} | {peak:.0} | {verified:.1} | {ratio:.2} | {goal} |")
@@ -422,12 +328,9 @@ fn evidence_row(EvidenceThroughput { name, anew, remembered }: &EvidenceThroughp
 pub fn write(text: &str) -> Result<()> {
     let file = repository().join("bench/README.md");
     let page = std::fs::read_to_string(&file)?;
-    let (before, rest) = page
-        .split_once(BEGIN)
-        .ok_or("the markers around the figures are missing from bench/README.md")?;
-    let (_, after) = rest
-        .split_once(END)
-        .ok_or("the markers around the figures are missing from bench/README.md")?;
+    let (before, rest) =
+        page.split_once(BEGIN).ok_or("the markers around the figures are missing from bench/README.md")?;
+    let (_, after) = rest.split_once(END).ok_or("the markers around the figures are missing from bench/README.md")?;
     std::fs::write(file, format!("{before}{BEGIN}\n{text}{END}{after}"))?;
     Ok(())
 }

@@ -11,38 +11,15 @@ use crate::options::Options;
 
 /// The most frequent member reads and writes.
 const CASES: [LoadCase; 5] = [
-    LoadCase {
-        name: "Contract read",
-        kind: RequestKind::Read,
-        connections: 64,
-    },
-    LoadCase {
-        name: "Contract read",
-        kind: RequestKind::Read,
-        connections: 1,
-    },
-    LoadCase {
-        name: "Durable write",
-        kind: RequestKind::Write,
-        connections: 64,
-    },
-    LoadCase {
-        name: "Durable write",
-        kind: RequestKind::Write,
-        connections: 1,
-    },
-    LoadCase {
-        name: "Read on a new connection",
-        kind: RequestKind::FreshRead,
-        connections: 16,
-    },
+    LoadCase { name: "Contract read", kind: RequestKind::Read, connections: 64 },
+    LoadCase { name: "Contract read", kind: RequestKind::Read, connections: 1 },
+    LoadCase { name: "Durable write", kind: RequestKind::Write, connections: 64 },
+    LoadCase { name: "Durable write", kind: RequestKind::Write, connections: 1 },
+    LoadCase { name: "Read on a new connection", kind: RequestKind::FreshRead, connections: 16 },
 ];
 
 /// The first case again, for a node that runs in the full binary.
-const FULL_BINARY_CASE: LoadCase = LoadCase {
-    name: "Contract read from `cgs node`",
-    ..CASES[0]
-};
+const FULL_BINARY_CASE: LoadCase = LoadCase { name: "Contract read from `cgs node`", ..CASES[0] };
 
 /// Runs every case, alternating between the nodes and the baseline server so that all run under similar machine
 /// conditions.
@@ -65,11 +42,7 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
     figures.insert(1, on(&full, FULL_BINARY_CASE));
     for round in 1..=options.rounds {
         for (service, figure) in &mut figures {
-            let sent = if figure.case.kind == RequestKind::Write {
-                body.as_str()
-            } else {
-                ""
-            };
+            let sent = if figure.case.kind == RequestKind::Write { body.as_str() } else { "" };
             let measured = service.load(figure.case, options.seconds, sent)?;
             let lowest = ground.load(figure.case, options.seconds, sent)?;
             let LoadCase { name, connections, .. } = figure.case;

@@ -21,10 +21,7 @@ static CONTAINER: LazyLock<[Caci; 2]> = LazyLock::new(|| {
     let Document::Caci(endorsed) = document("caci/encryption/attestation.json") else {
         panic!("not the evidence of a container");
     };
-    let bare = Caci {
-        uvm_endorsements: None,
-        ..endorsed.clone()
-    };
+    let bare = Caci { uvm_endorsements: None, ..endorsed.clone() };
     [endorsed, bare]
 });
 

@@ -48,10 +48,7 @@ fn check(certificate: &Certificate) {
         assert_eq!(crypto::PublicKey::from_spki_der(key.spki_der()), Ok(key));
     }
     let service = &service().1;
-    assert!(
-        certificate.verify_issued_by(service).is_err(),
-        "the service has not issued it"
-    );
+    assert!(certificate.verify_issued_by(service).is_err(), "the service has not issued it");
     let own = certificate.verify_issued_by(certificate);
     assert!(own.is_err() || certificate.verify_peer(certificate).is_ok());
 }
@@ -71,16 +68,10 @@ fn keys(text: &str) {
         assert_eq!(PeerPublicKey::from_spki_der(key.spki_der()), Ok(key));
     }
     if let Ok(parts) = KeyParts::from_pem(text) {
-        assert_eq!(
-            KeyParts::from_spki_der(&parts.to_spki_der().expect("it was read")),
-            Ok(parts)
-        );
+        assert_eq!(KeyParts::from_spki_der(&parts.to_spki_der().expect("it was read")), Ok(parts));
     }
     if check_encryption_key(text).is_ok() {
-        assert!(
-            rsa_oaep_encrypt(text, &[1; 32]).is_ok(),
-            "it is taken for recovery shares"
-        );
+        assert!(rsa_oaep_encrypt(text, &[1; 32]).is_ok(), "it is taken for recovery shares");
     }
 }
 
@@ -90,10 +81,7 @@ fn request(text: &str) {
         return;
     };
     made.verify_issued_by(service).expect("the service made it");
-    assert_eq!(
-        (made.not_before(), made.to_pem().len() <= 4 * text.len() + 4096),
-        (VALIDITY.from, true)
-    );
+    assert_eq!((made.not_before(), made.to_pem().len() <= 4 * text.len() + 4096), (VALIDITY.from, true));
     check_end_entity(&made);
 }
 
@@ -111,22 +99,11 @@ fn check_end_entity(made: &Certificate) {
 fn check_stored_certificate(text: &str) {
     let mut tx = Tx::new(member::state());
     tx.put(tables::MEMBERS_CERTS, ID, text.to_owned());
-    let message: Bytes = sign_governance(key(), ID, "proposal", 1, None, b"{}")
-        .expect("a message")
-        .into();
-    match authenticate(
-        &mut tx,
-        &message,
-        Some(CONTENT_TYPE),
-        Policy::ACTIVE,
-        MessageType::Proposal,
-    ) {
+    let message: Bytes = sign_governance(key(), ID, "proposal", 1, None, b"{}").expect("a message").into();
+    match authenticate(&mut tx, &message, Some(CONTENT_TYPE), Policy::ACTIVE, MessageType::Proposal) {
         Ok(_) => panic!("it is signed with another key"),
         Err(ApiError { status, message, .. }) => {
-            assert!(
-                matches!(status, 401 | 500) && message.len() < 1000,
-                "{status} {message}"
-            );
+            assert!(matches!(status, 401 | 500) && message.len() < 1000, "{status} {message}");
         }
     }
 }

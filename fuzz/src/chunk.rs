@@ -19,28 +19,15 @@ pub fn run(data: &[u8]) {
         };
         let whole = read(reader, data);
         if let Some(count) = whole.filter(|_| name.end.is_some()) {
-            assert_eq!(
-                Some(name.start + count - 1),
-                name.end,
-                "a complete chunk has what its name says"
-            );
+            assert_eq!(Some(name.start + count - 1), name.end, "a complete chunk has what its name says");
         }
         let reader = ChunkReader::open(name, Cursor::new(data)).expect("it was opened before");
-        let _ = show_chunk(reader, &Filter::default(), &mut |record| {
-            assert!(record.size <= data.len())
-        });
+        let _ = show_chunk(reader, &Filter::default(), &mut |record| assert!(record.size <= data.len()));
     }
-    let options = Options {
-        incomplete_tail: true,
-        ..Options::default()
-    };
+    let options = Options { incomplete_tail: true, ..Options::default() };
     let open = |name| ChunkReader::open(name, Cursor::new(data));
     if let Ok(report) = verify_chunks(&[ChunkName::open(1)], open, Vec::new(), options, &mut |_| {}) {
-        assert_eq!(
-            (report.signatures, report.verified),
-            (0, None),
-            "the input is not signed"
-        );
+        assert_eq!((report.signatures, report.verified), (0, None), "the input is not signed");
         assert!(report.incomplete_tail <= data.len() as u64);
     }
 }
@@ -53,14 +40,8 @@ fn read(mut reader: ChunkReader<Cursor<&[u8]>>, data: &[u8]) -> Option<u64> {
     while let Some(entry) = reader.next_entry().ok()? {
         assert_eq!((entry.offset, entry.seqno), (at, name.start + count));
         let end = at + entry.bytes.len() as u64;
-        assert_eq!(
-            entry.bytes,
-            data[usize::try_from(at).expect("small")..usize::try_from(end).expect("small")]
-        );
-        assert_eq!(
-            read_entry_at(name, &mut Cursor::new(data), at).expect("it was read before"),
-            entry.bytes
-        );
+        assert_eq!(entry.bytes, data[usize::try_from(at).expect("small")..usize::try_from(end).expect("small")]);
+        assert_eq!(read_entry_at(name, &mut Cursor::new(data), at).expect("it was read before"), entry.bytes);
         (at, count) = (end, count + 1);
     }
     assert_eq!(reader.offset(), at);

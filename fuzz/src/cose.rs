@@ -11,13 +11,8 @@ use kv::Tx;
 
 use crate::member::{self, GENUINE, ID, key};
 
-const TYPES: [MessageType; 5] = [
-    MessageType::Proposal,
-    MessageType::Ballot,
-    MessageType::Withdrawal,
-    MessageType::StateDigest,
-    MessageType::Ack,
-];
+const TYPES: [MessageType; 5] =
+    [MessageType::Proposal, MessageType::Ballot, MessageType::Withdrawal, MessageType::StateDigest, MessageType::Ack];
 
 /// Uses the input as a whole request, and as the protected and the unprotected header of a correctly signed request.
 ///
@@ -26,20 +21,12 @@ const TYPES: [MessageType; 5] = [
 pub fn run(data: &[u8]) {
     if let Some(signed) = check(data) {
         assert_eq!(signed.member_id, GENUINE, "only this member signed a request");
-        assert!(
-            genuine_payloads().contains(&signed.payload[..]),
-            "the member did not sign this payload"
-        );
+        assert!(genuine_payloads().contains(&signed.payload[..]), "the member did not sign this payload");
     }
     if let Some(signed) = check(&sign(data, &[0xa0], b"{}")) {
         check_header(data, &signed);
     }
-    let header = [
-        &b"\xa4\x01\x26\x04\x58\x40"[..],
-        ID.as_bytes(),
-        b"\x70ccf.gov.msg.type\x68proposal",
-    ]
-    .concat();
+    let header = [&b"\xa4\x01\x26\x04\x58\x40"[..], ID.as_bytes(), b"\x70ccf.gov.msg.type\x68proposal"].concat();
     let header = [&header, &b"\x76ccf.gov.msg.created_at\x1a\x66\x6d\x82\x40"[..]].concat();
     if let Some(signed) = check(&sign(&header, data, b"payload")) {
         assert_eq!((signed.member_id.as_str(), &signed.payload[..]), (ID, &b"payload"[..]));
@@ -74,47 +61,27 @@ fn check_signed(signed: &SignedRequest, body: &Bytes, kind: MessageType) {
     assert_eq!((&signed.raw, signed.msg_type), (body, kind));
     assert!(signed.created_at >= 0 && signed.payload.len() <= kind.max_payload_bytes());
     let read = Sign1::from_bytes(body).expect("it was taken");
-    assert_eq!(
-        (read.payload(), read.signature()),
-        (Some(&signed.payload[..]), &signed.signature[..])
-    );
+    assert_eq!((read.payload(), read.signature()), (Some(&signed.payload[..]), &signed.signature[..]));
     assert_eq!(read.text_header("ccf.gov.msg.type"), Some(kind.as_str()));
-    assert_eq!(
-        read.text_header("ccf.gov.msg.proposal_id"),
-        signed.proposal_id.as_deref()
-    );
+    assert_eq!(read.text_header("ccf.gov.msg.proposal_id"), signed.proposal_id.as_deref());
     assert_eq!(read.kid(), Some(signed.member_id.as_bytes()));
 }
 
 fn check_error(error: &ApiError, bytes: usize) {
     assert!(
-        matches!(
-            (error.status, error.code),
-            (400, "InvalidInput") | (401, "InvalidAuthenticationInfo")
-        ),
+        matches!((error.status, error.code), (400, "InvalidInput") | (401, "InvalidAuthenticationInfo")),
         "{error}"
     );
-    assert!(
-        error.body().len() <= 1000 + 8 * bytes.min(2 * MAX_HEADER_BYTES),
-        "{} bytes",
-        error.body().len()
-    );
+    assert!(error.body().len() <= 1000 + 8 * bytes.min(2 * MAX_HEADER_BYTES), "{} bytes", error.body().len());
 }
 
 /// Checks that an authenticated request matches its protected header, as decoded by a generic CBOR parser.
 fn check_header(header: &[u8], signed: &SignedRequest) {
     assert!(header.len() <= MAX_HEADER_BYTES);
-    let Ok(Value::Map(fields)) = from_reader(header) else {
-        panic!("no map was taken")
-    };
+    let Ok(Value::Map(fields)) = from_reader(header) else { panic!("no map was taken") };
     let labels: BTreeSet<Vec<u8>> = fields.iter().map(|(label, _)| encode(label)).collect();
     assert_eq!(labels.len(), fields.len(), "a label that is there twice was taken");
-    let find = |name: Value| {
-        fields
-            .iter()
-            .find(|(label, _)| *label == name)
-            .map(|(_, value)| value.clone())
-    };
+    let find = |name: Value| fields.iter().find(|(label, _)| *label == name).map(|(_, value)| value.clone());
     assert_eq!(find(1.into()), Some((-7).into()));
     assert_eq!(find(4.into()), Some(Value::Bytes(signed.member_id.clone().into())));
     assert_eq!(find("ccf.gov.msg.created_at".into()), Some(signed.created_at.into()));
@@ -132,12 +99,7 @@ fn sign(protected: &[u8], unprotected: &[u8], payload: &[u8]) -> Vec<u8> {
     let bytes = |bytes: &[u8]| Value::Bytes(bytes.to_vec());
     let covered = vec!["Signature1".into(), bytes(protected), bytes(b""), bytes(payload)];
     let signature = key().sign(&encode(&Value::Array(covered))).expect("a signature");
-    let parts = [
-        encode(&bytes(protected)),
-        unprotected.to_vec(),
-        encode(&bytes(payload)),
-        encode(&bytes(&signature)),
-    ];
+    let parts = [encode(&bytes(protected)), unprotected.to_vec(), encode(&bytes(payload)), encode(&bytes(&signature))];
     [vec![0xd2, 0x84], parts.concat()].concat()
 }
 

@@ -53,21 +53,13 @@ fn round_trip(text: &str) {
     let file = docx::write("title", &text, MARK).expect("an archive");
     let imported = docx::read(&file).expect("an exported document");
     assert_eq!(imported.mark, MARK);
-    assert!(
-        imported.text.split_whitespace().eq(text.split_whitespace()),
-        "{text:?} became {:?}",
-        imported.text
-    );
+    assert!(imported.text.split_whitespace().eq(text.split_whitespace()), "{text:?} became {:?}", imported.text);
 }
 
 fn parts(input: &str, repairs: bool) -> Vec<(String, String)> {
     let parts = input.split("=== ").filter_map(|part| part.split_once('\n'));
     let part = |(name, xml): (&str, &str)| {
-        let xml = if repairs {
-            repair::well_formed(xml)
-        } else {
-            xml.to_owned()
-        };
+        let xml = if repairs { repair::well_formed(xml) } else { xml.to_owned() };
         (name.chars().take(100).collect(), xml)
     };
     parts.map(part).collect()

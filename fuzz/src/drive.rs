@@ -86,10 +86,7 @@ pub fn drive_measured(name: &str, run: fn(&[u8]) -> Reach, executions: u64) {
          {slowest:.1?} for one input",
         cpu_time() - start
     );
-    assert!(
-        entered * 100 >= tried * MIN_ENTERED_PERCENT && accepted > 0,
-        "too few inputs reach the parser"
-    );
+    assert!(entered * 100 >= tried * MIN_ENTERED_PERCENT && accepted > 0, "too few inputs reach the parser");
 }
 
 /// Runs a target on its corpus and on mutations, and passes the outcome of each mutation to `record`.
@@ -120,15 +117,10 @@ fn cpu_time() -> Duration {
 fn corpus(name: &str) -> Vec<Vec<u8>> {
     let directory = manifest_dir().join("corpus").join(name);
     let entries = fs::read_dir(&directory).unwrap_or_else(|why| panic!("{}: {why}", directory.display()));
-    let mut files: Vec<PathBuf> = entries
-        .map(|entry| entry.expect("a file of the corpus").path())
-        .collect();
+    let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("a file of the corpus").path()).collect();
     files.sort();
     assert!(!files.is_empty(), "{} is empty", directory.display());
-    files
-        .iter()
-        .map(|file| fs::read(file).unwrap_or_else(|why| panic!("{}: {why}", file.display())))
-        .collect()
+    files.iter().map(|file| fs::read(file).unwrap_or_else(|why| panic!("{}: {why}", file.display()))).collect()
 }
 
 fn execute<T>(name: &str, run: &(impl Fn(&[u8]) -> T + RefUnwindSafe), input: &[u8]) -> T {
@@ -141,28 +133,17 @@ fn execute<T>(name: &str, run: &(impl Fn(&[u8]) -> T + RefUnwindSafe), input: &[
     let file = directory.join("fuzz").join(format!("{name}-{}", short_digest(input)));
     // Ignore errors from saving the input, so that they do not mask the original panic.
     let _ = fs::create_dir_all(directory.join("fuzz")).and_then(|()| fs::write(&file, input));
-    eprintln!(
-        "{name}: an input of {} bytes fails, saved as {}",
-        input.len(),
-        file.display()
-    );
+    eprintln!("{name}: an input of {} bytes fails, saved as {}", input.len(), file.display());
     resume_unwind(panic);
 }
 
 fn short_digest(input: &[u8]) -> String {
-    crypto::sha256(input)
-        .iter()
-        .take(8)
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    crypto::sha256(input).iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn env_number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
-    Some(
-        text.parse()
-            .unwrap_or_else(|_| panic!("{variable} is {text:?}, must be a number")),
-    )
+    Some(text.parse().unwrap_or_else(|_| panic!("{variable} is {text:?}, must be a number")))
 }
 
 fn manifest_dir() -> &'static Path {

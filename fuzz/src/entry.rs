@@ -45,13 +45,7 @@ pub fn run(data: &[u8]) {
         Err(_) if entry.private.is_empty() => (entry.public.clone(), DOMAIN),
         Err(_) => return,
     };
-    let input = EntryInput {
-        tx_id,
-        flags,
-        writes: &writes,
-        claims_digest,
-        secrets: secrets(),
-    };
+    let input = EntryInput { tx_id, flags, writes: &writes, claims_digest, secrets: secrets() };
     let again = encode(input).expect("it was read").bytes;
     assert_eq!(again.len(), data.len());
     let mut pairs = again.iter().zip(data).enumerate().skip(from);

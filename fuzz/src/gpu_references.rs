@@ -91,9 +91,7 @@ fn describe(node: Node<'_, '_>, signature: Node<'_, '_>) -> String {
         return String::new();
     }
     let attributes = node.attributes();
-    let mut attributes: Vec<_> = attributes
-        .map(|one| (one.namespace(), one.name(), one.value()))
-        .collect();
+    let mut attributes: Vec<_> = attributes.map(|one| (one.namespace(), one.name(), one.value())).collect();
     attributes.sort_unstable();
     let children: String = node.children().map(|child| describe(child, signature)).collect();
     format!("\n{:?}{attributes:?}{children}\n", node.tag_name())
@@ -106,11 +104,7 @@ impl Publisher {
         let root = issue::service_certificate(&root_key, "root", validity).expect("a certificate");
         let signer = issue::node_certificate(key.public(), "signer", &[], validity, &root_key, &root);
         simulated::accept_root(&hex::encode(crypto::sha256(root.der())));
-        Self {
-            key,
-            signer: signer.expect("a certificate"),
-            root,
-        }
+        Self { key, signer: signer.expect("a certificate"), root }
     }
 
     /// Signs the text outside the signature element as it is, with the namespaces of the genuine manifest.

@@ -45,15 +45,9 @@ pub fn run(data: &[u8]) -> Reach {
         "files": listed.iter().map(FileRecord::leaf).collect::<Vec<_>>(),
     });
     let manifest = manifest.to_string();
-    let logs = [
-        ("run.json", record.as_str()),
-        ("stdout.txt", "done\n"),
-        ("stderr.txt", ""),
-    ];
+    let logs = [("run.json", record.as_str()), ("stdout.txt", "done\n"), ("stderr.txt", "")];
     let logs = logs.map(|(path, content)| (path.to_owned(), content));
-    let outputs = files
-        .iter()
-        .map(|(name, content)| (format!("outputs/{name}"), *content));
+    let outputs = files.iter().map(|(name, content)| (format!("outputs/{name}"), *content));
     let entries: Vec<(String, &str)> = logs.into_iter().chain(outputs).collect();
     let archive = archive(&entries);
 
@@ -173,21 +167,11 @@ fn answer(manifest: &str, store: &str, archive: &Value, size: usize) -> Result<R
         "results": {"reviewers": ["ada"], "needs": 1, "recipients": [{"id": "ada", "idType": "member"}]},
     });
     let question = serde_json::from_value(question).expect("a question");
-    RunAnswer::verify(
-        content.as_bytes(),
-        result,
-        question,
-        serde_json::from_value(job).expect("a job"),
-    )
+    RunAnswer::verify(content.as_bytes(), result, question, serde_json::from_value(job).expect("a job"))
 }
 
 fn list(name: &str, content: &str) -> FileRecord {
-    FileRecord {
-        name: name.to_owned(),
-        size: content.len() as u64,
-        sha256: digest(content),
-        salt: "5a".repeat(32),
-    }
+    FileRecord { name: name.to_owned(), size: content.len() as u64, sha256: digest(content), salt: "5a".repeat(32) }
 }
 
 /// Writes a ustar archive with blank metadata. A path that does not fit is cut off.
@@ -198,13 +182,9 @@ fn archive(entries: &[(String, impl AsRef<[u8]>)]) -> Vec<u8> {
         let (prefix, name) = path.rsplit_once('/').filter(|_| path.len() > 100).unwrap_or(("", path));
         let numbers = format!("0000644\0{0:07o}\0{0:07o}\0{1:011o}\0{0:011o}\0", 0, content.len());
         let mut header = [0; BLOCK_BYTES];
-        for (field, text) in [
-            (0..100_usize, name),
-            (100..148, &numbers),
-            (156..157, "0"),
-            (257..265, "ustar\x0000"),
-            (345..500, prefix),
-        ] {
+        for (field, text) in
+            [(0..100_usize, name), (100..148, &numbers), (156..157, "0"), (257..265, "ustar\x0000"), (345..500, prefix)]
+        {
             let length = text.len().min(field.len());
             header[field][..length].copy_from_slice(&text.as_bytes()[..length]);
         }

@@ -38,15 +38,8 @@ fn check(taken: &[(Vec<u8>, Vec<KeyRecord>)], jwks: &Value) {
         assert!(kid.len() <= MAX_KEY_ID_BYTES);
         for key in records.iter().filter(|key| key.issuer == ISSUER) {
             own += 1;
-            assert_eq!(
-                PeerPublicKey::from_spki_der(&key.public_key).expect("a key").spki_der(),
-                key.public_key
-            );
-            assert!(
-                key.constraint
-                    .as_deref()
-                    .is_none_or(|constraint| may_constrain(ISSUER, constraint))
-            );
+            assert_eq!(PeerPublicKey::from_spki_der(&key.public_key).expect("a key").spki_der(), key.public_key);
+            assert!(key.constraint.as_deref().is_none_or(|constraint| may_constrain(ISSUER, constraint)));
         }
     }
     let published = jwks["keys"].as_array().map_or(0, Vec::len);
@@ -55,10 +48,7 @@ fn check(taken: &[(Vec<u8>, Vec<KeyRecord>)], jwks: &Value) {
 
 fn all(tx: &mut Tx) -> Vec<(Vec<u8>, Vec<KeyRecord>)> {
     let entries = tx.entries(KEYS);
-    entries
-        .iter()
-        .map(|(kid, value)| (kid.to_vec(), key_records(value).expect("a sound table")))
-        .collect()
+    entries.iter().map(|(kid, value)| (kid.to_vec(), key_records(value).expect("a sound table"))).collect()
 }
 
 fn other_record() -> String {

@@ -33,10 +33,7 @@ pub fn run(data: &[u8]) {
     if let Some(token) = check(&token, Some(CONSTRAINT)) {
         let claim = |name: &str| token.payload.get(name).and_then(|claim| claim.as_str());
         let records = key_records(&record(Some(CONSTRAINT))).expect("a sound record");
-        assert_eq!(
-            records[0].check_claims(claim("iss").expect("it was checked"), claim("tid")),
-            Ok(())
-        );
+        assert_eq!(records[0].check_claims(claim("iss").expect("it was checked"), claim("tid")), Ok(()));
         assert_eq!(free.as_ref(), Some(&token), "a constraint accepts no additional tokens");
     }
 }
@@ -51,11 +48,7 @@ fn check(text: &str, constraint: Option<&str>) -> Option<Token> {
             Some(token)
         }
         Err(reason) => {
-            assert!(
-                !reason.is_empty() && reason.len() <= 8 * MAX_TOKEN_BYTES,
-                "{}",
-                reason.len()
-            );
+            assert!(!reason.is_empty() && reason.len() <= 8 * MAX_TOKEN_BYTES, "{}", reason.len());
             None
         }
     }

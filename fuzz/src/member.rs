@@ -23,10 +23,7 @@ const CERTIFICATE: &str = include_str!("../corpus/certificate/member");
 pub(crate) const ROOT: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 /// ID of an open proposal in the fixture state.
 pub(crate) const OPEN: &str = "abababababababababababababababababababababababababababababababab";
-pub(crate) const VALIDITY: Validity = Validity {
-    from: 1_700_000_000,
-    days: 1000,
-};
+pub(crate) const VALIDITY: Validity = Validity { from: 1_700_000_000, days: 1000 };
 
 /// Returns the P-256 signing key of the member [`ID`].
 pub(crate) fn key() -> &'static SigningKey {
@@ -41,9 +38,7 @@ pub(crate) fn state() -> State {
 }
 
 fn build_state() -> State {
-    let own = issue::self_signed(key(), "CN=fuzz", &[], VALIDITY)
-        .expect("a certificate")
-        .to_pem();
+    let own = issue::self_signed(key(), "CN=fuzz", &[], VALIDITY).expect("a certificate").to_pem();
     let mut writes = WriteSet::default();
     for (id, certificate) in [(ID, own.as_str()), (GENUINE, CERTIFICATE)] {
         writes.put(tables::MEMBERS_CERTS, id, certificate.to_owned());
@@ -76,11 +71,7 @@ impl Engine for NoScripts {
             "resolve" => json!("Open"),
             _ => Value::Null,
         };
-        Ok(ScriptOutcome {
-            value,
-            writes: Vec::new(),
-            effects: Vec::new(),
-        })
+        Ok(ScriptOutcome { value, writes: Vec::new(), effects: Vec::new() })
     }
 }
 
@@ -108,11 +99,5 @@ pub(crate) fn with_governance_context<T>(
         issuer: &NoScripts,
         now: 0,
     };
-    run(
-        &mut Scripts {
-            engine,
-            budget: Budget::new(Duration::from_secs(20)),
-        },
-        &context,
-    )
+    run(&mut Scripts { engine, budget: Budget::new(Duration::from_secs(20)) }, &context)
 }

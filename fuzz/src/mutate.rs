@@ -49,9 +49,7 @@ pub struct Mutator {
 impl Mutator {
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        Self {
-            random: fastrand::Rng::with_seed(seed),
-        }
+        Self { random: fastrand::Rng::with_seed(seed) }
     }
 
     /// Creates a mutator whose choices depend only on `input`, so that a saved input repeats them.

@@ -58,10 +58,7 @@ fn fill<'a>(segment: &str, params: &mut impl Iterator<Item = &'a (&'static str, 
         return segment.to_owned();
     };
     let (found, value) = params.next().expect("a parameter");
-    assert!(
-        *found == name && !value.is_empty() && !value.contains('/'),
-        "{found} is {value:?}"
-    );
+    assert!(*found == name && !value.is_empty() && !value.contains('/'), "{found} is {value:?}");
     format!("{value}{behind}")
 }
 

@@ -20,14 +20,8 @@ pub fn run(data: &[u8]) {
     }
     for write in &outcome.writes {
         let table = write.table.as_str();
-        assert!(
-            table.starts_with("public:") && !table.starts_with("public:ccf.internal."),
-            "{table}"
-        );
-        assert!(
-            table.starts_with("public:ccf.gov.") || !table.starts_with("public:ccf."),
-            "{table}"
-        );
+        assert!(table.starts_with("public:") && !table.starts_with("public:ccf.internal."), "{table}");
+        assert!(table.starts_with("public:ccf.gov.") || !table.starts_with("public:ccf."), "{table}");
     }
 }
 
@@ -36,10 +30,7 @@ struct AccessCheckingTables;
 
 impl AccessCheckingTables {
     fn check(table: &str) {
-        assert!(
-            table.starts_with("public:ccf.gov.") || table.starts_with("public:ccf.internal."),
-            "{table}"
-        );
+        assert!(table.starts_with("public:ccf.gov.") || table.starts_with("public:ccf.internal."), "{table}");
     }
 }
 

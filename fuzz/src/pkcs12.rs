@@ -102,10 +102,7 @@ fn encrypted_data(plain: &[u8]) -> Vec<u8> {
         previous = *block;
     }
     let hmac_with_sha256 = der(SEQUENCE, &[&oid(&[2, 9])]);
-    let parameters = der(
-        SEQUENCE,
-        &[&der(OCTET_STRING, &[salt]), &[INTEGER, 1, 1], &hmac_with_sha256],
-    );
+    let parameters = der(SEQUENCE, &[&der(OCTET_STRING, &[salt]), &[INTEGER, 1, 1], &hmac_with_sha256]);
     let pbkdf2 = der(SEQUENCE, &[&oid(&[1, 5, 12]), &parameters]);
     let triple_des = der(SEQUENCE, &[&oid(&[3, 7]), &der(OCTET_STRING, &[&iv])]);
     let pbes2 = der(SEQUENCE, &[&oid(&[1, 5, 13]), &der(SEQUENCE, &[&pbkdf2, &triple_des])]);

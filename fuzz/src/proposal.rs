@@ -24,10 +24,7 @@ pub fn run(data: &[u8]) {
         let again = strict_input::json::from_unique_json(read.to_string().as_bytes());
         assert_eq!(again.expect("it can be written and read again"), read);
     }
-    for (kind, take) in [
-        (MessageType::Ballot, ballot as fn(&[u8])),
-        (MessageType::Ack, acknowledgement),
-    ] {
+    for (kind, take) in [(MessageType::Ballot, ballot as fn(&[u8])), (MessageType::Ack, acknowledgement)] {
         if data.len() <= kind.max_payload_bytes() {
             take(data);
         }
@@ -50,15 +47,10 @@ pub fn create(engine: &dyn Engine, data: &[u8]) -> Result<(), ApiError> {
     let placed = with_governance_context(&NoScripts, |scripts, context| {
         proposals::create(&mut tx, &signed, &validated, &[7; 32], scripts, context)
     });
-    let Body::Json(answer) = placed.inspect_err(check_error)?.output.body else {
-        panic!("no JSON")
-    };
+    let Body::Json(answer) = placed.inspect_err(check_error)?.output.body else { panic!("no JSON") };
     let answer: Value = serde_json::from_str(&answer).expect("JSON");
     let id = answer["proposalId"].as_str().expect("an id");
-    assert_eq!(
-        proposals::actions(&mut tx, id).expect("it is there").body,
-        Body::Raw(signed.payload)
-    );
+    assert_eq!(proposals::actions(&mut tx, id).expect("it is there").body, Body::Raw(signed.payload));
     Ok(())
 }
 
@@ -77,11 +69,7 @@ fn signed(msg_type: MessageType, payload: &[u8]) -> SignedRequest {
 
 fn check_error(error: &ApiError) {
     assert_eq!(error.status, 400, "{error}");
-    assert!(
-        !error.message.is_empty() && error.message.len() < 40_000,
-        "{} bytes",
-        error.message.len()
-    );
+    assert!(!error.message.is_empty() && error.message.len() < 40_000, "{} bytes", error.message.len());
 }
 
 fn ballot(data: &[u8]) {
@@ -93,10 +81,7 @@ fn ballot(data: &[u8]) {
     match taken {
         Ok(_) => {
             let stored = proposals::ballot(&mut tx, OPEN, ID).expect("it is there").body;
-            assert_eq!(
-                stored,
-                Body::JavaScript(read(data)["ballot"].as_str().expect("a text").to_owned())
-            );
+            assert_eq!(stored, Body::JavaScript(read(data)["ballot"].as_str().expect("a text").to_owned()));
         }
         Err(error) => check_error(&error),
     }
@@ -105,15 +90,10 @@ fn ballot(data: &[u8]) {
 fn acknowledgement(data: &[u8]) {
     let mut tx = Tx::new(member::state());
     let signed = signed(MessageType::Ack, data);
-    match with_governance_context(&NoScripts, |_, context| {
-        state_digests::acknowledge(&mut tx, &signed, ID, context)
-    }) {
+    match with_governance_context(&NoScripts, |_, context| state_digests::acknowledge(&mut tx, &signed, ID, context)) {
         Ok(_) => {
             assert_eq!(read(data)["stateDigest"], ROOT);
-            assert!(
-                tx.get(tables::MEMBERS_ACKS, GENUINE.as_bytes()).is_some(),
-                "acknowledgements of others remain"
-            );
+            assert!(tx.get(tables::MEMBERS_ACKS, GENUINE.as_bytes()).is_some(), "acknowledgements of others remain");
         }
         Err(error) => check_error(&error),
     }
@@ -123,11 +103,7 @@ fn acknowledgement(data: &[u8]) {
 /// duplicates.
 fn read(data: &[u8]) -> Value {
     let read: Value = serde_json::from_slice(data).expect("everybody can read it");
-    assert_eq!(
-        count_keys(&read),
-        colons(data),
-        "a member that is named twice was taken"
-    );
+    assert_eq!(count_keys(&read), colons(data), "a member that is named twice was taken");
     read
 }
 
@@ -163,10 +139,7 @@ mod tests {
     #[test]
     fn object_keys_are_counted() {
         let text = br#"{"a:":{"\\":[{"b":":"},{"\"":1}]},"c":{}}"#;
-        assert_eq!(
-            (colons(text), count_keys(&serde_json::from_slice(text).unwrap())),
-            (5, 5)
-        );
+        assert_eq!((colons(text), count_keys(&serde_json::from_slice(text).unwrap())), (5, 5));
     }
 
     #[test]

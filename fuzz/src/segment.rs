@@ -27,24 +27,16 @@ pub fn run(data: &[u8]) {
         return;
     }
     let mut changed = file;
-    let at = data
-        .iter()
-        .fold(0, |sum: usize, byte| sum.wrapping_mul(31) + usize::from(*byte))
-        % changed.len();
+    let at = data.iter().fold(0, |sum: usize, byte| sum.wrapping_mul(31) + usize::from(*byte)) % changed.len();
     changed[at] ^= 1 << (at % 8);
     if let Ok(after) = open_twice(&changed) {
-        assert!(
-            truncated_logs(&frames).any(|entries| entries == after),
-            "a changed frame was taken, at {at}"
-        );
+        assert!(truncated_logs(&frames).any(|entries| entries == after), "a changed frame was taken, at {at}");
     }
 }
 
 /// Returns the log contents that remain when frames are cut off the end, one at a time.
 fn truncated_logs(frames: &[Vec<u8>]) -> impl Iterator<Item = Vec<LogEntry>> {
-    (1..=frames.len())
-        .rev()
-        .filter_map(|count| open_twice(&frames[..count].concat()).ok())
+    (1..=frames.len()).rev().filter_map(|count| open_twice(&frames[..count].concat()).ok())
 }
 
 /// Opens a single-segment log twice and returns its entries. The first open truncates any torn write left by a crash.
@@ -56,22 +48,13 @@ fn open_twice(file: &[u8]) -> Result<Vec<LogEntry>, LogError> {
     check(&entries, &opened);
     drop(log);
     let (log, again) = open(&disk).expect("it was opened before");
-    assert_eq!(
-        again,
-        RecoveryReport {
-            torn_frame: None,
-            ..opened
-        }
-    );
+    assert_eq!(again, RecoveryReport { torn_frame: None, ..opened });
     assert_eq!(log.entries().collect::<Vec<_>>(), entries);
     Ok(entries)
 }
 
 fn open(disk: &Arc<SimDisk>) -> Result<(SegmentLog, RecoveryReport), LogError> {
-    let options = LogOptions {
-        segment_bytes: SEGMENT,
-        ..LogOptions::new(KEY)
-    };
+    let options = LogOptions { segment_bytes: SEGMENT, ..LogOptions::new(KEY) };
     SegmentLog::open(disk.clone(), PathBuf::from(DIRECTORY), options)
 }
 

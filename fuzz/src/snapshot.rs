@@ -9,11 +9,7 @@ use ledger::{
 /// A genuine snapshot that cgs wrote for the service whose certificate is in `snapshot/service.pem`. Every byte of that
 /// service's ledger secret is 7.
 const OWN: &[u8] = include_bytes!("../corpus/snapshot/own");
-const OWN_NAME: SnapshotName = SnapshotName {
-    seqno: 6,
-    evidence: 7,
-    committed: true,
-};
+const OWN_NAME: SnapshotName = SnapshotName { seqno: 6, evidence: 7, committed: true };
 
 /// Reads the input as a snapshot with and without a receipt, and tries to restore it.
 ///
@@ -21,11 +17,7 @@ const OWN_NAME: SnapshotName = SnapshotName {
 /// Panics if a receipt for a different snapshot is accepted, or if a snapshot that the service did not write is
 /// restored.
 pub fn run(data: &[u8]) {
-    let name = |committed| SnapshotName {
-        seqno: 61,
-        evidence: 62,
-        committed,
-    };
+    let name = |committed| SnapshotName { seqno: 61, evidence: 62, committed };
     if Snapshot::read(name(true), data).is_ok() {
         let (body, receipt) = data.split_at(entry_length(data));
         let claimed: String = crypto::sha256(body).iter().map(|byte| format!("{byte:02x}")).collect();
@@ -36,10 +28,7 @@ pub fn run(data: &[u8]) {
         assert_eq!(entry_length(data), data.len(), "nothing follows");
     }
     if let Ok(restored) = restore_own(data) {
-        assert!(
-            data == OWN && restored.state.tx_id().seqno == OWN_NAME.seqno,
-            "a forged snapshot"
-        );
+        assert!(data == OWN && restored.state.tx_id().seqno == OWN_NAME.seqno, "a forged snapshot");
     }
 }
 
@@ -63,11 +52,7 @@ mod tests {
     #[test]
     fn corpus_snapshots_are_readable() {
         let read = |committed, data: &[u8]| {
-            let name = SnapshotName {
-                seqno: 61,
-                evidence: 62,
-                committed,
-            };
+            let name = SnapshotName { seqno: 61, evidence: 62, committed };
             Snapshot::read(name, data).map(|snapshot| snapshot.name())
         };
         assert!(read(true, include_bytes!("../corpus/snapshot/committed")).is_ok());

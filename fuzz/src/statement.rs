@@ -14,9 +14,5 @@ use crate::Reach;
 /// # Panics
 /// Panics if a verified statement reports something that was not signed, or if a modification changes what it reports.
 pub fn run(data: &[u8]) -> Reach {
-    if data.starts_with(b"{") {
-        job::run(data)
-    } else {
-        software::run(data)
-    }
+    if data.starts_with(b"{") { job::run(data) } else { software::run(data) }
 }

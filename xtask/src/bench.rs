@@ -63,16 +63,10 @@ pub(crate) fn run(options: &[&str]) -> Result<bool> {
 /// Returns the directory of the binaries that ship.
 fn dist_binaries() -> Result<PathBuf> {
     let directory = target().join("dist");
-    match Binary::ALL
-        .iter()
-        .find(|binary| !directory.join(binary.name()).is_file())
-    {
-        Some(missing) => Err(format!(
-            "{} has no {}: run `cargo xtask dist` first",
-            directory.display(),
-            missing.name()
-        )
-        .into()),
+    match Binary::ALL.iter().find(|binary| !directory.join(binary.name()).is_file()) {
+        Some(missing) => {
+            Err(format!("{} has no {}: run `cargo xtask dist` first", directory.display(), missing.name()).into())
+        }
         None => Ok(directory),
     }
 }

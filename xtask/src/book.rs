@@ -24,14 +24,12 @@ pub(crate) fn run() -> Result<bool> {
 
 /// Builds the manual and checks its links, recording the outcome in `report`.
 pub(crate) fn check(report: &mut Report) -> Result<()> {
-    report.complaints(
-        "Book: build the manual and check its links",
-        RERUN_COMMAND,
-        || match install_tools().and_then(|tools| build(&tools)) {
+    report.complaints("Book: build the manual and check its links", RERUN_COMMAND, || {
+        match install_tools().and_then(|tools| build(&tools)) {
             Ok(()) => links::find_broken(&output()),
             Err(why) => Ok(vec![why.to_string()]),
-        },
-    )
+        }
+    })
 }
 
 fn output() -> PathBuf {
@@ -74,9 +72,7 @@ fn install_tools() -> Result<PathBuf> {
         micromamba.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]);
         succeed(micromamba.arg(&prefix).args(&packages)).or_else(|_| {
             let mut install = cargo();
-            install
-                .args(["install", "--locked", "--debug", "--force", "--root"])
-                .arg(&prefix);
+            install.args(["install", "--locked", "--debug", "--force", "--root"]).arg(&prefix);
             install.env_remove("RUSTC_WORKSPACE_WRAPPER");
             succeed(install.args(TOOLS.map(|(name, version)| format!("{name}@{version}"))))
         })

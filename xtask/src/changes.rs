@@ -13,15 +13,7 @@ pub(crate) fn unpushed() -> Result<Vec<String>> {
 
 /// Returns the files that differ from a commit, including untracked files.
 pub(crate) fn since(commit: &str) -> Result<Vec<String>> {
-    let mut files = git(&[
-        "diff",
-        "-z",
-        "--name-only",
-        "--no-renames",
-        "--end-of-options",
-        commit,
-        "--",
-    ])?;
+    let mut files = git(&["diff", "-z", "--name-only", "--no-renames", "--end-of-options", commit, "--"])?;
     files += &git(&["ls-files", "-z", "--others", "--exclude-standard"])?;
     Ok(files.split_terminator('\0').map(str::to_owned).collect())
 }

@@ -41,11 +41,7 @@ fn resolve(name: &str) -> Result<String> {
     match path.strip_prefix(repository()) {
         Ok(relative) if path.is_dir() => Ok(format!("{}/", relative.display())),
         Ok(relative) if path.is_file() => Ok(relative.display().to_string()),
-        _ => Err(format!(
-            "`{name}` is neither a package nor a path in the repository\n{}",
-            crate::USAGE
-        )
-        .into()),
+        _ => Err(format!("`{name}` is neither a package nor a path in the repository\n{}", crate::USAGE).into()),
     }
 }
 

@@ -63,10 +63,7 @@ fn provide(name: &str) -> Result<PathBuf> {
 
 /// Installs the screenshot font if it is missing.
 pub(crate) fn ensure_font() -> Result<()> {
-    let found = Command::new("fc-list")
-        .arg(FONT.0)
-        .output()
-        .is_ok_and(|output| !output.stdout.is_empty());
+    let found = Command::new("fc-list").arg(FONT.0).output().is_ok_and(|output| !output.stdout.is_empty());
     if found {
         return Ok(());
     }
@@ -84,10 +81,5 @@ fn check_starts(program: &Path) -> Result<()> {
         return Ok(());
     }
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
-    Err(format!(
-        "{} does not start: {}",
-        program.display(),
-        text.lines().last().unwrap_or_default()
-    )
-    .into())
+    Err(format!("{} does not start: {}", program.display(), text.lines().last().unwrap_or_default()).into())
 }

@@ -19,9 +19,6 @@ pub(crate) fn run(options: &[&str]) -> Result<bool> {
     };
     let mut command = Command::new(python);
     command.arg(repository().join("tests/cluster/run.py")).args(options);
-    command
-        .envs(binaries)
-        .envs(shipped_binaries)
-        .env("PYTHONDONTWRITEBYTECODE", "1");
+    command.envs(binaries).envs(shipped_binaries).env("PYTHONDONTWRITEBYTECODE", "1");
     Ok(command.status()?.success())
 }

@@ -48,11 +48,7 @@ mod tests {
 
     #[test]
     fn workflow_and_manual_use_the_release_compiler() {
-        for file in [
-            ".github/workflows/ci.yml",
-            ".github/workflows/release.yml",
-            "docs/start/install.md",
-        ] {
+        for file in [".github/workflows/ci.yml", ".github/workflows/release.yml", "docs/start/install.md"] {
             let text = std::fs::read_to_string(repository().join(file)).unwrap();
             assert!(text.contains(&format!("install {RELEASE_VERSION}")), "{file}");
         }

@@ -22,11 +22,7 @@ pub(crate) fn may_install() -> bool {
 /// Installs packages with `apt-get` if that is allowed, and otherwise fails with instructions.
 pub(crate) fn install(packages: &[&str]) -> Result<()> {
     if !may_install() {
-        return Err(format!(
-            "run `sudo apt install {}`, or set {MAY_INSTALL}=1 as root",
-            packages.join(" ")
-        )
-        .into());
+        return Err(format!("run `sudo apt install {}`, or set {MAY_INSTALL}=1 as root", packages.join(" ")).into());
     }
     // apt-get fails if another thread or task holds the package database.
     let turn = std::fs::File::create(target().join("apt.lock"))?;
@@ -34,12 +30,7 @@ pub(crate) fn install(packages: &[&str]) -> Result<()> {
     println!("installing {}", packages.join(", "));
     succeed(apt().args(["update"]))?;
     let options = ["install", "--yes", "--no-install-recommends"];
-    succeed(
-        apt()
-            .env("DEBIAN_FRONTEND", "noninteractive")
-            .args(options)
-            .args(packages),
-    )
+    succeed(apt().env("DEBIAN_FRONTEND", "noninteractive").args(options).args(packages))
 }
 
 /// Returns the path of `file` from a Debian package, where `file` is relative to the root directory. The environment
@@ -54,10 +45,7 @@ pub(crate) fn provide(variable: &str, package: &str, file: &str) -> Result<PathB
     if !places.iter().any(|place| place.exists()) {
         unpack(package, &directory)?;
     }
-    places
-        .into_iter()
-        .find(|place| place.exists())
-        .ok_or_else(|| format!("the package has no {file}").into())
+    places.into_iter().find(|place| place.exists()).ok_or_else(|| format!("the package has no {file}").into())
 }
 
 /// Unpacks a package and any dependencies missing from the system into `directory`. Does not require root.
@@ -68,11 +56,7 @@ pub(crate) fn unpack(package: &str, directory: &Path) -> Result<()> {
     let mut has_lists = HAS_LISTS.lock().unwrap_or_else(PoisonError::into_inner);
     let state = target().join("apt");
     let archives = directory.join("archives");
-    for needed in [
-        state.join("lists/partial"),
-        state.join("cache"),
-        archives.join("partial"),
-    ] {
+    for needed in [state.join("lists/partial"), state.join("cache"), archives.join("partial")] {
         std::fs::create_dir_all(needed)?;
     }
     let place = |name: &str, path: &Path| format!("{name}={}", path.display());
@@ -91,13 +75,7 @@ pub(crate) fn unpack(package: &str, directory: &Path) -> Result<()> {
         succeed(apt().args(&options).arg("update"))?;
         *has_lists = true;
     }
-    let download = [
-        "install",
-        "--download-only",
-        "--yes",
-        "--no-install-recommends",
-        package,
-    ];
+    let download = ["install", "--download-only", "--yes", "--no-install-recommends", package];
     succeed(apt().args(&options).args(download))?;
     drop(has_lists);
     let files = std::fs::read_dir(&archives)?.filter_map(|entry| Some(entry.ok()?.path()));

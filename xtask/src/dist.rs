@@ -184,11 +184,7 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         words => Options::parse(words).ok_or(crate::USAGE)?,
     };
     if matches!(options.selection, Selection::Guests(_) | Selection::Kubernetes) && std::env::consts::ARCH != "x86_64" {
-        return Err(format!(
-            "these images are built on x86_64 only, not on {}",
-            std::env::consts::ARCH
-        )
-        .into());
+        return Err(format!("these images are built on x86_64 only, not on {}", std::env::consts::ARCH).into());
     }
     let default_lock = || repository().join(guest::DEFAULT_JOB_LOCK);
     let lock = options.requirements.clone().unwrap_or_else(default_lock);
@@ -201,11 +197,7 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         JOB_RUNNER.program_packages(&system::System::Installed)?;
     }
     baseline::warn_if_old()?;
-    if options.check {
-        check_reproducible(&options, &lock, is_strict)
-    } else {
-        package_once(options, &lock, is_strict)
-    }
+    if options.check { check_reproducible(&options, &lock, is_strict) } else { package_once(options, &lock, is_strict) }
 }
 
 fn package_once(options: Options, lock: &Path, is_strict: bool) -> Result<bool> {
@@ -338,9 +330,7 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
     packages.push(debian);
     packages.extend(files);
     packages.extend(measured);
-    packages.extend(packages::build(directory, &release.version, |why| {
-        release.deviate(why)
-    })?);
+    packages.extend(packages::build(directory, &release.version, |why| release.deviate(why))?);
     Ok(packages)
 }
 
@@ -375,10 +365,7 @@ fn measure(binary: &Path, images: &[Image], files: &[PathBuf], nodes: &str, rele
         measured.push(format!("{}:{about}", Json::from(image.name)));
     }
     let version = Json::from(release.version.as_str());
-    Ok(format!(
-        "{{\"version\":{version},\"nodes\":{nodes},\"images\":{{{}}}}}\n",
-        measured.join(",")
-    ))
+    Ok(format!("{{\"version\":{version},\"nodes\":{nodes},\"images\":{{{}}}}}\n", measured.join(",")))
 }
 
 fn digest(file: &Path) -> Result<String> {
@@ -414,16 +401,7 @@ impl Release {
 
     fn from_last_commit() -> Result<Self> {
         let commit = git(&["rev-parse", "HEAD"])?;
-        let show = |format| {
-            git(&[
-                "log",
-                "-1",
-                "--abbrev=9",
-                "--date=format-local:%Y%m%d%H%M",
-                format,
-                &commit,
-            ])
-        };
+        let show = |format| git(&["log", "-1", "--abbrev=9", "--date=format-local:%Y%m%d%H%M", format, &commit]);
         Ok(Self {
             version: format!("{}+{}", env!("CARGO_PKG_VERSION"), show("--format=%cd.%h")?),
             architecture: architecture(std::env::consts::ARCH)?,
@@ -479,12 +457,7 @@ fn architecture(name: &str) -> Result<&'static str> {
 }
 
 fn git(words: &[&str]) -> Result<String> {
-    command_output(
-        Command::new("git")
-            .current_dir(repository())
-            .args(words)
-            .env("TZ", "UTC"),
-    )
+    command_output(Command::new("git").current_dir(repository()).args(words).env("TZ", "UTC"))
 }
 
 /// Sets a file's permissions explicitly, so that they do not depend on the umask.
@@ -502,10 +475,7 @@ mod tests {
         std::fs::write(&file, "abc").unwrap();
         let found = digest(&file).unwrap();
         std::fs::remove_file(&file).unwrap();
-        assert_eq!(
-            found,
-            "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
-        );
+        assert_eq!(found, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
         assert!(digest(Path::new("/nowhere/at/all")).is_err());
     }
 
@@ -513,19 +483,10 @@ mod tests {
     fn selection_builds_only_the_binaries_in_the_images() {
         let binaries = |words: &[&str]| Options::parse(words).unwrap().selection.binaries();
         assert_eq!(binaries(&["--check", "--only", "guests"]), Binary::ATTESTED);
-        assert_eq!(
-            binaries(&["--only", "node-guest", "--to", "out"]),
-            [Binary::Node, Binary::Init]
-        );
-        assert_eq!(
-            binaries(&["--only", "jobs-guest", "--requirements", "lock.txt"]),
-            [Binary::Sidecar, Binary::Init]
-        );
+        assert_eq!(binaries(&["--only", "node-guest", "--to", "out"]), [Binary::Node, Binary::Init]);
+        assert_eq!(binaries(&["--only", "jobs-guest", "--requirements", "lock.txt"]), [Binary::Sidecar, Binary::Init]);
         assert_eq!(binaries(&["--only", "kubernetes"]), [Binary::Node, Binary::Sidecar]);
-        assert_eq!(
-            binaries(&["--only", "wheel", "--check", "--against", "sums"]),
-            [Binary::Full]
-        );
+        assert_eq!(binaries(&["--only", "wheel", "--check", "--against", "sums"]), [Binary::Full]);
         assert_eq!(binaries(&[]), Binary::ALL);
         for invalid in [
             "--only",
@@ -539,11 +500,7 @@ mod tests {
             "--check --binary cgs",
             "--check --to out",
         ] {
-            assert_eq!(
-                Options::parse(&invalid.split(' ').collect::<Vec<_>>()),
-                None,
-                "{invalid}"
-            );
+            assert_eq!(Options::parse(&invalid.split(' ').collect::<Vec<_>>()), None, "{invalid}");
         }
     }
 
@@ -574,14 +531,8 @@ mod tests {
 
     #[test]
     fn package_names_include_version_and_architecture() {
-        let release = Release {
-            architecture: "arm64",
-            ..sample_release()
-        };
-        assert_eq!(
-            release.file("cgs", ".oci.tar"),
-            "cgs-0.1.0+202601020304.abcdef012-arm64.oci.tar"
-        );
+        let release = Release { architecture: "arm64", ..sample_release() };
+        assert_eq!(release.file("cgs", ".oci.tar"), "cgs-0.1.0+202601020304.abcdef012-arm64.oci.tar");
         assert_eq!(release.file("cgs-node", ""), "node-0.1.0+202601020304.abcdef012-arm64");
         assert_eq!(release.debian_file(), "cgs_0.1.0+202601020304.abcdef012_arm64.deb");
         assert!(architecture("riscv64").is_err());

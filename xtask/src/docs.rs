@@ -23,9 +23,7 @@ pub(crate) fn run() -> Result<bool> {
         return Ok(false);
     }
     for (page, file) in PAGES {
-        let output = Command::new(test_build::program("cgs"))
-            .args(["reference", page])
-            .output()?;
+        let output = Command::new(test_build::program("cgs")).args(["reference", page]).output()?;
         if !output.status.success() {
             eprintln!("{}", String::from_utf8_lossy(&output.stderr));
             return Ok(false);
@@ -61,11 +59,7 @@ fn take_screenshots() -> Result<bool> {
         }
     };
     let mut command = Command::new(python::environment()?);
-    command
-        .arg(repository().join("tests/browser/pictures.py"))
-        .arg(repository().join(PICTURES));
-    command
-        .env("CGS_BIN", test_build::program("cgs"))
-        .env(chromium::VARIABLE, browser);
+    command.arg(repository().join("tests/browser/pictures.py")).arg(repository().join(PICTURES));
+    command.env("CGS_BIN", test_build::program("cgs")).env(chromium::VARIABLE, browser);
     Ok(command.env("PYTHONDONTWRITEBYTECODE", "1").status()?.success())
 }

@@ -10,12 +10,7 @@ pub(crate) enum Topic {
 }
 
 /// These files select and install what every topic runs.
-const COMMON_PATHS: &[&str] = &[
-    "xtask/src/gate.rs",
-    "xtask/src/pytest",
-    "xtask/src/python.rs",
-    "xtask/src/tools.rs",
-];
+const COMMON_PATHS: &[&str] = &["xtask/src/gate.rs", "xtask/src/pytest", "xtask/src/python.rs", "xtask/src/tools.rs"];
 
 const JOB_PATHS: &[&str] = &[
     "apps/cli/src/commands/dev",
@@ -31,12 +26,7 @@ const JOB_PATHS: &[&str] = &[
 ];
 
 impl Topic {
-    const ALL: [Self; 4] = [
-        Self::Spark,
-        Self::MachineLearning,
-        Self::JavaScriptRuntimes,
-        Self::Accessibility,
-    ];
+    const ALL: [Self; 4] = [Self::Spark, Self::MachineLearning, Self::JavaScriptRuntimes, Self::Accessibility];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -53,12 +43,7 @@ impl Topic {
             Self::Spark => &[JOB_PATHS, &["apps/tabular/", "crates/sidecar/"]],
             Self::MachineLearning => &[JOB_PATHS],
             Self::JavaScriptRuntimes => &[&["packages/build_packages.py", "packages/typescript/", "tests/packages/"]],
-            Self::Accessibility => &[&[
-                "apps/web-desk/",
-                "apps/web-ui/",
-                "tests/browser/",
-                "xtask/src/chromium.rs",
-            ]],
+            Self::Accessibility => &[&["apps/web-desk/", "apps/web-ui/", "tests/browser/", "xtask/src/chromium.rs"]],
         };
         [COMMON_PATHS, &own.concat()].concat()
     }
@@ -67,10 +52,7 @@ impl Topic {
 /// Returns the topics that none of the changed files affects.
 pub(crate) fn unaffected(files: &[String]) -> Vec<Topic> {
     let has_changed = |prefix| files.iter().any(|file| file.starts_with(prefix));
-    Topic::ALL
-        .into_iter()
-        .filter(|topic| !topic.paths().into_iter().any(has_changed))
-        .collect()
+    Topic::ALL.into_iter().filter(|topic| !topic.paths().into_iter().any(has_changed)).collect()
 }
 
 #[cfg(test)]
@@ -82,10 +64,7 @@ mod tests {
     fn d130_topic_is_deferred_only_while_its_files_are_unchanged() {
         let after = |file: &str| unaffected(&["README.md".to_owned(), file.to_owned()]);
         assert_eq!(after("crates/ledger/src/lib.rs"), Topic::ALL);
-        assert_eq!(
-            after("packages/jobs/requirements.txt"),
-            [Topic::JavaScriptRuntimes, Topic::Accessibility]
-        );
+        assert_eq!(after("packages/jobs/requirements.txt"), [Topic::JavaScriptRuntimes, Topic::Accessibility]);
         assert!(!after("apps/web-ui/templates/base.html").contains(&Topic::Accessibility));
         assert!(!after("packages/typescript/src/index.ts").contains(&Topic::JavaScriptRuntimes));
         assert_eq!(after("xtask/src/tools.rs"), []);

@@ -21,10 +21,8 @@ const FILES: [(&str, &str); 3] = [
     ("deploy/systemd/cgs-desk.service", "root/cgs-desk.service"),
 ];
 /// The programs required on the host, and the Debian packages that provide them.
-const TOOLS: [(&str, &str); 2] = [
-    ("/usr/sbin/debootstrap", "debootstrap"),
-    ("/usr/bin/systemd-nspawn", "systemd-container"),
-];
+const TOOLS: [(&str, &str); 2] =
+    [("/usr/sbin/debootstrap", "debootstrap"), ("/usr/bin/systemd-nspawn", "systemd-container")];
 /// A systemd unit that runs the test script after boot, and shuts down the container with the script's exit code.
 const UNIT: &str = "\
 [Service]
@@ -53,21 +51,11 @@ pub(crate) fn run() -> Result<bool> {
     let units = system.join("etc/systemd/system");
     fs::write(units.join("install-test.service"), UNIT)?;
     fs::create_dir_all(units.join("multi-user.target.wants"))?;
-    symlink(
-        "../install-test.service",
-        units.join("multi-user.target.wants/install-test.service"),
-    )?;
+    symlink("../install-test.service", units.join("multi-user.target.wants/install-test.service"))?;
     println!("booting {SUITE} with {}", package.display());
     // Run the container without a network, and without registering it with the host's service manager.
     let mut container = Command::new("systemd-nspawn");
-    container.args([
-        "--quiet",
-        "--register=no",
-        "--keep-unit",
-        "--private-network",
-        "--boot",
-        "--directory",
-    ]);
+    container.args(["--quiet", "--register=no", "--keep-unit", "--private-network", "--boot", "--directory"]);
     let boot = container.arg(&system).stdin(Stdio::null()).output()?;
     match fs::read_to_string(system.join("root/log")) {
         Ok(log) => print!("{log}"),
@@ -79,13 +67,8 @@ pub(crate) fn run() -> Result<bool> {
 
 /// Returns the path of the only `.deb` file in a directory.
 fn package(directory: &Path) -> Result<PathBuf> {
-    let files = fs::read_dir(directory)
-        .into_iter()
-        .flatten()
-        .filter_map(|entry| Some(entry.ok()?.path()));
-    let packages: Vec<PathBuf> = files
-        .filter(|path| path.extension().is_some_and(|end| end == "deb"))
-        .collect();
+    let files = fs::read_dir(directory).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
+    let packages: Vec<PathBuf> = files.filter(|path| path.extension().is_some_and(|end| end == "deb")).collect();
     match packages.as_slice() {
         [package] => Ok(package.clone()),
         _ => Err(format!("{} has no package: run `cargo xtask dist` first", directory.display()).into()),
@@ -101,19 +84,11 @@ fn fresh_system(directory: &Path) -> Result<PathBuf> {
         remove_directory(&partial)?;
         fs::create_dir_all(&partial)?;
         println!("installing {SUITE} in {}", installed.display());
-        succeed(
-            Command::new("debootstrap")
-                .args(["--variant=minbase", PACKAGES, SUITE])
-                .arg(&partial),
-        )?;
+        succeed(Command::new("debootstrap").args(["--variant=minbase", PACKAGES, SUITE]).arg(&partial))?;
         fs::rename(&partial, &installed)?;
     }
     remove_directory(&system)?;
-    succeed(
-        Command::new("cp")
-            .args(["--archive", "--reflink=auto"])
-            .args([&installed, &system]),
-    )?;
+    succeed(Command::new("cp").args(["--archive", "--reflink=auto"]).args([&installed, &system]))?;
     Ok(system)
 }
 
@@ -124,10 +99,5 @@ fn succeed(command: &mut Command) -> Result<()> {
         return Ok(());
     }
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    Err(format!(
-        "{} ended with {}:\n{text}",
-        command.get_program().display(),
-        output.status
-    )
-    .into())
+    Err(format!("{} ended with {}:\n{text}", command.get_program().display(), output.status).into())
 }

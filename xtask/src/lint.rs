@@ -80,11 +80,7 @@ fn check_rust_format(report: &mut Report) -> Result<()> {
 
 fn check_project_rules(report: &mut Report) -> Result<()> {
     report.complaints("tidy: the project's own rules", RERUN_COMMAND, tidy::complaints)?;
-    report.complaints(
-        "dependencies of the attested binaries",
-        RERUN_COMMAND,
-        binaries::complaints,
-    )
+    report.complaints("dependencies of the attested binaries", RERUN_COMMAND, binaries::complaints)
 }
 
 fn with_python(report: &mut Report, tool: &str, check: fn(&mut Report, &Path) -> Result<()>) -> Result<()> {
@@ -112,15 +108,7 @@ fn compilers(report: &mut Report) -> Result<()> {
     let mut doc = cargo();
     // Include the examples, as clippy does, so that Cargo selects the same features and reuses the checked
     // dependencies.
-    doc.args([
-        "doc",
-        "--workspace",
-        "--no-deps",
-        "--document-private-items",
-        "--lib",
-        "--bins",
-        "--examples",
-    ]);
+    doc.args(["doc", "--workspace", "--no-deps", "--document-private-items", "--lib", "--bins", "--examples"]);
     doc.env("RUSTDOCFLAGS", RUSTDOC_FLAGS);
     report.check("rustdoc", RERUN_COMMAND, &mut doc)
 }
@@ -200,13 +188,7 @@ fn check_java(report: &mut Report) -> Result<()> {
     };
     let mut javac = Command::new(tools::JAVA.path);
     // The `path` and `classfile` warnings are about Spark's jars.
-    javac.args([
-        "--release",
-        "17",
-        "-proc:none",
-        "-Werror",
-        "-Xlint:all,-path,-classfile",
-    ]);
+    javac.args(["--release", "17", "-proc:none", "-Werror", "-Xlint:all,-path,-classfile"]);
     javac.arg("-classpath").arg(jars.join("*"));
     javac.arg("-d").arg(target().join("java-lint"));
     for entry in std::fs::read_dir(repository().join("packages/jobs/src/cgs_jobs/java"))? {
@@ -221,11 +203,7 @@ fn check_java(report: &mut Report) -> Result<()> {
 /// Runs actionlint on the GitHub workflows.
 fn check_workflows(report: &mut Report) -> Result<()> {
     match tools::actionlint() {
-        Ok(program) => report.check(
-            "actionlint",
-            RERUN_COMMAND,
-            Command::new(program).current_dir(repository()),
-        ),
+        Ok(program) => report.check("actionlint", RERUN_COMMAND, Command::new(program).current_dir(repository())),
         Err(why) => {
             report.missing_tool("actionlint", &why.to_string(), RERUN_COMMAND);
             report.skip("actionlint", "needs micromamba");
@@ -237,9 +215,7 @@ fn check_workflows(report: &mut Report) -> Result<()> {
 /// Validates the manifests in `deploy/kubernetes` against the Kubernetes schemas.
 fn check_manifests(report: &mut Report, python: &Path) -> Result<()> {
     let mut command = Command::new(python.with_file_name("kubernetes-validate"));
-    command
-        .current_dir(repository().join("deploy/kubernetes"))
-        .args(["--strict", "--quiet", "--no-warn"]);
+    command.current_dir(repository().join("deploy/kubernetes")).args(["--strict", "--quiet", "--no-warn"]);
     for folder in [
         "service",
         "further-node",

@@ -32,11 +32,7 @@ impl Outcome {
     pub(crate) fn from_command(command: &mut Command, mut show: impl FnMut(&str)) -> io::Result<Self> {
         let started = Instant::now();
         let (output, input) = io::pipe()?;
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(input.try_clone()?)
-            .stderr(input)
-            .spawn();
+        let child = command.stdin(Stdio::null()).stdout(input.try_clone()?).stderr(input).spawn();
         // Replace the command's handles to close its write ends of the pipe. The reader only sees EOF once all write
         // ends are closed.
         command.stdout(Stdio::null()).stderr(Stdio::null());
@@ -48,9 +44,7 @@ impl Outcome {
                 show(&line);
             }
             if let Some((name, reason)) = parse_ignored(&line) {
-                outcome
-                    .ignored
-                    .push((name.to_owned(), reason.unwrap_or("no reason given").to_owned()));
+                outcome.ignored.push((name.to_owned(), reason.unwrap_or("no reason given").to_owned()));
             } else if let Some((passed, failed)) = parse_counts(&line) {
                 outcome.passed += passed;
                 outcome.failed += failed;
@@ -59,12 +53,7 @@ impl Outcome {
                 let cpu_time = cpu_time::so_far(&child).saturating_sub(outcome.cpu_time);
                 outcome.took += took;
                 outcome.cpu_time += cpu_time;
-                outcome.tests.push(TimedTest {
-                    name: name.to_owned(),
-                    took,
-                    cpu_time,
-                    has_failed,
-                });
+                outcome.tests.push(TimedTest { name: name.to_owned(), took, cpu_time, has_failed });
             }
         }
         let (status, cpu_time) = cpu_time::wait(&mut child)?;
@@ -106,21 +95,13 @@ fn parse_result(line: &str) -> Option<(&str, bool)> {
 /// Returns the numbers of passed and failed tests in the last line of libtest or pytest. A test that pytest skips counts
 /// as failed, because only declared prerequisites may keep a test from running.
 fn parse_counts(line: &str) -> Option<(u64, u64)> {
-    let counts = line
-        .strip_prefix("test result: ")
-        .or_else(|| line.strip_prefix('=')?.strip_suffix('='))?;
+    let counts = line.strip_prefix("test result: ").or_else(|| line.strip_prefix('=')?.strip_suffix('='))?;
     let words: Vec<&str> = counts.split([' ', ';', ',']).collect();
     let total = |units: &[&str]| {
         let pairs = words.iter().zip(words.iter().skip(1));
-        pairs
-            .filter(|(_, unit)| units.contains(unit))
-            .filter_map(|(number, _)| number.parse::<u64>().ok())
-            .sum()
+        pairs.filter(|(_, unit)| units.contains(unit)).filter_map(|(number, _)| number.parse::<u64>().ok()).sum()
     };
-    Some((
-        total(&["passed"]),
-        total(&["failed", "error", "errors", "skipped", "xfailed"]),
-    ))
+    Some((total(&["passed"]), total(&["failed", "error", "errors", "skipped", "xfailed"])))
 }
 
 #[cfg(test)]
@@ -141,10 +122,7 @@ mod tests {
     #[test]
     fn results_of_libtest_and_pytest_are_recognised() {
         assert_eq!(parse_result("test a::b ... FAILED"), Some(("a::b", true)));
-        assert_eq!(
-            parse_result("a.py::test_b[later node] PASSED  [ 50%]"),
-            Some(("a.py::test_b[later node]", false))
-        );
+        assert_eq!(parse_result("a.py::test_b[later node] PASSED  [ 50%]"), Some(("a.py::test_b[later node]", false)));
         assert_eq!(parse_result("a.py::test_b ERROR"), Some(("a.py::test_b", true)));
         assert_eq!(parse_result("FAILED a.py::test_b - an ERROR"), None);
     }

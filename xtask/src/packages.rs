@@ -36,26 +36,10 @@ const MYPY_TARGETS: [(&str, &[&str], &str); 13] = [
     ("packages/python", &["src"], ""),
     // Ignore missing imports, because the dependencies of the query engine and the examples are not installed in this
     // environment.
-    (
-        "packages/answers",
-        &["--ignore-missing-imports", "src", "tests"],
-        "packages/python/src",
-    ),
-    (
-        "packages/sql",
-        &["--ignore-missing-imports", "src", "tests"],
-        "packages/answers/src",
-    ),
-    (
-        "packages/jobs",
-        &["--ignore-missing-imports", "src"],
-        "packages/python/src",
-    ),
-    (
-        "examples/jobs",
-        &["--ignore-missing-imports", "--exclude", "training/", "."],
-        "",
-    ),
+    ("packages/answers", &["--ignore-missing-imports", "src", "tests"], "packages/python/src"),
+    ("packages/sql", &["--ignore-missing-imports", "src", "tests"], "packages/answers/src"),
+    ("packages/jobs", &["--ignore-missing-imports", "src"], "packages/python/src"),
+    ("examples/jobs", &["--ignore-missing-imports", "--exclude", "training/", "."], ""),
     // This example is checked separately, because `regression` also has a module called `train`.
     ("examples/jobs/training", &["--ignore-missing-imports", "."], ""),
     ("tests/workloads", &["--ignore-missing-imports", "."], ""),
@@ -75,17 +59,9 @@ const MYPY_TARGETS: [(&str, &[&str], &str); 13] = [
     ),
     ("packages", &["build_packages.py", "reference.py"], ""),
     ("tests/packages", &["."], "packages"),
-    (
-        "examples/joined-data",
-        &["--ignore-missing-imports", "."],
-        "packages/python/src",
-    ),
+    ("examples/joined-data", &["--ignore-missing-imports", "."], "packages/python/src"),
     ("examples/owner-keys", &["."], "packages/python/src"),
-    (
-        "examples/approved-analyses",
-        &["--ignore-missing-imports", "."],
-        "packages/python/src",
-    ),
+    ("examples/approved-analyses", &["--ignore-missing-imports", "."], "packages/python/src"),
 ];
 
 /// Returns the packages' version in a release. They keep the libraries' version number, so that their dependants'
@@ -118,11 +94,7 @@ pub(crate) fn build(directory: &Path, release: &str, skip: impl FnOnce(&str) -> 
 
 /// Checks the packages' API reference page, and the types of the Python packages, the examples and their tests.
 pub(crate) fn check(report: &mut Report, python: &Path) -> Result<()> {
-    report.check(
-        "the page of the packages' methods",
-        "cargo xtask docs",
-        reference().arg("--check"),
-    )?;
+    report.check("the page of the packages' methods", "cargo xtask docs", reference().arg("--check"))?;
     for (folder, arguments, imported) in MYPY_TARGETS {
         let mut command = crate::python::tool(python, &repository().join(folder), &["mypy", "--strict"]);
         command.args(arguments);
@@ -145,9 +117,7 @@ fn run(directory: &Path, version: &str) -> Result<Output> {
     let mut command = Command::new("python3");
     command.current_dir(repository()).arg(BUILD_SCRIPT);
     command.arg("--to").arg(directory).args(["--version", version]);
-    command
-        .output()
-        .map_err(|why| format!("python3 {BUILD_SCRIPT}: {why}").into())
+    command.output().map_err(|why| format!("python3 {BUILD_SCRIPT}: {why}").into())
 }
 
 #[cfg(test)]

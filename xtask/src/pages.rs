@@ -180,10 +180,7 @@ fn unknown_word<'a>(line: &'a str, commands: &Commands<'_>) -> Option<&'a str> {
                 command = longer;
                 continue;
             }
-            let is_below = |name: &str| {
-                name.strip_prefix(command.as_str())
-                    .is_some_and(|rest| rest.starts_with(' '))
-            };
+            let is_below = |name: &str| name.strip_prefix(command.as_str()).is_some_and(|rest| rest.starts_with(' '));
             let is_word = word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
             if is_word && !HIDDEN_COMMANDS.contains(&word) && commands.keys().any(|name| is_below(name)) {
                 return Some(word);
@@ -205,12 +202,9 @@ fn check_variables(files: &BTreeMap<String, String>, found: &mut Vec<String>) {
         "crates/cgs-sidecar/src/",
         "service/cgs-node/src/",
     ];
-    let sources = files
-        .iter()
-        .filter(|(name, _)| commands.iter().any(|directory| name.starts_with(directory)));
-    let variables: BTreeSet<&str> = sources
-        .flat_map(|(_, text)| text.split("env = ").skip(1).filter_map(variable_name))
-        .collect();
+    let sources = files.iter().filter(|(name, _)| commands.iter().any(|directory| name.starts_with(directory)));
+    let variables: BTreeSet<&str> =
+        sources.flat_map(|(_, text)| text.split("env = ").skip(1).filter_map(variable_name)).collect();
     for variable in variables {
         if !page.contains(&format!("`{variable}`")) {
             found.push(format!("{SETTINGS_PAGE}: {variable} is missing"));
@@ -267,16 +261,10 @@ fn check_command_blocks(page: &str, text: &str, found: &mut Vec<String>) {
     for (number, line) in text.lines().enumerate() {
         let info = line.trim_start().strip_prefix("```");
         if !is_block && info == Some("sh") {
-            found.push(format!(
-                "{page}:{}: who types this block? (tests/README.md)",
-                number + 1
-            ));
+            found.push(format!("{page}:{}: who types this block? (tests/README.md)", number + 1));
         }
         if !is_block && info.is_none() && line.starts_with("    ") && line.trim_start().starts_with("cgs ") {
-            found.push(format!(
-                "{page}:{}: a command that no test types: put it in a block",
-                number + 1
-            ));
+            found.push(format!("{page}:{}: a command that no test types: put it in a block", number + 1));
         }
         is_block ^= info.is_some();
     }
@@ -294,9 +282,7 @@ fn check_decisions(page: &str, tests: &BTreeSet<String>, found: &mut Vec<String>
         let state = line.trim_end_matches(" |").rsplit("| ").next().unwrap_or_default();
         let prefix = format!("d{number:02}_");
         if !state.starts_with("no") && !tests.iter().any(|name| name.starts_with(&prefix)) {
-            found.push(format!(
-                "{DECISIONS_PAGE}: D{number} is built, but no test is called {prefix}…"
-            ));
+            found.push(format!("{DECISIONS_PAGE}: D{number} is built, but no test is called {prefix}…"));
         }
     }
 }
@@ -309,20 +295,12 @@ fn check_links(page: &str, text: &str, files: &BTreeMap<String, String>, found: 
             continue;
         }
         let (path, heading) = link.split_once('#').unwrap_or((link, ""));
-        let target = if path.is_empty() {
-            page.to_owned()
-        } else {
-            resolve(page, path)
-        };
+        let target = if path.is_empty() { page.to_owned() } else { resolve(page, path) };
         if guides::is_in_book(page) && !guides::is_in_book(&target) {
             found.push(format!("{page}: {link}: not in the book: give the path in code font"));
             continue;
         }
-        let is_folder = || {
-            files
-                .keys()
-                .any(|name| name.starts_with(&format!("{}/", target.trim_end_matches('/'))))
-        };
+        let is_folder = || files.keys().any(|name| name.starts_with(&format!("{}/", target.trim_end_matches('/'))));
         match files.get(&target) {
             Some(text) if heading.is_empty() || anchors(text).any(|anchor| anchor == heading) => {}
             Some(_) => found.push(format!("{page}: {link}: no such heading")),
@@ -350,13 +328,7 @@ pub(crate) fn resolve(page: &str, path: &str) -> String {
 fn anchors(text: &str) -> impl Iterator<Item = String> {
     text.lines().filter(|line| line.starts_with('#')).map(|line| {
         let kept = |letter: &char| letter.is_alphanumeric() || " -_".contains(*letter);
-        line.trim_start_matches('#')
-            .trim()
-            .to_lowercase()
-            .chars()
-            .filter(kept)
-            .collect::<String>()
-            .replace(' ', "-")
+        line.trim_start_matches('#').trim().to_lowercase().chars().filter(kept).collect::<String>().replace(' ', "-")
     })
 }
 
@@ -365,14 +337,9 @@ fn check_reference_names(reference: &Reference, files: &BTreeMap<String, String>
     let Reference { page, sources, is_name } = reference;
     let is_test = |name: &str| name.ends_with("tests.rs") || name.contains("/tests/") || name.ends_with("testing.rs");
     let is_source = |name: &str| sources.iter().any(|source| name.starts_with(source)) && !is_test(name);
-    let code = files
-        .iter()
-        .filter(|(name, _)| is_source(name))
-        .flat_map(|(_, text)| words_of_code(text));
+    let code = files.iter().filter(|(name, _)| is_source(name)).flat_map(|(_, text)| words_of_code(text));
     let text = files.get(*page).map_or("", String::as_str);
-    let words: BTreeSet<&str> = text
-        .split(|letter: char| !letter.is_alphanumeric() && letter != '_')
-        .collect();
+    let words: BTreeSet<&str> = text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').collect();
     let is_on_page = |name: &str| words.contains(name) || words.contains(format!("{name}_total").as_str());
     for name in code.filter(|word| is_name(word)).collect::<BTreeSet<_>>() {
         if !is_on_page(name) {
@@ -406,19 +373,12 @@ fn words_of_code(text: &str) -> Vec<&str> {
             is_renamed |= code == "#[serde(skip)]";
             continue;
         }
-        words.extend(
-            code.split('"')
-                .skip(1)
-                .step_by(2)
-                .flat_map(|literal| literal.split('.')),
-        );
+        words.extend(code.split('"').skip(1).step_by(2).flat_map(|literal| literal.split('.')));
         if !line.starts_with(' ') {
             is_struct = derives_deserialize && line.contains("struct ");
             derives_deserialize = false;
         } else if is_struct && !is_renamed {
-            let field = code
-                .split_once(": ")
-                .map(|(field, _)| field.rsplit(' ').next().unwrap_or(field));
+            let field = code.split_once(": ").map(|(field, _)| field.rsplit(' ').next().unwrap_or(field));
             words.extend(field);
         }
         is_renamed = false;
@@ -431,22 +391,14 @@ mod tests {
     use super::*;
 
     fn files(texts: &[(&str, &str)]) -> BTreeMap<String, String> {
-        texts
-            .iter()
-            .map(|(name, text)| ((*name).to_owned(), (*text).to_owned()))
-            .collect()
+        texts.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect()
     }
 
     #[test]
     fn unknown_tests_are_reported() {
         let tests = BTreeSet::from(["there".to_owned()]);
         let mut found = Vec::new();
-        check_test_references(
-            "a.md",
-            "| `test:there` | `test:gone` | `test:NAME` |",
-            &tests,
-            &mut found,
-        );
+        check_test_references("a.md", "| `test:there` | `test:gone` | `test:NAME` |", &tests, &mut found);
         assert_eq!(found, ["a.md: there is no test gone"]);
     }
 
@@ -467,16 +419,9 @@ mod tests {
     #[test]
     fn manual_commands_must_be_in_blocks_with_actor() {
         let mut found = Vec::new();
-        check_command_blocks(
-            "a.md",
-            "```sh ada\n    cgs a\n```\n```sh\ncgs b\n```\n\n    cgs c\n",
-            &mut found,
-        );
+        check_command_blocks("a.md", "```sh ada\n    cgs a\n```\n```sh\ncgs b\n```\n\n    cgs c\n", &mut found);
         assert_eq!(found.len(), 2, "{found:#?}");
-        assert!(
-            found[0].starts_with("a.md:4: who") && found[1].starts_with("a.md:8: a command"),
-            "{found:#?}"
-        );
+        assert!(found[0].starts_with("a.md:4: who") && found[1].starts_with("a.md:8: a command"), "{found:#?}");
     }
 
     #[test]
@@ -520,33 +465,18 @@ mod tests {
 
     #[test]
     fn error_codes_are_recognised() {
-        let codes = [
-            "ContractEnded",
-            "CANotEnabled",
-            "Ended",
-            "MsLogin",
-            "contractEnded",
-            "Contract ended",
-        ];
+        let codes = ["ContractEnded", "CANotEnabled", "Ended", "MsLogin", "contractEnded", "Contract ended"];
         let found: Vec<&str> = codes.into_iter().filter(|word| is_error_code(word)).collect();
         assert_eq!(found, ["ContractEnded", "CANotEnabled"]);
     }
 
     #[test]
     fn implemented_decision_needs_test() {
-        let table = |state: &str| {
-            (1..=DECISIONS)
-                .map(|n| format!("| D{n} | a | {state} |\n"))
-                .collect::<String>()
-        };
+        let table = |state: &str| (1..=DECISIONS).map(|n| format!("| D{n} | a | {state} |\n")).collect::<String>();
         let mut found = Vec::new();
         check_decisions(&table("no"), &BTreeSet::new(), &mut found);
         assert!(found.is_empty());
-        check_decisions(
-            &table("yes, all of it"),
-            &BTreeSet::from(["d07_quorum".to_owned()]),
-            &mut found,
-        );
+        check_decisions(&table("yes, all of it"), &BTreeSet::from(["d07_quorum".to_owned()]), &mut found);
         assert_eq!(found.len(), DECISIONS - 1);
         found.clear();
         check_decisions("", &BTreeSet::new(), &mut found);
@@ -561,13 +491,7 @@ mod tests {
         check_links("docs/in/b.md", good, &files, &mut found);
         assert_eq!(found, [""; 0]);
         check_links("docs/in/b.md", "[](a.md) [](../a.md#three)", &files, &mut found);
-        assert_eq!(
-            found,
-            [
-                "docs/in/b.md: a.md: no such file",
-                "docs/in/b.md: ../a.md#three: no such heading"
-            ]
-        );
+        assert_eq!(found, ["docs/in/b.md: a.md: no such file", "docs/in/b.md: ../a.md#three: no such heading"]);
     }
 
     #[test]
@@ -598,14 +522,9 @@ mod tests {
 
     #[test]
     fn names_in_code_must_appear_on_reference_page() {
-        let sources = (
-            "service/node/src/run/metrics/a.rs",
-            "gauge(\"cgs_view\"); counter(\"cgs_errors\", \"cgs_new\")\n",
-        );
-        let files = files(&[
-            sources,
-            ("docs/reference/metrics.md", "| `cgs_view{a}` | `cgs_errors_total` |"),
-        ]);
+        let sources =
+            ("service/node/src/run/metrics/a.rs", "gauge(\"cgs_view\"); counter(\"cgs_errors\", \"cgs_new\")\n");
+        let files = files(&[sources, ("docs/reference/metrics.md", "| `cgs_view{a}` | `cgs_errors_total` |")]);
         let mut found = Vec::new();
         check_reference_names(&REFERENCES[1], &files, &mut found);
         assert_eq!(found, ["docs/reference/metrics.md: cgs_new is missing"]);

@@ -36,18 +36,12 @@ pub(crate) fn cargo() -> Command {
 /// Runs a command, and returns an error if it fails.
 pub(crate) fn succeed(command: &mut Command) -> Result<()> {
     let status = command.status().map_err(|why| format!("{command:?}: {why}"))?;
-    if status.success() {
-        Ok(())
-    } else {
-        Err(format!("{command:?} ended with {status}").into())
-    }
+    if status.success() { Ok(()) } else { Err(format!("{command:?} ended with {status}").into()) }
 }
 
 /// Returns a command's standard output, or an error with its standard error if it fails.
 pub(crate) fn command_output(command: &mut Command) -> Result<String> {
-    let output = command
-        .output()
-        .map_err(|why| format!("{}: {why}", command.get_program().display()))?;
+    let output = command.output().map_err(|why| format!("{}: {why}", command.get_program().display()))?;
     if !output.status.success() {
         let why = String::from_utf8_lossy(&output.stderr);
         return Err(format!("{command:?} ended with {}: {}", output.status, why.trim()).into());
@@ -58,9 +52,7 @@ pub(crate) fn command_output(command: &mut Command) -> Result<String> {
 /// Returns the path of a program on `PATH`.
 pub(crate) fn on_path(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path)
-        .map(|place| place.join(name))
-        .find(|program| program.is_file())
+    std::env::split_paths(&path).map(|place| place.join(name)).find(|program| program.is_file())
 }
 
 /// Removes a directory and its contents, if it exists.

@@ -36,38 +36,20 @@ struct HostFeature {
 }
 
 const HOST_FEATURES: [HostFeature; 8] = [
-    HostFeature {
-        name: "a working job sandbox",
-        is_present: job_sandbox::is_usable,
-    },
-    HostFeature {
-        name: "user namespaces",
-        is_present: can_create_namespaces,
-    },
+    HostFeature { name: "a working job sandbox", is_present: job_sandbox::is_usable },
+    HostFeature { name: "user namespaces", is_present: can_create_namespaces },
     HostFeature {
         name: "/dev/net/tun",
         is_present: || File::options().read(true).write(true).open("/dev/net/tun").is_ok(),
     },
-    HostFeature {
-        name: "/dev/fuse",
-        is_present: can_mount_fuse,
-    },
-    HostFeature {
-        name: "root",
-        is_present: debian::is_root,
-    },
-    HostFeature {
-        name: "a non-root user",
-        is_present: || !debian::is_root(),
-    },
+    HostFeature { name: "/dev/fuse", is_present: can_mount_fuse },
+    HostFeature { name: "root", is_present: debian::is_root },
+    HostFeature { name: "a non-root user", is_present: || !debian::is_root() },
     HostFeature {
         name: "two processors",
         is_present: || std::thread::available_parallelism().is_ok_and(|count| count.get() > 1),
     },
-    HostFeature {
-        name: "a world-readable target directory",
-        is_present: is_target_world_readable,
-    },
+    HostFeature { name: "a world-readable target directory", is_present: is_target_world_readable },
 ];
 
 /// Splits an `#[ignore]` reason into prerequisites. Returns `None` if the reason lists anything that cannot be detected.
@@ -96,11 +78,7 @@ impl Availability {
 
     /// Returns the reason why a test with these prerequisites must be skipped, if any is missing.
     pub(crate) fn reason_to_skip(&mut self, prerequisites: &[impl AsRef<str>]) -> Option<String> {
-        let missing: Vec<&str> = prerequisites
-            .iter()
-            .map(AsRef::as_ref)
-            .filter(|name| !self.has(name))
-            .collect();
+        let missing: Vec<&str> = prerequisites.iter().map(AsRef::as_ref).filter(|name| !self.has(name)).collect();
         (!missing.is_empty()).then(|| format!("needs {}", missing.join(", ")))
     }
 
@@ -149,10 +127,7 @@ mod tests {
 
     #[test]
     fn reasons_must_list_known_prerequisites() {
-        assert_eq!(
-            parse("needs age, root, $CGS_SAMPLES/age").unwrap(),
-            ["age", "root", "$CGS_SAMPLES/age"]
-        );
+        assert_eq!(parse("needs age, root, $CGS_SAMPLES/age").unwrap(), ["age", "root", "$CGS_SAMPLES/age"]);
         for reason in ["", "flaky", "needs ", "needs luck", "needs age and root"] {
             assert_eq!(parse(reason), None, "{reason}");
         }

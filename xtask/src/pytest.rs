@@ -60,12 +60,7 @@ pub(crate) const RUNS: &[Run] = &[
         name: "browser::web_ui_queries",
         needs: &["Chromium"],
         directory: "tests/browser",
-        files: Files::Only(&[
-            "test_answers.py",
-            "test_pilot.py",
-            "test_sample.py",
-            "test_workspace.py",
-        ]),
+        files: Files::Only(&["test_answers.py", "test_pilot.py", "test_sample.py", "test_workspace.py"]),
         ..DEFAULT
     },
     Run {
@@ -118,12 +113,7 @@ pub(crate) const RUNS: &[Run] = &[
         name: "packages::pilot",
         needs: &["Node.js", "bubblewrap", "a working job sandbox"],
         directory: "tests/packages",
-        files: Files::Only(&[
-            "test_pilot.py",
-            "test_decisions.py",
-            "test_member_guides.py",
-            "test_round_trips.py",
-        ]),
+        files: Files::Only(&["test_pilot.py", "test_decisions.py", "test_member_guides.py", "test_round_trips.py"]),
         ..DEFAULT
     },
     Run {
@@ -153,24 +143,13 @@ pub(crate) const RUNS: &[Run] = &[
         name: "packages::job_projects",
         needs: &["Node.js", "bubblewrap", "a working job sandbox"],
         directory: "tests/packages",
-        files: Files::Only(&[
-            "test_job_environments.py",
-            "test_job_projects.py",
-            "test_private_outputs.py",
-        ]),
+        files: Files::Only(&["test_job_environments.py", "test_job_projects.py", "test_private_outputs.py"]),
         markers: "not spark",
         ..DEFAULT
     },
     Run {
         name: "packages::hardware_check",
-        needs: &[
-            "Node.js",
-            "bubblewrap",
-            "a working job sandbox",
-            "user namespaces",
-            "/dev/fuse",
-            "mke2fs",
-        ],
+        needs: &["Node.js", "bubblewrap", "a working job sandbox", "user namespaces", "/dev/fuse", "mke2fs"],
         directory: "tests/hardware-check",
         files: Files::Only(&["test_kvm.py"]),
         ..DEFAULT
@@ -260,17 +239,8 @@ pub(crate) const RUNS: &[Run] = &[
         files: Files::Only(&["test_tutorial.py"]),
         ..DEFAULT
     },
-    Run {
-        name: "admin::alerts",
-        needs: &["Prometheus"],
-        directory: "tests/alarms",
-        ..DEFAULT
-    },
-    Run {
-        name: "nodes::cluster_checks",
-        directory: "tests/cluster",
-        ..DEFAULT
-    },
+    Run { name: "admin::alerts", needs: &["Prometheus"], directory: "tests/alarms", ..DEFAULT },
+    Run { name: "nodes::cluster_checks", directory: "tests/cluster", ..DEFAULT },
 ];
 
 impl Run {
@@ -288,9 +258,9 @@ impl Run {
         let directory = self.directory;
         match self.files {
             Files::Only(files) => command.args(files.iter().map(|file| format!("{directory}/{file}"))),
-            Files::Except(files) => command
-                .arg(directory)
-                .args(files.iter().map(|file| format!("--ignore={directory}/{file}"))),
+            Files::Except(files) => {
+                command.arg(directory).args(files.iter().map(|file| format!("--ignore={directory}/{file}")))
+            }
         };
         command
     }
@@ -340,11 +310,7 @@ mod tests {
         for file in ["packages", "tests"].iter().flat_map(|top| test_files(Path::new(top))) {
             let is_in_run = RUNS.iter().any(|run| has_file(run, &file));
             let is_in_seeds = SEEDS.iter().any(|path| file.starts_with(path));
-            assert!(
-                is_in_run != is_in_seeds,
-                "list {} in either RUNS or SEEDS",
-                file.display()
-            );
+            assert!(is_in_run != is_in_seeds, "list {} in either RUNS or SEEDS", file.display());
         }
     }
 
@@ -358,9 +324,7 @@ mod tests {
             for file in test_files(Path::new(run.directory)) {
                 let source = std::fs::read_to_string(repository().join(&file)).unwrap();
                 if has_file(run, &file) && source.contains(&format!("pytest.mark.{marker}")) {
-                    let is_run = RUNS
-                        .iter()
-                        .any(|other| other.markers.starts_with(marker) && has_file(other, &file));
+                    let is_run = RUNS.iter().any(|other| other.markers.starts_with(marker) && has_file(other, &file));
                     assert!(is_run, "no run selects {marker} in {}", file.display());
                 }
             }
@@ -372,10 +336,7 @@ mod tests {
         let names: BTreeSet<&str> = RUNS.iter().map(|run| run.name).collect();
         assert_eq!(names.len(), RUNS.len());
         for name in RUNS.iter().flat_map(|run| run.needs) {
-            assert!(
-                crate::prerequisites::parse(&format!("needs {name}")).is_some(),
-                "{name}"
-            );
+            assert!(crate::prerequisites::parse(&format!("needs {name}")).is_some(), "{name}");
         }
     }
 }

@@ -83,15 +83,9 @@ pub(crate) fn gpu_verifier(variable: &str) -> Result<PathBuf> {
 pub(crate) fn with_requirements(lists: &[PathBuf], name: &str) -> Result<PathBuf> {
     let directory = target().join(name);
     let python = directory.join("bin/python");
-    let requirements = lists
-        .iter()
-        .map(std::fs::read_to_string)
-        .collect::<std::io::Result<String>>()?;
-    let packages: Vec<_> = requirements
-        .lines()
-        .filter_map(|line| line.strip_suffix(" \\"))
-        .filter(|line| line.contains("=="))
-        .collect();
+    let requirements = lists.iter().map(std::fs::read_to_string).collect::<std::io::Result<String>>()?;
+    let packages: Vec<_> =
+        requirements.lines().filter_map(|line| line.strip_suffix(" \\")).filter(|line| line.contains("==")).collect();
     install_once(&directory, &packages.join("\n"), || {
         make_environment(&directory)?;
         for list in lists {
@@ -139,11 +133,7 @@ fn install_scitt_packages(python: &Path, folder: &Path) -> Result<()> {
 /// would install them while the others wait.
 pub(crate) fn prepare_package_tests(python: &Path) -> Result<()> {
     let mut command = Command::new(python);
-    succeed(
-        command
-            .arg(repository().join("tests/packages/tools.py"))
-            .envs(bytecode_cache()),
-    )
+    succeed(command.arg(repository().join("tests/packages/tools.py")).envs(bytecode_cache()))
 }
 
 /// Installs the job environment `spark` where cgs looks for it, and returns its Python interpreter.
@@ -170,20 +160,14 @@ pub(crate) fn data_directory() -> (&'static str, PathBuf) {
 /// Returns the environment variables that make Python keep compiled modules under `target/`. Packages are installed
 /// without bytecode, so every process would compile them again on a machine that sets `PYTHONDONTWRITEBYTECODE`.
 pub(crate) fn bytecode_cache() -> [(&'static str, PathBuf); 2] {
-    [
-        ("PYTHONDONTWRITEBYTECODE", PathBuf::new()),
-        ("PYTHONPYCACHEPREFIX", target().join("pycache")),
-    ]
+    [("PYTHONDONTWRITEBYTECODE", PathBuf::new()), ("PYTHONPYCACHEPREFIX", target().join("pycache"))]
 }
 
 /// Returns a command that runs a Python tool in `folder` without writing caches there.
 pub(crate) fn tool(python: &Path, folder: &Path, words: &[&str]) -> Command {
     let mut command = Command::new(python);
     command.current_dir(folder).arg("-m").args(words);
-    command
-        .env("RUFF_NO_CACHE", "true")
-        .env("MYPY_CACHE_DIR", target().join("mypy"))
-        .envs(bytecode_cache());
+    command.env("RUFF_NO_CACHE", "true").env("MYPY_CACHE_DIR", target().join("mypy")).envs(bytecode_cache());
     command
 }
 

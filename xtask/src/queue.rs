@@ -38,11 +38,7 @@ impl Default for Queue {
     fn default() -> Self {
         // Tests wait for processes and disks about half of the time. The upper limit bounds their use of memory.
         let processors = std::thread::available_parallelism().map_or(2, |count| count.get().min(8));
-        Self {
-            width: 2 * processors,
-            shows_output: false,
-            keeps_files: false,
-        }
+        Self { width: 2 * processors, shows_output: false, keeps_files: false }
     }
 }
 
@@ -97,25 +93,15 @@ impl Queue {
                 outcome.failed = 1;
             }
             if outcome.failed > 0 || self.keeps_files {
-                output.extend(
-                    files
-                        .used()
-                        .map(|path| format!("The test's files are in {}", path.display())),
-                );
+                output.extend(files.used().map(|path| format!("The test's files are in {}", path.display())));
             } else {
                 files.remove();
             }
             Ok(outcome)
         });
         let mut outcome = result.unwrap_or_else(|why| {
-            output.push(format!(
-                "Error: cannot run {}: {why}",
-                job.command.get_program().display()
-            ));
-            Outcome {
-                failed: 1,
-                ..Outcome::default()
-            }
+            output.push(format!("Error: cannot run {}: {why}", job.command.get_program().display()));
+            Outcome { failed: 1, ..Outcome::default() }
         });
         name_tests(&job.name, &mut outcome);
         (outcome, output)
@@ -151,12 +137,7 @@ mod tests {
     fn job(script: &str) -> Job {
         let mut command = Command::new("sh");
         command.args(["-ec", script]);
-        Job {
-            step: "unit",
-            name: "job".to_owned(),
-            command,
-            minimum: 1,
-        }
+        Job { step: "unit", name: "job".to_owned(), command, minimum: 1 }
     }
 
     #[test]
@@ -167,21 +148,14 @@ mod tests {
         for job in &mut jobs {
             job.command.current_dir(shared.variables()[0].1);
         }
-        let finished = Queue {
-            width: 2,
-            ..Queue::default()
-        }
-        .run(jobs);
+        let finished = Queue { width: 2, ..Queue::default() }.run(jobs);
         shared.remove();
         assert_eq!(finished.iter().map(|(_, outcome)| outcome.passed).sum::<u64>(), 9);
     }
 
     #[test]
     fn job_fails_unless_its_tests_run_and_it_exits_cleanly() {
-        let missing = Job {
-            command: Command::new("/no/such/program"),
-            ..job("")
-        };
+        let missing = Job { command: Command::new("/no/such/program"), ..job("") };
         for mut job in [job("true"), job(&format!("{PASS}; exit 1")), missing] {
             let (outcome, _) = Queue::default().run_one(&mut job);
             assert_eq!(outcome.failed, 1);
@@ -192,10 +166,7 @@ mod tests {
     #[test]
     fn files_remain_only_after_a_failure() {
         let write = r#"for d in "$TMPDIR" "$CGS_SCRATCH"; do echo "$d"; mkdir -p "$d/a/b"; done"#;
-        for (end, remain) in [
-            (format!(r#"chmod 0 "$TMPDIR/a"; {PASS}"#), false),
-            ("false".to_owned(), true),
-        ] {
+        for (end, remain) in [(format!(r#"chmod 0 "$TMPDIR/a"; {PASS}"#), false), ("false".to_owned(), true)] {
             let (_, output) = Queue::default().run_one(&mut job(&format!("{write}; {end}")));
             for directory in output[..2].iter().map(Path::new) {
                 assert_eq!(directory.exists(), remain);

@@ -79,8 +79,7 @@ impl Report {
 
     /// Records tests that the merge gate leaves to the complete run.
     pub(crate) fn defer(&mut self, name: &str, topic: &str) {
-        self.deferred
-            .push(format!("DEFERRED  {name}: no changed file affects {topic}"));
+        self.deferred.push(format!("DEFERRED  {name}: no changed file affects {topic}"));
     }
 
     /// Records a test or check that did not run. It counts as neither passed nor failed.
@@ -128,8 +127,7 @@ impl Report {
     }
 
     fn record(&mut self, title: &str, again: &str, took: Duration, passed: u64, failed: u64) {
-        self.lines
-            .push(format!("{:7}{:7.1} s  {title}", verdict(failed), took.as_secs_f64()));
+        self.lines.push(format!("{:7}{:7.1} s  {title}", verdict(failed), took.as_secs_f64()));
         if failed > 0 {
             self.failures.push((title.to_owned(), again.to_owned()));
         }
@@ -197,9 +195,7 @@ mod tests {
 
     #[test]
     fn warning_summary_line_is_recognised() {
-        assert!(has_warnings(
-            "warning: `kv` (lib test) generated 2 warnings (1 duplicate)"
-        ));
+        assert!(has_warnings("warning: `kv` (lib test) generated 2 warnings (1 duplicate)"));
         assert!(!has_warnings("warning: unused variable: `generated `"));
     }
 
@@ -214,9 +210,7 @@ mod tests {
     fn failed_tests_fail_the_report() {
         let output = "test result: FAILED. 3 passed; 2 failed; 0 ignored\n";
         let mut report = Report::default();
-        report
-            .tests("unit", "again", &mut fake_test_binary(output, 101))
-            .unwrap();
+        report.tests("unit", "again", &mut fake_test_binary(output, 101)).unwrap();
         assert_eq!(report.counts(), (3, 2));
         assert!(!report.finish());
     }

@@ -29,14 +29,7 @@ const LONG_TRIALS: [&str; 5] = [
 const WORKLOADS: &str = "packages::public_workloads_run_as_jobs";
 
 /// The names that `--only` accepts besides those of the simulations.
-const OTHER_NAMES: [&str; 6] = [
-    LONG,
-    WORKLOADS,
-    guest::NAME,
-    hardware_check::NAME,
-    kubernetes::NAME,
-    spark::NAME,
-];
+const OTHER_NAMES: [&str; 6] = [LONG, WORKLOADS, guest::NAME, hardware_check::NAME, kubernetes::NAME, spark::NAME];
 
 /// The suite name that selects the Python tests in `packages/PACKAGE`.
 const PYTHON: &str = "pytest";
@@ -110,88 +103,46 @@ enum Length {
 }
 
 const fn power_loss(test: &'static str) -> Simulation {
-    Simulation {
-        package: "replication",
-        suite: "power_loss",
-        test,
-        length: Length::Seeds(10_000),
-    }
+    Simulation { package: "replication", suite: "power_loss", test, length: Length::Seeds(10_000) }
 }
 
 const fn cluster(test: &'static str) -> Simulation {
-    Simulation {
-        package: "replication",
-        suite: "cluster",
-        test,
-        length: Length::Seeds(1_000),
-    }
+    Simulation { package: "replication", suite: "cluster", test, length: Length::Seeds(1_000) }
 }
 
 const fn start(test: &'static str) -> Simulation {
-    Simulation {
-        package: "node",
-        suite: "lib",
-        test,
-        length: Length::Whole("EVERY_PLACE", "1"),
-    }
+    Simulation { package: "node", suite: "lib", test, length: Length::Whole("EVERY_PLACE", "1") }
 }
 
 const fn group(test: &'static str) -> Simulation {
-    Simulation {
-        package: "replication",
-        suite: "group",
-        test,
-        length: Length::Seeds(1_000),
-    }
+    Simulation { package: "replication", suite: "group", test, length: Length::Seeds(1_000) }
 }
 
 const fn ledgers(test: &'static str) -> Simulation {
-    Simulation {
-        package: "ledger",
-        suite: "ledgers",
-        test,
-        length: Length::Whole("EVERY_BYTE", "1"),
-    }
+    Simulation { package: "ledger", suite: "ledgers", test, length: Length::Whole("EVERY_BYTE", "1") }
 }
 
 const fn evidence(test: &'static str) -> Simulation {
-    Simulation {
-        package: "attestation",
-        suite: "lib",
-        test,
-        length: Length::Whole("EVERY_BYTE", "1"),
-    }
+    Simulation { package: "attestation", suite: "lib", test, length: Length::Whole("EVERY_BYTE", "1") }
 }
 
 /// Marks a simulation that has a fixed list of cases, and runs all of them whatever the number of seeds.
 const fn all_cases(simulation: Simulation) -> Simulation {
-    Simulation {
-        length: Length::Whole("SEEDS", "1"),
-        ..simulation
-    }
+    Simulation { length: Length::Whole("SEEDS", "1"), ..simulation }
 }
 
 const SIMULATIONS: &[Simulation] = &[
     power_loss("random_crashes_lose_no_acknowledged_transaction"),
     power_loss("a_crash_at_any_operation_loses_no_acknowledged_transaction"),
     power_loss("an_io_error_at_any_operation_is_reported_and_recoverable"),
-    Simulation {
-        length: Length::Seeds(41),
-        ..power_loss("an_io_error_at_any_read_is_recoverable")
-    },
-    Simulation {
-        length: Length::Seeds(500),
-        ..power_loss("d109_overlapping_batches_lose_no_acknowledged_write")
-    },
+    Simulation { length: Length::Seeds(41), ..power_loss("an_io_error_at_any_read_is_recoverable") },
+    Simulation { length: Length::Seeds(500), ..power_loss("d109_overlapping_batches_lose_no_acknowledged_write") },
     power_loss("renames_seen_by_a_restart_are_durable"),
     all_cases(power_loss("enabled_failpoints_are_detected")),
     all_cases(power_loss("every_sync_is_necessary_and_in_order")),
     cluster("network_faults_lose_no_acknowledged_write"),
     all_cases(cluster("enabled_failpoints_are_detected")),
-    Simulation {
-        length: Length::Seeds(100),
-        ..cluster("simulations_are_reproducible_by_seed")
-    },
+    Simulation { length: Length::Seeds(100), ..cluster("simulations_are_reproducible_by_seed") },
     all_cases(cluster("group_restarts_while_most_voters_are_being_removed")),
     group("there_is_a_leader_soon_and_a_healthy_one_stays"),
     all_cases(group("enabled_failpoints_are_detected")),
@@ -200,12 +151,7 @@ const SIMULATIONS: &[Simulation] = &[
     start("startup_detects_every_modified_byte_unless_listed_as_harmless"),
     start("acknowledged_rekeys_survive_power_loss"),
     start("corrupt_sealing_key_is_rejected_by_name"),
-    Simulation {
-        package: "governance",
-        suite: "powers",
-        test: "d32_",
-        length: Length::Whole("EVERY_PLACE", "1"),
-    },
+    Simulation { package: "governance", suite: "powers", test: "d32_", length: Length::Whole("EVERY_PLACE", "1") },
     ledgers("every_byte::"),
     ledgers("mutations::every_modified_byte_is_located"),
     ledgers("mutations::bit_flips_at_end_of_ledger_are_detected"),
@@ -322,11 +268,7 @@ struct Options {
 
 impl Options {
     fn parse(words: &[&str]) -> Result<Self> {
-        let mut options = Self {
-            count: None,
-            from: 0,
-            only: None,
-        };
+        let mut options = Self { count: None, from: 0, only: None };
         let mut rest = words.iter();
         while let Some(word) = rest.next() {
             let value = rest
@@ -344,9 +286,7 @@ impl Options {
     }
 
     fn includes(&self, simulation: &Simulation) -> bool {
-        self.only
-            .as_ref()
-            .is_none_or(|only| only == simulation.suite || only == simulation.test)
+        self.only.as_ref().is_none_or(|only| only == simulation.suite || only == simulation.test)
     }
 }
 
@@ -360,11 +300,7 @@ fn validate_name(name: &str) -> Result<String> {
         .map(|simulation| format!("{} {}", simulation.suite, simulation.test))
         .chain(OTHER_NAMES.map(str::to_owned))
         .collect();
-    Err(format!(
-        "there is no simulation `{name}`; there are (suite and test):\n{}",
-        all.join("\n")
-    )
-    .into())
+    Err(format!("there is no simulation `{name}`; there are (suite and test):\n{}", all.join("\n")).into())
 }
 
 /// Runs the simulations one at a time, each on all CPUs. Returns `true` if none fails. A failing seed is printed with
@@ -381,33 +317,20 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         return Ok(report.finish());
     };
     for simulation in SIMULATIONS.iter().filter(|candidate| options.includes(candidate)) {
-        let Simulation {
-            package,
-            suite,
-            test,
-            length,
-        } = simulation;
+        let Simulation { package, suite, test, length } = simulation;
         let Some(mut command) = simulation.prepare(&binaries, &mut report)? else {
             continue;
         };
         let (title, again) = match length {
             Length::Seeds(usual) => {
                 let count = options.count.unwrap_or(*usual);
-                command
-                    .env("SEEDS", count.to_string())
-                    .env("FROM", options.from.to_string());
-                let again = format!(
-                    "cargo xtask seeds --only {test} --from {} --count {count}",
-                    options.from
-                );
+                command.env("SEEDS", count.to_string()).env("FROM", options.from.to_string());
+                let again = format!("cargo xtask seeds --only {test} --from {} --count {count}", options.from);
                 (format!("{suite} {test}: {count} seeds from {} on", options.from), again)
             }
             Length::Whole(variable, value) => {
                 command.env(variable, value);
-                (
-                    format!("{package} {suite} {test}: {variable}={value}"),
-                    format!("cargo xtask seeds --only {test}"),
-                )
+                (format!("{package} {suite} {test}: {variable}={value}"), format!("cargo xtask seeds --only {test}"))
             }
         };
         if *suite == PYTHON {
@@ -416,16 +339,9 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
             report.tests(&title, &again, &mut command)?;
         }
     }
-    if options
-        .only
-        .as_deref()
-        .is_none_or(|only| [WORKLOADS, "suites"].contains(&only))
-    {
-        let (selection, mut options) = test::parse(&[
-            "--only=packages",
-            "packages::job_examples",
-            "packages::machine_learning",
-        ])?;
+    if options.only.as_deref().is_none_or(|only| [WORKLOADS, "suites"].contains(&only)) {
+        let (selection, mut options) =
+            test::parse(&["--only=packages", "packages::job_examples", "packages::machine_learning"])?;
         options.settings.push(("EVERY_WORKLOAD", "1".into()));
         test_run::run(&selection, &options, &mut report)?;
     }
@@ -454,21 +370,9 @@ mod tests {
     #[test]
     fn options_accept_only_known_simulations() {
         let options = Options::parse(&["--count", "5", "--from", "7", "--only", "power_loss"]).unwrap();
-        assert_eq!(
-            options,
-            Options {
-                count: Some(5),
-                from: 7,
-                only: Some("power_loss".into())
-            }
-        );
+        assert_eq!(options, Options { count: Some(5), from: 7, only: Some("power_loss".into()) });
         assert!(SIMULATIONS.iter().any(|simulation| options.includes(simulation)));
-        for wrong in [
-            &["--count"][..],
-            &["--count", "many"],
-            &["--only", "nothing"],
-            &["--seed", "1"],
-        ] {
+        for wrong in [&["--count"][..], &["--count", "many"], &["--only", "nothing"], &["--seed", "1"]] {
             assert!(Options::parse(wrong).is_err(), "{wrong:?}");
         }
     }

@@ -16,12 +16,7 @@ pub(crate) struct Selection {
 
 impl Selection {
     pub(crate) fn everything() -> Self {
-        Self {
-            packages: None,
-            unit_tests: Filter::All,
-            suites: SUITES.iter().collect(),
-            suite_tests: Filter::All,
-        }
+        Self { packages: None, unit_tests: Filter::All, suites: SUITES.iter().collect(), suite_tests: Filter::All }
     }
 
     pub(crate) fn has_unit_tests(&self) -> bool {

@@ -29,10 +29,7 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     if selection == Selection::everything() {
         if !options.only_rest {
             let verb = if debian::may_install() { "are" } else { "are not" };
-            println!(
-                "{COSTS}\n  System     missing Debian packages {verb} installed ({})",
-                debian::MAY_INSTALL
-            );
+            println!("{COSTS}\n  System     missing Debian packages {verb} installed ({})", debian::MAY_INSTALL);
         }
         prerequisites::basic::require()?;
     }
@@ -48,9 +45,7 @@ pub(crate) fn parse(words: &[&str]) -> Result<(Selection, Options)> {
     let mut names = Vec::new();
     let mut rest = words.iter().copied();
     while let Some(word) = rest.next() {
-        let (option, attached) = word
-            .split_once('=')
-            .map_or((word, None), |(option, value)| (option, Some(value)));
+        let (option, attached) = word.split_once('=').map_or((word, None), |(option, value)| (option, Some(value)));
         let mut value = || attached.or_else(|| rest.next()).unwrap_or_default();
         match (option, attached) {
             ("--only", _) => steps.push(validate_step(value())?),
@@ -82,9 +77,7 @@ pub(crate) fn parse(words: &[&str]) -> Result<(Selection, Options)> {
 }
 
 fn validate_step(name: &str) -> Result<&str> {
-    let known: Vec<&str> = std::iter::once(UNIT)
-        .chain(SUITES.iter().map(|suite| suite.name))
-        .collect();
+    let known: Vec<&str> = std::iter::once(UNIT).chain(SUITES.iter().map(|suite| suite.name)).collect();
     if known.contains(&name) {
         return Ok(name);
     }

@@ -129,19 +129,12 @@ pub(crate) fn build_binaries(report: &mut Report) -> Result<Option<Settings>> {
 
 /// Like [`build_binaries`], with all other tests. Nothing runs the examples and benchmarks, but clippy must check them.
 pub(crate) fn build_everything(report: &mut Report) -> Result<Option<Settings>> {
-    build_workspace(
-        "Build: the workspace and its tests",
-        &["--tests", "--examples", "--bench=*"],
-        report,
-    )
+    build_workspace("Build: the workspace and its tests", &["--tests", "--examples", "--bench=*"], report)
 }
 
 fn build_workspace(title: &str, targets: &[&str], report: &mut Report) -> Result<Option<Settings>> {
     let mut command = cargo("build");
-    command
-        .args(["--workspace", "--lib", "--bins"])
-        .args(SUITE_TARGETS)
-        .args(targets);
+    command.args(["--workspace", "--lib", "--bins"]).args(SUITE_TARGETS).args(targets);
     if !report.build(title, RERUN_COMMAND, &mut command)? {
         return Ok(None);
     }
@@ -162,12 +155,7 @@ pub(crate) fn build_without_web(report: &mut Report) -> Result<Option<Settings>>
 pub(crate) fn build_shipped_binaries(report: &mut Report) -> Result<Option<Settings>> {
     let is_attested = |name: &str| Binary::ATTESTED.iter().any(|binary| binary.name() == name);
     let binaries: Vec<_> = BINARIES.into_iter().filter(|(_, name)| is_attested(name)).collect();
-    build_variant(
-        "shipped",
-        &[ATTESTED_SELECTION, &["--bins"]].concat(),
-        &binaries,
-        report,
-    )
+    build_variant("shipped", &[ATTESTED_SELECTION, &["--bins"]].concat(), &binaries, report)
 }
 
 /// Builds binaries with other features. They share the workspace's compiled crates, but do not replace its binaries,
@@ -181,11 +169,7 @@ fn build_variant(
     let output = directory().join(variant);
     let mut command = cargo_with("build", "test", &output);
     command.args(arguments);
-    if !report.build(
-        &format!("Build: the {variant} features"),
-        "cargo xtask test --no-run",
-        &mut command,
-    )? {
+    if !report.build(&format!("Build: the {variant} features"), "cargo xtask test --no-run", &mut command)? {
         return Ok(None);
     }
     let copy = |name| copy_binary(&output.join("debug").join(name), &format!("tested/{variant}"));
@@ -213,24 +197,11 @@ mod tests {
 
     /// Returns every package in the dependency tree of `selection`, with its version and enabled features.
     fn features(selection: &[&str]) -> BTreeSet<String> {
-        let tree = [
-            "tree",
-            "--offline",
-            "-e",
-            "normal,build,dev",
-            "--prefix",
-            "none",
-            "-f",
-            "{p} {f}",
-        ];
+        let tree = ["tree", "--offline", "-e", "normal,build,dev", "--prefix", "none", "-f", "{p} {f}"];
         let output = cargo().args(tree).args(selection).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         // Strip the `(*)` marker that `cargo tree` appends to repeated packages.
-        String::from_utf8(output.stdout)
-            .unwrap()
-            .lines()
-            .map(|line| line.trim_end_matches(" (*)").to_owned())
-            .collect()
+        String::from_utf8(output.stdout).unwrap().lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
     }
 
     /// Dependencies must have the same features with `FEATURE_PACKAGES` and the default members as with `--workspace`, or
@@ -242,10 +213,7 @@ mod tests {
         for selection in [FEATURE_PACKAGES.as_slice(), &[]] {
             let selected = features(selection);
             let other: Vec<&String> = selected.difference(&all).collect();
-            assert!(
-                other.is_empty(),
-                "{selection:?} has other features than --workspace: {other:#?}"
-            );
+            assert!(other.is_empty(), "{selection:?} has other features than --workspace: {other:#?}");
         }
     }
 }

@@ -38,9 +38,7 @@ impl Selected {
         };
         for program in unit_programs.into_iter().filter(|program| !is_command_line(program)) {
             let plan = TestPlan::from_command(&mut program.command())?;
-            selected
-                .programs
-                .push((UNIT, program, plan.select(|test| selection.unit_tests.matches(test))));
+            selected.programs.push((UNIT, program, plan.select(|test| selection.unit_tests.matches(test))));
         }
         let is_selected =
             |suite: &str, test: &str| test.split("::").next() == Some(suite) && selection.suite_tests.matches(test);
@@ -89,10 +87,7 @@ impl Selected {
             PYTHON_PACKAGES => self.has_step(|step| ["packages", "browser"].contains(&step)),
             _ => {
                 self.programs.iter().any(|(_, _, plan)| plan.needs(prerequisite))
-                    || self
-                        .pytest_runs
-                        .iter()
-                        .any(|(_, run)| run.needs.contains(&prerequisite))
+                    || self.pytest_runs.iter().any(|(_, run)| run.needs.contains(&prerequisite))
             }
         }
     }
@@ -102,22 +97,12 @@ impl Selected {
         let mut jobs = Vec::new();
         if self.has_doc_tests {
             let command = workspace_tests(&["--doc", "--no-fail-fast"]);
-            jobs.push(Job {
-                step: UNIT,
-                name: "documentation".to_owned(),
-                command,
-                minimum: 1,
-            });
+            jobs.push(Job { step: UNIT, name: "documentation".to_owned(), command, minimum: 1 });
         }
         for &(step, run) in &self.pytest_runs {
             match available.reason_to_skip(run.needs) {
                 Some(reason) => report.skip(run.name, &reason),
-                None => jobs.push(Job {
-                    step,
-                    name: run.name.to_owned(),
-                    command: run.command(),
-                    minimum: 1,
-                }),
+                None => jobs.push(Job { step, name: run.name.to_owned(), command: run.command(), minimum: 1 }),
             }
         }
         for (step, program, plan) in &self.programs {
@@ -137,12 +122,7 @@ impl Selected {
                     _ if *step == UNIT => program.name(),
                     _ => (*step).to_owned(),
                 };
-                jobs.push(Job {
-                    step,
-                    name,
-                    command,
-                    minimum: tests.len(),
-                });
+                jobs.push(Job { step, name, command, minimum: tests.len() });
             }
         }
         interleave(jobs)
@@ -155,11 +135,7 @@ fn is_command_line(program: &Program) -> bool {
 
 /// Returns a test's name, starting with its suite if it has one.
 fn full_name(program: &Program, test: &str) -> String {
-    if is_command_line(program) {
-        format!("{COMMAND_LINE}::{test}")
-    } else {
-        test.to_owned()
-    }
+    if is_command_line(program) { format!("{COMMAND_LINE}::{test}") } else { test.to_owned() }
 }
 
 /// Spreads each step's jobs over the run, so that tests that wait run beside busy ones. Steps with few jobs tend to have

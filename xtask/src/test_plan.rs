@@ -46,9 +46,7 @@ impl TestPlan {
     /// Returns a plan with only the tests whose names `is_selected` accepts.
     pub(crate) fn select(&self, is_selected: impl Fn(&str) -> bool) -> Self {
         let tests = self.tests.iter().filter(|test| is_selected(&test.name));
-        Self {
-            tests: tests.cloned().collect(),
-        }
+        Self { tests: tests.cloned().collect() }
     }
 
     /// Removes the tests that need nothing, which are those that plain `cargo test` runs.

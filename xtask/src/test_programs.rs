@@ -25,10 +25,7 @@ impl Program {
             between(&metadata, "\"workspace_default_members\":[", "\"]").ok_or("Cargo lists no default members")?;
         let defaults: Vec<&str> = defaults.split('"').collect();
         let messages = command_output(command.args(["--no-run", "--message-format=json"]))?;
-        let mut programs: Vec<Self> = messages
-            .lines()
-            .filter_map(|line| Self::parse(line, &defaults))
-            .collect();
+        let mut programs: Vec<Self> = messages.lines().filter_map(|line| Self::parse(line, &defaults)).collect();
         if programs.is_empty() {
             return Err(format!("{command:?} lists no test programs").into());
         }
@@ -40,9 +37,7 @@ impl Program {
         let field = |name: &str| between(message, &format!("\"{name}\":\""), "\"");
         between(message, "\"profile\":{", "}").filter(|profile| profile.contains("\"test\":true"))?;
         Some(Self {
-            test_target: field("name")
-                .filter(|_| message.contains("\"kind\":[\"test\"]"))
-                .map(str::to_owned),
+            test_target: field("name").filter(|_| message.contains("\"kind\":[\"test\"]")).map(str::to_owned),
             is_default: default_packages.contains(&field("package_id")?),
             package: Path::new(field("manifest_path")?).parent()?.to_owned(),
             executable: field("executable")?.into(),
@@ -52,17 +47,13 @@ impl Program {
     /// Returns a name such as `governance` or `governance/powers`.
     pub(crate) fn name(&self) -> String {
         let package = self.package.file_name().unwrap_or_default().display();
-        self.test_target
-            .as_ref()
-            .map_or_else(|| package.to_string(), |target| format!("{package}/{target}"))
+        self.test_target.as_ref().map_or_else(|| package.to_string(), |target| format!("{package}/{target}"))
     }
 
     /// Starts the program as Cargo would. Cargo itself would first check the whole workspace again.
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.executable);
-        command
-            .current_dir(&self.package)
-            .env("CARGO_MANIFEST_DIR", &self.package);
+        command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
         command
     }
 }
@@ -84,9 +75,6 @@ mod tests {
         assert_eq!((program.name().as_str(), program.is_default), ("kv/flow", true));
         assert_eq!(program.command().get_program(), "/builds (2)/deps/flow-8ae9");
         assert!(!Program::parse(message, &[]).unwrap().is_default);
-        assert_eq!(
-            Program::parse(&message.replace(r#""0","test":true"#, r#""0","test":false"#), &[]),
-            None
-        );
+        assert_eq!(Program::parse(&message.replace(r#""0","test":true"#, r#""0","test":false"#), &[]), None);
     }
 }

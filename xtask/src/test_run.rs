@@ -59,8 +59,7 @@ pub(crate) fn run(selection: &Selection, options: &Options, report: &mut Report)
     }
     let mut jobs = selected.jobs(&mut available, report);
     for job in &mut jobs {
-        job.command
-            .envs(tools.iter().chain(&binaries).chain(&options.settings).cloned());
+        job.command.envs(tools.iter().chain(&binaries).chain(&options.settings).cloned());
     }
 
     // The unit tests find most faults, so they do not wait for the remaining builds.
@@ -70,14 +69,7 @@ pub(crate) fn run(selection: &Selection, options: &Options, report: &mut Report)
     if is_built {
         let (exclusive, shared) = jobs.into_iter().partition(|job| EXCLUSIVE.contains(&job.step));
         finished.extend(run_jobs("End-to-end tests", options.queue, shared));
-        finished.extend(run_jobs(
-            "Tests that run alone",
-            Queue {
-                width: 1,
-                ..options.queue
-            },
-            exclusive,
-        ));
+        finished.extend(run_jobs("Tests that run alone", Queue { width: 1, ..options.queue }, exclusive));
     }
     label_failures(&mut finished);
     summarise(finished, report)?;
@@ -99,18 +91,13 @@ fn build(selection: &Selection, options: &Options, report: &mut Report) -> Resul
             return Ok(binaries);
         }
         let again = format!("cargo xtask check {}", packages.join(" "));
-        let is_built = report.build(
-            "Build: the tests",
-            &again,
-            &mut test_build::package_tests(packages, &["--no-run"]),
-        )?;
+        let is_built =
+            report.build("Build: the tests", &again, &mut test_build::package_tests(packages, &["--no-run"]))?;
         return Ok(binaries.filter(|_| is_built));
     }
     // A full run installs its tools while the compiler runs. Other runs first find out which tools they need.
-    let is_deferred = |tool: &str| {
-        RUNS.iter()
-            .any(|run| run.needs.contains(&tool) && options.deferred_topic(run).is_some())
-    };
+    let is_deferred =
+        |tool: &str| RUNS.iter().any(|run| run.needs.contains(&tool) && options.deferred_topic(run).is_some());
     let installation = (*selection == Selection::everything()).then(|| Installation::start(|tool| !is_deferred(tool)));
     let binaries = test_build::build_everything(report);
     // Wait for the installers even after a failed build, because an interrupted installation would start over.
@@ -181,16 +168,8 @@ fn summarise(finished: Vec<(Job, Outcome)>, report: &mut Report) -> Result<()> {
             Some(suite) => format!("Suite {step}: {}", suite.about),
             None => "Unit and property tests".to_owned(),
         };
-        report.outcome(
-            &title,
-            &format!("cargo xtask test --only {step}{failed_names}"),
-            &outcome,
-        );
+        report.outcome(&title, &format!("cargo xtask test --only {step}{failed_names}"), &outcome);
         tests.extend(outcome.tests);
     }
-    if tests.is_empty() {
-        Ok(())
-    } else {
-        test_times::report(tests)
-    }
+    if tests.is_empty() { Ok(()) } else { test_times::report(tests) }
 }

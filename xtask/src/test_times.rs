@@ -14,10 +14,7 @@ pub(crate) fn report(mut tests: Vec<TimedTest>) -> Result<()> {
     tests.sort_by_key(|test| Reverse(test.took));
     headline("The slowest tests");
     println!("  elapsed       CPU");
-    for TimedTest {
-        name, took, cpu_time, ..
-    } in tests.iter().take(SHOWN)
-    {
+    for TimedTest { name, took, cpu_time, .. } in tests.iter().take(SHOWN) {
         println!("{:7.1} s {:7.1} s  {name}", took.as_secs_f64(), cpu_time.as_secs_f64());
     }
     let file = target().join("junit.xml");
@@ -28,16 +25,9 @@ pub(crate) fn report(mut tests: Vec<TimedTest>) -> Result<()> {
 
 fn junit(tests: &[TimedTest]) -> String {
     let failures = tests.iter().filter(|test| test.has_failed).count();
-    let mut xml = format!(
-        "<testsuite name=\"cgs\" tests=\"{}\" failures=\"{failures}\">\n",
-        tests.len()
-    );
+    let mut xml = format!("<testsuite name=\"cgs\" tests=\"{}\" failures=\"{failures}\">\n", tests.len());
     for test in tests {
-        let name = test
-            .name
-            .replace('&', "&amp;")
-            .replace('<', "&lt;")
-            .replace('"', "&quot;");
+        let name = test.name.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
         xml += &format!(
             "<testcase classname=\"cgs\" name=\"{}\" time=\"{:.3}\">\
              <properties><property name=\"cpu\" value=\"{:.2}\"/></properties>{}</testcase>\n",

@@ -35,9 +35,7 @@ impl Installation {
             let install = || (tool.find)(tool.variable).map_err(|why| why.to_string());
             (tool, thread::spawn(install))
         });
-        let programs: Vec<_> = (SYSTEM_PROGRAMS.iter())
-            .filter(|program| is_needed(program.name))
-            .collect();
+        let programs: Vec<_> = (SYSTEM_PROGRAMS.iter()).filter(|program| is_needed(program.name)).collect();
         Self {
             python: is_needed(PYTHON).then(|| thread::spawn(install_python)),
             tools: tools.collect(),

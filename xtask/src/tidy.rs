@@ -57,25 +57,17 @@ fn files(root: &Path) -> Result<Vec<String>> {
     let listing = ["ls-files", "--cached", "--others", "--exclude-standard"];
     let output = Command::new("git").current_dir(root).args(listing).output()?;
     let names = String::from_utf8(output.stdout)?;
-    Ok(names
-        .lines()
-        .filter(|name| root.join(name).exists())
-        .map(str::to_owned)
-        .collect())
+    Ok(names.lines().filter(|name| root.join(name).exists()).map(str::to_owned).collect())
 }
 
 fn is_checked(name: &str) -> bool {
-    !EXCLUDED
-        .iter()
-        .any(|other| name.starts_with(other) || name.ends_with(other))
+    !EXCLUDED.iter().any(|other| name.starts_with(other) || name.ends_with(other))
 }
 
 fn check_length(name: &str, text: &str, found: &mut Vec<String>) {
     let lines = text.lines().count();
     if lines > MAX_LINES {
-        found.push(format!(
-            "{name}: {lines} lines, more than {MAX_LINES}: it probably has two responsibilities"
-        ));
+        found.push(format!("{name}: {lines} lines, more than {MAX_LINES}: it probably has two responsibilities"));
     }
 }
 

@@ -47,11 +47,7 @@ pub(crate) struct Tool {
 }
 
 pub(crate) static TOOLS: [Tool; 15] = [
-    Tool {
-        variable: chromium::VARIABLE,
-        name: "Chromium",
-        find: |_| chromium::for_tests(),
-    },
+    Tool { variable: chromium::VARIABLE, name: "Chromium", find: |_| chromium::for_tests() },
     Tool {
         variable: "CGS_PROMTOOL",
         name: "Prometheus",
@@ -62,16 +58,8 @@ pub(crate) static TOOLS: [Tool; 15] = [
         name: "SoftHSM2",
         find: |variable| debian::provide(variable, "libsofthsm2", "usr/lib/softhsm/libsofthsm2.so"),
     },
-    Tool {
-        variable: bubblewrap::VARIABLE,
-        name: "bubblewrap",
-        find: |_| bubblewrap::program(),
-    },
-    Tool {
-        variable: "CGS_AGE",
-        name: "age",
-        find: |variable| debian::provide(variable, "age", "usr/bin/age"),
-    },
+    Tool { variable: bubblewrap::VARIABLE, name: "bubblewrap", find: |_| bubblewrap::program() },
+    Tool { variable: "CGS_AGE", name: "age", find: |variable| debian::provide(variable, "age", "usr/bin/age") },
     Tool {
         variable: "CGS_FAKETIME",
         name: "libfaketime",
@@ -80,11 +68,7 @@ pub(crate) static TOOLS: [Tool; 15] = [
             debian::provide(variable, "libfaketime", &file)
         },
     },
-    Tool {
-        variable: "CGS_GPU_VERIFIER",
-        name: "nv-local-gpu-verifier",
-        find: python::gpu_verifier,
-    },
+    Tool { variable: "CGS_GPU_VERIFIER", name: "nv-local-gpu-verifier", find: python::gpu_verifier },
     Tool {
         variable: "CGS_OIDC_PROVIDER",
         name: "oidc-provider",
@@ -95,36 +79,20 @@ pub(crate) static TOOLS: [Tool; 15] = [
         name: "JavaScript runtimes",
         find: |variable| provide(variable, || conda_packages("javascript", &JAVASCRIPT)),
     },
-    Tool {
-        variable: UMOCI,
-        name: "umoci",
-        find: |variable| debian::provide(variable, "umoci", "usr/bin/umoci"),
-    },
+    Tool { variable: UMOCI, name: "umoci", find: |variable| debian::provide(variable, "umoci", "usr/bin/umoci") },
     Tool {
         variable: "CGS_VAULT",
         name: "Vault",
         find: |variable| provide(variable, || Ok(conda_packages("vault", &[VAULT])?.join("bin/vault"))),
     },
-    Tool {
-        variable: MINIO_VARIABLE,
-        name: "MinIO",
-        find: minio,
-    },
+    Tool { variable: MINIO_VARIABLE, name: "MinIO", find: minio },
     Tool {
         variable: "CGS_AZURITE",
         name: "Azurite",
         find: |variable| provide(variable, || npm_package("azurite", AZURITE)),
     },
-    Tool {
-        variable: "CGS_ONNX_MODEL",
-        name: "an ONNX model",
-        find: |variable| provide(variable, onnx_model),
-    },
-    Tool {
-        variable: "CGS_SPARK_PYTHON",
-        name: SPARK,
-        find: |_| python::spark(),
-    },
+    Tool { variable: "CGS_ONNX_MODEL", name: "an ONNX model", find: |variable| provide(variable, onnx_model) },
+    Tool { variable: "CGS_SPARK_PYTHON", name: SPARK, find: |_| python::spark() },
 ];
 
 /// A program that the tests expect at its standard system path, so it must be installed and cannot be unpacked below
@@ -137,61 +105,26 @@ pub(crate) struct SystemProgram {
 }
 
 /// Spark needs only the runtime, but the lints need the compiler.
-pub(crate) const JAVA: SystemProgram = SystemProgram {
-    name: "Java",
-    path: "/usr/bin/javac",
-    package: "default-jdk-headless",
-};
+pub(crate) const JAVA: SystemProgram =
+    SystemProgram { name: "Java", path: "/usr/bin/javac", package: "default-jdk-headless" };
 
-const MKE2FS: SystemProgram = SystemProgram {
-    name: "mke2fs",
-    path: "/sbin/mke2fs",
-    package: "e2fsprogs",
-};
+const MKE2FS: SystemProgram = SystemProgram { name: "mke2fs", path: "/sbin/mke2fs", package: "e2fsprogs" };
 
 pub(crate) static SYSTEM_PROGRAMS: [SystemProgram; 6] = [
     JAVA,
     MKE2FS,
-    SystemProgram {
-        name: "Debian's Python",
-        path: "/usr/bin/python3",
-        package: "python3",
-    },
-    SystemProgram {
-        name: "dpkg-deb",
-        path: "/usr/bin/dpkg-deb",
-        package: "dpkg",
-    },
-    SystemProgram {
-        name: "strace",
-        path: "/usr/bin/strace",
-        package: "strace",
-    },
-    SystemProgram {
-        name: "systemd-analyze",
-        path: "/usr/bin/systemd-analyze",
-        package: "systemd",
-    },
+    SystemProgram { name: "Debian's Python", path: "/usr/bin/python3", package: "python3" },
+    SystemProgram { name: "dpkg-deb", path: "/usr/bin/dpkg-deb", package: "dpkg" },
+    SystemProgram { name: "strace", path: "/usr/bin/strace", package: "strace" },
+    SystemProgram { name: "systemd-analyze", path: "/usr/bin/systemd-analyze", package: "systemd" },
 ];
 
 /// The programs that `tests/guest` needs. Only `cargo xtask seeds` installs them.
 pub(crate) static GUEST_TEST_PROGRAMS: [SystemProgram; 4] = [
-    SystemProgram {
-        name: "QEMU",
-        path: "/usr/bin/qemu-system-x86_64",
-        package: "qemu-system-x86",
-    },
+    SystemProgram { name: "QEMU", path: "/usr/bin/qemu-system-x86_64", package: "qemu-system-x86" },
     MKE2FS,
-    SystemProgram {
-        name: "iasl",
-        path: "/usr/bin/iasl",
-        package: "acpica-tools",
-    },
-    SystemProgram {
-        name: "curl",
-        path: "/usr/bin/curl",
-        package: "curl",
-    },
+    SystemProgram { name: "iasl", path: "/usr/bin/iasl", package: "acpica-tools" },
+    SystemProgram { name: "curl", path: "/usr/bin/curl", package: "curl" },
 ];
 
 impl SystemProgram {

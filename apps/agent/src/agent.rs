@@ -77,19 +77,13 @@ impl Settings {
 
     /// Makes the agent use a profile created by `cgs login`. The agent then rejects `POST /configure`.
     pub fn for_profile(self, profiles: Profiles, name: String) -> Self {
-        Self {
-            profile: Some((profiles, name)),
-            ..self
-        }
+        Self { profile: Some((profiles, name)), ..self }
     }
 
     /// Lets a member without a profile get started by creating a key and accepting an invitation. The new profile is
     /// stored as `name`, or under a name derived from the member's name.
     pub fn for_newcomer(self, profiles: Profiles, name: Option<String>) -> Self {
-        Self {
-            newcomer: Some(Newcomer { profiles, name }),
-            ..self
-        }
+        Self { newcomer: Some(Newcomer { profiles, name }), ..self }
     }
 
     /// Serves only the web UI, and only to browsers that have opened a login link from
@@ -109,18 +103,12 @@ impl Settings {
 
     /// Sets the URL that returns a token for users with the authentication mode `LocalIdp`.
     pub fn with_local_idp(self, url: String) -> Self {
-        Self {
-            local_idp: Some(url),
-            ..self
-        }
+        Self { local_idp: Some(url), ..self }
     }
 
     /// Sets the token cache directory for users with the authentication mode `MsLogin`.
     pub fn with_token_cache(self, directory: PathBuf) -> Self {
-        Self {
-            token_cache: directory,
-            ..self
-        }
+        Self { token_cache: directory, ..self }
     }
 
     /// Accepts requests from other machines if they present this token.
@@ -148,10 +136,7 @@ impl Settings {
 
     /// Sends new inbox items to this webhook URL.
     pub fn with_webhook(self, url: String) -> Self {
-        Self {
-            webhook: Some(url),
-            ..self
-        }
+        Self { webhook: Some(url), ..self }
     }
 
     /// Enables reminders about what is waiting for the member and when a response is due.
@@ -161,26 +146,17 @@ impl Settings {
 
     /// Sets the web UI URL that notifications link to.
     pub fn with_page(self, url: String) -> Self {
-        Self {
-            page: Some(url),
-            ..self
-        }
+        Self { page: Some(url), ..self }
     }
 
     /// Sets the interval between checks of the service. The default is one minute.
     pub fn with_watch_interval(self, interval: Duration) -> Self {
-        Self {
-            watch_interval: interval,
-            ..self
-        }
+        Self { watch_interval: interval, ..self }
     }
 
     /// Sets the folder from which clean rooms read encrypted data. The web UI stores uploaded tables there.
     pub fn with_data_store(self, folder: PathBuf) -> Self {
-        Self {
-            data_store: Some(folder),
-            ..self
-        }
+        Self { data_store: Some(folder), ..self }
     }
 }
 
@@ -297,11 +273,7 @@ impl Agent {
         let workspace = self.0.workspace();
         let upstream = Upstream::new(workspace.service.clone(), workspace.caller.clone(), None);
         let service = upstream.service().await?;
-        Ok(Session {
-            upstream,
-            service,
-            guard: None,
-        })
+        Ok(Session { upstream, service, guard: None })
     }
 
     /// Sends withdrawals if `guard` allows it. This needs no session, so that they are kept while the service is down.
@@ -375,9 +347,7 @@ impl Agent {
         let workspace = self.0.workspace();
         let member = workspace.member().cloned().ok_or_else(Failure::not_configured)?;
         let reading = spawn_blocking(move || Identity::read(&member.certificate_file, &member.key_file));
-        let identity = reading
-            .await
-            .map_err(|why| Failure::new(500, "AgentSettings", why.to_string()))??;
+        let identity = reading.await.map_err(|why| Failure::new(500, "AgentSettings", why.to_string()))??;
         Ok(identity.sign_request(kind, None, statement).await?)
     }
 }
@@ -413,14 +383,12 @@ impl Inner {
                 Ok(source) => (Caller::User(source), None),
                 Err(why) => return Ok(not_restored(&why)),
             },
-            StoredCaller::Member {
-                certificate,
-                key,
-                signing_cert_id,
-            } => match self.stored_member(certificate, key, signing_cert_id.is_some()).await {
-                Ok(member) => (Caller::Member(member), signing_cert_id),
-                Err(why) => return Ok(not_restored(&why)),
-            },
+            StoredCaller::Member { certificate, key, signing_cert_id } => {
+                match self.stored_member(certificate, key, signing_cert_id.is_some()).await {
+                    Ok(member) => (Caller::Member(member), signing_cert_id),
+                    Err(why) => return Ok(not_restored(&why)),
+                }
+            }
             StoredCaller::Own { certificate, key } => {
                 return Workspace::from_own_key(certificate, key)
                     .await
@@ -441,14 +409,8 @@ impl Inner {
             // `POST /configure`.
             set_identity(&services, name, Some(&caller))?;
         }
-        let service = stored
-            .service
-            .map(|name| ServiceLink::new(&services, &name, Owner::Agent, stored.discovery));
-        Ok(Workspace::new(
-            Arc::new(caller),
-            service.transpose()?.map(Arc::new),
-            signing_cert_id,
-        ))
+        let service = stored.service.map(|name| ServiceLink::new(&services, &name, Owner::Agent, stored.discovery));
+        Ok(Workspace::new(Arc::new(caller), service.transpose()?.map(Arc::new), signing_cert_id))
     }
 
     async fn stored_member(&self, certificate: PathBuf, key: PathBuf, is_in_vault: bool) -> Result<Member, String> {

@@ -54,10 +54,7 @@ pub(crate) enum LoginOutcome {
 
 impl Browsers {
     pub(crate) fn new(port: u16) -> Self {
-        Self {
-            port,
-            state: Mutex::default(),
-        }
+        Self { port, state: Mutex::default() }
     }
 
     /// Creates a one-time login link that signs in a single browser.
@@ -72,22 +69,15 @@ impl Browsers {
         }
         state.addresses.push_back((sha256(key.as_bytes()), Instant::now()));
         // Avoid `localhost`, which can resolve to ::1, where another user may be listening.
-        Ok(Zeroizing::new(format!(
-            "http://127.0.0.1:{}{OPEN_PATH}?key={}",
-            self.port, *key
-        )))
+        Ok(Zeroizing::new(format!("http://127.0.0.1:{}{OPEN_PATH}?key={}", self.port, *key)))
     }
 
     /// Returns `true` if the request carries the cookie of a signed-in browser.
     pub(crate) fn is_signed_in(&self, headers: &HeaderMap) -> bool {
         let name = format!("{}=", self.cookie_name());
-        let cookies = headers
-            .get_all(header::COOKIE)
-            .iter()
-            .filter_map(|value| value.to_str().ok());
-        let mut values = cookies
-            .flat_map(|cookies| cookies.split(';'))
-            .filter_map(|cookie| cookie.trim().strip_prefix(&name));
+        let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
+        let mut values =
+            cookies.flat_map(|cookies| cookies.split(';')).filter_map(|cookie| cookie.trim().strip_prefix(&name));
         values.any(|value| self.state.lock().browsers.contains(&sha256(value.as_bytes())))
     }
 
@@ -101,16 +91,9 @@ impl Browsers {
     /// # Errors
     /// Fails if the system's random number generator fails.
     pub(crate) fn open(&self, headers: &HeaderMap, query: &str) -> crypto::Result<LoginOutcome> {
-        let field = |name: &str| {
-            query
-                .split('&')
-                .find_map(|field| field.strip_prefix(name)?.strip_prefix('='))
-        };
+        let field = |name: &str| query.split('&').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
         let target = field("to").and_then(|to| percent_decode_str(to).decode_utf8().ok());
-        let target = target
-            .as_deref()
-            .filter(|to| is_page(to))
-            .and_then(|to| HeaderValue::from_str(to).ok());
+        let target = target.as_deref().filter(|to| is_page(to)).and_then(|to| HeaderValue::from_str(to).ok());
         let target = target.unwrap_or(HeaderValue::from_static("/ui"));
         if self.is_signed_in(headers) {
             return Ok(LoginOutcome::Known(see_other(target)));
@@ -149,8 +132,7 @@ fn secret() -> crypto::Result<Zeroizing<String>> {
 
 /// Returns `true` if `path` is a path within the web UI, rather than an external URL.
 fn is_page(path: &str) -> bool {
-    path.strip_prefix("/ui")
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']))
+    path.strip_prefix("/ui").is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']))
 }
 
 fn see_other(target: HeaderValue) -> Response<Body> {
@@ -200,20 +182,9 @@ mod tests {
         assert!(cookie.ends_with("; Path=/; HttpOnly; SameSite=Strict"), "{cookie}");
         let cookie = cookie.split(';').next().unwrap();
         assert!(browsers.is_signed_in(&with_cookie(&format!("other=1; {cookie}"))));
-        assert!(
-            opened(&browsers, &HeaderMap::new(), query).is_none(),
-            "a second browser"
-        );
-        assert!(
-            opened(&browsers, &with_cookie(cookie), query).is_some(),
-            "the same browser again"
-        );
-        for other in [
-            cookie.replace("cgs-7", "cgs-8"),
-            format!("{cookie}0"),
-            "cgs-7=".into(),
-            String::new(),
-        ] {
+        assert!(opened(&browsers, &HeaderMap::new(), query).is_none(), "a second browser");
+        assert!(opened(&browsers, &with_cookie(cookie), query).is_some(), "the same browser again");
+        for other in [cookie.replace("cgs-7", "cgs-8"), format!("{cookie}0"), "cgs-7=".into(), String::new()] {
             assert!(!browsers.is_signed_in(&with_cookie(&other)), "{other}");
         }
     }
@@ -227,20 +198,10 @@ mod tests {
         let known = with_cookie(cookie.split(';').next().unwrap());
         let target = |to: &str| {
             let to = utf8_percent_encode(to, NON_ALPHANUMERIC).to_string();
-            header_of(
-                &opened(&browsers, &known, &format!("to={to}")).unwrap(),
-                header::LOCATION,
-            )
+            header_of(&opened(&browsers, &known, &format!("to={to}")).unwrap(), header::LOCATION)
         };
         assert_eq!(target("/ui/contracts?find=a%20b"), "/ui/contracts?find=a%20b");
-        for elsewhere in [
-            "//evil.example/ui",
-            "https://evil.example",
-            "/uix",
-            "/show",
-            "/ui\r\nx: y",
-            "",
-        ] {
+        for elsewhere in ["//evil.example/ui", "https://evil.example", "/uix", "/show", "/ui\r\nx: y", ""] {
             assert_eq!(target(elsewhere), "/ui", "{elsewhere}");
         }
         assert!(opened(&browsers, &HeaderMap::new(), "to=%2Fui").is_none());
@@ -258,9 +219,7 @@ mod tests {
     #[test]
     fn unused_login_links_are_bounded() {
         let browsers = Browsers::new(7);
-        let addresses: Vec<_> = (0..=MAX_LOGIN_LINKS)
-            .map(|_| browsers.new_login_link().unwrap())
-            .collect();
+        let addresses: Vec<_> = (0..=MAX_LOGIN_LINKS).map(|_| browsers.new_login_link().unwrap()).collect();
         let opens = |address: &str| opened(&browsers, &HeaderMap::new(), address.split('?').nth(1).unwrap()).is_some();
         assert!(!opens(&addresses[0]) && opens(&addresses[1]));
     }

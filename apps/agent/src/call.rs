@@ -51,14 +51,10 @@ impl CallContent {
     pub(crate) fn parse(headers: &HeaderMap, bytes: Bytes) -> Result<Self, Failure> {
         let content_type = headers.get(header::CONTENT_TYPE);
         let is_form = |kind: &&HeaderValue| {
-            kind.to_str()
-                .is_ok_and(|kind| kind.to_ascii_lowercase().starts_with(MULTIPART_MEDIA_TYPE))
+            kind.to_str().is_ok_and(|kind| kind.to_ascii_lowercase().starts_with(MULTIPART_MEDIA_TYPE))
         };
         if let Some(content_type) = content_type.filter(is_form) {
-            return Ok(Self::Form(Form {
-                content_type: content_type.clone(),
-                bytes,
-            }));
+            return Ok(Self::Form(Form { content_type: content_type.clone(), bytes }));
         }
         if bytes.is_empty() {
             return Ok(Self::Json(Value::Null));
@@ -100,34 +96,20 @@ impl Call {
                     format!("The path parameter {name} is not valid percent-encoded UTF-8."),
                 )
             })?;
-            Ok(Param {
-                name,
-                raw: raw.to_owned(),
-                decoded: decoded.into_owned(),
-            })
+            Ok(Param { name, raw: raw.to_owned(), decoded: decoded.into_owned() })
         };
         let params = params.into_iter().map(param).collect::<Result<_, Failure>>()?;
         let (body, form) = match content.into() {
             CallContent::Json(body) => (body, None),
             CallContent::Form(form) => (Value::Null, Some(form)),
         };
-        Ok(Self {
-            upstream,
-            body,
-            form,
-            query,
-            params,
-            agent: None,
-        })
+        Ok(Self { upstream, body, form, query, params, agent: None })
     }
 
     /// Attaches the agent, for endpoints that operate on the agent itself.
     #[must_use]
     pub(crate) fn with_agent(self, agent: Arc<Inner>) -> Self {
-        Self {
-            agent: Some(agent),
-            ..self
-        }
+        Self { agent: Some(agent), ..self }
     }
 
     /// Returns the agent attached to this call.
@@ -156,12 +138,7 @@ impl Call {
     pub(crate) fn field(&self, name: &str) -> Option<&Value> {
         let members = self.body.as_object()?;
         let exact = members.get(name);
-        let field = exact.or_else(|| {
-            members
-                .iter()
-                .find(|(key, _)| key.eq_ignore_ascii_case(name))
-                .map(|(_, v)| v)
-        });
+        let field = exact.or_else(|| members.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, v)| v));
         field.filter(|value| !value.is_null())
     }
 

@@ -50,16 +50,9 @@ impl Member {
             let id = identity.id().to_owned();
             let certificate = identity.certificate().to_pem();
             let is_one = certificate_file == key_file;
-            let key_file = identity
-                .key_reference()
-                .map_or(key_file, |reference| reference.to_string().into());
+            let key_file = identity.key_reference().map_or(key_file, |reference| reference.to_string().into());
             let certificate_file = if is_one { key_file.clone() } else { certificate_file };
-            Ok(Self {
-                id,
-                certificate,
-                certificate_file,
-                key_file,
-            })
+            Ok(Self { id, certificate, certificate_file, key_file })
         };
         let stopped = |why: tokio::task::JoinError| client::ClientError::File {
             path: PathBuf::new(),
@@ -85,9 +78,7 @@ pub(crate) enum AuthMode {
 
 impl AuthMode {
     pub(crate) fn from_name(name: &str) -> Option<Self> {
-        [Self::AzureLogin, Self::MsLogin, Self::LocalIdp]
-            .into_iter()
-            .find(|mode| mode.name() == name)
+        [Self::AzureLogin, Self::MsLogin, Self::LocalIdp].into_iter().find(|mode| mode.name() == name)
     }
 
     pub(crate) const fn name(self) -> &'static str {
@@ -138,9 +129,7 @@ impl TokenSource {
                 Zeroizing::new(secret.as_text().map_err(|why| missing(why.to_string()))?.to_owned())
             }
             Self::MsLogin(login) => login.id_token(client::now()).await.map_err(missing)?,
-            Self::AzureLogin => signer::azure_token(AZURE_SCOPE)
-                .await
-                .map_err(|why| missing(why.to_string()))?,
+            Self::AzureLogin => signer::azure_token(AZURE_SCOPE).await.map_err(|why| missing(why.to_string()))?,
         };
         let token = Zeroizing::new(token.trim().to_owned());
         Token::from_text(&token).map_err(|why| missing(why.to_string()))?;
@@ -170,37 +159,17 @@ impl Caller {
 }
 
 /// Token claims that `GET /show` reports for work accounts. Microsoft accounts have a separate list.
-const WORK_ACCOUNT_CLAIMS: [&str; 9] = [
-    "oid",
-    "unique_name",
-    "name",
-    "family_name",
-    "given_name",
-    "idtyp",
-    "sub",
-    "upn",
-    "tid",
-];
+const WORK_ACCOUNT_CLAIMS: [&str; 9] =
+    ["oid", "unique_name", "name", "family_name", "given_name", "idtyp", "sub", "upn", "tid"];
 
 /// Returns the claims that identify a token's owner, with null for missing claims. The token is not verified, because
 /// it is the caller's own.
 pub(crate) fn claims(token: &str, mode: Option<AuthMode>) -> Value {
-    let payload = token
-        .split('.')
-        .nth(1)
-        .and_then(|part| BASE64_URL_SAFE_NO_PAD.decode(part.trim_end_matches('=')).ok());
-    let payload: Map<String, Value> = payload
-        .and_then(|bytes| serde_json::from_slice(&bytes).ok())
-        .unwrap_or_default();
-    let names = if mode == Some(AuthMode::MsLogin) {
-        &MICROSOFT_ACCOUNT_CLAIMS[..]
-    } else {
-        &WORK_ACCOUNT_CLAIMS[..]
-    };
-    names
-        .iter()
-        .map(|name| ((*name).to_owned(), payload.get(*name).cloned().unwrap_or_default()))
-        .collect()
+    let payload =
+        token.split('.').nth(1).and_then(|part| BASE64_URL_SAFE_NO_PAD.decode(part.trim_end_matches('=')).ok());
+    let payload: Map<String, Value> = payload.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+    let names = if mode == Some(AuthMode::MsLogin) { &MICROSOFT_ACCOUNT_CLAIMS[..] } else { &WORK_ACCOUNT_CLAIMS[..] };
+    names.iter().map(|name| ((*name).to_owned(), payload.get(*name).cloned().unwrap_or_default())).collect()
 }
 
 #[cfg(test)]

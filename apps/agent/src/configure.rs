@@ -40,13 +40,9 @@ struct ConfigureFields {
 impl ConfigureFields {
     async fn read(form: &Form) -> Result<Self, Failure> {
         let request = Request::builder().header(header::CONTENT_TYPE, form.content_type.clone());
-        let request = request
-            .body(Body::from(form.bytes.clone()))
-            .map_err(|why| Failure::text(why.to_string()))?;
+        let request = request.body(Body::from(form.bytes.clone())).map_err(|why| Failure::text(why.to_string()))?;
         let invalid = |why: &dyn std::fmt::Display| Failure::text(format!("The form is invalid: {why}"));
-        let mut parts = Multipart::from_request(request, &())
-            .await
-            .map_err(|why| invalid(&why))?;
+        let mut parts = Multipart::from_request(request, &()).await.map_err(|why| invalid(&why))?;
         let mut fields = Self::default();
         while let Some(part) = parts.next_field().await.map_err(|why| invalid(&why))? {
             let name = part.name().unwrap_or_default().to_ascii_lowercase();
@@ -74,15 +70,15 @@ impl ConfigureFields {
     fn identity(&mut self) -> Result<GivenIdentity, Failure> {
         let has_certificate = self.certificate.is_some();
         match (has_certificate, self.certificate_id.take(), self.auth_mode.take()) {
-            (false, None, None) => Err(Failure::text(
-                "Either SigningCertPemFile/SigningCertId/AuthMode must be specified",
-            )),
-            (true, Some(_), _) => Err(Failure::text(
-                "Only one of SigningCertPemFile or SigningCertId must be specified",
-            )),
-            (true, _, Some(_)) | (_, Some(_), Some(_)) => Err(Failure::text(
-                "Only one of AuthMode/SigningCertPemFile/SigningCertId must be specified",
-            )),
+            (false, None, None) => {
+                Err(Failure::text("Either SigningCertPemFile/SigningCertId/AuthMode must be specified"))
+            }
+            (true, Some(_), _) => {
+                Err(Failure::text("Only one of SigningCertPemFile or SigningCertId must be specified"))
+            }
+            (true, _, Some(_)) | (_, Some(_), Some(_)) => {
+                Err(Failure::text("Only one of AuthMode/SigningCertPemFile/SigningCertId must be specified"))
+            }
             (false, Some(id), None) if is_in_vault(&id) => Ok(GivenIdentity::InVault(id)),
             (false, Some(_), None) => Err(Failure::text(
                 "SigningCertId must be a certificate in Azure Key Vault: https://NAME.vault.azure.net/certificates/CERTIFICATE",
@@ -97,10 +93,7 @@ impl ConfigureFields {
                     file.ok_or_else(|| Failure::text(format!("No signing {what} file was uploaded.")))
                 };
                 let certificate = self.certificate.take().map(|bytes| Zeroizing::new(bytes.to_vec()));
-                Ok(GivenIdentity::Files(
-                    given(certificate, "cert")?,
-                    given(self.key.take(), "key")?,
-                ))
+                Ok(GivenIdentity::Files(given(certificate, "cert")?, given(self.key.take(), "key")?))
             }
         }
     }
@@ -108,30 +101,17 @@ impl ConfigureFields {
     /// Returns the service given in the form, or `None` if each request will specify the service in its headers.
     fn target(&self) -> Result<Option<Target>, Failure> {
         if self.service_certificate.is_some() && self.discovery.is_some() {
-            return Err(Failure::text(
-                "A service cert PEM cannot be specified along with serviceCertDiscovery.",
-            ));
+            return Err(Failure::text("A service cert PEM cannot be specified along with serviceCertDiscovery."));
         }
-        let discovery = self
-            .discovery
-            .as_deref()
-            .map(Discovery::parse)
-            .transpose()
-            .map_err(Failure::text)?;
-        let certificate = self
-            .service_certificate
-            .as_deref()
-            .map(Certificate::from_pem)
-            .transpose();
+        let discovery = self.discovery.as_deref().map(Discovery::parse).transpose().map_err(Failure::text)?;
+        let certificate = self.service_certificate.as_deref().map(Certificate::from_pem).transpose();
         let certificate = certificate
             .map_err(|why| Failure::text(format!("ServiceCertPemFile is not a valid service certificate: {why}")))?;
         let Some(url) = self.endpoint.clone() else {
             return Ok(None);
         };
         if !url.contains("://") {
-            return Err(Failure::text(format!(
-                "Invalid ccfEndpoint value '{url}': expected https://HOST:PORT."
-            )));
+            return Err(Failure::text(format!("Invalid ccfEndpoint value '{url}': expected https://HOST:PORT.")));
         }
         if certificate.is_none() && discovery.is_none() {
             return Err(Failure::text(
@@ -139,11 +119,7 @@ impl ConfigureFields {
                  service cannot be authenticated without its certificate.",
             ));
         }
-        Ok(Some(Target {
-            url,
-            certificate,
-            discovery,
-        }))
+        Ok(Some(Target { url, certificate, discovery }))
     }
 }
 
@@ -234,16 +210,8 @@ impl Inner {
             StoredCaller::Member { signing_cert_id, .. } => signing_cert_id.clone(),
             _ => None,
         };
-        self.home.save_workspace(&StoredWorkspace {
-            caller: stored,
-            service,
-            discovery: discovery.clone(),
-        })?;
-        tracing::info!(
-            member = caller.member_id(),
-            url = link.as_ref().map(|link| link.url()),
-            "configured"
-        );
+        self.home.save_workspace(&StoredWorkspace { caller: stored, service, discovery: discovery.clone() })?;
+        tracing::info!(member = caller.member_id(), url = link.as_ref().map(|link| link.url()), "configured");
         self.replace(Workspace::new(Arc::new(caller), link, certificate_id));
         Ok(())
     }
@@ -273,9 +241,7 @@ impl Inner {
         let store = move || {
             let no_passphrase = |why: String| AgentError::Setting(format!("failed to store the key: {why}"));
             let passphrase = passphrase_for_new_key(&key_file, &directory).map_err(no_passphrase)?;
-            let encrypted = key
-                .to_encrypted_pem(&passphrase)
-                .map_err(|why| AgentError::Client(why.into()))?;
+            let encrypted = key.to_encrypted_pem(&passphrase).map_err(|why| AgentError::Client(why.into()))?;
             private_files::create_file(&key_file, encrypted.as_bytes()).map_err(crate::home::file_error(&key_file))?;
             private_files::create_file(&certificate_file, certificate.to_pem().as_bytes())
                 .map_err(crate::home::file_error(&certificate_file))?;
@@ -290,14 +256,7 @@ impl Inner {
 fn stored(member: Member, signing_cert_id: Option<String>) -> (Caller, StoredCaller) {
     let certificate = member.certificate_file.clone();
     let key = member.key_file.clone();
-    (
-        Caller::Member(member),
-        StoredCaller::Member {
-            certificate,
-            key,
-            signing_cert_id,
-        },
-    )
+    (Caller::Member(member), StoredCaller::Member { certificate, key, signing_cert_id })
 }
 
 #[cfg(test)]
@@ -307,11 +266,9 @@ mod tests {
     #[test]
     fn requests_cannot_name_a_library_or_a_file() {
         assert!(is_in_vault("https://ada.vault.azure.net/certificates/ada"));
-        for other in [
-            "pkcs11:object=ada?module-path=/tmp/library.so",
-            "/etc/passwd",
-            "https://example.com/certificates/ada",
-        ] {
+        for other in
+            ["pkcs11:object=ada?module-path=/tmp/library.so", "/etc/passwd", "https://example.com/certificates/ada"]
+        {
             assert!(!is_in_vault(other), "{other}");
         }
     }

@@ -56,11 +56,7 @@ pub struct Connections {
 impl Connections {
     #[must_use]
     pub fn new(limits: ConnectionLimits) -> Self {
-        Self {
-            limits,
-            open: JoinSet::new(),
-            stopping: watch::Sender::new(false),
-        }
+        Self { limits, open: JoinSet::new(), stopping: watch::Sender::new(false) }
     }
 
     /// Accepts connections and spawns `serve` for each client. Never returns.
@@ -76,10 +72,7 @@ impl Connections {
             };
             match listener.accept().await {
                 Ok((stream, client)) => {
-                    let connection = Connection {
-                        limits: self.limits,
-                        stopped: self.stopping.subscribe(),
-                    };
+                    let connection = Connection { limits: self.limits, stopped: self.stopping.subscribe() };
                     let serving = serve(stream, client, connection);
                     self.open.spawn(async move {
                         serving.await;
@@ -184,9 +177,7 @@ pub async fn respond_within<F: Future>(
 
 fn with_security_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
-    headers
-        .entry(header::CACHE_CONTROL)
-        .or_insert(HeaderValue::from_static("no-store"));
+    headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert("cross-origin-resource-policy", HeaderValue::from_static("same-origin"));
     response

@@ -51,10 +51,7 @@ impl LoginSocket {
             _ => {}
         }
         let (_open, path) = short_socket_path(directory)?;
-        Ok(Self {
-            listener: UnixListener::bind(path)?,
-            file,
-        })
+        Ok(Self { listener: UnixListener::bind(path)?, file })
     }
 
     /// Sends a new login link to each client that runs as the same OS user. Never returns.
@@ -95,11 +92,7 @@ pub async fn login_link(directory: &Path) -> io::Result<Option<String>> {
     };
     let mut address = String::new();
     tokio::time::timeout(TIMEOUT, stream.take(MAX_LINK_BYTES).read_to_string(&mut address)).await??;
-    if address.is_empty() {
-        Err(io::ErrorKind::UnexpectedEof.into())
-    } else {
-        Ok(Some(address))
-    }
+    if address.is_empty() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(Some(address)) }
 }
 
 /// Returns a path to the socket that fits the length limit. If a directory handle is also returned, the path is valid
@@ -134,10 +127,7 @@ mod tests {
                 () = entrance.serve_links(&browsers) => unreachable!(),
                 addresses = ask => addresses.map(|address| address.unwrap().unwrap()),
             };
-            assert!(
-                one.starts_with("http://127.0.0.1:7/ui/open?key=") && one != other,
-                "{one}"
-            );
+            assert!(one.starts_with("http://127.0.0.1:7/ui/open?key=") && one != other, "{one}");
             drop(entrance);
             assert_eq!(login_link(&directory).await.unwrap(), None, "no agent");
         }

@@ -21,9 +21,7 @@ pub(crate) async fn run(agent: &Inner) {
             Ok(round) => {
                 after = round.read_at;
                 let refused = round.verdicts.iter().filter(|(_, verdict)| *verdict != Verdict::Signed);
-                refused
-                    .map(|(contract, verdict)| format!("{contract:?} is {verdict}"))
-                    .collect()
+                refused.map(|(contract, verdict)| format!("{contract:?} is {verdict}")).collect()
             }
             Err(why) => vec![why.message()],
         };

@@ -42,9 +42,7 @@ pub(crate) async fn sign(last: &LastSignature, member: &Member, service: &Servic
     if member.uses_hardware_token() || inbox.iter().any(is_personal) {
         return false;
     }
-    let waits = inbox
-        .iter()
-        .any(|item| item.kind == InboxKind::Recovery && item.contract.is_none());
+    let waits = inbox.iter().any(|item| item.kind == InboxKind::Recovery && item.contract.is_none());
     if !(last.is_due() || waits) {
         return false;
     }

@@ -35,22 +35,15 @@ impl Discovery {
 
     fn check(&self) -> Result<(), String> {
         let endpoint = self.certificate_discovery_endpoint.as_deref().unwrap_or_default();
-        if !["https://", "http://"]
-            .iter()
-            .any(|scheme| endpoint.len() > scheme.len() && endpoint.starts_with(scheme))
-        {
-            return Err(format!(
-                "Invalid serviceCertDiscovery.certificateDiscoveryEndpoint value '{endpoint}'."
-            ));
+        if !["https://", "http://"].iter().any(|scheme| endpoint.len() > scheme.len() && endpoint.starts_with(scheme)) {
+            return Err(format!("Invalid serviceCertDiscovery.certificateDiscoveryEndpoint value '{endpoint}'."));
         }
         let host_data = self.host_data.as_deref().unwrap_or_default();
         if host_data.is_empty() || host_data.iter().any(String::is_empty) {
             return Err("serviceCertDiscovery.hostData must be specified.".into());
         }
         if host_data.len() > MAX_HOST_DATA {
-            return Err(format!(
-                "serviceCertDiscovery.hostData has more than {MAX_HOST_DATA} values."
-            ));
+            return Err(format!("serviceCertDiscovery.hostData has more than {MAX_HOST_DATA} values."));
         }
         let digests = [
             ("constitutionDigest", non_empty(self.constitution_digest.as_ref())),
@@ -89,9 +82,7 @@ impl Discovery {
                 application: application.clone(),
             }),
         };
-        let found = discovery
-            .certificate_among(self.host_data.as_deref().unwrap_or_default())
-            .await;
+        let found = discovery.certificate_among(self.host_data.as_deref().unwrap_or_default()).await;
         found.map_err(|why| match why {
             SidecarError::Service(why) => why.into(),
             why => Failure::new(502, "ServiceNotProven", why.to_string()),

@@ -92,10 +92,7 @@ impl DockerApi {
     /// # Errors
     /// Fails if the listener fails.
     pub async fn serve(self, stop: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
-        let state = Arc::new(Engine {
-            port: self.port,
-            image: OnceCell::new(),
-        });
+        let state = Arc::new(Engine { port: self.port, image: OnceCell::new() });
         let app = Router::new().fallback(handle_request).with_state(state);
         match self.listener {
             Listener::Tcp(listener) => axum::serve(listener, app).with_graceful_shutdown(stop).await,
@@ -110,11 +107,7 @@ async fn remove_stale(path: &PathBuf) -> io::Result<()> {
     match UnixStream::connect(path).await {
         Err(why) if why.kind() == io::ErrorKind::ConnectionRefused => {
             use std::os::unix::fs::FileTypeExt;
-            if std::fs::symlink_metadata(path)?.file_type().is_socket() {
-                std::fs::remove_file(path)
-            } else {
-                Ok(())
-            }
+            if std::fs::symlink_metadata(path)?.file_type().is_socket() { std::fs::remove_file(path) } else { Ok(()) }
         }
         _ => Ok(()),
     }
@@ -137,10 +130,7 @@ impl Engine {
             digest.unwrap_or_else(|why| Err(io::Error::other(why)))
         });
         image.await.map_err(|why| {
-            Refusal(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                format!("failed to compute the executable's digest: {why}"),
-            )
+            Refusal(StatusCode::INTERNAL_SERVER_ERROR, format!("failed to compute the executable's digest: {why}"))
         })
     }
 }
@@ -158,18 +148,10 @@ async fn handle_request(State(engine): State<Arc<Engine>>, method: Method, uri: 
     if headers.contains_key(header::ORIGIN) {
         return Refusal(StatusCode::FORBIDDEN, "requests from web pages are not allowed".into()).into_response();
     }
-    let mut response = respond(&engine, &method, uri.path())
-        .await
-        .unwrap_or_else(Refusal::into_response);
-    let about = [
-        ("api-version", API_VERSION),
-        ("docker-experimental", "false"),
-        ("ostype", "linux"),
-    ];
+    let mut response = respond(&engine, &method, uri.path()).await.unwrap_or_else(Refusal::into_response);
+    let about = [("api-version", API_VERSION), ("docker-experimental", "false"), ("ostype", "linux")];
     for (name, value) in about {
-        response
-            .headers_mut()
-            .insert(HeaderName::from_static(name), HeaderValue::from_static(value));
+        response.headers_mut().insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
     response
 }
@@ -204,11 +186,7 @@ fn without_version(path: &str) -> &str {
     };
     let is_version = !version.is_empty() && version.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     // Keep the slash that precedes `rest`.
-    if is_version {
-        path.get(path.len() - rest.len() - 1..).unwrap_or(path)
-    } else {
-        path
-    }
+    if is_version { path.get(path.len() - rest.len() - 1..).unwrap_or(path) } else { path }
 }
 
 fn unsupported_endpoint() -> Refusal {
@@ -232,10 +210,7 @@ impl FromStr for DockerAddress {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        if let Some(path) = text
-            .strip_prefix("unix://")
-            .or_else(|| text.starts_with('/').then_some(text))
-        {
+        if let Some(path) = text.strip_prefix("unix://").or_else(|| text.starts_with('/').then_some(text)) {
             let is_file = path.starts_with('/') && !path.ends_with('/');
             return if is_file {
                 Ok(Self::Unix(path.into()))
@@ -245,24 +220,16 @@ impl FromStr for DockerAddress {
         }
         let address = text.strip_prefix("tcp://").unwrap_or(text);
         let address = match address.strip_prefix("localhost:") {
-            Some(port) => port
-                .parse()
-                .ok()
-                .map(|port| SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port)),
+            Some(port) => port.parse().ok().map(|port| SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port)),
             None => address.parse().ok(),
         };
         let Some(address) = address else {
-            return Err(format!(
-                "{text:?} is not a valid address: expected tcp://127.0.0.1:PORT or unix:///PATH"
-            ));
+            return Err(format!("{text:?} is not a valid address: expected tcp://127.0.0.1:PORT or unix:///PATH"));
         };
         if address.ip().is_loopback() {
             return Ok(Self::Tcp(address));
         }
-        Err(format!(
-            "{} is not a loopback address: clients expect the agent to run on the same machine",
-            address.ip()
-        ))
+        Err(format!("{} is not a loopback address: clients expect the agent to run on the same machine", address.ip()))
     }
 }
 

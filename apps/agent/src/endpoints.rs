@@ -61,10 +61,7 @@ mod tests {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/agent-api.txt");
         let text = std::fs::read_to_string(file).unwrap();
         let mut recorded = BTreeSet::new();
-        for request in text
-            .lines()
-            .filter(|line| !line.starts_with([' ', '#']) && !line.starts_with("az "))
-        {
+        for request in text.lines().filter(|line| !line.starts_with([' ', '#']) && !line.starts_with("az ")) {
             if let [_, method, target, ..] = request.split(' ').collect::<Vec<_>>()[..] {
                 let method = Method::from_bytes(method.as_bytes()).unwrap();
                 let path = target.split('?').next().unwrap();
@@ -73,9 +70,6 @@ mod tests {
         }
         let routes = all().map(|route| (route.method.as_str(), route.path));
         let missing: Vec<_> = routes.filter(|route| !recorded.contains(route)).collect();
-        assert!(
-            missing.is_empty(),
-            "routes without an exchange in tests/data/agent-api.txt: {missing:?}"
-        );
+        assert!(missing.is_empty(), "routes without an exchange in tests/data/agent-api.txt: {missing:?}");
     }
 }

@@ -39,11 +39,7 @@ pub(crate) enum Peer {
 
 impl From<IpAddr> for Peer {
     fn from(ip: IpAddr) -> Self {
-        if ip.to_canonical().is_loopback() {
-            Self::Local
-        } else {
-            Self::Remote
-        }
+        if ip.to_canonical().is_loopback() { Self::Local } else { Self::Remote }
     }
 }
 
@@ -60,34 +56,22 @@ pub(crate) enum Origin {
 
 impl Guard {
     pub(crate) fn with_token(self, token: &str) -> Self {
-        Self {
-            token: Some(sha256(token.as_bytes())),
-            ..self
-        }
+        Self { token: Some(sha256(token.as_bytes())), ..self }
     }
 
     /// Requires the token for requests from this machine as well.
     pub(crate) fn requiring_token_of_all(self) -> Self {
-        Self {
-            is_for_all: true,
-            ..self
-        }
+        Self { is_for_all: true, ..self }
     }
 
     /// Accepts only web UI requests, and only from signed-in browsers that run as the same OS user as this process.
     pub(crate) fn for_pages_only(self) -> Self {
-        Self {
-            is_for_pages: true,
-            ..self
-        }
+        Self { is_for_pages: true, ..self }
     }
 
     /// Also accepts connections from other or unidentified OS users.
     pub(crate) fn for_any_user(self) -> Self {
-        Self {
-            is_for_any_user: true,
-            ..self
-        }
+        Self { is_for_any_user: true, ..self }
     }
 
     pub(crate) fn has_token(&self) -> bool {
@@ -127,11 +111,7 @@ impl Guard {
         }
         require_local(peer)?;
         let host = own_host(uri, headers)?;
-        if is_first_party(&host, headers) {
-            Ok(())
-        } else {
-            Err(cross_site_error())
-        }
+        if is_first_party(&host, headers) { Ok(()) } else { Err(cross_site_error()) }
     }
 
     /// Checks whether a web UI request is allowed, without checking its cookie. Other sites may only link to a page.
@@ -159,23 +139,14 @@ impl Guard {
             && !headers.contains_key(header::ORIGIN)
             && is(FETCH_MODE, "navigate")
             && is(FETCH_DEST, "document");
-        if is_link {
-            Ok(Origin::Link)
-        } else {
-            Err(cross_site_error())
-        }
+        if is_link { Ok(Origin::Link) } else { Err(cross_site_error()) }
     }
 
     fn is_authenticated(&self, headers: &HeaderMap) -> bool {
         let Some(expected) = &self.token else { return false };
-        let bearer = headers
-            .get(header::AUTHORIZATION)
-            .and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
+        let bearer = headers.get(header::AUTHORIZATION).and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
         let own = headers.get(TOKEN_HEADER).map(http::HeaderValue::as_bytes);
-        [own, bearer]
-            .into_iter()
-            .flatten()
-            .any(|token| sha256(token) == *expected)
+        [own, bearer].into_iter().flatten().any(|token| sha256(token) == *expected)
     }
 }
 
@@ -207,21 +178,16 @@ fn own_host(uri: &Uri, headers: &HeaderMap) -> Result<Authority, Failure> {
         [host] => host.to_str().ok().and_then(|host| host.parse::<Authority>().ok()),
         _ => None,
     };
-    host.filter(|host| is_local(host) && uri.authority().is_none_or(is_local))
-        .ok_or_else(|| {
-            let message = "The Host header must be localhost or a loopback address.";
-            Failure::new(403, "HostNotAllowed", message)
-        })
+    host.filter(|host| is_local(host) && uri.authority().is_none_or(is_local)).ok_or_else(|| {
+        let message = "The Host header must be localhost or a loopback address.";
+        Failure::new(403, "HostNotAllowed", message)
+    })
 }
 
 /// Returns `true` if the request comes from a non-browser program, from direct navigation, or from one of the agent's
 /// own pages.
 fn is_first_party(host: &Authority, headers: &HeaderMap) -> bool {
-    let text = |name: &str| {
-        headers
-            .get(name)
-            .map(|value| value.to_str().unwrap_or("?").to_ascii_lowercase())
-    };
+    let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?").to_ascii_lowercase());
     let is_same_origin = |origin: String| origin == format!("http://{}", host.as_str().to_ascii_lowercase());
     let is_own_page = |site: String| site == "same-origin" || site == "none";
     text("origin").is_none_or(is_same_origin) && text(FETCH_SITE).is_none_or(is_own_page)
@@ -246,19 +212,13 @@ mod tests {
     const TOKEN: &str = "0123456789abcdef";
 
     fn check_with(guard: &Guard, peer: &str, headers: &[(&str, &str)]) -> Result<(), String> {
-        let headers = headers
-            .iter()
-            .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+        let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
         let headers = headers.fold(HeaderMap::new(), |mut all, (name, value): (http::HeaderName, _)| {
             all.append(name, value);
             all
         });
         guard
-            .check(
-                peer.parse::<IpAddr>().unwrap().into(),
-                &"/show".parse().unwrap(),
-                &headers,
-            )
+            .check(peer.parse::<IpAddr>().unwrap().into(), &"/show".parse().unwrap(), &headers)
             .map_err(|why| why.code().unwrap())
     }
 
@@ -268,19 +228,10 @@ mod tests {
 
     #[test]
     fn local_programs_need_no_token() {
-        for host in [
-            "localhost:8290",
-            "LOCALHOST",
-            "127.0.0.1:8290",
-            "127.9.9.9",
-            "[::1]:8290",
-        ] {
+        for host in ["localhost:8290", "LOCALHOST", "127.0.0.1:8290", "127.9.9.9", "[::1]:8290"] {
             assert_eq!(check(&[("host", host)]), Ok(()), "{host}");
         }
-        assert_eq!(
-            check_with(&Guard::default(), "::ffff:127.0.0.1", &[("host", "localhost")]),
-            Ok(())
-        );
+        assert_eq!(check_with(&Guard::default(), "::ffff:127.0.0.1", &[("host", "localhost")]), Ok(()));
     }
 
     #[test]
@@ -300,14 +251,7 @@ mod tests {
     #[test]
     fn foreign_host_header_is_rejected() {
         let refused = Err("HostNotAllowed".to_owned());
-        for host in [
-            "evil.example",
-            "localhost.evil.example:8290",
-            "10.0.0.1",
-            "[::2]",
-            "a@b",
-            "",
-        ] {
+        for host in ["evil.example", "localhost.evil.example:8290", "10.0.0.1", "[::2]", "a@b", ""] {
             assert_eq!(check(&[("host", host)]), refused, "{host}");
         }
         assert_eq!(check(&[]), refused);
@@ -321,21 +265,13 @@ mod tests {
     #[test]
     fn cross_site_requests_are_rejected() {
         let with = |name, value| check(&[("host", "localhost:8290"), (name, value)]);
-        for origin in [
-            "https://evil.example",
-            "null",
-            "http://localhost:3000",
-            "http://localhost",
-            "https://localhost:8290",
-        ] {
+        for origin in
+            ["https://evil.example", "null", "http://localhost:3000", "http://localhost", "https://localhost:8290"]
+        {
             assert_eq!(with("origin", origin), Err("OriginNotAllowed".to_owned()), "{origin}");
         }
         for site in ["cross-site", "same-site", "other"] {
-            assert_eq!(
-                with("sec-fetch-site", site),
-                Err("OriginNotAllowed".to_owned()),
-                "{site}"
-            );
+            assert_eq!(with("sec-fetch-site", site), Err("OriginNotAllowed".to_owned()), "{site}");
         }
         assert_eq!(with("origin", "http://localhost:8290"), Ok(()));
         assert_eq!(with("sec-fetch-site", "same-origin"), Ok(()));
@@ -356,16 +292,10 @@ mod tests {
                 headers.insert(*name, value.parse().unwrap());
             }
             let uri = "/ui/proposals/1".parse().unwrap();
-            Guard::default()
-                .check_page(Peer::Local, &method, &uri, &headers)
-                .map_err(|why| why.status())
+            Guard::default().check_page(Peer::Local, &method, &uri, &headers).map_err(|why| why.status())
         };
         assert_eq!(from(Method::GET, &[]), Ok(Origin::Link));
-        assert_eq!(
-            from(Method::GET, &[("sec-fetch-site", "same-site")]),
-            Ok(Origin::Link),
-            "another port"
-        );
+        assert_eq!(from(Method::GET, &[("sec-fetch-site", "same-site")]), Ok(Origin::Link), "another port");
         assert_eq!(from(Method::GET, &[("sec-fetch-site", "same-origin")]), Ok(Origin::Own));
         assert_eq!(from(Method::POST, &[]), Err(403));
         for other in [
@@ -382,10 +312,7 @@ mod tests {
     #[test]
     fn pages_only_agent_rejects_api_requests() {
         let guard = Guard::default().for_pages_only();
-        assert_eq!(
-            check_with(&guard, "127.0.0.1", &[("host", "localhost")]),
-            Err("PagesOnly".to_owned())
-        );
+        assert_eq!(check_with(&guard, "127.0.0.1", &[("host", "localhost")]), Err("PagesOnly".to_owned()));
         assert!(guard.needs_known_browser() && guard.is_for_own_user());
         assert!(!Guard::default().needs_known_browser());
     }
@@ -397,27 +324,14 @@ mod tests {
         let bearer = format!("Bearer {TOKEN}");
         for (headers, expected) in [
             (vec![("host", "localhost")], &refused),
-            (
-                vec![("host", "agent"), ("authorization", "Bearer 0123456789abcdeX")],
-                &refused,
-            ),
+            (vec![("host", "agent"), ("authorization", "Bearer 0123456789abcdeX")], &refused),
             (vec![("host", "agent"), ("authorization", TOKEN)], &refused),
             (vec![("host", "agent"), ("authorization", &bearer)], &Ok(())),
-            (
-                vec![
-                    ("host", "agent"),
-                    ("authorization", "Bearer of.the.user"),
-                    (TOKEN_HEADER, TOKEN),
-                ],
-                &Ok(()),
-            ),
+            (vec![("host", "agent"), ("authorization", "Bearer of.the.user"), (TOKEN_HEADER, TOKEN)], &Ok(())),
         ] {
             assert_eq!(check_with(&guard, "10.0.0.2", &headers), *expected, "{headers:?}");
         }
-        assert_eq!(
-            check_with(&Guard::default(), "10.0.0.2", &[("host", "localhost")]),
-            refused
-        );
+        assert_eq!(check_with(&Guard::default(), "10.0.0.2", &[("host", "localhost")]), refused);
         let for_all = Guard::default().with_token(TOKEN).requiring_token_of_all();
         assert_eq!(check_with(&for_all, "127.0.0.1", &[("host", "localhost")]), refused);
         assert_eq!(check_with(&for_all, "127.0.0.1", &[("authorization", &bearer)]), Ok(()));

@@ -99,12 +99,7 @@ impl Home {
     pub(crate) fn open(directory: PathBuf) -> Result<Self> {
         create_directory(&directory).map_err(file_error(&directory))?;
         let path = directory.join(LOCK);
-        let lock = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .mode(0o600)
-            .open(&path);
+        let lock = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&path);
         let lock = lock.map_err(file_error(&path))?;
         match lock.try_lock() {
             Ok(()) => Ok(Self { directory, _lock: lock }),
@@ -134,11 +129,7 @@ impl Home {
             StoredCaller::Member { key, .. } => key.parent(),
             _ => None,
         };
-        for entry in fs::read_dir(self.directory.join(IDENTITIES))
-            .into_iter()
-            .flatten()
-            .flatten()
-        {
+        for entry in fs::read_dir(self.directory.join(IDENTITIES)).into_iter().flatten().flatten() {
             if Some(entry.path().as_path()) != used {
                 let removed = fs::remove_dir_all(entry.path());
                 removed.map_err(file_error(&entry.path()))?;
@@ -153,9 +144,7 @@ impl Home {
         let Some(bytes) = read_file(&path).map_err(file_error(&path))? else {
             return Ok(None);
         };
-        serde_json::from_slice(&bytes)
-            .map(Some)
-            .map_err(|why| file_error(&path)(why.into()))
+        serde_json::from_slice(&bytes).map(Some).map_err(|why| file_error(&path)(why.into()))
     }
 
     /// Writes a JSON file in the agent's directory, replacing any existing file.
@@ -170,10 +159,7 @@ impl Home {
         let random: [u8; 8] = random_bytes().map_err(|why| AgentError::Client(why.into()))?;
         let directory = self.directory.join(IDENTITIES).join(hex::encode(random));
         create_directory(&directory).map_err(file_error(&directory))?;
-        Ok(IdentityFiles {
-            certificate: directory.join("certificate.pem"),
-            key: directory.join("key.pem"),
-        })
+        Ok(IdentityFiles { certificate: directory.join("certificate.pem"), key: directory.join("key.pem") })
     }
 }
 
@@ -184,10 +170,7 @@ pub(crate) fn service_name(url: &str, anchor: &[u8]) -> String {
 }
 
 pub(crate) fn file_error(path: &Path) -> impl Fn(std::io::Error) -> AgentError {
-    move |source| AgentError::File {
-        path: path.to_path_buf(),
-        source,
-    }
+    move |source| AgentError::File { path: path.to_path_buf(), source }
 }
 
 #[cfg(test)]
@@ -218,11 +201,7 @@ mod tests {
             key: later.key.clone(),
             signing_cert_id: None,
         };
-        let stored = StoredWorkspace {
-            caller,
-            service: None,
-            discovery: None,
-        };
+        let stored = StoredWorkspace { caller, service: None, discovery: None };
         home.save_workspace(&stored).unwrap();
         assert_eq!(home.workspace().unwrap(), Some(stored));
         assert!(!earlier.key.exists() && later.key.exists());

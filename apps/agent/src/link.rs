@@ -66,10 +66,7 @@ impl ServiceLink {
             watch: ProfileWatch::new(profiles, name)?,
             changes: Mutex::default(),
         });
-        Ok(Self {
-            live,
-            anonymous: Mutex::default(),
-        })
+        Ok(Self { live, anonymous: Mutex::default() })
     }
 
     pub(crate) fn url(&self) -> &str {
@@ -116,9 +113,7 @@ impl ServiceLink {
 
     /// Moves to the service's successor, if there is one. Only a request sent through the link notices the new key.
     pub(crate) async fn follow(&self) -> Result<(), Failure> {
-        self.send(Method::GET, "/node/commit", Body::Empty, None)
-            .await
-            .map(drop)
+        self.send(Method::GET, "/node/commit", Body::Empty, None).await.map(drop)
     }
 
     /// Returns the open service. Fails if the service has lost transactions that it previously reported.
@@ -223,12 +218,8 @@ impl ServiceLink {
         if let Some(service) = self.live.opened().filter(|_| !self.live.source().has_changed()) {
             return self.anonymous(&service);
         }
-        let nobody = Profile {
-            member_certificate_file: None,
-            member_key_file: None,
-            token_file: None,
-            ..self.profile()?
-        };
+        let nobody =
+            Profile { member_certificate_file: None, member_key_file: None, token_file: None, ..self.profile()? };
         Ok(Arc::new(Service::without_pin(nobody.connection()?)))
     }
 
@@ -241,9 +232,7 @@ impl ServiceLink {
 /// Returns a client that authenticates with `token`, and whose deposits pass the gate of `service`'s profile.
 fn with_token(service: &Service, token: &str) -> client::Result<Arc<Service>> {
     let connection = service.connection().without_identity()?;
-    Ok(Arc::new(
-        service.with_connection(connection.with_token(Token::from_text(token)?)),
-    ))
+    Ok(Arc::new(service.with_connection(connection.with_token(Token::from_text(token)?))))
 }
 
 /// The profile that an agent acts for, from which connections to the service are opened.
@@ -291,10 +280,7 @@ impl ServiceSource for AgentProfile {
     async fn keep_pin(&self, service: &Service) -> client::Result<()> {
         service.keep_pin().await?;
         let pin: Option<Pin> = self.profiles.recall(&self.name, PIN_FILE).ok().flatten();
-        *self.pinned.lock() = pin.map(|pin| PinCheck {
-            transaction: pin.transaction_id,
-            at: client::now(),
-        });
+        *self.pinned.lock() = pin.map(|pin| PinCheck { transaction: pin.transaction_id, at: client::now() });
         Ok(())
     }
 }
@@ -334,10 +320,7 @@ impl AgentProfile {
                 let Some(discovery) = &self.discovery else {
                     return Err(why);
                 };
-                let certificate = discovery
-                    .certificate()
-                    .await
-                    .map_err(|told| changed(&self.url, &told))?;
+                let certificate = discovery.certificate().await.map_err(|told| changed(&self.url, &told))?;
                 self.update(|profile| profile.service_certificate = certificate.to_pem())?;
                 self.open_profile().await?
             }
@@ -390,17 +373,12 @@ impl AgentProfile {
         let runtime = tokio::runtime::Handle::current();
         let opening =
             tokio::task::spawn_blocking(move || runtime.block_on(Service::open(&profiles, &name, PinPolicy::Enforce)));
-        let stopped = |why: tokio::task::JoinError| ClientError::Unreachable {
-            url: self.url.clone(),
-            why: why.to_string(),
-        };
+        let stopped =
+            |why: tokio::task::JoinError| ClientError::Unreachable { url: self.url.clone(), why: why.to_string() };
         opening.await.map_err(stopped)?
     }
 }
 
 fn changed(url: &str, why: &Failure) -> ClientError {
-    ClientError::ServiceChanged {
-        url: url.to_owned(),
-        why: why.message(),
-    }
+    ClientError::ServiceChanged { url: url.to_owned(), why: why.message() }
 }

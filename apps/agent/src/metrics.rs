@@ -38,11 +38,7 @@ impl Default for Metrics {
         let mut registry = Registry::default();
         Self {
             requests: register_metric(&mut registry, "cgs_agent_requests", "API requests, by route and status"),
-            webhook: register_metric(
-                &mut registry,
-                "cgs_agent_webhook_messages",
-                "Webhook messages, by outcome",
-            ),
+            webhook: register_metric(&mut registry, "cgs_agent_webhook_messages", "Webhook messages, by outcome"),
             mail: register_metric(&mut registry, "cgs_agent_mails", "Notification emails, by outcome"),
             confirmations: register_metric(
                 &mut registry,
@@ -90,9 +86,7 @@ impl Metrics {
             Confirmation::Refused => "refused",
             Confirmation::Failed => "failed",
         };
-        self.confirmations
-            .get_or_create(&vec![("outcome", outcome.to_owned())])
-            .inc();
+        self.confirmations.get_or_create(&vec![("outcome", outcome.to_owned())]).inc();
     }
 
     pub(crate) fn set_service_up(&self, is_up: bool) {

@@ -73,12 +73,10 @@ impl Agent {
             return Err(Failure::new(409, "NotLocked", "There is no locked key to unlock."));
         };
         keep_passphrase(&key, &passphrase);
-        let workspace = Workspace::from_own_key(certificate, key)
-            .await
-            .map_err(|why| match why {
-                ClientError::Passphrase { .. } => Failure::invalid("WrongPassphrase", "The passphrase is incorrect."),
-                why => Failure::invalid("KeyUnreadable", why.to_string()),
-            })?;
+        let workspace = Workspace::from_own_key(certificate, key).await.map_err(|why| match why {
+            ClientError::Passphrase { .. } => Failure::invalid("WrongPassphrase", "The passphrase is incorrect."),
+            why => Failure::invalid("KeyUnreadable", why.to_string()),
+        })?;
         self.0.replace(workspace);
         Ok(())
     }
@@ -102,10 +100,7 @@ impl Agent {
         let member = workspace.caller.as_deref()?.member()?;
         let certificate = Certificate::from_pem(&member.certificate).ok()?;
         // The recovery share's public key is stored next to the certificate, following `cgs member keygen`.
-        let share = member
-            .certificate_file
-            .to_str()
-            .and_then(|file| file.strip_suffix("_cert.pem"));
+        let share = member.certificate_file.to_str().and_then(|file| file.strip_suffix("_cert.pem"));
         let share = share.and_then(|base| fs::read_to_string(format!("{base}_enc_pubk.pem")).ok());
         Some(MemberKey {
             id: member.id.clone(),
@@ -129,10 +124,7 @@ impl Agent {
                 &key,
                 &name,
                 &[],
-                Validity {
-                    from: client::now() - 3600,
-                    days: CERTIFICATE_VALIDITY_DAYS,
-                },
+                Validity { from: client::now() - 3600, days: CERTIFICATE_VALIDITY_DAYS },
             )?;
             Ok((certificate, key, Some(wrap::generate_rsa_pair()?)))
         };
@@ -170,33 +162,18 @@ impl Agent {
         let _one = self.0.configuring.lock().await;
         let is_free = self.0.workspace().caller.is_none() && self.locked_key().is_none();
         let Some(newcomer) = self.0.newcomer.clone().filter(|_| is_free) else {
-            return Err(Failure::new(
-                409,
-                "HasIdentity",
-                "A key is already set up and cannot be replaced here.",
-            ));
+            return Err(Failure::new(409, "HasIdentity", "A key is already set up and cannot be replaced here."));
         };
         let store = move || {
             let (certificate, key, share) = make().map_err(ClientError::from)?;
-            store_key(
-                &newcomer.profiles.directory().join(KEYS_DIR),
-                &certificate,
-                &key,
-                share,
-                &passphrase,
-            )
+            store_key(&newcomer.profiles.directory().join(KEYS_DIR), &certificate, &key, share, &passphrase)
         };
         let (certificate, key) = tokio::task::spawn_blocking(store).await??;
         let member = Member::read(certificate.clone(), key.clone()).await?;
         tracing::info!(member = member.id, "set up the agent's key");
         let caller = StoredCaller::Own { certificate, key };
-        self.0.home.save_workspace(&StoredWorkspace {
-            caller,
-            service: None,
-            discovery: None,
-        })?;
-        self.0
-            .replace(Workspace::new(Arc::new(Caller::Member(member)), None, None));
+        self.0.home.save_workspace(&StoredWorkspace { caller, service: None, discovery: None })?;
+        self.0.replace(Workspace::new(Arc::new(Caller::Member(member)), None, None));
         Ok(())
     }
 
@@ -280,11 +257,7 @@ impl Agent {
         }
         let joined = Workspace::from_profile(profiles, &name).await?;
         let caller = StoredCaller::Profile { name: name.clone() };
-        self.0.home.save_workspace(&StoredWorkspace {
-            caller,
-            service: None,
-            discovery: None,
-        })?;
+        self.0.home.save_workspace(&StoredWorkspace { caller, service: None, discovery: None })?;
         tracing::info!(profile = name, url = profile.url, "connected the agent to a service");
         self.0.replace(joined);
         Ok(())
@@ -306,11 +279,8 @@ fn store_key(
     // These paths are stored in the profile, so they must not depend on the working directory.
     let directory = &std::path::absolute(directory).map_err(file_error(directory))?;
     let name = common_name(certificate.subject());
-    let is_free = |name: &str| {
-        !["cert", "privk"]
-            .iter()
-            .any(|kind| directory.join(format!("{name}_{kind}.pem")).exists())
-    };
+    let is_free =
+        |name: &str| !["cert", "privk"].iter().any(|kind| directory.join(format!("{name}_{kind}.pem")).exists());
     let name = free_name(&name, is_free)?;
     let file = |kind: &str| directory.join(format!("{name}_{kind}.pem"));
     let sealed = |pem: Zeroizing<String>| match passphrase.is_empty() {
@@ -319,9 +289,7 @@ fn store_key(
     };
     let write = |kind: &str, text: &str| {
         let file = file(kind);
-        private_files::create_file(&file, text.as_bytes())
-            .map_err(file_error(&file))
-            .map(|()| file)
+        private_files::create_file(&file, text.as_bytes()).map_err(file_error(&file)).map(|()| file)
     };
     let key_file = write("privk", &sealed(key.to_pem().map_err(ClientError::from)?)?)?;
     if !passphrase.is_empty() {
@@ -344,10 +312,7 @@ fn keep_passphrase(key_file: &Path, passphrase: &Zeroizing<String>) {
 
 fn invited_service(invitation: &Invitation) -> Result<Certificate, Failure> {
     let invalid = |why| {
-        Failure::invalid(
-            "InvalidInput",
-            format!("The invitation does not contain a valid service certificate: {why}."),
-        )
+        Failure::invalid("InvalidInput", format!("The invitation does not contain a valid service certificate: {why}."))
     };
     Certificate::from_pem(&invitation.service_certificate).map_err(invalid)
 }
@@ -386,9 +351,7 @@ fn check_name(name: &str) -> Result<&str, Failure> {
 /// Returns the common name from a certificate subject, or the whole subject if it has none. Company names can contain
 /// commas, so the name ends only where the next attribute begins.
 fn common_name(subject: &str) -> String {
-    let Some((_, rest)) = subject
-        .split_once("CN=")
-        .filter(|(before, _)| before.is_empty() || before.ends_with(", "))
+    let Some((_, rest)) = subject.split_once("CN=").filter(|(before, _)| before.is_empty() || before.ends_with(", "))
     else {
         return subject.to_owned();
     };
@@ -420,9 +383,7 @@ fn free_name(name: &str, is_free: impl Fn(&str) -> bool) -> Result<String> {
         plain => plain,
     };
     let numbered = (2..=MAX_NAME_SUFFIX).map(|number| format!("{plain}-{number}"));
-    let free = std::iter::once(plain.to_owned())
-        .chain(numbered)
-        .find(|name| is_free(name));
+    let free = std::iter::once(plain.to_owned()).chain(numbered).find(|name| is_free(name));
     free.ok_or_else(|| file_error(Path::new(plain))(io::ErrorKind::AlreadyExists.into()))
 }
 
@@ -433,9 +394,7 @@ mod tests {
 
     async fn agent(base: &Path) -> Agent {
         let profiles = Profiles::in_directory(base.join("profiles"));
-        Agent::open(Settings::new(base.join("home")).for_newcomer(profiles, None))
-            .await
-            .unwrap()
+        Agent::open(Settings::new(base.join("home")).for_newcomer(profiles, None)).await.unwrap()
     }
 
     #[tokio::test]
@@ -444,16 +403,9 @@ mod tests {
         let first = agent(base.path()).await;
         assert!(first.is_newcomer() && first.member_key().is_none());
         for bad in ["", " ", "a\nb", &"x".repeat(65)] {
-            assert_eq!(
-                first.make_key(bad, Zeroizing::default()).await.unwrap_err().status(),
-                400,
-                "{bad:?}"
-            );
+            assert_eq!(first.make_key(bad, Zeroizing::default()).await.unwrap_err().status(), 400, "{bad:?}");
         }
-        first
-            .make_key(" Ada Hospital ", Zeroizing::new("secret".into()))
-            .await
-            .unwrap();
+        first.make_key(" Ada Hospital ", Zeroizing::new("secret".into())).await.unwrap();
         let key = first.member_key().unwrap();
         assert_eq!(
             (key.name.as_str(), key.file.file_name().unwrap().to_str()),
@@ -461,14 +413,7 @@ mod tests {
         );
         assert!(key.public.contains("BEGIN CERTIFICATE") && key.public.contains("BEGIN PUBLIC KEY"));
         assert!(fs::read_to_string(&key.file).unwrap().contains("ENCRYPTED"));
-        assert_eq!(
-            first
-                .make_key("Other", Zeroizing::default())
-                .await
-                .unwrap_err()
-                .status(),
-            409
-        );
+        assert_eq!(first.make_key("Other", Zeroizing::default()).await.unwrap_err().status(), 409);
         drop(first);
         assert_eq!(agent(base.path()).await.member_key().unwrap().id, key.id);
     }
@@ -490,9 +435,7 @@ mod tests {
         };
         let profiles = Profiles::in_directory(base.path().join("profiles"));
         profiles.save_strict("ada", &joined).unwrap();
-        agent
-            .0
-            .replace(Workspace::from_profile(&profiles, "ada").await.unwrap());
+        agent.0.replace(Workspace::from_profile(&profiles, "ada").await.unwrap());
 
         let refusal = agent.0.configure(None).await.unwrap_err().message();
         assert!(refusal.contains("profile is strict"), "{refusal}");
@@ -503,30 +446,15 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let agent = agent(base.path()).await;
         let key = SigningKey::generate(Curve::P256).unwrap();
-        let certificate = self_signed(
-            &key,
-            "birch",
-            &[],
-            Validity {
-                from: client::now(),
-                days: 1,
-            },
-        )
-        .unwrap();
+        let certificate = self_signed(&key, "birch", &[], Validity { from: client::now(), days: 1 }).unwrap();
         let both = [key.to_pem().unwrap().as_str(), &certificate.to_pem()].concat();
         let other = SigningKey::generate(Curve::P256).unwrap().to_pem().unwrap();
         let secret = || Zeroizing::new("secret".to_owned());
         for (key, passphrase) in [(&other, secret()), (&both.clone().into(), Zeroizing::default())] {
-            let refused = agent
-                .import_key(both.as_bytes(), key.as_bytes(), passphrase)
-                .await
-                .unwrap_err();
+            let refused = agent.import_key(both.as_bytes(), key.as_bytes(), passphrase).await.unwrap_err();
             assert_eq!(refused.status(), 400);
         }
-        agent
-            .import_key(both.as_bytes(), both.as_bytes(), secret())
-            .await
-            .unwrap();
+        agent.import_key(both.as_bytes(), both.as_bytes(), secret()).await.unwrap();
         let key = agent.member_key().unwrap();
         assert_eq!(key.id, certificate.id());
         assert!(fs::read_to_string(key.file).unwrap().contains("ENCRYPTED"));
@@ -540,43 +468,25 @@ mod tests {
             ["ada-hospital", "ada-2", "mstshfa", "x"]
         );
         assert!(free_name("a", |_| false).is_err());
-        assert_eq!(
-            [common_name("CN=Ada Hospital"), common_name("O=x")],
-            ["Ada Hospital", "O=x"]
-        );
-        assert_eq!(
-            common_name("C=CH, CN=Helio Insights, Inc., O=Helio"),
-            "Helio Insights, Inc."
-        );
+        assert_eq!([common_name("CN=Ada Hospital"), common_name("O=x")], ["Ada Hospital", "O=x"]);
+        assert_eq!(common_name("C=CH, CN=Helio Insights, Inc., O=Helio"), "Helio Insights, Inc.");
     }
 
     #[tokio::test]
     async fn locked_key_needs_passphrase_and_is_never_replaced() {
         let base = tempfile::tempdir().unwrap();
         let first = agent(base.path()).await;
-        first
-            .make_key("Universität Zürich (EBPI)", Zeroizing::new("secret".into()))
-            .await
-            .unwrap();
+        first.make_key("Universität Zürich (EBPI)", Zeroizing::new("secret".into())).await.unwrap();
         let key = first.member_key().unwrap();
-        assert_eq!(
-            (key.name.as_str(), first.locked_key()),
-            ("Universität Zürich (EBPI)", None)
-        );
+        assert_eq!((key.name.as_str(), first.locked_key()), ("Universität Zürich (EBPI)", None));
         drop(first);
         client::keep_passphrase(&key.file, Zeroizing::new("mistyped".into()));
         let again = agent(base.path()).await;
-        assert_eq!(
-            (again.locked_key(), again.member_key().is_none()),
-            (Some(key.file), true)
-        );
+        assert_eq!((again.locked_key(), again.member_key().is_none()), (Some(key.file), true));
         let other = again.make_key("Other", Zeroizing::default()).await.unwrap_err();
         assert_eq!(other.status(), 409);
         let wrong = again.unlock(Zeroizing::new("wrong".into())).await.unwrap_err();
-        assert_eq!(
-            (wrong.status(), wrong.message().as_str()),
-            (400, "The passphrase is incorrect.")
-        );
+        assert_eq!((wrong.status(), wrong.message().as_str()), (400, "The passphrase is incorrect."));
         again.unlock(Zeroizing::new("secret".into())).await.unwrap();
         assert_eq!((again.member_key().unwrap().id, again.locked_key()), (key.id, None));
     }

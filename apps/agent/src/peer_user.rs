@@ -29,11 +29,7 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(address: SocketAddr, server: Option<SocketAddr>) -> Self {
-        Self {
-            address,
-            server,
-            is_own_user: OnceCell::new(),
-        }
+        Self { address, server, is_own_user: OnceCell::new() }
     }
 
     pub(crate) fn ip(&self) -> IpAddr {
@@ -54,11 +50,8 @@ async fn is_own_user(client: SocketAddr, server: SocketAddr) -> bool {
         if !SOCKET_TABLES.iter().any(|list| File::open(list).is_ok()) {
             return true;
         }
-        let found = (0..ATTEMPTS).find_map(|_| {
-            SOCKET_TABLES
-                .iter()
-                .find_map(|list| socket_owner(&File::open(list).ok()?, client, server))
-        });
+        let found = (0..ATTEMPTS)
+            .find_map(|_| SOCKET_TABLES.iter().find_map(|list| socket_owner(&File::open(list).ok()?, client, server)));
         found.is_some_and(|owner| owner == user || owner == ROOT)
     };
     tokio::task::spawn_blocking(look).await.unwrap_or(false)
@@ -67,21 +60,15 @@ async fn is_own_user(client: SocketAddr, server: SocketAddr) -> bool {
 fn socket_owner(list: &File, client: SocketAddr, server: SocketAddr) -> Option<u32> {
     // A server that listens on `[::]` sees an IPv4 client under a mapped address.
     let [client, server] = [client, server].map(|address| SocketAddr::new(address.ip().to_canonical(), address.port()));
-    let forms = [
-        (kernel_format(client), kernel_format(server)),
-        (kernel_format_mapped(client), kernel_format_mapped(server)),
-    ];
+    let forms =
+        [(kernel_format(client), kernel_format(server)), (kernel_format_mapped(client), kernel_format_mapped(server))];
     BufReader::new(list).lines().map_while(Result::ok).find_map(|line| {
         let fields: Vec<&str> = line.split_whitespace().take(8).collect();
         let [_, local, remote, state, _, _, _, user] = fields.as_slice() else {
             return None;
         };
         let is_it = forms.iter().any(|(client, server)| client == local && server == remote);
-        if is_it && *state == ESTABLISHED {
-            user.parse().ok()
-        } else {
-            None
-        }
+        if is_it && *state == ESTABLISHED { user.parse().ok() } else { None }
     })
 }
 
@@ -91,9 +78,7 @@ fn kernel_format(address: SocketAddr) -> String {
         IpAddr::V4(ip) => ip.octets().to_vec(),
         IpAddr::V6(ip) => ip.octets().to_vec(),
     };
-    let words = bytes
-        .chunks_exact(4)
-        .filter_map(|word| Some(u32::from_ne_bytes(word.try_into().ok()?)));
+    let words = bytes.chunks_exact(4).filter_map(|word| Some(u32::from_ne_bytes(word.try_into().ok()?)));
     let words: String = words.map(|word| format!("{word:08X}")).collect();
     format!("{words}:{:04X}", address.port())
 }
@@ -119,9 +104,7 @@ mod tests {
         let client = TcpStream::connect(server).await.unwrap();
         let (_accepted, peer) = listener.accept().await.unwrap();
         assert!(is_own_user(peer, server).await);
-        let user = SOCKET_TABLES
-            .iter()
-            .find_map(|list| socket_owner(&File::open(list).ok()?, peer, server));
+        let user = SOCKET_TABLES.iter().find_map(|list| socket_owner(&File::open(list).ok()?, peer, server));
         assert_eq!(user, Some(rustix::process::geteuid().as_raw()));
         let mapped = |port| SocketAddr::from((std::net::Ipv4Addr::LOCALHOST.to_ipv6_mapped(), port));
         assert!(is_own_user(mapped(peer.port()), mapped(server.port())).await);
@@ -134,13 +117,7 @@ mod tests {
     #[cfg(target_endian = "little")]
     fn addresses_match_kernel_socket_table_format() {
         assert_eq!(kernel_format("127.0.0.1:8080".parse().unwrap()), "0100007F:1F90");
-        assert_eq!(
-            kernel_format("[::1]:80".parse().unwrap()),
-            "00000000000000000000000001000000:0050"
-        );
-        assert_eq!(
-            kernel_format_mapped("127.0.0.1:80".parse().unwrap()),
-            "0000000000000000FFFF00000100007F:0050"
-        );
+        assert_eq!(kernel_format("[::1]:80".parse().unwrap()), "00000000000000000000000001000000:0050");
+        assert_eq!(kernel_format_mapped("127.0.0.1:80".parse().unwrap()), "0000000000000000FFFF00000100007F:0050");
     }
 }

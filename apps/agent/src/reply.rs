@@ -40,53 +40,32 @@ impl Reply {
 
     /// Creates a reply with an empty body and this transaction ID.
     pub(crate) fn written(tx_id: Option<TxId>) -> Self {
-        Self {
-            status: StatusCode::OK,
-            content: None,
-            tx_id,
-        }
+        Self { status: StatusCode::OK, content: None, tx_id }
     }
 
     /// Creates a reply that relays the JSON body and transaction ID of the service's response.
     pub(crate) fn json(answer: &Answer) -> Self {
-        Self {
-            content: Some((JSON, answer.body.clone())),
-            ..Self::empty(answer)
-        }
+        Self { content: Some((JSON, answer.body.clone())), ..Self::empty(answer) }
     }
 
     pub(crate) fn value(value: &Value) -> Self {
-        Self {
-            status: StatusCode::OK,
-            content: Some((JSON, value.to_string().into())),
-            tx_id: None,
-        }
+        Self { status: StatusCode::OK, content: Some((JSON, value.to_string().into())), tx_id: None }
     }
 
     pub(crate) fn text(text: impl Into<Bytes>) -> Self {
-        Self {
-            status: StatusCode::OK,
-            content: Some((TEXT, text.into())),
-            tx_id: None,
-        }
+        Self { status: StatusCode::OK, content: Some((TEXT, text.into())), tx_id: None }
     }
 
     /// Replaces the media type of the body.
     #[must_use]
     pub(crate) fn with_type(self, kind: &'static str) -> Self {
-        Self {
-            content: self.content.map(|(_, body)| (kind, body)),
-            ..self
-        }
+        Self { content: self.content.map(|(_, body)| (kind, body)), ..self }
     }
 
     /// Copies the transaction ID from the service's response.
     #[must_use]
     pub(crate) fn with_transaction_of(self, answer: &Answer) -> Self {
-        Self {
-            tx_id: answer.tx_id,
-            ..self
-        }
+        Self { tx_id: answer.tx_id, ..self }
     }
 
     /// Overrides the status, for the few endpoints that do not respond with 200.
@@ -138,10 +117,7 @@ impl Failure {
     /// Creates the error for a request that never reached the service, and is therefore always safe to retry.
     fn unsent(message: &str) -> Self {
         let error = json!({ "code": "ServiceUnreachable", "message": message, "isSent": false });
-        Self {
-            body: json!({ "error": error }).to_string().into(),
-            ..Self::new(502, "", "")
-        }
+        Self { body: json!({ "error": error }).to_string().into(), ..Self::new(502, "", "") }
     }
 
     /// Creates the error for a request that a strict profile refused to send. The body lists the gate's findings, and the
@@ -155,10 +131,7 @@ impl Failure {
         }
         let error =
             json!({"code": BLOCKED, "message": message, "risks": refusal.risks(), "findings": refusal.findings});
-        Self {
-            body: json!({ "error": error }).to_string().into(),
-            ..Self::new(403, "", "")
-        }
+        Self { body: json!({ "error": error }).to_string().into(), ..Self::new(403, "", "") }
     }
 
     /// Creates a 400 error with the JSON body `{"error":{"code","message"}}`.
@@ -168,11 +141,7 @@ impl Failure {
 
     /// Creates a 400 error with a plain-text body, as used by `/configure`.
     pub(crate) fn text(message: impl Into<String>) -> Self {
-        Self {
-            kind: TEXT,
-            body: message.into().into(),
-            ..Self::new(400, "", "")
-        }
+        Self { kind: TEXT, body: message.into().into(), ..Self::new(400, "", "") }
     }
 
     /// Creates the error that cgs-client returns when a request needs an identity and none is configured.
@@ -182,10 +151,7 @@ impl Failure {
 
     /// Creates an error in cgs-client's format for an agent that has no identity or no service.
     pub(crate) fn unconfigured(message: &str) -> Self {
-        Self {
-            is_unconfigured: true,
-            ..Self::new(500, "Exception", message)
-        }
+        Self { is_unconfigured: true, ..Self::new(500, "Exception", message) }
     }
 
     /// Relays the status and body of an error response from the service.
@@ -203,10 +169,7 @@ impl Failure {
     /// Sets the `Retry-After` delay, in seconds.
     #[must_use]
     pub(crate) fn retry_after(self, seconds: u64) -> Self {
-        Self {
-            retry_after: Some(seconds),
-            ..self
-        }
+        Self { retry_after: Some(seconds), ..self }
     }
 
     #[must_use]
@@ -231,9 +194,7 @@ impl Failure {
     /// trace.
     #[must_use]
     pub fn message(&self) -> String {
-        let message = self
-            .error("message")
-            .unwrap_or_else(|| String::from_utf8_lossy(&self.body).into_owned());
+        let message = self.error("message").unwrap_or_else(|| String::from_utf8_lossy(&self.body).into_owned());
         client::plain_reason(&message)
     }
 
@@ -243,9 +204,7 @@ impl Failure {
         let body: Value = serde_json::from_slice(&self.body).ok()?;
         let error = body.get("error").filter(|error| error.text("code") == Some(BLOCKED))?;
         let findings = error.get("findings")?.as_array()?.iter();
-        findings
-            .map(|finding| finding.text("text").map(str::to_owned))
-            .collect()
+        findings.map(|finding| finding.text("text").map(str::to_owned)).collect()
     }
 
     fn error(&self, member: &str) -> Option<String> {
@@ -258,9 +217,7 @@ impl Failure {
 /// it for success.
 fn error_status(status: u16) -> StatusCode {
     let status = StatusCode::from_u16(status).ok();
-    status
-        .filter(|status| status.is_client_error() || status.is_server_error())
-        .unwrap_or(StatusCode::BAD_GATEWAY)
+    status.filter(|status| status.is_client_error() || status.is_server_error()).unwrap_or(StatusCode::BAD_GATEWAY)
 }
 
 impl IntoResponse for Failure {

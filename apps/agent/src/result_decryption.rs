@@ -40,10 +40,7 @@ pub(crate) struct OpenFile {
 
 impl fmt::Debug for OpenFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OpenFile")
-            .field("unlocked", &self.unlocked)
-            .field("next", &self.next)
-            .finish_non_exhaustive()
+        f.debug_struct("OpenFile").field("unlocked", &self.unlocked).field("next", &self.next).finish_non_exhaustive()
     }
 }
 
@@ -142,11 +139,7 @@ impl OpenFile {
     /// Verifies the whole file against the result that the clean room submitted, and records that the member has read
     /// it.
     fn finish(&mut self) -> Result<(), Failure> {
-        match self
-            .decryption
-            .take()
-            .map(|decryption| self.unlocked.finish(decryption))
-        {
+        match self.decryption.take().map(|decryption| self.unlocked.finish(decryption)) {
             Some(Ok(verified)) => Ok(verified.record_review(&self.service)?),
             _ => Err(self.mismatch_error()),
         }
@@ -186,10 +179,7 @@ mod tests {
     /// chunks, the open files and the opening ID.
     fn opened(content: &[u8], announced: &[u8]) -> (Vec<Vec<u8>>, Openings, String) {
         let key = SigningKey::generate(Curve::P256).unwrap();
-        let validity = Validity {
-            from: client::now(),
-            days: 1,
-        };
+        let validity = Validity { from: client::now(), days: 1 };
         let certificate = self_signed(&key, "service", &[], validity).unwrap();
         let connection = client::Connection::new("https://service.example", certificate, None).unwrap();
         let service = Arc::new(Service::without_pin(connection));
@@ -202,10 +192,7 @@ mod tests {
         encrypt(&KEY, content, &mut sealed).unwrap();
         let openings = Openings::default();
         let id = openings
-            .add(OpenFile::new(
-                service,
-                UnlockedResult::new("trial", result, Zeroizing::new(KEY)).unwrap(),
-            ))
+            .add(OpenFile::new(service, UnlockedResult::new("trial", result, Zeroizing::new(KEY)).unwrap()))
             .unwrap();
         (sealed.chunks(PIECE).map(<[u8]>::to_vec).collect(), openings, id)
     }
@@ -232,14 +219,8 @@ mod tests {
     fn last_chunk_fails_if_file_does_not_match_result() {
         let (pieces, openings, id) = opened(&vec![1; PIECE + 10], b"another");
         assert!(openings.decrypt(&id, 0, pieces[0].clone(), false).is_ok());
-        assert_eq!(
-            code(openings.decrypt(&id, 1, pieces[1].clone(), true)),
-            "ResultFileInvalid"
-        );
-        assert_eq!(
-            code(openings.decrypt(&id, 1, pieces[1].clone(), true)),
-            "OpeningNotFound"
-        );
+        assert_eq!(code(openings.decrypt(&id, 1, pieces[1].clone(), true)), "ResultFileInvalid");
+        assert_eq!(code(openings.decrypt(&id, 1, pieces[1].clone(), true)), "OpeningNotFound");
     }
 
     #[test]

@@ -49,10 +49,7 @@ impl Restarts {
     fn with(&self, nonce: &str, change: impl FnOnce(&mut Restart) -> bool) -> bool {
         let mut restart = self.0.lock();
         if restart.nonce != nonce {
-            *restart = Restart {
-                nonce: nonce.to_owned(),
-                ..Restart::default()
-            };
+            *restart = Restart { nonce: nonce.to_owned(), ..Restart::default() };
         }
         change(&mut restart)
     }
@@ -73,11 +70,7 @@ pub(crate) async fn confirm(
     let (counted, problem) = match outcome {
         Ok(None) => return Ok(None),
         Ok(Some(RestartConfirmation { transaction, awaited })) => {
-            tracing::info!(
-                transaction,
-                awaited,
-                "confirmed the service restart; no transactions are missing"
-            );
+            tracing::info!(transaction, awaited, "confirmed the service restart; no transactions are missing");
             (Confirmation::Signed, None)
         }
         Err(ClientError::Forked { fork }) => {
@@ -85,10 +78,7 @@ pub(crate) async fn confirm(
             return Err(fork);
         }
         Err(why @ ClientError::NothingSeen { .. }) => (Confirmation::Refused, Some(why.to_string())),
-        Err(why) => (
-            Confirmation::Failed,
-            Some(format!("the service restart was not confirmed: {why}")),
-        ),
+        Err(why) => (Confirmation::Failed, Some(format!("the service restart was not confirmed: {why}"))),
     };
     metrics.count_confirmation(counted);
     Ok(problem)
@@ -111,10 +101,7 @@ async fn sign(restarts: &Restarts, member: &Member, service: &Service) -> client
         });
     }
     let signatures = service.witness_resume(&checked).await?;
-    Ok(Some(RestartConfirmation {
-        transaction: statement.transaction_id.clone(),
-        awaited: signatures.awaited.len(),
-    }))
+    Ok(Some(RestartConfirmation { transaction: statement.transaction_id.clone(), awaited: signatures.awaited.len() }))
 }
 
 /// Waits until the service has a new key, or needs this member to confirm a restart. Polls without the member's key,
@@ -136,9 +123,9 @@ pub(crate) async fn wait_for_restart(restarts: &Restarts, workspace: &Workspace)
             None | Some(true) => {
                 let status = async { link.without_identity()?.resume_status().await };
                 let event = match status.await {
-                    Ok(status) => status
-                        .filter(|status| status.awaits(&member.id))
-                        .map(|status| status.statement.nonce),
+                    Ok(status) => {
+                        status.filter(|status| status.awaits(&member.id)).map(|status| status.statement.nonce)
+                    }
                     // The check follows the service to its new key, and the replaced certificate identifies that event.
                     Err(ClientError::ServiceChanged { .. }) => {
                         link.profile().ok().map(|profile| profile.service_certificate)
@@ -166,10 +153,7 @@ mod tests {
     #[test]
     fn hardware_token_is_prompted_once_per_restart() {
         let restarts = Restarts::default();
-        assert_eq!(
-            ["a", "a", "a", "b", "b"].map(|nonce| restarts.may_ask(nonce)),
-            [true, false, false, true, false]
-        );
+        assert_eq!(["a", "a", "a", "b", "b"].map(|nonce| restarts.may_ask(nonce)), [true, false, false, true, false]);
     }
 
     #[test]

@@ -40,12 +40,7 @@ pub(crate) struct Route {
 
 impl Route {
     pub(crate) const fn new(method: Method, path: &'static str, endpoint: Endpoint) -> Self {
-        Self {
-            method,
-            path,
-            endpoint,
-            max_body: MAX_BODY_BYTES,
-        }
+        Self { method, path, endpoint, max_body: MAX_BODY_BYTES }
     }
 
     /// Overrides the route's request body limit.
@@ -95,12 +90,7 @@ pub(crate) fn find<'a>(
     method: &Method,
     path: &'a str,
 ) -> Result<RouteMatch<'a>, Vec<&'static str>> {
-    let matching = routes.filter_map(|route| {
-        Some(RouteMatch {
-            route,
-            params: route.matches(path)?,
-        })
-    });
+    let matching = routes.filter_map(|route| Some(RouteMatch { route, params: route.matches(path)? }));
     let (found, others): (Vec<_>, Vec<_>) = matching.partition(|found| found.route.method == *method);
     let best = found.into_iter().min_by_key(|found| found.route.generality());
     best.ok_or_else(|| others.iter().map(|found| found.route.method.as_str()).collect())
@@ -133,18 +123,12 @@ mod tests {
         for path in ["/contracts", "/Contracts/", "/CONTRACTS"] {
             assert_eq!(found(Method::GET, path), Ok(("/contracts", vec![])), "{path}");
         }
-        assert_eq!(
-            found(Method::PUT, "/Contracts/Ab%2Fc/"),
-            Ok(("/contracts/{id}", vec![("id", "Ab%2Fc")]))
-        );
+        assert_eq!(found(Method::PUT, "/Contracts/Ab%2Fc/"), Ok(("/contracts/{id}", vec![("id", "Ab%2Fc")])));
     }
 
     #[test]
     fn literal_segment_takes_precedence_over_parameter() {
-        assert_eq!(
-            found(Method::GET, "/contracts/a/events"),
-            Ok(("/contracts/{id}/events", vec![("id", "a")]))
-        );
+        assert_eq!(found(Method::GET, "/contracts/a/events"), Ok(("/contracts/{id}/events", vec![("id", "a")])));
         let general = ("/contracts/{id}/{kind}", vec![("id", "a"), ("kind", "spec")]);
         assert_eq!(found(Method::GET, "/contracts/a/spec"), Ok(general));
     }

@@ -80,17 +80,8 @@ pub async fn serve_with_pages(
         ));
     }
     let browsers = Arc::new(Browsers::new(listener.local_addr()?.port()));
-    let entrance = if pages.has_routes() {
-        open_entrance(&agent)
-    } else {
-        None
-    };
-    let server = Server {
-        agent: agent.clone(),
-        limiter: Arc::new(Limiter::new(REQUESTS)),
-        pages,
-        browsers,
-    };
+    let entrance = if pages.has_routes() { open_entrance(&agent) } else { None };
+    let server = Server { agent: agent.clone(), limiter: Arc::new(Limiter::new(REQUESTS)), pages, browsers };
     let mut connections = Connections::new(LIMITS);
     let serve = |stream, client, connection| serve_connection(stream, client, connection, server.clone());
     tokio::select! {
@@ -110,9 +101,7 @@ pub async fn serve_with_pages(
 /// Opens the socket from which `cgs ui` obtains login links. If this fails, the agent runs without it.
 fn open_entrance(agent: &Agent) -> Option<LoginSocket> {
     let entrance = LoginSocket::open(agent.0.home.directory());
-    entrance
-        .inspect_err(|why| tracing::warn!(%why, "`cgs ui` will not be able to open this agent's web UI"))
-        .ok()
+    entrance.inspect_err(|why| tracing::warn!(%why, "`cgs ui` will not be able to open this agent's web UI")).ok()
 }
 
 /// Serves login links to `cgs ui`. Never returns.
@@ -153,25 +142,15 @@ async fn respond(server: &Server, client: &Client, request: Request<Body>) -> Re
                     *noted = PAGES;
                     return page(server, peer, request).await;
                 }
-                handle_api_request(agent, peer, request, noted)
-                    .await
-                    .map(IntoResponse::into_response)
+                handle_api_request(agent, peer, request, noted).await.map(IntoResponse::into_response)
             });
-            let timeout = || {
-                Failure::new(
-                    504,
-                    "Timeout",
-                    format!("The request timed out after {REQUEST_TIMEOUT:?}."),
-                )
-            };
+            let timeout = || Failure::new(504, "Timeout", format!("The request timed out after {REQUEST_TIMEOUT:?}."));
             answering.await.unwrap_or_else(|| Err(timeout()))
         }
-        Err(exceeded) => Err(Failure::new(
-            503,
-            "TooManyRequests",
-            format!("The request was not processed: {exceeded}. Try again."),
-        )
-        .retry_after(1)),
+        Err(exceeded) => {
+            Err(Failure::new(503, "TooManyRequests", format!("The request was not processed: {exceeded}. Try again."))
+                .retry_after(1))
+        }
     };
     let response = outcome.unwrap_or_else(IntoResponse::into_response);
     agent.metrics.count_request(route, response.status().as_u16());
@@ -182,12 +161,7 @@ async fn respond(server: &Server, client: &Client, request: Request<Body>) -> Re
 /// connection is open. A profile whose strictness cannot be read counts as strict.
 async fn classify(agent: &Inner, client: &Client) -> Peer {
     let workspace = agent.workspace();
-    let is_strict = || {
-        workspace
-            .service
-            .as_ref()
-            .is_some_and(|link| link.is_strict().unwrap_or(true))
-    };
+    let is_strict = || workspace.service.as_ref().is_some_and(|link| link.is_strict().unwrap_or(true));
     match Peer::from(client.ip()) {
         // `cgs ui` has its own rule, which `--any-user` can lift.
         peer if agent.guard.is_for_own_user() => peer,
@@ -211,10 +185,7 @@ fn reject_other_user(path: &str) -> Result<Response, Failure> {
 }
 
 fn is_page(path: &str) -> bool {
-    path == "/"
-        || path
-            .strip_prefix(PAGES)
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    path == "/" || path.strip_prefix(PAGES).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// Dispatches a request to the web UI, if this browser is allowed to see it.
@@ -225,10 +196,7 @@ async fn page(server: &Server, peer: Peer, mut request: Request<Body>) -> Result
     let headers = request.headers();
     let origin = guard.check_page(peer, request.method(), uri, headers)?;
     if uri.path() == browser_sessions::OPEN_PATH && *request.method() == Method::GET {
-        match browsers
-            .open(headers, uri.query().unwrap_or_default())
-            .map_err(ClientError::from)?
-        {
+        match browsers.open(headers, uri.query().unwrap_or_default()).map_err(ClientError::from)? {
             LoginOutcome::Known(response) => return Ok(response),
             LoginOutcome::Unknown => request = locked(),
         }
@@ -287,9 +255,7 @@ fn not_found(parts: &Parts, methods: &[&str]) -> Failure {
 }
 
 async fn read(headers: &HeaderMap, body: Body, max_body: usize) -> Result<bytes::Bytes, Failure> {
-    let length = headers
-        .get(header::CONTENT_LENGTH)
-        .and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
+    let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
     let too_long = || {
         let message = format!("The request body is incomplete or larger than {max_body} bytes.");
         Failure::new(413, "RequestBodyTooLarge", message)

@@ -34,20 +34,12 @@ impl Upstream {
         caller: Option<Arc<Caller>>,
         forwarded: Option<Zeroizing<String>>,
     ) -> Self {
-        Self {
-            link,
-            caller,
-            forwarded,
-            is_read: false,
-        }
+        Self { link, caller, forwarded, is_read: false }
     }
 
     /// Marks the request as read-only if the client's method is `GET`.
     pub(crate) fn for_method(self, method: &Method) -> Self {
-        Self {
-            is_read: method == Method::GET,
-            ..self
-        }
+        Self { is_read: method == Method::GET, ..self }
     }
 
     /// Returns the link to the target service.
@@ -168,13 +160,8 @@ impl Upstream {
         guard: Option<&dyn SigningGuard>,
     ) -> Result<(), Failure> {
         let request = async {
-            withdrawals
-                .iter()
-                .for_each(|withdrawal| self.keep_withdrawal(withdrawal));
-            match self
-                .signed(|service| async move { service.withdraw_access(withdrawals).await })
-                .await
-            {
+            withdrawals.iter().for_each(|withdrawal| self.keep_withdrawal(withdrawal));
+            match self.signed(|service| async move { service.withdraw_access(withdrawals).await }).await {
                 Err(why) if self.link()?.is_any_pending(withdrawals) => {
                     Err(Failure::new(503, "WithdrawalPending", why.message()))
                 }
@@ -238,11 +225,7 @@ impl Upstream {
     /// # Errors
     /// See [`Self::submit`]. Also returns 404 if no proposal has this ID.
     pub(crate) async fn ballot(&self, proposal: &str, ballot: &Value) -> Result<Answer, Failure> {
-        let request = MemberRequest::Ballot {
-            proposal: segment(proposal)?,
-            ballot: &ballot.to_string(),
-            reason: None,
-        };
+        let request = MemberRequest::Ballot { proposal: segment(proposal)?, ballot: &ballot.to_string(), reason: None };
         self.submit(request).await
     }
 
@@ -273,11 +256,7 @@ impl Upstream {
         if let Err(why) = link.keep_pin().await {
             // A failure to update the pinned receipt is only a warning, because the signed request has already taken
             // effect. If the service loses that transaction, the next request is refused.
-            tracing::warn!(
-                url = link.url(),
-                why = why.message(),
-                "failed to update the pinned receipt"
-            );
+            tracing::warn!(url = link.url(), why = why.message(), "failed to update the pinned receipt");
         }
         Ok(answer)
     }
@@ -331,11 +310,7 @@ pub(crate) fn segment(id: &str) -> Result<&str, Failure> {
     if is_safe {
         return Ok(id);
     }
-    Err(Failure::new(
-        404,
-        "ProposalNotFound",
-        "A proposal ID can contain only letters and digits.",
-    ))
+    Err(Failure::new(404, "ProposalNotFound", "A proposal ID can contain only letters and digits."))
 }
 
 // Access to the agent's service and identity for a web UI in the same process.
@@ -396,10 +371,7 @@ impl Session {
     /// Sets a guard that must authorise each request sent through [`Self::signed`].
     #[must_use]
     pub fn with_guard(self, guard: Arc<dyn SigningGuard>) -> Self {
-        Self {
-            guard: Some(guard),
-            ..self
-        }
+        Self { guard: Some(guard), ..self }
     }
 
     /// Sends a request that commits the caller to something, such as a vote or a proposal. The service's ledger must

@@ -34,11 +34,7 @@ impl Agent {
     pub async fn watch(&self) {
         let (inboxes, latest) = watch::channel(None);
         // Send reminders concurrently, so that a slow mail server cannot delay the confirmation of a restart.
-        tokio::join!(
-            inspect(&self.0, &inboxes),
-            remind(&self.0, latest),
-            crate::countersigner::run(&self.0)
-        );
+        tokio::join!(inspect(&self.0, &inboxes), remind(&self.0, latest), crate::countersigner::run(&self.0));
     }
 
     /// Pins the latest transaction that the service has reported. Call this after [`Self::watch`] is stopped.
@@ -86,11 +82,7 @@ async fn remind(agent: &Inner, mut latest: Receiver<Option<Arc<InboxSnapshot>>>)
 async fn keep_pins(workspace: &Workspace) {
     for link in workspace.links() {
         if let Err(why) = link.keep_pin().await {
-            tracing::warn!(
-                url = link.url(),
-                why = why.message(),
-                "failed to update the pinned receipt"
-            );
+            tracing::warn!(url = link.url(), why = why.message(), "failed to update the pinned receipt");
         }
     }
 }
@@ -110,11 +102,8 @@ async fn check(
             agent.metrics.set_inbox(items.len());
             let held = agent.held_signatures.get().map(|held| held.all()).unwrap_or_default();
             let items = items.into_iter().filter(|item| !item.awaits_others());
-            let items: Vec<PendingItem> = held
-                .into_iter()
-                .map(PendingItem::Signature)
-                .chain(items.map(PendingItem::Item))
-                .collect();
+            let items: Vec<PendingItem> =
+                held.into_iter().map(PendingItem::Signature).chain(items.map(PendingItem::Item)).collect();
             agent.reminding.read_ends(&opened, &items).await;
             let from = opened.connection().highest_seen();
             let seen = InboxSnapshot {

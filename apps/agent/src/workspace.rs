@@ -39,22 +39,13 @@ pub(crate) struct Workspace {
 
 impl Workspace {
     pub(crate) fn new(caller: Arc<Caller>, service: Option<Arc<ServiceLink>>, signing_cert_id: Option<String>) -> Self {
-        Self {
-            caller: Some(caller),
-            service,
-            signing_cert_id,
-            others: Mutex::default(),
-        }
+        Self { caller: Some(caller), service, signing_cert_id, others: Mutex::default() }
     }
 
     /// Loads a workspace from a profile created by `cgs login`.
     pub(crate) async fn from_profile(profiles: &Profiles, name: &str) -> crate::Result<Self> {
         let profile = profiles.load(name)?;
-        let caller = match (
-            profile.token_file,
-            profile.member_certificate_file,
-            profile.member_key_file,
-        ) {
+        let caller = match (profile.token_file, profile.member_certificate_file, profile.member_key_file) {
             (Some(file), ..) => Caller::User(TokenSource::File(file)),
             (None, Some(certificate), Some(key)) => Caller::Member(Member::read(certificate, key).await?),
             _ => {
@@ -193,9 +184,5 @@ pub(crate) fn set_identity(services: &Profiles, name: &str, caller: Option<&Call
         member_key_file: member.map(|member| member.key_file.clone()),
         ..known.clone()
     };
-    if profile == known {
-        Ok(())
-    } else {
-        services.save(name, &profile)
-    }
+    if profile == known { Ok(()) } else { services.save(name, &profile) }
 }

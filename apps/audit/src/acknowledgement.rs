@@ -40,11 +40,7 @@ impl SignedRoots {
     }
 
     pub(crate) fn find(&self, root: &str) -> Option<u64> {
-        self.0
-            .iter()
-            .rev()
-            .find(|(known, _)| known == root)
-            .map(|(_, last)| *last)
+        self.0.iter().rev().find(|(known, _)| known == root).map(|(_, last)| *last)
     }
 }
 
@@ -61,10 +57,7 @@ pub(crate) struct Acknowledgement {
 impl Acknowledgement {
     pub(crate) fn describe(&self, entry: &Entry<'_>, members: &Members) -> Description {
         let who = members.display_name(&self.request.member);
-        let activated = entry
-            .public
-            .get(tables::MEMBERS_INFO, self.request.member.as_bytes())
-            .is_some();
+        let activated = entry.public.get(tables::MEMBERS_INFO, self.request.member.as_bytes()).is_some();
         let title = if activated {
             format!("{who} acknowledged the service state and became an active member.")
         } else {
@@ -94,25 +87,18 @@ pub(crate) fn check(
     let [signed, root] = ["cose_sign1_req", "state_digest"].map(|name| text(&after, name).to_owned());
     let place = format!("state digest of member {}", key_text(member));
     let up_to = roots.find(&root);
-    let unknown_root = up_to
-        .is_none()
-        .then(|| Difference::new(place, "a Merkle root previously signed by the service", root.clone()));
+    let unknown_root =
+        up_to.is_none().then(|| Difference::new(place, "a Merkle root previously signed by the service", root.clone()));
     if signed == text(&before, "cose_sign1_req") {
         return (
             None,
-            unknown_root
-                .into_iter()
-                .chain(differences(&digest_request_writes(member, value), &entry.public))
-                .collect(),
+            unknown_root.into_iter().chain(differences(&digest_request_writes(member, value), &entry.public)).collect(),
         );
     }
     match RecordedRequest::read(member, &signed) {
         Err(difference) => (None, vec![difference]),
         Ok(request) => {
-            let found = unknown_root
-                .into_iter()
-                .chain(replay_acknowledgement(base, entry, &request))
-                .collect();
+            let found = unknown_root.into_iter().chain(replay_acknowledgement(base, entry, &request)).collect();
             (Some(Acknowledgement { request, root, up_to }), found)
         }
     }
@@ -172,11 +158,7 @@ fn digest_request_writes(member: &Bytes, value: &Bytes) -> WriteSet {
 /// Replays an acknowledgement and returns any differences from the recorded transaction.
 fn replay_acknowledgement(base: ReplayBase<'_>, entry: &Entry<'_>, request: &RecordedRequest) -> Vec<Difference> {
     if request.kind != MessageType::Ack {
-        return vec![Difference::new(
-            "signed request",
-            "an acknowledgement",
-            request.kind.as_str(),
-        )];
+        return vec![Difference::new("signed request", "an acknowledgement", request.kind.as_str())];
     }
     decision::replay_request(base, entry, request, |tx, signed, context| {
         state_digests::acknowledge(tx, signed, &request.member, context)

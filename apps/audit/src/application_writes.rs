@@ -47,13 +47,7 @@ pub(crate) fn describe(
         let of_questions = table.strip_prefix(QUESTIONS).filter(|contract| scope.has(contract));
         for (key, value) in writes {
             if let Some(contract) = of_questions {
-                descriptions.push(questions::describe(
-                    base,
-                    entry,
-                    members,
-                    contract,
-                    (key, value.as_ref()),
-                ));
+                descriptions.push(questions::describe(base, entry, members, contract, (key, value.as_ref())));
                 continue;
             }
             if let Some(contract) = table.strip_prefix(LEASES).filter(|contract| scope.has(contract)) {
@@ -73,12 +67,7 @@ pub(crate) fn describe(
     descriptions.extend(groups::describe(base, entry, scope));
     let charged = entry.public.map(CHARGES).into_iter().flat_map(|writes| writes.keys());
     let mut concerned: BTreeSet<String> = charged.map(|contract| key_text(contract)).collect();
-    concerned.extend(
-        entry
-            .public
-            .maps()
-            .filter_map(|(table, _)| table.strip_prefix(RESULTS).map(str::to_owned)),
-    );
+    concerned.extend(entry.public.maps().filter_map(|(table, _)| table.strip_prefix(RESULTS).map(str::to_owned)));
     for contract in concerned.iter().filter(|contract| scope.has(contract)) {
         descriptions.extend(questions::check_orphaned_records(base, entry, contract));
     }
@@ -132,11 +121,7 @@ pub(crate) fn describe_draft_removal(
     if author.as_ref().is_some_and(may_remove) {
         description.confirm("The member was allowed to change the draft at that time.");
     } else {
-        description.contradict(
-            "draft removal",
-            "removal by a member who was allowed to change the draft",
-            who,
-        );
+        description.contradict("draft removal", "removal by a member who was allowed to change the draft", who);
     }
     if base.state.get(ACCEPTED_CONTRACTS, key).is_some() {
         description.contradict("draft", "no removal after the contract is accepted", "none");
@@ -208,11 +193,8 @@ fn describe_contract_draft(
     let data = json(value).get("data").cloned().unwrap_or_default();
     let mut description = Description::new(Kind::Draft, format!("{who} wrote a draft of contract {}.", quoted(id)));
     description.facts = vec![Fact::new("SHA-256 of the text", digest(&data))];
-    description.details = vec![draft_detail(
-        ["Draft", "Changes to the draft"],
-        base.state.get(CONTRACTS, id.as_bytes()),
-        &data,
-    )];
+    description.details =
+        vec![draft_detail(["Draft", "Changes to the draft"], base.state.get(CONTRACTS, id.as_bytes()), &data)];
     let by_member = author.filter(|(id, kind)| kind == "member" && is_active(base.state, id));
     if by_member.is_some() {
         description.confirm("The author was an active member at that time.");
@@ -249,11 +231,7 @@ fn describe_document_draft(
         return None;
     }
     let who = author_name(author(entry, authors, id).as_ref(), members);
-    let title = format!(
-        "{who} wrote a draft of document {} for contract {}.",
-        quoted(id),
-        quoted(contract)
-    );
+    let title = format!("{who} wrote a draft of document {} for contract {}.", quoted(id), quoted(contract));
     let mut description = Description::new(Kind::Draft, title);
     let before = base.state.get(drafts, id.as_bytes());
     let data = record.get("data").unwrap_or(&Value::Null);
@@ -275,10 +253,8 @@ fn describe_release(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, val
         "result-key" => format!("received a new encryption key for its result {item}"),
         other => format!("received {} {item}", quoted(other)),
     };
-    let mut description = Description::new(
-        Kind::Release,
-        format!("A clean room under contract {} {what}.", quoted(contract)),
-    );
+    let mut description =
+        Description::new(Kind::Release, format!("A clean room under contract {} {what}.", quoted(contract)));
     let fields = [
         ("Evidence (SHA-256)", "evidenceDigest"),
         ("Satisfied policy", "policy"),
@@ -294,9 +270,7 @@ fn describe_release(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, val
     if let Some(access) = record.get("access").and_then(Value::as_str) {
         description.fact("Access at the owner's services", describe_access(access));
     }
-    let software = record
-        .get("software")
-        .map(|software| Fact::new("Software", readable(software)));
+    let software = record.get("software").map(|software| Fact::new("Software", readable(software)));
     description.facts.extend(software);
     description.facts.extend(date_of_evidence(&record));
     let group = record.get("group");
@@ -318,14 +292,8 @@ fn describe_release(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, val
         return description;
     }
     if tx.writes().map(BUDGETS) == entry.public.map(BUDGETS) {
-        let terms = if record.get("time").is_some() {
-            ", and the contract terms allowed the release"
-        } else {
-            ""
-        };
-        description.confirm(format!(
-            "The record matches the consent and policy in force at that time{terms}."
-        ));
+        let terms = if record.get("time").is_some() { ", and the contract terms allowed the release" } else { "" };
+        description.confirm(format!("The record matches the consent and policy in force at that time{terms}."));
     } else {
         let expected = "the key release counted towards every applicable limit";
         description.contradict("contract budget", expected, "different counts");
@@ -336,16 +304,9 @@ fn describe_release(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, val
 /// Describes a clean room granting or revoking access for a delegate.
 fn describe_delegation(contract: &str, before: Option<&Bytes>, after: Option<&Bytes>) -> Description {
     let record = after.or(before).map(|value| json(value)).unwrap_or_default();
-    let what = quoted(&format!(
-        "{}/{}",
-        text(&record, "delegateType"),
-        text(&record, "delegateId")
-    ));
-    let did = if after.is_some() {
-        "granted other clean rooms access to"
-    } else {
-        "revoked other clean rooms' access to"
-    };
+    let what = quoted(&format!("{}/{}", text(&record, "delegateType"), text(&record, "delegateId")));
+    let did =
+        if after.is_some() { "granted other clean rooms access to" } else { "revoked other clean rooms' access to" };
     let title = format!("A clean room under contract {} {did} {what}.", quoted(contract));
     let mut description = Description::new(Kind::Delegation, title);
     if after.is_some() {
@@ -357,10 +318,8 @@ fn describe_delegation(contract: &str, before: Option<&Bytes>, after: Option<&By
 
 fn describe_event(entry: &Entry<'_>, contract: &str, key: &[u8], value: &[u8]) -> Description {
     let record = json(value);
-    let mut description = Description::new(
-        Kind::Event,
-        format!("A clean room under contract {} reported an event.", quoted(contract)),
-    );
+    let mut description =
+        Description::new(Kind::Event, format!("A clean room under contract {} reported an event.", quoted(contract)));
     if key != contract.as_bytes() {
         description.fact("Scope", key_text(key));
     }
@@ -369,10 +328,7 @@ fn describe_event(entry: &Entry<'_>, contract: &str, key: &[u8], value: &[u8]) -
     description.fact("Time (clean room’s clock)", display_time(&time));
     let is_private = record.get("sealed").is_some();
     if is_private {
-        description.fact(
-            "Reported data",
-            "encrypted; the parties can read it through the service",
-        );
+        description.fact("Reported data", "encrypted; the parties can read it through the service");
     } else {
         let data = record.get("data").unwrap_or(&Value::Null);
         description.details = vec![Detail::new("Reported data", readable(data))];
@@ -412,26 +368,16 @@ mod tests {
         world.write_application(&removal);
         let report = world.audit(&MockConstitution::default());
         assert_eq!(report.verdict == Verdict::Agrees, report.contradictions.is_empty());
-        (
-            report.timeline.last().unwrap().title.clone(),
-            report.contradictions.len(),
-        )
+        (report.timeline.last().unwrap().title.clone(), report.contradictions.len())
     }
 
     #[test]
     fn draft_removal_appears_in_report() {
         let (title, contradictions) = audit_after_change(|writes, _| writes.remove(super::CONTRACTS, "c"));
-        assert!(
-            title.ends_with(" removed the draft of contract “c”.") && contradictions == 0,
-            "{title}"
-        );
+        assert!(title.ends_with(" removed the draft of contract “c”.") && contradictions == 0, "{title}");
         let stranger = |writes: &mut WriteSet, _: &str| {
             writes.remove(super::CONTRACTS, "c");
-            writes.put(
-                super::AUTHORS,
-                UNIT_KEY.to_vec(),
-                r#"{"draftId":"c","id":"x","idType":"member"}"#,
-            );
+            writes.put(super::AUTHORS, UNIT_KEY.to_vec(), r#"{"draftId":"c","id":"x","idType":"member"}"#);
         };
         assert_eq!(audit_after_change(stranger).1, 1, "by a stranger");
     }
@@ -444,9 +390,6 @@ mod tests {
         };
         let (title, contradictions) = audit_after_change(|writes, member| deleted(member, writes, member));
         assert!(title.contains(" deleted the secret ") && contradictions == 0, "{title}");
-        assert_eq!(
-            audit_after_change(|writes, member| deleted("other", writes, member)).1,
-            1
-        );
+        assert_eq!(audit_after_change(|writes, member| deleted("other", writes, member)).1, 1);
     }
 }

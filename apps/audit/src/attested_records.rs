@@ -9,10 +9,7 @@ use crate::{report::Fact, timeline::Description};
 /// record. The record contains this date if the attestation policy limits the age of the evidence.
 pub(crate) fn date_of_evidence(record: &Value) -> Option<Fact> {
     let date = record.get("evidenceDate")?.as_u64()?;
-    Some(Fact::new(
-        "Date used to determine the age of the evidence",
-        date.to_string(),
-    ))
+    Some(Fact::new("Date used to determine the age of the evidence", date.to_string()))
 }
 
 /// Checks that a record matches its transaction's claims digest, which is what a receipt proves. `what` identifies the

@@ -23,11 +23,8 @@ pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, 
     let record = json(value);
     let amounts = quoted(&charges::format_amounts(&record));
     let analysis = text(&record, "analysis");
-    let by = if analysis.is_empty() {
-        String::new()
-    } else {
-        format!(" for the approved analysis {}", quoted(analysis))
-    };
+    let by =
+        if analysis.is_empty() { String::new() } else { format!(" for the approved analysis {}", quoted(analysis)) };
     let did = if jobs::is_job(base.state, analysis) {
         format!("used one approved run of job {}", quoted(analysis))
     } else {

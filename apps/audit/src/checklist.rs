@@ -120,9 +120,7 @@ impl Checklist {
     pub fn parse(json: &[u8]) -> Result<Self, ChecklistError> {
         let size = json.len() as u64;
         if size > MAX_BYTES {
-            return Err(ChecklistError(format!(
-                "the checklist is {size} bytes long, but the limit is {MAX_BYTES}"
-            )));
+            return Err(ChecklistError(format!("the checklist is {size} bytes long, but the limit is {MAX_BYTES}")));
         }
         let document =
             from_unique_json(json).map_err(|why| ChecklistError(format!("the checklist is not valid JSON: {why}")))?;
@@ -172,10 +170,7 @@ impl Checklist {
 
 impl Row {
     fn answer(&self, evidence: &ChecklistEvidence, report: &Report, names: CommandPaths<'_>) -> AnsweredRow {
-        let findings = self
-            .facts
-            .iter()
-            .flat_map(|fact| fact.findings(evidence, report, names));
+        let findings = self.facts.iter().flat_map(|fact| fact.findings(evidence, report, names));
         let findings: Vec<ChecklistFinding> = findings.collect();
         let answer = match ChecklistAnswer::from_findings(&findings) {
             _ if self.gap.is_some() => ChecklistAnswer::NotShown,
@@ -241,10 +236,8 @@ impl ChecklistFact {
             transaction: None,
             command: Some(command),
         };
-        let without_command = |answer, text: String| ChecklistFinding {
-            command: None,
-            ..finding(answer, text, String::new())
-        };
+        let without_command =
+            |answer, text: String| ChecklistFinding { command: None, ..finding(answer, text, String::new()) };
         if let Some(text) = unverified_reason(report) {
             let first = report.contradictions.first();
             return vec![ChecklistFinding {
@@ -253,11 +246,7 @@ impl ChecklistFact {
             }];
         }
         let found = match self {
-            Self::Whole => vec![finding(
-                ChecklistAnswer::Shown,
-                describe_coverage(report),
-                names.verify(),
-            )],
+            Self::Whole => vec![finding(ChecklistAnswer::Shown, describe_coverage(report), names.verify())],
             Self::Kept(days) => {
                 let (answer, text) = check_retention(evidence, days);
                 vec![finding(answer, text, names.verify())]
@@ -320,20 +309,11 @@ fn describe_coverage(report: &Report) -> String {
 
 fn check_retention(evidence: &ChecklistEvidence, days: u32) -> (ChecklistAnswer, String) {
     let Some([first, last]) = &evidence.kept else {
-        return (
-            ChecklistAnswer::NotShown,
-            "none of the signatures has a timestamp".into(),
-        );
+        return (ChecklistAnswer::NotShown, "none of the signatures has a timestamp".into());
     };
-    let passed = parse_time(first)
-        .zip(parse_time(last))
-        .map_or(Duration::ZERO, |(first, last)| last - first);
+    let passed = parse_time(first).zip(parse_time(last)).map_or(Duration::ZERO, |(first, last)| last - first);
     let covered = passed.whole_days();
-    let answer = if covered >= i64::from(days) {
-        ChecklistAnswer::Shown
-    } else {
-        ChecklistAnswer::NotShown
-    };
+    let answer = if covered >= i64::from(days) { ChecklistAnswer::Shown } else { ChecklistAnswer::NotShown };
     let day = |time: &str| time.split('T').next().unwrap_or_default().to_owned();
     let text = format!(
         "by the service's clock, the ledger covers {}, from {} to {}, and the requirement is {days} days",

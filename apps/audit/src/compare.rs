@@ -26,26 +26,15 @@ pub(crate) struct Difference {
 
 impl Difference {
     pub(crate) fn new(what: impl Into<String>, expected: impl Into<String>, found: impl Into<String>) -> Self {
-        Self {
-            what: what.into(),
-            expected: expected.into(),
-            found: found.into(),
-        }
+        Self { what: what.into(), expected: expected.into(), found: found.into() }
     }
 
     /// Builds a difference between two strings. After a long common prefix, both are shown from just before the first
     /// mismatch.
     fn between(what: String, expected: &str, found: &str) -> Self {
-        let common = expected
-            .char_indices()
-            .zip(found.chars())
-            .take_while(|((_, one), other)| one == other);
+        let common = expected.char_indices().zip(found.chars()).take_while(|((_, one), other)| one == other);
         let common = common.last().map_or(0, |((at, _), _)| at);
-        let from = if common > MAX_PREFIX {
-            expected.floor_char_boundary(common - MAX_PREFIX / 4)
-        } else {
-            0
-        };
+        let from = if common > MAX_PREFIX { expected.floor_char_boundary(common - MAX_PREFIX / 4) } else { 0 };
         let part = |text: &str| {
             let dots = if from > 0 { "…" } else { "" };
             format!("{dots}{}", truncate_value(text.get(from..).unwrap_or_default()))
@@ -72,20 +61,14 @@ const ENCRYPTED: [&str; 5] = [
 /// Returns all differences, ordered by table and key.
 pub(crate) fn differences(expected: &WriteSet, recorded: &WriteSet) -> Vec<Difference> {
     let keys = |writes: &WriteSet| -> Vec<(String, Bytes)> {
-        let keys = writes
-            .maps()
-            .flat_map(|(name, map)| map.keys().map(|key| (name.to_owned(), key.clone())));
+        let keys = writes.maps().flat_map(|(name, map)| map.keys().map(|key| (name.to_owned(), key.clone())));
         keys.collect()
     };
     let all: BTreeSet<(String, Bytes)> = keys(expected).into_iter().chain(keys(recorded)).collect();
     let difference = |(table, key): &(String, Bytes)| {
         let wanted = expected.get(table, key);
         let found = recorded.get(table, key);
-        if is_same(table, wanted, found) {
-            Vec::new()
-        } else {
-            describe_differences(table, key, wanted, found)
-        }
+        if is_same(table, wanted, found) { Vec::new() } else { describe_differences(table, key, wanted, found) }
     };
     all.iter().flat_map(difference).collect()
 }
@@ -161,9 +144,7 @@ fn strip_version_dependent_text(value: &mut Value) {
         Value::Object(members) => {
             members.remove("trace");
             if let Some(Value::String(reason)) = members.get_mut("reason") {
-                let ends = LIBRARY_ERRORS
-                    .iter()
-                    .filter_map(|phrase| Some(reason.find(phrase)? + phrase.len()));
+                let ends = LIBRARY_ERRORS.iter().filter_map(|phrase| Some(reason.find(phrase)? + phrase.len()));
                 if let Some(end) = ends.min() {
                     reason.truncate(end);
                 }
@@ -227,11 +208,7 @@ fn describe_differences(table: &str, key: &Bytes, wanted: Write<'_>, found: Writ
         };
         return differing.map(one).collect();
     }
-    vec![Difference::between(
-        format!("{table}[{key}]"),
-        &format_write(wanted),
-        &format_write(found),
-    )]
+    vec![Difference::between(format!("{table}[{key}]"), &format_write(wanted), &format_write(found))]
 }
 
 fn format_write(write: Write<'_>) -> String {
@@ -264,21 +241,14 @@ mod tests {
     }
 
     fn differing_fields(table: &str, wanted: &str, found: &str) -> Vec<String> {
-        differences(&write(table, wanted), &write(table, found))
-            .into_iter()
-            .map(|difference| difference.what)
-            .collect()
+        differences(&write(table, wanted), &write(table, found)).into_iter().map(|difference| difference.what).collect()
     }
 
     #[test]
     fn writes_are_compared_byte_for_byte() {
         assert!(differing_fields("public:t", "a", "a").is_empty());
         assert_eq!(differing_fields("public:t", "a", "b"), ["public:t[k]"]);
-        assert_eq!(
-            differences(&write("a", "x"), &write("b", "x")).len(),
-            2,
-            "one missing, one extra"
-        );
+        assert_eq!(differences(&write("a", "x"), &write("b", "x")).len(), 2, "one missing, one extra");
     }
 
     #[test]
@@ -286,10 +256,7 @@ mod tests {
         let one = format!("{}end", "ö".repeat(900));
         let other = format!("{}END", "ö".repeat(900));
         let difference = Difference::between("x".into(), &one, &other);
-        assert!(
-            difference.expected.starts_with("…ö") && difference.expected.ends_with("öend"),
-            "{difference:?}"
-        );
+        assert!(difference.expected.starts_with("…ö") && difference.expected.ends_with("öend"), "{difference:?}");
         assert!(difference.found.ends_with("öEND"), "{difference:?}");
         assert_eq!(Difference::between("x".into(), "ab", "ac").expected, "ab");
     }
@@ -300,10 +267,9 @@ mod tests {
             r#"{"final_votes":{"m":true},"state":"Accepted","vote_failures":{"n":{"reason":"x","trace":"1"}}}"#;
         let traced = wanted.replace(r#""trace":"1""#, r#""trace":"2""#);
         assert!(differing_fields(tables::PROPOSALS_INFO, wanted, &traced).is_empty());
-        for reason in [
-            "Error: public:t does not hold what it must: ",
-            "Failed to apply(): Error: Failed to make a certificate: ",
-        ] {
+        for reason in
+            ["Error: public:t does not hold what it must: ", "Failed to apply(): Error: Failed to make a certificate: "]
+        {
             let failed = |text: &str| format!(r#"{{"failure":{{"reason":"{reason}{text}"}},"state":"Failed"}}"#);
             assert!(
                 differing_fields(tables::PROPOSALS_INFO, &failed("old text"), &failed("new text")).is_empty(),
@@ -311,34 +277,19 @@ mod tests {
             );
         }
         let thrown = |text: &str| format!(r#"{{"failure":{{"reason":"Error: {text}"}},"state":"Failed"}}"#);
-        assert_eq!(
-            differing_fields(tables::PROPOSALS_INFO, &thrown("a"), &thrown("b")),
-            ["failure of proposal k"]
-        );
+        assert_eq!(differing_fields(tables::PROPOSALS_INFO, &thrown("a"), &thrown("b")), ["failure of proposal k"]);
         let forged = wanted.replace("true", "false");
-        assert_eq!(
-            differing_fields(tables::PROPOSALS_INFO, wanted, &forged),
-            ["final_votes of proposal k"]
-        );
+        assert_eq!(differing_fields(tables::PROPOSALS_INFO, wanted, &forged), ["final_votes of proposal k"]);
     }
 
     #[test]
     fn encrypted_shares_are_compared_by_holder() {
         let wanted = r#"{"encrypted_shares":{"m":"aa"},"wrapped_latest_ledger_secret":"x"}"#;
         assert!(differing_fields(tables::RECOVERY_SHARES, wanted, &wanted.replace("aa", "bb")).is_empty());
-        assert_eq!(
-            differing_fields(tables::RECOVERY_SHARES, wanted, &wanted.replace("\"m\"", "\"n\"")).len(),
-            1
-        );
+        assert_eq!(differing_fields(tables::RECOVERY_SHARES, wanted, &wanted.replace("\"m\"", "\"n\"")).len(), 1);
         assert!(differing_fields(SHARE_DIGESTS, r#"{"m":"aa"}"#, r#"{"m":"bb"}"#).is_empty());
-        assert_eq!(
-            differing_fields(SHARE_DIGESTS, r#"{"m":"aa"}"#, r#"{"n":"aa"}"#).len(),
-            1
-        );
-        assert!(
-            differences(&write(SHARE_DIGESTS, "{}"), &WriteSet::default()).is_empty(),
-            "of an earlier version"
-        );
+        assert_eq!(differing_fields(SHARE_DIGESTS, r#"{"m":"aa"}"#, r#"{"n":"aa"}"#).len(), 1);
+        assert!(differences(&write(SHARE_DIGESTS, "{}"), &WriteSet::default()).is_empty(), "of an earlier version");
         assert_eq!(differences(&WriteSet::default(), &write(SHARE_DIGESTS, "{}")).len(), 1);
     }
 }

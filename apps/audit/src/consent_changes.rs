@@ -19,10 +19,8 @@ use crate::{
 };
 
 /// The consent tables, each with the field that holds its statuses.
-const STATUS_TABLES: [(&str, &str); 2] = [
-    (EXECUTION, "serializedMemberToStatusMap"),
-    (DOCUMENT_CONSENT, "serializedApproverToStatusMap"),
-];
+const STATUS_TABLES: [(&str, &str); 2] =
+    [(EXECUTION, "serializedMemberToStatusMap"), (DOCUMENT_CONSENT, "serializedApproverToStatusMap")];
 
 /// A write to a consent record. Each status is `[id, "enabled" | "disabled"]`, with the third item `"user"` for a user.
 pub(crate) struct StatusChange {
@@ -71,9 +69,7 @@ impl StatusChange {
 
     /// Returns the IDs of the members whose consent the write withdraws.
     pub(crate) fn withdrawn_members(&self) -> impl Iterator<Item = &str> {
-        let withdrawn = self
-            .changed()
-            .filter(|status| is_disabled(status) && !is_of_user(status));
+        let withdrawn = self.changed().filter(|status| is_disabled(status) && !is_of_user(status));
         withdrawn.map(id_of)
     }
 
@@ -82,10 +78,7 @@ impl StatusChange {
         let is_own = |status: &&Value| id_of(status) == member && !is_of_user(status);
         let (own, others): (Vec<_>, Vec<_>) = self.after.iter().partition(is_own);
         let signed = json!([member, if is_enabled { "enabled" } else { "disabled" }]);
-        own == [&signed]
-            && others
-                .into_iter()
-                .eq(self.before.iter().filter(|status| !is_own(status)))
+        own == [&signed] && others.into_iter().eq(self.before.iter().filter(|status| !is_own(status)))
     }
 }
 
@@ -159,10 +152,7 @@ fn describe_document(members: &Members, change: &StatusChange, subject: &str) ->
     } else {
         members.display_name(id_of(status))
     };
-    Description::new(
-        Kind::Consent,
-        format!("{who} {} its consent to {subject}.", verb(status)),
-    )
+    Description::new(Kind::Consent, format!("{who} {} its consent to {subject}.", verb(status)))
 }
 
 fn id_of(status: &Value) -> &str {

@@ -72,10 +72,8 @@ impl CustodyHistory {
         let mut tx = Tx::new(state.clone());
         let is_open = service::status(&mut tx) == Ok(ServiceStatus::Open);
         let is_settled = custody::tip(&mut tx).is_ok_and(|tip| tip.is_settled());
-        let named = |coverage: Coverage| CountersignerSummary {
-            name: members.display_name(&coverage.member),
-            coverage,
-        };
+        let named =
+            |coverage: Coverage| CountersignerSummary { name: members.display_name(&coverage.member), coverage };
         CustodySummary {
             countersigners: coverage(state).into_iter().map(named).collect(),
             rekey_due: is_open && custody::has_level(&mut tx) && !is_settled,
@@ -167,11 +165,9 @@ fn follow_links(state: &State, entry: &Entry<'_>) -> (Vec<CustodyEvent>, Vec<Dif
     while let Some(Some(text)) = entry.public.get(CUSTODY, head.length.to_string().as_bytes()) {
         match serde_json::from_slice::<CustodyRecord>(text) {
             Ok(record) => events.push(record.event),
-            Err(_) => found.push(Difference::new(
-                format!("{CUSTODY}[{}]", head.length),
-                "a custody record",
-                utf8(text),
-            )),
+            Err(_) => {
+                found.push(Difference::new(format!("{CUSTODY}[{}]", head.length), "a custody record", utf8(text)))
+            }
         }
         head = head.extended(&crypto::sha256(text));
     }
@@ -201,11 +197,7 @@ fn check_level(state: &State, entry: &Entry<'_>) -> Option<Difference> {
     let before = state.get(FORMAT, &UNIT_KEY).and_then(|stored| level(&stored.value));
     (written.and_then(|text| level(text)) < before).then(|| {
         let found = written.map_or_else(|| "a removal".into(), |text| utf8(text));
-        Difference::new(
-            "format level",
-            format!("at least {}", before.unwrap_or_default()),
-            found,
-        )
+        Difference::new("format level", format!("at least {}", before.unwrap_or_default()), found)
     })
 }
 

@@ -42,12 +42,7 @@ impl CountersignerSummary {
     /// States how much the member's checkpoints cover.
     #[must_use]
     pub fn describe(&self) -> String {
-        let Coverage {
-            contract,
-            signed,
-            links,
-            ..
-        } = &self.coverage;
+        let Coverage { contract, signed, links, .. } = &self.coverage;
         format!(
             "{} countersigns contract {contract:?} and its replacements. Its checkpoints cover {signed} of the {links} \
              recorded events",
@@ -155,9 +150,7 @@ impl CustodySummary {
             Some(first) => format!("the transactions up to {}", first.transaction),
             None => "its transactions".into(),
         };
-        Some(format!(
-            "the ledger does not record who can decrypt {period}, and this may include the founder alone"
-        ))
+        Some(format!("the ledger does not record who can decrypt {period}, and this may include the founder alone"))
     }
 }
 

@@ -27,11 +27,7 @@ use crate::{
 const BUDGET: Duration = Duration::from_secs(20);
 
 /// Delays between retries of a decision that the auditor's machine failed to replay.
-const RETRY_DELAYS: [Duration; 3] = [
-    Duration::from_millis(20),
-    Duration::from_millis(100),
-    Duration::from_millis(500),
-];
+const RETRY_DELAYS: [Duration; 3] = [Duration::from_millis(20), Duration::from_millis(100), Duration::from_millis(500)];
 
 /// The context in which a transaction is replayed: the state immediately before it, and a script engine.
 #[derive(Clone, Copy)]
@@ -112,11 +108,7 @@ impl Decision {
 /// Fails if the transaction does not record a valid request.
 pub(crate) fn recompute(base: ReplayBase<'_>, entry: &Entry<'_>) -> Result<Decision, Difference> {
     let request = RecordedRequest::from_decision(entry, base.state)?;
-    let first = if request.kind == MessageType::Ack {
-        DecisionTrigger::Activated
-    } else {
-        DecisionTrigger::Requested
-    };
+    let first = if request.kind == MessageType::Ack { DecisionTrigger::Activated } else { DecisionTrigger::Requested };
     let again = request.is_recorded(base.state).then_some(DecisionTrigger::Changed);
     let mut best: Option<Decision> = None;
     for reason in std::iter::once(first).chain(again) {
@@ -124,10 +116,7 @@ pub(crate) fn recompute(base: ReplayBase<'_>, entry: &Entry<'_>) -> Result<Decis
             if explanation.mismatch() == 0 {
                 return Ok(explanation);
             }
-            if best
-                .as_ref()
-                .is_none_or(|best| explanation.mismatch() < best.mismatch())
-            {
+            if best.as_ref().is_none_or(|best| explanation.mismatch() < best.mismatch()) {
                 best = Some(explanation);
             }
         }
@@ -144,11 +133,7 @@ fn explanations(
     reason: DecisionTrigger,
 ) -> impl Iterator<Item = Decision> {
     let is_named = reason == DecisionTrigger::Requested;
-    let subjects = if is_named {
-        vec![String::new()]
-    } else {
-        updated_open_proposals(base, entry)
-    };
+    let subjects = if is_named { vec![String::new()] } else { updated_open_proposals(base, entry) };
     subjects.into_iter().map(move |id| {
         let run = |tx: &mut Tx, scripts: &mut Scripts<'_>, context: &ServiceContext<'_>| {
             if is_named {
@@ -168,16 +153,9 @@ fn explanations(
 
 /// Returns the IDs of the proposals that were open before the transaction and that it updates.
 fn updated_open_proposals(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<String> {
-    let state = |id: &str| {
-        ProposalInfo::read(&mut Tx::new(base.state.clone()), id)
-            .ok()
-            .flatten()
-            .map(|info| info.state)
-    };
-    written_proposals(entry)
-        .into_iter()
-        .filter(|id| state(id) == Some(ProposalState::Open))
-        .collect()
+    let state =
+        |id: &str| ProposalInfo::read(&mut Tx::new(base.state.clone()), id).ok().flatten().map(|info| info.state);
+    written_proposals(entry).into_iter().filter(|id| state(id) == Some(ProposalState::Open)).collect()
 }
 
 pub(crate) fn written_proposals(entry: &Entry<'_>) -> Vec<String> {
@@ -250,14 +228,7 @@ fn attempt_once(
     let engine = ReplayEngine::new(base.engine, entry);
     let mut tx = Tx::new(base.state.clone());
     let decided = with_context(entry, |context| {
-        decide(
-            &mut tx,
-            &mut Scripts {
-                engine: &engine,
-                budget: Budget::new(BUDGET),
-            },
-            context,
-        )
+        decide(&mut tx, &mut Scripts { engine: &engine, budget: Budget::new(BUDGET) }, context)
     });
     // The request's signature needs no separate check in two cases: a successful replay has verified it, and a request
     // that a previous transaction recorded was verified with that transaction's decision.
@@ -274,14 +245,7 @@ fn attempt_once(
         Err(_) if notes.unable.is_some() => (recorded, Vec::new()),
         Err(error) => (recorded, vec![refusal(&error)]),
     };
-    Decision {
-        request: request.clone(),
-        reason,
-        is_signed,
-        proposal,
-        notes,
-        differences,
-    }
+    Decision { request: request.clone(), reason, is_signed, proposal, notes, differences }
 }
 
 fn is_new_proposal(request: &RecordedRequest, reason: DecisionTrigger) -> bool {
@@ -296,11 +260,7 @@ fn has_proposal(entry: &Entry<'_>, id: &str) -> bool {
 /// signed by the voters, so a mismatch means that the history was modified.
 fn different_history(expected: &str, found: &str) -> Difference {
     let what = "proposal ID, which depends on all previous transactions";
-    Difference::new(
-        what,
-        expected,
-        format!("{found}, so a previous transaction was modified"),
-    )
+    Difference::new(what, expected, format!("{found}, so a previous transaction was modified"))
 }
 
 /// Calls `run` with the service context that a node would supply. The secrets are dummies, because encrypted values are
@@ -311,10 +271,7 @@ pub(crate) fn with_context<T>(
 ) -> Result<T, ApiError> {
     let failed = |why: crypto::CryptoError| ApiError::internal(why.to_string());
     let no_secret = || AesKey::from_bytes([1; 32]).map_err(failed);
-    let endorsement = entry
-        .public
-        .get(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, &UNIT_KEY)
-        .flatten();
+    let endorsement = entry.public.get(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, &UNIT_KEY).flatten();
     run(&ServiceContext {
         ledger_secret: &Secret::new(1, no_secret()?),
         next_secret: &no_secret()?,
@@ -346,20 +303,9 @@ pub(crate) fn replay_request<T>(
 /// Returns the node's clock reading at the time of a decision. The ledger records it whenever the decision depends on
 /// it.
 fn decision_time(entry: &Entry<'_>) -> i64 {
-    let waits = entry
-        .public
-        .map(proposals::WAITS)
-        .into_iter()
-        .flat_map(|writes| writes.values().flatten());
+    let waits = entry.public.map(proposals::WAITS).into_iter().flat_map(|writes| writes.values().flatten());
     let clock = |wait: Wait| {
-        if wait.ended_by.is_some() {
-            None
-        } else {
-            Some(wait.over.unwrap_or(wait.since))
-        }
+        if wait.ended_by.is_some() { None } else { Some(wait.over.unwrap_or(wait.since)) }
     };
-    waits
-        .filter_map(|wait| clock(serde_json::from_slice(wait).ok()?))
-        .next()
-        .unwrap_or_default()
+    waits.filter_map(|wait| clock(serde_json::from_slice(wait).ok()?)).next().unwrap_or_default()
 }

@@ -61,10 +61,7 @@ fn describe_ballots(
     if !failure.record_check("ballot on a user document", "the approver's own ballot", found) {
         return vec![failure];
     }
-    let before = base
-        .record(PROPOSALS_INFO, id)
-        .map(|info| json(info))
-        .unwrap_or_default();
+    let before = base.record(PROPOSALS_INFO, id).map(|info| json(info)).unwrap_or_default();
     let document = proposal.pointer("/actions/0/args/documentId").and_then(Value::as_str);
     let document = quoted(document.unwrap_or_default());
     let describe = |ballot: &Value| {
@@ -73,20 +70,12 @@ fn describe_ballots(
             "user" => format!("The user {}", quoted(approver)),
             _ => members.display_name(approver),
         };
-        let did = if text(ballot, "ballot") == "accepted" {
-            "approved"
-        } else {
-            "rejected"
-        };
+        let did = if text(ballot, "ballot") == "accepted" { "approved" } else { "rejected" };
         let is_signed = ballot.get("request").is_some();
         let how = if is_signed { "a signed" } else { "an unsigned" };
         let title = format!("{who} {did} document {document} with {how} ballot.");
         let mut description = Description::new(Kind::DocumentVote, title);
-        description.details.extend(
-            ballot
-                .get("reason")
-                .map(|reason| Detail::new("Reason", readable(reason))),
-        );
+        description.details.extend(ballot.get("reason").map(|reason| Detail::new("Reason", readable(reason))));
         if is_signed {
             description.confirm("The member's signature covers the contract, the document's content and this choice.");
         } else {
@@ -94,11 +83,7 @@ fn describe_ballots(
         }
         description
     };
-    info.list("ballots")
-        .iter()
-        .skip(before.list("ballots").len())
-        .map(describe)
-        .collect()
+    info.list("ballots").iter().skip(before.list("ballots").len()).map(describe).collect()
 }
 
 fn check_acceptance(base: ReplayBase<'_>, entry: &Entry<'_>, id: &Bytes, record: &Value) -> Option<Description> {

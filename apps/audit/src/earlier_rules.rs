@@ -34,10 +34,7 @@ impl LegacyRuleRemarks {
         for (contract, record) in table_writes(entry, RELEASES).chain(table_writes(entry, CHARGES)) {
             let contract = utf8(contract);
             let record = record.as_ref().filter(|_| scope.has(&contract));
-            let Some(record) = record
-                .map(|record| json(record))
-                .filter(release::is_under_earlier_rules)
-            else {
+            let Some(record) = record.map(|record| json(record)).filter(release::is_under_earlier_rules) else {
                 continue;
             };
             let digest = text(&record, "evidenceDigest");

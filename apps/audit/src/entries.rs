@@ -27,11 +27,7 @@ impl TimelineExport {
     /// # Errors
     /// Fails if the file cannot be created.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
-        Ok(Self {
-            file: BufWriter::new(File::create(path)?),
-            pending: Vec::new(),
-            failure: None,
-        })
+        Ok(Self { file: BufWriter::new(File::create(path)?), pending: Vec::new(), failure: None })
     }
 
     pub(crate) fn push(&mut self, entry: &TimelineEntry) {
@@ -44,13 +40,10 @@ impl TimelineExport {
         if !self.pending.iter().any(|entry| entry.seqno == seqno) {
             let transaction = contradiction.transaction.clone().unwrap_or_default();
             let title = "This transaction is listed only because it contains an inconsistency.".to_owned();
-            self.pending
-                .push(TimelineEntry::new(transaction, seqno, Kind::Other, title));
+            self.pending.push(TimelineEntry::new(transaction, seqno, Kind::Other, title));
         }
         let entry = self.pending.iter_mut().find(|entry| entry.seqno == seqno);
-        entry
-            .into_iter()
-            .for_each(|entry| entry.contradictions.push(contradiction.clone()));
+        entry.into_iter().for_each(|entry| entry.contradictions.push(contradiction.clone()));
     }
 
     /// Writes the pending entries, marked as covered by `signature`. Pass `None` for entries that no signature covers.

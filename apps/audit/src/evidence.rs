@@ -98,9 +98,7 @@ impl<'a> EvidenceChecker<'a> {
         let exported: Exported = serde_json::from_slice(content).map_err(|why| wrong(&why))?;
         let kind = EvidenceKind::named(&exported.kind).ok_or_else(|| wrong(&"the kind of evidence is unknown"))?;
         let parsed = kind.parse(exported.attestation).map_err(|why| wrong(&why))?;
-        let proven = parsed
-            .verify(&mut self.verifier, &mut Trail::default())
-            .map_err(|why| wrong(&why))?;
+        let proven = parsed.verify(&mut self.verifier, &mut Trail::default()).map_err(|why| wrong(&why))?;
         if hex::encode(proven.identity) != digest {
             return Err(wrong(&"the evidence does not match the digest in the file name"));
         }

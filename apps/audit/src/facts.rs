@@ -78,10 +78,7 @@ pub(crate) struct FactCollector<'a> {
 
 impl<'a> FactCollector<'a> {
     pub(crate) fn new(input: &AuditInput<'a>) -> Self {
-        Self {
-            people: SignerAttribution::new(input.desk_records),
-            ..Self::default()
-        }
+        Self { people: SignerAttribution::new(input.desk_records), ..Self::default() }
     }
 
     /// Returns the tracker that attributes the members' actions to team portal users.
@@ -138,8 +135,7 @@ impl<'a> FactCollector<'a> {
         for (contract, record) in table_writes(entry, RESULT_STEPS) {
             let contract = utf8(contract);
             if let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) {
-                self.reviewed
-                    .record_step(base.state, at, &contract, &json(record), members);
+                self.reviewed.record_step(base.state, at, &contract, &json(record), members);
             }
         }
         for (table, writes) in entry.public.maps() {
@@ -166,20 +162,15 @@ impl<'a> FactCollector<'a> {
         members: &Members,
     ) {
         let at = entry.tx_id;
-        let record = entry
-            .public
-            .get(tables::PROPOSALS_INFO, decision.proposal.as_bytes())
-            .flatten();
+        let record = entry.public.get(tables::PROPOSALS_INFO, decision.proposal.as_bytes()).flatten();
         let record: Option<ProposalInfo> = record.and_then(|record| serde_json::from_slice(record).ok());
         let Some(record) = record.filter(|record| record.state == ProposalState::Accepted) else {
             return;
         };
         let words = ActionSummary::from_proposal(&proposal_text(base, entry, &decision.proposal), members).words;
         let votes = record.final_votes.iter().flatten();
-        let names: Vec<String> = votes
-            .filter(|(_, vote)| **vote)
-            .map(|(member, _)| members.display_name(member))
-            .collect();
+        let names: Vec<String> =
+            votes.filter(|(_, vote)| **vote).map(|(member, _)| members.display_name(member)).collect();
         let signed = if names.is_empty() {
             "was signed by its proposer, and the constitution required no vote".to_owned()
         } else {
@@ -188,13 +179,9 @@ impl<'a> FactCollector<'a> {
         let (answer, text) = if decision.is_confirmed() && decision.notes.limits.is_empty() {
             (ChecklistAnswer::Shown, format!("the decision to {words} {signed}"))
         } else {
-            (
-                ChecklistAnswer::NotShown,
-                format!("the decision to {words} {signed}, but could only be partly verified"),
-            )
+            (ChecklistAnswer::NotShown, format!("the decision to {words} {signed}, but could only be partly verified"))
         };
-        self.decided
-            .add(TableFinding::new(answer, text, PROPOSALS_TABLE_ARG, at));
+        self.decided.add(TableFinding::new(answer, text, PROPOSALS_TABLE_ARG, at));
     }
 
     /// Records that a member signed a proposal, ballot or withdrawal.
@@ -207,17 +194,13 @@ impl<'a> FactCollector<'a> {
         let signers: Vec<String> = signers.map(|member| members.display_name(member)).collect();
         let document = quoted(document);
         let (answer, text) = if !signers.is_empty() && signers.len() == record.list("finalVotes").len() {
-            let text = format!(
-                "the approval of user document {document} was signed by {}",
-                signers.join(", ")
-            );
+            let text = format!("the approval of user document {document} was signed by {}", signers.join(", "));
             (ChecklistAnswer::Shown, text)
         } else {
             let text = format!("user document {document} has unsigned approvals, for which only the service vouches");
             (ChecklistAnswer::NotShown, text)
         };
-        self.decided
-            .add(TableFinding::new(answer, text, USER_DOCUMENTS_TABLE_ARG, at));
+        self.decided.add(TableFinding::new(answer, text, USER_DOCUMENTS_TABLE_ARG, at));
     }
 
     fn record_charge(&mut self, state: &State, at: TxId, record: &Value) {
@@ -234,8 +217,7 @@ impl<'a> FactCollector<'a> {
             self.stopped.restore(contract, member);
         } else {
             let had_run = self.released.keys().any(|(released, ..)| released == contract);
-            self.stopped
-                .withdraw(contract, member, members.display_name(member), at, had_run);
+            self.stopped.withdraw(contract, member, members.display_name(member), at, had_run);
         }
     }
 
@@ -251,11 +233,7 @@ impl<'a> FactCollector<'a> {
         self.stopped.record_release(contract, at);
         // Count releases of secrets and documents per item name. Count all other kinds without the name, because their
         // item name differs in every release.
-        let item = if ["secret", "document"].contains(&kind) {
-            text(record, "item")
-        } else {
-            ""
-        };
+        let item = if ["secret", "document"].contains(&kind) { text(record, "item") } else { "" };
         let released = [contract, kind, item].map(str::to_owned).into();
         self.released.entry(released).or_default().note(at);
     }
@@ -289,12 +267,7 @@ impl<'a> FactCollector<'a> {
         }
         let people = self.people.into_findings(members);
         let people = people.map(|people| people.into_findings("people", names));
-        ChecklistEvidence {
-            found,
-            people,
-            kept: self.kept,
-            shares: share_holders(state, members),
-        }
+        ChecklistEvidence { found, people, kept: self.kept, shares: share_holders(state, members) }
     }
 }
 
@@ -360,19 +333,11 @@ fn share_holders(state: &State, members: &Members) -> Vec<ShareHolder> {
         let record = state.get(governance::recovery::REHEARSALS, member.as_bytes());
         ShareHolder {
             who: members.display_name(member),
-            rehearsed: rehearsal
-                .ok()
-                .flatten()
-                .zip(record)
-                .map(|(one, record)| (one.at, record.written)),
+            rehearsed: rehearsal.ok().flatten().zip(record).map(|(one, record)| (one.at, record.written)),
             issued: issued.written,
         }
     };
-    holders
-        .into_iter()
-        .flat_map(|holders| holders.keys())
-        .map(share)
-        .collect()
+    holders.into_iter().flat_map(|holders| holders.keys()).map(share).collect()
 }
 
 /// Summarises the answered questions. The ledger orders a charge and an answer, but a workload that already holds the
@@ -385,24 +350,14 @@ fn question_findings(answered: TransactionTally, uncharged: TransactionTally, ru
              and their review of the output protect the data",
             pluralise(runs.count, "run of a job was", "runs of jobs were")
         );
-        findings.add(TableFinding::for_tally(
-            ChecklistAnswer::NotShown,
-            text,
-            CHARGES_TABLE_ARG,
-            runs,
-        ));
+        findings.add(TableFinding::for_tally(ChecklistAnswer::NotShown, text, CHARGES_TABLE_ARG, runs));
     }
     if uncharged.count > 0 {
         let text = format!(
             "{} started at no cost to any budget, because the analysis specifies no amounts",
             pluralise(uncharged.count, "query was", "queries were")
         );
-        findings.add(TableFinding::for_tally(
-            ChecklistAnswer::NotShown,
-            text,
-            CHARGES_TABLE_ARG,
-            uncharged,
-        ));
+        findings.add(TableFinding::for_tally(ChecklistAnswer::NotShown, text, CHARGES_TABLE_ARG, uncharged));
     }
     if answered.count > 0 {
         let budgets = match uncharged.count + runs.count {
@@ -414,12 +369,7 @@ fn question_findings(answered: TransactionTally, uncharged: TransactionTally, ru
              recorded as approved.{budgets} The ledger does not show when the workload read the data",
             pluralise(answered.count, "query was", "queries were")
         );
-        findings.add(TableFinding::for_tally(
-            ChecklistAnswer::Shown,
-            text,
-            QUESTIONS_TABLE_ARG,
-            answered,
-        ));
+        findings.add(TableFinding::for_tally(ChecklistAnswer::Shown, text, QUESTIONS_TABLE_ARG, answered));
     }
     findings
 }
@@ -442,16 +392,8 @@ fn release_findings(released: &BTreeMap<ReleaseKey, TransactionTally>, members: 
             }
         };
         let often = how_often(many.count);
-        let text = format!(
-            "clean rooms under {} received {what} {often}, {ALLOWED}",
-            quoted(contract)
-        );
-        findings.add(TableFinding::for_tally(
-            ChecklistAnswer::Shown,
-            text,
-            RELEASES_TABLE_ARG,
-            *many,
-        ));
+        let text = format!("clean rooms under {} received {what} {often}, {ALLOWED}", quoted(contract));
+        findings.add(TableFinding::for_tally(ChecklistAnswer::Shown, text, RELEASES_TABLE_ARG, *many));
     }
     for (contract, many) in others {
         let text = format!(
@@ -459,12 +401,7 @@ fn release_findings(released: &BTreeMap<ReleaseKey, TransactionTally>, members: 
             quoted(contract),
             pluralise(many.count, "other item", "other items")
         );
-        findings.add(TableFinding::for_tally(
-            ChecklistAnswer::Shown,
-            text,
-            RELEASES_TABLE_ARG,
-            many,
-        ));
+        findings.add(TableFinding::for_tally(ChecklistAnswer::Shown, text, RELEASES_TABLE_ARG, many));
     }
     findings
 }

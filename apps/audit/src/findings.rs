@@ -25,13 +25,7 @@ pub enum ChecklistAnswer {
 
 impl ChecklistAnswer {
     /// Every answer, in the order in which reports count them.
-    pub const ALL: [Self; 5] = [
-        Self::Shown,
-        Self::PartlyShown,
-        Self::NotShown,
-        Self::NoCase,
-        Self::ByHand,
-    ];
+    pub const ALL: [Self; 5] = [Self::Shown, Self::PartlyShown, Self::NotShown, Self::NoCase, Self::ByHand];
 
     /// Combines findings. The result is `Shown` only if there are findings and all of them are favourable.
     pub(crate) fn from_findings(findings: &[ChecklistFinding]) -> Self {
@@ -87,22 +81,14 @@ pub struct CommandPaths<'a> {
 
 impl Default for CommandPaths<'_> {
     fn default() -> Self {
-        Self {
-            ledger: "LEDGER",
-            service_cert: "service_cert.pem",
-            evidence: "evidence",
-        }
+        Self { ledger: "LEDGER", service_cert: "service_cert.pem", evidence: "evidence" }
     }
 }
 
 impl CommandPaths<'_> {
     /// Returns the command that shows the writes to `table`, or to any table, between seqnos `from` and `to`.
     pub(crate) fn show(&self, table: Option<&str>, from: u64, to: u64) -> String {
-        let seqnos = if from == to {
-            from.to_string()
-        } else {
-            format!("{from}..{to}")
-        };
+        let seqnos = if from == to { from.to_string() } else { format!("{from}..{to}") };
         let table = table.map(|table| format!(" --table {table}")).unwrap_or_default();
         format!("cgs ledger show {}{table} --seqno {seqnos}", self.ledger)
     }
@@ -114,10 +100,7 @@ impl CommandPaths<'_> {
 
     /// Returns the command that verifies the clean rooms' attestation evidence.
     pub(crate) fn verify_evidence(&self) -> String {
-        format!(
-            "cgs audit report {} --service-cert {} --evidence {}",
-            self.ledger, self.service_cert, self.evidence
-        )
+        format!("cgs audit report {} --service-cert {} --evidence {}", self.ledger, self.service_cert, self.evidence)
     }
 }
 
@@ -139,13 +122,7 @@ impl TableFinding {
         table: impl Into<Option<&'static str>>,
         at: TxId,
     ) -> Self {
-        Self {
-            answer,
-            text: text.into(),
-            table: table.into(),
-            first: at,
-            last: at.seqno,
-        }
+        Self { answer, text: text.into(), table: table.into(), first: at, last: at.seqno }
     }
 
     /// Creates a finding that spans all the transactions counted in `many`.
@@ -155,10 +132,7 @@ impl TableFinding {
         table: impl Into<Option<&'static str>>,
         many: TransactionTally,
     ) -> Self {
-        Self {
-            last: many.last,
-            ..Self::new(answer, text, table, many.first)
-        }
+        Self { last: many.last, ..Self::new(answer, text, table, many.first) }
     }
 
     /// Converts this into a report finding, adding the command that shows the evidence.
@@ -192,11 +166,7 @@ impl Default for FindingList {
 impl FindingList {
     /// Creates a list that holds at most `limit` findings for each answer.
     pub(crate) fn with_limit(limit: usize) -> Self {
-        Self {
-            limit,
-            listed: Vec::new(),
-            more: Vec::new(),
-        }
+        Self { limit, listed: Vec::new(), more: Vec::new() }
     }
 
     pub(crate) fn add(&mut self, one: TableFinding) {
@@ -218,15 +188,13 @@ impl FindingList {
 
     /// Returns the findings, with unfavourable findings first.
     pub(crate) fn into_findings(self, fact: &'static str, names: CommandPaths<'_>) -> Vec<ChecklistFinding> {
-        let more = self.more.into_iter().map(|(more, count)| TableFinding {
-            text: format!("{count} more are not listed in this report"),
-            ..more
-        });
+        let more = self
+            .more
+            .into_iter()
+            .map(|(more, count)| TableFinding { text: format!("{count} more are not listed in this report"), ..more });
         let mut all: Vec<TableFinding> = self.listed.into_iter().chain(more).collect();
         all.sort_by_key(|table_finding| table_finding.answer != ChecklistAnswer::NotShown);
-        all.into_iter()
-            .map(|table_finding| table_finding.into_finding(fact, names))
-            .collect()
+        all.into_iter().map(|table_finding| table_finding.into_finding(fact, names)).collect()
     }
 }
 

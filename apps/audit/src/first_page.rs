@@ -113,10 +113,7 @@ mod tests {
             "budgets": [{"name": "privacy", "most": 8000, "owners": [birch], "onlyApproved": true}],
         });
         let facts = facts(&TermsDocument::read(&terms).unwrap(), &members);
-        let said: Vec<String> = facts
-            .iter()
-            .map(|fact| format!("{}: {}", fact.name, fact.value))
-            .collect();
+        let said: Vec<String> = facts.iter().map(|fact| format!("{}: {}", fact.name, fact.value)).collect();
         let expected = [
             "Parties: “Ada Hospital (aaaaaaaaaaaa)” and “Birch (bbbbbbbbbbbb)” (only the parties vote, and any party \
              can stop the contract).",

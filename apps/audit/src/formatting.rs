@@ -98,11 +98,7 @@ pub(crate) fn quoted_up_to(text: &str, most: usize) -> String {
 /// Shortens an ID for use in a sentence. An invalid ID is escaped with [`quoted`].
 pub(crate) fn short_id(id: &str) -> String {
     let short = id.get(..ID_DIGITS).unwrap_or(id);
-    if short.bytes().all(|digit| digit.is_ascii_hexdigit() || digit == b'-') {
-        short.to_owned()
-    } else {
-        quoted(short)
-    }
+    if short.bytes().all(|digit| digit.is_ascii_hexdigit() || digit == b'-') { short.to_owned() } else { quoted(short) }
 }
 
 fn truncate_to(text: &str, most: usize) -> String {

@@ -32,27 +32,14 @@ use crate::{
 pub(crate) fn application(entry: &Entry<'_>) -> Option<String> {
     let record: Value = serde_json::from_slice(entry.public.get(APPLICATION, &UNIT_KEY)??).ok()?;
     let text = |name: &str| record.get(name).and_then(Value::as_str).unwrap_or_default();
-    Some(format!(
-        "{} {}, build {}",
-        text("name"),
-        text("version"),
-        text("buildDigest")
-    ))
+    Some(format!("{} {}, build {}", text("name"), text("version"), text("buildDigest")))
 }
 
 /// Returns whether the transaction records a node without hardware attestation, whose operator can therefore read its
 /// memory.
 pub(crate) fn lacks_attestation(entry: &Entry<'_>) -> bool {
-    let nodes = entry
-        .public
-        .map(tables::NODES_INFO)
-        .into_iter()
-        .flat_map(|nodes| nodes.values().flatten());
-    let format = |node: &Value| {
-        node.pointer("/quote_info/format")
-            .and_then(Value::as_str)
-            .map(str::to_owned)
-    };
+    let nodes = entry.public.map(tables::NODES_INFO).into_iter().flat_map(|nodes| nodes.values().flatten());
+    let format = |node: &Value| node.pointer("/quote_info/format").and_then(Value::as_str).map(str::to_owned);
     nodes
         .filter_map(|node| serde_json::from_slice(node).ok())
         .any(|node| format(&node).is_some_and(|format| format.starts_with("Insecure")))
@@ -60,38 +47,23 @@ pub(crate) fn lacks_attestation(entry: &Entry<'_>) -> bool {
 
 pub(crate) fn describe(entry: &Entry<'_>, members: &Members) -> Description {
     let value = |table: &str| entry.public.get(table, &UNIT_KEY).flatten();
-    let ids = entry
-        .public
-        .map(tables::MEMBERS_INFO)
-        .into_iter()
-        .flat_map(|records| records.keys());
-    let names: Vec<String> = ids
-        .map(|id| members.display_name(&String::from_utf8_lossy(id)))
-        .collect();
-    let constitution: Value = value(tables::CONSTITUTION)
-        .and_then(|text| serde_json::from_slice(text).ok())
-        .unwrap_or_default();
+    let ids = entry.public.map(tables::MEMBERS_INFO).into_iter().flat_map(|records| records.keys());
+    let names: Vec<String> = ids.map(|id| members.display_name(&String::from_utf8_lossy(id))).collect();
+    let constitution: Value =
+        value(tables::CONSTITUTION).and_then(|text| serde_json::from_slice(text).ok()).unwrap_or_default();
     let text = constitution.as_str().unwrap_or_default();
     let mut facts = vec![
         Fact::new("Founding members", names.join(", ")),
-        Fact::new(
-            "SHA-256 of the constitution",
-            hex::encode(crypto::sha256(text.as_bytes())),
-        ),
+        Fact::new("SHA-256 of the constitution", hex::encode(crypto::sha256(text.as_bytes()))),
     ];
     facts.extend(application(entry).map(|application| Fact::new("Application", application)));
     if let Some(mode) = value(RESUME_MODE) {
-        facts.push(Fact::new(
-            "Restart mode",
-            quoted(String::from_utf8_lossy(mode).trim_matches('"')),
-        ));
+        facts.push(Fact::new("Restart mode", quoted(String::from_utf8_lossy(mode).trim_matches('"'))));
     }
     let mut description = Description::new(Kind::Founding, "The service was created.");
     description.facts = facts;
-    description.details = vec![Detail::new(
-        "Constitution (the rules that govern all decisions)",
-        readable(&constitution),
-    )];
+    description.details =
+        vec![Detail::new("Constitution (the rules that govern all decisions)", readable(&constitution))];
     description.differences = check_member_ids(entry);
     if description.differences.is_empty() {
         description.differences = unexpected_writes(entry);
@@ -116,11 +88,7 @@ pub(crate) const JOIN_POLICY: [&str; 6] = [
 /// Returns the first node of a new or recovered service.
 pub(crate) fn node(entry: &Entry<'_>) -> Result<GenesisNode, &'static str> {
     let nodes = entry.public.map(tables::NODES_INFO);
-    let (id, record) = nodes
-        .into_iter()
-        .flatten()
-        .find(|(_, record)| record.is_some())
-        .ok_or(tables::NODES_INFO)?;
+    let (id, record) = nodes.into_iter().flatten().find(|(_, record)| record.is_some()).ok_or(tables::NODES_INFO)?;
     let policy = JOIN_POLICY.into_iter().flat_map(|table| {
         let records = table_writes(entry, table);
         records.filter_map(move |(key, value)| Some((table, key.to_vec(), value.as_ref()?.to_vec())))
@@ -128,11 +96,7 @@ pub(crate) fn node(entry: &Entry<'_>) -> Result<GenesisNode, &'static str> {
     let awaited: Vec<(String, String, String)> =
         single(entry, protocol::tables::AWAITED_JOIN_POLICY).unwrap_or_default();
     let awaited = awaited.into_iter().filter_map(|(table, key, value)| {
-        Some((
-            JOIN_POLICY.into_iter().find(|known| *known == table)?,
-            key.into(),
-            value.into(),
-        ))
+        Some((JOIN_POLICY.into_iter().find(|known| *known == table)?, key.into(), value.into()))
     });
     Ok(GenesisNode {
         id: utf8(id),
@@ -158,13 +122,8 @@ fn check_member_ids(entry: &Entry<'_>) -> Vec<Difference> {
 
 /// Returns the differences between the first transaction and the writes that creating a service produces.
 fn unexpected_writes(entry: &Entry<'_>) -> Vec<Difference> {
-    let invalid = |why: String| {
-        vec![Difference::new(
-            "the service's first transaction",
-            "the records of a new service",
-            why,
-        )]
-    };
+    let invalid =
+        |why: String| vec![Difference::new("the service's first transaction", "the records of a new service", why)];
     let private =
         (!entry.private.is_empty()).then(|| Difference::new("private tables in the first transaction", "none", "some"));
     let found = match genesis_input(entry).map(|input| genesis(&input)) {
@@ -186,9 +145,7 @@ fn genesis_input(entry: &Entry<'_>) -> Result<GenesisInput, &'static str> {
     }
     Ok(GenesisInput {
         constitution: single(entry, tables::CONSTITUTION)?,
-        members: members
-            .map(|(id, record)| member(entry, id, record.as_ref()))
-            .collect::<Result<_, _>>()?,
+        members: members.map(|(id, record)| member(entry, id, record.as_ref())).collect::<Result<_, _>>()?,
         node: node(entry)?,
         configuration,
         service_certificate: service.cert,
@@ -212,11 +169,7 @@ fn text(entry: &Entry<'_>, table: &str, key: &[u8]) -> Option<String> {
 
 fn member(entry: &Entry<'_>, id: &Bytes, record: Option<&Bytes>) -> Result<GenesisMember, &'static str> {
     let record: Value = parse_table_value(tables::MEMBERS_INFO, record)?;
-    let role = record
-        .get("recovery_role")
-        .cloned()
-        .map(serde_json::from_value)
-        .transpose();
+    let role = record.get("recovery_role").cloned().map(serde_json::from_value).transpose();
     Ok(GenesisMember {
         certificate: text(entry, tables::MEMBERS_CERTS, id).ok_or(tables::MEMBERS_CERTS)?,
         encryption_public_key: text(entry, tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, id),

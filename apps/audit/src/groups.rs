@@ -22,17 +22,12 @@ pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, scope: AuditScop
         contracts.extend(table.strip_prefix(GROUPS).or(table.strip_prefix(SEATS)));
     }
     for (contract, record) in entry.public.map(RELEASES).into_iter().flatten() {
-        if record
-            .as_ref()
-            .is_some_and(|record| json(record).get("group").is_some())
-        {
+        if record.as_ref().is_some_and(|record| json(record).get("group").is_some()) {
             contracts.extend(std::str::from_utf8(contract).ok());
         }
     }
     let contracts = contracts.into_iter().filter(|contract| scope.has(contract));
-    contracts
-        .filter_map(|contract| describe_step(base, entry, contract))
-        .collect()
+    contracts.filter_map(|contract| describe_step(base, entry, contract)).collect()
 }
 
 fn describe_step(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str) -> Option<Description> {
@@ -67,10 +62,7 @@ mod tests {
             forged.put(&format!("{table}c"), key, "1");
             world.write_application(&forged);
             let found = world.audit(&MockConstitution::default()).contradictions;
-            assert!(
-                found.iter().any(|one| one.what.starts_with("group of runners")),
-                "{table}"
-            );
+            assert!(found.iter().any(|one| one.what.starts_with("group of runners")), "{table}");
         }
     }
 }

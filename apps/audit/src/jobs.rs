@@ -35,11 +35,7 @@ pub(crate) fn is_job(state: &State, id: &str) -> bool {
 /// Describes the acceptance of the user document `id`, if it is a job. The caller has verified its signatures.
 pub(crate) fn describe_acceptance(id: &str, record: &Value, members: &Members) -> Option<Description> {
     let job = job_in(record)?;
-    let title = format!(
-        "Job {} under contract {} was approved.",
-        quoted(id),
-        quoted(text(record, "contractId"))
-    );
+    let title = format!("Job {} under contract {} was approved.", quoted(id), quoted(text(record, "contractId")));
     let mut description = Description::new(Kind::DocumentVote, title);
     description.fact("Signed by", signers(record, members).join(", "));
     for (name, input) in &job.inputs {
@@ -87,30 +83,19 @@ fn describe_project(description: &mut Description, job: &Job, members: &Members)
     }
     for (path, source) in &job.files {
         let label = format!("File {}", quoted_up_to(path, MAX_PATH_BYTES));
-        description
-            .details
-            .push(Detail::new(&label, readable(&source.as_str().into())));
+        description.details.push(Detail::new(&label, readable(&source.as_str().into())));
     }
     if let Some(environment) = &job.environment {
         description.fact("SHA-256 of the environment's lock file", environment.digest.as_str());
-        let pins = environment
-            .packages
-            .iter()
-            .map(|(name, version)| format!("{name}=={version}"));
+        let pins = environment.packages.iter().map(|(name, version)| format!("{name}=={version}"));
         let pins = pins.collect::<Vec<_>>().join("\n");
-        description
-            .details
-            .push(Detail::new("Libraries", readable(&pins.into())));
+        description.details.push(Detail::new("Libraries", readable(&pins.into())));
     }
     for (name, output) in &job.private_outputs {
         let recipient = members.display_name(&output.recipient);
         description.fact(
             "Private output",
-            format!(
-                "{}, up to {} KiB, which only {recipient} can read",
-                quoted(name),
-                output.size_kib
-            ),
+            format!("{}, up to {} KiB, which only {recipient} can read", quoted(name), output.size_kib),
         );
     }
 }
@@ -130,9 +115,7 @@ pub(crate) fn summarise(state: &State, scope: AuditScope<'_>, members: &Members)
             id: utf8(id),
             transaction: stored.written.to_string(),
             signed_by: signers(&record, members),
-            inputs: inputs
-                .map(|(name, input)| describe_input(name, input, members))
-                .collect(),
+            inputs: inputs.map(|(name, input)| describe_input(name, input, members)).collect(),
             approved_runs: job.runs,
             started_runs: 0,
             answered_runs: 0,
@@ -211,10 +194,7 @@ mod tests {
     fn timeline_shows_the_script_and_what_it_reads() {
         let description = describe_acceptance(ID, &accepted("ada0"), &Members::default()).unwrap();
         let fact = |name: &str| &description.facts.iter().find(|fact| fact.name == name).unwrap().value;
-        assert_eq!(
-            fact("Input"),
-            "“model”: the code or model “<b>” from ada0, version aaaaaaaaaaaa"
-        );
+        assert_eq!(fact("Input"), "“model”: the code or model “<b>” from ada0, version aaaaaaaaaaaa");
         assert_eq!(fact("Recipients"), "the user “u1”");
         assert_eq!(description.details[0].text.trim_end(), "select 1\nfrom model");
         assert!(describe_acceptance("notes", &json!({"data": "text"}), &Members::default()).is_none());
@@ -247,10 +227,7 @@ mod tests {
         let description = describe_acceptance(ID, &record, &Members::default()).unwrap();
         let details = Vec::from_iter(description.details.iter().skip(1).map(|detail| detail.text.trim_end()));
         assert_eq!(details, ["select 2", "duckdb==1.4"]);
-        assert_eq!(
-            description.facts.last().unwrap().value,
-            "“rows.csv”, up to 8 KiB, which only ada0 can read"
-        );
+        assert_eq!(description.facts.last().unwrap().value, "“rows.csv”, up to 8 KiB, which only ada0 can read");
     }
 
     #[test]
@@ -271,14 +248,8 @@ mod tests {
         world.write_application(&runs);
 
         let report = world.audit(&MockConstitution::default());
-        assert_eq!(
-            report.contradictions[0].found,
-            "a job that not all of its approvers have signed"
-        );
-        assert_eq!(
-            report.jobs[0].describe(),
-            "\"c.train.job-1\" (runs approved: 3, started: 2, answered: 1)"
-        );
+        assert_eq!(report.contradictions[0].found, "a job that not all of its approvers have signed");
+        assert_eq!(report.jobs[0].describe(), "\"c.train.job-1\" (runs approved: 3, started: 2, answered: 1)");
         let html = page(&report, "", &TimeZone::default()).unwrap();
         assert!(html.contains("<h2>Jobs</h2>") && html.contains("the code or model") && !html.contains("<b>"));
     }

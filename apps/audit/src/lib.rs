@@ -207,24 +207,18 @@ fn describe_known_contracts(known: &[String]) -> String {
 /// See [`AuditError`]. A forgery is not an error. It is reported as a contradiction, whichever service certificate is
 /// supplied.
 pub fn audit(input: &AuditInput<'_>, engine: &dyn Engine, progress: &mut dyn FnMut(u64)) -> Result<Report, AuditError> {
-    let first = files::chunks(input.directory, Selection::default())?
-        .first()
-        .map_or(1, |chunk| chunk.start);
+    let first = files::chunks(input.directory, Selection::default())?.first().map_or(1, |chunk| chunk.start);
     if first > 1 {
         return Err(AuditError::Incomplete { first });
     }
-    let options = Options {
-        incomplete_tail: true,
-        ..Options::default()
-    };
+    let options = Options { incomplete_tail: true, ..Options::default() };
     let mut walk = AuditWalk::new(input, engine, None)?;
     let verified = verify_and_read(input.directory, options, &mut |entries| walk.take(entries, progress));
     let verified = match verified.and_then(|report| report.check_signers().map(|()| report)) {
         Ok(verified) => verified,
-        Err(VerifyError {
-            source: source @ (LedgerError::Io { .. } | LedgerError::NoTransaction { .. }),
-            ..
-        }) => return Err(source.into()),
+        Err(VerifyError { source: source @ (LedgerError::Io { .. } | LedgerError::NoTransaction { .. }), .. }) => {
+            return Err(source.into());
+        }
         Err(fault) => {
             // A ledger that fails verification is audited again from the start, so free the memory of the first pass.
             drop(walk);
@@ -246,9 +240,6 @@ pub fn audit(input: &AuditInput<'_>, engine: &dyn Engine, progress: &mut dyn FnM
         ),
         _ => return Err(wrong.into()),
     };
-    report.remarks.push(Remark {
-        transaction: None,
-        text,
-    });
+    report.remarks.push(Remark { transaction: None, text });
     Ok(report)
 }

@@ -52,9 +52,7 @@ const DECISION_TABLES: [&str; 8] = [
 /// Returns a proposal's raw text, from the transaction if it is written there, and otherwise from the preceding state.
 pub(crate) fn proposal_text(base: ReplayBase<'_>, entry: &Entry<'_>, proposal: &str) -> Vec<u8> {
     let here = entry.public.get(tables::PROPOSALS, proposal.as_bytes()).flatten();
-    here.or_else(|| base.record(tables::PROPOSALS, proposal.as_bytes()))
-        .map(|text| text.to_vec())
-        .unwrap_or_default()
+    here.or_else(|| base.record(tables::PROPOSALS, proposal.as_bytes())).map(|text| text.to_vec()).unwrap_or_default()
 }
 
 pub(crate) fn describe_decision(
@@ -65,10 +63,7 @@ pub(crate) fn describe_decision(
 ) -> Description {
     let text = proposal_text(base, entry, &decision.proposal);
     let actions = ActionSummary::from_proposal(&text, members).words;
-    let record = entry
-        .public
-        .get(tables::PROPOSALS_INFO, decision.proposal.as_bytes())
-        .flatten();
+    let record = entry.public.get(tables::PROPOSALS_INFO, decision.proposal.as_bytes()).flatten();
     let record: Option<ProposalInfo> = record.and_then(|record| serde_json::from_slice(record).ok());
     let (kind, title) = headline(base, decision, &actions, members);
     let state = record.as_ref().map_or(ProposalState::Open, |record| record.state);
@@ -77,9 +72,7 @@ pub(crate) fn describe_decision(
     description.fact(PROPOSAL_ID, decision.proposal.clone());
     description.facts.extend(signed_at(&decision.request));
     let reason = decision.request.reason().filter(|_| kind == Kind::Vote);
-    description
-        .facts
-        .extend(reason.map(|reason| Fact::new(BALLOT_REASON, quoted_up_to(&reason, MAX_REASON))));
+    description.facts.extend(reason.map(|reason| Fact::new(BALLOT_REASON, quoted_up_to(&reason, MAX_REASON))));
     if let Some(record) = record.as_ref().filter(|record| record.state != ProposalState::Open) {
         description.facts.extend(votes(record, members));
         description.facts.extend(changes(entry));
@@ -87,14 +80,10 @@ pub(crate) fn describe_decision(
     if kind == Kind::Proposal {
         description.details.push(Detail::new("Proposal", readable_bytes(&text)));
     }
-    if let Some(ballot) = record
-        .as_ref()
-        .and_then(|record| record.ballots.get(&decision.request.member))
+    if let Some(ballot) = record.as_ref().and_then(|record| record.ballots.get(&decision.request.member))
         && kind == Kind::Vote
     {
-        description
-            .details
-            .push(Detail::new("Ballot (a script that returns the vote)", ballot.clone()));
+        description.details.push(Detail::new("Ballot (a script that returns the vote)", ballot.clone()));
     }
     description.checked = passed_checks(decision, kind);
     description.unchecked = decision.unchecked();
@@ -110,10 +99,7 @@ fn headline(base: ReplayBase<'_>, decision: &Decision, actions: &str, members: &
     let who = members.display_name(&decision.request.member);
     if decision.reason == DecisionTrigger::Changed {
         let after = describe_earlier_request(base, &decision.request, members);
-        return (
-            Kind::Proposal,
-            format!("The proposal to {actions} was re-evaluated after {who} {after}."),
-        );
+        return (Kind::Proposal, format!("The proposal to {actions} was re-evaluated after {who} {after}."));
     }
     match decision.request.kind {
         MessageType::Proposal => (Kind::Proposal, format!("{who} proposed to {actions}.")),
@@ -129,10 +115,7 @@ fn headline(base: ReplayBase<'_>, decision: &Decision, actions: &str, members: &
         MessageType::Withdrawal => (Kind::Withdrawal, format!("{who} withdrew the proposal to {actions}.")),
         _ => {
             let why = format!("because {who} became an active member");
-            (
-                Kind::Proposal,
-                format!("The proposal to {actions} was re-evaluated {why}."),
-            )
+            (Kind::Proposal, format!("The proposal to {actions} was re-evaluated {why}."))
         }
     }
 }
@@ -146,10 +129,9 @@ fn describe_earlier_request(base: ReplayBase<'_>, request: &RecordedRequest, mem
     };
     let named = || named().unwrap_or_else(|| "perform actions that could not be read".into());
     match request.kind {
-        MessageType::Proposal => format!(
-            "proposed to {}",
-            ActionSummary::from_proposal(&request.payload(), members).words
-        ),
+        MessageType::Proposal => {
+            format!("proposed to {}", ActionSummary::from_proposal(&request.payload(), members).words)
+        }
         MessageType::Ballot => format!("voted on the proposal to {}", named()),
         MessageType::Withdrawal => format!("withdrew the proposal to {}", named()),
         _ => "acknowledged the service state".into(),
@@ -168,10 +150,7 @@ fn outcome(state: ProposalState) -> &'static str {
 fn votes(record: &ProposalInfo, members: &Members) -> Vec<Fact> {
     let all = record.final_votes.iter().flatten();
     let side = |wanted: bool| {
-        let names = all
-            .clone()
-            .filter(|(_, vote)| **vote == wanted)
-            .map(|(id, _)| members.display_name(id));
+        let names = all.clone().filter(|(_, vote)| **vote == wanted).map(|(id, _)| members.display_name(id));
         names.collect::<Vec<_>>().join(", ")
     };
     let failures = record.vote_failures.iter().flatten();
@@ -181,28 +160,15 @@ fn votes(record: &ProposalInfo, members: &Members) -> Vec<Fact> {
         ("Votes for", side(true)),
         ("Votes against", side(false)),
         ("Invalid ballots", failures.map(without).collect::<Vec<_>>().join("; ")),
-        (
-            "Failure",
-            record
-                .failure
-                .as_ref()
-                .map(|failure| failure.reason.clone())
-                .unwrap_or_default(),
-        ),
+        ("Failure", record.failure.as_ref().map(|failure| failure.reason.clone()).unwrap_or_default()),
     ];
-    facts
-        .into_iter()
-        .filter(|(_, value)| !value.is_empty())
-        .map(|(name, value)| Fact::new(name, value))
-        .collect()
+    facts.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| Fact::new(name, value)).collect()
 }
 
 /// Lists the records that a proposal changed, omitting the tables that every decision writes.
 fn changes(entry: &Entry<'_>) -> Option<Fact> {
-    let tables = entry
-        .public
-        .maps()
-        .filter(|(name, _)| !DECISION_TABLES.contains(name) && !name.contains(".internal."));
+    let tables =
+        entry.public.maps().filter(|(name, _)| !DECISION_TABLES.contains(name) && !name.contains(".internal."));
     let changed: Vec<String> = tables
         .flat_map(|(name, writes)| writes.keys().map(move |key| (name, key)))
         .map(|(name, key)| match name.trim_start_matches("public:ccf.gov.") {
@@ -256,36 +222,25 @@ impl ActionSummary {
         let actions = proposal.get("actions").and_then(Value::as_array);
         let actions: Vec<Action> = actions.into_iter().flatten().map(parse_action).collect();
         if actions.is_empty() {
-            return Self {
-                words: "perform actions that could not be read".into(),
-                contracts: Vec::new(),
-            };
+            return Self { words: "perform actions that could not be read".into(), contracts: Vec::new() };
         }
         let request = workflows::request_with(&actions, &|id| members.plain_name(id));
         Self {
             words: format_phrase(&request),
-            contracts: actions
-                .iter()
-                .map(|action| contract_id_of(action).map(str::to_owned))
-                .collect(),
+            contracts: actions.iter().map(|action| contract_id_of(action).map(str::to_owned)).collect(),
         }
     }
 }
 
 /// Parses an action leniently, since a custom constitution can accept any shape.
 fn parse_action(action: &Value) -> Action {
-    Action {
-        name: text(action, "name").to_owned(),
-        args: action.get("args").cloned(),
-    }
+    Action { name: text(action, "name").to_owned(), args: action.get("args").cloned() }
 }
 
 /// Returns the contract ID in an action's arguments. This also works for actions defined by a custom constitution.
 fn contract_id_of(action: &Action) -> Option<&str> {
     let args = action.args.as_ref()?;
-    args.get("contractId")
-        .or_else(|| args.get("document")?.get("contractId"))?
-        .as_str()
+    args.get("contractId").or_else(|| args.get("document")?.get("contractId"))?.as_str()
 }
 
 /// All current and former members.
@@ -303,13 +258,7 @@ impl Members {
             let id = utf8(id);
             let member = self.members.entry(id.clone()).or_insert_with(|| {
                 self.order.push(id.clone());
-                Member {
-                    id,
-                    name: None,
-                    status: String::new(),
-                    since: tx_id.to_string(),
-                    witness: None,
-                }
+                Member { id, name: None, status: String::new(), since: tx_id.to_string(), witness: None }
             });
             match value {
                 Some(value) => {
@@ -332,10 +281,7 @@ impl Members {
     pub(crate) fn witness(&mut self, id: &str, up_to: u64, by: TxId) {
         let Some(member) = self.members.get_mut(id) else { return };
         if member.witness.as_ref().is_none_or(|witness| witness.up_to < up_to) {
-            member.witness = Some(Witness {
-                up_to,
-                by: by.to_string(),
-            });
+            member.witness = Some(Witness { up_to, by: by.to_string() });
         }
     }
 
@@ -375,10 +321,7 @@ mod tests {
     fn actions_are_described_in_one_sentence() {
         let actions = |text: &str| ActionSummary::from_proposal(text.as_bytes(), &Members::default());
         let one = actions(r#"{"actions":[{"name":"set_contract","args":{"contractId":"t","contract":{}}}]}"#);
-        assert_eq!(
-            (one.words.as_str(), one.contracts),
-            ("agree on the contract “t”", vec![Some("t".into())])
-        );
+        assert_eq!((one.words.as_str(), one.contracts), ("agree on the contract “t”", vec![Some("t".into())]));
         let two = actions(
             r#"{"actions":[{"name":"set_member","args":{"member_data":{"identifier":"ada"}}},{"name":"x_y"}]}"#,
         );

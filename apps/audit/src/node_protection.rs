@@ -43,10 +43,7 @@ struct AdmittedNode {
 
 impl NodeHistory {
     pub(crate) fn new(trusted: Option<&TrustedPrograms>) -> Self {
-        Self {
-            trusted: trusted.cloned().unwrap_or_default(),
-            ..Self::default()
-        }
+        Self { trusted: trusted.cloned().unwrap_or_default(), ..Self::default() }
     }
 
     pub(crate) fn record_transaction(&mut self, entry: &Entry<'_>) {
@@ -113,12 +110,7 @@ impl NodeHistory {
         nodes.sort_by_key(|node| node.at.seqno);
         let mut findings = FindingList::default();
         for AdmittedNode { weakest, at, .. } in &nodes {
-            let text = format!(
-                "node {}: {}, because {}",
-                short_id(&weakest.node_id),
-                weakest.level,
-                weakest.reason
-            );
+            let text = format!("node {}: {}, because {}", short_id(&weakest.node_id), weakest.level, weakest.reason);
             let answer = match weakest.level {
                 Protection::ProgramAttested => ChecklistAnswer::Shown,
                 Protection::MemoryEncrypted | Protection::None => ChecklistAnswer::NotShown,
@@ -155,9 +147,7 @@ fn join_policy_limits(state: &State, trusted: &TrustedPrograms) -> Vec<Protectio
 pub(crate) fn caveats(protection: &ServiceProtection) -> Vec<String> {
     let images = protection.images().into_iter();
     let caveats = images.flat_map(|image| [image.source_caveat(), image.acpi_caveat().to_owned()]);
-    let caveats: BTreeSet<String> = caveats
-        .chain(protection.test_build_warning().map(str::to_owned))
-        .collect();
+    let caveats: BTreeSet<String> = caveats.chain(protection.test_build_warning().map(str::to_owned)).collect();
     caveats.iter().map(|caveat| text_diff::sentence(caveat)).collect()
 }
 
@@ -179,9 +169,7 @@ mod tests {
         let parsed = EvidenceKind::parse_any(&evidence).unwrap();
         let request = parsed.to_json();
         let proven = parsed.verify(&mut Verifier::new(0), &mut Trail::default()).unwrap();
-        let Bound::ReportData(digits) = proven.bound else {
-            panic!("no report data")
-        };
+        let Bound::ReportData(digits) = proven.bound else { panic!("no report data") };
         let quote = json!({"format": "AMD_SEV_SNP_v1", "quote": request["evidence"],
             "endorsements": request["endorsements"], "uvm_endorsements": request["uvm_endorsements"]});
         (quote, digits[..64].to_owned())
@@ -199,10 +187,7 @@ mod tests {
         assert_eq!(level(&history, &id), Protection::MemoryEncrypted);
         history.record_evidence(&id, &json!({"format": "Insecure_Virtual"}), TxId::new(2, 5));
         history.record_evidence(&id, &evidence, TxId::new(2, 9));
-        assert_eq!(
-            (level(&history, &id), history.nodes[&id].at.seqno),
-            (Protection::None, 5)
-        );
+        assert_eq!((level(&history, &id), history.nodes[&id].at.seqno), (Protection::None, 5));
     }
 
     #[test]
@@ -220,13 +205,8 @@ mod tests {
         let pending = json!({"status": "Pending", "cert": own});
         writes.put(tables::NODES_INFO, id.clone(), pending.to_string());
         let secrets = LedgerSecrets::from_keys([(1, crypto::AesKey::from_bytes([7; 32]).unwrap())]).unwrap();
-        let input = EntryInput {
-            tx_id: TxId::new(2, 2),
-            flags: 0,
-            writes: &writes,
-            claims_digest: [0; 32],
-            secrets: &secrets,
-        };
+        let input =
+            EntryInput { tx_id: TxId::new(2, 2), flags: 0, writes: &writes, claims_digest: [0; 32], secrets: &secrets };
         history.record_transaction(&decode(&encode(input).unwrap().bytes).unwrap());
         assert_eq!(level(&history, &id), Protection::None);
     }

@@ -60,9 +60,7 @@ impl TimeZone {
     #[must_use]
     pub fn shown(&self, time: &str) -> Option<String> {
         let of_text = time.strip_suffix(" UTC").map(|time| time.replacen(' ', "T", 1) + "Z");
-        let time = of_text
-            .as_deref()
-            .or_else(|| Some(time).filter(|time| time.ends_with('Z')))?;
+        let time = of_text.as_deref().or_else(|| Some(time).filter(|time| time.ends_with('Z')))?;
         let time: jiff::Timestamp = time.parse().ok()?;
         let time = time.to_zoned_datetime(self.0.clone());
         Some(time.strftime("%Y-%m-%d %H:%M:%S %Z").to_string())
@@ -139,10 +137,7 @@ impl Page<'_> {
     /// Formats a time in the report's time zone, for example `2026-11-30 00:53:20 UTC`.
     fn when(&self, time: &Option<String>) -> String {
         let time = time.as_deref();
-        time.map_or_else(
-            || "time unknown".into(),
-            |time| self.zone.shown(time).unwrap_or_else(|| display_time(time)),
-        )
+        time.map_or_else(|| "time unknown".into(), |time| self.zone.shown(time).unwrap_or_else(|| display_time(time)))
     }
 
     /// Returns a fact's value for display, converting times to the report's time zone.
@@ -183,10 +178,7 @@ impl Page<'_> {
                     findings: std::slice::from_ref(first),
                     others: Some((found.len() - 1, same.number.as_str())),
                 },
-                _ => FactEvidence {
-                    findings: found,
-                    others: None,
-                },
+                _ => FactEvidence { findings: found, others: None },
             }
         };
         let facts = row.findings.chunk_by(|finding, next| finding.fact == next.fact);
@@ -221,11 +213,7 @@ mod tests {
     fn entry(seqno: u64, kind: Kind, title: &str) -> TimelineEntry {
         let time = Some("2026-11-30T00:53:20Z".to_owned());
         let covered_by = (seqno < 9).then(|| "2.9".to_owned());
-        TimelineEntry {
-            time,
-            covered_by,
-            ..TimelineEntry::new(format!("2.{seqno}"), seqno, kind, title.to_owned())
-        }
+        TimelineEntry { time, covered_by, ..TimelineEntry::new(format!("2.{seqno}"), seqno, kind, title.to_owned()) }
     }
 
     fn checklist() -> ChecklistAnswers {
@@ -240,16 +228,9 @@ mod tests {
             number: number.into(),
             asks: "Signed".into(),
             answer: ChecklistAnswer::NotShown,
-            findings: vec![
-                finding("the first"),
-                finding("“Ada” has not signed"),
-                finding("the third"),
-            ],
+            findings: vec![finding("the first"), finding("“Ada” has not signed"), finding("the third")],
             gap: None,
-            by_hand: by_hand
-                .iter()
-                .map(|(role, attests)| ((*role).into(), (*attests).into()))
-                .collect(),
+            by_hand: by_hand.iter().map(|(role, attests)| ((*role).into(), (*attests).into())).collect(),
         };
         ChecklistAnswers {
             title: "Our <controls>".into(),
@@ -292,28 +273,15 @@ mod tests {
     }
 
     fn signature() -> Signature {
-        Signature {
-            transaction: "2.9".into(),
-            seqno: 9,
-            time: None,
-            root: "ef".repeat(32),
-            good: true,
-        }
+        Signature { transaction: "2.9".into(), seqno: 9, time: None, root: "ef".repeat(32), good: true }
     }
 
     fn report() -> Report {
         let vote = TimelineEntry {
-            facts: vec![
-                Fact::new("Proposal", "ab".repeat(32)),
-                Fact::new("Votes for", "“Ada” (0123456789ab)"),
-            ],
+            facts: vec![Fact::new("Proposal", "ab".repeat(32)), Fact::new("Votes for", "“Ada” (0123456789ab)")],
             checked: vec!["Recomputed.".into()],
             details: vec![Detail::new("Ballot", "export function vote() { return 1 < 2 }")],
-            ..entry(
-                7,
-                Kind::Vote,
-                "“Ada” voted for the proposal to agree on the contract “trial”.",
-            )
+            ..entry(7, Kind::Vote, "“Ada” voted for the proposal to agree on the contract “trial”.")
         };
         let contract = ContractSummary {
             id: "trial".into(),
@@ -325,10 +293,7 @@ mod tests {
             proposal: Some("ab".repeat(32)),
             transaction: Some("2.7".into()),
             time: vote.time.clone(),
-            votes: vec![crate::ContractVote {
-                name: "“Ada” (0123456789ab)".into(),
-                value: crate::VoteChoice::For,
-            }],
+            votes: vec![crate::ContractVote { name: "“Ada” (0123456789ab)".into(), value: crate::VoteChoice::For }],
         };
         let by = "2.7".into();
         let witness = Some(Witness { up_to: 5, by });
@@ -347,11 +312,7 @@ mod tests {
             contract: Some(contract),
             jobs: Vec::new(),
             trusted_hosts: Vec::new(),
-            evidence: Some(EvidenceCounts {
-                verified: 1,
-                records: 3,
-                without: 2,
-            }),
+            evidence: Some(EvidenceCounts { verified: 1, records: 3, without: 2 }),
             budgets: vec![Budget {
                 contract: "trial".into(),
                 name: "privacy".into(),
@@ -372,11 +333,7 @@ mod tests {
             protection: protection(),
             custody: custody(),
             consent_changes: crate::ConsentCounts { signed: 2, unsigned: 1 },
-            service: Service {
-                id: "01".repeat(32),
-                name: "CN=CCF Service".into(),
-                application: Some("cgs 1".into()),
-            },
+            service: Service { id: "01".repeat(32), name: "CN=CCF Service".into(), application: Some("cgs 1".into()) },
             ledger: LedgerCoverage {
                 last: Some("2.10".into()),
                 covered: Some("2.9".into()),
@@ -384,22 +341,11 @@ mod tests {
                 uncovered: 1,
             },
             members: vec![member("01", Some("Ada"), witness), member("23", None, None)],
-            recomputed: ReplayCounts {
-                proposals: 1,
-                ballots: 1,
-                ..ReplayCounts::default()
-            },
+            recomputed: ReplayCounts { proposals: 1, ballots: 1, ..ReplayCounts::default() },
             timeline: vec![entry(1, Kind::Founding, "The service was created."), vote],
             left_out: 0,
-            remarks: vec![Remark {
-                transaction: Some("2.1".into()),
-                text: "A remark.".into(),
-            }],
-            signatures: Signatures {
-                total: 1,
-                good: 1,
-                listed: vec![signature()],
-            },
+            remarks: vec![Remark { transaction: Some("2.1".into()), text: "A remark.".into() }],
+            signatures: Signatures { total: 1, good: 1, listed: vec![signature()] },
         }
     }
 
@@ -414,18 +360,10 @@ mod tests {
         let berlin = TimeZone::named("Europe/Berlin").unwrap();
         for time in ["2027-07-01T10:00:00Z", "2027-07-01 10:00:00 UTC"] {
             assert_eq!(berlin.shown(time).as_deref(), Some("2027-07-01 12:00:00 CEST"));
-            assert_eq!(
-                TimeZone::default().shown(time).as_deref(),
-                Some("2027-07-01 10:00:00 UTC")
-            );
+            assert_eq!(TimeZone::default().shown(time).as_deref(), Some("2027-07-01 10:00:00 UTC"));
         }
         assert_eq!(berlin.shown("2027, UTC"), None);
-        assert!(
-            TimeZone::named("Europe/Atlantis")
-                .unwrap_err()
-                .to_string()
-                .contains("Europe/Berlin")
-        );
+        assert!(TimeZone::named("Europe/Atlantis").unwrap_err().to_string().contains("Europe/Berlin"));
     }
 
     #[test]

@@ -72,11 +72,7 @@ impl PortalSigner {
 /// Formats a user ID for use in a sentence, quoting it if it could be misread as part of the sentence.
 fn format_user_id(id: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte);
-    if id.len() <= 100 && id.bytes().all(is_plain) {
-        id.to_owned()
-    } else {
-        quoted(id)
-    }
+    if id.len() <= 100 && id.bytes().all(is_plain) { id.to_owned() } else { quoted(id) }
 }
 
 /// The reason why no person is known for an action, in the order in which the report lists the reasons.
@@ -114,11 +110,7 @@ pub(crate) struct SignerAttribution<'a> {
 
 impl<'a> SignerAttribution<'a> {
     pub(crate) fn new(records: &'a [PortalAuditLog]) -> Self {
-        Self {
-            records,
-            findings: FindingList::with_limit(MAX_FINDINGS),
-            ..Self::default()
-        }
+        Self { records, findings: FindingList::with_limit(MAX_FINDINGS), ..Self::default() }
     }
 
     /// Returns a timeline fact that identifies the person behind transaction `at`, which must be the current one.
@@ -172,8 +164,7 @@ impl<'a> SignerAttribution<'a> {
             Some(_) => format!("{person} acted on behalf of {who}: {what}. The ledger holds no signature for this"),
             None => format!("{person} acted on behalf of {who}: {what}. Only the audit log identifies the member"),
         };
-        self.findings
-            .add(TableFinding::new(ChecklistAnswer::Shown, text, table, at));
+        self.findings.add(TableFinding::new(ChecklistAnswer::Shown, text, table, at));
     }
 
     /// Determines why no person is known for the pending actions. `time` is the time of the service signature that
@@ -227,8 +218,7 @@ impl<'a> SignerAttribution<'a> {
             };
             let (what, table) = action.kind.description_and_table();
             let text = format!("{why}: {what}{transactions}");
-            self.findings
-                .add(TableFinding::for_tally(ChecklistAnswer::NotShown, text, table, tally));
+            self.findings.add(TableFinding::for_tally(ChecklistAnswer::NotShown, text, table, tally));
         }
         Some(self.findings)
     }

@@ -62,10 +62,8 @@ impl AttestationFindings {
             format!("policy {} of {}", quoted(name), quoted(contract))
         };
         let table = format!("{POLICIES}{contract}");
-        let voted = policy
-            .keys()
-            .find_map(|claim| base.state.get(&table, claim.as_bytes()))
-            .filter(|_| name == "contract");
+        let voted =
+            policy.keys().find_map(|claim| base.state.get(&table, claim.as_bytes())).filter(|_| name == "contract");
         let (table, at) = match voted {
             Some(voted) => (POLICIES_TABLE_ARG, voted.written),
             None => (RELEASES_TABLE_ARG, entry.tx_id),
@@ -84,15 +82,9 @@ impl AttestationFindings {
         };
         self.program.add(TableFinding::new(answer, text, table, at));
         let (answer, text) = if requires_nonce(kind, &policy) {
-            (
-                ChecklistAnswer::Shown,
-                format!("{whose} requires fresh evidence for the request"),
-            )
+            (ChecklistAnswer::Shown, format!("{whose} requires fresh evidence for the request"))
         } else {
-            (
-                ChecklistAnswer::NotShown,
-                format!("{whose} does not require a nonce, so evidence can be replayed"),
-            )
+            (ChecklistAnswer::NotShown, format!("{whose} does not require a nonce, so evidence can be replayed"))
         };
         self.fresh.add(TableFinding::new(answer, text, table, at));
     }
@@ -127,17 +119,11 @@ mod tests {
             "container-nonce-bound": [true],
         }));
         let container = EvidenceKind::of_unnamed();
-        assert_eq!(
-            (policy_gaps(&whole), requires_nonce(container, &whole)),
-            (Vec::new(), true)
-        );
+        assert_eq!((policy_gaps(&whole), requires_nonce(container, &whole)), (Vec::new(), true));
         let open = policy(json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]}));
         assert_eq!((policy_gaps(&open).len(), requires_nonce(container, &open)), (1, false));
         for accepted in [json!([false]), json!([true, false]), json!(false)] {
-            assert!(!requires_nonce(
-                container,
-                &policy(json!({ "container-nonce-bound": accepted }))
-            ));
+            assert!(!requires_nonce(container, &policy(json!({ "container-nonce-bound": accepted }))));
         }
     }
 }

@@ -55,11 +55,7 @@ pub(crate) fn describe(
         _ => format!("Query {name} was changed."),
     };
     let mut description = Description::new(Kind::Question, title);
-    let fields = [
-        ("Cause", "failure"),
-        ("SHA-256 of the approved analysis", "digest"),
-        ("Asked at", "time"),
-    ];
+    let fields = [("Cause", "failure"), ("SHA-256 of the approved analysis", "digest"), ("Asked at", "time")];
     description.fields(&record, &fields);
     if let Some(parameters) = record.get("parameters") {
         description.details = vec![Detail::new("Values", readable(parameters))];
@@ -77,11 +73,7 @@ pub(crate) fn describe(
     };
     let mut tx = Tx::new(base.state.clone());
     let found = inconsistency(&mut tx, step);
-    if description.record_check(
-        &format!("query {name}"),
-        "a step that the query's analysis allows",
-        found,
-    ) {
+    if description.record_check(&format!("query {name}"), "a step that the query's analysis allows", found) {
         description.confirm(
             "The requester signed the query, and the analysis, charge and state at that time allowed this step.",
         );
@@ -161,11 +153,7 @@ pub(crate) fn check_orphaned_records(base: ReplayBase<'_>, entry: &Entry<'_>, co
 }
 
 fn inconsistent_question(id: &str, contract: &str, what: &str, expected: &str) -> Description {
-    let title = format!(
-        "The records of query {} under contract {} are inconsistent.",
-        quoted(id),
-        quoted(contract)
-    );
+    let title = format!("The records of query {} under contract {} are inconsistent.", quoted(id), quoted(contract));
     let mut description = Description::new(Kind::Question, title);
     description.contradict(what, expected, "none");
     description
@@ -192,19 +180,13 @@ mod tests {
         let seqno = world.last().seqno + 1;
         world.write_application(&last);
         let contradictions = world.audit(&MockConstitution::default()).contradictions;
-        let of_last = contradictions
-            .into_iter()
-            .filter(|contradiction| contradiction.seqno == Some(seqno));
+        let of_last = contradictions.into_iter().filter(|contradiction| contradiction.seqno == Some(seqno));
         of_last.map(|contradiction| contradiction.what).collect()
     }
 
     #[test]
     fn answer_without_charge_is_reported() {
-        let answer = (
-            &*format!("{RESULTS}c"),
-            "q",
-            r#"{"state":"Pending","commitment":"","decisions":[]}"#,
-        );
+        let answer = (&*format!("{RESULTS}c"), "q", r#"{"state":"Pending","commitment":"","decisions":[]}"#);
         let found = contradiction_subjects(&[answer]);
         assert!(found.iter().any(|what| what == "answer to a query"), "{found:?}");
         let begun = (&*format!("{QUESTIONS}c"), "q", r#"{"state":"Begun"}"#);

@@ -44,13 +44,7 @@ pub(crate) struct AuditScope<'a>(pub(crate) Option<&'a str>);
 const LINEAGE_TABLES: [&str; 2] = [EXECUTION, CURRENT];
 
 /// Tables needed to check key releases and charges against a contract's terms.
-const TERMS_TABLES: [&str; 5] = [
-    BUDGETS,
-    SIGNED_TIME,
-    RECOVERIES,
-    CONFIRMATIONS,
-    protocol::tables::FORMAT,
-];
+const TERMS_TABLES: [&str; 5] = [BUDGETS, SIGNED_TIME, RECOVERIES, CONFIRMATIONS, protocol::tables::FORMAT];
 
 /// Tables needed to check restarts and their confirmations.
 const RESTART_TABLES: [&str; 3] = [RESUME_MODE, RESUMES, RESUME_WITNESSES];
@@ -89,10 +83,7 @@ impl AuditScope<'_> {
     /// Returns whether the audit covers a proposal whose actions concern `contracts`. Only proposals that solely
     /// concern other contracts are excluded.
     pub(crate) fn has_any(self, contracts: &[Option<String>]) -> bool {
-        contracts.is_empty()
-            || contracts
-                .iter()
-                .any(|scope| scope.as_deref().is_none_or(|contract| self.has(contract)))
+        contracts.is_empty() || contracts.iter().any(|scope| scope.as_deref().is_none_or(|contract| self.has(contract)))
     }
 
     /// Filters a write set down to the records needed to check later transactions: governance records and the audited
@@ -216,11 +207,7 @@ mod tests {
     fn documents_are_scoped_by_their_contract_id() {
         let mut writes = WriteSet::default();
         for (id, contract) in [("a", "c"), ("b", "d")] {
-            writes.put(
-                "public:documents",
-                id,
-                format!(r#"{{"contractId":"{contract}","data":1}}"#),
-            );
+            writes.put("public:documents", id, format!(r#"{{"contractId":"{contract}","data":1}}"#));
         }
         let kept = AuditScope(Some("c")).retained_writes(&writes);
         assert!(kept.get("public:documents", b"a").is_some() && kept.get("public:documents", b"b").is_none());
@@ -229,25 +216,13 @@ mod tests {
     #[test]
     fn events_of_other_contracts_are_dropped() {
         let mut writes = WriteSet::default();
-        for table in [
-            application::CONTRACTS,
-            tables::MEMBERS_INFO,
-            tables::TREE,
-            "public:events-c",
-            "public:events-d",
-        ] {
+        for table in [application::CONTRACTS, tables::MEMBERS_INFO, tables::TREE, "public:events-c", "public:events-d"]
+        {
             writes.put(table, "c", "x");
             writes.put(table, "d", "x");
         }
         let kept = AuditScope(Some("c")).retained_writes(&writes);
         let count = |table: &str| kept.map(table).map_or(0, std::collections::BTreeMap::len);
-        assert_eq!(
-            (
-                count(application::CONTRACTS),
-                count(tables::MEMBERS_INFO),
-                kept.maps().count()
-            ),
-            (1, 2, 2)
-        );
+        assert_eq!((count(application::CONTRACTS), count(tables::MEMBERS_INFO), kept.maps().count()), (1, 2, 2));
     }
 }

@@ -102,9 +102,7 @@ fn describe_begin(base: ReplayBase<'_>, entry: &Entry<'_>) -> Description {
     };
     let mut description = Description::new(Kind::Recovery, title);
     let service: Option<ServiceInfo> = genesis::single(entry, tables::SERVICE_INFO).ok();
-    let earlier = service::record(&mut Tx::new(base.state.clone()))
-        .map(|info| info.cert)
-        .unwrap_or_default();
+    let earlier = service::record(&mut Tx::new(base.state.clone())).map(|info| info.cert).unwrap_or_default();
     let recorded = service.as_ref().map(|info| info.cert.clone()).unwrap_or_default();
     description.facts = vec![
         Fact::new("Previous service identity", certificate_id(&earlier)),
@@ -115,13 +113,7 @@ fn describe_begin(base: ReplayBase<'_>, entry: &Entry<'_>) -> Description {
         (Some(info), Ok(node)) => {
             let service_certificate = info.cert;
             let service_data = Some(info.service_data);
-            let input = BeginInput {
-                node,
-                service_certificate,
-                service_data,
-                tx_id: entry.tx_id,
-                origin,
-            };
+            let input = BeginInput { node, service_certificate, service_data, tx_id: entry.tx_id, origin };
             compare(base, entry, |tx| recovery::begin(tx, &input))
         }
         (None, _) => vec![disallowed_step("there is no valid service record")],
@@ -141,9 +133,7 @@ fn certificate_id(pem: &str) -> String {
 
 /// Lists the claims that the recovering node added to the node join policy.
 fn join_policy_additions(writes: &WriteSet) -> Option<Fact> {
-    let tables = genesis::JOIN_POLICY
-        .into_iter()
-        .filter_map(|table| Some((table, writes.map(table)?)));
+    let tables = genesis::JOIN_POLICY.into_iter().filter_map(|table| Some((table, writes.map(table)?)));
     let added: Vec<String> = tables
         .flat_map(|(table, entries)| entries.keys().map(move |key| (table, key)))
         .map(|(table, key)| format!("{} {}", table.trim_start_matches("public:ccf.gov."), key_text(key)))
@@ -161,24 +151,14 @@ impl ShareHolders {
     fn from_state(state: &State) -> Self {
         let mut tx = Tx::new(state.clone());
         let needed = service::configuration(&mut tx).map_or(0, |configuration| configuration.recovery_threshold);
-        let issued = tx
-            .get(tables::RECOVERY_SHARES, &UNIT_KEY)
-            .and_then(|json| RecoveryShares::from_json(&json).ok());
-        let issued = issued
-            .map(|issued| issued.encrypted_shares.into_keys().collect())
-            .unwrap_or_default();
-        Self {
-            needed: needed.max(1),
-            issued,
-        }
+        let issued = tx.get(tables::RECOVERY_SHARES, &UNIT_KEY).and_then(|json| RecoveryShares::from_json(&json).ok());
+        let issued = issued.map(|issued| issued.encrypted_shares.into_keys().collect()).unwrap_or_default();
+        Self { needed: needed.max(1), issued }
     }
 }
 
 fn member(state: &State, id: &str) -> Value {
-    state
-        .get(tables::MEMBERS_INFO, id.as_bytes())
-        .map(|record| json(&record.value))
-        .unwrap_or_default()
+    state.get(tables::MEMBERS_INFO, id.as_bytes()).map(|record| json(&record.value)).unwrap_or_default()
 }
 
 /// Returns the IDs of the members that have submitted their recovery shares.
@@ -225,9 +205,7 @@ fn describe_share(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) ->
         }
     }
     if service::status(&mut tx) != Ok(ServiceStatus::WaitingForRecoveryShares) {
-        description
-            .differences
-            .push(disallowed_step("the service is not waiting for recovery shares"));
+        description.differences.push(disallowed_step("the service is not waiting for recovery shares"));
     }
     let others = entry.public.maps().filter(|(table, _)| *table != SUBMITTED);
     let others = others.map(|(table, _)| Difference::new(table, "no writes other than the recovery share", "a write"));
@@ -239,34 +217,22 @@ fn describe_end(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) -> D
     let submitters = submitters(base.state);
     let holders = ShareHolders::from_state(base.state);
     let names: Vec<String> = submitters.iter().map(|id| members.display_name(id)).collect();
-    let origin = governance::binding::origin(&mut Tx::new(base.state.clone()))
-        .ok()
-        .flatten();
+    let origin = governance::binding::origin(&mut Tx::new(base.state.clone())).ok().flatten();
     let is_handover = origin.is_some_and(|attested| attested.origin.is_handover());
     let title = if is_handover {
         "The successor opened the service.".to_owned()
     } else {
-        format!(
-            "The recovery was completed with shares from {}, and the service was opened.",
-            names.join(", ")
-        )
+        format!("The recovery was completed with shares from {}, and the service was opened.", names.join(", "))
     };
     let mut description = Description::new(Kind::Recovery, title);
     let is_owner = |id: &String| text(&member(base.state, id), "recovery_role") == "Owner";
     let is_enough = is_handover || submitters.len() as u64 >= holders.needed || submitters.iter().any(is_owner);
     description.differences = match dummy_secrets(entry) {
         Some((secrets, service_key)) => {
-            let input = CompleteInput {
-                secrets: &secrets,
-                service_key: &service_key,
-                share_seed: &[1; 32],
-                now: 0,
-            };
+            let input = CompleteInput { secrets: &secrets, service_key: &service_key, share_seed: &[1; 32], now: 0 };
             compare(base, entry, |tx| recovery::complete(tx, &input))
         }
-        None => vec![disallowed_step(
-            "the previous ledger secret cannot be replaced at this point",
-        )],
+        None => vec![disallowed_step("the previous ledger secret cannot be replaced at this point")],
     };
     if !is_enough {
         let expected = format!("at least {}", holders.needed);

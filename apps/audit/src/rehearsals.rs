@@ -40,11 +40,7 @@ pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Member
     description.fact("Recovery key (SHA-256)", record.key);
     description.facts.extend(signed_at(&request));
     if request.kind != MessageType::Rehearsal {
-        description.differences = vec![Difference::new(
-            "signed request",
-            "a recovery drill",
-            request.kind.as_str(),
-        )];
+        description.differences = vec![Difference::new("signed request", "a recovery drill", request.kind.as_str())];
         return Ok(description);
     }
     description.differences = decision::replay_request(base, entry, &request, |tx, signed, context| {

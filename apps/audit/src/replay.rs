@@ -75,29 +75,16 @@ impl<'a> ReplayEngine<'a> {
         if let Some((proposal, member)) = parse_ballot_module(&call.module_name) {
             return parse_limit_failure(self.proposals.get(proposal)?.limited_ballots.get(member)?, "");
         }
-        let proposal = call
-            .arguments
-            .get(1)
-            .and_then(Value::as_str)
-            .filter(|_| call.function == "apply")?;
-        let record = self
-            .proposals
-            .get(proposal)
-            .filter(|record| record.state == ProposalState::Failed)?;
+        let proposal = call.arguments.get(1).and_then(Value::as_str).filter(|_| call.function == "apply")?;
+        let record = self.proposals.get(proposal).filter(|record| record.state == ProposalState::Failed)?;
         parse_limit_failure(record.failure.as_ref()?, APPLY_FAILED)
     }
 
     /// For a call to the constitution's `resolve` function, returns a message for each ballot that gave no vote because
     /// its script exceeded a time or memory limit, in this or a previous transaction.
     fn limited_ballots(&self, call: &Call) -> Vec<String> {
-        let proposal = call
-            .arguments
-            .get(3)
-            .and_then(Value::as_str)
-            .filter(|_| call.function == "resolve");
-        let limited = proposal
-            .and_then(|proposal| self.proposals.get(proposal))
-            .map(|record| &record.limited_ballots);
+        let proposal = call.arguments.get(3).and_then(Value::as_str).filter(|_| call.function == "resolve");
+        let limited = proposal.and_then(|proposal| self.proposals.get(proposal)).map(|record| &record.limited_ballots);
         let missing =
             |(member, failure): (&String, &ScriptFailure)| format!("the ballot of member {member}: {}", failure.reason);
         limited.into_iter().flatten().map(missing).collect()
@@ -107,10 +94,7 @@ impl<'a> ReplayEngine<'a> {
 impl ReplayNotes {
     fn record_outcome(&mut self, call: &Call, result: &Result<ScriptOutcome, ScriptError>) {
         if let Some((_, member)) = parse_ballot_module(&call.module_name) {
-            self.votes.insert(
-                member.to_owned(),
-                result.as_ref().ok().map(|outcome| is_truthy(&outcome.value)),
-            );
+            self.votes.insert(member.to_owned(), result.as_ref().ok().map(|outcome| is_truthy(&outcome.value)));
         }
         if let Err(why) = result
             && !why.is_scripts_fault()
@@ -135,11 +119,9 @@ impl Engine for ReplayEngine<'_> {
         };
         let mut notes = self.notes.lock().unwrap_or_else(PoisonError::into_inner);
         notes.limits.extend(self.limited_ballots(call));
-        notes.limits.extend(
-            limit
-                .filter(|_| call.function == "apply")
-                .map(|error| format!("applying the proposal: {error}")),
-        );
+        notes
+            .limits
+            .extend(limit.filter(|_| call.function == "apply").map(|error| format!("applying the proposal: {error}")));
         notes.record_outcome(call, &result);
         result
     }
@@ -156,17 +138,9 @@ impl RecordedCertificates {
     pub(crate) fn from_entry(entry: &Entry<'_>) -> Self {
         let values = entry.public.maps().flat_map(|(_, writes)| writes.values().flatten());
         let texts = values
-            .filter(|value| {
-                value
-                    .windows(PEM_CERTIFICATE_HEADER.len())
-                    .any(|part| part == PEM_CERTIFICATE_HEADER)
-            })
+            .filter(|value| value.windows(PEM_CERTIFICATE_HEADER.len()).any(|part| part == PEM_CERTIFICATE_HEADER))
             .flat_map(record_strings);
-        Self(
-            texts
-                .flat_map(|text| certificates_from_pem(&text).unwrap_or_default())
-                .collect(),
-        )
+        Self(texts.flat_map(|text| certificates_from_pem(&text).unwrap_or_default()).collect())
     }
 
     /// Returns the recorded, service-issued certificate with the key and subject of `model` and the given validity.
@@ -185,11 +159,7 @@ impl RecordedCertificates {
 
 impl Issuer for RecordedCertificates {
     fn endorse(&self, request: &str, validity: Validity, service: &Certificate) -> crypto::Result<Certificate> {
-        Ok(self.find(
-            PlaceholderIssuer::new()?.endorse(request, validity, service)?,
-            validity,
-            service,
-        ))
+        Ok(self.find(PlaceholderIssuer::new()?.endorse(request, validity, service)?, validity, service))
     }
 
     fn renew(&self, service: &Certificate, validity: Validity) -> crypto::Result<Certificate> {
@@ -210,9 +180,7 @@ fn parse_limit_failure(failure: &ScriptFailure, prefix: &str) -> Option<ScriptEr
     if let Some(how) = reason.strip_prefix(CRASHED) {
         return Some(ScriptError::Crashed { how: how.to_owned() });
     }
-    [ScriptError::TimeLimit, ScriptError::MemoryLimit]
-        .into_iter()
-        .find(|limit| limit.to_string() == reason)
+    [ScriptError::TimeLimit, ScriptError::MemoryLimit].into_iter().find(|limit| limit.to_string() == reason)
 }
 
 const SECONDS_PER_DAY: i64 = 86_400;
@@ -241,20 +209,11 @@ mod tests {
     #[test]
     fn limit_failures_are_recognised_by_their_text() {
         let limit = |reason: &str, prefix| {
-            parse_limit_failure(
-                &ScriptFailure {
-                    reason: reason.into(),
-                    trace: None,
-                },
-                prefix,
-            )
-            .map(|limit| limit.to_string())
+            parse_limit_failure(&ScriptFailure { reason: reason.into(), trace: None }, prefix)
+                .map(|limit| limit.to_string())
         };
-        for error in [
-            ScriptError::TimeLimit,
-            ScriptError::MemoryLimit,
-            ScriptError::Crashed { how: "signal 9".into() },
-        ] {
+        for error in [ScriptError::TimeLimit, ScriptError::MemoryLimit, ScriptError::Crashed { how: "signal 9".into() }]
+        {
             let text = error.to_string();
             assert_eq!(limit(&text, ""), Some(text.clone()));
             assert_eq!(limit(&format!("{APPLY_FAILED}{text}"), APPLY_FAILED), Some(text));

@@ -122,12 +122,8 @@ impl ContractSummary {
     /// Says who has suspended the contract, or returns `None` if nobody has.
     #[must_use]
     pub fn describe_suspension(&self) -> Option<String> {
-        (!self.suspended_by.is_empty()).then(|| {
-            format!(
-                "withdrawn by {}, so the contract is suspended",
-                self.suspended_by.join(", ")
-            )
-        })
+        (!self.suspended_by.is_empty())
+            .then(|| format!("withdrawn by {}, so the contract is suspended", self.suspended_by.join(", ")))
     }
 }
 
@@ -182,11 +178,7 @@ impl ConsentCounts {
     #[must_use]
     pub fn describe(&self) -> Option<String> {
         let Self { signed, unsigned } = self;
-        let caveat = if *unsigned == 0 {
-            ""
-        } else {
-            ", for which only the service vouches"
-        };
+        let caveat = if *unsigned == 0 { "" } else { ", for which only the service vouches" };
         (*self != Self::default()).then(|| format!("{signed} signed, {unsigned} unsigned{caveat}"))
     }
 }
@@ -487,30 +479,18 @@ impl Report {
 
 impl TimelineEntry {
     pub(crate) fn new(transaction: String, seqno: u64, kind: Kind, title: String) -> Self {
-        Self {
-            transaction,
-            seqno,
-            kind,
-            title,
-            ..Self::default()
-        }
+        Self { transaction, seqno, kind, title, ..Self::default() }
     }
 }
 
 impl Fact {
     pub(crate) fn new(name: &str, value: impl Into<String>) -> Self {
-        Self {
-            name: name.to_owned(),
-            value: value.into(),
-        }
+        Self { name: name.to_owned(), value: value.into() }
     }
 }
 
 impl Detail {
     pub(crate) fn new(name: &str, text: impl Into<String>) -> Self {
-        Self {
-            name: name.to_owned(),
-            text: text.into(),
-        }
+        Self { name: name.to_owned(), text: text.into() }
     }
 }

@@ -51,20 +51,11 @@ impl RecordedRequest {
         let unreadable = || request_difference("a signed request", "an unreadable record");
         let message = STANDARD.decode(base64).map_err(|_| unreadable())?;
         let parsed = Sign1::from_bytes(&message).map_err(|_| unreadable())?;
-        let kind = parsed
-            .text_header("ccf.gov.msg.type")
-            .and_then(kind_of)
-            .ok_or_else(unreadable)?;
+        let kind = parsed.text_header("ccf.gov.msg.type").and_then(kind_of).ok_or_else(unreadable)?;
         let signed_at = parsed.int_header("ccf.gov.msg.created_at").ok_or_else(unreadable)?;
         let member = utf8(member);
         let recorded = Bytes::from(message);
-        Ok(Self {
-            member,
-            kind,
-            signed_at,
-            message: recorded.clone(),
-            recorded,
-        })
+        Ok(Self { member, kind, signed_at, message: recorded.clone(), recorded })
     }
 
     /// Reattaches the payload of a request that was recorded without it.
@@ -80,10 +71,7 @@ impl RecordedRequest {
         let payloads = possible_payloads(&self, entry);
         let complete = |payload: &Vec<u8>| {
             let message = detached.with_payload(Some(payload)).ok()?;
-            Some(Self {
-                message: message.into(),
-                ..self.clone()
-            })
+            Some(Self { message: message.into(), ..self.clone() })
         };
         let mut requests = payloads.iter().filter_map(complete);
         let signed = requests.find(|request| request.verify(&mut Tx::new(state.clone())).is_ok());
@@ -95,8 +83,7 @@ impl RecordedRequest {
     pub(crate) fn is_recorded(&self, state: &State) -> bool {
         let stored = state.get(tables::COSE_HISTORY, self.member.as_bytes());
         let text: Option<String> = stored.and_then(|stored| serde_json::from_slice(&stored.value).ok());
-        text.and_then(|text| STANDARD.decode(text).ok())
-            .is_some_and(|message| *message == *self.recorded)
+        text.and_then(|text| STANDARD.decode(text).ok()).is_some_and(|message| *message == *self.recorded)
     }
 
     /// Returns the proposal ID from the COSE header.
@@ -113,9 +100,7 @@ impl RecordedRequest {
 
     pub(crate) fn payload(&self) -> Vec<u8> {
         let message = Sign1::from_bytes(&self.message).ok();
-        message
-            .and_then(|message| message.payload().map(<[u8]>::to_vec))
-            .unwrap_or_default()
+        message.and_then(|message| message.payload().map(<[u8]>::to_vec)).unwrap_or_default()
     }
 
     /// Verifies the signature against the member's certificate in `tx`, and checks that the member was entitled to make
@@ -139,10 +124,7 @@ impl RecordedRequest {
         }
         Err(envelope::unauthenticated(
             policy,
-            format!(
-                "The request was signed by {}, but is recorded under a different member",
-                signed.member_id
-            ),
+            format!("The request was signed by {}, but is recorded under a different member", signed.member_id),
         ))
     }
 }
@@ -153,9 +135,7 @@ fn possible_payloads(request: &RecordedRequest, entry: &Entry<'_>) -> Vec<Vec<u8
     match request.kind {
         MessageType::Proposal => {
             let proposals = table_writes(entry, tables::PROPOSALS);
-            proposals
-                .filter_map(|(_, text)| text.as_ref().map(|text| text.to_vec()))
-                .collect()
+            proposals.filter_map(|(_, text)| text.as_ref().map(|text| text.to_vec())).collect()
         }
         MessageType::Ballot => {
             let id = request.proposal().unwrap_or_default();
@@ -171,19 +151,9 @@ fn possible_payloads(request: &RecordedRequest, entry: &Entry<'_>) -> Vec<Vec<u8
 
 fn kind_of(name: &str) -> Option<MessageType> {
     use MessageType::{Ack, Ballot, Certificate, Proposal, Rehearsal, Resume, ServiceKey, SpareKey, Withdrawal};
-    [
-        Proposal,
-        Ballot,
-        Withdrawal,
-        Ack,
-        Rehearsal,
-        Resume,
-        Certificate,
-        SpareKey,
-        ServiceKey,
-    ]
-    .into_iter()
-    .find(|kind| kind.as_str() == name)
+    [Proposal, Ballot, Withdrawal, Ack, Rehearsal, Resume, Certificate, SpareKey, ServiceKey]
+        .into_iter()
+        .find(|kind| kind.as_str() == name)
 }
 
 fn request_difference(expected: &str, found: &str) -> Difference {
@@ -194,11 +164,7 @@ fn request_difference(expected: &str, found: &str) -> Difference {
 pub(crate) fn refusal(error: &ApiError) -> Difference {
     let causes: Vec<&str> = error.details.iter().map(|detail| detail.message.as_str()).collect();
     if causes.is_empty() {
-        return Difference::new(
-            "decision",
-            "a request allowed by the rules at that time",
-            error.message.clone(),
-        );
+        return Difference::new("decision", "a request allowed by the rules at that time", error.message.clone());
     }
     Difference::new("signed request", "a signature by an active member", causes.join("; "))
 }

@@ -41,21 +41,13 @@ pub(crate) fn describe(
     for (name, field) in [("State", "state"), ("Commitment to the description", "commitment")] {
         description.fact(name, text(&record, field));
     }
-    let written = entry
-        .public
-        .get(&format!("{RESULTS}{contract}"), id.as_bytes())
-        .flatten();
+    let written = entry.public.get(&format!("{RESULTS}{contract}"), id.as_bytes()).flatten();
     let mut tx = Tx::new(base.state.clone());
     let found = audit::inconsistency(&mut tx, contract, &record, written.map(|value| &**value));
     if description.record_check(&format!("result {}", quoted(id)), "a step allowed by the terms", found) {
-        let signature = if matches!(step, "approved" | "rejected") {
-            " The reviewer’s signature is valid."
-        } else {
-            ""
-        };
-        description.confirm(format!(
-            "The terms and the state at that time allowed this step.{signature}"
-        ));
+        let signature =
+            if matches!(step, "approved" | "rejected") { " The reviewer’s signature is valid." } else { "" };
+        description.confirm(format!("The terms and the state at that time allowed this step.{signature}"));
     }
     // Check the claims digest, except for the step that announces a result. In that transaction, the digest covers the
     // key release record instead.
@@ -75,10 +67,8 @@ pub(crate) fn check_unrecorded_change(entry: &Entry<'_>, contract: &str) -> Opti
     if entry.public.get(RESULT_STEPS, contract.as_bytes()).flatten().is_some() {
         return None;
     }
-    let mut description = Description::new(
-        Kind::Result,
-        format!("The results of contract {} were changed.", quoted(contract)),
-    );
+    let mut description =
+        Description::new(Kind::Result, format!("The results of contract {} were changed.", quoted(contract)));
     description.contradict("contract results", "a change with a recorded step", "none");
     Some(description)
 }

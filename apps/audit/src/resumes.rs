@@ -51,18 +51,13 @@ pub(crate) fn describe_restart(base: ReplayBase<'_>, entry: &Entry<'_>, counter:
     let continued = text(&record, "previousRoot");
     let root = hex::encode(base.root);
     let mut description = Description::new(Kind::Restart, "The service was restarted.");
-    description.facts = vec![Fact::new(
-        "Continues from transaction",
-        text(&record, "previousTransactionId"),
-    )];
+    description.facts = vec![Fact::new("Continues from transaction", text(&record, "previousTransactionId"))];
     if continued == root {
         description.confirm("The recorded Merkle root matches the ledger at this point.");
     } else {
         description.contradict("Merkle root recorded by the restarted node", root, continued);
     }
-    description
-        .differences
-        .extend(check_required_witnesses(base, entry, &key_text(counter)));
+    description.differences.extend(check_required_witnesses(base, entry, &key_text(counter)));
     description
 }
 
@@ -88,47 +83,21 @@ fn check_required_witnesses(base: ReplayBase<'_>, entry: &Entry<'_>, counter: &s
 pub(crate) fn check_confirmation(base: ReplayBase<'_>, entry: &Entry<'_>) -> Result<RestartConfirmation, Difference> {
     let one = single_write(entry, RESUME_WITNESSES);
     let one = one.and_then(|(member, row)| Some((member, serde_json::from_slice::<Witness>(row).ok()?)));
-    let Some((
-        member,
-        Witness {
-            counter,
-            request: Some(request),
-            ..
-        },
-    )) = one
-    else {
-        return Err(Difference::new(
-            RESUME_WITNESSES,
-            "a single member's signed confirmation",
-            "other writes",
-        ));
+    let Some((member, Witness { counter, request: Some(request), .. })) = one else {
+        return Err(Difference::new(RESUME_WITNESSES, "a single member's signed confirmation", "other writes"));
     };
     let request = RecordedRequest::read(member, &request)?;
-    let restart = base
-        .state
-        .get(RESUMES, counter.to_string().as_bytes())
-        .map(|record| record.written);
+    let restart = base.state.get(RESUMES, counter.to_string().as_bytes()).map(|record| record.written);
     let differences = replay_confirmation(base, entry, &request);
-    Ok(RestartConfirmation {
-        request,
-        counter,
-        restart,
-        differences,
-    })
+    Ok(RestartConfirmation { request, counter, restart, differences })
 }
 
 /// Replays a restart confirmation and returns any differences from the recorded transaction.
 fn replay_confirmation(base: ReplayBase<'_>, entry: &Entry<'_>, request: &RecordedRequest) -> Vec<Difference> {
     if request.kind != MessageType::Resume {
-        return vec![Difference::new(
-            "signed request",
-            "a restart confirmation",
-            request.kind.as_str(),
-        )];
+        return vec![Difference::new("signed request", "a restart confirmation", request.kind.as_str())];
     }
-    decision::replay_request(base, entry, request, |tx, signed, _| {
-        resume::witness(tx, signed, &request.member)
-    })
+    decision::replay_request(base, entry, request, |tx, signed, _| resume::witness(tx, signed, &request.member))
 }
 
 /// Returns a difference if the service has not resumed after its last restart, or a party of the contract has not
@@ -154,17 +123,13 @@ impl RestartConfirmation {
     /// Returns `None` unless the confirmation is valid and `verified` contains the restart's counter. `verified` lists
     /// the restarts whose recorded Merkle root was correct.
     pub(crate) fn covers(&self, verified: &[u64]) -> Option<(&str, u64)> {
-        let restart = self
-            .restart
-            .filter(|_| self.differences.is_empty() && verified.contains(&self.counter))?;
+        let restart = self.restart.filter(|_| self.differences.is_empty() && verified.contains(&self.counter))?;
         Some((&self.request.member, restart.seqno.saturating_sub(1)))
     }
 
     pub(crate) fn describe(self, is_covering: bool, members: &Members) -> Description {
         let who = members.display_name(&self.request.member);
-        let restart = self
-            .restart
-            .map_or_else(|| "an unknown transaction".into(), |restart| restart.to_string());
+        let restart = self.restart.map_or_else(|| "an unknown transaction".into(), |restart| restart.to_string());
         let title = format!("{who} confirmed that nothing it had seen was missing after the restart in {restart}.");
         let mut description = Description::new(Kind::Acknowledgement, title);
         description.facts.extend(signed_at(&self.request));

@@ -44,11 +44,7 @@ fn admission(state: State) -> Option<key_origin::Admission> {
     let baseline = custody::baseline_of(&mut tx, &attested.origin.service_key);
     let proven = key_origin::verify(&attested).ok().flatten();
     let binding = attested.origin.binding.as_ref()?;
-    Some(key_origin::Admission::new(
-        binding,
-        proven.as_ref(),
-        baseline.as_deref(),
-    ))
+    Some(key_origin::Admission::new(binding, proven.as_ref(), baseline.as_deref()))
 }
 
 /// Returns the custody of the keys in the ledger's final state.
@@ -86,11 +82,7 @@ pub(crate) fn check(before: &State, entry: &Entry<'_>) -> Vec<Difference> {
         && let Some((chain, key)) = chain_and_key(&after)
         && let Err(broken) = key_origin::trace(&chain, &key)
     {
-        found.push(Difference::new(
-            "origin of the service key",
-            "a valid origin",
-            broken.to_string(),
-        ));
+        found.push(Difference::new("origin of the service key", "a valid origin", broken.to_string()));
     }
     let Some(admission) = admission(after) else {
         return found;
@@ -122,10 +114,7 @@ pub(crate) fn describe(
     if entry.public.map(KEY_APPROVALS).is_some() {
         return Some(describe_approval(base, entry, members));
     }
-    entry
-        .public
-        .map(HANDOVER)
-        .map(|_| describe_final_transaction(base, entry))
+    entry.public.map(HANDOVER).map(|_| describe_final_transaction(base, entry))
 }
 
 fn describe_approval(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) -> Result<Description, Difference> {
@@ -139,9 +128,8 @@ fn describe_approval(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members)
     let title = format!("{} approved a new service key.", members.display_name(&request.member));
     let mut description = Description::new(Kind::Custody, title);
     description.facts.extend(signed_at(&request));
-    description.differences = decision::replay_request(base, entry, &request, |tx, signed, _| {
-        handover::approve(tx, signed, &request.member)
-    });
+    description.differences =
+        decision::replay_request(base, entry, &request, |tx, signed, _| handover::approve(tx, signed, &request.member));
     if description.differences.is_empty() {
         description.confirm("The member signed the key and its program.");
     }
@@ -153,16 +141,8 @@ fn describe_final_transaction(base: ReplayBase<'_>, entry: &Entry<'_>) -> Result
     let offer = offer.ok_or_else(|| Difference::new(HANDOVER, "a successor's offer", "other writes"))?;
     let mut description = Description::new(Kind::Custody, "The service stopped, and handed over to its successor.");
     description.is_important = true;
-    let program = offer
-        .key
-        .origin
-        .binding
-        .as_ref()
-        .map(|binding| binding.program.to_string());
-    description.fact(
-        "The successor's program",
-        program.unwrap_or_else(|| "not attested".into()),
-    );
+    let program = offer.key.origin.binding.as_ref().map(|binding| binding.program.to_string());
+    description.fact("The successor's program", program.unwrap_or_else(|| "not attested".into()));
     let mut tx = Tx::new(base.state.clone());
     description.differences = match handover::conclude(&mut tx, &offer) {
         Ok(()) => differences(tx.writes(), &entry.public),

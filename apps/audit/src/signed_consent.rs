@@ -62,9 +62,7 @@ impl ConsentSignatures {
         found.extend(hidden_withdrawals(base, entry, &changes));
         if !changes.is_empty() || entry.public.map(DELETED_SECRETS).is_some() {
             let is_signed = entry.public.map(SIGNED_CONSENT).is_some() && found.is_empty();
-            descriptions
-                .iter_mut()
-                .for_each(|description| self.label(description, is_signed));
+            descriptions.iter_mut().for_each(|description| self.label(description, is_signed));
         }
         found
     }
@@ -109,13 +107,10 @@ impl ConsentSignatures {
 
     /// Rejects a consent that was held back until after the member had withdrawn it (D56).
     fn check_order(&self, change: &StatusChange, member: &str, message: &ConsentMessage) -> Result<(), String> {
-        match self
-            .withdrawals
-            .get(&(change.table, change.key.clone(), member.to_owned()))
-        {
-            Some(withdrawal) if message.action == ConsentAction::Enable && *withdrawal > message.read_at => Err(
-                format!("a consent that was signed before the member's withdrawal at {withdrawal}"),
-            ),
+        match self.withdrawals.get(&(change.table, change.key.clone(), member.to_owned())) {
+            Some(withdrawal) if message.action == ConsentAction::Enable && *withdrawal > message.read_at => {
+                Err(format!("a consent that was signed before the member's withdrawal at {withdrawal}"))
+            }
             _ => Ok(()),
         }
     }
@@ -132,18 +127,11 @@ fn hidden_withdrawals(base: ReplayBase<'_>, entry: &Entry<'_>, changes: &[Status
         let Some(contract) = change.contract(base) else {
             continue;
         };
-        withdrawals.extend(
-            change
-                .withdrawn_members()
-                .map(|member| (contract.clone(), member.to_owned())),
-        );
+        withdrawals.extend(change.withdrawn_members().map(|member| (contract.clone(), member.to_owned())));
     }
     withdrawals.retain(|(contract, member)| hides_withdrawal(base.state, &entry.public, contract, member));
     let describe = |(_, member): (String, String)| {
-        let found = format!(
-            "a withdrawal by member {} without its link",
-            key_text(member.as_bytes())
-        );
+        let found = format!("a withdrawal by member {} without its link", key_text(member.as_bytes()));
         Difference::new("countersigning", "a link for a countersigner's withdrawal", found)
     };
     withdrawals.into_iter().map(describe).collect()

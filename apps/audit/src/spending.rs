@@ -39,11 +39,7 @@ impl BudgetSpending {
             for (budget, amount) in charges::exact_amounts(&record).into_iter().flatten() {
                 let spenders = self.0.entry((contract.clone(), budget)).or_default();
                 let is_named = spenders.len() < MAX_SPENDERS || spenders.contains_key(&name);
-                let name = if is_named {
-                    name.clone()
-                } else {
-                    (None, "others".into())
-                };
+                let name = if is_named { name.clone() } else { (None, "others".into()) };
                 let (sum, charges) = spenders.entry(name).or_default();
                 *sum = sum.plus(amount);
                 *charges += 1;
@@ -74,9 +70,7 @@ fn budget(
     spent: Amount,
     spenders: BTreeMap<SpenderKey, (Amount, u64)>,
 ) -> Budget {
-    let here = spenders
-        .values()
-        .fold(Amount::default(), |sum, (amount, _)| sum.plus(*amount));
+    let here = spenders.values().fold(Amount::default(), |sum, (amount, _)| sum.plus(*amount));
     let spender = |((analysis, program), (amount, charges)): (SpenderKey, (Amount, u64))| Spender {
         analysis,
         program,
@@ -91,9 +85,7 @@ fn budget(
         spent: spent.to_string(),
         left: status.rest().to_string(),
         charges: spenders.values().map(|(_, charges)| charges).sum(),
-        before: Some(spent.minus(here))
-            .filter(|before| !before.is_zero())
-            .map(|before| before.to_string()),
+        before: Some(spent.minus(here)).filter(|before| !before.is_zero()).map(|before| before.to_string()),
         by: spenders.into_iter().map(spender).collect(),
     }
 }
@@ -106,9 +98,6 @@ fn describe_software(record: &Value) -> String {
     match software.get("svn").and_then(Value::as_u64) {
         Some(version) if !feed.is_empty() => format!("{feed}, version {version}"),
         _ if !digest.is_empty() => format!("software {}", short_id(digest)),
-        _ => format!(
-            "software that satisfied policy {}",
-            short_id(text(record, "policyVersion"))
-        ),
+        _ => format!("software that satisfied policy {}", short_id(text(record, "policyVersion"))),
     }
 }

@@ -25,11 +25,7 @@ pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Option<Differenc
     let tables = [STATEMENTS, REGISTERED_STATEMENT];
     tables.iter().find(|table| entry.public.map(table).is_some())?;
     let fault = registration_error(base, entry)?;
-    Some(Difference::new(
-        STATEMENTS,
-        "the registration of a signed statement",
-        fault,
-    ))
+    Some(Difference::new(STATEMENTS, "the registration of a signed statement", fault))
 }
 
 /// Describes a statement registration that [`check`] has already verified. A report on a single contract includes only
@@ -47,10 +43,7 @@ pub(crate) fn describe(scope: AuditScope<'_>, members: &Members, key: &str, reco
         id => members.display_name(id),
     };
     let title = if is_decision {
-        format!(
-            "{who} requested a signed statement of the decision on {}.",
-            quoted(subject)
-        )
+        format!("{who} requested a signed statement of the decision on {}.", quoted(subject))
     } else {
         format!("{who} registered a signed statement about {}.", quoted(subject))
     };

@@ -48,11 +48,7 @@ impl WalkStep<'_> {
     }
 
     fn recompute(&self, engine: &dyn Engine) -> RecomputedDecision {
-        let base = ReplayBase {
-            state: &self.state,
-            root: &self.root,
-            engine,
-        };
+        let base = ReplayBase { state: &self.state, root: &self.root, engine };
         decision::recompute(base, self.entry)
     }
 }
@@ -88,12 +84,7 @@ impl<'a> ReplayState<'a> {
     pub(crate) fn new(scope: AuditScope<'a>) -> Self {
         application::questions::register_indexes();
         let tree = Tree::new();
-        Self {
-            scope,
-            state: State::default(),
-            root: tree.root(),
-            tree,
-        }
+        Self { scope, state: State::default(), root: tree.root(), tree }
     }
 
     /// Returns the state after the most recent transaction.
@@ -107,17 +98,11 @@ impl<'a> ReplayState<'a> {
         let is_first = self.tree.size() == 1;
         let state = self.state.clone();
         let root = self.root;
-        self.state
-            .apply_decoded(entry.tx_id, self.scope.retained_writes(&entry.public));
+        self.state.apply_decoded(entry.tx_id, self.scope.retained_writes(&entry.public));
         self.tree.append(*leaf);
         self.root = self.tree.root();
         self.tree.forget(self.tree.size().saturating_sub(1));
-        WalkStep {
-            entry,
-            is_first,
-            state,
-            root,
-        }
+        WalkStep { entry, is_first, state, root }
     }
 }
 
@@ -150,10 +135,7 @@ pub(crate) fn decode(batch: &[Positioned]) -> (Vec<EntrySeen<'_>>, Option<Ledger
     let mut entries = Vec::with_capacity(batch.len());
     for positioned in batch {
         match entry::decode(&positioned.bytes) {
-            Ok(entry) => entries.push(EntrySeen {
-                leaf: entry.leaf(),
-                entry,
-            }),
+            Ok(entry) => entries.push(EntrySeen { leaf: entry.leaf(), entry }),
             Err(error) => return (entries, Some(error)),
         }
     }

@@ -54,11 +54,7 @@ pub(crate) struct ReportBuilder {
 
 impl ReportBuilder {
     pub(crate) fn new(fault: Option<VerifyError>, lines: Option<TimelineExport>) -> Self {
-        Self {
-            fault,
-            lines,
-            ..Self::default()
-        }
+        Self { fault, lines, ..Self::default() }
     }
 
     /// Returns whether the signature at `seqno` was verified, which is true of every signature before the first
@@ -74,27 +70,17 @@ impl ReportBuilder {
             return;
         }
         let transaction = transaction.map(|tx_id| tx_id.to_string());
-        self.remarks.push(Remark {
-            transaction,
-            text: text.into(),
-        });
+        self.remarks.push(Remark { transaction, text: text.into() });
     }
 
     pub(crate) fn contradict(&mut self, tx_id: TxId, differences: Vec<Difference>) {
         let transaction = tx_id.to_string();
-        differences
-            .into_iter()
-            .for_each(|difference| self.add_contradiction(&transaction, tx_id.seqno, difference));
+        differences.into_iter().for_each(|difference| self.add_contradiction(&transaction, tx_id.seqno, difference));
     }
 
     fn add_contradiction(&mut self, transaction: &str, seqno: u64, Difference { what, expected, found }: Difference) {
-        let contradiction = Contradiction {
-            transaction: Some(transaction.to_owned()),
-            seqno: Some(seqno),
-            what,
-            expected,
-            found,
-        };
+        let contradiction =
+            Contradiction { transaction: Some(transaction.to_owned()), seqno: Some(seqno), what, expected, found };
         if let Some(lines) = &mut self.lines {
             lines.contradict(&contradiction);
         }
@@ -106,29 +92,13 @@ impl ReportBuilder {
     }
 
     pub(crate) fn add(&mut self, tx_id: TxId, description: Description) {
-        let Description {
-            kind,
-            title,
-            voter,
-            facts,
-            checked,
-            unchecked,
-            details,
-            differences,
-            is_important,
-        } = description;
+        let Description { kind, title, voter, facts, checked, unchecked, details, differences, is_important } =
+            description;
         let contradicts = !differences.is_empty() && self.contradictions.len() < MAX_LISTED;
         let is_unchecked = !unchecked.is_empty() && self.unchecked < MAX_LISTED;
         self.unchecked += usize::from(is_unchecked);
         let entry = TimelineEntry::new(tx_id.to_string(), tx_id.seqno, kind, title);
-        let entry = TimelineEntry {
-            voter,
-            facts,
-            checked,
-            unchecked,
-            details,
-            ..entry
-        };
+        let entry = TimelineEntry { voter, facts, checked, unchecked, details, ..entry };
         if let Some(lines) = &mut self.lines {
             lines.push(&entry);
         }
@@ -166,9 +136,7 @@ impl ReportBuilder {
     /// Drops the signatures that cover no timeline entry.
     fn drop_signatures(&mut self) {
         let covering: BTreeSet<&str> = self.timeline.covering().collect();
-        self.signatures
-            .listed
-            .retain(|signature| covering.contains(signature.transaction.as_str()));
+        self.signatures.listed.retain(|signature| covering.contains(signature.transaction.as_str()));
     }
 
     /// Returns the names of the members whose withdrawal of consent is in force at the end of the ledger.
@@ -177,10 +145,7 @@ impl ReportBuilder {
             Ok(ids) => ids.iter().map(|id| members.display_name(id)).collect(),
             Err(error) => {
                 let reason = error.message;
-                self.remark(
-                    None,
-                    format!("It is unknown whether the contract is suspended: {reason}"),
-                );
+                self.remark(None, format!("It is unknown whether the contract is suspended: {reason}"));
                 Vec::new()
             }
         }
@@ -211,11 +176,7 @@ impl ReportBuilder {
         });
         let ledger = self.ledger_coverage(state.tx_id());
         self.add_final_remarks(&ledger, incomplete_tail);
-        let service = Service {
-            id: input.service.id(),
-            name: input.service.subject().to_owned(),
-            application,
-        };
+        let service = Service { id: input.service.id(), name: input.service.subject().to_owned(), application };
         let verdict = match (self.contradictions.is_empty(), recomputed.failed) {
             (false, _) => Verdict::Contradicts,
             (true, 0) => Verdict::Agrees,
@@ -291,20 +252,12 @@ impl ReportBuilder {
     /// Adds remarks about the end of the ledger and about omitted remarks. They are exempt from the limit on remarks.
     fn add_final_remarks(&mut self, ledger: &LedgerCoverage, incomplete_tail: u64) {
         let more = std::mem::take(&mut self.more_remarks);
-        let mut remark = |text: String| {
-            self.remarks.push(Remark {
-                transaction: None,
-                text,
-            })
-        };
+        let mut remark = |text: String| self.remarks.push(Remark { transaction: None, text });
         if more > 0 {
             remark(format!("{more} more remarks are omitted."));
         }
         if ledger.uncovered > 0 {
-            remark(format!(
-                "The last {} transactions are not covered by a valid signature.",
-                ledger.uncovered
-            ));
+            remark(format!("The last {} transactions are not covered by a valid signature.", ledger.uncovered));
         }
         if incomplete_tail > 0 {
             remark(
@@ -347,34 +300,20 @@ fn contract_summary(
     let data = record.get("data").cloned().unwrap_or_default();
     let vote = |(member, vote): (&String, &Value)| ContractVote {
         name: members.display_name(member),
-        value: if *vote == Value::Bool(true) {
-            VoteChoice::For
-        } else {
-            VoteChoice::Against
-        },
+        value: if *vote == Value::Bool(true) { VoteChoice::For } else { VoteChoice::Against },
     };
     let transaction = accepted.map(|accepted| accepted.written.to_string());
-    let when = timeline
-        .iter()
-        .find(|entry| Some(&entry.transaction) == transaction.as_ref());
+    let when = timeline.iter().find(|entry| Some(&entry.transaction) == transaction.as_ref());
     Some(ContractSummary {
         id: id.to_owned(),
         state: if accepted.is_some() { "Accepted" } else { "Draft" }.to_owned(),
         suspended_by,
         text: readable(&data),
         digest: digest(&data),
-        terms: terms_in_force(id, state)
-            .or_else(|| record.get("terms").cloned())
-            .map(|terms| readable(&terms)),
+        terms: terms_in_force(id, state).or_else(|| record.get("terms").cloned()).map(|terms| readable(&terms)),
         proposal: record.get("proposalId").and_then(Value::as_str).map(str::to_owned),
         time: when.and_then(|entry| entry.time.clone()),
         transaction,
-        votes: record
-            .get("finalVotes")
-            .and_then(Value::as_object)
-            .into_iter()
-            .flatten()
-            .map(vote)
-            .collect(),
+        votes: record.get("finalVotes").and_then(Value::as_object).into_iter().flatten().map(vote).collect(),
     })
 }

@@ -39,10 +39,7 @@ pub(crate) use recovery::{Forge, GENUINE};
 
 use crate::{AuditInput, Checklist, PortalAuditLog, Report, audit, decision::with_context};
 
-const VALIDITY: Validity = Validity {
-    from: 1_700_000_000,
-    days: 365,
-};
+const VALIDITY: Validity = Validity { from: 1_700_000_000, days: 365 };
 const NOW: i64 = 1_700_000_100;
 
 /// A mock constitution that accepts every proposal on its first vote.
@@ -56,9 +53,7 @@ pub(crate) struct MockConstitution {
 impl MockConstitution {
     /// Returns a constitution whose `function` fails with `error` for the first `times` calls.
     pub(crate) fn failing(times: usize, function: &'static str, error: &ScriptError) -> Self {
-        Self {
-            troubles: Mutex::new(vec![(function, error.clone()); times]),
-        }
+        Self { troubles: Mutex::new(vec![(function, error.clone()); times]) }
     }
 }
 
@@ -74,16 +69,8 @@ impl Engine for MockConstitution {
             "resolve" => "Accepted".into(),
             function => (function == "vote").into(),
         };
-        let effects = if call.function == "apply" {
-            effects(&call.arguments[0])
-        } else {
-            Vec::new()
-        };
-        Ok(ScriptOutcome {
-            value,
-            writes: Vec::new(),
-            effects,
-        })
+        let effects = if call.function == "apply" { effects(&call.arguments[0]) } else { Vec::new() };
+        Ok(ScriptOutcome { value, writes: Vec::new(), effects })
     }
 }
 
@@ -97,13 +84,7 @@ fn effects(proposal: &Value) -> Vec<Effect> {
         previous: text(action, "previous_service_identity"),
         next: text(action, "next_service_identity").unwrap(),
     };
-    proposal["actions"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .filter(|action| action["name"] == OPEN)
-        .map(open)
-        .collect()
+    proposal["actions"].as_array().unwrap().iter().filter(|action| action["name"] == OPEN).map(open).collect()
 }
 
 /// Returns the PEM public and private keys with which the member's recovery shares are encrypted and decrypted.
@@ -195,9 +176,7 @@ impl TestConsortium {
         let rules = MockConstitution::default();
         let digest = self.decide(&rules, |tx, _, _| state_digests::update(tx, &update, &update.member_id));
         let ack = self.request(MessageType::Ack, None, &text(&digest));
-        self.decide(&rules, |tx, _, context| {
-            state_digests::acknowledge(tx, &ack, &ack.member_id, context)
-        });
+        self.decide(&rules, |tx, _, context| state_digests::acknowledge(tx, &ack, &ack.member_id, context));
         self
     }
 
@@ -241,13 +220,7 @@ impl TestConsortium {
     /// Appends a transaction without signing it.
     pub(crate) fn commit(&mut self, writes: &WriteSet) {
         let tx_id = TxId::new(self.view, self.tree.size());
-        let input = EntryInput {
-            tx_id,
-            flags: 0,
-            writes,
-            claims_digest: [0; 32],
-            secrets: &self.secrets,
-        };
+        let input = EntryInput { tx_id, flags: 0, writes, claims_digest: [0; 32], secrets: &self.secrets };
         let sealed = encode(input).unwrap();
         self.state.apply(tx_id, writes);
         self.tree.append(sealed.leaf);
@@ -265,9 +238,7 @@ impl TestConsortium {
         let mut writes = WriteSet::default();
         for (table, values) in write_set(&node, &cose, &self.tree, self.signed).unwrap().maps() {
             if as_service || table != tables::COSE_SIGNATURES {
-                values
-                    .iter()
-                    .for_each(|(key, value)| writes.set(table, key.clone(), value.clone()));
+                values.iter().for_each(|(key, value)| writes.set(table, key.clone(), value.clone()));
             }
         }
         self.commit(&writes);
@@ -279,14 +250,7 @@ impl TestConsortium {
         let message =
             cose::sign_governance(&self.member, &id, kind.as_str(), NOW, proposal, payload.as_bytes()).unwrap();
         let mut tx = Tx::new(self.state.clone());
-        envelope::authenticate(
-            &mut tx,
-            &Bytes::from(message),
-            Some(envelope::CONTENT_TYPE),
-            Policy::ANY,
-            kind,
-        )
-        .unwrap()
+        envelope::authenticate(&mut tx, &Bytes::from(message), Some(envelope::CONTENT_TYPE), Policy::ANY, kind).unwrap()
     }
 
     /// Processes and commits a governance request as a node would.
@@ -297,10 +261,7 @@ impl TestConsortium {
     ) -> T {
         let mut tx = Tx::new(self.state.clone());
         let last = decode(self.entries.last().unwrap()).unwrap();
-        let mut scripts = Scripts {
-            engine: rules,
-            budget: Budget::default(),
-        };
+        let mut scripts = Scripts { engine: rules, budget: Budget::default() };
         let identity_endorsement = self.identity_endorsement();
         let following = self.tree.size() + 1;
         let next_secret = AesKey::from_bytes(crypto::sha256(&following.to_le_bytes())).unwrap();
@@ -319,10 +280,7 @@ impl TestConsortium {
             detach_requests(&mut writes);
         }
         self.commit(&writes);
-        if HistoricalSecret::in_writes(&writes)
-            .unwrap()
-            .is_some_and(|record| record.is_rekey())
-        {
+        if HistoricalSecret::in_writes(&writes).unwrap().is_some_and(|record| record.is_rekey()) {
             self.secrets.push(following, next_secret).unwrap();
         }
         self.sign(true);
@@ -382,11 +340,7 @@ impl TestConsortium {
 
     /// Writes the ledger to `directory` as a single open chunk, as a running node would leave it.
     pub(crate) fn write(&self, directory: &Path) {
-        std::fs::write(
-            directory.join("ledger_1"),
-            [&[0; 8], self.entries.concat().as_slice()].concat(),
-        )
-        .unwrap();
+        std::fs::write(directory.join("ledger_1"), [&[0; 8], self.entries.concat().as_slice()].concat()).unwrap();
     }
 
     pub(crate) fn audit(&self, engine: &dyn Engine) -> Report {
@@ -417,8 +371,6 @@ fn detach_requests(writes: &mut WriteSet) {
 }
 
 fn text(output: &Output) -> String {
-    let Body::Json(text) = &output.body else {
-        panic!("not JSON: {output:?}")
-    };
+    let Body::Json(text) = &output.body else { panic!("not JSON: {output:?}") };
     text.to_string()
 }

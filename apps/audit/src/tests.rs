@@ -30,27 +30,11 @@ fn vote_checks(report: &Report) -> (String, String) {
 #[test]
 fn genuine_ledger_passes_audit() {
     let report = world_with_accepted_proposal(&MockConstitution::default()).audit(&MockConstitution::default());
-    assert_eq!(
-        (report.verdict, report.agrees),
-        (Verdict::Agrees, true),
-        "{:?}",
-        report.contradictions
-    );
-    assert_eq!(
-        (
-            report.recomputed.proposals,
-            report.recomputed.ballots,
-            report.recomputed.failed
-        ),
-        (1, 1, 0)
-    );
+    assert_eq!((report.verdict, report.agrees), (Verdict::Agrees, true), "{:?}", report.contradictions);
+    assert_eq!((report.recomputed.proposals, report.recomputed.ballots, report.recomputed.failed), (1, 1, 0));
     let (checked, unchecked) = vote_checks(&report);
     assert!(checked.contains("Replaying the decision under") && unchecked.is_empty());
-    assert!(
-        page(&report, "", &TimeZone::default())
-            .unwrap()
-            .contains("No inconsistencies found.</strong>")
-    );
+    assert!(page(&report, "", &TimeZone::default()).unwrap().contains("No inconsistencies found.</strong>"));
 }
 
 #[test]
@@ -61,20 +45,8 @@ fn requests_recorded_without_payload_are_verified() {
     let proposal = world.propose(&rules);
     world.vote(&rules, &proposal);
     let report = world.audit(&rules);
-    assert_eq!(
-        (report.verdict, report.agrees),
-        (Verdict::Agrees, true),
-        "{:?}",
-        report.contradictions
-    );
-    assert_eq!(
-        (
-            report.recomputed.proposals,
-            report.recomputed.ballots,
-            report.recomputed.failed
-        ),
-        (1, 1, 0)
-    );
+    assert_eq!((report.verdict, report.agrees), (Verdict::Agrees, true), "{:?}", report.contradictions);
+    assert_eq!((report.recomputed.proposals, report.recomputed.ballots, report.recomputed.failed), (1, 1, 0));
     assert!(vote_checks(&report).0.contains("Replaying the decision under"));
 }
 
@@ -83,11 +55,7 @@ fn requests_recorded_without_payload_are_verified() {
 #[test]
 fn genesis_may_contain_only_members_and_rules() {
     let active = |writes: &mut WriteSet, member: &str| {
-        let record = writes
-            .get(tables::MEMBERS_INFO, member.as_bytes())
-            .flatten()
-            .unwrap()
-            .clone();
+        let record = writes.get(tables::MEMBERS_INFO, member.as_bytes()).flatten().unwrap().clone();
         let text = String::from_utf8_lossy(&record).replace("Accepted", "Active");
         writes.put(tables::MEMBERS_INFO, member.to_owned(), text);
     };
@@ -95,21 +63,11 @@ fn genesis_may_contain_only_members_and_rules() {
         writes.put(tables::MEMBERS_ACKS, member.to_owned(), r#"{"state_digest":"ab"}"#);
     };
     let forgeries: [(&str, GenesisChange<'_>); 8] = [
-        (application::ACCEPTED_CONTRACTS, &|writes, _| {
-            writes.put(application::ACCEPTED_CONTRACTS, "trial", "{}")
-        }),
-        (tables::PROPOSALS, &|writes, _| {
-            writes.put(tables::PROPOSALS, "ab", "{}")
-        }),
-        (tables::PROPOSALS_INFO, &|writes, _| {
-            writes.put(tables::PROPOSALS_INFO, "ab", r#"{"state":"Open"}"#)
-        }),
-        ("public:cgs.releases", &|writes, _| {
-            writes.put("public:cgs.releases", "trial", "{}")
-        }),
-        (tables::NODES_INFO, &|writes, _| {
-            writes.put(tables::NODES_INFO, "ff".repeat(32), r#"{"status":"Trusted"}"#)
-        }),
+        (application::ACCEPTED_CONTRACTS, &|writes, _| writes.put(application::ACCEPTED_CONTRACTS, "trial", "{}")),
+        (tables::PROPOSALS, &|writes, _| writes.put(tables::PROPOSALS, "ab", "{}")),
+        (tables::PROPOSALS_INFO, &|writes, _| writes.put(tables::PROPOSALS_INFO, "ab", r#"{"state":"Open"}"#)),
+        ("public:cgs.releases", &|writes, _| writes.put("public:cgs.releases", "trial", "{}")),
+        (tables::NODES_INFO, &|writes, _| writes.put(tables::NODES_INFO, "ff".repeat(32), r#"{"status":"Trusted"}"#)),
         ("private tables", &|writes, _| writes.put("secrets", "key", "known")),
         (tables::MEMBERS_INFO, &active),
         (tables::MEMBERS_ACKS, &acknowledged),
@@ -120,20 +78,11 @@ fn genesis_may_contain_only_members_and_rules() {
         let first = &report.contradictions[0];
         assert!(first.seqno == Some(1) && first.what.contains(says), "{says}: {first:?}");
     }
-    assert_eq!(
-        TestConsortium::with_genesis(&|_, _| {})
-            .audit(&MockConstitution::default())
-            .contradictions,
-        []
-    );
+    assert_eq!(TestConsortium::with_genesis(&|_, _| {}).audit(&MockConstitution::default()).contradictions, []);
     let without_rules =
         TestConsortium::with_genesis(&|writes, _| writes.put(tables::CONSTITUTION, UNIT_KEY.as_slice(), "{}"));
     let report = without_rules.audit(&MockConstitution::default());
-    assert!(
-        report.contradictions[0].found.contains(tables::CONSTITUTION),
-        "{:?}",
-        report.contradictions
-    );
+    assert!(report.contradictions[0].found.contains(tables::CONSTITUTION), "{:?}", report.contradictions);
 }
 
 /// Unlike in CCF, a node's signature alone is not sufficient.
@@ -142,10 +91,7 @@ fn node_signature_without_service_signature_is_reported() {
     let mut world = TestConsortium::active();
     world.sign(false);
     let report = world.audit(&MockConstitution::default());
-    assert_eq!(
-        (report.contradictions.len(), report.contradictions[0].seqno),
-        (1, Some(7))
-    );
+    assert_eq!((report.contradictions.len(), report.contradictions[0].seqno), (1, Some(7)));
     assert_eq!(report.ledger.covered.as_deref(), Some("2.6"));
 }
 
@@ -162,17 +108,8 @@ fn starved_replay_is_retried_then_reported_as_unchecked() {
     for function in ["vote", "validate"] {
         let report = world.audit(&MockConstitution::failing(4, function, &ScriptError::Starved));
         assert_eq!((report.verdict, report.agrees), (Verdict::NotFullyChecked, false));
-        assert_eq!(
-            (report.recomputed.failed, witness(&report).as_str()),
-            (1, "2.5"),
-            "{function}"
-        );
-        assert!(
-            report
-                .timeline
-                .iter()
-                .any(|entry| entry.unchecked.concat().contains("too busy"))
-        );
+        assert_eq!((report.recomputed.failed, witness(&report).as_str()), (1, "2.5"), "{function}");
+        assert!(report.timeline.iter().any(|entry| entry.unchecked.concat().contains("too busy")));
         let page = page(&report, "", &TimeZone::default()).unwrap();
         assert!(page.contains("Not fully verified.") && !page.contains("No inconsistencies found.</strong>"));
     }
@@ -183,18 +120,10 @@ fn starved_replay_is_retried_then_reported_as_unchecked() {
 fn recorded_limit_failures_are_reported_as_unverified() {
     let world = world_with_accepted_proposal(&MockConstitution::failing(1, "vote", &ScriptError::TimeLimit));
     let report = world.audit(&MockConstitution::default());
-    assert_eq!(
-        (report.verdict, report.recomputed.limited),
-        (Verdict::Agrees, 1),
-        "{:?}",
-        report.contradictions
-    );
+    assert_eq!((report.verdict, report.recomputed.limited), (Verdict::Agrees, 1), "{:?}", report.contradictions);
     let (checked, unchecked) = vote_checks(&report);
     assert!(!checked.contains("Replaying the decision under"), "{checked}");
-    assert!(
-        unchecked.starts_with("Not verified, because the ledger records that a script exceeded"),
-        "{unchecked}"
-    );
+    assert!(unchecked.starts_with("Not verified, because the ledger records that a script exceeded"), "{unchecked}");
     assert!(
         page(&report, "", &TimeZone::default())
             .unwrap()
@@ -223,9 +152,7 @@ impl Engine for RendezvousEngine {
         running.0 += 1;
         running.1 = running.1.max(running.0);
         self.changed.notify_all();
-        let waited = self
-            .changed
-            .wait_timeout_while(running, Duration::from_secs(5), |(_, most)| *most < 2);
+        let waited = self.changed.wait_timeout_while(running, Duration::from_secs(5), |(_, most)| *most < 2);
         waited.unwrap().0.0 -= 1;
         self.rules.run(caller, call, tables, budget)
     }

@@ -34,11 +34,7 @@ pub(crate) struct Description {
 
 impl Description {
     pub(crate) fn new(kind: Kind, title: impl Into<String>) -> Self {
-        Self {
-            kind,
-            title: title.into(),
-            ..Self::default()
-        }
+        Self { kind, title: title.into(), ..Self::default() }
     }
 
     pub(crate) fn fact(&mut self, name: &str, value: impl Into<String>) {
@@ -160,23 +156,13 @@ impl Timeline {
     pub(crate) fn covering(&self) -> impl Iterator<Item = &str> {
         let kinds = self.kinds.values();
         let entries = kinds.flat_map(|entries| {
-            entries
-                .first
-                .iter()
-                .chain(&entries.last)
-                .chain(entries.omitted.iter().map(|omitted| &omitted.from))
+            entries.first.iter().chain(&entries.last).chain(entries.omitted.iter().map(|omitted| &omitted.from))
         });
-        entries
-            .chain(&self.important)
-            .filter_map(|entry| entry.covered_by.as_deref())
+        entries.chain(&self.important).filter_map(|entry| entry.covered_by.as_deref())
     }
 
     pub(crate) fn omitted(&self) -> u64 {
-        self.kinds
-            .values()
-            .filter_map(|entries| entries.omitted.as_ref())
-            .map(|omitted| omitted.count)
-            .sum()
+        self.kinds.values().filter_map(|entries| entries.omitted.as_ref()).map(|omitted| omitted.count).sum()
     }
 
     /// Returns all entries in ledger order.
@@ -189,10 +175,7 @@ impl Timeline {
 }
 
 fn shorten(entry: &mut TimelineEntry) {
-    entry
-        .details
-        .iter_mut()
-        .for_each(|detail| detail.text = excerpt(&detail.text));
+    entry.details.iter_mut().for_each(|detail| detail.text = excerpt(&detail.text));
 }
 
 impl Entries {
@@ -209,35 +192,15 @@ impl Entries {
             }
             None => {
                 let to = oldest.seqno;
-                let TimelineEntry {
-                    transaction,
-                    seqno,
-                    time,
-                    covered_by,
-                    kind,
-                    title,
-                    ..
-                } = oldest;
-                let from = TimelineEntry {
-                    time,
-                    covered_by,
-                    ..TimelineEntry::new(transaction, seqno, kind, title)
-                };
-                self.omitted = Some(OmittedEntries {
-                    count: 1,
-                    unchecked,
-                    from,
-                    to,
-                });
+                let TimelineEntry { transaction, seqno, time, covered_by, kind, title, .. } = oldest;
+                let from = TimelineEntry { time, covered_by, ..TimelineEntry::new(transaction, seqno, kind, title) };
+                self.omitted = Some(OmittedEntries { count: 1, unchecked, from, to });
             }
         }
     }
 
     fn into_entries(self) -> impl Iterator<Item = TimelineEntry> {
-        self.first
-            .into_iter()
-            .chain(self.omitted.map(OmittedEntries::into_entry))
-            .chain(self.last)
+        self.first.into_iter().chain(self.omitted.map(OmittedEntries::into_entry)).chain(self.last)
     }
 }
 
@@ -245,12 +208,7 @@ const OTHERS: &str = "The rest passed the same checks as the listed transactions
 
 impl OmittedEntries {
     fn into_entry(self) -> TimelineEntry {
-        let Self {
-            count,
-            unchecked,
-            from,
-            to,
-        } = self;
+        let Self { count, unchecked, from, to } = self;
         let (kind, tables) = match from.kind {
             Kind::Event => ("events", " --table events-"),
             Kind::Release => ("releases", " --table cgs.releases"),
@@ -273,14 +231,8 @@ impl OmittedEntries {
             Kind::Founding | Kind::Custody | Kind::Many | Kind::Other => ("transactions", ""),
         };
         let (checked, unchecked) = match unchecked {
-            0 => (
-                vec!["Each passed the same checks as the listed transactions.".to_owned()],
-                Vec::new(),
-            ),
-            some => (
-                Vec::new(),
-                vec![format!("{some} of them could only be partly verified. {OTHERS}")],
-            ),
+            0 => (vec!["Each passed the same checks as the listed transactions.".to_owned()], Vec::new()),
+            some => (Vec::new(), vec![format!("{some} of them could only be partly verified. {OTHERS}")]),
         };
         let command = format!("cgs ledger show LEDGER{tables} --seqno {}..{to}", from.seqno);
         TimelineEntry {
@@ -300,10 +252,7 @@ mod tests {
 
     fn event(seqno: u64) -> TimelineEntry {
         let details = vec![Detail::new("Reported data", "x".repeat(100_000))];
-        TimelineEntry {
-            details,
-            ..TimelineEntry::new(format!("2.{seqno}"), seqno, Kind::Event, "An event.".into())
-        }
+        TimelineEntry { details, ..TimelineEntry::new(format!("2.{seqno}"), seqno, Kind::Event, "An event.".into()) }
     }
 
     fn signature(seqno: u64, good: bool) -> Signature {
@@ -325,36 +274,18 @@ mod tests {
         assert!(timeline.cover(&signature(10_001, true), 0) && !timeline.cover(&signature(10_002, true), 10_001));
         assert_eq!(timeline.omitted(), 9999 - 500);
         let entries = timeline.into_entries();
+        assert_eq!((entries.len(), entries[249].seqno, entries.last().unwrap().seqno), (502, 250, 10_000));
         assert_eq!(
-            (entries.len(), entries[249].seqno, entries.last().unwrap().seqno),
-            (502, 250, 10_000)
-        );
-        assert_eq!(
-            (
-                entries[250].kind,
-                entries[250].seqno,
-                entries[251].seqno,
-                entries[252].seqno
-            ),
+            (entries[250].kind, entries[250].seqno, entries[251].seqno, entries[252].seqno),
             (Kind::Many, 251, 5000, 9751)
         );
         assert!(
-            entries[250]
-                .title
-                .starts_with("9499 events between this point and transaction 9750"),
+            entries[250].title.starts_with("9499 events between this point and transaction 9750"),
             "{}",
             entries[250].title
         );
-        assert!(
-            entries
-                .iter()
-                .all(|entry| entry.covered_by.as_deref() == Some("2.10001"))
-        );
-        let bytes: usize = entries
-            .iter()
-            .flat_map(|entry| &entry.details)
-            .map(|detail| detail.text.len())
-            .sum();
+        assert!(entries.iter().all(|entry| entry.covered_by.as_deref() == Some("2.10001")));
+        let bytes: usize = entries.iter().flat_map(|entry| &entry.details).map(|detail| detail.text.len()).sum();
         assert!(bytes < 65 * 100_000, "{bytes}");
     }
 
@@ -364,13 +295,7 @@ mod tests {
             let mut timeline = Timeline::default();
             for seqno in 1..=600 {
                 let reasons = vec!["Not run again".to_owned(); usize::from((300..300 + unchecked).contains(&seqno))];
-                timeline.push(
-                    TimelineEntry {
-                        unchecked: reasons,
-                        ..event(seqno)
-                    },
-                    false,
-                );
+                timeline.push(TimelineEntry { unchecked: reasons, ..event(seqno) }, false);
             }
             let mut entries = timeline.into_entries();
             let many = entries.remove(250);
@@ -389,10 +314,7 @@ mod tests {
         (602..=1200).for_each(|seqno| timeline.push(event(seqno), false));
         timeline.cover(&signature(1201, false), 601);
         let entries = timeline.into_entries();
-        assert_eq!(
-            (entries[0].covered_by.as_deref(), entries[250].kind),
-            (Some("2.601"), Kind::Many)
-        );
+        assert_eq!((entries[0].covered_by.as_deref(), entries[250].kind), (Some("2.601"), Kind::Many));
         assert_eq!((&entries[250].covered_by, &entries[500].covered_by), (&None, &None));
     }
 }

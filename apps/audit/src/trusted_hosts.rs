@@ -26,10 +26,7 @@ impl TrustedHosts {
     pub(crate) fn add(&mut self, entry: &Entry<'_>, scope: AuditScope<'_>) {
         for (contract, record) in table_writes(entry, RELEASES).chain(table_writes(entry, CHARGES)) {
             let contract = utf8(contract);
-            let record = record
-                .as_ref()
-                .filter(|_| scope.has(&contract))
-                .map(|record| json(record));
+            let record = record.as_ref().filter(|_| scope.has(&contract)).map(|record| json(record));
             if let Some(operator) = record.as_ref().and_then(|record| record.text("trustedHost")) {
                 *self.0.entry((contract, operator.to_owned())).or_default() += 1;
             }
@@ -39,20 +36,14 @@ impl TrustedHosts {
     /// Returns the trusted hosts that have been used, and those that the final or scheduled policies admit.
     pub(crate) fn into_report(mut self, state: &State, scope: AuditScope<'_>) -> Vec<TrustedHost> {
         let mut admit = |contract: &str, policy: &Map<String, Value>| {
-            for operator in TrustedOperator::listed_in(policy)
-                .into_iter()
-                .filter(|_| scope.has(contract))
-            {
+            for operator in TrustedOperator::listed_in(policy).into_iter().filter(|_| scope.has(contract)) {
                 self.0.entry((contract.to_owned(), operator.name)).or_default();
             }
         };
         for table in state.map_names() {
             let operators = state.get(table, TrustedOperator::CLAIM.as_bytes());
             if let Some((contract, operators)) = table.strip_prefix(POLICIES).zip(operators) {
-                admit(
-                    contract,
-                    &Map::from_iter([(TrustedOperator::CLAIM.to_owned(), json(&operators.value))]),
-                );
+                admit(contract, &Map::from_iter([(TrustedOperator::CLAIM.to_owned(), json(&operators.value))]));
             }
         }
         for (contract, next) in kv::Tx::new(state.clone()).entries(NEXT_POLICIES) {
@@ -60,11 +51,7 @@ impl TrustedHosts {
                 admit(&utf8(&contract), policy);
             }
         }
-        let host = |((contract, operator), records)| TrustedHost {
-            contract,
-            operator,
-            records,
-        };
+        let host = |((contract, operator), records)| TrustedHost { contract, operator, records };
         self.0.into_iter().map(host).collect()
     }
 }

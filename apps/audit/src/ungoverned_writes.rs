@@ -79,15 +79,9 @@ const NODE_TABLES: [&str; 3] = [tables::NODES_INFO, tables::NODES_ENDORSED_CERTI
 /// Returns a difference for each write that would have required a governance decision.
 pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     let mut found = Vec::new();
-    let is_recorded = [RELEASES, CHARGES]
-        .iter()
-        .any(|table| entry.public.map(table).is_some());
+    let is_recorded = [RELEASES, CHARGES].iter().any(|table| entry.public.map(table).is_some());
     if entry.public.map(BUDGETS).is_some() && !is_recorded {
-        found.push(Difference::new(
-            BUDGETS,
-            "a key release or charge that accounts for the change",
-            "none",
-        ));
+        found.push(Difference::new(BUDGETS, "a key release or charge that accounts for the change", "none"));
     }
     found.extend(custody::check_restart(base, entry));
     found.extend(consent_changes::check_voteless_withdrawals(base, entry));
@@ -99,11 +93,7 @@ pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> 
     for (node, record) in table_writes(entry, tables::NODES_INFO) {
         if is_trusted(record.as_ref()) && !may_trust(base.state, entry, node) {
             let what = format!("{}[{}]", tables::NODES_INFO, key_text(node));
-            found.push(Difference::new(
-                what,
-                "a decision by the members to trust this node",
-                "none",
-            ));
+            found.push(Difference::new(what, "a decision by the members to trust this node", "none"));
         }
     }
     for (table, writes) in entry.public.maps() {
@@ -144,13 +134,7 @@ fn check_running_time(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference
     });
     let expected = "the service's running time since the previous record";
     wrong
-        .map(|(id, _)| {
-            Difference::new(
-                format!("{RUNNING_TIME}[{}]", key_text(id)),
-                expected,
-                "a different time",
-            )
-        })
+        .map(|(id, _)| Difference::new(format!("{RUNNING_TIME}[{}]", key_text(id)), expected, "a different time"))
         .collect()
 }
 
@@ -164,11 +148,7 @@ fn check_unapproved_software(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Dif
     early
         .map(|contract| {
             let what = format!("{}[{contract}]", software::CURRENT);
-            Difference::new(
-                what,
-                "no new software version, because new versions required a vote",
-                "a new version",
-            )
+            Difference::new(what, "no new software version, because new versions required a vote", "a new version")
         })
         .collect()
 }
@@ -202,13 +182,9 @@ fn keeps_fixed_keys(state: &State, key: &[u8], after: Option<&Bytes>) -> bool {
         issuer.is_none_or(|issuer| json(&issuer.value).get("auto_refresh") != Some(&Value::Bool(true)))
     };
     let fixed = |value: Option<&Bytes>| -> Option<Vec<Value>> {
-        let keys: Vec<Value> = value
-            .map_or(Ok(Vec::new()), |value| serde_json::from_slice(value))
-            .ok()?;
+        let keys: Vec<Value> = value.map_or(Ok(Vec::new()), |value| serde_json::from_slice(value)).ok()?;
         Some(keys.into_iter().filter(is_fixed).collect())
     };
-    let before = state
-        .get(tables::JWT_PUBLIC_SIGNING_KEYS_METADATA, key)
-        .map(|stored| &stored.value);
+    let before = state.get(tables::JWT_PUBLIC_SIGNING_KEYS_METADATA, key).map(|stored| &stored.value);
     fixed(after).is_some_and(|after| fixed(before) == Some(after))
 }

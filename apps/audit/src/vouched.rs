@@ -35,9 +35,7 @@ impl AcknowledgedHistory {
     fn entry(&mut self, entry: &Entry<'_>) {
         self.last = entry.tx_id.seqno;
         for (member, record) in table_writes(entry, tables::MEMBERS_ACKS) {
-            let signed = record
-                .as_ref()
-                .and_then(|record| self.acknowledged_seqno(member, record));
+            let signed = record.as_ref().and_then(|record| self.acknowledged_seqno(member, record));
             self.up_to = self.up_to.max(signed.unwrap_or_default());
         }
         if let Some(signature) = entry.public.get(tables::SIGNATURES, &UNIT_KEY).flatten()
@@ -62,7 +60,6 @@ impl AcknowledgedHistory {
             return None;
         }
         let payload: Value = serde_json::from_slice(&request.payload()).ok()?;
-        self.roots
-            .find(payload.get(protocol::AckStatement::of(&payload).field())?.as_str()?)
+        self.roots.find(payload.get(protocol::AckStatement::of(&payload).field())?.as_str()?)
     }
 }

@@ -195,8 +195,7 @@ impl<'a> AuditState<'a> {
         }
         let broken_links = self.custody.record_transaction(&step.state, entry, &self.members);
         self.report.contradict(entry.tx_id, broken_links);
-        self.report
-            .contradict(entry.tx_id, service_keys::check(&step.state, entry));
+        self.report.contradict(entry.tx_id, service_keys::check(&step.state, entry));
     }
 
     fn audit_signature(&mut self, entry: &Entry<'_>, root: &Digest) {
@@ -207,34 +206,20 @@ impl<'a> AuditState<'a> {
         if cose.is_none() {
             // CCF accepts a node's signature alone, but cgs always adds a service signature, so require it.
             let what = "service signature accompanying the node's signature";
-            self.report.contradict(
-                entry.tx_id,
-                vec![Difference::new(what, "a signature by the service key", "none")],
-            );
+            self.report.contradict(entry.tx_id, vec![Difference::new(what, "a signature by the service key", "none")]);
         }
         let good = cose.is_some() && self.report.is_covered(entry.tx_id.seqno);
-        let time = cose
-            .and_then(|cose| Sign1::from_bytes(&cose).ok()?.issued_at())
-            .and_then(utc);
+        let time = cose.and_then(|cose| Sign1::from_bytes(&cose).ok()?.issued_at()).and_then(utc);
         self.roots.push(signed.clone(), entry.tx_id.seqno.saturating_sub(1));
-        let signature = Signature {
-            transaction: entry.tx_id.to_string(),
-            seqno: entry.tx_id.seqno,
-            time,
-            good,
-            root: signed,
-        };
+        let signature =
+            Signature { transaction: entry.tx_id.to_string(), seqno: entry.tx_id.seqno, time, good, root: signed };
         self.facts.record_signature(&signature);
         self.report.add_signature(signature, &hex::encode(root));
     }
 
     fn audit_transaction(&mut self, step: &WalkStep<'_>, decision: Option<steps::RecomputedDecision>) {
         let entry = step.entry;
-        let base = ReplayBase {
-            state: &step.state,
-            root: &step.root,
-            engine: self.engine,
-        };
+        let base = ReplayBase { state: &step.state, root: &step.root, engine: self.engine };
         self.facts.record_transaction(base, entry, self.scope, &self.members);
         let descriptions = if step.is_first {
             Ok(self.audit_genesis(entry))
@@ -262,17 +247,12 @@ impl<'a> AuditState<'a> {
             self.spending.add(entry, self.scope);
             self.trusted_hosts.add(entry, self.scope);
             if let Some(evidence) = &mut self.evidence {
-                self.report
-                    .contradict(entry.tx_id, evidence.check(base, entry, self.scope));
+                self.report.contradict(entry.tx_id, evidence.check(base, entry, self.scope));
             }
-            for remark in self
-                .earlier_rules
-                .remarks(base, entry, self.scope, self.evidence.as_mut())
-            {
+            for remark in self.earlier_rules.remarks(base, entry, self.scope, self.evidence.as_mut()) {
                 self.report.remark(Some(entry.tx_id), remark);
             }
-            self.report
-                .contradict(entry.tx_id, ungoverned_writes::check(base, entry));
+            self.report.contradict(entry.tx_id, ungoverned_writes::check(base, entry));
             let mut descriptions = application_writes::describe(base, entry, self.scope, &self.members);
             let forged_consent = self.consent.check(base, entry, &mut descriptions);
             self.report.contradict(entry.tx_id, forged_consent);
@@ -325,11 +305,9 @@ impl<'a> AuditState<'a> {
 
     fn audit_decision(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>, decision: Decision) -> Vec<Description> {
         self.count(base, entry, &decision);
-        let contracts = ActionSummary::from_proposal(
-            &narrative::proposal_text(base, entry, &decision.proposal),
-            &self.members,
-        )
-        .contracts;
+        let contracts =
+            ActionSummary::from_proposal(&narrative::proposal_text(base, entry, &decision.proposal), &self.members)
+                .contracts;
         if self.scope.has_any(&contracts) {
             self.facts.record_decision(base, entry, &decision, &self.members);
             let accepted = |id: &str| entry.public.get(ACCEPTED_CONTRACTS, id.as_bytes()).is_some();
@@ -366,8 +344,7 @@ impl<'a> AuditState<'a> {
             _ => return,
         };
         *count += 1;
-        self.facts
-            .record_signed_request(&decision.request.member, entry.tx_id, &self.members);
+        self.facts.record_signed_request(&decision.request.member, entry.tx_id, &self.members);
         if decision.is_confirmed() {
             self.witness(base, entry, decision);
         }
@@ -380,13 +357,10 @@ impl<'a> AuditState<'a> {
             self.verified_ids.insert(decision.proposal.clone());
             return;
         }
-        let created = base
-            .state
-            .get(tables::PROPOSALS, decision.proposal.as_bytes())
-            .map(|stored| stored.written.seqno);
+        let created =
+            base.state.get(tables::PROPOSALS, decision.proposal.as_bytes()).map(|stored| stored.written.seqno);
         if let Some(created) = created.filter(|_| self.verified_ids.contains(&decision.proposal)) {
-            self.members
-                .witness(&decision.request.member, created.saturating_sub(1), entry.tx_id);
+            self.members.witness(&decision.request.member, created.saturating_sub(1), entry.tx_id);
         }
     }
 
@@ -418,10 +392,7 @@ impl<'a> AuditState<'a> {
 
     fn finish(self, input: &AuditInput<'_>, state: &State, incomplete_tail: u64) -> Result<Report, AuditError> {
         if let Some(id) = input.contract.filter(|id| !self.contracts.contains(*id)) {
-            return Err(AuditError::UnknownContract {
-                id: id.into(),
-                known: self.contracts.into_iter().collect(),
-            });
+            return Err(AuditError::UnknownContract { id: id.into(), known: self.contracts.into_iter().collect() });
         }
         let members = self.members;
         let mut strangers = input.desk_records.iter().flat_map(|record| &record.members);
@@ -438,17 +409,13 @@ impl<'a> AuditState<'a> {
         let keys = service_keys::history(state, &input.programs.cloned().unwrap_or_default());
         let custody = self.custody.into_summary(state, keys, &members);
         let mut report =
-            self.report
-                .into_report(input, state, incomplete_tail, members, self.recomputed, application)?;
+            self.report.into_report(input, state, incomplete_tail, members, self.recomputed, application)?;
         if report.verdict == Verdict::Contradicts {
             let reason = "the ledger contains inconsistencies, so its node records cannot be relied on";
             protection = protection.with_limit(ProtectionLimit::new(Protection::None, reason));
         }
         let caveats = node_protection::caveats(&protection).into_iter();
-        report.remarks.extend(caveats.map(|text| Remark {
-            transaction: None,
-            text,
-        }));
+        report.remarks.extend(caveats.map(|text| Remark { transaction: None, text }));
         let report = Report {
             protection,
             budgets,
@@ -461,9 +428,6 @@ impl<'a> AuditState<'a> {
         };
         let checklists = input.checklists.iter();
         let checklists = checklists.map(|list| list.answer(&shown, &report, input.names));
-        Ok(Report {
-            checklists: checklists.collect(),
-            ..report
-        })
+        Ok(Report { checklists: checklists.collect(), ..report })
     }
 }

@@ -187,10 +187,7 @@ mod tests {
             leaves(inner, &format!("{path} {}", inner.get_name()), found);
         }
         if !command.has_subcommands() {
-            let about = command
-                .get_long_about()
-                .or(command.get_about())
-                .map(ToString::to_string);
+            let about = command.get_long_about().or(command.get_about()).map(ToString::to_string);
             found.push((path.to_owned(), about.unwrap_or_default()));
         }
     }
@@ -208,10 +205,7 @@ mod tests {
             .collect();
         assert!(without.is_empty(), "no examples: {without:#?}");
         // Longer lines would be wrapped twice: by the help formatter, and again by a terminal of typical width.
-        let long = found
-            .iter()
-            .flat_map(|(_, about)| about.lines())
-            .find(|line| line.chars().count() > 103);
+        let long = found.iter().flat_map(|(_, about)| about.lines()).find(|line| line.chars().count() > 103);
         assert_eq!(long, None);
         let mut wrong = Vec::new();
         for (_, about) in &found {
@@ -219,20 +213,13 @@ mod tests {
             let examples = joined.lines().filter_map(|line| line.strip_prefix("  cgs "));
             for example in examples.filter(|example| !example.contains("...")) {
                 // Treat text in double quotes as a single argument, as a shell would.
-                let typed = example.split('"').enumerate().flat_map(|(at, part)| {
-                    if at % 2 == 1 {
-                        vec![part]
-                    } else {
-                        part.split_whitespace().collect()
-                    }
-                });
+                let typed = example
+                    .split('"')
+                    .enumerate()
+                    .flat_map(|(at, part)| if at % 2 == 1 { vec![part] } else { part.split_whitespace().collect() });
                 let words = typed.take_while(|word| !["#", ">", ">>", "|", "&&"].contains(word));
                 let words: Vec<&str> = std::iter::once("cgs").chain(words).collect();
-                wrong.extend(
-                    Cli::try_parse_from(&words)
-                        .err()
-                        .map(|error| format!("{words:?}: {error}")),
-                );
+                wrong.extend(Cli::try_parse_from(&words).err().map(|error| format!("{words:?}: {error}")));
             }
         }
         assert!(wrong.is_empty(), "{wrong:#?}");
@@ -241,10 +228,7 @@ mod tests {
     #[test]
     fn global_options_may_follow_the_subcommand() {
         let cli = Cli::try_parse_from(["cgs", "contract", "list", "--output", "json", "--profile", "a"]).unwrap();
-        assert_eq!(
-            (cli.global.output, cli.global.profile.as_deref()),
-            (Format::Json, Some("a"))
-        );
+        assert_eq!((cli.global.output, cli.global.profile.as_deref()), (Format::Json, Some("a")));
     }
 
     #[test]

@@ -17,9 +17,7 @@ use crate::{
 };
 
 /// Synonyms that are not the name of any real subcommand, and so must not be suggested in errors.
-const UNLISTED_SYNONYMS: [&str; 9] = [
-    "ls", "get", "describe", "view", "rm", "new", "select", "switch", "status",
-];
+const UNLISTED_SYNONYMS: [&str; 9] = ["ls", "get", "describe", "view", "rm", "new", "select", "switch", "status"];
 /// Commands that people commonly try first, each with the command that it is rewritten to.
 const COMMAND_REWRITES: [(&[&str], &[&str]); 5] = [
     (&["whoami"], &["status"]),
@@ -46,45 +44,21 @@ const TIPS: [(&str, &[&str], &str); 13] = [
         &["init", "new", "create"],
         "to create a service, run `cgs service create`; to propose a contract, run `cgs contract propose`",
     ),
-    (
-        "",
-        &["vote", "approve", "accept", "reject"],
-        "to vote on a proposal, run `cgs review`",
-    ),
+    ("", &["vote", "approve", "accept", "reject"], "to vote on a proposal, run `cgs review`"),
     ("", &["propose"], "to propose a contract, run `cgs contract propose`"),
-    (
-        "",
-        &["withdraw", "revoke"],
-        "did you mean `cgs consent withdraw` or `cgs proposal withdraw`?",
-    ),
+    ("", &["withdraw", "revoke"], "did you mean `cgs consent withdraw` or `cgs proposal withdraw`?"),
     ("", &["keygen"], "to generate member keys, run `cgs member keygen`"),
     ("", &["invite"], "to invite a member, run `cgs member invite`"),
-    (
-        "",
-        &["verify"],
-        "did you mean `cgs service verify`, `cgs result verify` or `cgs ledger verify`?",
-    ),
+    ("", &["verify"], "did you mean `cgs service verify`, `cgs result verify` or `cgs ledger verify`?"),
     ("", &["logout"], "to remove a stored profile, run `cgs profile remove`"),
     (
         "consent",
         &["revoke", "remove", "rm", "delete", "disable", "deny"],
         "to withdraw consent, run `cgs consent withdraw`",
     ),
-    (
-        "consent",
-        &["grant", "enable", "allow"],
-        "to give consent, run `cgs consent give`",
-    ),
-    (
-        "contract",
-        &["approve", "accept", "reject", "sign"],
-        "to vote on a contract, run `cgs review`",
-    ),
-    (
-        "proposal",
-        &["approve", "accept", "reject", "sign"],
-        "to vote on a proposal, run `cgs review`",
-    ),
+    ("consent", &["grant", "enable", "allow"], "to give consent, run `cgs consent give`"),
+    ("contract", &["approve", "accept", "reject", "sign"], "to vote on a contract, run `cgs review`"),
+    ("proposal", &["approve", "accept", "reject", "sign"], "to vote on a proposal, run `cgs review`"),
     (
         "secret",
         &["get", "show", "read", "view", "describe"],
@@ -132,18 +106,13 @@ pub(crate) fn command() -> Command {
     let root = Cli::command().mut_arg("output", |output| output.short('o'));
     let global = global_arguments(&root);
     let template = help::template(&root);
-    root.help_template(template)
-        .mut_subcommands(|noun| refine(noun, "", &global))
+    root.help_template(template).mut_subcommands(|noun| refine(noun, "", &global))
 }
 
 /// Returns the index of the first argument after the global options.
 fn command_position(typed: &[OsString]) -> usize {
     let mut at = 1;
-    while let Some(option) = typed
-        .get(at)
-        .and_then(|word| word.to_str())
-        .filter(|word| word.starts_with('-'))
-    {
+    while let Some(option) = typed.get(at).and_then(|word| word.to_str()).filter(|word| word.starts_with('-')) {
         at += if OPTIONS_WITH_VALUE.contains(&option) { 2 } else { 1 };
     }
     at
@@ -172,9 +141,7 @@ fn translate(mut typed: Vec<OsString>, root: &Command) -> Vec<OsString> {
         return typed;
     }
     let noun = |word: &str| {
-        let known = root
-            .find_subcommand(word)
-            .or_else(|| root.find_subcommand(word.strip_suffix('s')?));
+        let known = root.find_subcommand(word).or_else(|| root.find_subcommand(word.strip_suffix('s')?));
         // Subcommands are defined lazily, so most top-level commands (nouns) have none yet. Also recognise a noun by
         // the fact that it requires a subcommand.
         let has_subcommands = |noun: &&Command| noun.has_subcommands() || noun.is_subcommand_required_set();
@@ -186,10 +153,7 @@ fn translate(mut typed: Vec<OsString>, root: &Command) -> Vec<OsString> {
         typed.splice(at..=at, [OsString::from(name)]);
         return typed;
     }
-    let verb = VERBS_IN_FRONT
-        .iter()
-        .find(|(typed, _)| typed == first)
-        .map(|(_, verb)| *verb);
+    let verb = VERBS_IN_FRONT.iter().find(|(typed, _)| typed == first).map(|(_, verb)| *verb);
     let noun = words.get(1).and_then(|word| noun(word));
     if let Some((verb, noun)) = verb.zip(noun) {
         let verb = if verb == "show" && is_alone(2) { "list" } else { verb };
@@ -225,9 +189,7 @@ fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     };
     let first = words.get(command_position(words)).and_then(|word| word.to_str());
     let noun = first.filter(|first| first != unknown).unwrap_or_default();
-    let tip = TIPS
-        .iter()
-        .find(|(of, expected, _)| *of == noun && expected.contains(&unknown.as_str()));
+    let tip = TIPS.iter().find(|(of, expected, _)| *of == noun && expected.contains(&unknown.as_str()));
     if let Some((_, _, tip)) = tip {
         error.remove(ContextKind::SuggestedSubcommand);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![(*tip).into()]));
@@ -270,10 +232,7 @@ mod tests {
     use crate::subcommands::GLOBAL_OPTIONS;
 
     fn parsed(line: &str) -> Result<String, String> {
-        let words = std::iter::once("cgs")
-            .chain(line.split_whitespace())
-            .map(OsString::from)
-            .collect();
+        let words = std::iter::once("cgs").chain(line.split_whitespace()).map(OsString::from).collect();
         let root = command();
         let words = translate(words, &root);
         let matches = root.try_get_matches_from(words).map_err(|error| error.to_string())?;
@@ -297,9 +256,7 @@ mod tests {
         fn check(command: &Command) {
             let about = command.get_long_about().map(ToString::to_string).unwrap_or_default();
             // clap wraps each line by itself, which would leave the end of a longer line stranded.
-            let wrapped = about
-                .split("\n\n")
-                .filter(|paragraph| paragraph.trim_end().contains('\n'));
+            let wrapped = about.split("\n\n").filter(|paragraph| paragraph.trim_end().contains('\n'));
             for line in wrapped.flat_map(str::lines) {
                 assert!(line.chars().count() <= 100, "{}: {line}", command.get_name());
             }
@@ -394,10 +351,7 @@ mod tests {
     #[test]
     fn help_explains_global_options_once() {
         let help = parsed("contract list --help").unwrap_err();
-        assert!(
-            help.contains(GLOBAL_OPTIONS) && !help.contains("profiles are stored"),
-            "{help}"
-        );
+        assert!(help.contains(GLOBAL_OPTIONS) && !help.contains("profiles are stored"), "{help}");
         assert!(parsed("--help").unwrap_err().contains("profiles are stored"));
     }
 }

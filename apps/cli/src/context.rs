@@ -89,18 +89,11 @@ impl Context {
         let output = Printer::new(global.output);
         let reporter = Reporter::new(global.follow_up(), move |note| output.remark(note));
         Self {
-            profiles: global
-                .profile_dir
-                .or_else(default_directory)
-                .map(Profiles::in_directory),
+            profiles: global.profile_dir.or_else(default_directory).map(Profiles::in_directory),
             output,
             verbose: global.verbose,
             profile: global.profile,
-            pin: if global.accept_rollback {
-                PinPolicy::Forget
-            } else {
-                PinPolicy::Enforce
-            },
+            pin: if global.accept_rollback { PinPolicy::Forget } else { PinPolicy::Enforce },
             reporter,
             typed,
             results: Results::Printed,
@@ -121,10 +114,7 @@ impl Context {
 
     /// Like [`Self::for_step`], for a step that prints text even if this command prints JSON.
     pub(crate) fn for_text(&self, profile: &str, results: Results) -> Self {
-        Self {
-            output: Printer::new(Format::Table),
-            ..self.for_step(profile, results)
-        }
+        Self { output: Printer::new(Format::Table), ..self.for_step(profile, results) }
     }
 
     pub(crate) fn profiles(&self) -> Result<&Profiles> {
@@ -150,10 +140,9 @@ impl Context {
                     "no profiles found in {directory}. To create one, run `cgs join INVITATION` once you have an invitation, or `cgs login`"
                 )
             }
-            names => format!(
-                "no profile is selected. Run `cgs profile use NAME` to select one of: {}",
-                names.join(", ")
-            ),
+            names => {
+                format!("no profile is selected. Run `cgs profile use NAME` to select one of: {}", names.join(", "))
+            }
         }))
     }
 
@@ -183,12 +172,7 @@ impl Context {
 
     /// Like [`Self::active_profile`], for a profile that the command has already resolved.
     pub(crate) fn active_profile_named(&self, name: String) -> Result<ActiveProfile<'_>> {
-        Ok(ActiveProfile {
-            profiles: self.profiles()?,
-            name,
-            pin: self.pin,
-            reporter: &self.reporter,
-        })
+        Ok(ActiveProfile { profiles: self.profiles()?, name, pin: self.pin, reporter: &self.reporter })
     }
 
     /// Returns the session's caller as an owner of data.
@@ -255,9 +239,7 @@ impl Context {
             if let Err(why) = profiles.keep_withdrawal(&profile, None, withdrawal)
                 && profiles.load(&profile).is_ok()
             {
-                self.note(format!(
-                    "warning: could not keep the {withdrawal}, so repeat it if it fails: {why}"
-                ));
+                self.note(format!("warning: could not keep the {withdrawal}, so repeat it if it fails: {why}"));
             }
         }
         let work = async |session: &Session| {
@@ -284,10 +266,9 @@ impl Context {
                  unchecked, so check its spelling: {}",
                 toolkit::output::one_line(&why.to_string())
             ));
-            return self.show(
-                &serde_json::json!({ "withdrawn": withdrawals, "recorded": false }),
-                || "withdrawn: this profile countersigns for no copy of the service that lacks the withdrawal".into(),
-            );
+            return self.show(&serde_json::json!({ "withdrawn": withdrawals, "recorded": false }), || {
+                "withdrawn: this profile countersigns for no copy of the service that lacks the withdrawal".into()
+            });
         }
         self.warn_of_pending_withdrawals(&profile);
         outcome
@@ -356,9 +337,7 @@ impl Context {
             // If an accepted rollback cannot be reported, only warn, so that withdrawing consent still works. Any
             // request that would confirm the service's state retries the report first, and fails if it cannot be
             // delivered.
-            Err(why) => self.note(format!(
-                "warning: could not report the accepted rollback to the service yet: {why}"
-            )),
+            Err(why) => self.note(format!("warning: could not report the accepted rollback to the service yet: {why}")),
         }
         if resends_withdrawals {
             self.resend_withdrawals(&service, &[]).await;
@@ -437,11 +416,7 @@ impl Context {
         let name = &session.profile;
         let mut names = NameCache::read(profiles, name, &profiles.load(name)?);
         let before = names.clone();
-        let stranger = if connection.has_token() {
-            "the token's user"
-        } else {
-            "the spare key's owner"
-        };
+        let stranger = if connection.has_token() { "the token's user" } else { "the spare key's owner" };
         let who = names.caller(session).await.unwrap_or_else(|| stranger.into());
         names.expire();
         if names != before {
@@ -450,22 +425,15 @@ impl Context {
         if who == *name && profiles.names()?.len() == 1 {
             return Ok(());
         }
-        let profile = if who == *name {
-            String::new()
-        } else {
-            format!(" (profile {name})")
-        };
-        self.output
-            .remark(format!("acting as {} on {}{profile}", one_line(&who), connection.url()));
+        let profile = if who == *name { String::new() } else { format!(" (profile {name})") };
+        self.output.remark(format!("acting as {} on {}{profile}", one_line(&who), connection.url()));
         Ok(())
     }
 
     /// If the service rejected the caller as unknown because its certificate was renewed, adds that explanation to the
     /// error.
     async fn explain_unknown(&self, error: CliError, session: &Session) -> CliError {
-        let profile = self
-            .profiles()
-            .and_then(|profiles| Ok(profiles.load(&session.profile)?));
+        let profile = self.profiles().and_then(|profiles| Ok(profiles.load(&session.profile)?));
         let (Ok(profile), Ok(members)) = (profile, session.service.members().await) else {
             return error;
         };
@@ -474,10 +442,7 @@ impl Context {
             renewed => renewed,
         };
         match renewed {
-            Some(why) => CliError::Unknown {
-                source: Box::new(error),
-                why,
-            },
+            Some(why) => CliError::Unknown { source: Box::new(error), why },
             None => error,
         }
     }
@@ -493,23 +458,14 @@ impl Context {
             Some(question).filter(|question| !question.is_empty())
         });
         match meant {
-            Some(question) => CliError::Misspelt {
-                source: Box::new(error),
-                question,
-            },
+            Some(question) => CliError::Misspelt { source: Box::new(error), question },
             None => error,
         }
     }
 
     /// Prints a one-time notice that the profile now trusts a recovered service.
     pub(crate) fn report_recoveries(&self, recoveries: &[Recovered]) {
-        for Recovered {
-            last_transaction_id,
-            opened_by,
-            is_handover,
-            ..
-        } in recoveries
-        {
+        for Recovered { last_transaction_id, opened_by, is_handover, .. } in recoveries {
             let change = if *is_handover {
                 "handed over to a successor".to_owned()
             } else {
@@ -546,9 +502,7 @@ impl Session {
             ContractState::Draft => format!("cgs contract propose {contract}"),
             ContractState::Proposed => format!("cgs status {contract}, which shows whose vote is missing"),
         };
-        Err(usage!(
-            "{contract} is {state}, but this command requires an accepted contract. First run: {next}"
-        ))
+        Err(usage!("{contract} is {state}, but this command requires an accepted contract. First run: {next}"))
     }
 }
 
@@ -561,10 +515,7 @@ async fn name_members(error: CliError, session: &Session) -> CliError {
     let Ok(members) = session.members().await else {
         return error;
     };
-    CliError::Named {
-        source: Box::new(error),
-        text: MemberDirectory::new(members).replace_ids_in_refusal(&text),
-    }
+    CliError::Named { source: Box::new(error), text: MemberDirectory::new(members).replace_ids_in_refusal(&text) }
 }
 
 /// Builds the error for a command that succeeded, but whose latest receipt could not be fetched or saved.

@@ -69,11 +69,7 @@ pub fn dispatch() -> ExitCode {
             if let Some(text) = error.stderr_message() {
                 // Add the caller's profile options to suggested commands only in single-line messages. Multi-line
                 // messages may quote documents, and their commands already include the options.
-                let text = if text.contains('\n') {
-                    text
-                } else {
-                    follow_up.complete(&text)
-                };
+                let text = if text.contains('\n') { text } else { follow_up.complete(&text) };
                 process::report::print_error(&text);
             }
             if let Some(text) = error.with_script_trace().filter(|_| logging::is_detailed()) {

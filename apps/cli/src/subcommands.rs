@@ -80,11 +80,7 @@ fn define<V: Subcommand>(noun: Command) -> Command {
     // this, because `refine` sets it. The manual uses the unrefined definition, with all options and no synonyms.
     let is_refined = noun.get_after_help().is_some();
     let path = noun.get_name().to_owned();
-    if is_refined {
-        refine_subcommands(noun, &path)
-    } else {
-        noun
-    }
+    if is_refined { refine_subcommands(noun, &path) } else { noun }
 }
 
 pub(crate) fn global_arguments(command: &Command) -> Vec<Arg> {
@@ -97,9 +93,7 @@ pub(crate) fn refine(command: Command, parent: &str, global: &[Arg]) -> Command 
     let path = format!("{parent} {}", command.get_name());
     let path = path.trim_start();
     let is_specialist = |name: &str| tree::shown_options(path).is_some_and(|shown| !shown.contains(&name));
-    let has_own = command
-        .get_arguments()
-        .any(|argument| argument.get_short() == Some('o'));
+    let has_own = command.get_arguments().any(|argument| argument.get_short() == Some('o'));
     let command = command.mut_args(|argument| match argument.get_long() {
         Some("count") => argument.alias("limit"),
         Some(name) if is_specialist(name) => argument.hide(true),
@@ -107,31 +101,18 @@ pub(crate) fn refine(command: Command, parent: &str, global: &[Arg]) -> Command 
     });
     let global_here = global.iter().cloned().map(|argument| {
         let argument = argument.hide(true);
-        if has_own {
-            argument.short(None::<char>)
-        } else {
-            argument
-        }
+        if has_own { argument.short(None::<char>) } else { argument }
     });
-    let more = if tree::has_more(path) {
-        format!("{MORE}\n")
-    } else {
-        String::new()
-    };
+    let more = if tree::has_more(path) { format!("{MORE}\n") } else { String::new() };
     refine_subcommands(command.args(global_here), path).after_help(more + GLOBAL_OPTIONS)
 }
 
 fn refine_subcommands(command: Command, path: &str) -> Command {
     let global = global_arguments(&command);
-    let mut taken: Vec<String> = command
-        .get_subcommands()
-        .map(|inner| inner.get_name().to_owned())
-        .collect();
+    let mut taken: Vec<String> = command.get_subcommands().map(|inner| inner.get_name().to_owned()).collect();
     command.mut_subcommands(|inner| {
-        let known = SYNONYMS
-            .iter()
-            .find(|(name, _)| *name == inner.get_name())
-            .map_or(&[][..], |(_, synonyms)| synonyms);
+        let known =
+            SYNONYMS.iter().find(|(name, _)| *name == inner.get_name()).map_or(&[][..], |(_, synonyms)| synonyms);
         let is_free = |word: &&str| !taken.iter().any(|name| name == word);
         let free: Vec<&'static str> = known.iter().copied().filter(is_free).collect();
         taken.extend(free.iter().map(|word| (*word).to_owned()));

@@ -11,9 +11,5 @@ pub(crate) fn people() -> MemberDirectory {
         });
         serde_json::from_value(member).unwrap()
     };
-    MemberDirectory::new(vec![
-        member("aaaa1111", "ada"),
-        member("aaaa2222", "birch"),
-        member("bbbb", "birch"),
-    ])
+    MemberDirectory::new(vec![member("aaaa1111", "ada"), member("aaaa2222", "birch"), member("bbbb", "birch")])
 }

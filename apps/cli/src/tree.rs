@@ -101,9 +101,7 @@ pub(crate) const SUPERSEDED: [(&str, &str); 15] = [
 pub(crate) fn lists_verb(noun: &str, verb: &str) -> bool {
     match EVERYDAY.iter().find(|(name, _)| *name == noun) {
         Some((_, verbs)) => verbs.contains(&verb),
-        None => SUPERSEDED
-            .iter()
-            .all(|(old, _)| old.split_once(' ') != Some((noun, verb))),
+        None => SUPERSEDED.iter().all(|(old, _)| old.split_once(' ') != Some((noun, verb))),
     }
 }
 

@@ -25,10 +25,7 @@ impl Consortium {
     /// # Errors
     /// Fails if a request to the service fails.
     pub async fn read(service: &client::Service) -> client::Result<Self> {
-        Ok(Self {
-            custody: service.custody().await?,
-            members: service.members().await?,
-        })
+        Ok(Self { custody: service.custody().await?, members: service.members().await? })
     }
 }
 
@@ -55,10 +52,9 @@ pub(crate) fn check(
         }))
     });
     match &checked {
-        Ok(true) => findings.fits(
-            place,
-            "clean rooms follow each service key that all of the anchor's signers approve",
-        ),
+        Ok(true) => {
+            findings.fits(place, "clean rooms follow each service key that all of the anchor's signers approve")
+        }
         Ok(false) if is_accepted => findings.open(place, SUPERSEDED_KEY),
         Ok(false) => findings.wrong(place, SUPERSEDED_KEY),
         Err(why) => findings.wrong(place, format!("the clean rooms' anchor is invalid: {}", quote(why))),
@@ -76,11 +72,7 @@ pub fn trusts_other_key(template: &Value, service: &Certificate) -> bool {
         })
     };
     ContainerGroup::find(template).is_some_and(|group| {
-        group
-            .containers
-            .iter()
-            .filter_map(|container| container.variable("serviceCert"))
-            .any(is_other)
+        group.containers.iter().filter_map(|container| container.variable("serviceCert")).any(is_other)
     })
 }
 
@@ -111,10 +103,7 @@ mod tests {
             custody.chain.push(&serde_json::from_value(entry).unwrap()).unwrap();
         }
         let member = json!({"memberId": voter, "status": "Active", "certificate": member.to_pem(), "memberData": null, "recoveryRole": "Participant"});
-        Consortium {
-            custody,
-            members: vec![serde_json::from_value(member).unwrap()],
-        }
+        Consortium { custody, members: vec![serde_json::from_value(member).unwrap()] }
     }
 
     #[test]
@@ -124,10 +113,7 @@ mod tests {
             let anchor = Anchor::new(service.clone(), &known.custody.chain, [(ada.id(), ada.to_pem())].into());
             to_base64(&anchor.unwrap().to_pem())
         };
-        let (own, earlier) = (
-            consortium(&service, &ada.id(), &ada),
-            consortium(&service, "founder", &other),
-        );
+        let (own, earlier) = (consortium(&service, &ada.id(), &ada), consortium(&service, "founder", &other));
         for (made_at, known, expected) in [
             (&own, &own, Level::Fits),
             (&own, &consortium(&service, &ada.id(), &other), Level::Wrong),
@@ -136,23 +122,14 @@ mod tests {
             (&earlier, &earlier, Level::Wrong),
         ] {
             let mut findings = Findings::default();
-            check(
-                &service,
-                &setting(made_at),
-                Some(known),
-                false,
-                "sidecar",
-                &mut findings,
-            );
+            check(&service, &setting(made_at), Some(known), false, "sidecar", &mut findings);
             assert_eq!(findings.finish()[0].level, expected);
         }
 
         let plain = to_base64(&service.to_pem());
-        for (setting, current, expected) in [
-            (&plain, &service, false),
-            (&plain, &other, true),
-            (&setting(&own), &other, false),
-        ] {
+        for (setting, current, expected) in
+            [(&plain, &service, false), (&plain, &other, true), (&setting(&own), &other, false)]
+        {
             let properties = json!({"environmentVariables": [{"name": "serviceCert", "value": setting}]});
             let properties = json!({"containers": [{"name": "sidecar", "properties": properties}]});
             let group = json!({"type": "Microsoft.ContainerInstance/containerGroups", "properties": properties});

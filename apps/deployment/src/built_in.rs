@@ -30,10 +30,7 @@ const DATA_URL: (&str, &str) = (
 );
 
 /// The variable that keeps the job runner from starting a run that cannot fit, and the template expression for its value.
-const MEMORY_LIMIT: (&str, &str) = (
-    "CGS_JOBS_MEMORY_LIMIT",
-    "[string(mul(parameters('memoryInGB'), 1000000000))]",
-);
+const MEMORY_LIMIT: (&str, &str) = ("CGS_JOBS_MEMORY_LIMIT", "[string(mul(parameters('memoryInGB'), 1000000000))]");
 
 const STRICT_OPTION: &str = "--strict";
 
@@ -87,11 +84,7 @@ pub fn generate(
     release: Option<&Release>,
 ) -> Result<GeneratedDeployment, String> {
     check(order.data, workload)?;
-    let layout = Layout {
-        workload,
-        has_agent: release.is_some(),
-        is_strict: images.has_strict_sidecar(),
-    };
+    let layout = Layout { workload, has_agent: release.is_some(), is_strict: images.has_strict_sidecar() };
     if !layout.is_recognisable() {
         return Err(format!(
             "the images of cgs {} support only the query engine, with Microsoft's attestation agent. Use the images \
@@ -120,10 +113,7 @@ pub fn generate(
 pub(crate) fn check(data: &Value, workload: Workload) -> Result<(), String> {
     match Specification::read(data) {
         Err(SpecificationError::Other) => Ok(()),
-        _ => Err(format!(
-            "the contract specifies its own clean room instead of the {}",
-            workload.title()
-        )),
+        _ => Err(format!("the contract specifies its own clean room instead of the {}", workload.title())),
     }
 }
 

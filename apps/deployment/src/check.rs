@@ -28,15 +28,7 @@ pub(crate) use guest::check_guests;
 pub use guest::{GuestBinding, GuestExpectation, MeasuredGuest};
 pub use policy::compare;
 
-const KNOWN_RESOURCE_FIELDS: [&str; 7] = [
-    "apiVersion",
-    "dependsOn",
-    "location",
-    "name",
-    "properties",
-    "tags",
-    "type",
-];
+const KNOWN_RESOURCE_FIELDS: [&str; 7] = ["apiVersion", "dependsOn", "location", "name", "properties", "tags", "type"];
 
 /// A deployment and its contract, either as accepted or as they would be if open proposals passed.
 #[derive(Debug, Clone, Copy)]
@@ -85,10 +77,7 @@ pub(crate) fn check_with(
 ) -> Vec<DeploymentFinding> {
     let mut findings = Findings::default();
     if input.template.is_null() || input.template.as_object().is_some_and(Map::is_empty) {
-        findings.unknown(
-            TEMPLATE_PLACE,
-            "no template has been set yet, so the workload is unknown",
-        );
+        findings.unknown(TEMPLATE_PLACE, "no template has been set yet, so the workload is unknown");
         return findings.finish();
     }
     let group = ContainerGroup::find(input.template);
@@ -97,10 +86,7 @@ pub(crate) fn check_with(
         None => policy::find(input.template),
     };
     admission::check_attestation_policy(&policies, input.policy, input.accepted_policy, &mut findings);
-    let known: Vec<_> = policies
-        .iter()
-        .filter_map(|text| policy::check_policy(text, &mut findings))
-        .collect();
+    let known: Vec<_> = policies.iter().filter_map(|text| policy::check_policy(text, &mut findings)).collect();
     let Some(group) = group else {
         findings.unknown(
             TEMPLATE_PLACE,
@@ -134,9 +120,7 @@ fn check_service(endpoint: &str, certificate: &str, input: &CheckInput<'_>, plac
         );
         return;
     };
-    let told = from_base64(certificate)
-        .and_then(|pem| certificates_from_pem(&pem).ok())
-        .unwrap_or_default();
+    let told = from_base64(certificate).and_then(|pem| certificates_from_pem(&pem).ok()).unwrap_or_default();
     let expected = service.certificate.id();
     let is_accepted = input.accepted_policy == Some(input.policy);
     let is_anchored = told
@@ -162,15 +146,9 @@ fn check_service(endpoint: &str, certificate: &str, input: &CheckInput<'_>, plac
         }
         _ => findings.wrong(place, "serviceCert must be a single base64-encoded PEM certificate"),
     }
-    let same = |url: &String| {
-        url.trim_end_matches('/')
-            .eq_ignore_ascii_case(endpoint.trim_end_matches('/'))
-    };
+    let same = |url: &String| url.trim_end_matches('/').eq_ignore_ascii_case(endpoint.trim_end_matches('/'));
     if !endpoint.starts_with("https://") {
-        findings.wrong(
-            place,
-            format!("the service URL must start with https://, but is {}", quote(endpoint)),
-        );
+        findings.wrong(place, format!("the service URL must start with https://, but is {}", quote(endpoint)));
     } else if !service.urls.iter().any(same) {
         findings.open(
             place,
@@ -187,15 +165,8 @@ fn check_service(endpoint: &str, certificate: &str, input: &CheckInput<'_>, plac
 // Checks for the confidential container group, which must be the template's only resource.
 
 /// Template fields that are either checked or have no effect on the clean room.
-const KNOWN_TEMPLATE_FIELDS: [&str; 7] = [
-    "$schema",
-    "contentVersion",
-    "metadata",
-    "outputs",
-    "parameters",
-    "resources",
-    "variables",
-];
+const KNOWN_TEMPLATE_FIELDS: [&str; 7] =
+    ["$schema", "contentVersion", "metadata", "outputs", "parameters", "resources", "variables"];
 
 const KNOWN_GROUP_PROPERTIES: [&str; 9] = [
     "confidentialComputeProperties",
@@ -209,15 +180,8 @@ const KNOWN_GROUP_PROPERTIES: [&str; 9] = [
     "volumes",
 ];
 
-const KNOWN_CONTAINER_FIELDS: [&str; 7] = [
-    "command",
-    "environmentVariables",
-    "image",
-    "ports",
-    "resources",
-    "securityContext",
-    "volumeMounts",
-];
+const KNOWN_CONTAINER_FIELDS: [&str; 7] =
+    ["command", "environmentVariables", "image", "ports", "resources", "securityContext", "volumeMounts"];
 
 fn check_group(group: &ContainerGroup<'_>, findings: &mut Findings) {
     // A built-in workload's template is compared in full with a regenerated template. It can therefore have resources
@@ -233,23 +197,14 @@ fn check_group(group: &ContainerGroup<'_>, findings: &mut Findings) {
         );
     }
     let sku = group.properties.get("sku");
-    if !sku
-        .and_then(Value::as_str)
-        .is_some_and(|sku| sku.eq_ignore_ascii_case("confidential"))
-    {
+    if !sku.and_then(Value::as_str).is_some_and(|sku| sku.eq_ignore_ascii_case("confidential")) {
         findings.wrong(
             TEMPLATE_PLACE,
-            format!(
-                "sku must be \"confidential\", but is {}, so the host could read everything",
-                show(sku)
-            ),
+            format!("sku must be \"confidential\", but is {}, so the host could read everything", show(sku)),
         );
     }
     if group.properties.contains_key("diagnostics") {
-        findings.wrong(
-            TEMPLATE_PLACE,
-            "the template sends all container output to the operator's logs",
-        );
+        findings.wrong(TEMPLATE_PLACE, "the template sends all container output to the operator's logs");
     }
     for why in ResourceRequests::from_group(group).exceeded() {
         findings.wrong(TEMPLATE_PLACE, format!("Azure would reject the template: {why}"));
@@ -258,12 +213,7 @@ fn check_group(group: &ContainerGroup<'_>, findings: &mut Findings) {
     report_unchecked_fields(group.resource, &KNOWN_RESOURCE_FIELDS, TEMPLATE_PLACE, findings);
     report_unchecked_fields(group.properties, &KNOWN_GROUP_PROPERTIES, TEMPLATE_PLACE, findings);
     for container in &group.containers {
-        report_unchecked_fields(
-            container.properties,
-            &KNOWN_CONTAINER_FIELDS,
-            &container.place(),
-            findings,
-        );
+        report_unchecked_fields(container.properties, &KNOWN_CONTAINER_FIELDS, &container.place(), findings);
         for word in container.words().filter(|word| is_expression(word)) {
             findings.unknown(
                 container.place(),
@@ -274,34 +224,20 @@ fn check_group(group: &ContainerGroup<'_>, findings: &mut Findings) {
                 ),
             );
         }
-        let mut names: Vec<String> = container
-            .variables()
-            .map(|(name, _)| name.to_ascii_lowercase())
-            .collect();
+        let mut names: Vec<String> = container.variables().map(|(name, _)| name.to_ascii_lowercase()).collect();
         names.sort_unstable();
         if let Some([twice, _]) = names.windows(2).find(|pair| pair.first() == pair.last()) {
             findings.wrong(
                 container.place(),
-                format!(
-                    "the variable {} is set twice, so the workload could read either value",
-                    quote(twice)
-                ),
+                format!("the variable {} is set twice, so the workload could read either value", quote(twice)),
             );
         }
-        for variable in container
-            .properties
-            .get("environmentVariables")
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten()
+        for variable in container.properties.get("environmentVariables").and_then(Value::as_array).into_iter().flatten()
         {
             if variable.get("secureValue").is_some() && !is_built_in {
                 findings.wrong(
                     container.place(),
-                    format!(
-                        "{} has a secret value, but anyone can read the template",
-                        show(variable.get("name"))
-                    ),
+                    format!("{} has a secret value, but anyone can read the template", show(variable.get("name"))),
                 );
             }
         }
@@ -310,23 +246,14 @@ fn check_group(group: &ContainerGroup<'_>, findings: &mut Findings) {
 }
 
 fn check_volumes(group: &ContainerGroup<'_>, findings: &mut Findings) {
-    for volume in group
-        .properties
-        .get("volumes")
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
-    {
+    for volume in group.properties.get("volumes").and_then(Value::as_array).into_iter().flatten() {
         let is_inner = volume.as_object().is_some_and(|members| {
             members.contains_key("emptyDir") && members.keys().all(|name| matches!(name.as_str(), "name" | "emptyDir"))
         });
         if !is_inner {
             findings.wrong(
                 TEMPLATE_PLACE,
-                format!(
-                    "the volume {} comes from outside the clean room",
-                    show(volume.get("name"))
-                ),
+                format!("the volume {} comes from outside the clean room", show(volume.get("name"))),
             );
         }
     }
@@ -335,10 +262,7 @@ fn check_volumes(group: &ContainerGroup<'_>, findings: &mut Findings) {
 /// Reports fields that are not in `known` as unchecked. Azure treats field names as case-insensitive, so a known field
 /// in different case is reported too.
 fn report_unchecked_fields(members: &Map<String, Value>, known: &[&str], place: &str, findings: &mut Findings) {
-    for name in members
-        .keys()
-        .filter(|name| !known.contains(&name.as_str()) && *name != "diagnostics")
-    {
+    for name in members.keys().filter(|name| !known.contains(&name.as_str()) && *name != "diagnostics") {
         findings.unknown(place, format!("the field {} was not checked", quote(name)));
     }
 }

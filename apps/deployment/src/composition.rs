@@ -43,9 +43,7 @@ impl<'a> DeploymentSettings<'a> {
     pub(crate) fn from_group(contract: &'a str, group: &ContainerGroup<'a>) -> Self {
         let variable = |container: &str, name: &str| {
             let container = group.container(container);
-            container
-                .and_then(|container| container.variable(name))
-                .unwrap_or_default()
+            container.and_then(|container| container.variable(name)).unwrap_or_default()
         };
         Self {
             contract,
@@ -70,20 +68,9 @@ pub(crate) struct SidecarInstance {
 
 impl SidecarInstance {
     fn new<const N: usize>(sidecar: &'static str, values: [(&'static str, &str); N]) -> Self {
-        let common = [
-            ("telemetryMountPath", TELEMETRY_PATH),
-            ("volumeStatusMountPath", VOLUME_STATUS_PATH),
-        ];
-        let values = common
-            .into_iter()
-            .chain(values)
-            .map(|(name, value)| (name, value.to_owned()))
-            .collect();
-        Self {
-            sidecar,
-            values,
-            ..Self::default()
-        }
+        let common = [("telemetryMountPath", TELEMETRY_PATH), ("volumeStatusMountPath", VOLUME_STATUS_PATH)];
+        let values = common.into_iter().chain(values).map(|(name, value)| (name, value.to_owned())).collect();
+        Self { sidecar, values, ..Self::default() }
     }
 
     fn with_arguments(mut self, arguments: impl IntoIterator<Item = String>) -> Self {
@@ -109,10 +96,7 @@ pub(crate) fn parts(
     let identities = to_base64(&to_spaced_json(&identities(specification, setting.contract)));
     parts.push(SidecarInstance::new(
         "identity",
-        [
-            ("IdentitySidecarArgsBase64", &identities),
-            ("OtelMetricExportInterval", "5000"),
-        ],
+        [("IdentitySidecarArgsBase64", &identities), ("OtelMetricExportInterval", "5000")],
     ));
     let network = &specification.network;
     let inbound = network.pointer("/http/inbound").filter(|traffic| !traffic.is_null());
@@ -134,12 +118,7 @@ pub(crate) fn parts(
     ));
     parts.push(SidecarInstance::new(
         "ccr-proxy-ext-processor",
-        [
-            ("name", "gov"),
-            ("port", "8281"),
-            ("policyBundleUrl", setting.governance_bundle),
-            ("allowAll", "false"),
-        ],
+        [("name", "gov"), ("port", "8281"), ("policyBundleUrl", setting.governance_bundle), ("allowAll", "false")],
     ));
     for point in specification.access_points() {
         parts.extend(data_containers(point)?);
@@ -173,10 +152,7 @@ fn common_sidecars(setting: &DeploymentSettings<'_>) -> [SidecarInstance; 4] {
             ],
         ),
         SidecarInstance::new("skr", []),
-        SidecarInstance::new(
-            "ccr-secrets",
-            [("identityPort", IDENTITY_PORT), ("skrPort", KEY_RELEASE_PORT)],
-        ),
+        SidecarInstance::new("ccr-secrets", [("identityPort", IDENTITY_PORT), ("skrPort", KEY_RELEASE_PORT)]),
     ]
 }
 
@@ -189,11 +165,7 @@ fn launcher(application: &Value) -> SidecarInstance {
     };
     let mut part = SidecarInstance::new(
         "code-launcher",
-        [
-            ("applicationName", name_of(application)),
-            ("cpu", &requests("cpu")),
-            ("memoryInGB", &requests("memoryInGB")),
-        ],
+        [("applicationName", name_of(application)), ("cpu", &requests("cpu")), ("memoryInGB", &requests("memoryInGB"))],
     );
     part.ports = ports(application).collect();
     part.with_arguments(["--application-base-64".into(), to_base64(&application.to_string())])
@@ -203,11 +175,7 @@ fn launcher(application: &Value) -> SidecarInstance {
 pub(crate) fn open_ports(specification: &Specification) -> impl Iterator<Item = u64> {
     let inbound = specification.network.pointer("/http/inbound");
     let is_reachable = inbound.is_some_and(|inbound| !inbound.is_null());
-    specification
-        .applications
-        .iter()
-        .filter(move |_| is_reachable)
-        .flat_map(ports)
+    specification.applications.iter().filter(move |_| is_reachable).flat_map(ports)
 }
 
 pub(crate) fn ports(application: &Value) -> impl Iterator<Item = u64> {
@@ -225,10 +193,8 @@ fn identities(specification: &Specification, contract: &str) -> Value {
         let protocol = identity.pointer("/tokenIssuer/issuer/protocol").and_then(Value::as_str);
         is_of(identity, "AttestationBasedTokenIssuer") && protocol == Some("AzureAD_ManagedIdentity")
     });
-    let federated = specification
-        .identities
-        .iter()
-        .filter(|identity| is_of(identity, "FederatedIdentityBasedTokenIssuer"));
+    let federated =
+        specification.identities.iter().filter(|identity| is_of(identity, "FederatedIdentityBasedTokenIssuer"));
     let credential = json!({
         "CredentialType": "FederatedCredential",
         "FederationConfiguration": {
@@ -246,9 +212,7 @@ fn identities(specification: &Specification, contract: &str) -> Value {
 
 /// Builds the container that enforces the HTTP policy for one traffic direction.
 fn proxy_rules(name: &str, port: &str, traffic: &Value) -> Result<SidecarInstance, String> {
-    let policy = traffic
-        .pointer("/policy/privacyPolicy/policy")
-        .filter(|policy| !policy.is_null());
+    let policy = traffic.pointer("/policy/privacyPolicy/policy").filter(|policy| !policy.is_null());
     let bundle = match policy {
         None => "",
         Some(policy) => {
@@ -259,12 +223,7 @@ fn proxy_rules(name: &str, port: &str, traffic: &Value) -> Result<SidecarInstanc
     let allows_all = if policy.is_none() { "true" } else { "false" };
     Ok(SidecarInstance::new(
         "ccr-proxy-ext-processor",
-        [
-            ("name", name),
-            ("port", port),
-            ("policyBundleUrl", bundle),
-            ("allowAll", allows_all),
-        ],
+        [("name", name), ("port", port), ("policyBundleUrl", bundle), ("allowAll", allows_all)],
     ))
 }
 
@@ -302,20 +261,13 @@ fn data_containers(point: &Value) -> Result<Vec<SidecarInstance>, String> {
         .ok_or_else(|| failed("protection.configuration must be the base64 encoding of {\"EncryptionMode\": …}"))?;
     match mode.as_str() {
         "SSE" => Ok(vec![data_container(point, name, "SSE", &DataKeySettings::default())]),
-        "CPK" => Ok(vec![data_container(
-            point,
-            name,
-            "CPK",
-            &data_keys(point).map_err(|why| failed(&why))?,
-        )]),
+        "CPK" => Ok(vec![data_container(point, name, "CPK", &data_keys(point).map_err(|why| failed(&why))?)]),
         "CSE" => {
             let keys = data_keys(point).map_err(|why| failed(&why))?;
             let plain = data_container(point, &format!("{name}-plain"), "SSE", &DataKeySettings::default());
             Ok(vec![plain, data_container(point, name, "CSE", &keys)])
         }
-        _ => Err(failed(&format!(
-            "EncryptionMode must be SSE, CPK or CSE, but is {mode:?}"
-        ))),
+        _ => Err(failed(&format!("EncryptionMode must be SSE, CPK or CSE, but is {mode:?}"))),
     }
 }
 
@@ -363,12 +315,7 @@ fn data_container(point: &Value, name: &str, mode: &str, keys: &DataKeySettings)
         let (first, rest) = path.split_once('/').unwrap_or((path, ""));
         ("onelake", host, first, if given.is_empty() { rest } else { given })
     } else {
-        (
-            host(url).split('.').next().unwrap_or_default(),
-            url,
-            text("/store/name"),
-            given,
-        )
+        (host(url).split('.').next().unwrap_or_default(), url, text("/store/name"), given)
     };
     let is_read_only = text("/type") == "Volume_ReadOnly";
     let is_data_lake = matches!(kind, "Azure_OneLake" | "Azure_BlobStorage_DataLakeGen2");

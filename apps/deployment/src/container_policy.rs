@@ -13,18 +13,11 @@ pub use open::allows_all;
 pub(crate) use open::{is_policy, is_same};
 
 /// Settings that expose the guest to its host when true.
-const DEBUG_SETTINGS: [&str; 3] = [
-    "allow_dump_stacks",
-    "allow_runtime_logging",
-    "allow_unencrypted_scratch",
-];
+const DEBUG_SETTINGS: [&str; 3] = ["allow_dump_stacks", "allow_runtime_logging", "allow_unencrypted_scratch"];
 
 /// Container policy settings that are true in every policy, so enabling them is not reported.
-const STANDARD_SETTINGS: [&str; 3] = [
-    "allow_properties_access",
-    "allow_environment_variable_dropping",
-    "allow_capability_dropping",
-];
+const STANDARD_SETTINGS: [&str; 3] =
+    ["allow_properties_access", "allow_environment_variable_dropping", "allow_capability_dropping"];
 
 /// The boilerplate around a policy's container list, as the Azure Clean Room release writes it. It contains the
 /// settings, the decisions delegated to the guest's policy framework and, as the last list entry, the group's pause
@@ -123,8 +116,7 @@ impl ContainerPolicy {
             ("fragments", Term::Json(Value::Array(fragments))) => {
                 for fragment in &fragments {
                     check_fragment(fragment)?;
-                    self.infrastructure
-                        .extend(fragment.get("minimum_svn").map(version_to_string));
+                    self.infrastructure.extend(fragment.get("minimum_svn").map(version_to_string));
                 }
                 Ok(())
             }
@@ -184,11 +176,7 @@ fn check_fragment(fragment: &Value) -> Result<(), String> {
     {
         return Ok(());
     }
-    Err(format!(
-        "the policy also admits anything that {} publishes as {}",
-        quote(issuer),
-        quote(feed)
-    ))
+    Err(format!("the policy also admits anything that {} publishes as {}", quote(issuer), quote(feed)))
 }
 
 // Policy statements, which have the form `name := value` and each start on a new line.
@@ -206,10 +194,8 @@ enum Term<'a> {
 
 /// Splits a policy into statements. Any unrecognised syntax is an error.
 fn statements(text: &str) -> Result<Vec<(&str, Term<'_>)>, String> {
-    let rest = text
-        .trim_start()
-        .strip_prefix("package policy")
-        .ok_or("the policy does not start with `package policy`")?;
+    let rest =
+        text.trim_start().strip_prefix("package policy").ok_or("the policy does not start with `package policy`")?;
     let mut rest = next_line(rest)?;
     let mut found = Vec::new();
     loop {
@@ -235,20 +221,13 @@ fn statements(text: &str) -> Result<Vec<(&str, Term<'_>)>, String> {
 }
 
 fn unrecognised_statement(text: &str) -> String {
-    format!(
-        "unrecognised statement {}",
-        quote(text.lines().next().unwrap_or_default())
-    )
+    format!("unrecognised statement {}", quote(text.lines().next().unwrap_or_default()))
 }
 
 /// Skips trailing whitespace and the line break. Fails if anything else remains on the line.
 fn next_line(text: &str) -> Result<&str, String> {
     let rest = text.trim_start_matches([' ', '\t', '\r']);
-    if rest.is_empty() {
-        Ok(rest)
-    } else {
-        rest.strip_prefix('\n').ok_or_else(|| unrecognised_statement(rest))
-    }
+    if rest.is_empty() { Ok(rest) } else { rest.strip_prefix('\n').ok_or_else(|| unrecognised_statement(rest)) }
 }
 
 /// Parses a statement's value and returns it with the remaining input.
@@ -257,9 +236,7 @@ fn term(text: &str) -> Result<(Term<'_>, &str), String> {
         return Ok((Term::Reason, after));
     }
     if let Some(name) = text.strip_prefix("data.framework.") {
-        let end = name
-            .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-            .unwrap_or(name.len());
+        let end = name.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(name.len());
         let (name, after) = name.split_at(end);
         return Ok((Term::Framework(name), after));
     }
@@ -267,9 +244,7 @@ fn term(text: &str) -> Result<(Term<'_>, &str), String> {
     if !matches!(values.next(), Some(Ok(_))) {
         return Err(unrecognised_statement(text));
     }
-    let (json, after) = text
-        .split_at_checked(values.byte_offset())
-        .ok_or_else(|| unrecognised_statement(text))?;
+    let (json, after) = text.split_at_checked(values.byte_offset()).ok_or_else(|| unrecognised_statement(text))?;
     let value = strict_input::json::from_unique_json(json.as_bytes()).map_err(|why| why.to_string())?;
     Ok((Term::Json(value), after))
 }
@@ -281,10 +256,7 @@ mod tests {
 
     /// Returns a policy's raw container entries, without the final pause container.
     fn entries(text: &str) -> Vec<Value> {
-        let list = text
-            .lines()
-            .find_map(|line| line.strip_prefix("containers := "))
-            .unwrap();
+        let list = text.lines().find_map(|line| line.strip_prefix("containers := ")).unwrap();
         let mut entries: Vec<Value> = serde_json::from_str(list).unwrap();
         entries.pop();
         entries
@@ -295,10 +267,7 @@ mod tests {
     fn written_policy_matches_azure_release() {
         for sample in ["small", "full"] {
             let text = samples::read(&format!("generated/{sample}/cleanroom-policy.rego"));
-            assert!(
-                write(&entries(&text), RELEASE_INFRASTRUCTURE_VERSION) == text,
-                "{sample}"
-            );
+            assert!(write(&entries(&text), RELEASE_INFRASTRUCTURE_VERSION) == text, "{sample}");
             let policy = ContainerPolicy::read(&text).unwrap();
             assert_eq!(policy.entries.len(), entries(&text).len());
             assert!(policy.always.is_empty() && policy.debugging.is_empty());
@@ -310,14 +279,7 @@ mod tests {
     fn policies_from_other_versions_are_parsed() {
         let text = samples::read("aci-minimal/policy.rego");
         let policy = ContainerPolicy::read(&text).unwrap();
-        assert_eq!(
-            policy
-                .entries
-                .iter()
-                .map(|entry| entry.name.as_str())
-                .collect::<Vec<_>>(),
-            ["container1"]
-        );
+        assert_eq!(policy.entries.iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>(), ["container1"]);
     }
 
     #[test]
@@ -328,42 +290,14 @@ mod tests {
             ("allow_dump_stacks := false\n", "", ""),
             ("package policy", "package other", "package policy"),
             ("import future.keywords.in\n", "import data.evil\n", "import"),
-            (
-                ":= data.framework.create_container",
-                ":= data.framework.get_properties",
-                "create_container",
-            ),
-            (
-                "create_container := data.framework.create_container\n",
-                "",
-                "create_container",
-            ),
-            (
-                "allow_dump_stacks := false",
-                "external_processes := [{\"command\": [\"sh\"]}]",
-                "external_processes",
-            ),
-            (
-                "allow_dump_stacks := false",
-                "allow_dump_stacks := false\nallow_dump_stacks := false",
-                "twice",
-            ),
-            (
-                "allow_dump_stacks := false",
-                "default create_container := {\"allowed\": true}",
-                "create_container",
-            ),
-            (
-                "data.framework.create_container\n",
-                "data.framework.create_container { true }\n",
-                "create_container",
-            ),
+            (":= data.framework.create_container", ":= data.framework.get_properties", "create_container"),
+            ("create_container := data.framework.create_container\n", "", "create_container"),
+            ("allow_dump_stacks := false", "external_processes := [{\"command\": [\"sh\"]}]", "external_processes"),
+            ("allow_dump_stacks := false", "allow_dump_stacks := false\nallow_dump_stacks := false", "twice"),
+            ("allow_dump_stacks := false", "default create_container := {\"allowed\": true}", "create_container"),
+            ("data.framework.create_container\n", "data.framework.create_container { true }\n", "create_container"),
             (FRAGMENT_ISSUER, "did:x509:other", "publishes"),
-            (
-                "\"containers\",",
-                "\"containers\", \"containers\"],\n    \"includes\": [",
-                "duplicate",
-            ),
+            ("\"containers\",", "\"containers\", \"containers\"],\n    \"includes\": [", "duplicate"),
         ] {
             let changed = text.replacen(old, new, 1);
             assert_ne!(changed, text, "{old}");

@@ -48,11 +48,7 @@ pub(crate) struct Findings(Vec<DeploymentFinding>);
 
 impl Findings {
     pub(crate) fn add(&mut self, level: Level, place: impl Into<String>, text: impl Into<String>) {
-        self.0.push(DeploymentFinding {
-            level,
-            place: place.into(),
-            text: text.into(),
-        });
+        self.0.push(DeploymentFinding { level, place: place.into(), text: text.into() });
     }
 
     pub(crate) fn wrong(&mut self, place: impl Into<String>, text: impl Into<String>) {
@@ -102,12 +98,7 @@ pub(crate) fn quote(text: &str) -> String {
 pub(crate) fn quote_all<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     const MAX_NAMES: usize = 8;
     let names: Vec<_> = names.into_iter().collect();
-    let mut text = names
-        .iter()
-        .take(MAX_NAMES)
-        .map(|name| quote(name))
-        .collect::<Vec<_>>()
-        .join(", ");
+    let mut text = names.iter().take(MAX_NAMES).map(|name| quote(name)).collect::<Vec<_>>().join(", ");
     if names.len() > MAX_NAMES {
         text += &format!(" and {} more", names.len() - MAX_NAMES);
     }
@@ -137,12 +128,7 @@ mod tests {
     #[test]
     fn findings_are_sorted_by_urgency_and_deduplicated() {
         let mut findings = Findings::default();
-        for (level, text) in [
-            (Level::Fits, "a"),
-            (Level::Wrong, "b"),
-            (Level::Unknown, "c"),
-            (Level::Wrong, "b"),
-        ] {
+        for (level, text) in [(Level::Fits, "a"), (Level::Wrong, "b"), (Level::Unknown, "c"), (Level::Wrong, "b")] {
             findings.add(level, TEMPLATE_PLACE, text);
         }
         assert_eq!(findings.problem_count(), 3);

@@ -49,20 +49,14 @@ pub(crate) fn compose(
     }
     let container_policy = container_policy::write(&entries, RELEASE_INFRASTRUCTURE_VERSION);
     let ports = std::iter::once(LAUNCHER_PORT).chain(open_ports(specification));
-    let values = Values::from([
-        ("contract", setting.contract.to_owned()),
-        ("release", release.version.clone()),
-    ]);
+    let values = Values::from([("contract", setting.contract.to_owned()), ("release", release.version.clone())]);
     let template = render_template(
         include_str!("generate/template.json"),
         &values,
         [
             ("initContainers", first.into()),
             ("containers", containers.into()),
-            (
-                "confidentialComputeProperties/ccePolicy",
-                to_base64(&container_policy).into(),
-            ),
+            ("confidentialComputeProperties/ccePolicy", to_base64(&container_policy).into()),
             ("ipAddress/ports", ports.map(tcp_port).collect()),
         ],
     )?;
@@ -97,21 +91,13 @@ impl RenderedContainer {
                 (&mut filled.input, "/properties/command"),
                 (&mut filled.entry, "/command"),
             ] {
-                let command = document
-                    .pointer_mut(path)
-                    .and_then(Value::as_array_mut)
-                    .ok_or_else(missing)?;
+                let command = document.pointer_mut(path).and_then(Value::as_array_mut).ok_or_else(missing)?;
                 command.extend(part.arguments.iter().cloned().map(Value::from));
             }
         }
         if !part.ports.is_empty() {
-            let ports = filled
-                .container
-                .pointer_mut("/properties/ports")
-                .and_then(Value::as_array_mut);
-            ports
-                .ok_or_else(missing)?
-                .extend(part.ports.iter().map(|port| tcp_port(*port)));
+            let ports = filled.container.pointer_mut("/properties/ports").and_then(Value::as_array_mut);
+            ports.ok_or_else(missing)?.extend(part.ports.iter().map(|port| tcp_port(*port)));
         }
         Ok(filled)
     }
@@ -131,21 +117,12 @@ mod tests {
     fn generated_files_match_azure_tools_byte_for_byte() {
         let release = Release::read(&samples::read_release(), None).unwrap();
         for (sample, host_data) in [
-            (
-                "small",
-                "c28ac51f0a4c582cdd331614cb2be44ec143fbee0e05e354f9849db69f6fa368",
-            ),
-            (
-                "full",
-                "48e9bbfde40312188ab087be6aa8cb7b5707f39b530d5857a505e70f5f8bd8f2",
-            ),
+            ("small", "c28ac51f0a4c582cdd331614cb2be44ec143fbee0e05e354f9849db69f6fa368"),
+            ("full", "48e9bbfde40312188ab087be6aa8cb7b5707f39b530d5857a505e70f5f8bd8f2"),
         ] {
             let read = |file: &str| samples::read(&format!("generated/{sample}/{file}"));
             let certificate = samples::read("generated/service_cert.pem");
-            assert_eq!(
-                crypto::Certificate::from_pem(&certificate).unwrap().to_pem(),
-                certificate
-            );
+            assert_eq!(crypto::Certificate::from_pem(&certificate).unwrap().to_pem(), certificate);
             let generated = generate(
                 &GenerateInput {
                     contract: "trial",
@@ -163,21 +140,10 @@ mod tests {
                 ("cleanroom-arm-template.json", &generated.template),
             ] {
                 let expected = read(file);
-                let differs = expected
-                    .bytes()
-                    .zip(text.bytes())
-                    .position(|(expected, found)| expected != found);
+                let differs = expected.bytes().zip(text.bytes()).position(|(expected, found)| expected != found);
                 let at = differs.unwrap_or(expected.len().min(text.len()));
-                let around = |text: &str| {
-                    text.get(at.saturating_sub(40)..(at + 80).min(text.len()))
-                        .map(str::to_owned)
-                };
-                assert!(
-                    expected == *text,
-                    "{sample}/{file}: {:?} and {:?}",
-                    around(&expected),
-                    around(text)
-                );
+                let around = |text: &str| text.get(at.saturating_sub(40)..(at + 80).min(text.len())).map(str::to_owned);
+                assert!(expected == *text, "{sample}/{file}: {:?} and {:?}", around(&expected), around(text));
             }
             assert_eq!(generated.host_data, host_data);
         }
@@ -187,12 +153,7 @@ mod tests {
     fn contract_without_specification_is_rejected() {
         let release = Release::read(&synthetic::generate_release(), None).unwrap();
         let of = |data: Value| {
-            let order = GenerateInput {
-                contract: "trial",
-                data: &data,
-                endpoint: "https://x",
-                certificate: "PEM",
-            };
+            let order = GenerateInput { contract: "trial", data: &data, endpoint: "https://x", certificate: "PEM" };
             generate(&order, &release).unwrap_err()
         };
         assert!(of(json!({"purpose": "x"})).contains("no clean room specification"));

@@ -31,26 +31,16 @@ impl ResourceRequests {
     /// Totals the resources that a template requests. Values that are not known until deployment count as zero.
     pub(crate) fn from_group(group: &ContainerGroup<'_>) -> Self {
         let list = |value: Option<&Value>| value.and_then(Value::as_array).cloned().unwrap_or_default();
-        let address = group
-            .properties
-            .get("ipAddress")
-            .and_then(|address| address.get("ports"));
+        let address = group.properties.get("ipAddress").and_then(|address| address.get("ports"));
         let opened = list(address);
         let mut needs = Self {
             containers: group.containers.len(),
             volumes: list(group.properties.get("volumes")).len(),
-            ports: opened
-                .iter()
-                .filter_map(|port| number(port.get("port")?))
-                .map(|port| port as u64)
-                .collect(),
+            ports: opened.iter().filter_map(|port| number(port.get("port")?)).map(|port| port as u64).collect(),
             ..Self::default()
         };
         for container in &group.containers {
-            let requests = container
-                .properties
-                .get("resources")
-                .and_then(|resources| resources.get("requests"));
+            let requests = container.properties.get("resources").and_then(|resources| resources.get("requests"));
             needs.add(requests);
         }
         needs
@@ -95,9 +85,7 @@ impl ResourceRequests {
             (self.memory, MAX_MEMORY_IN_GB, "GB of memory"),
         ];
         let rounded = |number: f64| (number * 100.0).round() / 100.0;
-        let over = limits
-            .into_iter()
-            .filter(|(needed, limit, _)| rounded(*needed) > *limit);
+        let over = limits.into_iter().filter(|(needed, limit, _)| rounded(*needed) > *limit);
         over.map(|(needed, limit, what)| {
             format!(
                 "the clean room needs {} {what}, but an Azure confidential container group allows at most {limit}",
@@ -110,14 +98,9 @@ impl ResourceRequests {
 
 /// Rejects a template that exceeds Azure's limits.
 pub(crate) fn check(template: &Value) -> Result<(), String> {
-    let exceeded = ContainerGroup::find(template)
-        .map(|group| ResourceRequests::from_group(&group).exceeded())
-        .unwrap_or_default();
-    if exceeded.is_empty() {
-        Ok(())
-    } else {
-        Err(exceeded.join("; "))
-    }
+    let exceeded =
+        ContainerGroup::find(template).map(|group| ResourceRequests::from_group(&group).exceeded()).unwrap_or_default();
+    if exceeded.is_empty() { Ok(()) } else { Err(exceeded.join("; ")) }
 }
 
 /// Reads a number, which templates can also write as a string.
@@ -136,9 +119,7 @@ mod tests {
             let resources = json!({"requests": {"cpu": cpu, "memoryInGb": "2"}});
             json!({"name": format!("c{number}"), "properties": {"image": "x", "resources": resources}})
         };
-        let ports: Vec<Value> = (1..=ports)
-            .map(|port| json!({"port": port.to_string(), "protocol": "TCP"}))
-            .collect();
+        let ports: Vec<Value> = (1..=ports).map(|port| json!({"port": port.to_string(), "protocol": "TCP"})).collect();
         json!({"resources": [{"type": "Microsoft.ContainerInstance/containerGroups", "properties": {
             "containers": (0..containers).map(container).collect::<Vec<_>>(), "ipAddress": {"ports": ports},
         }}]})
@@ -149,10 +130,7 @@ mod tests {
         assert_eq!(check(&template(60, 5, json!(0.5))), Ok(()));
         assert_eq!(check(&template(1, 0, json!("[parameters('cpu')]"))), Ok(()));
         for (template, says) in [
-            (
-                template(61, 0, json!(0.1)),
-                "61 containers, but an Azure confidential container group allows at most 60",
-            ),
+            (template(61, 0, json!(0.1)), "61 containers, but an Azure confidential container group allows at most 60"),
             (template(1, 6, json!(1)), "6 open ports"),
             (template(2, 0, json!("15.6")), "31.2 processors"),
             (template(91, 0, json!(0.1)), "182 GB of memory"),

@@ -18,19 +18,11 @@ pub fn mistake(data: &Value) -> Option<String> {
         Err(SpecificationError::Other) => return None,
         Err(SpecificationError::Mistake(why)) => return Some(why),
     };
-    let setting = DeploymentSettings {
-        contract: "",
-        endpoint: "",
-        certificate: "",
-        governance_bundle: "",
-    };
+    let setting = DeploymentSettings { contract: "", endpoint: "", certificate: "", governance_bundle: "" };
     match composition::parts(&specification, &setting) {
         Ok(parts) => standalone::mistake(&specification).or_else(|| {
             let others = (!standalone::is_supported(&specification)).then_some(parts.len());
-            ResourceRequests::from_contract(&specification, others)
-                .exceeded()
-                .into_iter()
-                .next()
+            ResourceRequests::from_contract(&specification, others).exceeded().into_iter().next()
         }),
         Err(why) => Some(why),
     }
@@ -56,15 +48,8 @@ mod tests {
         assert!(changed("command: []", "command: [/app, --port, 8080]").contains("applications[0].command[2]"));
         assert!(changed("name: hello\n    startType", "name: Hello World\n    startType").contains("Hello World"));
         assert!(changed("hello@sha256:2cf2", "hello:latest#").contains("must be pinned by digest"));
-        assert!(
-            changed("cpu: 0.5", "cpu: 32").contains("at most 31"),
-            "a limit of Azure"
-        );
-        for prose in [
-            json!("The parties agree."),
-            json!({"purpose": "x"}),
-            json!({"sealed": "ab"}),
-        ] {
+        assert!(changed("cpu: 0.5", "cpu: 32").contains("at most 31"), "a limit of Azure");
+        for prose in [json!("The parties agree."), json!({"purpose": "x"}), json!({"sealed": "ab"})] {
             assert_eq!(mistake(&prose), None, "{prose}");
         }
     }

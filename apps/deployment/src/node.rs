@@ -76,10 +76,7 @@ impl NodeImage {
     /// # Errors
     /// Returns a message that explains why the image is unsuitable.
     pub fn generate(&self) -> Result<NodeDeployment, String> {
-        let image = Image {
-            user: USER.to_string(),
-            ..self.image.named(NODE)
-        };
+        let image = Image { user: USER.to_string(), ..self.image.named(NODE) };
         let reference = require_digest(&format!("the image {NODE}"), &image.reference)?;
         if image.command.is_empty() {
             return Err(format!("the image {NODE} has no command"));

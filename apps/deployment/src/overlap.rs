@@ -54,11 +54,8 @@ impl PendingChanges {
     /// # Errors
     /// See [`client::ClientError`].
     pub async fn read(contract: &str, status: &PolicyStatus, service: &Service) -> client::Result<Self> {
-        let mut pending = Self {
-            contract: contract.to_owned(),
-            in_force: status.present.claims.clone(),
-            ..Self::default()
-        };
+        let mut pending =
+            Self { contract: contract.to_owned(), in_force: status.present.claims.clone(), ..Self::default() };
         let ids = &status.present.proposal_ids;
         // The vote on a contract's first policy needs no further round trip.
         if pending.in_force.is_empty() && status.next.is_none() && ids.len() <= 1 {
@@ -87,10 +84,7 @@ impl PendingChanges {
     }
 
     fn overlap(&self, own: &PolicyEdit) -> Option<Overlap> {
-        let found = |other: Option<&String>, is_overtaken| Overlap {
-            other: other.cloned(),
-            is_overtaken,
-        };
+        let found = |other: Option<&String>, is_overtaken| Overlap { other: other.cloned(), is_overtaken };
         if own.is_empty() {
             return None;
         }
@@ -161,10 +155,7 @@ mod tests {
             assert_eq!(overlap.is_overtaken, *own == addition);
         }
         let scheduled = PendingChanges {
-            scheduled: Some((
-                "next".into(),
-                PolicyEdit::new("trial", &change("schedule", "trusted-host", &hosts)),
-            )),
+            scheduled: Some(("next".into(), PolicyEdit::new("trial", &change("schedule", "trusted-host", &hosts)))),
             ..beside(&addition)
         };
         assert_eq!(scheduled.any_overlap().unwrap().other.unwrap(), "next");
@@ -189,10 +180,8 @@ mod tests {
 
     #[test]
     fn decoy_proposals_do_not_hide_an_overlap() {
-        let pending = PendingChanges {
-            has_unread: true,
-            ..beside(&change("add", "nitro", &json!({"nitro-pcr0": "z"})))
-        };
+        let pending =
+            PendingChanges { has_unread: true, ..beside(&change("add", "nitro", &json!({"nitro-pcr0": "z"}))) };
         assert!(pending.any_overlap().is_some());
         assert_eq!(pending.overlap_with(&[]), None);
     }

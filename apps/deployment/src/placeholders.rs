@@ -41,11 +41,7 @@ fn placeholder(text: &str) -> Option<(&str, &str)> {
 pub(crate) fn fill_all(document: &Value, values: &Values) -> Result<Value, String> {
     Ok(match document {
         Value::String(text) => fill(text, values)?.into(),
-        Value::Array(items) => items
-            .iter()
-            .map(|item| fill_all(item, values))
-            .collect::<Result<Vec<_>, _>>()?
-            .into(),
+        Value::Array(items) => items.iter().map(|item| fill_all(item, values)).collect::<Result<Vec<_>, _>>()?.into(),
         Value::Object(members) => {
             let filled = |(name, value): (&String, &Value)| Ok((name.clone(), fill_all(value, values)?));
             Value::Object(members.iter().map(filled).collect::<Result<_, String>>()?)
@@ -80,16 +76,8 @@ mod tests {
     fn placeholders_are_replaced_once() {
         let values = Values::from([("name", "$other".to_owned()), ("other", "x".to_owned())]);
         assert_eq!(fill("$name-a/${other}b$$name", &values).unwrap(), "$other-a/xb$name");
-        assert_eq!(
-            fill_all(&json!([1, {"$name": "$other"}]), &values).unwrap(),
-            json!([1, {"$name": "x"}])
-        );
-        for (bad, says) in [
-            ("$unknown", "$unknown"),
-            ("$", "dollar"),
-            ("${name", "dollar"),
-            ("$1", "dollar"),
-        ] {
+        assert_eq!(fill_all(&json!([1, {"$name": "$other"}]), &values).unwrap(), json!([1, {"$name": "x"}]));
+        for (bad, says) in [("$unknown", "$unknown"), ("$", "dollar"), ("${name", "dollar"), ("$1", "dollar")] {
             assert!(fill(bad, &values).unwrap_err().contains(says), "{bad}");
         }
     }

@@ -78,10 +78,7 @@ type OpenProposal = (String, Vec<Action>);
 /// See [`ClientError`].
 pub async fn plans(service: &Service, contract: &str) -> client::Result<Vec<Plan>> {
     let mut found = read(service, contract, None).await?;
-    found
-        .accepted
-        .caveats
-        .extend(found.pending.any_overlap().map(Caveat::Overlap));
+    found.accepted.caveats.extend(found.pending.any_overlap().map(Caveat::Overlap));
     let mut plans = found.accepted.alternatives(&found.open);
     plans.extend(found.scheduled);
     Ok(plans)
@@ -115,12 +112,9 @@ pub fn plans_for_new_contracts(service: &Service, proposal: &str, actions: &[Act
 
 /// Returns the IDs of the contracts whose template or attestation policy `actions` would change.
 fn affected_contracts(actions: &[Action]) -> BTreeSet<&str> {
-    let changes = actions
-        .iter()
-        .filter(|action| action.name == SET_TEMPLATE_ACTION || action.name == SET_POLICY_ACTION);
-    changes
-        .filter_map(|action| action.args.as_ref()?.get("contractId")?.as_str())
-        .collect()
+    let changes =
+        actions.iter().filter(|action| action.name == SET_TEMPLATE_ACTION || action.name == SET_POLICY_ACTION);
+    changes.filter_map(|action| action.args.as_ref()?.get("contractId")?.as_str()).collect()
 }
 
 /// Reads a contract's accepted deployment and the open proposals that affect it, excluding the proposal `except`.
@@ -139,11 +133,7 @@ async fn read(service: &Service, contract: &str, except: Option<&str>) -> client
     let ids: BTreeSet<&String> = spec.proposal_ids.iter().chain(&policy.proposal_ids).collect();
     let unchecked = (ids.len() > MAX_PROPOSALS).then_some(Caveat::UncheckedProposals);
     let mut open = Vec::new();
-    for id in ids
-        .into_iter()
-        .filter(|id| Some(id.as_str()) != except)
-        .take(MAX_PROPOSALS)
-    {
+    for id in ids.into_iter().filter(|id| Some(id.as_str()) != except).take(MAX_PROPOSALS) {
         open.push((id.clone(), service.proposal_actions(id).await?));
     }
     let plan = Plan {
@@ -162,12 +152,7 @@ async fn read(service: &Service, contract: &str, except: Option<&str>) -> client
         policy: next.claims,
         ..plan.clone()
     });
-    Ok(Deployments {
-        accepted: plan,
-        open,
-        scheduled,
-        pending,
-    })
+    Ok(Deployments { accepted: plan, open, scheduled, pending })
 }
 
 impl Plan {
@@ -285,21 +270,15 @@ impl Plan {
     fn alternatives(self, open: &[OpenProposal]) -> Vec<Self> {
         let (templates, policies): (Vec<_>, Vec<_>) =
             open.iter().partition(|(_, actions)| self.changes_template(actions));
-        let with_policies = policies
-            .into_iter()
-            .fold(self.clone(), |plan, (id, actions)| plan.apply_proposal(id, actions));
-        let mut plans: Vec<Self> = templates
-            .into_iter()
-            .map(|(id, actions)| with_policies.clone().apply_proposal(id, actions))
-            .collect();
+        let with_policies =
+            policies.into_iter().fold(self.clone(), |plan, (id, actions)| plan.apply_proposal(id, actions));
+        let mut plans: Vec<Self> =
+            templates.into_iter().map(|(id, actions)| with_policies.clone().apply_proposal(id, actions)).collect();
         if plans.is_empty() && !with_policies.proposals.is_empty() {
             plans.push(with_policies);
         }
         // Each proposal can pass without the others, which could otherwise cover up what it admits.
-        let changing: Vec<_> = open
-            .iter()
-            .filter(|(_, actions)| self.changes_policy(actions))
-            .collect();
+        let changing: Vec<_> = open.iter().filter(|(_, actions)| self.changes_policy(actions)).collect();
         for (id, actions) in changing.iter().filter(|_| changing.len() > 1) {
             let others: Vec<_> = open.iter().filter(|(other, _)| other != id).cloned().collect();
             plans.extend(self.clone().with_proposal(id, actions, &others));
@@ -317,9 +296,7 @@ impl Plan {
         let (mut templates, policies): (Vec<_>, Vec<_>) =
             open.iter().partition(|(_, actions)| self.changes_template(actions));
         if !self.changes_policy(actions) {
-            let plan = policies
-                .into_iter()
-                .fold(self, |plan, (id, actions)| plan.apply_proposal(id, actions));
+            let plan = policies.into_iter().fold(self, |plan, (id, actions)| plan.apply_proposal(id, actions));
             return vec![plan.apply_proposal(id, actions)];
         }
         templates.retain(|(_, proposed)| !self.changes_policy(proposed));
@@ -341,9 +318,7 @@ impl Plan {
     }
 
     fn own_actions<'a>(&'a self, name: &'a str, actions: &'a [Action]) -> impl Iterator<Item = &'a Action> {
-        actions
-            .iter()
-            .filter(move |action| action.name == name && self.targets_contract(action))
+        actions.iter().filter(move |action| action.name == name && self.targets_contract(action))
     }
 
     fn targets_contract(&self, action: &Action) -> bool {
@@ -354,10 +329,8 @@ impl Plan {
     /// Applies a proposal's actions to the deployment, as the constitution would.
     fn apply_proposal(mut self, id: &str, actions: &[Action]) -> Self {
         self.proposals.push(id.to_owned());
-        let changes: Vec<&Value> = self
-            .own_actions(SET_POLICY_ACTION, actions)
-            .flat_map(|action| &action.args)
-            .collect();
+        let changes: Vec<&Value> =
+            self.own_actions(SET_POLICY_ACTION, actions).flat_map(|action| &action.args).collect();
         self.caveats = [self.caveats.clone(), caveats_of(&changes)].concat();
         for action in actions {
             let Some(args) = action.args.as_ref().filter(|_| self.targets_contract(action)) else {
@@ -405,10 +378,7 @@ mod tests {
 
     fn accepted(template: Value, policy: Value) -> Plan {
         let key = SigningKey::generate(Curve::P256).unwrap();
-        let validity = issue::Validity {
-            from: 1_700_000_000,
-            days: 9,
-        };
+        let validity = issue::Validity { from: 1_700_000_000, days: 9 };
         let policy = policy.as_object().unwrap();
         Plan {
             contract: "trial".into(),
@@ -448,46 +418,28 @@ mod tests {
         let new = || accepted(json!({}), json!({}));
         assert_eq!(describe_plans(&new().alternatives(&[])), [" {} null"]);
         let open = [template("a", 1), policy("b", "add", "ab"), template("c", 2)];
-        assert_eq!(
-            describe_plans(&new().alternatives(&open)),
-            [r#"b+a {"x":1} ["ab"]"#, r#"b+c {"x":2} ["ab"]"#]
-        );
+        assert_eq!(describe_plans(&new().alternatives(&open)), [r#"b+a {"x":1} ["ab"]"#, r#"b+c {"x":2} ["ab"]"#]);
         let old = accepted(json!({"x": 0}), json!({"hostdata": ["cd"]}));
         let open = [policy("b", "add", "ab")];
-        assert_eq!(
-            describe_plans(&old.alternatives(&open)),
-            [r#" {"x":0} ["cd"]"#, r#"b {"x":0} ["cd","ab"]"#]
-        );
+        assert_eq!(describe_plans(&old.alternatives(&open)), [r#" {"x":0} ["cd"]"#, r#"b {"x":0} ["cd","ab"]"#]);
     }
 
     #[test]
     fn proposed_policy_is_combined_alone_with_each_template() {
         let old = accepted(json!({"x": 0}), json!({"hostdata": ["cd"]}));
         let (id, actions) = policy("b", "replace", "ab");
-        assert_eq!(
-            describe_plans(&old.clone().with_proposal(&id, &actions, &[])),
-            [r#"b {"x":0} ["ab"]"#]
-        );
+        assert_eq!(describe_plans(&old.clone().with_proposal(&id, &actions, &[])), [r#"b {"x":0} ["ab"]"#]);
         let open = [template("a", 1), policy("other", "add", "ef")];
-        assert_eq!(
-            describe_plans(&old.clone().with_proposal(&id, &actions, &open)),
-            [r#"a+b {"x":1} ["ab"]"#]
-        );
+        assert_eq!(describe_plans(&old.clone().with_proposal(&id, &actions, &open)), [r#"a+b {"x":1} ["ab"]"#]);
         let (id, actions) = template("a", 1);
-        assert_eq!(
-            describe_plans(&old.with_proposal(&id, &actions, &open[1..])),
-            [r#"other+a {"x":1} ["cd","ef"]"#]
-        );
+        assert_eq!(describe_plans(&old.with_proposal(&id, &actions, &open[1..])), [r#"other+a {"x":1} ["cd","ef"]"#]);
     }
 
     #[test]
     fn d157_other_proposal_never_covers_up_a_policy() {
         let new = || accepted(json!({}), json!({}));
         let (id, hostile) = policy("b", "add", "evil");
-        let both = (
-            "q".to_owned(),
-            [template("q", 1).1, policy("q", "add", "ab").1].concat(),
-        );
+        let both = ("q".to_owned(), [template("q", 1).1, policy("q", "add", "ab").1].concat());
         assert_eq!(
             describe_plans(&new().with_proposal(&id, &hostile, std::slice::from_ref(&both))),
             [r#"b {} ["evil"]"#]
@@ -507,9 +459,7 @@ mod tests {
         scheduled[0].args.as_mut().unwrap()["from"] = json!("2099-01-01T00:00:00Z");
         let is_reported = |actions: &[Action]| {
             let plan = accepted(json!({}), json!({})).apply_proposal("b", actions);
-            plan.check(None)
-                .iter()
-                .any(|finding| finding.text.contains("schedules"))
+            plan.check(None).iter().any(|finding| finding.text.contains("schedules"))
         };
         assert!(!is_reported(&scheduled));
         assert!(is_reported(&[policy("b", "add", "evil").1, scheduled].concat()));
@@ -547,11 +497,7 @@ mod tests {
     #[test]
     fn plan_with_a_caveat_is_not_empty() {
         let removal = change("p", "remove", &json!({HOST_DATA: ["ab"]}));
-        assert!(
-            !accepted(json!({}), json!({}))
-                .apply_proposal("p", &removal.1)
-                .is_empty()
-        );
+        assert!(!accepted(json!({}), json!({})).apply_proposal("p", &removal.1).is_empty());
     }
 
     #[test]
@@ -577,10 +523,7 @@ mod tests {
         assert_eq!(removed, json!({"debug": [false], "a": ["y"]}));
         assert_eq!(change("replace", json!({"a": "z"})), json!({"a": ["z"]}));
         assert_eq!(change("add", json!({"a": [true]})), json!({"a": [true]}));
-        assert_eq!(
-            change("add", json!({"a": ["x", false]})),
-            json!({"a": [true, "x", false]})
-        );
+        assert_eq!(change("add", json!({"a": ["x", false]})), json!({"a": [true, "x", false]}));
         assert_eq!(change("remove", json!({"a": false})), json!({}));
     }
 }

@@ -118,15 +118,9 @@ impl Release {
     ) -> Result<Self, ReleaseError> {
         let Some((tag, index)) = find_index(files, version)? else {
             let tag = version.unwrap_or(crate::sidecars::RELEASE).to_owned();
-            return Err(ReleaseError::Missing(vec![Artifact {
-                reference: format!("sidecar-digests:{tag}"),
-                tag,
-            }]));
+            return Err(ReleaseError::Missing(vec![Artifact { reference: format!("sidecar-digests:{tag}"), tag }]));
         };
-        let version = version
-            .map(str::to_owned)
-            .or(tag)
-            .unwrap_or_else(|| crate::sidecars::RELEASE.into());
+        let version = version.map(str::to_owned).or(tag).unwrap_or_else(|| crate::sidecars::RELEASE.into());
         let Value::Array(entries) = document(INDEX, index)? else {
             return Err(ReleaseError::Invalid(format!("{INDEX} must be a list")));
         };
@@ -150,18 +144,9 @@ impl Release {
             match artifact(files, name, named)? {
                 Some(bytes) => {
                     let document = document(&format!("{name}.yaml"), bytes)?;
-                    sidecars.insert(
-                        image.to_owned(),
-                        Sidecar {
-                            digest: digest.to_owned(),
-                            document,
-                        },
-                    );
+                    sidecars.insert(image.to_owned(), Sidecar { digest: digest.to_owned(), document });
                 }
-                None => missing.push(Artifact {
-                    reference: format!("policies/{name}@{named}"),
-                    tag: name.to_owned(),
-                }),
+                None => missing.push(Artifact { reference: format!("policies/{name}@{named}"), tag: name.to_owned() }),
             }
         }
         if !missing.is_empty() {
@@ -177,9 +162,7 @@ impl Release {
     }
 
     pub(crate) fn sidecar(&self, name: &str) -> Result<&Sidecar, String> {
-        self.sidecars
-            .get(name)
-            .ok_or_else(|| format!("release {} does not contain {name}", self.version))
+        self.sidecars.get(name).ok_or_else(|| format!("release {} does not contain {name}", self.version))
     }
 
     pub(crate) fn governance_bundle(&self) -> String {
@@ -252,15 +235,10 @@ fn find_index<'a>(files: &'a Files, version: Option<&str>) -> Result<Option<Inde
     let layout: Value = serde_json::from_slice(layout).map_err(|why| format!("{LAYOUT}: {why}"))?;
     let mut found: Vec<Index<'a>> = Vec::new();
     for manifest in layout.get("manifests").and_then(Value::as_array).into_iter().flatten() {
-        let tag = manifest
-            .pointer("/annotations/org.opencontainers.image.ref.name")
-            .and_then(Value::as_str);
+        let tag = manifest.pointer("/annotations/org.opencontainers.image.ref.name").and_then(Value::as_str);
         // Skip any artefact whose content cannot be read, because the OCI image layout can also hold artefacts that are
         // unrelated to the release.
-        let content = content(
-            files,
-            manifest.get("digest").and_then(Value::as_str).unwrap_or_default(),
-        );
+        let content = content(files, manifest.get("digest").and_then(Value::as_str).unwrap_or_default());
         let Ok(Some(bytes)) = content else { continue };
         let is_list = std::str::from_utf8(bytes).is_ok_and(|text| text.contains("policyDocumentDigest:"));
         let is_wanted = version.is_none_or(|version| tag.is_none_or(|tag| tag == version));
@@ -315,9 +293,7 @@ pub(crate) mod tests {
         };
         let mut artifact = |bytes: &[u8]| {
             let digest = add(bytes.to_vec());
-            add(json!({"schemaVersion": 2, "layers": [{"digest": digest}]})
-                .to_string()
-                .into_bytes())
+            add(json!({"schemaVersion": 2, "layers": [{"digest": digest}]}).to_string().into_bytes())
         };
         let mut list = String::from_utf8(files[INDEX].clone()).unwrap();
         for (name, bytes) in files.iter().filter(|(name, _)| *name != INDEX) {
@@ -348,10 +324,7 @@ pub(crate) mod tests {
         assert_eq!(missing(&Files::new(), Some("9.0.0")), ["sidecar-digests:9.0.0"]);
         let mut fewer = files.clone();
         let digest = hex::encode(sha256(&fewer.remove("identity-policy.yaml").unwrap()));
-        assert_eq!(
-            missing(&fewer, None),
-            [format!("policies/identity-policy@sha256:{digest}")]
-        );
+        assert_eq!(missing(&fewer, None), [format!("policies/identity-policy@sha256:{digest}")]);
         let agent = Release::read_agent(&fewer, None).unwrap();
         assert!(agent.sidecars.keys().eq([EVIDENCE]), "others may be missing");
     }

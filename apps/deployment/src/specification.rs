@@ -54,11 +54,7 @@ impl Specification {
             Value::String(text) => {
                 let is_meant = SPECIFICATION_FIELDS.iter().all(|name| text.contains(name));
                 parsed = yaml::read(text).map_err(|why| {
-                    if is_meant {
-                        SpecificationError::Mistake(why)
-                    } else {
-                        SpecificationError::Other
-                    }
+                    if is_meant { SpecificationError::Mistake(why) } else { SpecificationError::Other }
                 })?;
                 &parsed
             }
@@ -91,11 +87,7 @@ impl Specification {
     fn check_references(&self) -> Result<(), String> {
         for (number, application) in self.applications.iter().enumerate() {
             for (kind, points) in [("datasources", &self.datasources), ("datasinks", &self.datasinks)] {
-                let used = application
-                    .get(kind)
-                    .and_then(Value::as_object)
-                    .into_iter()
-                    .flat_map(Map::keys);
+                let used = application.get(kind).and_then(Value::as_object).into_iter().flat_map(Map::keys);
                 for used in used {
                     if !points.iter().any(|point| name_of(point) == used) {
                         return Err(format!(
@@ -136,26 +128,14 @@ mod tests {
         let as_text = Specification::read(&text.clone().into()).unwrap();
         let as_json = Specification::read(&yaml::read(&text).unwrap()).unwrap();
         assert_eq!(as_text.applications, as_json.applications);
-        assert_eq!(
-            as_text.applications[0]["runtimeSettings"]["resource"]["requests"]["cpu"].to_string(),
-            "1.0"
-        );
+        assert_eq!(as_text.applications[0]["runtimeSettings"]["resource"]["requests"]["cpu"].to_string(), "1.0");
         assert_eq!(as_text.datasinks[0]["subdirectory"], "");
     }
 
     #[test]
     fn other_contract_data_is_not_treated_as_specification() {
-        for data in [
-            json!("The parties agree."),
-            json!({"purpose": "x"}),
-            json!(null),
-            json!({"sealed": "ab"}),
-        ] {
-            assert_eq!(
-                Specification::read(&data).unwrap_err(),
-                SpecificationError::Other,
-                "{data}"
-            );
+        for data in [json!("The parties agree."), json!({"purpose": "x"}), json!(null), json!({"sealed": "ab"})] {
+            assert_eq!(Specification::read(&data).unwrap_err(), SpecificationError::Other, "{data}");
         }
     }
 
@@ -163,42 +143,18 @@ mod tests {
     fn specification_errors_identify_field() {
         let text = SMALL_CONTRACT.to_owned();
         for (old, new, says) in [
-            (
-                "cpu: 0.5",
-                "cpu: much",
-                "applications[0].runtimeSettings.resource.requests.cpu must be a number",
-            ),
-            (
-                "startType: Auto",
-                "startType: auto",
-                "applications[0].startType must be one of Auto, Manual",
-            ),
-            (
-                "name: hello\n    startType",
-                "name: 7\n    startType",
-                "applications[0].name must be a string",
-            ),
-            (
-                "name: hello\n    startType",
-                "name: 'a\"b'\n    startType",
-                "applications[0].name contains a character",
-            ),
-            (
-                "command: []",
-                "command: [NO]",
-                "applications[0].command[0] must be a string",
-            ),
+            ("cpu: 0.5", "cpu: much", "applications[0].runtimeSettings.resource.requests.cpu must be a number"),
+            ("startType: Auto", "startType: auto", "applications[0].startType must be one of Auto, Manual"),
+            ("name: hello\n    startType", "name: 7\n    startType", "applications[0].name must be a string"),
+            ("name: hello\n    startType", "name: 'a\"b'\n    startType", "applications[0].name contains a character"),
+            ("command: []", "command: [NO]", "applications[0].command[0] must be a string"),
             (
                 "command: []",
                 "datasources: {x: /x}\n    command: []",
                 "refers to \"x\", which is not defined in datasources",
             ),
             ("identities: []\n", "", "identities is missing"),
-            (
-                "startType: Auto",
-                "startType: Auto\n    startType: Manual",
-                "duplicate key",
-            ),
+            ("startType: Auto", "startType: Auto\n    startType: Manual", "duplicate key"),
         ] {
             assert!(text.contains(old), "{old}");
             let SpecificationError::Mistake(why) = Specification::read(&text.replacen(old, new, 1).into()).unwrap_err()

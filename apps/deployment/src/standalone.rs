@@ -61,11 +61,7 @@ pub struct Images<'a> {
 /// Returns a message that identifies the invalid contract field.
 pub fn references(data: &Value) -> Result<Vec<String>, String> {
     let specification = Specification::read(data).map_err(SpecificationError::explain)?;
-    Ok(specification
-        .applications
-        .iter()
-        .map(|application| containers::reference(application).to_owned())
-        .collect())
+    Ok(specification.applications.iter().map(|application| containers::reference(application).to_owned()).collect())
 }
 
 /// Generates a small clean room for Azure Container Instances. [`GeneratedDeployment::policy_input`] is left empty.
@@ -100,9 +96,7 @@ pub(crate) fn build_container_policy<'a>(
         let known = images.iter().copied().find(|image| image.reference == reference);
         known.ok_or_else(|| format!("the image {reference} is missing"))
     };
-    let entries = containers
-        .iter()
-        .map(|container| entry(container, image(&container.image)?));
+    let entries = containers.iter().map(|container| entry(container, image(&container.image)?));
     let entries = entries.collect::<Result<Vec<_>, String>>()?;
     Ok(container_policy::write(&entries, infrastructure))
 }
@@ -119,20 +113,14 @@ pub(crate) fn mistake(specification: &Specification) -> Option<String> {
     const PLACEHOLDER_IMAGE: &str = "any@sha256:0000000000000000000000000000000000000000000000000000000000000000";
     containers::check(specification).ok()?;
     let is_for_azure = |application: &Value| {
-        let is_protected = application
-            .pointer("/image/protection")
-            .is_some_and(|protection| !protection.is_null());
+        let is_protected = application.pointer("/image/protection").is_some_and(|protection| !protection.is_null());
         is_protected || application.get("startType").is_some_and(|start| start != "Auto")
     };
     if specification.applications.iter().any(is_for_azure) {
         return None;
     }
-    let references = CleanRoomSettings {
-        sidecar: PLACEHOLDER_IMAGE,
-        evidence: PLACEHOLDER_IMAGE,
-        endpoint: "",
-        certificate: "",
-    };
+    let references =
+        CleanRoomSettings { sidecar: PLACEHOLDER_IMAGE, evidence: PLACEHOLDER_IMAGE, endpoint: "", certificate: "" };
     containers(specification, "", &references).err()
 }
 

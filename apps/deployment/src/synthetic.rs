@@ -23,10 +23,8 @@ const UNMEASURED_VARIABLES: [&str; 3] = ["CCR_FQDN", "CLIENT_ID", "IdentitySideC
 /// Generates the index of a release and one document for each sidecar.
 pub(crate) fn generate_release() -> Files {
     let mut files = Files::new();
-    let mut index = format!(
-        "- image: policies/ccr-governance-opa-policy\n  digest: sha256:{}\n",
-        hash("governance bundle")
-    );
+    let mut index =
+        format!("- image: policies/ccr-governance-opa-policy\n  digest: sha256:{}\n", hash("governance bundle"));
     for sidecar in SIDECARS.iter() {
         let name = sidecar.name;
         let container = build_container(sidecar);
@@ -59,13 +57,9 @@ fn format_image(sidecar: &Sidecar) -> String {
 
 fn build_container(sidecar: &Sidecar) -> Value {
     let variables = sidecar.variables.iter();
-    let variables: Value = variables
-        .map(|(name, value)| json!({"name": name, "value": value}))
-        .collect();
+    let variables: Value = variables.map(|(name, value)| json!({"name": name, "value": value})).collect();
     let volumes = sidecar.volumes.iter();
-    let mounts: Value = volumes
-        .map(|volume| json!({"name": volume, "mountPath": mount_path(volume)}))
-        .collect();
+    let mounts: Value = volumes.map(|volume| json!({"name": volume, "mountPath": mount_path(volume)})).collect();
     let mut properties = json!({
         "image": format_image(sidecar),
         "command": sidecar.command,
@@ -96,11 +90,7 @@ fn build_policy_entry(sidecar: &Sidecar) -> Value {
         json!({"destination": mount_path(volume), "options": ["rw"], "source": source, "type": "bind"})
     };
     // A container without a command runs the entry point of its image.
-    let command = if sidecar.command.is_empty() {
-        json!(["/entrypoint"])
-    } else {
-        json!(sidecar.command)
-    };
+    let command = if sidecar.command.is_empty() { json!(["/entrypoint"]) } else { json!(sidecar.command) };
     json!({
         "name": sidecar.container,
         "id": format_image(sidecar),

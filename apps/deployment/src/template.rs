@@ -31,9 +31,8 @@ impl<'a> ContainerGroup<'a> {
         let template = document.as_object()?;
         let resources = template.get("resources")?.as_array()?;
         let kind = |resource: &'a Value| resource.get("type").and_then(Value::as_str).unwrap_or("unknown");
-        let (groups, others): (Vec<_>, Vec<_>) = resources
-            .iter()
-            .partition(|resource| kind(resource).eq_ignore_ascii_case(CONTAINER_GROUP_TYPE));
+        let (groups, others): (Vec<_>, Vec<_>) =
+            resources.iter().partition(|resource| kind(resource).eq_ignore_ascii_case(CONTAINER_GROUP_TYPE));
         let [resource] = groups.as_slice() else { return None };
         let resource = resource.as_object()?;
         let properties = resource.get("properties")?.as_object()?;
@@ -41,13 +40,7 @@ impl<'a> ContainerGroup<'a> {
         if properties.contains_key("initContainers") {
             containers.extend(list(properties, "initContainers", true)?);
         }
-        Some(Self {
-            template,
-            resource,
-            properties,
-            containers,
-            others: others.into_iter().map(kind).collect(),
-        })
+        Some(Self { template, resource, properties, containers, others: others.into_iter().map(kind).collect() })
     }
 
     pub(crate) fn container(&self, name: &str) -> Option<&Container<'a>> {
@@ -58,19 +51,13 @@ impl<'a> ContainerGroup<'a> {
     /// case-insensitive.
     pub(crate) fn policies(&self) -> Vec<&'a str> {
         let parts = fields_ignoring_case(self.properties, "confidentialComputeProperties").filter_map(Value::as_object);
-        parts
-            .flat_map(|part| fields_ignoring_case(part, "ccePolicy"))
-            .filter_map(Value::as_str)
-            .collect()
+        parts.flat_map(|part| fields_ignoring_case(part, "ccePolicy")).filter_map(Value::as_str).collect()
     }
 }
 
 /// Returns the values of all fields that match `name` case-insensitively.
 fn fields_ignoring_case<'a>(object: &'a Map<String, Value>, name: &'static str) -> impl Iterator<Item = &'a Value> {
-    object
-        .iter()
-        .filter(move |(other, _)| other.eq_ignore_ascii_case(name))
-        .map(|(_, value)| value)
+    object.iter().filter(move |(other, _)| other.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }
 
 fn list<'a>(properties: &'a Map<String, Value>, name: &str, is_init: bool) -> Option<Vec<Container<'a>>> {
@@ -101,10 +88,7 @@ impl<'a> Container<'a> {
     /// Returns the command's arguments as written in the template, without unescaping.
     pub(crate) fn words(&self) -> impl Iterator<Item = &'a str> {
         let words = self.properties.get("command").and_then(Value::as_array);
-        words
-            .into_iter()
-            .flatten()
-            .map(|word| word.as_str().unwrap_or_default())
+        words.into_iter().flatten().map(|word| word.as_str().unwrap_or_default())
     }
 
     /// Returns the environment variables' names and values as written in the template, without unescaping.
@@ -118,9 +102,7 @@ impl<'a> Container<'a> {
     }
 
     pub(crate) fn variable(&self, name: &str) -> Option<&'a str> {
-        self.variables()
-            .find(|(other, _)| *other == name)
-            .map(|(_, value)| unescape(value))
+        self.variables().find(|(other, _)| *other == name).map(|(_, value)| unescape(value))
     }
 
     /// Returns each volume mount's path, volume name and read-only flag.
@@ -128,34 +110,23 @@ impl<'a> Container<'a> {
         let mounts = self.properties.get("volumeMounts").and_then(Value::as_array);
         mounts.into_iter().flatten().map(|mount| {
             let text = |name: &str| mount.get(name).and_then(Value::as_str).unwrap_or_default();
-            (
-                text("mountPath"),
-                text("name"),
-                mount.get("readOnly").is_some_and(is_true),
-            )
+            (text("mountPath"), text("name"), mount.get("readOnly").is_some_and(is_true))
         })
     }
 
     pub(crate) fn is_privileged(&self) -> bool {
-        self.properties
-            .get("securityContext")
-            .and_then(|context| context.get("privileged"))
-            .is_some_and(is_true)
+        self.properties.get("securityContext").and_then(|context| context.get("privileged")).is_some_and(is_true)
     }
 }
 
 /// Reads a boolean, which templates can also write as a string.
 fn is_true(value: &Value) -> bool {
-    value
-        .as_bool()
-        .unwrap_or_else(|| value.as_str().is_some_and(|text| text.eq_ignore_ascii_case("true")))
+    value.as_bool().unwrap_or_else(|| value.as_str().is_some_and(|text| text.eq_ignore_ascii_case("true")))
 }
 
 /// Removes the extra `[` that stops Azure from evaluating a bracketed string as a template expression.
 pub(crate) fn unescape(text: &str) -> &str {
-    text.strip_prefix('[')
-        .filter(|rest| rest.starts_with('[') && rest.ends_with(']'))
-        .unwrap_or(text)
+    text.strip_prefix('[').filter(|rest| rest.starts_with('[') && rest.ends_with(']')).unwrap_or(text)
 }
 
 /// Returns whether `text` is a template expression, which Azure evaluates at deployment time.

@@ -102,14 +102,8 @@ mod tests {
     #[test]
     fn json_formatting_matches_azure_tools() {
         let value = json!({"b": [1, 4.0, "Größe 😀\u{7f}\n"], "a": {}});
-        assert_eq!(
-            to_spaced_json(&value),
-            r#"{"b": [1, 4.0, "Gr\u00f6\u00dfe \ud83d\ude00\u007f\n"], "a": {}}"#
-        );
-        assert_eq!(
-            to_sorted_json(&value),
-            r#"{"a":{},"b":[1,4.0,"Gr\u00f6\u00dfe \ud83d\ude00\u007f\n"]}"#
-        );
+        assert_eq!(to_spaced_json(&value), r#"{"b": [1, 4.0, "Gr\u00f6\u00dfe \ud83d\ude00\u007f\n"], "a": {}}"#);
+        assert_eq!(to_sorted_json(&value), r#"{"a":{},"b":[1,4.0,"Gr\u00f6\u00dfe \ud83d\ude00\u007f\n"]}"#);
         assert!(to_indented_json(&value).starts_with("{\n  \"b\": [\n    1,\n"));
     }
 }

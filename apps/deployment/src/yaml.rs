@@ -58,9 +58,7 @@ pub fn read_as_strings(text: &str) -> Result<Value, String> {
 pub fn check(text: &str) -> Result<bool, String> {
     let document = Reader::new(text, ParseMode::Check).document()?;
     let content = document.filter(|content| content != "");
-    content
-        .map(|content| content.is_array())
-        .ok_or_else(|| "the document has no content".into())
+    content.map(|content| content.is_array()).ok_or_else(|| "the document has no content".into())
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,24 +81,15 @@ struct Size {
 impl Size {
     /// Returns the size of a single scalar with `text_bytes` bytes of text, or of an empty collection.
     fn for_value(text_bytes: usize) -> Self {
-        Self {
-            bytes: 1 + text_bytes,
-            values: 1,
-        }
+        Self { bytes: 1 + text_bytes, values: 1 }
     }
 
     fn plus(self, other: Self) -> Self {
-        Self {
-            bytes: self.bytes.saturating_add(other.bytes),
-            values: self.values.saturating_add(other.values),
-        }
+        Self { bytes: self.bytes.saturating_add(other.bytes), values: self.values.saturating_add(other.values) }
     }
 
     fn minus(self, other: Self) -> Self {
-        Self {
-            bytes: self.bytes - other.bytes,
-            values: self.values - other.values,
-        }
+        Self { bytes: self.bytes - other.bytes, values: self.values - other.values }
     }
 
     /// Describes the limit that this size exceeds, if any, as a fragment for an error message.
@@ -215,11 +204,7 @@ impl<'a> Reader<'a> {
         };
         self.grow(size)?;
         self.nest(depth + height)?;
-        Ok(self
-            .anchors
-            .get(&anchor)
-            .map(|node| node.value.clone())
-            .unwrap_or_default())
+        Ok(self.anchors.get(&anchor).map(|node| node.value.clone()).unwrap_or_default())
     }
 
     /// Stores a copy of a node for later aliases. The limits are checked before the copy is made.
@@ -230,9 +215,9 @@ impl<'a> Reader<'a> {
             self.anchored_size = self.anchored_size.plus(size);
         }
         if let Some(excess) = self.anchored_size.excess(self.reading) {
-            return Err(self.error_at_position(&format!(
-                "the anchored nodes have {excess} in total. Remove unused anchors"
-            )));
+            return Err(
+                self.error_at_position(&format!("the anchored nodes have {excess} in total. Remove unused anchors"))
+            );
         }
         let value = value.clone();
         self.anchors.insert(anchor, AnchoredNode { value, size, height });
@@ -265,11 +250,7 @@ impl<'a> Reader<'a> {
             }
             _ => return Err(self.error_at_position("a value is missing here")),
         };
-        let value = if self.is_check() && !value.is_string() {
-            Value::Array(Vec::new())
-        } else {
-            value
-        };
+        let value = if self.is_check() && !value.is_string() { Value::Array(Vec::new()) } else { value };
         if anchor > 0 {
             self.anchor(anchor, &value, self.size.minus(size_before), self.deepest - depth)?;
         }
@@ -319,11 +300,7 @@ impl<'a> Reader<'a> {
                 return Err(self.error_at_position("a key must be a string. Enclose it in quotation marks"));
             };
             if own.contains_key(&key) {
-                let hint = if key == MERGE_KEY {
-                    ". To merge several mappings, use a list"
-                } else {
-                    ""
-                };
+                let hint = if key == MERGE_KEY { ". To merge several mappings, use a list" } else { "" };
                 return Err(self.error_at_position(&format!("duplicate key {}{hint}", quote(&key))));
             }
             let event = self.next()?;
@@ -338,11 +315,7 @@ impl<'a> Reader<'a> {
 
     /// Combines the mappings under a merge key. For duplicate keys, the first mapping wins.
     fn merge(&self, from: Value) -> Result<Map<String, Value>, String> {
-        let list = if let Value::Array(list) = from {
-            list
-        } else {
-            vec![from]
-        };
+        let list = if let Value::Array(list) = from { list } else { vec![from] };
         let mut merged = Map::new();
         for value in list.into_iter().rev() {
             let Value::Object(members) = value else {
@@ -382,9 +355,7 @@ fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Result<Value, St
 /// Parses a decimal number that all YAML versions interpret the same way.
 fn number(text: &str) -> Option<Number> {
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
-    let (whole, fraction) = digits
-        .split_once('.')
-        .map_or((digits, None), |(whole, rest)| (whole, Some(rest)));
+    let (whole, fraction) = digits.split_once('.').map_or((digits, None), |(whole, rest)| (whole, Some(rest)));
     let are_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     let is_plain = !whole.is_empty() && are_digits(whole) && (whole == "0" || !whole.starts_with('0'));
     if !is_plain {
@@ -392,11 +363,7 @@ fn number(text: &str) -> Option<Number> {
     }
     let text = text.strip_prefix('+').unwrap_or(text);
     match fraction {
-        None => text
-            .parse::<i64>()
-            .map(Number::from)
-            .or_else(|_| text.parse::<u64>().map(Number::from))
-            .ok(),
+        None => text.parse::<i64>().map(Number::from).or_else(|_| text.parse::<u64>().map(Number::from)).ok(),
         Some(fraction) if are_digits(fraction) => Number::from_f64(text.parse().ok()?),
         Some(_) => None,
     }
@@ -452,33 +419,15 @@ mod tests {
         let text = "NO: [no, 1.20, 2027-06-30, ~, 'a']\nb: {c: 017, d: }\n";
         let expected = json!({"NO": ["no", "1.20", "2027-06-30", "~", "a"], "b": {"c": "017", "d": ""}});
         assert_eq!(read_as_strings(text), Ok(expected));
-        assert!(
-            read_as_strings("a: 1\na: 2\n")
-                .unwrap_err()
-                .contains("line 2, column 1: duplicate key")
-        );
+        assert!(read_as_strings("a: 1\na: 2\n").unwrap_err().contains("line 2, column 1: duplicate key"));
         assert!(read_as_strings("a: !!int 1\n").unwrap_err().contains("tag"));
     }
 
     #[test]
     fn ambiguous_scalars_are_rejected() {
-        for text in [
-            "017",
-            "22:30",
-            "1_000",
-            "0x1F",
-            "0o17",
-            "0b11",
-            "1e3",
-            ".5",
-            "2027-06-30",
-            ".inf",
-        ] {
+        for text in ["017", "22:30", "1_000", "0x1F", "0o17", "0b11", "1e3", ".5", "2027-06-30", ".inf"] {
             let why = read(&format!("a: {text}")).unwrap_err();
-            assert!(
-                why.starts_with("line 1, column 4") && why.contains("quotation marks"),
-                "{text}: {why}"
-            );
+            assert!(why.starts_with("line 1, column 4") && why.contains("quotation marks"), "{text}: {why}");
         }
     }
 
@@ -519,10 +468,7 @@ mod tests {
             format!("x: {anchors}{}{}\n", "x,".repeat(10_000), "]".repeat(levels))
         };
         assert!(read(&nested(3)).is_ok());
-        for why in [
-            read(&nested(120)).unwrap_err(),
-            read_as_strings(&nested(120)).unwrap_err(),
-        ] {
+        for why in [read(&nested(120)).unwrap_err(), read_as_strings(&nested(120)).unwrap_err()] {
             assert!(why.contains("anchored nodes have more than 250000 values"), "{why}");
         }
     }
@@ -543,11 +489,7 @@ mod tests {
         };
         assert!(read(&chain(MAX_NESTING - 1)).is_ok());
         let text = chain(MAX_NESTING);
-        for why in [
-            read(&text).unwrap_err(),
-            read_as_strings(&text).unwrap_err(),
-            check(&text).unwrap_err(),
-        ] {
+        for why in [read(&text).unwrap_err(), read_as_strings(&text).unwrap_err(), check(&text).unwrap_err()] {
             assert!(why.contains("deeper than 128 levels"), "{why}");
         }
     }
@@ -573,21 +515,12 @@ mod tests {
             ("a: 1\nb:\n  c: 1\n  c: 2\n", "line 4, column 3: duplicate key \"c\""),
             ("\"1\": a\n1: b\n", "line 2, column 1: duplicate key \"1\""),
             ("a: &k x\n*k : 1\nx: 2\n", "line 3, column 1: duplicate key \"x\""),
-            (
-                "a: 1\n---\nb: 2\n",
-                "line 2, column 1: a second YAML document starts here",
-            ),
-            (
-                "image: {{ image }}\n",
-                "line 1, column 9: a list or mapping cannot be used as a key",
-            ),
+            ("a: 1\n---\nb: 2\n", "line 2, column 1: a second YAML document starts here"),
+            ("image: {{ image }}\n", "line 1, column 9: a list or mapping cannot be used as a key"),
             ("a: [1, 2\nb: 3\n", "line 2"),
             ("a:\n\t- 1\n", "line 2"),
             ("a: *nobody\n", "line 1, column 4"),
-            (
-                "a: &x [*x]\n",
-                "line 1, column 8: the alias refers to a node that contains it",
-            ),
+            ("a: &x [*x]\n", "line 1, column 8: the alias refers to a node that contains it"),
             (&nested, "deeper than 128 levels"),
             ("# only a comment\n", "the document has no content"),
             ("", "the document has no content"),
@@ -600,12 +533,7 @@ mod tests {
     #[test]
     fn check_does_not_report_prose_as_structured() {
         assert_eq!(check("a: 1 # comment\n"), Ok(true));
-        for text in [
-            "The parties agree.\n",
-            "§ 1 Terms: none\n§ 2\n",
-            "Note: a\nb: c: d\n",
-            "",
-        ] {
+        for text in ["The parties agree.\n", "§ 1 Terms: none\n§ 2\n", "Note: a\nb: c: d\n", ""] {
             assert_ne!(check(text), Ok(true), "{text}");
         }
     }

@@ -35,11 +35,7 @@ pub(super) fn read(content: &[u8]) -> Result<FileText, String> {
     let mut package = Package::open(content)?;
     let main = package.main()?;
     let body = package.body(&main)?;
-    let mut one = |kind: &str| {
-        package
-            .related_parts(&main, kind, 1)
-            .map(|mut parts| parts.pop().unwrap_or_default())
-    };
+    let mut one = |kind: &str| package.related_parts(&main, kind, 1).map(|mut parts| parts.pop().unwrap_or_default());
     let styles = Styles::read(&one("styles")?);
     let lists = Lists::read(&one("numbering")?, &styles);
     let notes = [("footnote", one("footnotes")?), ("endnote", one("endnotes")?)];
@@ -53,16 +49,11 @@ pub(super) fn read(content: &[u8]) -> Result<FileText, String> {
     match body.root_element().tag_name().name() {
         "document" => {}
         "workbook" | "presentation" => {
-            return Err(super::save_as_docx(
-                "This is a spreadsheet or presentation, not a text document.",
-            ));
+            return Err(super::save_as_docx("This is a spreadsheet or presentation, not a text document."));
         }
         _ => return Err(DAMAGED.into()),
     }
-    let numbering = ParagraphNumberer {
-        lists: &lists,
-        styles: &styles,
-    };
+    let numbering = ParagraphNumberer { lists: &lists, styles: &styles };
     let read = |follows_fields: bool| {
         let mut reader = Reader::new(&numbering);
         for (kind, notes) in &notes {
@@ -284,9 +275,7 @@ impl<'d> Reader<'d> {
     /// Appends the pending text as one paragraph.
     fn end(&mut self, begun: &mut PendingParagraph<'_, '_>, paragraphs: &mut Vec<String>) {
         let styles = self.numbering.styles;
-        let role = begun
-            .latest
-            .and_then(|latest| Role::from_style_name(styles.name(styles.paragraph_style(latest))?));
+        let role = begun.latest.and_then(|latest| Role::from_style_name(styles.name(styles.paragraph_style(latest))?));
         let text = self.end_text(begun);
         self.length += text.len() as u64;
         if self.length <= MAX_PART_BYTES {
@@ -391,11 +380,7 @@ impl<'d> Reader<'d> {
                 "t" => {
                     let parts = child.children().filter(Node::is_text).filter_map(|part| part.text());
                     for c in parts.flat_map(str::chars).filter(|c| *c != NOTE) {
-                        text.push(if ('\u{f000}'..='\u{f0ff}').contains(&c) {
-                            self.sign(run, c)
-                        } else {
-                            c
-                        });
+                        text.push(if ('\u{f000}'..='\u{f0ff}').contains(&c) { self.sign(run, c) } else { c });
                     }
                 }
                 "tab" | "ptab" => text.push('\t'),
@@ -444,9 +429,7 @@ impl<'d> Reader<'d> {
             return body;
         }
         self.found.notes = self.marked.len();
-        let used = body
-            .split('[')
-            .filter_map(|rest| rest.split_once(']')?.0.parse::<u32>().ok());
+        let used = body.split('[').filter_map(|rest| rest.split_once(']')?.0.parse::<u32>().ok());
         let mut next = used.max().map_or(1, |last| u64::from(last) + 1);
         let mut numbers: HashMap<&NoteId, u64> = HashMap::new();
         let mut notes = String::new();

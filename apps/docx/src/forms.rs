@@ -16,10 +16,7 @@ impl Default for NumberFormat {
 
 impl NumberFormat {
     pub(super) fn named(name: &str) -> Self {
-        Self {
-            name: name.to_owned(),
-            pattern: String::new(),
-        }
+        Self { name: name.to_owned(), pattern: String::new() }
     }
 
     /// Returns `true` if this format is already decimal, so that legal numbering, which converts other formats to
@@ -87,10 +84,7 @@ fn alphabetic_number(number: u32, alphabet: &str) -> String {
     let at = usize::try_from(number.saturating_sub(1)).unwrap_or_default();
     let times = (at / letters).min(8) + 1;
     let letter = alphabet.chars().nth(at % letters);
-    letter
-        .into_iter()
-        .flat_map(|letter| std::iter::repeat_n(letter, times))
-        .collect()
+    letter.into_iter().flat_map(|letter| std::iter::repeat_n(letter, times)).collect()
 }
 
 fn roman(mut number: u32) -> String {
@@ -134,9 +128,7 @@ fn enclosed(number: u32, first: char, most: u32) -> Option<String> {
 /// Formats a number using the digits of the script whose zero digit is `zero`.
 fn in_digits(number: u32, zero: char) -> Option<String> {
     let digits = number.to_string();
-    let digits = digits
-        .chars()
-        .map(|digit| char::from_u32(u32::from(zero) + digit.to_digit(10)?));
+    let digits = digits.chars().map(|digit| char::from_u32(u32::from(zero) + digit.to_digit(10)?));
     digits.collect()
 }
 
@@ -192,19 +184,13 @@ const ONES: [(&str, &str); 20] = [
     ("nineteen", "nineteenth"),
 ];
 
-const TENS: [&str; 10] = [
-    "", "", "twenty", "thirty", "forty", "fifty", "sixty", "seventy", "eighty", "ninety",
-];
+const TENS: [&str; 10] = ["", "", "twenty", "thirty", "forty", "fifty", "sixty", "seventy", "eighty", "ninety"];
 
 /// Returns the English words for a number below 100: the tens, the ones, and the ones as an ordinal.
 fn parts(number: u32) -> Option<(&'static str, &'static str, &'static str)> {
     let number = usize::try_from(number).ok()?;
     let (one, ordinal) = *ONES.get(number).or_else(|| ONES.get(number % 10))?;
-    let ten = if number < ONES.len() {
-        ""
-    } else {
-        *TENS.get(number / 10)?
-    };
+    let ten = if number < ONES.len() { "" } else { *TENS.get(number / 10)? };
     Some((ten, one, ordinal))
 }
 
@@ -267,10 +253,7 @@ mod tests {
         }
         assert_eq!(NumberFormat::named("ordinalText").write(2, "de-CH"), None);
         assert_eq!(NumberFormat::named("vietnameseCounting").write(2, "vi"), None);
-        let custom = NumberFormat {
-            name: "custom".into(),
-            pattern: "001, 002, 003, ...".into(),
-        };
+        let custom = NumberFormat { name: "custom".into(), pattern: "001, 002, 003, ...".into() };
         assert_eq!(custom.write(7, "en").as_deref(), Some("007"));
     }
 }

@@ -37,10 +37,7 @@ fn element(node: Node<'_, '_>, words: &mut ParagraphBuilder) {
             words.push(&part("sub"), Lowered);
             words.push(&part("sup"), Raised);
         }
-        "f" => words.push(
-            &format!("{}/{}", parenthesise(part("num")), parenthesise(part("den"))),
-            Line,
-        ),
+        "f" => words.push(&format!("{}/{}", parenthesise(part("num")), parenthesise(part("den"))), Line),
         "rad" => {
             words.push(&part("deg"), Raised);
             words.push(&format!("√({})", part("e")), Line);
@@ -72,11 +69,7 @@ fn element(node: Node<'_, '_>, words: &mut ParagraphBuilder) {
 fn parenthesise(part: String) -> String {
     let is_one = part.chars().all(|c| c.is_alphanumeric() || ".,".contains(c));
     let has_brackets = part.starts_with('(') && part.ends_with(')') && part.matches('(').count() == 1;
-    if is_one || has_brackets {
-        part
-    } else {
-        format!("({part})")
-    }
+    if is_one || has_brackets { part } else { format!("({part})") }
 }
 
 #[cfg(test)]
@@ -91,18 +84,9 @@ mod tests {
         for (formula, expected) in [
             (run("5 · ") + &power("10", "6"), "5 · 10⁶"),
             (power("a + b", "2"), "(a + b)²"),
-            (
-                format!("<f><num>{}</num><den>{}</den></f>", run("a + b"), run("2")),
-                "(a + b)/2",
-            ),
+            (format!("<f><num>{}</num><den>{}</den></f>", run("a + b"), run("2")), "(a + b)/2"),
             (format!("<rad><radPr/><deg/><e>{}</e></rad>", run("x")), "√(x)"),
-            (
-                format!(
-                    r#"<d><dPr><begChr val="["/><endChr val="]"/></dPr><e>{}</e></d>"#,
-                    run("x")
-                ),
-                "[x]",
-            ),
+            (format!(r#"<d><dPr><begChr val="["/><endChr val="]"/></dPr><e>{}</e></d>"#, run("x")), "[x]"),
             (
                 format!(
                     r#"<nary><naryPr><chr val="∑"/></naryPr><sub>{}</sub><sup>{}</sup><e>{}</e></nary>"#,

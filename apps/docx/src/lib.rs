@@ -100,10 +100,7 @@ fn save_as_docx(what: &str) -> String {
 
 /// Returns `true` if the file is an encrypted container that wraps an Office Open XML document.
 fn has_password(content: &[u8]) -> bool {
-    let name: Vec<u8> = ENCRYPTED_PACKAGE_NAME
-        .encode_utf16()
-        .flat_map(u16::to_le_bytes)
-        .collect();
+    let name: Vec<u8> = ENCRYPTED_PACKAGE_NAME.encode_utf16().flat_map(u16::to_le_bytes).collect();
     content.windows(name.len()).any(|part| part == name)
 }
 
@@ -114,23 +111,16 @@ fn read_plain_text(content: &[u8]) -> Result<FileText, String> {
     if is_markup(&text) {
         return Err(save_as_docx("This file contains markup, not plain text."));
     }
-    Ok(FileText {
-        text,
-        mark: String::new(),
-        remarks: Vec::new(),
-    })
+    Ok(FileText { text, mark: String::new(), remarks: Vec::new() })
 }
 
 /// Returns `true` if the text is an HTML page or a single-file XML document from a word processor.
 fn is_markup(text: &str) -> bool {
     let end = text.floor_char_boundary(MAX_SNIFF_BYTES);
     let beginning = text.get(..end).unwrap_or_default().trim_start().to_lowercase();
-    let is_document = ["<w:worddocument", "<pkg:package", "<office:document"]
-        .iter()
-        .any(|root| beginning.contains(root));
-    ["<!doctype html", "<html"]
-        .iter()
-        .any(|page| beginning.starts_with(page))
+    let is_document =
+        ["<w:worddocument", "<pkg:package", "<office:document"].iter().any(|root| beginning.contains(root));
+    ["<!doctype html", "<html"].iter().any(|page| beginning.starts_with(page))
         || (beginning.starts_with("<?xml") && is_document)
 }
 
@@ -142,10 +132,7 @@ fn parse(xml: &str) -> Option<Document<'_>> {
     if xml.split('<').any(has_many_attributes) || has_many_namespaces(xml) {
         return None;
     }
-    let options = ParsingOptions {
-        nodes_limit: MAX_NODES,
-        ..ParsingOptions::default()
-    };
+    let options = ParsingOptions { nodes_limit: MAX_NODES, ..ParsingOptions::default() };
     let document = Document::parse_with_options(xml, options).ok()?;
     let is_deep = |node: Node<'_, '_>| node.ancestors().nth(MAX_DEPTH).is_some();
     let has_depth = document.descendants().any(is_deep);
@@ -155,9 +142,7 @@ fn parse(xml: &str) -> Option<Document<'_>> {
 fn has_many_namespaces(xml: &str) -> bool {
     let mut prefixes = HashSet::new();
     // A declaration's name is the last word before an equals sign.
-    let names = xml
-        .split('=')
-        .filter_map(|text| text.split_ascii_whitespace().next_back());
+    let names = xml.split('=').filter_map(|text| text.split_ascii_whitespace().next_back());
     let declarations = names.filter(|name| name.starts_with("xmlns"));
     declarations.zip(1_usize..).any(|(name, count)| {
         prefixes.insert(name);

@@ -118,20 +118,15 @@ impl Lists {
         };
         let mut definitions: HashMap<&str, Definition> = HashMap::new();
         for node in named(document.descendants(), "abstractNum") {
-            let mut definition = Definition {
-                linked: value(node, "numStyleLink").map(str::to_owned),
-                ..Definition::default()
-            };
+            let mut definition =
+                Definition { linked: value(node, "numStyleLink").map(str::to_owned), ..Definition::default() };
             change_levels(node, &mut definition.levels);
             definitions.insert(attribute(node, "abstractNumId").unwrap_or_default(), definition);
         }
-        let lists: Vec<_> = named(document.descendants(), "num")
-            .filter_map(|list| Some((attribute(list, "numId")?, list)))
-            .collect();
-        let definition_of: HashMap<&str, &str> = lists
-            .iter()
-            .filter_map(|(id, list)| Some((*id, value(*list, "abstractNumId")?)))
-            .collect();
+        let lists: Vec<_> =
+            named(document.descendants(), "num").filter_map(|list| Some((attribute(list, "numId")?, list))).collect();
+        let definition_of: HashMap<&str, &str> =
+            lists.iter().filter_map(|(id, list)| Some((*id, value(*list, "abstractNumId")?))).collect();
         let levels_of = |definition: &str| {
             let definition = definitions.get(definition)?;
             let linked = definition.linked.as_deref().and_then(|style| styles.list(Some(style)));
@@ -266,11 +261,7 @@ impl ParagraphNumberer<'_> {
         let mut parts = level.text.split('%');
         let mut text = parts.next().unwrap_or_default().to_owned();
         for part in parts {
-            let place = part
-                .chars()
-                .next()
-                .and_then(|digit| digit.to_digit(10))
-                .filter(|place| *place > 0);
+            let place = part.chars().next().and_then(|digit| digit.to_digit(10)).filter(|place| *place > 0);
             let Some(above) = place.and_then(|place| usize::try_from(place - 1).ok()) else {
                 text.push('%');
                 text.push_str(part);
@@ -279,11 +270,7 @@ impl ParagraphNumberer<'_> {
             if let (Some(other), true) = (known(above), above <= at) {
                 let number = reached.get(above).copied().flatten().unwrap_or_default();
                 let is_in_digits = level.is_legal && above < at && !other.form.is_decimal();
-                let form = if is_in_digits {
-                    &NumberFormat::default()
-                } else {
-                    &other.form
-                };
+                let form = if is_in_digits { &NumberFormat::default() } else { &other.form };
                 let written = form.write(number, &self.styles.language).unwrap_or_else(|| {
                     doubts.forms.insert(form.name.clone());
                     number.to_string()

@@ -56,11 +56,7 @@ impl<'a> Package<'a> {
         let archive = ZipArchive::new(Cursor::new(content)).map_err(|_| DAMAGED)?;
         let names = archive.file_names().filter_map(|name| Some(name.ok()?.into_owned()));
         let names = names.map(|name| (normalise_part_name(&name), name)).collect();
-        Ok(Self {
-            archive,
-            names,
-            left: MAX_BYTES,
-        })
+        Ok(Self { archive, names, left: MAX_BYTES })
     }
 
     /// Locates the main document part.
@@ -75,9 +71,7 @@ impl<'a> Package<'a> {
         let mut named = named.filter(|relationship| relationship.kind == "officedocument");
         let name = match named.find(|main| self.names.contains_key(&main.target)) {
             Some(main) => main.target,
-            None => self
-                .find_main_by_content_type()?
-                .unwrap_or_else(|| "word/document.xml".into()),
+            None => self.find_main_by_content_type()?.unwrap_or_else(|| "word/document.xml".into()),
         };
         let relationships = self.relationships(&name)?;
         Ok(MainPart { name, relationships })
@@ -155,9 +149,7 @@ impl<'a> Package<'a> {
     pub(super) fn properties(&mut self) -> Result<String, String> {
         let named = self.relationships("")?.into_iter();
         let mut named = named.filter(|relationship| relationship.kind == "core-properties");
-        let name = named
-            .next()
-            .map_or_else(|| "docprops/core.xml".into(), |named| named.target);
+        let name = named.next().map_or_else(|| "docprops/core.xml".into(), |named| named.target);
         Ok(self.text(&name)?.unwrap_or_default())
     }
 

@@ -48,11 +48,7 @@ impl ImportFindings {
             number => format!("in {number}"),
         };
         let is_alone = paragraph.text.trim().is_empty() && number.is_empty();
-        for words in paragraph
-            .struck
-            .drain(..)
-            .take(MAX_RECORDED_PASSAGES.saturating_sub(self.struck.len()))
-        {
+        for words in paragraph.struck.drain(..).take(MAX_RECORDED_PASSAGES.saturating_sub(self.struck.len())) {
             let words = truncate_chars(&words, MAX_QUOTE_CHARS);
             self.struck.push(match is_alone {
                 true => format!("“{words}”"),
@@ -67,10 +63,7 @@ impl ImportFindings {
     pub(super) fn remarks(&self, comments: &[String], headers: &[String]) -> Vec<String> {
         let mut remarks = Vec::new();
         if !self.struck.is_empty() {
-            remarks.push(format!(
-                "Text formatted as strikethrough was omitted: {}.",
-                list_first(&self.struck)
-            ));
+            remarks.push(format!("Text formatted as strikethrough was omitted: {}.", list_first(&self.struck)));
         }
         if let Some((number, above)) = &self.doubts.mixed {
             remarks.push(format!(
@@ -91,30 +84,15 @@ impl ImportFindings {
             "Automatic numbers within a line (LISTNUM and AUTONUM fields) could not be imported. Add them to the \
              text by hand.",
         );
-        say(
-            self.has_empty_fields,
-            "Some form fields were empty, so their placeholder text was imported.",
-        );
-        say(
-            self.has_changes,
-            "The document contains tracked changes. They were all treated as accepted.",
-        );
-        say(
-            self.has_contents,
-            "The table of contents was omitted, because the imported text has no page numbers.",
-        );
+        say(self.has_empty_fields, "Some form fields were empty, so their placeholder text was imported.");
+        say(self.has_changes, "The document contains tracked changes. They were all treated as accepted.");
+        say(self.has_contents, "The table of contents was omitted, because the imported text has no page numbers.");
         say(
             self.has_page_numbers,
             "The document refers to page numbers, but the imported text has no pages. Refer to clauses instead.",
         );
-        say(
-            self.notes > 0,
-            "Footnotes were moved to the end, with their numbers in brackets.",
-        );
-        say(
-            self.tables > 0,
-            "Each table row was converted to a line, with | between the cells.",
-        );
+        say(self.notes > 0, "Footnotes were moved to the end, with their numbers in brackets.");
+        say(self.tables > 0, "Each table row was converted to a line, with | between the cells.");
         say(
             self.has_formulas,
             "Each formula was converted to a single line. Check that the formulas are still correct.",
@@ -127,18 +105,9 @@ impl ImportFindings {
             ));
         }
         let mut say = |is_so: bool, remark: &str| remarks.extend(is_so.then(|| remark.to_owned()));
-        say(
-            self.has_hidden_words,
-            "The document contains hidden text, which was omitted.",
-        );
-        say(
-            self.has_other_documents,
-            "The document embeds other documents, whose text was omitted.",
-        );
-        say(
-            self.pictures > 0,
-            "Images were omitted, because only text can be imported.",
-        );
+        say(self.has_hidden_words, "The document contains hidden text, which was omitted.");
+        say(self.has_other_documents, "The document embeds other documents, whose text was omitted.");
+        say(self.pictures > 0, "Images were omitted, because only text can be imported.");
         say(self.symbols > 0, "Some symbols could not be converted and appear as □.");
         if !comments.is_empty() {
             remarks.push(format!("Comments were omitted: {}.", quote_first(comments)));
@@ -153,11 +122,7 @@ impl ImportFindings {
 /// Truncates `text` to `most` characters, adding an ellipsis if it was longer.
 fn truncate_chars(text: &str, most: usize) -> String {
     let beginning: String = text.chars().take(most).collect();
-    if beginning.len() < text.len() {
-        beginning + "…"
-    } else {
-        beginning
-    }
+    if beginning.len() < text.len() { beginning + "…" } else { beginning }
 }
 
 /// Lists the first few strings, truncated and in quotation marks.

@@ -43,10 +43,7 @@ impl Role {
     pub(super) fn from_style_name(name: &str) -> Option<Self> {
         let kind = name.strip_suffix(NEXT_LINE_SUFFIX).unwrap_or(name);
         let (found, ..) = KINDS.iter().find(|(_, _, known)| known.eq_ignore_ascii_case(kind))?;
-        Some(Self {
-            kind: *found,
-            is_next_line: kind.len() < name.len(),
-        })
+        Some(Self { kind: *found, is_next_line: kind.len() < name.len() })
     }
 
     /// Returns `true` if paragraphs with this role have a hanging number.
@@ -86,9 +83,8 @@ impl Mark {
         }
         let inner = mark.trim_start_matches(['§', ' ', '(']).trim_end_matches([')', '.']);
         let is_closed = mark.len() > inner.len();
-        let is_number = inner
-            .split('.')
-            .all(|part| (1..=3).contains(&part.len()) && part.chars().all(|c| c.is_ascii_digit()));
+        let is_number =
+            inner.split('.').all(|part| (1..=3).contains(&part.len()) && part.chars().all(|c| c.is_ascii_digit()));
         let is_roman = inner.chars().all(|c| "ivx".contains(c)) && !matches!(inner, "v" | "x");
         let is_letter = inner.len() <= 2 && inner.chars().all(|c| c.is_ascii_lowercase());
         let kind = match inner {
@@ -122,11 +118,7 @@ mod tests {
             ("Data. Ada", None),
             ("1.\tPurpose", None),
         ] {
-            assert_eq!(
-                Mark::parse(line).map(|mark| (mark.kind, mark.length)),
-                expected,
-                "{line}"
-            );
+            assert_eq!(Mark::parse(line).map(|mark| (mark.kind, mark.length)), expected, "{line}");
         }
     }
 }

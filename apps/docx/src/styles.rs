@@ -61,10 +61,7 @@ impl Properties {
             strike: switch(properties, "strike"),
             double_strike: switch(properties, "dstrike"),
             vanish: switch(properties, "vanish"),
-            position: aligned
-                .filter(|position| *position != Position::Line)
-                .or(shifted)
-                .or(aligned),
+            position: aligned.filter(|position| *position != Position::Line).or(shifted).or(aligned),
         }
     }
 
@@ -118,9 +115,7 @@ impl Styles {
         let Some(document) = parse(xml) else { return all };
         if let Some(defaults) = named(document.descendants(), "rPrDefault").next() {
             all.everywhere = Properties::from_node(defaults);
-            value(defaults, "rPr/lang")
-                .unwrap_or_default()
-                .clone_into(&mut all.language);
+            value(defaults, "rPr/lang").unwrap_or_default().clone_into(&mut all.language);
         }
         for style in named(document.descendants(), "style") {
             let Some(id) = attribute(style, "styleId") else {
@@ -166,8 +161,7 @@ impl Styles {
 
     fn merged(&self, id: &str) -> Properties {
         let none = Properties::default();
-        self.bases(Some(id))
-            .fold(none, |all, (_, style)| all.or(style.properties))
+        self.bases(Some(id)).fold(none, |all, (_, style)| all.or(style.properties))
     }
 
     fn properties(&self, id: Option<&str>) -> Properties {

@@ -19,10 +19,7 @@ fn export_and_import_round_trip_exactly() {
     ] {
         let file = write("trial", text, "contract trial 2.31").unwrap();
         let found = read(&file).unwrap();
-        assert_eq!(
-            (found.text.as_str(), found.mark.as_str()),
-            (text, "contract trial 2.31")
-        );
+        assert_eq!((found.text.as_str(), found.mark.as_str()), (text, "contract trial 2.31"));
     }
 }
 
@@ -69,14 +66,7 @@ fn deleted_text_is_omitted_and_lists_are_numbered() {
         level(1, "lowerLetter", "%1.%2)")
     );
     let changed = "<w:p><w:r><w:t>Data stay</w:t></w:r><w:del><w:r><w:t> away</w:t></w:r></w:del><w:ins><w:r><w:t> here</w:t></w:r></w:ins></w:p>";
-    let body = [
-        item(0, "Purpose"),
-        item(1, "Train"),
-        item(1, "Test"),
-        item(0, "Data"),
-        changed.into(),
-    ]
-    .concat();
+    let body = [item(0, "Purpose"), item(1, "Train"), item(1, "Test"), item(0, "Data"), changed.into()].concat();
     assert_eq!(
         read(&document(&body, &lists)).unwrap().text,
         "1. Purpose\n\n1.a) Train\n\n1.b) Test\n\n2. Data\n\nData stay here"
@@ -111,11 +101,7 @@ fn deleted_paragraph_does_not_affect_neighbours() {
         item(1, "", &run("Purpose")),
         item(1, "<w:del/>", &format!("<w:del>{}</w:del>", run("Removed"))),
         item(1, "", &run("Data")),
-        item(
-            1,
-            "<w:moveFrom/>",
-            &format!("<w:moveFrom>{}</w:moveFrom>", run("Moved")),
-        ),
+        item(1, "<w:moveFrom/>", &format!("<w:moveFrom>{}</w:moveFrom>", run("Moved"))),
         item(1, "<w:del/>", &run("One ")),
         "<w:bookmarkEnd/>".into(),
         item(1, "", &run("sentence.")),
@@ -141,17 +127,7 @@ fn start_override_restarts_list_numbering() {
         list(3, 2, restart),
     ]
     .concat();
-    let items = [
-        (1, "A"),
-        (2, "B"),
-        (2, "C"),
-        (1, "D"),
-        (3, "E"),
-        (3, "F"),
-        (2, "G"),
-        (0, "H"),
-        (1, "I"),
-    ];
+    let items = [(1, "A"), (2, "B"), (2, "C"), (1, "D"), (3, "E"), (3, "F"), (2, "G"), (0, "H"), (1, "I")];
     let body: String = items.iter().map(|(list, text)| item(*list, "", &run(text))).collect();
     assert_eq!(
         read(&document(&body, &lists)).unwrap().text,
@@ -162,17 +138,7 @@ fn start_override_restarts_list_numbering() {
 #[test]
 fn note_with_several_references_appears_once() {
     let mark = |id: u8| format!(r#"<w:r><w:footnoteReference w:id="{id}"/></w:r>"#);
-    let body = [
-        "<w:p>",
-        &run("a"),
-        &mark(2),
-        &run("b"),
-        &mark(3),
-        &run("c"),
-        &mark(2),
-        "</w:p>",
-    ]
-    .concat();
+    let body = ["<w:p>", &run("a"), &mark(2), &run("b"), &mark(3), &run("c"), &mark(2), "</w:p>"].concat();
     let note = |id: u8, text: &str| format!(r#"<w:footnote w:id="{id}"><w:p>{}</w:p></w:footnote>"#, run(text));
     let notes = note(2, "One") + &note(3, "Two");
     let file = archive(&[("document".into(), body), ("footnotes".into(), notes)]);
@@ -182,10 +148,7 @@ fn note_with_several_references_appears_once() {
 #[test]
 fn every_omission_is_reported() {
     let note = r#"<w:r><w:footnoteReference w:id="2"/></w:r>"#;
-    let boxed = format!(
-        "<w:r><w:pict><w:txbxContent><w:p>{}</w:p></w:txbxContent></w:pict></w:r>",
-        run("In a box")
-    );
+    let boxed = format!("<w:r><w:pict><w:txbxContent><w:p>{}</w:p></w:txbxContent></w:pict></w:r>", run("In a box"));
     let cell = |text: &str| format!("<w:tc><w:p>{}</w:p></w:tc>", run(text));
     let removed_end = "<w:pPr><w:rPr><w:del/></w:rPr></w:pPr>";
     let body = [
@@ -205,10 +168,7 @@ fn every_omission_is_reported() {
                 run("Without tax.")
             ),
         ),
-        part(
-            "comments",
-            format!(r#"<w:comment w:author="Lea"><w:p>{}</w:p></w:comment>"#, run("Why 10?")),
-        ),
+        part("comments", format!(r#"<w:comment w:author="Lea"><w:p>{}</w:p></w:comment>"#, run("Why 10?"))),
         part("header1", format!("<w:p>{}</w:p>", run("Confidential"))),
         part("footer1", format!("<w:p>{}</w:p>", run("12"))),
     ]);
@@ -218,13 +178,8 @@ fn every_omission_is_reported() {
         "Ada pays [3][4]\n\nIn a box\n\n| May | 10 |\n| June | 20 |\n\nOne sentence.\n\n☑\n\n[4] Without tax."
     );
     let said = found.remarks.join("\n");
-    for part in [
-        "Footnotes were moved",
-        "Each table row",
-        "hidden text",
-        "“Lea: Why 10?”",
-        "omitted: “Confidential”.",
-    ] {
+    for part in ["Footnotes were moved", "Each table row", "hidden text", "“Lea: Why 10?”", "omitted: “Confidential”."]
+    {
         assert!(said.contains(part), "{part}: {said}");
     }
     assert_eq!(found.remarks.len(), 6, "{said}");
@@ -266,20 +221,14 @@ fn unsupported_file_types_are_identified() {
     ] {
         assert!(read(content).unwrap_err().contains(says));
     }
-    let odt = package(&[
-        ("mimetype", "application/vnd.oasis.opendocument.text"),
-        ("content.xml", "<a/>"),
-    ]);
+    let odt = package(&[("mimetype", "application/vnd.oasis.opendocument.text"), ("content.xml", "<a/>")]);
     assert!(read(&odt).unwrap_err().contains("LibreOffice documents (.odt)"));
     let sheet = package(&[("word/document.xml", "<workbook/>")]);
     assert!(read(&sheet).unwrap_err().contains("spreadsheet"));
     let name = "EncryptedPackage".encode_utf16().flat_map(u16::to_le_bytes);
     let locked: Vec<u8> = b"\xd0\xcf\x11\xe0".iter().copied().chain(name).collect();
     assert!(read(&locked).unwrap_err().contains("password"));
-    let wide: Vec<u8> = "\u{feff}§ 1\r\nZürich"
-        .encode_utf16()
-        .flat_map(u16::to_le_bytes)
-        .collect();
+    let wide: Vec<u8> = "\u{feff}§ 1\r\nZürich".encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert_eq!(read(&wide).unwrap().text, "§ 1\nZürich");
 }
 
@@ -303,21 +252,13 @@ fn struck_through_text_is_omitted_and_reported() {
             .concat(),
         ),
         format!("<w:p>{}</w:p>", looks("<w:dstrike/>", "All of it.")),
-        format!(
-            "<w:p>{}{}</w:p>",
-            looks("", "Ada stays."),
-            looks(r#"<w:rStyle w:val="Old"/>"#, " Birch goes.")
-        ),
+        format!("<w:p>{}{}</w:p>", looks("", "Ada stays."), looks(r#"<w:rStyle w:val="Old"/>"#, " Birch goes.")),
     ]
     .concat();
     let styles = r#"<w:style w:type="character" w:styleId="Old"><w:rPr><w:strike/></w:rPr></w:style>"#;
     let lists = definition(1, 1, "decimal", "%1.") + &list(1, 1, "");
     let part = |name: &str, content: &str| (name.to_owned(), content.to_owned());
-    let file = archive(&[
-        part("document", &body),
-        part("styles", styles),
-        part("numbering", &lists),
-    ]);
+    let file = archive(&[part("document", &body), part("styles", styles), part("numbering", &lists)]);
     let found = read(&file).unwrap();
     assert_eq!(found.text, "1. EUR 50,000 for 10⁶ rows\n\nAda stays.");
     assert_eq!(
@@ -339,22 +280,9 @@ fn instruction(text: &str) -> String {
 fn fields_show_results_and_table_of_contents_is_omitted() {
     let within = |parts: &[String]| format!("<w:p>{}</w:p>", parts.concat());
     let [begin, separate, end] = ["begin", "separate", "end"].map(field);
-    let page = [
-        begin.clone(),
-        instruction("PAGEREF _Toc1"),
-        separate.clone(),
-        run("3"),
-        end.clone(),
-    ]
-    .concat();
+    let page = [begin.clone(), instruction("PAGEREF _Toc1"), separate.clone(), run("3"), end.clone()].concat();
     let body = [
-        within(&[
-            begin.clone(),
-            instruction("TOC \\o"),
-            separate.clone(),
-            run("1. Definitions"),
-            page.clone(),
-        ]),
+        within(&[begin.clone(), instruction("TOC \\o"), separate.clone(), run("1. Definitions"), page.clone()]),
         within(&[run("2. Data"), page]),
         within(std::slice::from_ref(&end)),
         within(&[
@@ -371,10 +299,7 @@ fn fields_show_results_and_table_of_contents_is_omitted() {
     let found = read(&document(&body, "")).unwrap();
     assert_eq!(found.text, "As in 1.1\n\nrows");
     let said = found.remarks.join("\n");
-    assert!(
-        said.contains("table of contents was omitted") && said.contains("LISTNUM"),
-        "{said}"
-    );
+    assert!(said.contains("table of contents was omitted") && said.contains("LISTNUM"), "{said}");
     // An unterminated table of contents is imported, because omitting it would drop the rest of the document.
     let open = within(&[begin, instruction("TOC"), separate, run("Contents")]) + &within(&[run("1. Purpose")]);
     assert_eq!(read(&document(&open, "")).unwrap().text, "Contents\n\n1. Purpose");
@@ -383,10 +308,7 @@ fn fields_show_results_and_table_of_contents_is_omitted() {
 #[test]
 fn merged_cells_keep_columns_aligned() {
     let cell = |columns: u8, text: &str| {
-        format!(
-            r#"<w:tc><w:tcPr><w:gridSpan w:val="{columns}"/></w:tcPr><w:p>{}</w:p></w:tc>"#,
-            run(text)
-        )
+        format!(r#"<w:tc><w:tcPr><w:gridSpan w:val="{columns}"/></w:tcPr><w:p>{}</w:p></w:tc>"#, run(text))
     };
     let table = |rows: &[&[String]]| {
         let rows = rows.iter().map(|row| format!("<w:tr>{}</w:tr>", row.concat()));
@@ -414,17 +336,11 @@ fn merged_cells_keep_columns_aligned() {
 fn parts_are_located_by_relationships() {
     let relationships = |all: &[(&str, &str)]| {
         let one = |(kind, target): &(&str, &str)| format!(r#"<Relationship Type="{kind}" Target="{target}"/>"#);
-        format!(
-            "<Relationships>{}</Relationships>",
-            all.iter().map(one).collect::<String>()
-        )
+        format!("<Relationships>{}</Relationships>", all.iter().map(one).collect::<String>())
     };
     let strict = "http://purl.oclc.org/ooxml/officeDocument/relationships/";
     let file = package(&[
-        (
-            "_rels/.rels",
-            &relationships(&[(&format!("{strict}officeDocument"), "/Word/document2.xml")]),
-        ),
+        ("_rels/.rels", &relationships(&[(&format!("{strict}officeDocument"), "/Word/document2.xml")])),
         (
             "word/_rels/document2.xml.rels",
             &relationships(&[
@@ -432,10 +348,7 @@ fn parts_are_located_by_relationships() {
                 (&format!("{strict}footer"), "foot.xml"),
             ]),
         ),
-        (
-            "word/document2.xml",
-            &format!(r#"<w:document xmlns:w="w">{}</w:document>"#, item(1, "", &run("Fee"))),
-        ),
+        ("word/document2.xml", &format!(r#"<w:document xmlns:w="w">{}</w:document>"#, item(1, "", &run("Fee")))),
         (
             "lists/a b.xml",
             &format!(
@@ -444,10 +357,7 @@ fn parts_are_located_by_relationships() {
                 list(1, 1, "")
             ),
         ),
-        (
-            "word/foot.xml",
-            &format!(r#"<w:ftr xmlns:w="w"><w:p>{}</w:p></w:ftr>"#, run("Secret")),
-        ),
+        ("word/foot.xml", &format!(r#"<w:ftr xmlns:w="w"><w:p>{}</w:p></w:ftr>"#, run("Secret"))),
         ("word/header1.xml", "<unused/>"),
     ]);
     let found = read(&file).unwrap();

@@ -120,12 +120,7 @@ impl ParagraphBuilder {
             Position::Lowered => convert_subscript(&self.text, small),
         };
         if written.starts_with(['^', '_']) {
-            let base = self
-                .text
-                .chars()
-                .rev()
-                .take(MAX_RAISED_CHARS)
-                .take_while(|c| !c.is_whitespace());
+            let base = self.text.chars().rev().take(MAX_RAISED_CHARS).take_while(|c| !c.is_whitespace());
             let base: Vec<char> = base.collect();
             let base: String = base.iter().rev().collect();
             self.marked.push(base + &written);
@@ -137,10 +132,7 @@ impl ParagraphBuilder {
     /// Returns the paragraph's text, along with a record of what was omitted or approximated.
     pub(super) fn finish(mut self) -> ParagraphText {
         self.flush_pending();
-        let struck = self
-            .struck
-            .iter()
-            .map(|words| words.split_whitespace().collect::<Vec<_>>().join(" "));
+        let struck = self.struck.iter().map(|words| words.split_whitespace().collect::<Vec<_>>().join(" "));
         ParagraphText {
             struck: struck.filter(|words| !words.is_empty()).collect(),
             text: self.text,
@@ -152,11 +144,7 @@ impl ParagraphBuilder {
 /// Returns `true` if a superscript or subscript attaches to the preceding word.
 fn has_base(before: &str, small: &str) -> bool {
     let is_short = small.chars().count() <= MAX_RAISED_CHARS;
-    is_short
-        && before
-            .chars()
-            .next_back()
-            .is_some_and(|c| c.is_alphanumeric() || ")]}%°₀₁₂₃₄₅₆₇₈₉".contains(c))
+    is_short && before.chars().next_back().is_some_and(|c| c.is_alphanumeric() || ")]}%°₀₁₂₃₄₅₆₇₈₉".contains(c))
 }
 
 /// Converts the superscript `small`, which follows `before`, to plain text.
@@ -180,10 +168,7 @@ fn convert_superscript(before: &str, small: &str) -> String {
 fn convert_subscript(before: &str, small: &str) -> String {
     let characters = small.chars().map(subscript).collect::<Option<String>>();
     let mut letters = small.chars();
-    let letter = letters
-        .next()
-        .filter(|_| letters.next().is_none())
-        .and_then(small_letter);
+    let letter = letters.next().filter(|_| letters.next().is_none()).and_then(small_letter);
     match (characters, letter) {
         (Some(characters), _) => characters,
         (_, Some(letter)) if has_base(before, small) => letter.into(),
@@ -230,11 +215,7 @@ fn subscript(c: char) -> Option<char> {
 fn small_letter(c: char) -> Option<char> {
     const LETTERS: &str = "aehijklmnoprstuvx";
     const SMALL: &str = "ₐₑₕᵢⱼₖₗₘₙₒₚᵣₛₜᵤᵥₓ";
-    LETTERS
-        .chars()
-        .zip(SMALL.chars())
-        .find(|(letter, _)| *letter == c)
-        .map(|(_, small)| small)
+    LETTERS.chars().zip(SMALL.chars()).find(|(letter, _)| *letter == c).map(|(_, small)| small)
 }
 
 #[cfg(test)]
@@ -266,10 +247,7 @@ mod tests {
         ] {
             assert_eq!(text(&[(before, Line), (small, position)]), expected);
         }
-        assert_eq!(
-            text(&[("10", Line), ("1", Raised), ("2 ", Raised), ("rows", Line)]),
-            "10¹² rows"
-        );
+        assert_eq!(text(&[("10", Line), ("1", Raised), ("2 ", Raised), ("rows", Line)]), "10¹² rows");
         assert_eq!(text(&[("a", Line), (&NOTE.to_string(), Raised)]), format!("a{NOTE}"));
     }
 
@@ -281,9 +259,6 @@ mod tests {
         words.strike("000");
         words.push(" 50,000", Line);
         let finished = words.finish();
-        assert_eq!(
-            (finished.text.as_str(), finished.struck),
-            ("EUR 50,000", vec!["5,000".to_owned()])
-        );
+        assert_eq!((finished.text.as_str(), finished.struck), ("EUR 50,000", vec!["5,000".to_owned()]));
     }
 }

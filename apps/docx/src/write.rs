@@ -46,10 +46,7 @@ pub fn write(title: &str, text: &str, mark: &str) -> Result<Vec<u8>, ZipError> {
     archive(&properties, &plain.collect::<String>())
 }
 
-const TEXT: Role = Role {
-    kind: Kind::Text,
-    is_next_line: false,
-};
+const TEXT: Role = Role { kind: Kind::Text, is_next_line: false };
 
 fn archive(properties: &str, body: &str) -> Result<Vec<u8>, ZipError> {
     let document = format!("{HEAD}<w:document {NAMESPACE}><w:body>{body}{PAGE}</w:body></w:document>");
@@ -73,10 +70,7 @@ fn styles() -> String {
     let style = |(kind, id, name): &(Kind, &str, &str)| {
         // Spacing is in twentieths of a point, and font sizes are in half-points.
         let (paragraph, run) = match kind {
-            Kind::Title => (
-                r#"<w:keepNext/><w:spacing w:before="0" w:after="240"/>"#,
-                r#"<w:b/><w:sz w:val="36"/>"#,
-            ),
+            Kind::Title => (r#"<w:keepNext/><w:spacing w:before="0" w:after="240"/>"#, r#"<w:b/><w:sz w:val="36"/>"#),
             Kind::Heading => (
                 r#"<w:keepNext/><w:tabs><w:tab w:val="left" w:pos="709"/></w:tabs><w:spacing w:before="360"/><w:ind w:left="709" w:hanging="709"/><w:outlineLvl w:val="0"/>"#,
                 r#"<w:b/><w:sz w:val="25"/>"#,
@@ -164,9 +158,7 @@ fn table_xml(rows: &[Vec<&str>], is_rtl: bool) -> String {
     let columns = "<w:gridCol/>".repeat(rows.first().map_or(0, Vec::len));
     let direction = if is_rtl { "<w:bidiVisual/>" } else { "" };
     let border = |side: &str| format!(r#"<w:{side} w:val="single" w:sz="4" w:space="0" w:color="A0A0A0"/>"#);
-    let borders: String = ["top", "left", "bottom", "right", "insideH", "insideV"]
-        .map(border)
-        .concat();
+    let borders: String = ["top", "left", "bottom", "right", "insideH", "insideV"].map(border).concat();
     format!(
         r#"<w:tbl><w:tblPr>{direction}<w:tblW w:w="5000" w:type="pct"/><w:tblBorders>{borders}</w:tblBorders></w:tblPr><w:tblGrid>{columns}</w:tblGrid>{}</w:tbl><w:p/>"#,
         rows.iter().map(row).collect::<String>()
@@ -176,20 +168,11 @@ fn table_xml(rows: &[Vec<&str>], is_rtl: bool) -> String {
 fn paragraph(role: Role, text: &str) -> String {
     let is_rtl = text_diff::is_right_to_left(text) == Some(true);
     let direction = if is_rtl { "<w:bidi/>" } else { "" };
-    let id = KINDS
-        .iter()
-        .find(|(kind, ..)| *kind == role.kind)
-        .map_or("", |(_, id, _)| id);
+    let id = KINDS.iter().find(|(kind, ..)| *kind == role.kind).map_or("", |(_, id, _)| id);
     let line = if role.is_next_line { "Line" } else { "" };
     // Put a tab after the clause number to give it a hanging indent.
     let hung = Mark::parse(text).filter(|_| role.has_mark());
-    let hung = hung.and_then(|mark| {
-        Some(format!(
-            "{}\t{}",
-            text.get(..mark.length)?,
-            text.get(mark.length + 1..)?
-        ))
-    });
+    let hung = hung.and_then(|mark| Some(format!("{}\t{}", text.get(..mark.length)?, text.get(mark.length + 1..)?)));
     format!(
         r#"<w:p><w:pPr><w:pStyle w:val="{id}{line}"/>{direction}</w:pPr>{}</w:p>"#,
         run(hung.as_deref().unwrap_or(text), is_rtl)
@@ -198,10 +181,8 @@ fn paragraph(role: Role, text: &str) -> String {
 
 fn run(text: &str, is_rtl: bool) -> String {
     let line = |line: &str| {
-        let parts: Vec<String> = line
-            .split('\t')
-            .map(|part| format!(r#"<w:t xml:space="preserve">{}</w:t>"#, escape_xml(part)))
-            .collect();
+        let parts: Vec<String> =
+            line.split('\t').map(|part| format!(r#"<w:t xml:space="preserve">{}</w:t>"#, escape_xml(part))).collect();
         parts.join("<w:tab/>")
     };
     let lines: Vec<String> = text.split('\n').map(line).collect();

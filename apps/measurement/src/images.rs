@@ -69,17 +69,11 @@ pub enum Error {
 
 impl Error {
     fn entry(name: &[u8], why: impl Into<String>) -> Self {
-        Self::Entry {
-            name: quote_name(name),
-            why: why.into(),
-        }
+        Self::Entry { name: quote_name(name), why: why.into() }
     }
 
     fn image(place: impl Into<String>, why: impl Into<String>) -> Self {
-        Self::Image {
-            place: place.into(),
-            why: why.into(),
-        }
+        Self::Image { place: place.into(), why: why.into() }
     }
 
     fn read(place: impl Into<String>) -> impl FnOnce(io::Error) -> Self {

@@ -51,10 +51,7 @@ pub enum Error {
 
 impl Error {
     fn unreadable(file: &std::path::Path, source: std::io::Error) -> Self {
-        Self::Read {
-            file: file.display().to_string(),
-            source,
-        }
+        Self::Read { file: file.display().to_string(), source }
     }
 }
 

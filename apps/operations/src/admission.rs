@@ -131,10 +131,7 @@ pub async fn admit(requests: &[&JoinRequest], service: &Service, reporter: &Repo
             open.push(proposal);
         } else if proposal.state != "Accepted" {
             let why = proposal.failure.as_ref().map_or(proposal.state, failure_reason);
-            bail!(
-                "the admission failed: {why}. See `cgs proposal show {}`",
-                short(&proposal.id)
-            );
+            bail!("the admission failed: {why}. See `cgs proposal show {}`", short(&proposal.id));
         }
     }
     Ok(open)

@@ -29,21 +29,14 @@ pub fn read(file: &Path, issuer: &str, reporter: &Reporter) -> Result<Value> {
     let set = normalise_key_set(file, files::object(file)?)?;
     let (set, had_secrets) = without_secrets(set);
     if had_secrets {
-        reporter.note(format!(
-            "{} also contains private keys, which will not be sent",
-            file.display()
-        ));
+        reporter.note(format!("{} also contains private keys, which will not be sent", file.display()));
     }
     let (keys, unusable) = governance::jwt::usable_keys(issuer, &set, None).map_err(CliError::usage)?;
     if keys.is_empty() {
         let why = if unusable.is_empty() {
             "the key set is empty".into()
         } else {
-            unusable
-                .iter()
-                .map(|key| key.why.as_str())
-                .collect::<Vec<_>>()
-                .join("; ")
+            unusable.iter().map(|key| key.why.as_str()).collect::<Vec<_>>().join("; ")
         };
         bail!("{} contains no usable keys: {why}", file.display());
     }
@@ -109,14 +102,8 @@ fn with_certificate(mut key: Value) -> Result<Value> {
         && let Ok(parts @ KeyParts::Rsa { .. }) = KeyParts::from_jwk(&key)
     {
         let spki = parts.to_spki_der()?;
-        let carrier = carrier(
-            &spki,
-            "key of a token issuer",
-            Validity {
-                from: client::now(),
-                days: CARRIER_VALIDITY_DAYS,
-            },
-        )?;
+        let carrier =
+            carrier(&spki, "key of a token issuer", Validity { from: client::now(), days: CARRIER_VALIDITY_DAYS })?;
         files::extend(&mut key, "", json!({ "x5c": [STANDARD.encode(carrier.der())] }));
     }
     Ok(key)
@@ -153,17 +140,12 @@ mod tests {
         ];
         let all: Vec<&Value> = [&good].into_iter().chain(&unusable).collect();
         let read = read_value(&json!({ "keys": all })).unwrap();
-        let [key] = read["keys"].as_array().unwrap().as_slice() else {
-            panic!("{read:#}")
-        };
+        let [key] = read["keys"].as_array().unwrap().as_slice() else { panic!("{read:#}") };
         assert_eq!((&key["kid"], &key["n"]), (&good["kid"], &good["n"]));
         let der = STANDARD.decode(key["x5c"][0].as_str().unwrap()).unwrap();
         assert!(Certificate::from_der(&der).unwrap().peer_public_key().unwrap().is_rsa());
         let none = read_value(&json!({"keys": unusable[..4]})).unwrap_err();
-        assert!(
-            none.contains("no usable keys") && none.contains("jwks.keys[1].kid"),
-            "{none}"
-        );
+        assert!(none.contains("no usable keys") && none.contains("jwks.keys[1].kid"), "{none}");
     }
 
     #[test]
@@ -189,22 +171,13 @@ mod tests {
         assert!(read_value(&json!({"x": 1})).unwrap_err().contains("not a key set"));
         assert!(read_value(&json!([])).unwrap_err().contains("contains a list"));
         let document = json!({"issuer": ISSUER, "jwks_uri": "https://login.example/keys"});
-        assert!(
-            read_value(&document)
-                .unwrap_err()
-                .ends_with("https://login.example/keys")
-        );
+        assert!(read_value(&document).unwrap_err().ends_with("https://login.example/keys"));
     }
 
     #[test]
     fn empty_optional_members_do_not_disqualify_a_key() {
         let mut key = rsa("1");
-        for (name, blank) in [
-            ("x5c", json!([])),
-            ("x5c", Value::Null),
-            ("use", json!("")),
-            ("crv", Value::Null),
-        ] {
+        for (name, blank) in [("x5c", json!([])), ("x5c", Value::Null), ("use", json!("")), ("crv", Value::Null)] {
             key[name] = blank;
             let read = read_value(&json!({ "keys": [key] })).unwrap();
             assert_eq!(read["keys"][0]["x5c"].as_array().map(Vec::len), Some(1), "{name}");

@@ -68,11 +68,7 @@ pub async fn download(address: &str, path: &str) -> Result<impl Read + Send + us
     if !response.status().is_success() {
         return Err(read_response(response).await.map_err(failed)?.to_error());
     }
-    Ok(Download {
-        body: response.into_body(),
-        frame: Cursor::default(),
-        runtime: Handle::current(),
-    })
+    Ok(Download { body: response.into_body(), frame: Cursor::default(), runtime: Handle::current() })
 }
 
 struct Download {
@@ -107,26 +103,16 @@ async fn request(
     // Accept an `http://` URL as well, because users copy the sidecar's location from their workload's configuration.
     let address = address.strip_prefix("http://").unwrap_or(address).trim_end_matches('/');
     let stream = net::dial::connect(address).await.map_err(|why| why.to_string())?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|why| why.to_string())?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|why| why.to_string())?;
     tokio::spawn(connection);
     let body = body.map(Value::to_string).unwrap_or_default();
     let request = Request::builder().method(method).uri(path).header("host", "localhost");
-    let request = request
-        .body(Full::new(Bytes::from(body)))
-        .map_err(|why| why.to_string())?;
+    let request = request.body(Full::new(Bytes::from(body))).map_err(|why| why.to_string())?;
     sender.send_request(request).await.map_err(|why| why.to_string())
 }
 
 async fn read_response(response: Response<Incoming>) -> Result<SidecarResponse, String> {
     let status = response.status().as_u16();
-    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES)
-        .collect()
-        .await
-        .map_err(|why| why.to_string())?;
-    Ok(SidecarResponse {
-        status,
-        body: serde_json::from_slice(&body.to_bytes()).unwrap_or_default(),
-    })
+    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await.map_err(|why| why.to_string())?;
+    Ok(SidecarResponse { status, body: serde_json::from_slice(&body.to_bytes()).unwrap_or_default() })
 }

@@ -56,20 +56,14 @@ impl WorkingDirectory {
     pub fn new(chosen: Option<&Path>, prefix: &str) -> Result<Self> {
         let Some(directory) = chosen else {
             let temporary = tempfile::Builder::new().prefix(prefix).tempdir()?;
-            return Ok(Self {
-                path: temporary.path().to_path_buf(),
-                temporary: Some(temporary),
-            });
+            return Ok(Self { path: temporary.path().to_path_buf(), temporary: Some(temporary) });
         };
         make_directory(directory)?;
         let mut entries = std::fs::read_dir(directory).map_err(CliError::file(directory))?;
         if entries.next().is_some() {
             bail!("{} is not empty. Choose a different --dir", directory.display());
         }
-        Ok(Self {
-            path: std::path::absolute(directory).map_err(CliError::file(directory))?,
-            temporary: None,
-        })
+        Ok(Self { path: std::path::absolute(directory).map_err(CliError::file(directory))?, temporary: None })
     }
 }
 
@@ -77,32 +71,18 @@ impl WorkingDirectory {
 pub fn log_tail(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
-    lines
-        .get(lines.len().saturating_sub(LOG_TAIL_LINES)..)
-        .unwrap_or_default()
-        .join("\n")
+    lines.get(lines.len().saturating_sub(LOG_TAIL_LINES)..).unwrap_or_default().join("\n")
 }
 
 /// Runs `cgs` as a subprocess and parses its JSON output. The subprocess inherits no profile, and so has no key or
 /// service URL.
 pub fn run_cgs(arguments: &[&str], files: &[&Path]) -> Result<Value> {
     let mut command = this_program();
-    command
-        .args(arguments)
-        .args(files)
-        .args(["--output", "json"])
-        .stdin(Stdio::null());
-    let output = command
-        .env_remove("CGS_PROFILE")
-        .env("CGS_PROFILE_DIR", "/nonexistent")
-        .output()?;
+    command.args(arguments).args(files).args(["--output", "json"]).stdin(Stdio::null());
+    let output = command.env_remove("CGS_PROFILE").env("CGS_PROFILE_DIR", "/nonexistent").output()?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
-        return Err(CliError::Demo(format!(
-            "cgs {} failed ({}): {said}",
-            arguments.join(" "),
-            output.status
-        )));
+        return Err(CliError::Demo(format!("cgs {} failed ({}): {said}", arguments.join(" "), output.status)));
     }
     serde_json::from_slice(&output.stdout).map_err(|why| CliError::Demo(format!("cgs {}: {why}", arguments.join(" "))))
 }
@@ -140,10 +120,7 @@ impl LocalNode {
         let mut members = Vec::new();
         for (number, founder) in founders.iter().enumerate() {
             let data = format!("member{number}_data.json");
-            write(
-                &directory.join(&data),
-                json!({ "identifier": founder.name }).to_string(),
-            )?;
+            write(&directory.join(&data), json!({ "identifier": founder.name }).to_string())?;
             let mut member = json!({ "certificate_file": founder.files.certificate, "data_json_file": data });
             if let Some(key) = &founder.files.encryption_certificate {
                 extend(&mut member, "", json!({ "encryption_public_key_file": key }));
@@ -152,10 +129,7 @@ impl LocalNode {
         }
         Self::run(directory, arguments, outlives, |configuration| {
             // Without `constitution_files`, the node uses the default constitution.
-            if let Some(start) = configuration
-                .pointer_mut("/command/start")
-                .and_then(Value::as_object_mut)
-            {
+            if let Some(start) = configuration.pointer_mut("/command/start").and_then(Value::as_object_mut) {
                 start.remove("constitution_files");
             }
             extend(configuration, "/command/start", json!({ "members": members }));
@@ -182,11 +156,7 @@ impl LocalNode {
         change(&mut configuration);
         write(&directory.join("node.json"), format!("{configuration:#}"))?;
         let process = Process::spawn(arguments, &directory.join(LOG), None, outlives)?;
-        Ok(Self {
-            directory,
-            address,
-            process,
-        })
+        Ok(Self { directory, address, process })
     }
 
     pub fn url(&self) -> String {
@@ -214,9 +184,7 @@ impl LocalNode {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Err(CliError::Demo(format!(
-            "the node did not respond within {READY_TIMEOUT:?}"
-        )))
+        Err(CliError::Demo(format!("the node did not respond within {READY_TIMEOUT:?}")))
     }
 
     async fn probe(&self) -> Result<Option<String>> {
@@ -284,11 +252,7 @@ pub async fn wait_until_open(service: &Service, failed: fn(String) -> CliError) 
 
 /// Returns a named value from the recorded evidence.
 pub fn evidence_value(name: &str) -> &'static str {
-    VALUES
-        .lines()
-        .find_map(|line| line.strip_prefix(name))
-        .unwrap_or_default()
-        .trim()
+    VALUES.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default().trim()
 }
 
 /// Returns attestation policy claims that the recorded evidence satisfies: its container policy, a Microsoft-endorsed
@@ -340,10 +304,7 @@ impl Sidecar {
             arguments.extend(["--pin", "last-pin.json"]);
         }
         let log = directory.join("sidecar.log");
-        let mut sidecar = Self {
-            process: Process::spawn(&arguments, &log, Some(&next), false)?,
-            port: room.port,
-        };
+        let mut sidecar = Self { process: Process::spawn(&arguments, &log, Some(&next), false)?, port: room.port };
         sidecar.until_ready(&log).await?;
         Ok(sidecar)
     }
@@ -351,36 +312,22 @@ impl Sidecar {
     async fn until_ready(&mut self, log: &Path) -> Result {
         let deadline = tokio::time::Instant::now() + READY_TIMEOUT;
         while self.process.exit_status()?.is_none() && tokio::time::Instant::now() < deadline {
-            if self
-                .request(Method::GET, "/ready", None)
-                .await
-                .is_ok_and(|answer| answer.status == 200)
-            {
+            if self.request(Method::GET, "/ready", None).await.is_ok_and(|answer| answer.status == 200) {
                 return Ok(());
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Err(CliError::Demo(format!(
-            "the sidecar did not become ready:\n{}",
-            log_tail(log)
-        )))
+        Err(CliError::Demo(format!("the sidecar did not become ready:\n{}", log_tail(log))))
     }
 
     pub async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<SidecarResponse> {
         let failed = |why: String| CliError::Demo(format!("the sidecar request to {path} failed: {why}"));
-        local_api::send_request(&format!("127.0.0.1:{}", self.port), method, path, body)
-            .await
-            .map_err(failed)
+        local_api::send_request(&format!("127.0.0.1:{}", self.port), method, path, body).await.map_err(failed)
     }
 }
 
 pub fn utf8(path: &Path) -> Result<&str> {
-    path.to_str().ok_or_else(|| {
-        usage!(
-            "the path {} is not valid UTF-8. Choose a different --dir",
-            path.display()
-        )
-    })
+    path.to_str().ok_or_else(|| usage!("the path {} is not valid UTF-8. Choose a different --dir", path.display()))
 }
 
 /// A member's ID and the paths of its generated files.

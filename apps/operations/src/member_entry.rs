@@ -59,9 +59,7 @@ impl MemberEntry {
         if self.encryption_key.is_some() || !self.wants_share() || !self.cert.is_file() {
             return Ok(self.encryption_key.as_deref());
         }
-        let (has_key, _) = take(&self.cert, "a member certificate", |keys| {
-            Ok(has_own_encryption_key(keys))
-        })?;
+        let (has_key, _) = take(&self.cert, "a member certificate", |keys| Ok(has_own_encryption_key(keys)))?;
         Ok(has_key.then_some(self.cert.as_path()))
     }
 
@@ -84,9 +82,7 @@ impl MemberEntry {
         if self.operator {
             data.insert("isOperator".into(), true.into());
         }
-        let share_key = share_file
-            .map(|file| key_files::read_share_encryption_key(file, reporter))
-            .transpose()?;
+        let share_key = share_file.map(|file| key_files::read_share_encryption_key(file, reporter)).transpose()?;
         let arguments = json!({
             "cert": certificate.to_pem(),
             "member_data": data,
@@ -102,9 +98,5 @@ impl MemberEntry {
 fn has_own_encryption_key(keys: &KeyFile) -> bool {
     let key = keys.encryption_key().ok();
     let key = key.and_then(|pem| PeerPublicKey::from_pem(&pem).ok());
-    key.is_some_and(|key| {
-        keys.certificates()
-            .iter()
-            .all(|certificate| certificate.spki_der() != key.spki_der())
-    })
+    key.is_some_and(|key| keys.certificates().iter().all(|certificate| certificate.spki_der() != key.spki_der()))
 }

@@ -17,11 +17,7 @@ pub fn secure(
     if !service.is_strict()? {
         return Ok(change);
     }
-    let change = if is_generated {
-        change.requiring_nonce(present)
-    } else {
-        change
-    };
+    let change = if is_generated { change.requiring_nonce(present) } else { change };
     if let Some(warning) = change.nonce_warning(present) {
         reporter.note(format!("warning: {warning}"));
     }

@@ -53,10 +53,7 @@ impl InitialPolicyArgs {
         if let Some(note) = note {
             reporter.note(note);
         }
-        let change = PolicyChange {
-            operation: Operation::Add,
-            ..PolicyChange::for_host_data(&host_data)
-        };
+        let change = PolicyChange { operation: Operation::Add, ..PolicyChange::for_host_data(&host_data) };
         Ok(change.with_default_claims().by_kind())
     }
 }
@@ -64,18 +61,10 @@ impl InitialPolicyArgs {
 /// Computes the host data for a container policy file, with a note on how the file was interpreted.
 pub fn container_policy_host_data(file: &Path) -> Result<(String, Option<String>)> {
     let failed = |why: String| usage!("{}: {why}", file.display());
-    let ContainerPolicy {
-        host_data,
-        form,
-        is_open,
-        of_file,
-        ..
-    } = ContainerPolicy::find(&files::bytes(file)?).map_err(failed)?;
-    let warning = if is_open {
-        "\nwarning: this container policy allows every container, so any program can run"
-    } else {
-        ""
-    };
+    let ContainerPolicy { host_data, form, is_open, of_file, .. } =
+        ContainerPolicy::find(&files::bytes(file)?).map_err(failed)?;
+    let warning =
+        if is_open { "\nwarning: this container policy allows every container, so any program can run" } else { "" };
     let other = of_file.map(|digest| {
         format!(
             "\nnote: if the machine is given the file itself in base64, its host data will be different. In that \
@@ -98,9 +87,7 @@ pub fn parse_host_data(text: &str) -> Result<String> {
         None => "",
     };
     let shown: String = text.chars().take(80).collect();
-    Err(argument!(
-        "invalid host data {shown:?}: expected 64 hexadecimal digits{hint}"
-    ))
+    Err(argument!("invalid host data {shown:?}: expected 64 hexadecimal digits{hint}"))
 }
 
 /// Reads a claims file. See [`PolicyChange::read`] for the format.

@@ -17,8 +17,5 @@ pub async fn find_open(service: &Service, is_wanted: impl Fn(&[Action]) -> bool)
 /// Returns the reason why a proposal or ballot failed, without the script's stack trace. `--output json` includes the
 /// trace.
 pub fn failure_reason(failure: &Value) -> String {
-    failure
-        .get("reason")
-        .and_then(Value::as_str)
-        .map_or_else(|| failure.to_string(), client::plain_reason)
+    failure.get("reason").and_then(Value::as_str).map_or_else(|| failure.to_string(), client::plain_reason)
 }

@@ -57,10 +57,7 @@ pub fn convert_leaving_out<'a>(
     target: impl Write,
 ) -> Result<ConversionSummary, FileError> {
     let (converted, misfits) = write_table(table, source.into(), target, true)?;
-    Ok(ConversionSummary {
-        left_out: misfits.total,
-        ..converted
-    })
+    Ok(ConversionSummary { left_out: misfits.total, ..converted })
 }
 
 /// Writes the converted table. If `leaves_out` is set, invalid values are omitted. Otherwise the output stops at the
@@ -79,11 +76,7 @@ fn write_table(
     let positions = positions(&file.headers, &headers);
     let fields: Vec<(usize, Field<'_>)> = positions.into_iter().flatten().zip(fields).collect();
     for ((at, _), column) in fields.iter().skip(1).zip(table.columns.values()) {
-        if let Column::Integer {
-            written: Some(NumberForm::DecimalComma),
-            ..
-        } = column
-        {
+        if let Column::Integer { written: Some(NumberForm::DecimalComma), .. } = column {
             file.use_decimal_comma(*at);
         }
     }
@@ -130,9 +123,7 @@ fn write_table(
     target.flush().map_err(FileError::Write)?;
     let notes = file.notes(|at| fields.iter().any(|(used, _)| *used == at));
     converted.warnings.extend(notes.into_iter().map(TableWarning::File));
-    converted
-        .warnings
-        .extend(keys.notes().into_iter().map(TableWarning::Key));
+    converted.warnings.extend(keys.notes().into_iter().map(TableWarning::Key));
     report.complete(&mut converted);
     file.locate(&mut misfits, &mut converted.warnings);
     misfits.excessive = report.excessive_adjustments();
@@ -162,10 +153,7 @@ fn write_row(
         let last = fields.iter().max_by_key(|(at, _)| *at);
         let header = last.map(|(_, field)| field.header).unwrap_or_default();
         misfits.add(row.line(), header, Reason::LongRow);
-        outcomes.push(Outcome::Invalid {
-            line: row.line(),
-            reason: Reason::LongRow,
-        });
+        outcomes.push(Outcome::Invalid { line: row.line(), reason: Reason::LongRow });
         return false;
     }
     let mut has_person = true;
@@ -222,12 +210,8 @@ enum Values<'a> {
 impl<'a> Field<'a> {
     /// Returns a table's fields in output order, starting with the person column.
     fn all(table: &'a Table) -> Result<Vec<Self>, FileError> {
-        let mut fields = vec![Self {
-            header: table.person.header(),
-            values: Values::Person,
-            has_time: false,
-            is_open_ended: false,
-        }];
+        let mut fields =
+            vec![Self { header: table.person.header(), values: Values::Person, has_time: false, is_open_ended: false }];
         for (name, column) in &table.columns {
             fields.push(Self {
                 header: column.header(name),

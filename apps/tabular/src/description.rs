@@ -189,10 +189,7 @@ impl Table {
     pub fn from_document(document: &Value) -> Result<Self, InvalidTable> {
         let members = document.as_object().filter(|members| members.len() == 1);
         let Some(table) = members.and_then(|members| members.get("table")) else {
-            return Err(invalid(
-                "table",
-                "the document must have the form {\"table\": {…}}, with no other fields",
-            ));
+            return Err(invalid("table", "the document must have the form {\"table\": {…}}, with no other fields"));
         };
         let table: Self = serde_path_to_error::deserialize(table).map_err(|why| {
             let path = why.path().to_string();
@@ -248,10 +245,7 @@ impl Table {
             ));
         }
         if self.budget.trim().is_empty() {
-            return Err(invalid(
-                "budget",
-                "specify the contract's privacy budget for the people in this table",
-            ));
+            return Err(invalid("budget", "specify the contract's privacy budget for the people in this table"));
         }
         check_name("person.column", &self.person.column)?;
         check_header("person.from", self.person.from.as_deref())?;
@@ -260,10 +254,7 @@ impl Table {
         let encoding = self.encoding.as_deref().map(find_encoding).transpose();
         encoding.map_err(|why| invalid("encoding", why))?;
         if !(1..=MAX_ROW_LIMIT).contains(&self.row_limit()) {
-            let why = format!(
-                "the row limit must be between 1 and {MAX_ROW_LIMIT}, but is {}",
-                self.row_limit()
-            );
+            let why = format!("the row limit must be between 1 and {MAX_ROW_LIMIT}, but is {}", self.row_limit());
             return Err(invalid("mostRows", why));
         }
         if self.columns.len() > MAX_COLUMNS {
@@ -274,10 +265,7 @@ impl Table {
         }
         if self.columns.contains_key(&self.person.column) {
             let field = format!("columns.{}", self.person.column);
-            return Err(invalid(
-                &field,
-                "this column identifies the person, so it must appear only under person",
-            ));
+            return Err(invalid(&field, "this column identifies the person, so it must appear only under person"));
         }
         let mut headers = BTreeSet::from([self.person.header()]);
         for (name, column) in &self.columns {
@@ -306,10 +294,7 @@ impl Person {
     /// Returns how the table identifies people.
     #[must_use]
     pub fn key(&self) -> JoinKey {
-        JoinKey {
-            kind: self.kind,
-            matching: self.matching.clone(),
-        }
+        JoinKey { kind: self.kind, matching: self.matching.clone() }
     }
 
     /// Returns the person column's header in data files.
@@ -371,9 +356,9 @@ impl Column {
             Self::Integer { decimals, .. } if *decimals > MAX_DECIMALS => {
                 Err(format!("decimals must be at most {MAX_DECIMALS}, but is {decimals}"))
             }
-            Self::Integer {
-                least, most, decimals, ..
-            } if *decimals > 0 && !(fits_decimals(*least, *decimals) && fits_decimals(*most, *decimals)) => {
+            Self::Integer { least, most, decimals, .. }
+                if *decimals > 0 && !(fits_decimals(*least, *decimals) && fits_decimals(*most, *decimals)) =>
+            {
                 Err(format!(
                     "with {decimals} decimals, least and most must be at most {} in magnitude. Use fewer decimals or a \
                  narrower range",
@@ -386,13 +371,9 @@ impl Column {
                 let wrong = "least and most must be whole numbers below 2^53, and least must not be greater than most";
                 is_right.then_some(()).ok_or_else(|| wrong.into())
             }
-            Self::Text {
-                choices,
-                other: Some(other),
-                ..
-            } if !choices.contains(other) => Err(format!(
-                "other: {other:?} is not one of the choices. Add it to the list"
-            )),
+            Self::Text { choices, other: Some(other), .. } if !choices.contains(other) => {
+                Err(format!("other: {other:?} is not one of the choices. Add it to the list"))
+            }
             Self::Text { choices, .. } => check_choices(choices),
         }
     }
@@ -412,10 +393,7 @@ pub(crate) fn fits_decimals(bound: i64, decimals: u8) -> bool {
 /// Returns the choice that equals `other`, ignoring case. That choice is the natural replacement for unlisted values.
 #[must_use]
 pub fn find_other_choice(choices: &[String]) -> Option<String> {
-    choices
-        .iter()
-        .find(|choice| choice.eq_ignore_ascii_case(OTHER))
-        .cloned()
+    choices.iter().find(|choice| choice.eq_ignore_ascii_case(OTHER)).cloned()
 }
 
 /// Parses a list of choices with one value per line, such as a public code list. Any text after a tab is a label, and
@@ -478,10 +456,7 @@ fn check_header(field: &str, header: Option<&str>) -> Result<(), InvalidTable> {
     if header.is_none_or(is_right) {
         return Ok(());
     }
-    Err(invalid(
-        field,
-        "enter the column name exactly as it appears in the file's header row",
-    ))
+    Err(invalid(field, "enter the column name exactly as it appears in the file's header row"))
 }
 
 /// Returns whether `text` is a valid table or column name: letters, digits and underscores, not starting with a digit.
@@ -528,10 +503,7 @@ fn invalid(field: &str, why: impl fmt::Display) -> InvalidTable {
         "" | "table" => "table".to_owned(),
         field => format!("table.{field}"),
     };
-    InvalidTable {
-        field,
-        why: why.to_string(),
-    }
+    InvalidTable { field, why: why.to_string() }
 }
 
 impl From<Rows> for Value {

@@ -82,9 +82,7 @@ impl<'a> TableFile<'a> {
         let headers: Vec<&str> = described.headers.iter().map(String::as_str).collect();
         let choose = |readings: &[Reading], partition_columns: &[String]| {
             let found = headers.iter().zip(positions(partition_columns, &headers));
-            let stored: Vec<&str> = found
-                .filter_map(|(header, at)| at.is_none().then_some(*header))
-                .collect();
+            let stored: Vec<&str> = found.filter_map(|(header, at)| at.is_none().then_some(*header)).collect();
             find_header(readings, if stored.is_empty() { &headers } else { &stored })
         };
         let file = Self::new(source.described_by(table), Some(Arc::clone(&described)), choose)?;
@@ -106,10 +104,7 @@ impl<'a> TableFile<'a> {
             Some(folder) => {
                 let mut parts = Parts::new(folder, source, described);
                 let start = parts.start_next(0)?.ok_or(FileError::NoRows)?;
-                (
-                    open(start, parts.partition_columns()).map_err(|why| parts.blame(why))?,
-                    Some(parts),
-                )
+                (open(start, parts.partition_columns()).map_err(|why| parts.blame(why))?, Some(parts))
             }
             None => (open(FileStart::read(source, described)?, &[])?, None),
         };
@@ -163,11 +158,7 @@ impl<'a> TableFile<'a> {
 
     /// Returns the next row, or `None` at the end of the table.
     pub(crate) fn next_row(&mut self) -> Result<Option<Row<'_>>, FileError> {
-        let has_row = if self.parts.is_some() {
-            self.advance_in_folder()?
-        } else {
-            self.reader.advance()?
-        };
+        let has_row = if self.parts.is_some() { self.advance_in_folder()? } else { self.reader.advance()? };
         Ok(has_row.then_some(Row {
             record: &self.reader.record,
             slots: &self.slots,
@@ -207,9 +198,7 @@ impl<'a> TableFile<'a> {
     /// columns by index.
     pub(crate) fn notes(&self, is_used: impl Fn(usize) -> bool) -> Vec<FileNote> {
         let headers = self.headers.iter().enumerate();
-        let used: HashSet<&String> = headers
-            .filter_map(|(at, header)| is_used(at).then_some(header))
-            .collect();
+        let used: HashSet<&String> = headers.filter_map(|(at, header)| is_used(at).then_some(header)).collect();
         let mut notes = self.notes.clone();
         notes.add(self.reader.notes());
         let is_relevant = |note: &FileNote| match note {

@@ -46,10 +46,7 @@ impl DateForm {
 
     /// Returns whether the format writes a date as a single number.
     pub(crate) fn is_number(self) -> bool {
-        matches!(
-            self,
-            Self::UnixSeconds | Self::UnixMilliseconds | Self::SpreadsheetSerial
-        )
+        matches!(self, Self::UnixSeconds | Self::UnixMilliseconds | Self::SpreadsheetSerial)
     }
 }
 

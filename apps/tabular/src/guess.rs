@@ -118,18 +118,10 @@ impl Guess {
     #[must_use]
     pub fn table(&self, data: &str, budget: &str) -> Option<Table> {
         let person = self.columns.get(self.person?)?;
-        let columns: IndexMap<String, Column> = self
-            .others()
-            .filter_map(|column| Some((column.name.clone(), column.values.clone().ok()?)))
-            .collect();
-        let mut days = columns
-            .iter()
-            .filter(|(_, column)| matches!(column, Column::Date { .. }));
-        let rows = if person.repeats {
-            Rows::Several(days.next().map(|(name, _)| name.clone()))
-        } else {
-            Rows::One
-        };
+        let columns: IndexMap<String, Column> =
+            self.others().filter_map(|column| Some((column.name.clone(), column.values.clone().ok()?))).collect();
+        let mut days = columns.iter().filter(|(_, column)| matches!(column, Column::Date { .. }));
+        let rows = if person.repeats { Rows::Several(days.next().map(|(name, _)| name.clone())) } else { Rows::One };
         Some(Table {
             data: data.to_owned(),
             budget: budget.to_owned(),
@@ -158,10 +150,7 @@ impl Guess {
             match &column.values {
                 Ok(_) => warnings.extend(column.doubts.iter().cloned()),
                 Err(LeftOut::Empty) if column.header.is_empty() => {}
-                Err(why) => omissions.push(TableWarning::LeftOut {
-                    column: column.header.clone(),
-                    why: *why,
-                }),
+                Err(why) => omissions.push(TableWarning::LeftOut { column: column.header.clone(), why: *why }),
             }
         }
         let columns = omissions.len().saturating_sub(MAX_LISTED_OMISSIONS) as u64;
@@ -202,10 +191,7 @@ impl Guess {
 /// # Errors
 /// Returns [`FileError`] if the file cannot be read as a table or has no column named `person`.
 pub fn guess<'a>(source: impl Into<Source<'a>>, max_bytes: u64, person: Option<&str>) -> Result<Guess, FileError> {
-    let hints = KeyHints {
-        person,
-        ..KeyHints::default()
-    };
+    let hints = KeyHints { person, ..KeyHints::default() };
     guess_with_hints(source.into(), max_bytes, hints)
 }
 
@@ -227,11 +213,7 @@ pub fn guess_with_hints(source: Source<'_>, max_bytes: u64, hints: KeyHints<'_>)
         sample.push(fields.map(|field| decode(field).trim().to_owned()).collect());
     }
     let stored = ..file.stored_columns();
-    header::check(
-        headers.get(stored).unwrap_or_default(),
-        names.get(stored).unwrap_or_default(),
-        &sample,
-    )?;
+    header::check(headers.get(stored).unwrap_or_default(), names.get(stored).unwrap_or_default(), &sample)?;
     let is_named = usable_headers(&headers);
     let proposed = find_person(&names, &is_named, &sample, hints.contract);
     let is_person_guessed = hints.person.is_none() && proposed.is_guess;
@@ -244,11 +226,7 @@ pub fn guess_with_hints(source: Source<'_>, max_bytes: u64, hints: KeyHints<'_>)
     }
 
     let key = person.and_then(|at| {
-        let ids: Vec<&str> = sample
-            .iter()
-            .filter_map(|row| row.get(at))
-            .map(String::as_str)
-            .collect();
+        let ids: Vec<&str> = sample.iter().filter_map(|row| row.get(at)).map(String::as_str).collect();
         Some(KeyProposal::new(names.get(at)?, &ids, hints).map(|key| (at, key)))
     });
     let mut statistics = FileStatistics::new(headers.len(), key.transpose()?);
@@ -422,10 +400,7 @@ fn chosen_column_index(chosen: &str, names: &[String], headers: &[String]) -> Re
     let among = |all: &[String]| all.iter().position(|candidate| candidate == chosen);
     among(names)
         .or_else(|| among(headers))
-        .ok_or_else(|| FileError::UnknownPerson {
-            chosen: chosen.to_owned(),
-            found: headers.to_vec(),
-        })
+        .ok_or_else(|| FileError::UnknownPerson { chosen: chosen.to_owned(), found: headers.to_vec() })
 }
 
 /// Returns, for each header, whether it is non-empty and unique.
@@ -443,18 +418,9 @@ fn derive_column_names(headers: &[String]) -> Vec<String> {
     let mut suffixes: HashMap<String, std::ops::RangeFrom<u64>> = HashMap::new();
     let mut named = Vec::new();
     for (at, header) in headers.iter().enumerate() {
-        let name = if is_name(header) {
-            header.clone()
-        } else {
-            plain_name(header, at + 1)
-        };
-        let numbered = suffixes
-            .entry(name.clone())
-            .or_insert(2..)
-            .map(|number| format!("{name}_{number}"));
-        let mut free = std::iter::once(name.clone())
-            .chain(numbered)
-            .filter(|name| !taken.contains(name));
+        let name = if is_name(header) { header.clone() } else { plain_name(header, at + 1) };
+        let numbered = suffixes.entry(name.clone()).or_insert(2..).map(|number| format!("{name}_{number}"));
+        let mut free = std::iter::once(name.clone()).chain(numbered).filter(|name| !taken.contains(name));
         let name = free.next().unwrap_or(name);
         taken.insert(name.clone());
         named.push(name);
@@ -464,9 +430,7 @@ fn derive_column_names(headers: &[String]) -> Vec<String> {
 
 fn plain_name(header: &str, number: usize) -> String {
     let letters = any_ascii::any_ascii(header).to_lowercase();
-    let parts = letters
-        .split(|c: char| !c.is_ascii_alphanumeric())
-        .filter(|part| !part.is_empty());
+    let parts = letters.split(|c: char| !c.is_ascii_alphanumeric()).filter(|part| !part.is_empty());
     let mut name = parts.collect::<Vec<&str>>().join("_");
     if !name.starts_with(|c: char| c.is_ascii_alphabetic()) {
         name = format!("column_{}", if name.is_empty() { number.to_string() } else { name });

@@ -135,16 +135,14 @@ impl Matching {
 
     pub(crate) fn check(&self, kind: PersonKind) -> Result<(), String> {
         if *self != self.restricted_to(kind) {
-            return Err(
-                "gmail applies only to email addresses, region only to phone numbers, and case, spaces and \
+            return Err("gmail applies only to email addresses, region only to phone numbers, and case, spaces and \
                  leadingZeros only to IDs. Remove the rules that do not apply"
-                    .into(),
-            );
+                .into());
         }
         match &self.region {
-            Some(region) if !phone::is_region(region) => Err(format!(
-                "the region {region:?} is not a country code. Use two capital letters, such as DE or US"
-            )),
+            Some(region) if !phone::is_region(region) => {
+                Err(format!("the region {region:?} is not a country code. Use two capital letters, such as DE or US"))
+            }
             _ => Ok(()),
         }
     }
@@ -162,10 +160,7 @@ impl JoinKey {
     /// a file writes its phone numbers.
     #[must_use]
     pub fn joins(&self, other: &Self) -> bool {
-        let rules = |key: &Self| Matching {
-            region: None,
-            ..key.matching.clone()
-        };
+        let rules = |key: &Self| Matching { region: None, ..key.matching.clone() };
         self.kind.family() == other.kind.family() && rules(self) == rules(other)
     }
 }
@@ -178,16 +173,8 @@ impl fmt::Display for JoinKey {
             (self.matching.spaces == Removal::Remove, "without spaces"),
             (self.matching.leading_zeros == Removal::Remove, "without leading zeros"),
         ];
-        let rules: Vec<&str> = rules
-            .iter()
-            .filter(|(applies, _)| *applies)
-            .map(|(_, rule)| *rule)
-            .collect();
-        if rules.is_empty() {
-            write!(f, "{}", self.kind)
-        } else {
-            write!(f, "{} ({})", self.kind, rules.join(", "))
-        }
+        let rules: Vec<&str> = rules.iter().filter(|(applies, _)| *applies).map(|(_, rule)| *rule).collect();
+        if rules.is_empty() { write!(f, "{}", self.kind) } else { write!(f, "{} ({})", self.kind, rules.join(", ")) }
     }
 }
 
@@ -205,9 +192,6 @@ impl ContractKey {
     /// Returns a note if a table with the key `own` could not be joined with the contract's first table.
     #[must_use]
     pub fn check(&self, own: &JoinKey) -> Option<KeyNote> {
-        (!self.key.joins(own)).then(|| KeyNote::Unjoinable {
-            own: own.clone(),
-            declared: self.clone(),
-        })
+        (!self.key.joins(own)).then(|| KeyNote::Unjoinable { own: own.clone(), declared: self.clone() })
     }
 }

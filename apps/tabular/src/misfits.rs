@@ -35,12 +35,7 @@ pub struct Misfit {
 
 impl fmt::Display for Misfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            part,
-            line,
-            column,
-            reason,
-        } = self;
+        let Self { part, line, column, reason } = self;
         if let Some(part) = part {
             write!(f, "{part:?}, ")?;
         }
@@ -78,12 +73,7 @@ impl Misfits {
     pub(crate) fn add(&mut self, line: u64, column: &str, reason: Reason) {
         self.total += 1;
         if self.first.len() < MAX_REPORTED_MISFITS {
-            self.first.push(Misfit {
-                part: None,
-                line,
-                column: column.to_owned(),
-                reason,
-            });
+            self.first.push(Misfit { part: None, line, column: column.to_owned(), reason });
         }
     }
 }

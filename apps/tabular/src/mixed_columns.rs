@@ -82,21 +82,11 @@ impl ColumnSurvey {
 
     /// Returns the columns of numbers that contain text.
     pub fn into_mixed_columns(self) -> impl Iterator<Item = MixedColumn> {
-        let columns = self
-            .0
-            .into_iter()
-            .flat_map(|(headers, columns)| headers.into_iter().zip(columns));
-        columns
-            .filter(|(_, counts)| counts.is_numeric())
-            .filter_map(|(header, counts)| {
-                let (file, line) = counts.first_text?;
-                Some(MixedColumn {
-                    header,
-                    text_cells: counts.text,
-                    file,
-                    line,
-                })
-            })
+        let columns = self.0.into_iter().flat_map(|(headers, columns)| headers.into_iter().zip(columns));
+        columns.filter(|(_, counts)| counts.is_numeric()).filter_map(|(header, counts)| {
+            let (file, line) = counts.first_text?;
+            Some(MixedColumn { header, text_cells: counts.text, file, line })
+        })
     }
 }
 
@@ -118,8 +108,7 @@ impl CellCounts {
         } else if !is_missing(cell) {
             self.words += 1;
             if self.distinct_words.len() <= MAX_PLACEHOLDERS {
-                self.distinct_words
-                    .insert(BuildHasherDefault::<DefaultHasher>::new().hash_one(cell));
+                self.distinct_words.insert(BuildHasherDefault::<DefaultHasher>::new().hash_one(cell));
             }
         }
     }
@@ -141,9 +130,7 @@ impl CellCounts {
 fn is_formatted_number(cell: &str) -> bool {
     let forms = [NumberForm::DecimalPoint, NumberForm::DecimalComma];
     !cell.bytes().any(|byte| byte.is_ascii_alphabetic())
-        && forms
-            .into_iter()
-            .any(|form| WrittenNumber::read(cell, Some(form)).is_ok())
+        && forms.into_iter().any(|form| WrittenNumber::read(cell, Some(form)).is_ok())
 }
 
 impl fmt::Display for MixedColumn {

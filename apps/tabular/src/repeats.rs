@@ -19,12 +19,7 @@ pub(crate) struct Repeats {
 impl Repeats {
     /// Creates a set that remembers at most `most` values.
     pub(crate) fn new(most: usize) -> Self {
-        Self {
-            hashes: HashSet::new(),
-            zeros: 0,
-            most,
-            hasher: RandomState::new(),
-        }
+        Self { hashes: HashSet::new(), zeros: 0, most, hasher: RandomState::new() }
     }
 
     /// Adds a value, and returns `true` if it is known to have been added before.

@@ -124,7 +124,6 @@ impl fmt::Display for ConversionSummary {
                 write!(f, "  {count:>width$}")?;
             }
         }
-        self.assumptions()
-            .try_for_each(|assumed| write!(f, "\nassumption: {}", assumed.text))
+        self.assumptions().try_for_each(|assumed| write!(f, "\nassumption: {}", assumed.text))
     }
 }

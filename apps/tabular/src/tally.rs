@@ -70,11 +70,7 @@ pub(crate) struct RowCounts {
 
 impl RowCounts {
     pub(crate) fn new(capacity: usize) -> Self {
-        Self {
-            rows: HashMap::new(),
-            capacity,
-            is_exact: true,
-        }
+        Self { rows: HashMap::new(), capacity, is_exact: true }
     }
 
     pub(crate) fn add(&mut self, person: PersonHash) {

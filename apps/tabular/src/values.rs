@@ -138,9 +138,7 @@ pub(crate) fn is_missing(text: &str) -> bool {
 /// Returns whether `text` is a number in a spreadsheet's lossy scientific notation, such as `4.91522E+12`.
 pub(crate) fn is_shortened(text: &str) -> bool {
     text.split_once("E+").is_some_and(|(digits, exponent)| {
-        let is_number = digits
-            .bytes()
-            .all(|byte| byte.is_ascii_digit() || b".,".contains(&byte));
+        let is_number = digits.bytes().all(|byte| byte.is_ascii_digit() || b".,".contains(&byte));
         let has_exponent = !exponent.is_empty() && is_digits(exponent);
         is_number && !digits.is_empty() && has_exponent
     })

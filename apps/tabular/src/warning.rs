@@ -54,12 +54,7 @@ pub enum TableWarning {
     /// The proposed description omits a column.
     LeftOut { column: String, why: LeftOut },
     /// Some values do not match the description. `line` and `reason` refer to the first of them.
-    InvalidValues {
-        column: String,
-        values: u64,
-        line: u64,
-        reason: Reason,
-    },
+    InvalidValues { column: String, values: u64, line: u64, reason: Reason },
     /// The column's values are ambiguous.
     Ambiguous { column: String, why: Reason },
     /// A number is treated as a real value, although it may stand for a missing value.
@@ -110,15 +105,8 @@ impl fmt::Display for TableWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::GuessedPerson { column, is_unique } => {
-                let unique = if *is_unique {
-                    ", and its value is different in every row"
-                } else {
-                    ""
-                };
-                write!(
-                    f,
-                    "Check the person column before you sign: {column:?} is only a guess{unique}. {WRONG_PERSON}"
-                )
+                let unique = if *is_unique { ", and its value is different in every row" } else { "" };
+                write!(f, "Check the person column before you sign: {column:?} is only a guess{unique}. {WRONG_PERSON}")
             }
             Self::UniquePerson { column, other } => write!(
                 f,
@@ -126,20 +114,12 @@ impl fmt::Display for TableWarning {
                  values of {other:?} repeat. {WRONG_PERSON}"
             ),
             Self::LeftOut { column, why } => write!(f, "Column {column:?} is omitted. {why}"),
-            Self::InvalidValues {
-                column,
-                values,
-                line,
-                reason,
-            } => {
+            Self::InvalidValues { column, values, line, reason } => {
                 let values = pluralise(*values, "value does", "values do");
                 let advice = format!("{values} not match the description. The first is on line {line}: {reason}.");
                 about(f, column, &advice)
             }
-            Self::Ambiguous {
-                column,
-                why: Reason::DayTwoWays,
-            } => about(f, column, AMBIGUOUS_DATES),
+            Self::Ambiguous { column, why: Reason::DayTwoWays } => about(f, column, AMBIGUOUS_DATES),
             Self::Ambiguous { column, .. } => about(f, column, AMBIGUOUS_NUMBERS),
             Self::MaybeMissingCode { column, code, values } => about(f, column, &explain_missing_code(*code, *values)),
             Self::MaybeDates { column } => about(f, column, MAYBE_DATES),
@@ -152,11 +132,7 @@ impl fmt::Display for TableWarning {
             Self::NewValues { column, values } => about(f, column, &explain_new_values(*values)),
             Self::Folded { column, values, other } => about(f, column, &explain_folded(*values, other)),
             Self::Clamped { column, values, range } => about(f, column, &explain_clamped(*values, range)),
-            Self::Rounded {
-                column,
-                values,
-                decimals,
-            } => about(f, column, &explain_rounded(*values, *decimals)),
+            Self::Rounded { column, values, decimals } => about(f, column, &explain_rounded(*values, *decimals)),
             Self::DatesDropped { column, values, range } => about(f, column, &explain_dropped_dates(*values, range)),
             Self::RareChoices { column, choices } => about(f, column, &explain_rare_choices(choices)),
             Self::RepeatedPeople { rows } => write!(
@@ -291,11 +267,7 @@ fn explain_rare_choices(choices: &[String]) -> String {
 
 /// Formats the first few choices as a quoted list.
 fn quote_choices(choices: &[String]) -> String {
-    let mut quoted: Vec<String> = choices
-        .iter()
-        .take(MAX_QUOTED)
-        .map(|choice| format!("{choice:?}"))
-        .collect();
+    let mut quoted: Vec<String> = choices.iter().take(MAX_QUOTED).map(|choice| format!("{choice:?}")).collect();
     if choices.len() > MAX_QUOTED {
         quoted.push(format!("and {} more", choices.len() - MAX_QUOTED));
     }

@@ -25,16 +25,8 @@ impl Table {
             let field = field.to_owned();
             is_met.then_some(()).ok_or(NotWider { field, why })
         };
-        require(
-            self.data == current.data,
-            "data",
-            format!("must stay {:?}", current.data),
-        )?;
-        require(
-            self.budget == current.budget,
-            "budget",
-            format!("must stay {:?}", current.budget),
-        )?;
+        require(self.data == current.data, "data", format!("must stay {:?}", current.data))?;
+        require(self.budget == current.budget, "budget", format!("must stay {:?}", current.budget))?;
         let mut person = self.person.clone();
         person.from.clone_from(&current.person.from);
         person.matching.region.clone_from(&current.person.matching.region);
@@ -57,10 +49,7 @@ impl Table {
             let wider = self.columns.get(name).ok_or_else(|| "must not be removed".to_owned());
             wider
                 .and_then(|wider| check_column(wider, column))
-                .map_err(|why| NotWider {
-                    field: format!("columns.{name}"),
-                    why,
-                })?;
+                .map_err(|why| NotWider { field: format!("columns.{name}"), why })?;
         }
         Ok(())
     }
@@ -70,30 +59,15 @@ impl Column {
     /// Extends this column's range or values to include those of `proposed`, if both columns have the same type.
     pub fn widen_to(&mut self, proposed: &Self) {
         match (self, proposed) {
-            (
-                Self::Integer { least, most, .. },
-                Self::Integer {
-                    least: low, most: high, ..
-                },
-            ) => {
+            (Self::Integer { least, most, .. }, Self::Integer { least: low, most: high, .. }) => {
                 *least = (*least).min(*low);
                 *most = (*most).max(*high);
             }
-            (
-                Self::Date { least, most, .. },
-                Self::Date {
-                    least: low, most: high, ..
-                },
-            ) => {
+            (Self::Date { least, most, .. }, Self::Date { least: low, most: high, .. }) => {
                 *least = (&*least).min(low).clone();
                 *most = (&*most).max(high).clone();
             }
-            (
-                Self::Text { choices, .. },
-                Self::Text {
-                    choices: more, other, ..
-                },
-            ) => {
+            (Self::Text { choices, .. }, Self::Text { choices: more, other, .. }) => {
                 let is_new = |choice: &&String| !choices.contains(choice) && other.as_ref() != Some(choice);
                 let added: Vec<String> = more.iter().filter(is_new).cloned().collect();
                 choices.extend(added);
@@ -106,20 +80,8 @@ impl Column {
 fn check_column(wider: &Column, current: &Column) -> Result<(), String> {
     match (wider, current) {
         (
-            Column::Integer {
-                least,
-                most,
-                decimals,
-                clamp,
-                ..
-            },
-            Column::Integer {
-                least: low,
-                most: high,
-                decimals: places,
-                clamp: was_clamped,
-                ..
-            },
+            Column::Integer { least, most, decimals, clamp, .. },
+            Column::Integer { least: low, most: high, decimals: places, clamp: was_clamped, .. },
         ) => {
             if least > low || most < high {
                 Err(format!("must include the range {low} to {high}"))
@@ -133,15 +95,8 @@ fn check_column(wider: &Column, current: &Column) -> Result<(), String> {
             }
         }
         (
-            Column::Date {
-                least, most, time_zone, ..
-            },
-            Column::Date {
-                least: first,
-                most: last,
-                time_zone: zone,
-                ..
-            },
+            Column::Date { least, most, time_zone, .. },
+            Column::Date { least: first, most: last, time_zone: zone, .. },
         ) => {
             // Dates in the form 2025-01-31 sort in chronological order.
             if least > first || most < last {
@@ -156,14 +111,7 @@ fn check_column(wider: &Column, current: &Column) -> Result<(), String> {
                 Ok(())
             }
         }
-        (
-            Column::Text { choices, other, .. },
-            Column::Text {
-                choices: listed,
-                other: fallback,
-                ..
-            },
-        ) => {
+        (Column::Text { choices, other, .. }, Column::Text { choices: listed, other: fallback, .. }) => {
             if let Some(choice) = listed.iter().find(|choice| !choices.contains(choice)) {
                 return Err(format!("must still list {choice:?}"));
             }
@@ -199,9 +147,7 @@ mod tests {
             },
         }});
         for (path, value) in changes {
-            let field = path
-                .split('.')
-                .fold(&mut document["table"], |value, name| &mut value[name]);
+            let field = path.split('.').fold(&mut document["table"], |value, name| &mut value[name]);
             *field = value.clone();
         }
         Table::from_document(&document).unwrap()
@@ -257,10 +203,7 @@ mod tests {
             ("columns.day.least", json!("2020-01-01")),
             ("columns.day.most", json!("2020-12-31")),
             ("columns.ward.choices", json!(["lungs", "other"])),
-            (
-                "columns.sex",
-                json!({"type": "text", "choices": ["x", "other"], "other": "other"}),
-            ),
+            ("columns.sex", json!({"type": "text", "choices": ["x", "other"], "other": "other"})),
         ]);
         let mut wider = table(&[]);
         for (name, column) in &mut wider.columns {

@@ -88,19 +88,10 @@ fn spreadsheet_export_variants_convert_identically() {
         ("with a mark", format!("\u{feff}{windows}").into_bytes()),
         ("in UTF-16", utf16(&format!("\u{feff}{tabs}"), u16::to_le_bytes)),
         ("in UTF-16 without a mark", utf16(&tabs, u16::to_be_bytes)),
-        (
-            "in Windows-1252",
-            windows.chars().map(|c| u8::try_from(u32::from(c)).unwrap()).collect(),
-        ),
+        ("in Windows-1252", windows.chars().map(|c| u8::try_from(u32::from(c)).unwrap()).collect()),
         ("with commas", commas.into_bytes()),
-        (
-            "with accents as macOS writes them",
-            FILE.replace('ö', "o\u{308}").into_bytes(),
-        ),
-        (
-            "with other capital letters",
-            FILE.replace("email;Name;day;Ort", "EMAIL;NAME;Day;ORT").into_bytes(),
-        ),
+        ("with accents as macOS writes them", FILE.replace('ö', "o\u{308}").into_bytes()),
+        ("with other capital letters", FILE.replace("email;Name;day;Ort", "EMAIL;NAME;Day;ORT").into_bytes()),
         ("with its separator", format!("sep=;\r\n{windows}").into_bytes()),
         ("with a title", format!("Payments 2025;;;;\n\n{FILE}").into_bytes()),
         ("with blanks before fields", FILE.replace(';', ";  ").into_bytes()),
@@ -119,11 +110,8 @@ fn invalid_values_are_reported_by_line_and_column() {
         "{first}\nann,2025-13-01,Essen,-1\nann@ada.example,2026-01-01,Bonn\nann@ada.example,2025-01-01,Bonn,1,2\n,2025-01-01,Bonn,1\n"
     );
     let found = misfits(&table, &file);
-    let places: Vec<(u64, &str, &Reason)> = found
-        .first
-        .iter()
-        .map(|misfit| (misfit.line, misfit.column.as_str(), &misfit.reason))
-        .collect();
+    let places: Vec<(u64, &str, &Reason)> =
+        found.first.iter().map(|misfit| (misfit.line, misfit.column.as_str(), &misfit.reason)).collect();
     let expected = [
         (4, "email", &Reason::NoEmail),
         (4, "day", &Reason::NoDay),
@@ -152,27 +140,15 @@ fn unrelated_file_is_rejected() {
         (&b"PK\x03\x04 and more"[..], "Excel"),
         (b"PAR1\x15\x00\x15\x00", "export it as CSV"),
         (b"", "the file has no header row"),
-        (
-            b"email;day;Ort;Betrag (EUR)\n;31.01.2025;Bonn;1\n",
-            "no row identifies a person",
-        ),
-        (
-            b"email;day;Ort\n",
-            "no column \"Betrag (EUR)\". Its columns are \"email\", \"day\", \"Ort\"",
-        ),
-        (
-            b"email;day;Ort;Ort;Betrag (EUR)\n",
-            "more than one column named \"Ort\"",
-        ),
+        (b"email;day;Ort;Betrag (EUR)\n;31.01.2025;Bonn;1\n", "no row identifies a person"),
+        (b"email;day;Ort\n", "no column \"Betrag (EUR)\". Its columns are \"email\", \"day\", \"Ort\""),
+        (b"email;day;Ort;Ort;Betrag (EUR)\n", "more than one column named \"Ort\""),
     ] {
         let error = converted(&table, file).unwrap_err().to_string();
         assert!(error.contains(says), "{says}: {error}");
     }
     let person = table.person.clone();
-    let wrong = Table {
-        data: "payments".into(),
-        ..table
-    };
+    let wrong = Table { data: "payments".into(), ..table };
     assert!(
         matches!(converted(&wrong, FILE.as_bytes()), Err(FileError::Description(why)) if why.field == "table.data")
     );
@@ -192,11 +168,8 @@ fn guessed_description_fits_its_file() {
     }
     let guess = guess(file.as_bytes(), u64::MAX, Some("E-Mail")).unwrap();
     assert_eq!((guess.person, guess.rows, guess.is_complete), (Some(1), 120, true));
-    let left_out: Vec<(&str, LeftOut)> = guess
-        .columns
-        .iter()
-        .filter_map(|column| Some((column.name.as_str(), column.values.clone().err()?)))
-        .collect();
+    let left_out: Vec<(&str, LeftOut)> =
+        guess.columns.iter().filter_map(|column| Some((column.name.as_str(), column.values.clone().err()?))).collect();
     let expected = [
         ("Kundennr", LeftOut::Ids),
         ("e_mail", LeftOut::Ids),
@@ -237,10 +210,7 @@ fn guess_hides_individual_values_and_detects_formats() {
             row % 5
         );
     }
-    let table = guess(file.as_bytes(), u64::MAX, None)
-        .unwrap()
-        .table("ada/costs", "privacy")
-        .unwrap();
+    let table = guess(file.as_bytes(), u64::MAX, None).unwrap().table("ada/costs", "privacy").unwrap();
     let document = json!({ "table": {
         "data": "ada/costs", "budget": "privacy",
         "person": { "column": "patient", "kind": "id" },
@@ -254,10 +224,7 @@ fn guess_hides_individual_values_and_detects_formats() {
     }});
     assert_eq!(table.to_document(), document);
     let text = converted(&table, file.as_bytes()).unwrap();
-    assert!(
-        text.starts_with("patient\tday\tage\tcost\tgrade\nP0\t2025-01-01\t23\t1000.5\t0\n"),
-        "{text}"
-    );
+    assert!(text.starts_with("patient\tday\tage\tcost\tgrade\nP0\t2025-01-01\t23\t1000.5\t0\n"), "{text}");
 }
 
 #[test]
@@ -268,53 +235,26 @@ fn invalid_descriptions_are_rejected() {
         Table::from_document(&document).unwrap_err().to_string()
     };
     for (error, says) in [
-        (
-            table(|table| table["columns"]["day"]["least"] = "2025-02-30".into()),
-            "table.columns.day: least and most",
-        ),
-        (
-            table(|table| table["columns"]["day"]["type"] = "day".into()),
-            "table.columns.day",
-        ),
+        (table(|table| table["columns"]["day"]["least"] = "2025-02-30".into()), "table.columns.day: least and most"),
+        (table(|table| table["columns"]["day"]["type"] = "day".into()), "table.columns.day"),
         (table(|table| table["colums"] = json!({})), "colums"),
-        (
-            table(|table| table["columns"]["a b"] = table["columns"]["day"].clone()),
-            "\"a b\" is not a valid name",
-        ),
+        (table(|table| table["columns"]["a b"] = table["columns"]["day"].clone()), "\"a b\" is not a valid name"),
         (
             table(|table| table["columns"]["email"] = table["columns"]["day"].clone()),
             "this column identifies the person",
         ),
-        (
-            table(|table| table["rows"] = json!({ "several": "place" })),
-            "table.rows.several: specify a date column",
-        ),
+        (table(|table| table["rows"] = json!({ "several": "place" })), "table.rows.several: specify a date column"),
         (table(|table| table["rows"] = "many".into()), "table.rows: use \"one\""),
-        (
-            table(|table| table["data"] = "payments".into()),
-            "table.data: use the form OWNER/NAME",
-        ),
+        (table(|table| table["data"] = "payments".into()), "table.data: use the form OWNER/NAME"),
         // The data name becomes the encrypted file's name, so it must not contain a path.
-        (
-            table(|table| table["data"] = "birch/../claims".into()),
-            "table.data: use the form OWNER/NAME",
-        ),
-        (
-            table(|table| table["columns"]["place"]["choices"] = json!(["a", "a"])),
-            "\"a\" is listed twice",
-        ),
-        (
-            table(|table| table["columns"]["place"]["other"] = "Rom".into()),
-            "\"Rom\" is not one of the choices",
-        ),
+        (table(|table| table["data"] = "birch/../claims".into()), "table.data: use the form OWNER/NAME"),
+        (table(|table| table["columns"]["place"]["choices"] = json!(["a", "a"])), "\"a\" is listed twice"),
+        (table(|table| table["columns"]["place"]["other"] = "Rom".into()), "\"Rom\" is not one of the choices"),
         (
             table(|table| table["mostRows"] = 0.into()),
             "table.mostRows: the row limit must be between 1 and 10000, but is 0",
         ),
-        (
-            table(|table| table["columns"]["amount"]["decimals"] = 7.into()),
-            "decimals must be at most 6, but is 7",
-        ),
+        (table(|table| table["columns"]["amount"]["decimals"] = 7.into()), "decimals must be at most 6, but is 7"),
         (
             table(|table| {
                 table["columns"]["amount"]["decimals"] = 6.into();
@@ -355,14 +295,8 @@ fn invalid_values_can_be_omitted() {
     let mut text = Vec::new();
     let converted = convert_leaving_out(&payments(), rows.as_bytes(), &mut text).unwrap();
     let text = String::from_utf8(text).unwrap();
-    assert_eq!(
-        text,
-        "email\tday\tplace\tamount\nann@ada.example\t2025-01-31\tKöln\t1235\nbob@ada.example\t\t\t7\n"
-    );
-    assert_eq!(
-        (converted.rows, converted.without_person, converted.left_out),
-        (2, 2, 4)
-    );
+    assert_eq!(text, "email\tday\tplace\tamount\nann@ada.example\t2025-01-31\tKöln\t1235\nbob@ada.example\t\t\t7\n");
+    assert_eq!((converted.rows, converted.without_person, converted.left_out), (2, 2, 4));
     assert_eq!(misfits(&payments(), rows).total, 4);
 }
 
@@ -370,54 +304,25 @@ fn invalid_values_can_be_omitted() {
 fn unclosed_quote_fails_instead_of_dropping_rows() {
     let row = |note: &str| format!("ann@ada.example;31.01.2025;Köln;1;{note}\n");
     let file = |notes: [&str; 3]| format!("email;day;Ort;Betrag (EUR);Notiz\n{}", notes.map(row).concat());
-    for notes in [
-        ["\"at 5 pm", "", ""],
-        ["\"at 5 pm", "\"at 6 pm", ""],
-        ["\"at 5 pm", "\"at 6 pm\"", ""],
-    ] {
+    for notes in [["\"at 5 pm", "", ""], ["\"at 5 pm", "\"at 6 pm", ""], ["\"at 5 pm", "\"at 6 pm\"", ""]] {
         let refused = converted(&payments(), file(notes).as_bytes());
-        assert!(
-            matches!(refused, Err(FileError::OpenQuote(2))),
-            "{notes:?}: {refused:?}"
-        );
-        assert!(matches!(
-            guess(file(notes).as_bytes(), u64::MAX, None),
-            Err(FileError::OpenQuote(2))
-        ));
+        assert!(matches!(refused, Err(FileError::OpenQuote(2))), "{notes:?}: {refused:?}");
+        assert!(matches!(guess(file(notes).as_bytes(), u64::MAX, None), Err(FileError::OpenQuote(2))));
     }
     let whole = file(["\"a \"\"b\"\"\nc\"", "\"Ann\" Birch", "5\" nails"]);
     assert_eq!(converted(&payments(), whole.as_bytes()).unwrap().lines().count(), 4);
     let endless = file([&"x".repeat(5 << 20), "", ""]);
-    assert!(matches!(
-        converted(&payments(), endless.as_bytes()),
-        Err(FileError::LongRow(2))
-    ));
+    assert!(matches!(converted(&payments(), endless.as_bytes()), Err(FileError::LongRow(2))));
 }
 
 #[test]
 fn few_invalid_values_do_not_change_column_type() {
     let mut file = "email,day,amount,region,card\n".to_owned();
     for row in 0..200 {
-        let day = if row == 190 {
-            "unknown".into()
-        } else {
-            format!("2025-02-{:02}", row % 28 + 1)
-        };
-        let amount = if row > 197 {
-            "n.a.".into()
-        } else {
-            format!("{}", row % 50)
-        };
-        let email = if row == 150 {
-            "nobody".into()
-        } else {
-            format!("p{row}@ada.example")
-        };
-        file += &format!(
-            "{email},{day},{amount},{},999988887777{:04}\n",
-            ["EU", "NA"][row % 2],
-            row % 9
-        );
+        let day = if row == 190 { "unknown".into() } else { format!("2025-02-{:02}", row % 28 + 1) };
+        let amount = if row > 197 { "n.a.".into() } else { format!("{}", row % 50) };
+        let email = if row == 150 { "nobody".into() } else { format!("p{row}@ada.example") };
+        file += &format!("{email},{day},{amount},{},999988887777{:04}\n", ["EU", "NA"][row % 2], row % 9);
     }
     let found = guess(file.as_bytes(), u64::MAX, None).unwrap();
     let table = found.table("ada/payments", "privacy").unwrap();
@@ -435,17 +340,8 @@ fn ambiguous_values_produce_warnings() {
     let file = "id;day;weight\n1001;03/04/2025;1.250\n1002;05/06/2025;2.500\n1001;07/08/2025;3.750\n";
     let found = guess(file.as_bytes(), u64::MAX, None).unwrap();
     let doubts: Vec<TableWarning> = found.columns.into_iter().flat_map(|column| column.doubts).collect();
-    let ambiguous = |column: &str, why| TableWarning::Ambiguous {
-        column: column.into(),
-        why,
-    };
-    assert_eq!(
-        doubts,
-        [
-            ambiguous("day", Reason::DayTwoWays),
-            ambiguous("weight", Reason::NumberTwoWays)
-        ]
-    );
+    let ambiguous = |column: &str, why| TableWarning::Ambiguous { column: column.into(), why };
+    assert_eq!(doubts, [ambiguous("day", Reason::DayTwoWays), ambiguous("weight", Reason::NumberTwoWays)]);
 }
 
 #[test]

@@ -6,9 +6,7 @@ use crate::error::Result;
 
 /// Parses `HOST:PORT`. The host is a name or an IP address, with IPv6 addresses in brackets.
 pub fn parse_address(text: &str) -> Result<String, String> {
-    let valid = text
-        .rsplit_once(':')
-        .is_some_and(|(host, port)| is_host(host) && port.parse::<u16>().is_ok());
+    let valid = text.rsplit_once(':').is_some_and(|(host, port)| is_host(host) && port.parse::<u16>().is_ok());
     if valid {
         Ok(text.to_owned())
     } else {
@@ -36,10 +34,7 @@ const MAX_ATTEMPTS: usize = 50;
 pub fn free_port() -> Result<u16> {
     let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
-    let first_outgoing = range
-        .split_whitespace()
-        .next()
-        .and_then(|first| first.parse::<u16>().ok());
+    let first_outgoing = range.split_whitespace().next().and_then(|first| first.parse::<u16>().ok());
     let count = first_outgoing.unwrap_or_default().saturating_sub(MIN_PORT);
     for _ in 0..MAX_ATTEMPTS {
         let random = u16::from_be_bytes(crypto::random_bytes()?);
@@ -60,16 +55,7 @@ mod tests {
         for good in ["10.0.0.5:8080", "[::1]:0", "node.example:1", "größe.example:1"] {
             assert_eq!(parse_address(good).as_deref(), Ok(good));
         }
-        for bad in [
-            "host",
-            ":1",
-            "h:x",
-            "https://10.0.0.5:8080",
-            "::1:8080",
-            "[node]:1",
-            "a b:1",
-            "10.0.0.5/x:1",
-        ] {
+        for bad in ["host", ":1", "h:x", "https://10.0.0.5:8080", "::1:8080", "[node]:1", "a b:1", "10.0.0.5/x:1"] {
             assert!(parse_address(bad).is_err(), "{bad}");
         }
     }

@@ -17,12 +17,7 @@ pub fn script_pool(options: PoolOptions) -> Result<Pool, String> {
     // Give the scripts a generous timeout. An audit is not latency-sensitive, and a decision that cannot be replayed
     // spoils the report.
     let patience = Duration::from_secs(60);
-    Pool::new(PoolOptions {
-        size,
-        patience,
-        ..options
-    })
-    .map_err(|why| why.to_string())
+    Pool::new(PoolOptions { size, patience, ..options }).map_err(|why| why.to_string())
 }
 
 /// Renders a report as JSON that is safe to print on a terminal.
@@ -33,11 +28,7 @@ pub fn json(report: &Report) -> Result<String> {
 /// Renders a report as an HTML page, with times in `zone`.
 pub fn html(report: &Report, zone: &TimeZone) -> Result<String> {
     let now = format!("{} UTC", crate::output::format_now());
-    let made = format!(
-        "generated {} by cgs {}",
-        zone.shown(&now).unwrap_or(now),
-        env!("CARGO_PKG_VERSION")
-    );
+    let made = format!("generated {} by cgs {}", zone.shown(&now).unwrap_or(now), env!("CARGO_PKG_VERSION"));
     let page = ::audit::page(report, &made, zone).map_err(|why| CliError::Audit(why.to_string()))?;
     Ok(visible(&page).into_owned())
 }

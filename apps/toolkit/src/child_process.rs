@@ -44,11 +44,7 @@ impl Process {
     /// file is given.
     pub fn start(mut command: Command, log: &Path, output: Option<&Path>) -> Result<Self> {
         let directory = new_file::directory(log);
-        let log = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(log)
-            .map_err(CliError::file(log))?;
+        let log = OpenOptions::new().create(true).append(true).open(log).map_err(CliError::file(log))?;
         let output = match output {
             Some(file) => File::create(file).map_err(CliError::file(file))?,
             None => log.try_clone()?,
@@ -57,9 +53,7 @@ impl Process {
         // children.
         command.process_group(0).stdin(Stdio::null()).stdout(output).stderr(log);
         command.current_dir(directory);
-        Ok(Self {
-            child: Some(command.spawn()?),
-        })
+        Ok(Self { child: Some(command.spawn()?) })
     }
 
     /// Returns the exit status, or `None` if the process has not exited.

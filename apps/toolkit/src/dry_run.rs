@@ -71,12 +71,7 @@ impl AnalysisDryRun {
     /// # Errors
     /// Fails if the program produces no response.
     pub fn answer(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
-        run(
-            &cached_or_find(&self.for_trials, find_installed)?,
-            "try",
-            request,
-            TEST_RUN_TIMEOUT,
-        )
+        run(&cached_or_find(&self.for_trials, find_installed)?, "try", request, TEST_RUN_TIMEOUT)
     }
 
     /// Returns the margins of error that every answer to an analysis will have, as the clean room computes them. This
@@ -88,12 +83,7 @@ impl AnalysisDryRun {
     /// # Errors
     /// Fails if the program produces no response.
     pub fn accuracy(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
-        run(
-            &cached_or_find(&self.for_accuracy, with_any_python)?,
-            "accuracy",
-            request,
-            ACCURACY_TIMEOUT,
-        )
+        run(&cached_or_find(&self.for_accuracy, with_any_python)?, "accuracy", request, ACCURACY_TIMEOUT)
     }
 
     /// Sends a request from [`workflows::analyses::SqlQuery::request`] to the translator. This call blocks.
@@ -117,8 +107,7 @@ impl AnalysisDryRun {
     /// # Errors
     /// Says why the previous attempt failed. The next call tries again.
     pub fn install_translator_in_background(&self) -> Result<String, String> {
-        self.installation
-            .poll(|reporter| async move { SqlTranslator::install(&reporter).await })
+        self.installation.poll(|reporter| async move { SqlTranslator::install(&reporter).await })
     }
 }
 
@@ -130,9 +119,7 @@ fn cached_or_find(
     let mut program = known.lock().unwrap_or_else(PoisonError::into_inner);
     Ok(match &*program {
         Some(answers) if answers.is_complete() => answers.clone(),
-        _ => program
-            .insert(find().map_err(AnalysisDryRunError::Unavailable)?)
-            .clone(),
+        _ => program.insert(find().map_err(AnalysisDryRunError::Unavailable)?).clone(),
     })
 }
 
@@ -170,12 +157,7 @@ fn run(
     timeout: Duration,
 ) -> Result<Value, AnalysisDryRunError> {
     let [python, arguments @ ..] = answers.command_line();
-    exchange(
-        Command::new(python).args(arguments).arg(command),
-        answers,
-        request,
-        timeout,
-    )
+    exchange(Command::new(python).args(arguments).arg(command), answers, request, timeout)
 }
 
 /// Sends a request to a Python program that can import the engine, and returns its response.
@@ -220,13 +202,7 @@ fn exchange(
     serde_json::from_slice(&text(said)).map_err(|_| {
         let errors = text(errors);
         let errors = String::from_utf8_lossy(&errors);
-        let last: String = errors
-            .lines()
-            .last()
-            .unwrap_or_default()
-            .chars()
-            .take(MAX_ERROR_CHARS)
-            .collect();
+        let last: String = errors.lines().last().unwrap_or_default().chars().take(MAX_ERROR_CHARS).collect();
         AnalysisDryRunError::Failed(last)
     })
 }
@@ -249,18 +225,8 @@ mod tests {
     fn advice_installs_the_pinned_versions() {
         let advice = installation_advice();
         let command = advice.split('`').nth(1).unwrap();
-        let pins: Vec<&str> = command
-            .strip_prefix("python3 -m pip install ")
-            .unwrap()
-            .split(' ')
-            .collect();
-        let is_pinned = |pin: &&str| {
-            QUERY_ENGINE
-                .libraries
-                .requirements
-                .split_whitespace()
-                .any(|word| word == *pin)
-        };
+        let pins: Vec<&str> = command.strip_prefix("python3 -m pip install ").unwrap().split(' ').collect();
+        let is_pinned = |pin: &&str| QUERY_ENGINE.libraries.requirements.split_whitespace().any(|word| word == *pin);
         assert!(pins.len() == 1 && pins.iter().all(is_pinned), "{advice}");
     }
 }

@@ -202,21 +202,14 @@ impl CliError {
 
     /// Creates an error for a command that completed its work before a later step failed with `why`.
     pub fn done(text: impl Into<String>, why: &Self) -> Self {
-        Self::Done {
-            text: text.into(),
-            exit: why.exit(),
-        }
+        Self::Done { text: text.into(), exit: why.exit() }
     }
 
     /// Returns a closure for `map_err` that attaches an object's ID to a client error. If the error message suggests
     /// `command`, the ID is appended to that command.
     pub fn for_object(command: &'static str, id: &str) -> impl FnOnce(ClientError) -> Self {
         let id = id.to_owned();
-        move |error| Self::About {
-            source: Box::new(error),
-            command,
-            id,
-        }
+        move |error| Self::About { source: Box::new(error), command, id }
     }
 
     /// Returns the message for standard error, or `None` if the output already says everything.
@@ -225,10 +218,7 @@ impl CliError {
             Self::Verdict(_) => None,
             Self::Client(ClientError::NoProfile { name, directory }) => {
                 let names = Profiles::in_directory(directory.clone()).names().unwrap_or_default();
-                Some(format!(
-                    "{self}{}",
-                    did_you_mean(name, names.iter().map(String::as_str))
-                ))
+                Some(format!("{self}{}", did_you_mean(name, names.iter().map(String::as_str))))
             }
             Self::Done { text, .. } => Some(text.clone()),
             other => Some(with_advice(other.to_string())),
@@ -320,9 +310,7 @@ impl CliError {
 
 /// Formats an error, appending `id` to the command that its message suggests.
 fn with_id(error: &ClientError, command: &str, id: &str) -> String {
-    error
-        .to_string()
-        .replace(&format!("`cgs {command}`"), &format!("`cgs {command} {id}`"))
+    error.to_string().replace(&format!("`cgs {command}`"), &format!("`cgs {command} {id}`"))
 }
 
 fn backup_exit_code(error: &BackupError) -> Exit {

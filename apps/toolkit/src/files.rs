@@ -73,11 +73,9 @@ pub fn json(path: &Path) -> Result<Value> {
 pub fn object(path: &Path) -> Result<Map<String, Value>> {
     match json(path)? {
         Value::Object(object) => Ok(object),
-        other => Err(usage!(
-            "{} must contain a JSON object ({{...}}), but contains {}",
-            input_name(path),
-            kind_of(&other)
-        )),
+        other => {
+            Err(usage!("{} must contain a JSON object ({{...}}), but contains {}", input_name(path), kind_of(&other)))
+        }
     }
 }
 
@@ -170,16 +168,11 @@ pub fn refuse_key(file: &Path) -> Result {
     let text = String::from_utf8_lossy(&beginning);
     // Treat the file as PEM only if it starts like PEM, because a document may mention keys but does not begin with
     // one.
-    let is_pem = ["-----BEGIN ", "Bag Attributes"]
-        .iter()
-        .any(|begin| text.starts_with(begin));
+    let is_pem = ["-----BEGIN ", "Bag Attributes"].iter().any(|begin| text.starts_with(begin));
     let is_key =
         is_pem && text.contains("PRIVATE KEY-----") || text.lines().any(|line| line.starts_with("AGE-SECRET-KEY-1"));
     if read.is_ok() && is_key {
-        bail!(
-            "refusing to overwrite {}, which contains a private key. Choose a different file name",
-            file.display()
-        );
+        bail!("refusing to overwrite {}, which contains a private key. Choose a different file name", file.display());
     }
     Ok(())
 }
@@ -234,10 +227,7 @@ fn explain(text: &str, why: &serde_json::Error) -> String {
             "JSON does not support this number; write it as a string".into()
         }
         Some(c) if c.is_whitespace() && !c.is_ascii() => {
-            format!(
-                "U+{:04X} looks like a space, but is not valid whitespace in JSON",
-                u32::from(c)
-            )
+            format!("U+{:04X} looks like a space, but is not valid whitespace in JSON", u32::from(c))
         }
         _ => return why.to_string(),
     };
@@ -255,22 +245,14 @@ fn has_extension(path: &Path, names: &[&str]) -> bool {
 
 /// Returns a hint if the file extension suggests a format other than JSON, and an empty string otherwise.
 fn format_hint(path: &Path) -> &'static str {
-    if is_yaml(path) {
-        " (the file has a YAML extension; convert it to JSON)"
-    } else {
-        ""
-    }
+    if is_yaml(path) { " (the file has a YAML extension; convert it to JSON)" } else { "" }
 }
 
 /// Guesses whether invalid JSON was intended as JSON, based on the file extension, the first character, or whether a
 /// lenient parser accepts it.
 fn is_meant_as_json(path: &Path, text: &str) -> bool {
     let is_named = has_extension(path, &["json"]);
-    let begins = text
-        .trim_start()
-        .chars()
-        .next()
-        .is_none_or(|first| matches!(first, '{' | '['));
+    let begins = text.trim_start().chars().next().is_none_or(|first| matches!(first, '{' | '['));
     is_named || begins || serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
@@ -333,11 +315,7 @@ impl Form {
         if handler::is_truthy(&document) {
             return Ok(document);
         }
-        let found = if self == Self::Json {
-            format!("contains only {document}")
-        } else {
-            "is empty".to_owned()
-        };
+        let found = if self == Self::Json { format!("contains only {document}") } else { "is empty".to_owned() };
         Err(usage!("{} {found}, but a document must have content", input_name(file)))
     }
 }
@@ -363,11 +341,7 @@ mod tests {
         save_private(&link, "private").unwrap();
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         save(Path::new("/dev/null"), "nowhere").unwrap();
-        assert_eq!(
-            std::fs::read_dir(directory.path()).unwrap().count(),
-            2,
-            "no other file stays"
-        );
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 2, "no other file stays");
         let error = save(&directory.path().join("no/file"), "").unwrap_err().to_string();
         assert!(error.contains("no/file"), "{error}");
     }
@@ -376,16 +350,10 @@ mod tests {
     fn pem_and_age_keys_are_not_overwritten() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("ada_privk.pem");
-        for key in [
-            "-----BEGIN EC PRIVATE KEY-----\nAA==\n",
-            "# created: today\nAGE-SECRET-KEY-1QQ\n",
-        ] {
+        for key in ["-----BEGIN EC PRIVATE KEY-----\nAA==\n", "# created: today\nAGE-SECRET-KEY-1QQ\n"] {
             std::fs::write(&file, key).unwrap();
             for saved in [save(&file, "{}"), save_private(&file, "{}")] {
-                assert!(
-                    saved.unwrap_err().to_string().contains("contains a private key"),
-                    "{key}"
-                );
+                assert!(saved.unwrap_err().to_string().contains("contains a private key"), "{key}");
             }
             assert_eq!(std::fs::read_to_string(&file).unwrap(), key);
         }
@@ -399,24 +367,15 @@ mod tests {
         let file = directory.path().join("proposal.json");
         let deep = "[".repeat(200);
         for (content, says) in [
-            (
-                &br#"{"actions":[],"actions":[{}]}"#[..],
-                "is not JSON: duplicate member \"actions\"",
-            ),
+            (&br#"{"actions":[],"actions":[{}]}"#[..], "is not JSON: duplicate member \"actions\""),
             (&vec![b' '; (1 << 20) + 1], "is larger than 1048576 bytes"),
             (deep.as_bytes(), "is not JSON: recursion limit exceeded"),
             (b"{\"actions\":\"\xff\"}", "line 1 is not valid UTF-8 (byte 0xff)"),
-            (
-                br#"{"actions":[{"args":{"x":9007199254740993}}]}"#,
-                "actions[0].args.x: the number 9007199254740993",
-            ),
+            (br#"{"actions":[{"args":{"x":9007199254740993}}]}"#, "actions[0].args.x: the number 9007199254740993"),
         ] {
             std::fs::write(&file, content).unwrap();
             let error = json(&file).unwrap_err().to_string();
-            assert!(
-                error.contains("proposal.json") && error.contains(says),
-                "{says}: {error}"
-            );
+            assert!(error.contains("proposal.json") && error.contains(says), "{says}: {error}");
         }
     }
 
@@ -424,10 +383,7 @@ mod tests {
     #[test]
     fn file_encoding_does_not_affect_document() {
         let directory = tempfile::tempdir().unwrap();
-        let source = |text: bool| Source {
-            file: directory.path().join("contract.json"),
-            text,
-        };
+        let source = |text: bool| Source { file: directory.path().join("contract.json"), text };
         let text = "{\r\n  \"price\": 1.50\r\n}\r\n";
         let marked = format!("\u{feff}{text}");
         let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -441,25 +397,16 @@ mod tests {
     #[test]
     fn yaml_is_stored_verbatim_with_comments() {
         let directory = tempfile::tempdir().unwrap();
-        let source = |name: &str| Source {
-            file: directory.path().join(name),
-            text: false,
-        };
+        let source = |name: &str| Source { file: directory.path().join(name), text: false };
         let text = "# agreed on Monday\nprice: 1.50   # EUR\n";
-        for (name, saved) in [
-            ("a.yaml", text.to_owned()),
-            ("a.YML", format!("\u{feff}{}", text.replace('\n', "\r\n"))),
-        ] {
+        for (name, saved) in [("a.yaml", text.to_owned()), ("a.YML", format!("\u{feff}{}", text.replace('\n', "\r\n")))]
+        {
             std::fs::write(source(name).file, saved).unwrap();
             let document = source(name).read().unwrap();
             assert_eq!((&document, Form::detect(&document)), (&Value::from(text), Form::Yaml));
         }
         std::fs::write(source("b.yaml").file, "{\"price\": 1.5}").unwrap();
-        assert_eq!(
-            source("b.yaml").read().unwrap(),
-            serde_json::json!({"price": 1.5}),
-            "JSON stays JSON"
-        );
+        assert_eq!(source("b.yaml").read().unwrap(), serde_json::json!({"price": 1.5}), "JSON stays JSON");
         std::fs::write(source("c.md").file, "# Terms\n\n[1] x").unwrap();
         assert_eq!(source("c.md").read().unwrap(), "# Terms\n\n[1] x");
     }
@@ -485,10 +432,7 @@ mod tests {
             ("null", false, "contains only null"),
             ("\"\"", false, "contains only"),
         ] {
-            let source = Source {
-                file: directory.path().join("a"),
-                text,
-            };
+            let source = Source { file: directory.path().join("a"), text };
             std::fs::write(&source.file, content).unwrap();
             assert!(source.read().unwrap_err().to_string().contains(says), "{content}");
         }
@@ -510,18 +454,11 @@ mod tests {
             ("a.yaml", "a: 1\na: 2", true),
             ("a.yaml", "{\"a\": 1,, }", false),
         ] {
-            let source = Source {
-                file: directory.path().join(name),
-                text: false,
-            };
+            let source = Source { file: directory.path().join(name), text: false };
             std::fs::write(&source.file, content).unwrap();
             let error = source.read().unwrap_err().to_string();
             assert_eq!(error.contains("--text"), hints, "{error}");
-            assert_eq!(
-                error.contains("is not valid YAML: line "),
-                name.ends_with(".yaml"),
-                "{error}"
-            );
+            assert_eq!(error.contains("is not valid YAML: line "), name.ends_with(".yaml"), "{error}");
         }
     }
 

@@ -77,9 +77,7 @@ pub async fn prepare(
         Ok(problems) if problems.is_empty() => {}
         Ok(problems) => return Err(invalid_job(describe(&problems, &script))),
         Err(CliError::Interrupted) => return Err(invalid_job("The check of the job was interrupted.".into())),
-        Err(why) => prepared
-            .notes
-            .push(format!("The job's {checked} were not checked: {why}")),
+        Err(why) => prepared.notes.push(format!("The job's {checked} were not checked: {why}")),
     }
     Ok(prepared)
 }
@@ -107,17 +105,11 @@ async fn find_problems(
         match listed {
             Ok(listed) => modules = listed,
             Err(CliError::Interrupted) => return Err(CliError::Interrupted),
-            Err(why) => prepared
-                .notes
-                .push(format!("The job's imports were not checked: {why}.")),
+            Err(why) => prepared.notes.push(format!("The job's imports were not checked: {why}.")),
         }
     }
     if script.kind == ScriptKind::SparkSql {
-        let extent = if prepared.columns.is_some() {
-            "fully check"
-        } else {
-            "check"
-        };
+        let extent = if prepared.columns.is_some() { "fully check" } else { "check" };
         prepared.notes.push(format!(
             "Only Spark can {extent} Spark SQL. Before the owners approve the job, test it with \
              `cgs job try --engine spark`."
@@ -130,13 +122,7 @@ async fn find_problems(
         values: examples.map(|(name, range)| (name.clone(), range.example())).collect(),
         environment: definition.job.environment.as_ref(),
     });
-    let report = check(
-        script,
-        modules,
-        bindings.as_ref(),
-        installer.unwrap_or(&Reporter::silent()),
-    )
-    .await?;
+    let report = check(script, modules, bindings.as_ref(), installer.unwrap_or(&Reporter::silent())).await?;
     prepared.notes.extend(report.notes);
     Ok(report.problems)
 }
@@ -169,12 +155,7 @@ async fn list_modules(lock: &Lock, folder: &Path, reporter: &Reporter) -> Result
     if job_runner::has_spark(lock) && !job_runner::is_installed(lock)? {
         bail!("its environment is not installed. `cgs job try` installs the environment");
     }
-    ask(
-        &job_runner::set_up(lock, folder, reporter).await?,
-        &[JOB_RUNNER.module, "modules"],
-        &Value::Null,
-    )
-    .await
+    ask(&job_runner::set_up(lock, folder, reporter).await?, &[JOB_RUNNER.module, "modules"], &Value::Null).await
 }
 
 /// Runs one of the runner's modules that reads and prints JSON. `command` is the module with its arguments.
@@ -219,11 +200,7 @@ fn describe(problems: &[Problem], script: &Script) -> String {
 impl Problem {
     fn describe(&self, script: &Script) -> String {
         let text = script.files.get(&self.file).unwrap_or(&script.text);
-        let file = if script.main.is_some() {
-            &self.file
-        } else {
-            "The script"
-        };
+        let file = if script.main.is_some() { &self.file } else { "The script" };
         // The code is quoted, because a notebook's author cannot see the line numbers of the extracted script.
         let place = self.line.and_then(|line| {
             let code = text.lines().nth(line.checked_sub(1)?)?.trim();
@@ -235,9 +212,5 @@ impl Problem {
 }
 
 fn invalid_job(message: String) -> ClientError {
-    ClientError::Refused {
-        status: 400,
-        code: "InvalidJob".into(),
-        message,
-    }
+    ClientError::Refused { status: 400, code: "InvalidJob".into(), message }
 }

@@ -137,10 +137,7 @@ pub fn project_fields(script: &Script) -> Map<String, Value> {
 }
 
 pub(crate) fn libraries(lock: &Lock) -> Libraries {
-    Libraries {
-        requirements: lock.text().to_owned().into(),
-        ..JOB_RUNNER.libraries.clone()
-    }
+    Libraries { requirements: lock.text().to_owned().into(), ..JOB_RUNNER.libraries.clone() }
 }
 
 fn has_openmp(python: &Path) -> bool {
@@ -154,10 +151,6 @@ mod tests {
     #[test]
     fn binary_embeds_runner_sources_and_pinned_requirements() {
         super::JOB_RUNNER.assert_complete();
-        assert!(
-            super::JOB_RUNNER
-                .files()
-                .any(|(path, _)| path.starts_with("cgs_jobs/java/"))
-        );
+        assert!(super::JOB_RUNNER.files().any(|(path, _)| path.starts_with("cgs_jobs/java/")));
     }
 }

@@ -36,15 +36,8 @@ pub fn ask_passphrase(file: &Path) -> Result<Zeroizing<String>, String> {
     if let Some((_, passphrase)) = typed.iter().find(|(path, _)| path == file) {
         return Ok(passphrase.clone());
     }
-    let secret = if KeyReference::parse(file).is_some() {
-        "PIN"
-    } else {
-        "passphrase"
-    };
-    let passphrase = prompt(&format!(
-        "{secret} for {} (input is hidden): ",
-        visible(&file.display().to_string())
-    ))?;
+    let secret = if KeyReference::parse(file).is_some() { "PIN" } else { "passphrase" };
+    let passphrase = prompt(&format!("{secret} for {} (input is hidden): ", visible(&file.display().to_string())))?;
     typed.push((file.to_path_buf(), passphrase.clone()));
     Ok(passphrase)
 }
@@ -59,19 +52,11 @@ fn prompt(question: &str) -> Result<Zeroizing<String>, String> {
 pub fn new_passphrase(file: &Path) -> Result<Zeroizing<String>> {
     let needed = |why: String| usage!("{} requires a passphrase: {why}", file.display());
     let passphrase = client::passphrase_for(file).map_err(needed)?;
-    let is_typed = PASSPHRASE_CACHE
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .iter()
-        .any(|(path, _)| path == file);
+    let is_typed = PASSPHRASE_CACHE.lock().unwrap_or_else(PoisonError::into_inner).iter().any(|(path, _)| path == file);
     if is_typed && *prompt("repeat the passphrase: ").map_err(needed)? != *passphrase {
         bail!("the passphrases do not match, so nothing was written");
     }
-    if passphrase.is_empty() {
-        Err(needed("the passphrase cannot be empty".into()))
-    } else {
-        Ok(passphrase)
-    }
+    if passphrase.is_empty() { Err(needed("the passphrase cannot be empty".into())) } else { Ok(passphrase) }
 }
 
 /// Extracts a public item to send to the service, and prints a note if the file also contains a private key.
@@ -83,10 +68,7 @@ fn extract_public<T>(
 ) -> Result<T> {
     let (taken, has_private_key) = take(file, expected, of)?;
     if has_private_key {
-        reporter.note(format!(
-            "{} also contains a private key, which will not be sent",
-            file.display()
-        ));
+        reporter.note(format!("{} also contains a private key, which will not be sent", file.display()));
     }
     Ok(taken)
 }
@@ -97,9 +79,7 @@ pub fn read_service_certificate(file: &Path) -> Result<Certificate> {
 
 /// Reads a member certificate, whose key must be suitable for signing requests.
 pub fn read_member_certificate(file: &Path, reporter: &Reporter) -> Result<Certificate> {
-    extract_public(file, "a member certificate", reporter, |keys| {
-        keys.member_certificate().cloned()
-    })
+    extract_public(file, "a member certificate", reporter, |keys| keys.member_certificate().cloned())
 }
 
 pub fn read_user_certificate(file: &Path, reporter: &Reporter) -> Result<Certificate> {
@@ -109,8 +89,7 @@ pub fn read_user_certificate(file: &Path, reporter: &Reporter) -> Result<Certifi
 /// Reads all certificates in a file and returns them as concatenated PEM.
 pub fn read_bundle(file: &Path, reporter: &Reporter) -> Result<String> {
     extract_public(file, "a certificate bundle", reporter, |keys| {
-        keys.certificate()
-            .or_else(|why| keys.certificates().first().ok_or(why))?;
+        keys.certificate().or_else(|why| keys.certificates().first().ok_or(why))?;
         Ok(keys.certificates().iter().map(Certificate::to_pem).collect())
     })
 }
@@ -121,11 +100,9 @@ pub fn read_share_encryption_key(file: &Path, reporter: &Reporter) -> Result<Str
 }
 
 pub fn read_signing_key(file: &Path) -> Result<SigningKey> {
-    take(file, "a member's private key", |keys| {
-        keys.signing_key(&|| client::passphrase_for(file))
-    })
-    .map(|(key, _)| key)
-    .map_err(CliError::from)
+    take(file, "a member's private key", |keys| keys.signing_key(&|| client::passphrase_for(file)))
+        .map(|(key, _)| key)
+        .map_err(CliError::from)
 }
 
 /// Reads the private key used to decrypt a recovery share, and returns it as PEM.
@@ -144,9 +121,7 @@ pub fn write_new(path: &Path, content: &[u8], mode: u32) -> Result {
     let opened = options.write(true).create_new(true).mode(mode).open(path);
     let mut file = opened.map_err(CliError::file(path))?;
     let written = file.write_all(content).and_then(|()| file.sync_all());
-    let written = written
-        .map_err(CliError::file(path))
-        .and_then(|()| sync_directory(directory(path)));
+    let written = written.map_err(CliError::file(path)).and_then(|()| sync_directory(directory(path)));
     if written.is_err() {
         // Remove the incomplete file. Ignore a failure to do so, because the write error is more informative.
         let _ = std::fs::remove_file(path);
@@ -205,11 +180,7 @@ impl PlacedKey {
             opened = signer::generate(&reference, &pin);
         }
         let opened = opened.map_err(ClientError::from)?;
-        Ok(Self {
-            key: opened.key,
-            place: opened.reference.to_string().into(),
-            is_new,
-        })
+        Ok(Self { key: opened.key, place: opened.reference.to_string().into(), is_new })
     }
 
     /// Creates a member certificate for this key. A replacement certificate includes `member_id`, the ID derived from
@@ -243,21 +214,13 @@ mod tests {
         let key = SigningKey::generate(Curve::P256).unwrap();
         let certificate = self_signed(&key, "x", &[], Validity { from: 0, days: 1 }).unwrap();
         let (public, private) = wrap::generate_rsa_pair().unwrap();
-        let both = [
-            key.to_pem().unwrap().as_str(),
-            &certificate.to_pem(),
-            &certificate.to_pem(),
-        ]
-        .concat();
+        let both = [key.to_pem().unwrap().as_str(), &certificate.to_pem(), &certificate.to_pem()].concat();
         std::fs::write(&file, both.replace('\n', "\r\n")).unwrap();
         assert_eq!(read_bundle(&file, reporter).unwrap(), certificate.to_pem().repeat(2));
         assert_eq!(read_member_certificate(&file, reporter).unwrap(), certificate);
         std::fs::write(&file, [private.as_str(), &public].concat()).unwrap();
         assert_eq!(read_share_encryption_key(&file, reporter).unwrap(), public);
         let why = read_bundle(&file, reporter).unwrap_err().to_string();
-        assert!(
-            why.contains("both.pem is not a certificate bundle: expected a certificate"),
-            "{why}"
-        );
+        assert!(why.contains("both.pem is not a certificate bundle: expected a certificate"), "{why}");
     }
 }

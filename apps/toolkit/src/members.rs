@@ -22,10 +22,7 @@ pub struct MemberDirectory {
 
 impl MemberDirectory {
     pub fn new(members: Vec<Member>) -> Self {
-        Self {
-            names: Names::new(&members),
-            members,
-        }
+        Self { names: Names::new(&members), members }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Member> {
@@ -53,14 +50,10 @@ impl MemberDirectory {
     /// Replaces member IDs in `text` with names, even where an ID is part of a longer one such as `ID_data-key`. Names
     /// are escaped so that they cannot close a quotation or start a new line.
     pub fn replace_ids_with_names(&self, text: &str) -> String {
-        self.members
-            .iter()
-            .filter(|member| text.contains(&member.id))
-            .fold(text.to_owned(), |text, member| {
-                let name = one_line(self.name(&member.id)).replace('"', "\\\"");
-                text.replace(&format!("m[{}]", member.id), &member.id)
-                    .replace(&member.id, &name)
-            })
+        self.members.iter().filter(|member| text.contains(&member.id)).fold(text.to_owned(), |text, member| {
+            let name = one_line(self.name(&member.id)).replace('"', "\\\"");
+            text.replace(&format!("m[{}]", member.id), &member.id).replace(&member.id, &name)
+        })
     }
 
     /// Replaces each `m[ID]` in a service error message with the member's name and short ID.
@@ -69,11 +62,8 @@ impl MemberDirectory {
             let (name, id) = (one_line(self.name(&member.id)), short(&member.id));
             // Append the short ID only if the display name does not already include it, as it does if the member has no
             // name or shares its name with another member.
-            let shown = if name.contains(id.get(..8).unwrap_or(id)) {
-                name.into_owned()
-            } else {
-                format!("{name} ({id})")
-            };
+            let shown =
+                if name.contains(id.get(..8).unwrap_or(id)) { name.into_owned() } else { format!("{name} ({id})") };
             text.replace(&format!("m[{}]", member.id), &shown)
         })
     }
@@ -105,9 +95,7 @@ impl MemberDirectory {
             None => {
                 let names = self.members.iter().map(|member| self.name(&member.id));
                 let question = did_you_mean(who, names);
-                Err(usage!(
-                    "member {who:?} not found. Run `cgs member list` to see all members{question}"
-                ))
+                Err(usage!("member {who:?} not found. Run `cgs member list` to see all members{question}"))
             }
         }
     }
@@ -121,16 +109,8 @@ pub fn name_in_column(member: &Member) -> String {
 /// Returns a member's roles as a comma-separated list. A member without an operator role can vote.
 pub fn roles(member: &Member) -> String {
     let flags = [("isOperator", "operator"), ("isRecoveryOperator", "recovery operator")];
-    let mut roles: Vec<&str> = flags
-        .into_iter()
-        .filter(|(flag, _)| member.flag(flag))
-        .map(|(_, name)| name)
-        .collect();
-    roles.extend(
-        ["cgsOperator", "contractOperator"]
-            .into_iter()
-            .filter(|role| member.has_role(role)),
-    );
+    let mut roles: Vec<&str> = flags.into_iter().filter(|(flag, _)| member.flag(flag)).map(|(_, name)| name).collect();
+    roles.extend(["cgsOperator", "contractOperator"].into_iter().filter(|role| member.has_role(role)));
     if member.is_counted() {
         roles.push("votes");
     }
@@ -144,9 +124,7 @@ pub fn find_id<'a>(noun: &str, list: &str, ids: impl Iterator<Item = &'a str>, w
     match (found.next(), found.next()) {
         (Some(id), None) => Ok(id),
         (Some(_), Some(_)) => Err(argument!("{who:?} matches more than one {noun}. Use the full ID")),
-        (None, _) => Err(usage!(
-            "{noun} {who:?} not found. Run `{list}` to see what is available"
-        )),
+        (None, _) => Err(usage!("{noun} {who:?} not found. Run `{list}` to see what is available")),
     }
 }
 
@@ -187,12 +165,9 @@ mod tests {
         assert_eq!(people.find("ada").unwrap().id, "aaaa1111");
         assert_eq!(people.find("aaaa2").unwrap().id, "aaaa2222");
         assert_eq!(people.find("bbbb").unwrap().id, "bbbb");
-        for (who, says) in [
-            ("birch", "more than one"),
-            ("aaaa", "more than one"),
-            ("bbb", "not found"),
-            ("x", "not found"),
-        ] {
+        for (who, says) in
+            [("birch", "more than one"), ("aaaa", "more than one"), ("bbb", "not found"), ("x", "not found")]
+        {
             assert!(people.find(who).unwrap_err().to_string().contains(says), "{who}");
         }
         let mut hostile = people.members.clone();
@@ -208,10 +183,7 @@ mod tests {
             people.replace_ids_in_refusal("m[aaaa1111], m[aaaa2222], m[cccc], aaaa1111_key"),
             "ada (aaaa1111), birch (aaaa2222), m[cccc], aaaa1111_key"
         );
-        assert_eq!(
-            (people.name("aaaa1111"), people.name("0123456789abcdef")),
-            ("ada", "0123456789ab")
-        );
+        assert_eq!((people.name("aaaa1111"), people.name("0123456789abcdef")), ("ada", "0123456789ab"));
     }
 
     #[test]
@@ -228,10 +200,7 @@ mod tests {
         let of = |now: Value, new: Value| removed_fields(&now, new.as_object().unwrap());
         let now = json!({"identifier": "ada", "isOperator": true, "tenantId": "t"});
         let warning = of(now.clone(), json!({"tenantId": "u"})).unwrap();
-        assert!(
-            warning.contains("would remove \"identifier\", \"isOperator\""),
-            "{warning}"
-        );
+        assert!(warning.contains("would remove \"identifier\", \"isOperator\""), "{warning}");
         assert_eq!(of(now.clone(), now), None);
         assert_eq!(of(Value::Null, json!({"a": 1})), None);
     }
@@ -244,10 +213,6 @@ mod tests {
             });
             serde_json::from_value(member).unwrap()
         };
-        MemberDirectory::new(vec![
-            member("aaaa1111", "ada"),
-            member("aaaa2222", "birch"),
-            member("bbbb", "birch"),
-        ])
+        MemberDirectory::new(vec![member("aaaa1111", "ada"), member("aaaa2222", "birch"), member("bbbb", "birch")])
     }
 }

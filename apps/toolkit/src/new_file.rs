@@ -54,10 +54,7 @@ impl ReservedFile {
         let whole = new_partial(file, 0o600)?;
         match fallocate(&whole, FallocateFlags::KEEP_SIZE, 0, length) {
             Err(why @ (Errno::NOSPC | Errno::DQUOT | Errno::FBIG)) => Err(CliError::file(file)(why.into())),
-            _ => Ok(Self {
-                file: file.to_owned(),
-                whole,
-            }),
+            _ => Ok(Self { file: file.to_owned(), whole }),
         }
     }
 
@@ -69,9 +66,7 @@ impl ReservedFile {
 
 /// Returns a file's parent directory, or `.` for a bare file name.
 pub fn directory(file: &Path) -> &Path {
-    file.parent()
-        .filter(|parent| !parent.as_os_str().is_empty())
-        .unwrap_or(Path::new("."))
+    file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 pub fn make_directory(directory: &Path) -> Result {
@@ -104,9 +99,7 @@ impl InterruptibleWork {
         let (done, mut outcome) = oneshot::channel();
         let its_own = state.clone();
         // Use a plain thread rather than a runtime task, because runtime shutdown would wait for the task.
-        thread::Builder::new()
-            .name("files".into())
-            .spawn(move || done.send(work(&its_own)))?;
+        thread::Builder::new().name("files".into()).spawn(move || done.send(work(&its_own)))?;
         let stopped = || CliError::usage("internal error: the file I/O thread panicked");
         tokio::select! {
             ended = &mut outcome => return ended.unwrap_or_else(|_| Err(stopped())),
@@ -125,11 +118,7 @@ impl InterruptibleWork {
 
     /// Returns `CliError::Interrupted` once a signal has asked the work to stop.
     pub fn check(&self) -> Result {
-        if self.is_stopping.load(Ordering::Relaxed) {
-            Err(CliError::Interrupted)
-        } else {
-            Ok(())
-        }
+        if self.is_stopping.load(Ordering::Relaxed) { Err(CliError::Interrupted) } else { Ok(()) }
     }
 
     /// Creates a file with permissions no wider than `mode`. The content is synced to disk before the file gets its
@@ -154,14 +143,10 @@ impl InterruptibleWork {
     ) -> Result<T> {
         let mut output = BufWriter::with_capacity(WRITE_BUFFER_BYTES, whole.as_file());
         let written = write(&mut output)?;
-        output
-            .into_inner()
-            .map_err(|why| CliError::file(file)(why.into_error()))?;
+        output.into_inner().map_err(|why| CliError::file(file)(why.into_error()))?;
         whole.as_file().sync_all().map_err(CliError::file(file))?;
         self.check()?;
-        whole
-            .persist_noclobber(file)
-            .map_err(|why| CliError::file(file)(why.error))?;
+        whole.persist_noclobber(file).map_err(|why| CliError::file(file)(why.error))?;
         sync_directory(directory(file))?;
         Ok(written)
     }
@@ -177,9 +162,7 @@ impl InterruptibleWork {
             .map_err(CliError::file(parent))?;
         *self.partial() = Some(whole.path().to_owned());
         let filled = fill(whole.path())?;
-        File::open(whole.path())
-            .and_then(|opened| Ok(syncfs(opened)?))
-            .map_err(CliError::file(folder))?;
+        File::open(whole.path()).and_then(|opened| Ok(syncfs(opened)?)).map_err(CliError::file(folder))?;
         self.check()?;
         renameat_with(CWD, whole.path(), CWD, folder, RenameFlags::NOREPLACE)
             .map_err(|why| CliError::file(folder)(why.into()))?;
@@ -262,9 +245,6 @@ mod tests {
         assert!(work.make_folder(&to, fill).is_err());
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
         work.is_stopping.store(true, Ordering::Relaxed);
-        assert!(
-            work.write_new(&directory.path().join("late"), 0o600, |_| Ok(()))
-                .is_err()
-        );
+        assert!(work.write_new(&directory.path().join("late"), 0o600, |_| Ok(())).is_err());
     }
 }

@@ -135,10 +135,7 @@ mod tests {
     fn unrunnable_program_is_detected_before_start() {
         assert_eq!(why_not_runnable("sh".as_ref()), None);
         assert_eq!(why_not_runnable("/bin/sh".as_ref()), None);
-        assert_eq!(
-            why_not_runnable("/etc/passwd".as_ref()),
-            Some("the file is not executable")
-        );
+        assert_eq!(why_not_runnable("/etc/passwd".as_ref()), Some("the file is not executable"));
         assert_eq!(why_not_runnable("no-such-program".as_ref()), Some("command not found"));
     }
 }

@@ -76,11 +76,7 @@ impl EmbeddedPackage {
             make_directory(file.parent().unwrap_or(folder))?;
             fs::write(&file, text).map_err(CliError::file(&file))?;
         }
-        Ok(PythonWorkload {
-            package: self,
-            python,
-            sources: folder.to_owned(),
-        })
+        Ok(PythonWorkload { package: self, python, sources: folder.to_owned() })
     }
 
     pub fn files(&self) -> impl Iterator<Item = &'static (&'static str, &'static str)> {

@@ -14,10 +14,7 @@ impl Reporter {
     /// Creates a reporter that passes each note to `deliver`. Notes can contain text from other members, which
     /// `deliver` must escape.
     pub fn new(follow_up: FollowUp, deliver: impl Fn(&str) + Send + Sync + 'static) -> Self {
-        Self {
-            follow_up,
-            deliver: Box::new(deliver),
-        }
+        Self { follow_up, deliver: Box::new(deliver) }
     }
 
     /// Creates a reporter that discards all notes.
@@ -52,8 +49,6 @@ impl Reporter {
 
 impl fmt::Debug for Reporter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Reporter")
-            .field("follow_up", &self.follow_up)
-            .finish_non_exhaustive()
+        f.debug_struct("Reporter").field("follow_up", &self.follow_up).finish_non_exhaustive()
     }
 }

@@ -36,10 +36,7 @@ pub struct FollowUp {
 
 impl FollowUp {
     pub fn new(profile_dir: Option<&Path>, profile: Option<&str>) -> Self {
-        Self {
-            profile_dir: profile_dir.map(|dir| dir.display().to_string()),
-            profile: profile.map(str::to_owned),
-        }
+        Self { profile_dir: profile_dir.map(|dir| dir.display().to_string()), profile: profile.map(str::to_owned) }
     }
 
     /// Formats a follow-up command with the caller's global options.
@@ -51,11 +48,7 @@ impl FollowUp {
     /// included only if the caller selected a profile explicitly.
     pub fn command_as(&self, profile: &str, words: &str) -> String {
         let selected = self.profile.as_ref().map(|_| profile.to_owned());
-        Self {
-            profile_dir: self.profile_dir.clone(),
-            profile: selected,
-        }
-        .command(words)
+        Self { profile_dir: self.profile_dir.clone(), profile: selected }.command(words)
     }
 
     /// Returns this process's command line with a different `--version` value, or `None` if it has no such option.
@@ -65,11 +58,7 @@ impl FollowUp {
 
     /// Formats `arguments` as a command line, adding any global options that came from the environment.
     pub fn repeat(&self, arguments: &[String]) -> String {
-        let is_given = |flag: &str| {
-            arguments
-                .iter()
-                .any(|argument| argument.split('=').next() == Some(flag))
-        };
+        let is_given = |flag: &str| arguments.iter().any(|argument| argument.split('=').next() == Some(flag));
         let words: Vec<String> = arguments.iter().map(|argument| shell_word(argument)).collect();
         format!("cgs {}{}", self.options(|flag| !is_given(flag)), words.join(" "))
     }
@@ -99,25 +88,17 @@ impl FollowUp {
     fn options(&self, is_wanted: impl Fn(&str) -> bool) -> String {
         let options = [("--profile-dir", &self.profile_dir), ("--profile", &self.profile)];
         let options = options.into_iter().filter(|(flag, _)| is_wanted(flag));
-        options
-            .filter_map(|(flag, value)| Some(format!("{flag} {} ", shell_word(value.as_ref()?))))
-            .collect()
+        options.filter_map(|(flag, value)| Some(format!("{flag} {} ", shell_word(value.as_ref()?)))).collect()
     }
 }
 
 fn with_version(arguments: &[String], version: &str) -> Option<Vec<String>> {
     const VERSION: &str = "--version";
     let mut arguments = arguments.to_vec();
-    let at = arguments
-        .iter()
-        .position(|argument| argument.split('=').next() == Some(VERSION))?;
+    let at = arguments.iter().position(|argument| argument.split('=').next() == Some(VERSION))?;
     let is_alone = arguments.get(at).is_some_and(|argument| argument == VERSION);
     let value = arguments.get_mut(if is_alone { at + 1 } else { at })?;
-    *value = if is_alone {
-        version.to_owned()
-    } else {
-        format!("{VERSION}={version}")
-    };
+    *value = if is_alone { version.to_owned() } else { format!("{VERSION}={version}") };
     Some(arguments)
 }
 
@@ -138,10 +119,7 @@ mod tests {
             line("contract update a --version 2.1 --text").unwrap(),
             "cgs contract update a --version 2.9 --text"
         );
-        assert_eq!(
-            line("contract update a --version=2.1").unwrap(),
-            "cgs contract update a --version=2.9"
-        );
+        assert_eq!(line("contract update a --version=2.1").unwrap(), "cgs contract update a --version=2.9");
         assert_eq!((line("contract create a"), line("a --version")), (None, None));
     }
 
@@ -171,35 +149,17 @@ mod tests {
     #[test]
     fn follow_up_commands_include_profile_directory() {
         let elsewhere = FollowUp::new(Some(Path::new("my profiles")), None);
-        assert_eq!(
-            elsewhere.command("member list"),
-            "cgs --profile-dir 'my profiles' member list"
-        );
-        assert_eq!(
-            elsewhere.command_as("ada", "member list"),
-            "cgs --profile-dir 'my profiles' member list"
-        );
+        assert_eq!(elsewhere.command("member list"), "cgs --profile-dir 'my profiles' member list");
+        assert_eq!(elsewhere.command_as("ada", "member list"), "cgs --profile-dir 'my profiles' member list");
         assert_eq!(
             elsewhere.complete("run `cgs login bob` first"),
             "run `cgs --profile-dir 'my profiles' login bob` first"
         );
-        assert_eq!(
-            elsewhere.complete("next: cgs ledger verify x"),
-            "next: cgs ledger verify x"
-        );
+        assert_eq!(elsewhere.complete("next: cgs ledger verify x"), "next: cgs ledger verify x");
         let both = FollowUp::new(Some(Path::new("p")), Some("ada"));
-        assert_eq!(
-            both.command("member list"),
-            "cgs --profile-dir p --profile ada member list"
-        );
-        assert_eq!(
-            both.command_as("bob", "member list"),
-            "cgs --profile-dir p --profile bob member list"
-        );
-        assert_eq!(
-            both.complete("next: cgs login bob"),
-            "next: cgs --profile-dir p login bob"
-        );
+        assert_eq!(both.command("member list"), "cgs --profile-dir p --profile ada member list");
+        assert_eq!(both.command_as("bob", "member list"), "cgs --profile-dir p --profile bob member list");
+        assert_eq!(both.complete("next: cgs login bob"), "next: cgs --profile-dir p login bob");
         let typed = ["--profile=ada", "member", "list"].map(str::to_owned);
         assert_eq!(both.repeat(&typed), "cgs --profile-dir p --profile=ada member list");
     }

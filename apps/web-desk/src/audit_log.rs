@@ -175,47 +175,23 @@ fn leading_certificate(member: &str) -> String {
 impl AuditEntry {
     /// Creates the first entry after a start, which introduces the key that signs subsequent entries.
     fn for_new_key(statement: KeyStatement, member: String, signed: &[u8]) -> Self {
-        let key = AuditLogKey {
-            public: statement.desk_key,
-            member,
-            signed: STANDARD.encode(signed),
-        };
-        Self {
-            key: Some(key),
-            ..Self::new(AuditEvent::Started, None)
-        }
+        let key = AuditLogKey { public: statement.desk_key, member, signed: STANDARD.encode(signed) };
+        Self { key: Some(key), ..Self::new(AuditEvent::Started, None) }
     }
 
     /// Creates an entry for an event, optionally attributed to a user.
     pub(crate) fn new(event: AuditEvent, person: Option<&UserIdentity>) -> Self {
-        Self {
-            event,
-            person: person.cloned(),
-            ..Self::default()
-        }
+        Self { event, person: person.cloned(), ..Self::default() }
     }
 
     pub(crate) fn with_note(self, note: impl Into<String>) -> Self {
-        Self {
-            note: Some(note.into()),
-            ..self
-        }
+        Self { note: Some(note.into()), ..self }
     }
 
     /// Truncates externally supplied strings to `MAX_TEXT_CHARS`.
     fn truncate_fields(mut self) -> Self {
-        let names = self
-            .person
-            .iter_mut()
-            .chain(&mut self.asked_by)
-            .map(|who| &mut who.name);
-        let texts = [
-            &mut self.form,
-            &mut self.choice,
-            &mut self.about,
-            &mut self.seen,
-            &mut self.note,
-        ];
+        let names = self.person.iter_mut().chain(&mut self.asked_by).map(|who| &mut who.name);
+        let texts = [&mut self.form, &mut self.choice, &mut self.about, &mut self.seen, &mut self.note];
         for text in names.chain(texts.into_iter().flatten()) {
             if let Some((end, _)) = text.char_indices().nth(MAX_TEXT_CHARS) {
                 text.truncate(end);
@@ -280,10 +256,7 @@ impl AuditLog {
             let why = "the portal requires a member key, but this profile has none: run `cgs login` with a member key";
             DeskError::setting("profile", why)
         })?;
-        let statement = KeyStatement {
-            desk_key: public,
-            previous: end.previous.clone(),
-        };
+        let statement = KeyStatement { desk_key: public, previous: end.previous.clone() };
         let payload = statement.to_json().map_err(|why| failed(&why))?;
         let signed = agent.sign_statement(STATEMENT_MESSAGE_TYPE, &payload).await;
         let signed = signed.map_err(|why| failed(&why.message()))?;
@@ -291,9 +264,7 @@ impl AuditLog {
         if let Some(earlier) = end.member.as_ref().filter(|earlier| **earlier != member.id) {
             // Note in the log that a different member key endorsed the previous entries. That is expected right after
             // the member rotates its key. At any other time, it means that another party wrote those entries.
-            first = first.with_note(format!(
-                "the previous entries were signed with a different member key, {earlier}"
-            ));
+            first = first.with_note(format!("the previous entries were signed with a different member key, {earlier}"));
         }
         let record = Self(Arc::new(AuditLogInner {
             path: path.clone(),
@@ -301,10 +272,7 @@ impl AuditLog {
             end: Mutex::new(end),
             has_failed: AtomicBool::new(false),
         }));
-        record
-            .append(first)
-            .await
-            .map_err(|why| DeskError::file(&path, io::Error::other(why)))?;
+        record.append(first).await.map_err(|why| DeskError::file(&path, io::Error::other(why)))?;
         Ok(record)
     }
 
@@ -386,27 +354,13 @@ impl LogWriter {
     /// lines.
     fn open(path: &Path) -> Result<Self> {
         let failed = |why| DeskError::file(path, why);
-        let file = OpenOptions::new()
-            .read(true)
-            .append(true)
-            .create(true)
-            .mode(0o600)
-            .open(path);
+        let file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path);
         let file = file.map_err(failed)?;
         if file.try_lock().is_err() {
-            let why = format!(
-                "another portal is writing to {}: choose a different directory",
-                path.display()
-            );
+            let why = format!("another portal is writing to {}: choose a different directory", path.display());
             return Err(DeskError::setting("directory", why));
         }
-        let mut end = Self {
-            file,
-            length: 0,
-            number: 0,
-            previous: INITIAL_PREVIOUS_DIGEST.into(),
-            member: None,
-        };
+        let mut end = Self { file, length: 0, number: 0, previous: INITIAL_PREVIOUS_DIGEST.into(), member: None };
         // The most recent entry that introduced a new signing key for the audit log.
         let mut introducing = None;
         let mut lines = LineReader::open(path).map_err(failed)?;
@@ -423,10 +377,7 @@ impl LogWriter {
                 }
                 Err(why) => {
                     let line = end.number + 1;
-                    return Err(DeskError::Record {
-                        path: path.to_path_buf(),
-                        fault: AuditLogFault { line, why },
-                    });
+                    return Err(DeskError::Record { path: path.to_path_buf(), fault: AuditLogFault { line, why } });
                 }
             };
             end.number = entry.number;
@@ -441,11 +392,8 @@ impl LogWriter {
         }
         let last = ReverseLineReader::open(path).and_then(|mut lines| lines.next());
         if let Some(last) = last.map_err(failed)? {
-            let member =
-                verify_last_line(&last, end.number, introducing.as_ref()).map_err(|fault| DeskError::Record {
-                    path: path.to_path_buf(),
-                    fault,
-                })?;
+            let member = verify_last_line(&last, end.number, introducing.as_ref())
+                .map_err(|fault| DeskError::Record { path: path.to_path_buf(), fault })?;
             end.member = Some(member);
         }
         Ok(end)
@@ -483,10 +431,7 @@ impl LogWriter {
         let json = serde_json::to_string(&entry)?;
         let signature = STANDARD.encode(key.sign(json.as_bytes()).map_err(io::Error::other)?);
         let line = format!(r#"{{"entry":{json},"signature":"{signature}"}}"#);
-        let written = self
-            .file
-            .write_all(format!("{line}\n").as_bytes())
-            .and_then(|()| self.file.sync_data());
+        let written = self.file.write_all(format!("{line}\n").as_bytes()).and_then(|()| self.file.sync_data());
         if let Err(why) = written {
             // Remove the partially written line. If that fails too, it is retried before the next entry is written.
             let _ = self.file.set_len(self.length);

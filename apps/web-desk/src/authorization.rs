@@ -159,11 +159,7 @@ impl FormAuthorization {
             return Ok(());
         }
         let Some(act) = self.noted.act else {
-            return Err(Failure::new(
-                403,
-                "NothingToSign",
-                "There is nothing to sign on this page.",
-            ));
+            return Err(Failure::new(403, "NothingToSign", "There is nothing to sign on this page."));
         };
         // Require the identity provider to have confirmed the user's roles since this request began, because the user
         // may have left the organisation after an earlier check.
@@ -187,19 +183,11 @@ impl FormAuthorization {
             }
         })?;
         if !roles.permissions().contains(&act) {
-            return Err(Failure::new(
-                403,
-                "RoleMissing",
-                "You no longer have the role required for this action.",
-            ));
+            return Err(Failure::new(403, "RoleMissing", "You no longer have the role required for this action."));
         }
         if is_signature(act) && !self.only_stops && !self.desk.has_recent_authentication(&self.session) {
             self.set_progress(SigningProgress::Stale);
-            return Err(Failure::new(
-                403,
-                "SignInAgain",
-                "Confirm your identity by signing in again.",
-            ));
+            return Err(Failure::new(403, "SignInAgain", "Confirm your identity by signing in again."));
         }
         let confirms_state = self.noted.form.as_deref() == Some(ROLLBACK_FORM_PATH);
         let needs_two = self.desk.needs_dual_approval(act)
@@ -255,10 +243,7 @@ impl RequestFilter for FormAuthorization {
         let is_admitted = has_role && (!self.only_stops || self.is_needed_to_stop(effect));
         let is_alone = self.noted.asked_by.is_none() && !self.only_stops;
         let (code, needs) = if !is_admitted {
-            (
-                "RoleMissing",
-                "the matching form, submitted by someone with the required role",
-            )
+            ("RoleMissing", "the matching form, submitted by someone with the required role")
         } else if is_alone && self.desk.needs_dual_approval(effect) {
             ("SecondPersonNeeded", "confirmation from a second person")
         } else {

@@ -37,10 +37,7 @@ struct AuthorCache {
 
 impl AuthorIndex {
     pub(crate) fn new(record: AuditLog) -> Self {
-        Self {
-            record,
-            known: Arc::default(),
-        }
+        Self { record, known: Arc::default() }
     }
 
     /// Reads any new audit log entries, then looks up the authors of `transactions`. Performs blocking I/O.
@@ -129,10 +126,7 @@ mod tests {
     use crate::session::UserIdentity;
 
     fn line(number: u64, name: &str, transaction: &str) -> String {
-        let who = UserIdentity {
-            id: number.to_string(),
-            name: name.into(),
-        };
+        let who = UserIdentity { id: number.to_string(), name: name.into() };
         let entry = AuditEntry {
             number,
             transactions: vec![transaction.into()],
@@ -150,10 +144,7 @@ mod tests {
         let (begun, rest) = later.split_at(20);
         write!(file, "{}{begun}", line(1, "Lea", "2.7")).unwrap();
         known.catch_up(file.path()).unwrap();
-        assert_eq!(
-            (known.names.get("2.7").map(String::as_str), known.names.len()),
-            (Some("Lea"), 1)
-        );
+        assert_eq!((known.names.get("2.7").map(String::as_str), known.names.len()), (Some("Lea"), 1));
         // A partially written line is read once it is complete.
         write!(file, "{rest}").unwrap();
         known.catch_up(file.path()).unwrap();

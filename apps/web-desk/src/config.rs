@@ -123,11 +123,7 @@ impl ProviderSettings {
                 "provider.issuer",
                 "must be the identity provider's HTTPS issuer URL, without a query or fragment",
             ),
-            (
-                discovery.is_some_and(|url| !is_trusted_url(url)),
-                "provider.discovery_url",
-                "must be an HTTPS URL",
-            ),
+            (discovery.is_some_and(|url| !is_trusted_url(url)), "provider.discovery_url", "must be an HTTPS URL"),
             (
                 self.client_id.is_empty(),
                 "provider.client_id",
@@ -138,11 +134,7 @@ impl ProviderSettings {
                 "provider.client_secret_variable",
                 "cannot be used together with client_secret_file: remove one of them",
             ),
-            (
-                !self.scopes.iter().any(|scope| scope == "openid"),
-                "provider.scopes",
-                "must contain openid",
-            ),
+            (!self.scopes.iter().any(|scope| scope == "openid"), "provider.scopes", "must contain openid"),
         ]
     }
 
@@ -205,12 +197,7 @@ pub struct SessionSettings {
 
 impl Default for SessionSettings {
     fn default() -> Self {
-        Self {
-            idle_minutes: 30,
-            hours: 10,
-            check_seconds: 60,
-            sign_minutes: None,
-        }
+        Self { idle_minutes: 30, hours: 10, check_seconds: 60, sign_minutes: None }
     }
 }
 
@@ -241,11 +228,7 @@ impl Config {
     pub fn read(file: &Path) -> Result<Self> {
         let bytes = read_file(file, MAX_FILE_BYTES).map_err(|why| DeskError::file(file, why))?;
         let base = file.parent().unwrap_or(Path::new(""));
-        Self::parse(&bytes, base).map_err(|(field, why)| DeskError::Config {
-            file: file.to_path_buf(),
-            field,
-            why,
-        })
+        Self::parse(&bytes, base).map_err(|(field, why)| DeskError::Config { file: file.to_path_buf(), field, why })
     }
 
     /// Parses a configuration, resolving relative paths against `base`. Errors are `(setting name, reason)`.
@@ -278,11 +261,7 @@ impl Config {
     /// Validates the settings, returning the name of the first invalid setting and the reason.
     fn check(&self) -> std::result::Result<(), (&'static str, &'static str)> {
         let provider = self.provider.setting_checks();
-        let mut faults = self
-            .server_checks()
-            .into_iter()
-            .chain(provider)
-            .chain(self.user_checks());
+        let mut faults = self.server_checks().into_iter().chain(provider).chain(self.user_checks());
         match faults.find(|(is_wrong, ..)| *is_wrong) {
             Some((_, field, why)) => Err((field, why)),
             None => Ok(()),
@@ -326,9 +305,7 @@ impl Config {
              check_seconds 1 to 3600";
         [
             (
-                [&roles.read, &roles.draft, &roles.ask, &roles.sign]
-                    .iter()
-                    .all(|groups| groups.is_empty()),
+                [&roles.read, &roles.draft, &roles.ask, &roles.sign].iter().all(|groups| groups.is_empty()),
                 "roles",
                 "lists no groups, so no one could use the portal: add at least one group to read, draft, ask or sign",
             ),
@@ -353,22 +330,10 @@ impl Config {
                 "can only contain votes, proposals, consent, results and confirmations. The portal does not store \
                  data keys, so it cannot hold them for a second person to confirm",
             ),
-            (
-                !(1..=24 * 60).contains(&sessions.idle_minutes),
-                "sessions.idle_minutes",
-                out_of_range,
-            ),
+            (!(1..=24 * 60).contains(&sessions.idle_minutes), "sessions.idle_minutes", out_of_range),
             (!(1..=7 * 24).contains(&sessions.hours), "sessions.hours", out_of_range),
-            (
-                !(1..=3600).contains(&sessions.check_seconds),
-                "sessions.check_seconds",
-                out_of_range,
-            ),
-            (
-                !(1..=24 * 60).contains(&sessions.sign_minutes.unwrap_or(1)),
-                "sessions.sign_minutes",
-                out_of_range,
-            ),
+            (!(1..=3600).contains(&sessions.check_seconds), "sessions.check_seconds", out_of_range),
+            (!(1..=24 * 60).contains(&sessions.sign_minutes.unwrap_or(1)), "sessions.sign_minutes", out_of_range),
         ]
     }
 
@@ -534,10 +499,7 @@ mod tests {
         let config = parse_modified_example(|_| {}).unwrap();
         assert_eq!(config.origin(), "https://desk.ada.example");
         assert_eq!(config.directory, Path::new("/etc/cgs/desk"));
-        assert_eq!(
-            config.listen.key_file.as_deref(),
-            Some(Path::new("/etc/cgs/desk_privk.pem"))
-        );
+        assert_eq!(config.listen.key_file.as_deref(), Some(Path::new("/etc/cgs/desk_privk.pem")));
         assert_eq!(config.two_people, [FormPermission::Votes, FormPermission::Proposals]);
     }
 
@@ -545,12 +507,8 @@ mod tests {
     fn dual_approval_for_votes_also_applies_to_proposals() {
         let needing = |acts: &[&str]| {
             let config = parse_modified_example(|it| it["two_people"] = json!(acts)).unwrap();
-            [
-                FormPermission::Votes,
-                FormPermission::Proposals,
-                FormPermission::Consent,
-            ]
-            .map(|act| config.needs_dual_approval(act))
+            [FormPermission::Votes, FormPermission::Proposals, FormPermission::Consent]
+                .map(|act| config.needs_dual_approval(act))
         };
         assert_eq!(needing(&["votes"]), [true, true, false]);
         assert_eq!(needing(&["proposals"]), [false, true, false]);
@@ -571,27 +529,12 @@ mod tests {
         wrong(|it| it["provider"]["isuer"] = json!("x"), "provider");
         wrong(|it| it["provider"]["isuer"] = json!("x"), "unknown field `isuer`");
         wrong(|it| it["sessions"]["hours"] = json!("ten"), "sessions.hours is invalid");
-        wrong(
-            |it| it["public_url"] = json!("http://desk.ada.example"),
-            "public_url must be",
-        );
-        wrong(
-            |it| it["public_url"] = json!("https://desk.ada.example/cgs"),
-            "without a path",
-        );
-        wrong(
-            |it| it["provider"]["issuer"] = json!("http://login.ada.example"),
-            "provider.issuer must be",
-        );
+        wrong(|it| it["public_url"] = json!("http://desk.ada.example"), "public_url must be");
+        wrong(|it| it["public_url"] = json!("https://desk.ada.example/cgs"), "without a path");
+        wrong(|it| it["provider"]["issuer"] = json!("http://login.ada.example"), "provider.issuer must be");
         wrong(|it| it["listen"]["key_file"] = Value::Null, "set behind_proxy to true");
-        wrong(
-            |it| it["listen"]["behind_proxy"] = json!(true),
-            "remove either this setting or certificate_file",
-        );
-        wrong(
-            |it| it["two_people"] = json!(["keys"]),
-            "two_people can only contain votes",
-        );
+        wrong(|it| it["listen"]["behind_proxy"] = json!(true), "remove either this setting or certificate_file");
+        wrong(|it| it["two_people"] = json!(["keys"]), "two_people can only contain votes");
         let mail = json!({"server": "mail.ada.example", "from": "cgs@ada.example", "to": ["legal@ada.example"]});
         let wrong_mail = |field: &str, value: Value, expected: &str| {
             let mut mail = mail.clone();
@@ -600,17 +543,10 @@ mod tests {
             assert!(why.contains(expected), "{why}");
         };
         let injected = json!(["legal@ada.example\nBcc: all@ada.example"]);
-        wrong_mail(
-            "to",
-            injected,
-            "reminders.mail.to must contain only valid email addresses",
-        );
+        wrong_mail("to", injected, "reminders.mail.to must contain only valid email addresses");
         wrong_mail("security", json!("none"), "reminders.mail.security can be none only if");
         wrong(|it| it["roles"] = json!({"claim": "groups"}), "roles lists no groups");
-        wrong(
-            |it| it["sessions"]["idle_minutes"] = json!(0),
-            "idle_minutes is out of range",
-        );
+        wrong(|it| it["sessions"]["idle_minutes"] = json!(0), "idle_minutes is out of range");
         let twice = EXAMPLE.replacen("\"profile\"", "\"profile\": \"birch\", \"profile\"", 1);
         assert!(Config::parse(twice.as_bytes(), Path::new("")).is_err());
     }

@@ -130,11 +130,7 @@ impl DiscoveryCache {
         let keys = set.get("keys").and_then(Value::as_array).into_iter().flatten();
         // Skip keys of unsupported types, which are meant for other clients.
         let keys = keys.filter_map(|key| serde_json::from_value(key.clone()).ok());
-        Ok(ProviderDescription {
-            at: Instant::now(),
-            keys: keys.collect(),
-            metadata,
-        })
+        Ok(ProviderDescription { at: Instant::now(), keys: keys.collect(), metadata })
     }
 
     async fn fetch_json<T: DeserializeOwned>(&self, url: &str) -> ProviderResult<T> {

@@ -53,11 +53,7 @@ mod tests {
                 continue;
             };
             let request = format!("{path}?api-version=2024-07-01");
-            assert_eq!(
-                required_permission(&method.parse().unwrap(), &request),
-                Some(expected),
-                "{path}"
-            );
+            assert_eq!(required_permission(&method.parse().unwrap(), &request), Some(expected), "{path}");
             classified += 1;
         }
         assert!(classified >= 9, "{classified}");

@@ -10,15 +10,9 @@ use http::{HeaderMap, Method, header};
 pub(crate) fn check_request_origin(origin: &str, method: &Method, headers: &HeaderMap) -> Result<(), &'static str> {
     let text = |name: &str| {
         let mut values = headers.get_all(name).iter();
-        let value = values
-            .next()
-            .map(|value| value.to_str().unwrap_or("?").to_ascii_lowercase());
+        let value = values.next().map(|value| value.to_str().unwrap_or("?").to_ascii_lowercase());
         // A duplicated header suggests an attack, so treat its value as invalid.
-        if values.next().is_some() {
-            Some("?".into())
-        } else {
-            value
-        }
+        if values.next().is_some() { Some("?".into()) } else { value }
     };
     let host = text(header::HOST.as_str()).unwrap_or_default();
     let host = host.strip_suffix(":443").unwrap_or(&host);
@@ -32,21 +26,13 @@ pub(crate) fn check_request_origin(origin: &str, method: &Method, headers: &Head
             (Some(from), site) => from == origin && matches!(site, None | Some("same-origin")),
             (None, site) => site == Some("same-origin"),
         };
-        return if is_own {
-            Ok(())
-        } else {
-            Err("This form was submitted from another website, so it was blocked.")
-        };
+        return if is_own { Ok(()) } else { Err("This form was submitted from another website, so it was blocked.") };
     }
     let is_own = from.as_deref().is_none_or(|from| from == origin)
         && matches!(site.as_deref(), None | Some("same-origin" | "none"));
     let is = |name: &str, expected: &str| text(name).as_deref() == Some(expected);
     let is_link = from.is_none() && is("sec-fetch-mode", "navigate") && is("sec-fetch-dest", "document");
-    if is_own || is_link {
-        Ok(())
-    } else {
-        Err("This page was requested by another website, so it was blocked.")
-    }
+    if is_own || is_link { Ok(()) } else { Err("This page was requested by another website, so it was blocked.") }
 }
 
 #[cfg(test)]
@@ -67,10 +53,7 @@ mod tests {
     #[test]
     fn form_posts_require_same_origin() {
         assert!(check_with(Method::POST, &[("origin", ORIGIN)]));
-        assert!(check_with(
-            Method::POST,
-            &[("origin", ORIGIN), ("sec-fetch-site", "same-origin")]
-        ));
+        assert!(check_with(Method::POST, &[("origin", ORIGIN), ("sec-fetch-site", "same-origin")]));
         assert!(check_with(Method::POST, &[("sec-fetch-site", "same-origin")]));
         for other in [
             vec![],
@@ -88,18 +71,10 @@ mod tests {
 
     #[test]
     fn other_sites_can_only_link_to_pages() {
-        let link = [
-            ("sec-fetch-site", "cross-site"),
-            ("sec-fetch-mode", "navigate"),
-            ("sec-fetch-dest", "document"),
-        ];
+        let link = [("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate"), ("sec-fetch-dest", "document")];
         assert!(check_with(Method::GET, &link) && check_with(Method::GET, &[]));
         assert!(!check_with(Method::POST, &link));
-        for other in [
-            ("sec-fetch-mode", "no-cors"),
-            ("sec-fetch-dest", "iframe"),
-            ("origin", "null"),
-        ] {
+        for other in [("sec-fetch-mode", "no-cors"), ("sec-fetch-dest", "iframe"), ("origin", "null")] {
             let changed = link.into_iter().filter(|(name, _)| *name != other.0).chain([other]);
             assert!(!check_with(Method::GET, &changed.collect::<Vec<_>>()), "{other:?}");
         }

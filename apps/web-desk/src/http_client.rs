@@ -54,9 +54,7 @@ impl HttpClient {
     pub(crate) fn new(authorities: &[Certificate]) -> Result<Self> {
         let failed = |why: &dyn ToString| DeskError::Setting(format!("failed to set up TLS: {}", why.to_string()));
         let provider = Arc::new(aws_lc_rs::default_provider());
-        let roots = authorities
-            .iter()
-            .map(|authority| CertificateDer::from(authority.der().to_vec()));
+        let roots = authorities.iter().map(|authority| CertificateDer::from(authority.der().to_vec()));
         let verifier = Verifier::new_with_extra_roots(roots.collect::<Vec<_>>(), provider.clone());
         let verifier = verifier.map_err(|why| {
             let why = format!(
@@ -114,11 +112,7 @@ impl HttpClient {
         }
         let unanswered = |why: reqwest::Error| ProviderError::Unanswered(format!("{url}: {}", describe_error(why)));
         let request = self.0.request(head.method.clone(), &url).headers(head.headers);
-        let request = if head.method == Method::GET {
-            request
-        } else {
-            request.body(body)
-        };
+        let request = if head.method == Method::GET { request } else { request.body(body) };
         let mut response = request.send().await.map_err(unanswered)?;
         let status = response.status();
         let headers: HeaderMap = response.headers().clone();

@@ -83,10 +83,7 @@ impl DeskError {
     }
 
     pub(crate) fn file(path: &Path, source: io::Error) -> Self {
-        Self::File {
-            path: path.to_path_buf(),
-            source,
-        }
+        Self::File { path: path.to_path_buf(), source }
     }
 }
 

@@ -22,11 +22,7 @@ pub(crate) struct PendingApprovalFeed {
 impl HeldSignatures for PendingApprovalFeed {
     fn all(&self) -> Vec<HeldSignature> {
         let now = client::now();
-        let waiting = self
-            .requests
-            .all()
-            .into_iter()
-            .filter(|request| !request.is_expired(now));
+        let waiting = self.requests.all().into_iter().filter(|request| !request.is_expired(now));
         let held = waiting.map(|request| HeldSignature {
             until: request.expires_at(),
             summary: request.action_summary(),
@@ -71,25 +67,15 @@ mod tests {
         let requests =
             Arc::new(ApprovalRequestStore::open(folder.path().join("requests.json"), String::new()).unwrap());
         let fields = vec![("vote".to_owned(), "yes".to_owned())];
-        let who = UserIdentity {
-            id: "ada".into(),
-            name: "Ada".into(),
-        };
-        let about = FormSummary {
-            headline: "Birch asks".into(),
-            wants: "approve R&D".into(),
-        };
+        let who = UserIdentity { id: "ada".into(), name: "Ada".into() };
+        let about = FormSummary { headline: "Birch asks".into(), wants: "approve R&D".into() };
         let one = requests
             .add(
                 FormPermission::Votes,
                 "/ui/proposals/1/vote",
                 about,
                 fields,
-                &ApprovalRequester {
-                    by: &who,
-                    account: &AccountIdentifiers::default(),
-                    is_signatory: true,
-                },
+                &ApprovalRequester { by: &who, account: &AccountIdentifiers::default(), is_signatory: true },
             )
             .unwrap();
         let announced = PendingApprovalFeed {
@@ -99,9 +85,6 @@ mod tests {
         };
         let held = announced.all();
         assert_eq!(held[0].summary, "approve R&D");
-        assert_eq!(
-            held[0].page,
-            format!("https://desk.ada.example/desk/requests/{}", one.id)
-        );
+        assert_eq!(held[0].page, format!("https://desk.ada.example/desk/requests/{}", one.id));
     }
 }

@@ -73,13 +73,9 @@ impl ApprovalOutcome {
                 format!("{by} confirmed the request to {wants}, and it has been signed")
             }
             ApprovalResolution::Declined { by, reason: None } => format!("{by} declined the request to {wants}"),
-            ApprovalResolution::Declined {
-                by,
-                reason: Some(reason),
-            } => format!(
-                "{by} declined the request to {wants}: “{}”",
-                reason.trim_end_matches('.')
-            ),
+            ApprovalResolution::Declined { by, reason: Some(reason) } => {
+                format!("{by} declined the request to {wants}: “{}”", reason.trim_end_matches('.'))
+            }
             ApprovalResolution::Expired { why } => {
                 format!("The request to {wants} was closed without a signature, because {why}")
             }
@@ -122,9 +118,7 @@ impl OutcomeStore {
     /// Returns the unread outcomes of requests made by the session's user.
     pub(crate) fn unread_for(&self, session: &Session) -> Vec<ApprovalOutcome> {
         let unread = self.unread();
-        let own = unread
-            .iter()
-            .filter(|outcome| session.belongs_to(&outcome.asked_by, &outcome.account));
+        let own = unread.iter().filter(|outcome| session.belongs_to(&outcome.asked_by, &outcome.account));
         own.cloned().collect()
     }
 

@@ -32,20 +32,11 @@ pub(crate) struct ProblemPage<'a> {
 
 impl<'a> ProblemPage<'a> {
     pub(crate) fn new(headline: &'a str, detail: &'a str) -> Self {
-        Self {
-            label: "Not completed",
-            headline,
-            detail,
-            next: None,
-            typed: Vec::new(),
-        }
+        Self { label: "Not completed", headline, detail, next: None, typed: Vec::new() }
     }
 
     pub(crate) fn with_next(self, address: &'a str, words: &'a str) -> Self {
-        Self {
-            next: Some((address, words)),
-            ..self
-        }
+        Self { next: Some((address, words)), ..self }
     }
 
     pub(crate) fn page(&self, person: Option<&Arc<PortalUser>>, status: StatusCode) -> Response {
@@ -97,19 +88,13 @@ struct AuditLogRow {
 
 impl<'a> AuditLogPage<'a> {
     pub(crate) fn new(find: &'a str, entries: Vec<AuditEntry>) -> Self {
-        let last = entries
-            .last()
-            .filter(|last| entries.len() == ROWS_PER_PAGE && last.number > 1);
+        let last = entries.last().filter(|last| entries.len() == ROWS_PER_PAGE && last.number > 1);
         let earlier = last.map(|last| {
             let query = [("find", find), ("before", &last.number.to_string())];
             let query = serde_urlencoded::to_string(query).unwrap_or_default();
             format!("/desk/record?{query}")
         });
-        Self {
-            find,
-            rows: entries.into_iter().map(AuditLogRow::new).collect(),
-            earlier,
-        }
+        Self { find, rows: entries.into_iter().map(AuditLogRow::new).collect(), earlier }
     }
 }
 
@@ -148,10 +133,7 @@ pub(crate) struct OutcomePage<'a> {
 
 impl<'a> OutcomePage<'a> {
     pub(crate) fn new(entries: impl Iterator<Item = AuditEntry>, outcome: Option<&'a ApprovalOutcome>) -> Self {
-        Self {
-            outcome,
-            rows: entries.map(AuditLogRow::new).collect(),
-        }
+        Self { outcome, rows: entries.map(AuditLogRow::new).collect() }
     }
 }
 
@@ -206,14 +188,7 @@ pub(crate) struct RestoredFormPage<'a> {
 impl<'a> RestoredFormPage<'a> {
     pub(crate) fn new(written: &'a SavedForm, may_save: bool, form_token: &'a str) -> Self {
         let (texts, others) = written.fields.iter().partition(|(name, _)| web_ui::is_long_text(name));
-        Self {
-            form: &written.form,
-            page: form_page_path(&written.form),
-            form_token,
-            may_save,
-            texts,
-            others,
-        }
+        Self { form: &written.form, page: form_page_path(&written.form), form_token, may_save, texts, others }
     }
 }
 

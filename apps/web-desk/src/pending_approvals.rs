@@ -208,14 +208,8 @@ impl ApprovalRequestStore {
         // Older versions did not store the OAuth client ID and issuer with each pending approval. Save the current
         // values now, so that a later change can be detected.
         let unnoted = waiting.iter_mut().filter(|approval| approval.registration.is_empty());
-        let count = unnoted
-            .map(|approval| approval.registration.clone_from(&registration))
-            .count();
-        let requests = Self {
-            file,
-            registration,
-            state: Mutex::default(),
-        };
+        let count = unnoted.map(|approval| approval.registration.clone_from(&registration)).count();
+        let requests = Self { file, registration, state: Mutex::default() };
         if count > 0 {
             let changed = requests.replace_all(&mut requests.state(), waiting);
             changed.map_err(|why| DeskError::file(&requests.file, why))?;
@@ -408,19 +402,12 @@ mod tests {
     use super::*;
 
     fn who(id: &str) -> UserIdentity {
-        UserIdentity {
-            id: id.into(),
-            name: id.into(),
-        }
+        UserIdentity { id: id.into(), name: id.into() }
     }
 
     fn requester(by: &UserIdentity) -> ApprovalRequester<'_> {
         static EMPTY_ACCOUNT: LazyLock<AccountIdentifiers> = LazyLock::new(AccountIdentifiers::default);
-        ApprovalRequester {
-            by,
-            account: &EMPTY_ACCOUNT,
-            is_signatory: true,
-        }
+        ApprovalRequester { by, account: &EMPTY_ACCOUNT, is_signatory: true }
     }
 
     #[test]
@@ -428,27 +415,12 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("requests.json");
         let requests = ApprovalRequestStore::open(file.clone(), "issuer client".into()).unwrap();
-        let fields = vec![
-            ("vote".to_owned(), "yes".to_owned()),
-            ("seen".to_owned(), "ab".to_owned()),
-        ];
+        let fields = vec![("vote".to_owned(), "yes".to_owned()), ("seen".to_owned(), "ab".to_owned())];
         let one = requests
-            .add(
-                FormPermission::Votes,
-                "/ui/proposals/1/vote",
-                FormSummary::default(),
-                fields,
-                &requester(&who("ada")),
-            )
+            .add(FormPermission::Votes, "/ui/proposals/1/vote", FormSummary::default(), fields, &requester(&who("ada")))
             .unwrap();
-        assert_eq!(
-            (web_ui::form_page_path(&one.form).as_str(), one.field("seen")),
-            ("/ui/proposals/1", Some("ab"))
-        );
-        let with_reason = ApprovalRequest {
-            fields: vec![("reason".into(), "so".into())],
-            ..one.clone()
-        };
+        assert_eq!((web_ui::form_page_path(&one.form).as_str(), one.field("seen")), ("/ui/proposals/1", Some("ab")));
+        let with_reason = ApprovalRequest { fields: vec![("reason".into(), "so".into())], ..one.clone() };
         assert_eq!(with_reason.reason(), Some("so"));
         for (vote, expected) in [("no", Some("so")), ("yes", None)] {
             let on_job = ApprovalRequest {
@@ -458,10 +430,7 @@ mod tests {
             };
             assert_eq!(on_job.reason(), expected);
         }
-        let of_consent = ApprovalRequest {
-            act: FormPermission::Consent,
-            ..with_reason
-        };
+        let of_consent = ApprovalRequest { act: FormPermission::Consent, ..with_reason };
         assert_eq!(of_consent.reason(), None);
         let found = |vote: &str, seen: &str| {
             let fields =
@@ -479,53 +448,27 @@ mod tests {
         drop(answering);
         assert!(requests.claim(&one.id).is_some());
         assert_eq!(requests.remove_where(|other| other.id == one.id), [one]);
-        assert!(
-            ApprovalRequestStore::open(file.clone(), "issuer client".into())
-                .unwrap()
-                .all()
-                .is_empty()
-        );
+        assert!(ApprovalRequestStore::open(file.clone(), "issuer client".into()).unwrap().all().is_empty());
 
         // Pending approvals whose forms have the maximum size can still be loaded from disk.
         for _ in 0..5 {
             let fields = vec![("actions".into(), "x".repeat(MAX_FORM_BYTES - 7))];
             requests
-                .add(
-                    FormPermission::Proposals,
-                    "/ui/propose",
-                    FormSummary::default(),
-                    fields,
-                    &requester(&who("ada")),
-                )
+                .add(FormPermission::Proposals, "/ui/propose", FormSummary::default(), fields, &requester(&who("ada")))
                 .unwrap();
         }
-        assert_eq!(
-            ApprovalRequestStore::open(file, "issuer client".into())
-                .unwrap()
-                .all()
-                .len(),
-            5
-        );
+        assert_eq!(ApprovalRequestStore::open(file, "issuer client".into()).unwrap().all().len(), 5);
     }
 
     #[test]
     fn choice_matches_what_form_signs() {
         let chosen = |act, form: &str, fields: &[(&str, &str)]| {
-            let fields: Fields = fields
-                .iter()
-                .map(|(name, value)| ((*name).into(), (*value).into()))
-                .collect();
+            let fields: Fields = fields.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
             choice(act, form, &fields).map(str::to_owned)
         };
         let both = [("vote", "on"), ("to", "off")];
-        assert_eq!(
-            chosen(FormPermission::Consent, "/ui/contracts/a/consent", &both).unwrap(),
-            "off"
-        );
-        assert_eq!(
-            chosen(FormPermission::Votes, "/ui/proposals/1/vote", &both).unwrap(),
-            "on"
-        );
+        assert_eq!(chosen(FormPermission::Consent, "/ui/contracts/a/consent", &both).unwrap(), "off");
+        assert_eq!(chosen(FormPermission::Votes, "/ui/proposals/1/vote", &both).unwrap(), "on");
         for decision in ["approve", "reject"] {
             let form = format!("/ui/contracts/a/results/r/{decision}");
             assert_eq!(chosen(FormPermission::Results, &form, &both).unwrap(), decision);
@@ -552,10 +495,6 @@ mod tests {
         for _ in 0..MAX_PENDING {
             add(String::new()).unwrap();
         }
-        assert!(
-            add(String::new())
-                .unwrap_err()
-                .contains("Confirm or decline some of them first")
-        );
+        assert!(add(String::new()).unwrap_err().contains("Confirm or decline some of them first"));
     }
 }

@@ -43,20 +43,12 @@ const MIN_KEY_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_HINT_BYTES: usize = 4 << 10;
 const REQUIRED_ID_TOKEN_CLAIMS: [&str; 4] = ["exp", "iss", "aud", "sub"];
 /// Error codes that require the user to sign in again (OpenID Connect Core 1.0, section 3.1.2.6).
-const REAUTHENTICATION_ERRORS: [&str; 4] = [
-    "interaction_required",
-    "login_required",
-    "consent_required",
-    "account_selection_required",
-];
+const REAUTHENTICATION_ERRORS: [&str; 4] =
+    ["interaction_required", "login_required", "consent_required", "account_selection_required"];
 /// Authorisation endpoint errors that indicate a bad request, and therefore a portal misconfiguration (RFC 6749,
 /// section 4.1.2.1).
-const CONFIGURATION_ERRORS: [&str; 4] = [
-    "invalid_request",
-    "invalid_scope",
-    "unauthorized_client",
-    "unsupported_response_type",
-];
+const CONFIGURATION_ERRORS: [&str; 4] =
+    ["invalid_request", "invalid_scope", "unauthorized_client", "unsupported_response_type"];
 /// The code at the start of Entra ID's error description when it throttles a client.
 const ENTRA_THROTTLED_CODE: &str = "AADSTS50196";
 /// Maximum length of an error description from the provider.
@@ -293,11 +285,7 @@ impl IdentityProvider {
         let wrong = |why: oauth2::url::ParseError| {
             ProviderError::Unanswered(format!("the identity provider specified an invalid URL: {why}"))
         };
-        let by = if self.sends_secret_in_form(metadata) {
-            AuthType::RequestBody
-        } else {
-            AuthType::BasicAuth
-        };
+        let by = if self.sends_secret_in_form(metadata) { AuthType::RequestBody } else { AuthType::BasicAuth };
         let client = oauth2::Client::new(ClientId::new(self.settings.client_id.clone()))
             .set_auth_type(by)
             .set_redirect_uri(RedirectUrl::new(self.callback.clone()).map_err(wrong)?)
@@ -360,9 +348,8 @@ impl IdentityProvider {
                 _ => ProviderError::Refused(why),
             });
         }
-        let code = callback
-            .code
-            .ok_or_else(|| verification_error("the response does not contain an authorisation code"))?;
+        let code =
+            callback.code.ok_or_else(|| verification_error("the response does not contain an authorisation code"))?;
         let exchanging = |client: Client| {
             let code = AuthorizationCode::new(code.clone());
             let verifier = PkceCodeVerifier::new(begun.verifier.to_string());
@@ -371,19 +358,13 @@ impl IdentityProvider {
                 request.request_async(&self.http).await
             }
         };
-        let tokens = self
-            .exchange(metadata, exchanging)
-            .await?
-            .map_err(classify_token_error)?;
+        let tokens = self.exchange(metadata, exchanging).await?.map_err(classify_token_error)?;
         let id_token = tokens.extra_fields().id_token.clone();
-        let id_token: Secret = id_token
-            .ok_or_else(|| verification_error("the identity provider did not return an ID token"))?
-            .into();
+        let id_token: Secret =
+            id_token.ok_or_else(|| verification_error("the identity provider did not return an ID token"))?.into();
         let claims = self.verify_token(&id_token, &REQUIRED_ID_TOKEN_CLAIMS).await?;
         if string_claim(&claims, "nonce") != Some(&begun.nonce) {
-            return Err(verification_error(
-                "the ID token belongs to a different sign-in (nonce)",
-            ));
+            return Err(verification_error("the ID token belongs to a different sign-in (nonce)"));
         }
         check_age(&claims)?;
         check_access_token(&id_token, &claims, tokens.access_token().secret())?;
@@ -404,11 +385,9 @@ impl IdentityProvider {
             }
             claims.into_iter().chain(told).collect()
         };
-        let name = ["name", "preferred_username", "email"].iter().find_map(|name| {
-            string_claim(&claims, name)
-                .map(str::trim)
-                .filter(|name| !name.is_empty())
-        });
+        let name = ["name", "preferred_username", "email"]
+            .iter()
+            .find_map(|name| string_claim(&claims, name).map(str::trim).filter(|name| !name.is_empty()));
         Ok(AuthenticatedUser {
             proven,
             name: name.unwrap_or(&subject).chars().take(100).collect(),
@@ -432,9 +411,7 @@ impl IdentityProvider {
             ProviderError::Settings(why.into())
         })?;
         if now - proven > seconds + MAX_CLOCK_SKEW {
-            return Err(verification_error(
-                "the identity provider did not reauthenticate the user (max_age)",
-            ));
+            return Err(verification_error("the identity provider did not reauthenticate the user (max_age)"));
         }
         Ok(proven.min(now))
     }
@@ -450,10 +427,7 @@ impl IdentityProvider {
             return self.with_groups(Claims::new(), grant, person, &known.metadata).await;
         };
         let mut answer = self.refresh_tokens(&refresh, &grant.scopes, &known.metadata).await?;
-        if answer
-            .as_ref()
-            .is_err_and(|why| is_error(why, &BasicErrorResponseType::InvalidScope))
-        {
+        if answer.as_ref().is_err_and(|why| is_error(why, &BasicErrorResponseType::InvalidScope)) {
             // The provider rejected the scopes, but the refresh token is still valid. Retry without scopes, which
             // requests those granted at sign-in.
             grant.scopes.clear();
@@ -461,10 +435,7 @@ impl IdentityProvider {
         }
         let tokens = answer.map_err(classify_token_error)?;
         let next = Grant::new(&tokens, &grant.scopes, grant.has_groups);
-        *grant = Grant {
-            refresh: next.refresh.or(Some(refresh)),
-            ..next
-        };
+        *grant = Grant { refresh: next.refresh.or(Some(refresh)), ..next };
         let mut claims = Claims::new();
         let id_token = &tokens.extra_fields().id_token;
         if let Some(id_token) = id_token {
@@ -503,11 +474,7 @@ impl IdentityProvider {
         person: &str,
         metadata: &ProviderMetadata,
     ) -> ProviderResult<Claims> {
-        let Some(url) = metadata
-            .userinfo_endpoint
-            .as_ref()
-            .filter(|_| claim(&claims, &self.groups).is_none())
-        else {
+        let Some(url) = metadata.userinfo_endpoint.as_ref().filter(|_| claim(&claims, &self.groups).is_none()) else {
             return Ok(claims);
         };
         let (status, body) = self.http.get(url, Some(grant.access.secret())).await?;
@@ -528,9 +495,7 @@ impl IdentityProvider {
         let more: Claims = serde_json::from_slice(&body)
             .map_err(|why| ProviderError::Unanswered(format!("{url}: the UserInfo response must be JSON: {why}")))?;
         if subject(&more)? != person {
-            return Err(verification_error(
-                "the UserInfo response is for a different user (sub)",
-            ));
+            return Err(verification_error("the UserInfo response is for a different user (sub)"));
         }
         claims.extend(more);
         Ok(claims)
@@ -551,9 +516,7 @@ impl IdentityProvider {
             id: own("jti").ok_or_else(|| verification_error("the logout token has no jti claim"))?,
         };
         if signed_out.subject.is_none() && signed_out.sid.is_none() {
-            return Err(verification_error(
-                "the logout token does not identify a user or session",
-            ));
+            return Err(verification_error("the logout token does not identify a user or session"));
         }
         Ok(signed_out)
     }
@@ -563,11 +526,8 @@ impl IdentityProvider {
     pub(crate) fn logout_request(&self, id_token: &str, back: &str) -> Option<LogoutRequest> {
         let known = self.discovery.cached()?;
         let endpoint = known.metadata.end_session_endpoint.clone()?;
-        let fields = [
-            ("id_token_hint", id_token),
-            ("client_id", &self.settings.client_id),
-            ("post_logout_redirect_uri", back),
-        ];
+        let fields =
+            [("id_token_hint", id_token), ("client_id", &self.settings.client_id), ("post_logout_redirect_uri", back)];
         Some(LogoutRequest {
             endpoint,
             is_long: id_token.len() > MAX_HINT_BYTES,

@@ -53,12 +53,7 @@ pub(crate) struct UserContext<'a> {
 
 impl<'a> UserContext<'a> {
     pub(crate) fn new(desk: &'a Desk, session: Arc<Session>, roles: Roles, notice: Option<String>) -> Self {
-        Self {
-            desk,
-            session,
-            roles,
-            notice,
-        }
+        Self { desk, session, roles, notice }
     }
 
     pub(crate) async fn respond(self, request: Request<Body>) -> Response {
@@ -137,11 +132,7 @@ impl<'a> UserContext<'a> {
     fn pending_approvals(&self) -> Vec<PendingApproval> {
         let waiting = self.desk.requests().map_all(|approval| {
             let is_own = self.session.belongs_to(&approval.by, approval.account());
-            let who = if is_own {
-                "You want"
-            } else {
-                &format!("{} wants", approval.by.name)
-            };
+            let who = if is_own { "You want" } else { &format!("{} wants", approval.by.name) };
             PendingApproval {
                 stage: if is_own || !self.may_confirm(approval) {
                     ApprovalStage::Asked
@@ -156,11 +147,7 @@ impl<'a> UserContext<'a> {
         });
         let outcomes = self.desk.outcomes().unread_for(&self.session);
         let ended = outcomes.into_iter().map(|outcome| PendingApproval {
-            stage: if outcome.is_signed() {
-                ApprovalStage::Signed
-            } else {
-                ApprovalStage::Ended
-            },
+            stage: if outcome.is_signed() { ApprovalStage::Signed } else { ApprovalStage::Ended },
             words: outcome.describe(),
             address: format!("{APPROVALS_PATH}/{}", outcome.id),
             page: outcome.page,
@@ -179,11 +166,7 @@ impl<'a> UserContext<'a> {
     }
 
     fn no_such_page(&self) -> Response {
-        self.refuse(
-            StatusCode::NOT_FOUND,
-            "Page not found.",
-            "Check the address for typing errors.",
-        )
+        self.refuse(StatusCode::NOT_FOUND, "Page not found.", "Check the address for typing errors.")
     }
 
     // Form handling.
@@ -197,10 +180,7 @@ impl<'a> UserContext<'a> {
             return self.reject_missing_role(act, path, typed).await;
         }
         let (head, body) = request.into_parts();
-        let kind = head
-            .headers
-            .get(header::CONTENT_TYPE)
-            .map(|kind| kind.as_bytes().to_vec());
+        let kind = head.headers.get(header::CONTENT_TYPE).map(|kind| kind.as_bytes().to_vec());
         let has_fields = kind.is_some_and(|kind| kind.starts_with(URLENCODED.as_bytes()));
         if !has_fields && supports_dual_approval(act) {
             // Reject a form that supports dual approval unless it is URL-encoded. In any other encoding, its fields
@@ -219,11 +199,7 @@ impl<'a> UserContext<'a> {
             (Fields::new(), body)
         };
         let fields = self.fields_for_resubmission(fields);
-        let about = if is_signature(act) {
-            self.form_summary(path, &fields).await
-        } else {
-            FormSummary::default()
-        };
+        let about = if is_signature(act) { self.form_summary(path, &fields).await } else { FormSummary::default() };
         let authorization =
             FormAuthorization::for_form(self.desk, &self.session, act, path, &fields).with_description(&about.wants);
         let authorization = Arc::new(authorization);
@@ -260,10 +236,7 @@ impl<'a> UserContext<'a> {
             return FormSummary::default();
         };
         let intent = view.intent(path, fields);
-        FormSummary {
-            wants: intent.map_or_else(String::new, |intent| intent.wants.clone()),
-            headline: view.headline,
-        }
+        FormSummary { wants: intent.map_or_else(String::new, |intent| intent.wants.clone()), headline: view.headline }
     }
 
     /// Renders the current version of the page that contains a form, and returns the HTTP status with the page's
@@ -275,9 +248,8 @@ impl<'a> UserContext<'a> {
         // their pages by posting those fields. Other pages are fetched by path.
         let request = if form == PROPOSE_FORM_PATH {
             form_request("/ui/propose/shown", &self.with_token(fields))
-        } else if let Some(page) = ["/describe", "/propose-job", "/provide-table"]
-            .iter()
-            .find_map(|step| form.strip_suffix(step))
+        } else if let Some(page) =
+            ["/describe", "/propose-job", "/provide-table"].iter().find_map(|step| form.strip_suffix(step))
         {
             form_request(&format!("{page}/look"), &self.with_token(fields))
         } else {
@@ -288,15 +260,9 @@ impl<'a> UserContext<'a> {
         // Render the page as a user with all roles, so that it includes every signing form and the digest of what that
         // form signs. The forms themselves are removed before display.
         let reading = self.read_only_guard();
-        let person = PortalUser {
-            is_approval: true,
-            ..self.user_with_roles(Roles::all(), reading.clone())
-        };
+        let person = PortalUser { is_approval: true, ..self.user_with_roles(Roles::all(), reading.clone()) };
         let mut response = dispatch_to_web_ui(self.desk, request, Arc::new(person), reading).await;
-        (
-            response.status(),
-            response.extensions_mut().remove().unwrap_or_default(),
-        )
+        (response.status(), response.extensions_mut().remove().unwrap_or_default())
     }
 
     fn with_token(&self, fields: &[Field]) -> Fields {
@@ -325,19 +291,9 @@ impl<'a> UserContext<'a> {
     async fn reject_missing_role(&self, act: FormPermission, path: &str, typed: Vec<String>) -> Response {
         if self.session.count_refusal() < MAX_AUDITED_REFUSALS {
             let authorization = FormAuthorization::for_form(self.desk, &self.session, act, path, &[]);
-            self.desk
-                .audit(
-                    authorization
-                        .entry(AuditEvent::Refused)
-                        .with_note("missing the required role"),
-                )
-                .await;
+            self.desk.audit(authorization.entry(AuditEvent::Refused).with_note("missing the required role")).await;
         } else {
-            tracing::warn!(
-                person = self.session.who.id,
-                path,
-                "rejected a form: the user lacks the required role"
-            );
+            tracing::warn!(person = self.session.who.id, path, "rejected a form: the user lacks the required role");
         }
         let why = match act {
             FormPermission::MemberKey => {
@@ -345,10 +301,7 @@ impl<'a> UserContext<'a> {
             }
             _ => "You do not have the role required for this action. Ask a colleague who does.",
         };
-        let page = ProblemPage {
-            typed,
-            ..ProblemPage::new("No changes were made.", why)
-        };
+        let page = ProblemPage { typed, ..ProblemPage::new("No changes were made.", why) };
         page.page(Some(&self.layout_user()), StatusCode::FORBIDDEN)
     }
 
@@ -377,9 +330,7 @@ impl<'a> UserContext<'a> {
         let words = words.to_owned();
         let reading = tokio::task::spawn_blocking(move || record.find(&words, before, ROWS_PER_PAGE));
         let found = reading.await.map_err(io::Error::other).flatten();
-        found
-            .inspect_err(|why| tracing::error!(%why, "failed to read the audit log"))
-            .ok()
+        found.inspect_err(|why| tracing::error!(%why, "failed to read the audit log")).ok()
     }
 }
 
@@ -423,20 +374,14 @@ fn download(desk: &Desk, kind: &'static str, name: &str, is_csv: bool) -> Respon
     let (sender, receiver) = mpsc::channel::<io::Result<Bytes>>(DOWNLOAD_QUEUE_ROWS);
     tokio::task::spawn_blocking(move || {
         let write = |row: Vec<u8>| sender.blocking_send(Ok(row.into())).map_err(io::Error::other);
-        let written = if is_csv {
-            write_csv(&path, write)
-        } else {
-            write_lines(&path, write)
-        };
+        let written = if is_csv { write_csv(&path, write) } else { write_lines(&path, write) };
         if let Err(why) = written {
             // Abort the stream so that the browser sees an incomplete download. Sending fails only if the browser has
             // disconnected.
             let _ = sender.blocking_send(Err(why));
         }
     });
-    let rows = stream::unfold(receiver, |mut receiver| async move {
-        receiver.recv().await.map(|row| (row, receiver))
-    });
+    let rows = stream::unfold(receiver, |mut receiver| async move { receiver.recv().await.map(|row| (row, receiver)) });
     let headers = [
         (header::CONTENT_TYPE, kind.to_owned()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),

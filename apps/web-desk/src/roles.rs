@@ -40,14 +40,7 @@ impl Roles {
 
     /// Returns every role, for rendering a page with all of its signing forms.
     pub(crate) fn all() -> Self {
-        Self {
-            read: true,
-            draft: true,
-            sign: true,
-            keys: true,
-            ask: true,
-            signatory: true,
-        }
+        Self { read: true, draft: true, sign: true, keys: true, ask: true, signatory: true }
     }
 
     /// Returns the form actions that these roles permit.
@@ -106,14 +99,7 @@ pub(crate) fn group_warnings(claims: &Claims, settings: &RoleSettings) -> Vec<St
             groups.len()
         ));
     }
-    let named = [
-        &settings.read,
-        &settings.draft,
-        &settings.sign,
-        &settings.keys,
-        &settings.ask,
-        &settings.signatory,
-    ];
+    let named = [&settings.read, &settings.draft, &settings.sign, &settings.keys, &settings.ask, &settings.signatory];
     for named in named.into_iter().flatten() {
         let is_like = |group: &&&str| group.to_lowercase() == named.to_lowercase() && *group != named;
         if let Some(group) = groups.iter().find(is_like) {
@@ -148,10 +134,7 @@ pub(crate) fn missing_groups(claims: &Claims, settings: &RoleSettings) -> Option
 
 /// Returns whether an action is binding on the member.
 pub(crate) fn is_signature(act: FormPermission) -> bool {
-    !matches!(
-        act,
-        FormPermission::Look | FormPermission::Prepare | FormPermission::Draft
-    )
+    !matches!(act, FormPermission::Look | FormPermission::Prepare | FormPermission::Draft)
 }
 
 /// Looks up a claim by name or by JSON pointer.
@@ -161,11 +144,7 @@ pub(crate) fn claim<'a>(claims: &'a Claims, name: &str) -> Option<&'a Value> {
     };
     let (first, rest) = pointer.split_once('/').unwrap_or((pointer, ""));
     let value = claims.get(&first.replace("~1", "/").replace("~0", "~"))?;
-    if rest.is_empty() {
-        Some(value)
-    } else {
-        value.pointer(&format!("/{rest}"))
-    }
+    if rest.is_empty() { Some(value) } else { value.pointer(&format!("/{rest}")) }
 }
 
 #[cfg(test)]
@@ -188,9 +167,7 @@ mod tests {
     }
 
     fn roles(claims: Value, claim: &str) -> [bool; 3] {
-        let Value::Object(claims) = claims else {
-            panic!("no claims")
-        };
+        let Value::Object(claims) = claims else { panic!("no claims") };
         let Roles { read, draft, sign, .. } = Roles::from_claims(&claims, &settings(claim));
         [read, draft, sign]
     }
@@ -217,10 +194,7 @@ mod tests {
     fn ask_role_grants_no_other_signing_permission() {
         let claims = json!({"groups": ["analysts"]});
         let roles = Roles::from_claims(claims.as_object().unwrap(), &settings("groups"));
-        assert_eq!(
-            roles.permissions(),
-            [FormPermission::Look, FormPermission::Prepare, FormPermission::Ask]
-        );
+        assert_eq!(roles.permissions(), [FormPermission::Look, FormPermission::Prepare, FormPermission::Ask]);
     }
 
     #[test]
@@ -239,11 +213,7 @@ mod tests {
     fn missing_groups_are_explained() {
         let why = |claims: Value| missing_groups(claims.as_object().unwrap(), &settings("groups"));
         assert_eq!(why(json!({"groups": []})), None);
-        assert!(
-            why(json!({"sub": "1"}))
-                .unwrap()
-                .contains("did not send the groups claim")
-        );
+        assert!(why(json!({"sub": "1"})).unwrap().contains("did not send the groups claim"));
         for many in [json!({"_claim_names": {"groups": "src1"}}), json!({"hasgroups": true})] {
             assert!(why(many).unwrap().contains("too many groups"));
         }

@@ -71,19 +71,13 @@ impl SavedFormStore {
             kept.pop_front();
         }
         let address = format!("{SAVED_FORM_PATH}/{id}");
-        kept.push_back(SavedFormEntry {
-            id,
-            since: Instant::now(),
-            written,
-        });
+        kept.push_back(SavedFormEntry { id, since: Instant::now(), written });
         Some(address)
     }
 
     pub(crate) fn get(&self, id: &str) -> Option<SavedForm> {
         let kept = self.lock_unexpired();
-        kept.iter()
-            .find(|entry| entry.id == id)
-            .map(|entry| entry.written.clone())
+        kept.iter().find(|entry| entry.id == id).map(|entry| entry.written.clone())
     }
 }
 

@@ -244,20 +244,12 @@ impl Desk {
                 ),
             ) => {
                 let fields = fields.into_iter().filter(|(name, _)| name != "form_token").collect();
-                self.saved_forms().save(SavedForm {
-                    form,
-                    fields,
-                    signer: None,
-                })
+                self.saved_forms().save(SavedForm { form, fields, signer: None })
             }
             _ => None,
         };
         let to = kept.as_deref().map_or_else(|| "/ui".to_owned(), sign_in_url);
-        let words = if kept.is_some() {
-            "Sign in to continue"
-        } else {
-            "Sign in"
-        };
+        let words = if kept.is_some() { "Sign in to continue" } else { "Sign in" };
         let page = ProblemPage { typed, ..page };
         page.with_next(&to, words).page(None, status)
     }

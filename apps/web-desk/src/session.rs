@@ -69,9 +69,7 @@ impl AccountIdentifiers {
     pub(crate) fn from_claims(claims: &Claims) -> Self {
         let value = |name: &str| string_claim(claims, name).map(|value| value.trim().to_lowercase());
         // Entra ID uses the same `oid` for a user across all of a tenant's applications.
-        let object = value("oid")
-            .zip(value("tid"))
-            .map(|(object, tenant)| format!("{tenant}/{object}"));
+        let object = value("oid").zip(value("tid")).map(|(object, tenant)| format!("{tenant}/{object}"));
         let addresses = ["email", "preferred_username", "upn"].into_iter().filter_map(value);
         let names = addresses.chain(object);
         Self(names.filter(|name| !name.is_empty()).collect())
@@ -323,20 +321,13 @@ impl SessionStore {
         let session = Arc::new(Session {
             account: AccountIdentifiers::from_claims(&signed_in.claims),
             key: sha256(secret.as_bytes()),
-            who: UserIdentity {
-                id: signed_in.subject,
-                name: signed_in.name,
-            },
+            who: UserIdentity { id: signed_in.subject, name: signed_in.name },
             sid: signed_in.sid,
             id_token: signed_in.id_token,
             began: now,
             proven: signed_in.proven,
             used: Mutex::new(now),
-            standing: Mutex::new(UserStatus {
-                roles,
-                at: now,
-                silent_until: None,
-            }),
+            standing: Mutex::new(UserStatus { roles, at: now, silent_until: None }),
             grant: tokio::sync::Mutex::new(signed_in.grant),
             refusals: Mutex::default(),
             opened: Mutex::default(),
@@ -344,10 +335,7 @@ impl SessionStore {
         });
         let mut open = self.open.lock();
         if open.len() >= MAX_SESSIONS {
-            let idle = open
-                .values()
-                .min_by_key(|candidate| *candidate.used.lock())
-                .map(|candidate| candidate.key);
+            let idle = open.values().min_by_key(|candidate| *candidate.used.lock()).map(|candidate| candidate.key);
             idle.and_then(|idle| open.remove(&idle));
         }
         open.insert(session.key, session.clone());
@@ -433,11 +421,8 @@ impl SessionStore {
             _ => signed_out.subject.as_ref() == Some(&session.who.id),
         };
         let mut open = self.open.lock();
-        let ended: Vec<UserIdentity> = open
-            .values()
-            .filter(|session| is_meant(session))
-            .map(|session| session.who.clone())
-            .collect();
+        let ended: Vec<UserIdentity> =
+            open.values().filter(|session| is_meant(session)).map(|session| session.who.clone()).collect();
         open.retain(|_, session| !is_meant(session));
         self.ended.notify_waiters();
         ended
@@ -464,10 +449,7 @@ fn set_cookie(name: &str, value: &str, age: Option<Duration>) -> HeaderValue {
 }
 
 fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    let cookies = headers
-        .get_all(header::COOKIE)
-        .iter()
-        .filter_map(|value| value.to_str().ok());
+    let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut cookies = cookies.flat_map(|cookies| cookies.split(';'));
     cookies.find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
 }
@@ -495,9 +477,6 @@ mod tests {
         assert_eq!((&taken.nonce, to.as_str()), (&late.nonce, "/ui/contracts"));
         let (taken, to) = sessions.take_sign_in(&early.state, &browser(&early_cookie)).unwrap();
         assert_eq!((&*taken.verifier, to.as_str()), (&*early.verifier, "/ui"));
-        assert!(
-            sessions.take_sign_in(&early.state, &browser(&early_cookie)).is_none(),
-            "twice"
-        );
+        assert!(sessions.take_sign_in(&early.state, &browser(&early_cookie)).is_none(), "twice");
     }
 }

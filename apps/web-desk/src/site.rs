@@ -101,18 +101,9 @@ pub async fn check(config: &Config, is_online: bool) -> Result<Vec<String>> {
         asked.map_err(|why| DeskError::setting("provider.issuer", why))?;
         found.push(format!("the identity provider responded as {}", config.provider.issuer));
     }
-    found.push(format!(
-        "redirect URI to register with the identity provider: {}{CALLBACK_PATH}",
-        config.origin()
-    ));
-    found.push(format!(
-        "post-logout redirect URI: {}{SIGNED_OUT_PATH}",
-        config.origin()
-    ));
-    found.push(format!(
-        "back-channel logout URI: {}{BACK_CHANNEL_LOGOUT_PATH}",
-        config.origin()
-    ));
+    found.push(format!("redirect URI to register with the identity provider: {}{CALLBACK_PATH}", config.origin()));
+    found.push(format!("post-logout redirect URI: {}{SIGNED_OUT_PATH}", config.origin()));
+    found.push(format!("back-channel logout URI: {}{BACK_CHANNEL_LOGOUT_PATH}", config.origin()));
     Ok(found)
 }
 
@@ -144,10 +135,7 @@ impl Desk {
     /// See [`DeskError`].
     pub async fn open(config: Config, agent: Agent, tools: Tools) -> Result<Self> {
         let identity = TlsIdentity::read(&config.listen)?;
-        if let Some(why) = identity
-            .as_ref()
-            .and_then(|identity| host_name_warning(&config, identity))
-        {
+        if let Some(why) = identity.as_ref().and_then(|identity| host_name_warning(&config, identity)) {
             tracing::warn!("{why}");
         }
         let provider = build_provider(&config)?;
@@ -182,8 +170,7 @@ impl Desk {
             identity,
         }));
         for one in desk.requests().remove_from_other_registrations() {
-            desk.report_expiry(&one, "the portal's registration with the identity provider changed")
-                .await;
+            desk.report_expiry(&one, "the portal's registration with the identity provider changed").await;
         }
         Ok(desk)
     }
@@ -345,11 +332,7 @@ impl Desk {
         match self.0.provider.revalidate_user(&mut grant, &session.who.id).await {
             Ok(claims) => {
                 let roles = Roles::from_claims(&claims, &self.0.config.roles);
-                session.set_status(UserStatus {
-                    roles,
-                    at: began,
-                    silent_until: None,
-                });
+                session.set_status(UserStatus { roles, at: began, silent_until: None });
                 if before.roles.sign && !roles.sign {
                     self.close_approvals_requested_by(&session.who).await;
                 }
@@ -363,8 +346,7 @@ impl Desk {
             }
             Err(ProviderError::Refused(why)) => {
                 self.0.sessions.end(session);
-                self.audit(AuditEntry::new(AuditEvent::Removed, Some(&session.who)).with_note(why))
-                    .await;
+                self.audit(AuditEntry::new(AuditEvent::Removed, Some(&session.who)).with_note(why)).await;
                 Err(RevalidationFailure::Removed)
             }
             Err(why @ (ProviderError::Ended(_) | ProviderError::Unconfirmed(_))) => {
@@ -373,8 +355,7 @@ impl Desk {
                     self.0.sessions.mark_unconfirmed(&session.who.id);
                 }
                 let why = why.to_string();
-                self.audit(AuditEntry::new(AuditEvent::SignedOut, Some(&session.who)).with_note(why))
-                    .await;
+                self.audit(AuditEntry::new(AuditEvent::SignedOut, Some(&session.who)).with_note(why)).await;
                 Err(RevalidationFailure::SignedOut)
             }
             // Treat a misconfiguration, or a response that fails verification, like an unavailable identity provider:
@@ -399,11 +380,7 @@ impl Desk {
             return why;
         }
         let groups = format_groups(claims, settings);
-        tracing::warn!(
-            claim = settings.claim,
-            groups,
-            "user has no role: none of their groups is assigned one"
-        );
+        tracing::warn!(claim = settings.claim, groups, "user has no role: none of their groups is assigned one");
         "none of the user's groups has a role".into()
     }
 
@@ -416,17 +393,13 @@ impl Desk {
     /// Closes the pending approvals requested by a user who is no longer allowed to sign.
     pub(crate) async fn close_approvals_requested_by(&self, who: &UserIdentity) {
         for one in self.0.requests.remove_where(|approval| approval.by.id == who.id) {
-            self.report_expiry(&one, "the requester is no longer allowed to sign")
-                .await;
+            self.report_expiry(&one, "the requester is no longer allowed to sign").await;
         }
     }
 
     /// Logs that a pending approval closed without a decision, and notifies the requester.
     pub(crate) async fn report_expiry(&self, one: &ApprovalRequest, why: &str) {
-        self.outcomes().add(ApprovalOutcome::new(
-            one,
-            ApprovalResolution::Expired { why: why.to_owned() },
-        ));
+        self.outcomes().add(ApprovalOutcome::new(one, ApprovalResolution::Expired { why: why.to_owned() }));
         self.audit_expiry(one, why).await;
     }
 
@@ -447,9 +420,7 @@ impl Desk {
 
 /// Formats a user's groups for the server log, spelled as the provider sent them.
 fn format_groups(claims: &Claims, settings: &RoleSettings) -> String {
-    let groups = claim(claims, &settings.claim)
-        .map(ToString::to_string)
-        .unwrap_or_default();
+    let groups = claim(claims, &settings.claim).map(ToString::to_string).unwrap_or_default();
     groups.chars().take(MAX_LOGGED_CHARS).collect()
 }
 
@@ -458,12 +429,8 @@ fn format_groups(claims: &Claims, settings: &RoleSettings) -> String {
 pub(crate) fn provider_unavailable_page(typed: Vec<String>) -> Response {
     let why = "Your organisation's sign-in service is not responding. Try again in a minute, and contact your \
          administrator if the problem continues.";
-    let page = ProblemPage {
-        typed,
-        ..ProblemPage::new("Sign-in is temporarily unavailable.", why)
-    };
-    page.with_next("/ui", "Try again")
-        .page(None, StatusCode::SERVICE_UNAVAILABLE)
+    let page = ProblemPage { typed, ..ProblemPage::new("Sign-in is temporarily unavailable.", why) };
+    page.with_next("/ui", "Try again").page(None, StatusCode::SERVICE_UNAVAILABLE)
 }
 
 pub(crate) fn with_cookie(mut response: Response, cookie: HeaderValue) -> Response {

@@ -59,10 +59,7 @@ impl TestPortal {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name);
         let key = SigningKey::generate(Curve::P384).unwrap();
-        let validity = issue::Validity {
-            from: client::now() - 60,
-            days: 2,
-        };
+        let validity = issue::Validity { from: client::now() - 60, days: 2 };
         let certificate = issue::self_signed(&key, "CN=ada", &[], validity).unwrap();
         fs::write(path("cert.pem"), certificate.to_pem()).unwrap();
         fs::write(path("key.pem"), key.to_pem().unwrap().as_bytes()).unwrap();
@@ -102,18 +99,13 @@ impl TestPortal {
         form: &str,
         fields: &[(&str, &str)],
     ) -> ApprovalRequest {
-        let fields = fields
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let fields = fields.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let requests = self.desk.requests();
         requests
             .add(
                 act,
                 form,
-                FormSummary {
-                    headline: "Birch asks".into(),
-                    wants: "remove Birch".into(),
-                },
+                FormSummary { headline: "Birch asks".into(), wants: "remove Birch".into() },
                 fields.collect(),
                 &ApprovalRequester {
                     by: &session.who,
@@ -125,20 +117,14 @@ impl TestPortal {
     }
 
     fn session(&self, person: &str) -> Arc<Session> {
-        let who = UserIdentity {
-            id: person.into(),
-            name: String::new(),
-        };
+        let who = UserIdentity { id: person.into(), name: String::new() };
         self.desk.session_of(&who).unwrap()
     }
 
     /// Requests authorisation to use the member's key, returning the error code if it is denied.
     async fn admit(&self, session: &Arc<Session>, act: FormPermission) -> Result<(), String> {
         let authorization = FormAuthorization::for_form(&self.desk, session, act, "/ui/proposals/1/vote", &[]);
-        authorization
-            .before()
-            .await
-            .map_err(|why| why.code().unwrap_or_default())
+        authorization.before().await.map_err(|why| why.code().unwrap_or_default())
     }
 
     fn verified_audit_log(&self) -> String {
@@ -162,14 +148,8 @@ struct Browser {
 
 impl Browser {
     async fn send(&mut self, stage: &TestPortal, request: http::request::Builder, body: String) -> TestResponse {
-        let cookies: Vec<String> = self
-            .cookies
-            .iter()
-            .map(|(name, value)| format!("{name}={value}"))
-            .collect();
-        let request = request
-            .header("host", "desk.ada.example")
-            .header("cookie", cookies.join("; "));
+        let cookies: Vec<String> = self.cookies.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let request = request.header("host", "desk.ada.example").header("cookie", cookies.join("; "));
         let response = stage.desk.respond(request.body(Body::from(body)).unwrap()).await;
         for cookie in response.headers().get_all(header::SET_COOKIE) {
             let cookie = cookie.to_str().unwrap();
@@ -185,11 +165,7 @@ impl Browser {
         let location = location.map_or_else(String::new, |to| to.to_str().unwrap().to_owned());
         let status = response.status();
         let text = to_bytes(response.into_body(), 1 << 20).await.unwrap();
-        TestResponse {
-            status,
-            location,
-            text: String::from_utf8_lossy(&text).into_owned(),
-        }
+        TestResponse { status, location, text: String::from_utf8_lossy(&text).into_owned() }
     }
 
     async fn get(&mut self, stage: &TestPortal, path: &str) -> TestResponse {
@@ -197,9 +173,8 @@ impl Browser {
     }
 
     async fn post(&mut self, stage: &TestPortal, path: &str, body: &str) -> TestResponse {
-        let request = Request::post(path)
-            .header("origin", ORIGIN)
-            .header("content-type", "application/x-www-form-urlencoded");
+        let request =
+            Request::post(path).header("origin", ORIGIN).header("content-type", "application/x-www-form-urlencoded");
         self.send(stage, request, body.into()).await
     }
 
@@ -208,12 +183,7 @@ impl Browser {
         let asked = self.get(stage, "/ui/contracts?find=a").await;
         assert_eq!(asked.location, "/desk/sign-in?to=%2Fui%2Fcontracts%3Ffind%3Da");
         let sent = self.get(stage, &asked.location).await;
-        assert!(
-            sent.location
-                .starts_with(&format!("{}/authorize?", stage.company.issuer)),
-            "{}",
-            sent.location
-        );
+        assert!(sent.location.starts_with(&format!("{}/authorize?", stage.company.issuer)), "{}", sent.location);
         format!("/desk/callback?{}", stage.company.sign_in(&sent.location, person))
     }
 
@@ -232,11 +202,7 @@ async fn groups_determine_permitted_forms() {
     let mut without = Browser::sign_in(&stage, "tom").await;
     let page = without.get(&stage, "/ui").await;
     assert_eq!(page.status, StatusCode::FORBIDDEN);
-    assert!(
-        page.text.contains("You do not have access yet.") && page.text.contains("Sign out"),
-        "{}",
-        page.text
-    );
+    assert!(page.text.contains("You do not have access yet.") && page.text.contains("Sign out"), "{}", page.text);
 
     // Submit every form with every role.
     let expected = |person: &str, act: FormPermission| match act {
@@ -258,10 +224,7 @@ async fn groups_determine_permitted_forms() {
         assert_eq!(unknown.status, StatusCode::NOT_FOUND);
     }
     let record = stage.verified_audit_log();
-    assert!(
-        record.contains("\"event\":\"refused\"") && record.contains("sam of ada"),
-        "{record}"
-    );
+    assert!(record.contains("\"event\":\"refused\"") && record.contains("sam of ada"), "{record}");
 }
 
 #[tokio::test]
@@ -271,11 +234,7 @@ async fn error_page_preserves_form_input() {
         |name: &str, value: &str| format!("--b\r\ncontent-disposition: form-data; name=\"{name}\r\n\r\n{value}\r\n");
     let with_file = field("file\"; filename=\"a.txt\"", "Clause.") + &field("text\"", "Three days") + "--b--\r\n";
     let forms = [
-        (
-            "/ui/drafts/new",
-            "application/x-www-form-urlencoded",
-            "id=a&text=Three+days".to_owned(),
-        ),
+        ("/ui/drafts/new", "application/x-www-form-urlencoded", "id=a&text=Three+days".to_owned()),
         ("/ui/drafts/file", "multipart/form-data; boundary=b", with_file),
     ];
     for (mut browser, why) in [
@@ -284,14 +243,9 @@ async fn error_page_preserves_form_input() {
         (Browser::default(), "You are signed out."),
     ] {
         for (path, kind, form) in &forms {
-            let request = Request::post(*path)
-                .header("origin", ORIGIN)
-                .header("content-type", *kind);
+            let request = Request::post(*path).header("origin", ORIGIN).header("content-type", *kind);
             let page = browser.send(&stage, request, form.clone()).await.text;
-            assert!(
-                page.contains(why) && page.contains("\nThree days</textarea>"),
-                "{path}: {page}"
-            );
+            assert!(page.contains(why) && page.contains("\nThree days</textarea>"), "{path}: {page}");
         }
     }
 }
@@ -321,14 +275,8 @@ async fn form_sent_after_session_expiry_is_restored_after_sign_in() {
     assert!(!page.contains(r#"value="old""#));
     // A user without the draft role can read the restored text but not submit it.
     let page = Browser::sign_in(&stage, "sam").await.get(&stage, &to).await.text;
-    assert!(
-        page.contains(" readonly>\nThree") && !page.contains("/edit\""),
-        "{page}"
-    );
-    let unknown = Browser::sign_in(&stage, "eve")
-        .await
-        .get(&stage, "/desk/written/0")
-        .await;
+    assert!(page.contains(" readonly>\nThree") && !page.contains("/edit\""), "{page}");
+    let unknown = Browser::sign_in(&stage, "eve").await.get(&stage, "/desk/written/0").await;
     assert_eq!(unknown.status, StatusCode::NOT_FOUND);
 }
 
@@ -339,10 +287,7 @@ async fn keepalive_extends_idle_session() {
     for _ in 0..2 {
         stage.session("eve").simulate_idle(Duration::from_secs(20 * 60));
         let here = Request::get("/desk/here").header("hx-request", "true");
-        assert_eq!(
-            eve.send(&stage, here, String::new()).await.status,
-            StatusCode::NO_CONTENT
-        );
+        assert_eq!(eve.send(&stage, here, String::new()).await.status, StatusCode::NO_CONTENT);
     }
 }
 
@@ -363,14 +308,7 @@ async fn requester_sees_approval_outcome() {
     let mut lea = Browser::sign_in(&stage, "lea").await;
     let mut lou = Browser::sign_in(&stage, "lou").await;
     let vote = [("vote", "yes")];
-    let ask = || {
-        stage.request_approval(
-            &stage.session("lea"),
-            FormPermission::Votes,
-            "/ui/proposals/1/vote",
-            &vote,
-        )
-    };
+    let ask = || stage.request_approval(&stage.session("lea"), FormPermission::Votes, "/ui/proposals/1/vote", &vote);
     let one = ask();
     let address = format!("/desk/requests/{}", one.id);
     // The service is unreachable, so the request can be declined but not approved.
@@ -400,23 +338,15 @@ async fn requester_sees_approval_outcome() {
     let page = lea.get(&stage, &address).await;
     assert_eq!(page.status, StatusCode::NOT_FOUND);
     assert!(
-        page.text
-            .contains("lou of ada declined the request to remove Birch: “The term is too long”."),
+        page.text.contains("lou of ada declined the request to remove Birch: “The term is too long”."),
         "{}",
         page.text
     );
     let own = format!("/desk/requests/{}", ask().id);
     lea.post(&stage, &format!("{own}/decline"), "").await;
     let page = lou.get(&stage, &own).await.text;
-    assert!(
-        page.contains("(cancelled by the requester)") && !page.contains("declined"),
-        "{page}"
-    );
-    assert_eq!(
-        agent.ended_signatures().await,
-        [],
-        "it was read, and nobody hears of an own step"
-    );
+    assert!(page.contains("(cancelled by the requester)") && !page.contains("declined"), "{page}");
+    assert_eq!(agent.ended_signatures().await, [], "it was read, and nobody hears of an own step");
     let unknown = lou.get(&stage, "/desk/requests/0123456789abcdef").await.text;
     assert!(unknown.contains("This request is closed."), "{unknown}");
 }
@@ -426,13 +356,7 @@ async fn audit_log_records_saved_drafts_and_opened_results() {
     let stage = TestPortal::start().await;
     Browser::sign_in(&stage, "eve").await;
     let eve = stage.session("eve");
-    let draft = FormAuthorization::for_form(
-        &stage.desk,
-        &eve,
-        FormPermission::Draft,
-        "/ui/contracts/trial/edit",
-        &[],
-    );
+    let draft = FormAuthorization::for_form(&stage.desk, &eve, FormPermission::Draft, "/ui/contracts/trial/edit", &[]);
     draft.before().await.unwrap();
     // Simulate a conflicting edit, where nothing is saved.
     draft.after(&[], None).await;
@@ -457,51 +381,25 @@ async fn dual_approval_waits_for_second_user() {
     let stage = TestPortal::start().await;
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
-    assert_eq!(
-        stage.admit(&lea, FormPermission::Proposals).await,
-        Err("SecondPersonNeeded".into())
-    );
-    let one = stage.request_approval(
-        &lea,
-        FormPermission::Proposals,
-        "/ui/propose",
-        &[("reason", "<b>new</b>")],
-    );
+    assert_eq!(stage.admit(&lea, FormPermission::Proposals).await, Err("SecondPersonNeeded".into()));
+    let one = stage.request_approval(&lea, FormPermission::Proposals, "/ui/propose", &[("reason", "<b>new</b>")]);
     let confirm = format!("/desk/requests/{}/confirm", one.id);
     let digest = format!("digest={}", one.digest());
     let mut same = Browser::sign_in(&stage, "lea").await;
-    assert_eq!(
-        same.post(&stage, &confirm, &digest).await.status,
-        StatusCode::FORBIDDEN,
-        "the same person"
-    );
+    assert_eq!(same.post(&stage, &confirm, &digest).await.status, StatusCode::FORBIDDEN, "the same person");
     let mut engineer = Browser::sign_in(&stage, "eve").await;
-    assert_eq!(
-        engineer.post(&stage, &confirm, &digest).await.status,
-        StatusCode::FORBIDDEN,
-        "without the role"
-    );
+    assert_eq!(engineer.post(&stage, &confirm, &digest).await.status, StatusCode::FORBIDDEN, "without the role");
     let mut other = Browser::sign_in(&stage, "lou").await;
-    assert_eq!(
-        other.post(&stage, &confirm, "digest=0").await.status,
-        StatusCode::CONFLICT,
-        "another text"
-    );
+    assert_eq!(other.post(&stage, &confirm, "digest=0").await.status, StatusCode::CONFLICT, "another text");
     let list = other.get(&stage, "/desk/requests").await.text;
-    assert!(
-        list.contains("lea of ada") && list.contains("wants to remove Birch"),
-        "{list}"
-    );
+    assert!(list.contains("lea of ada") && list.contains("wants to remove Birch"), "{list}");
     // The service is unreachable, so the approval stays pending and can be retried.
     assert!(other.post(&stage, &confirm, &digest).await.status.is_server_error());
     assert!(stage.desk.requests().get(&one.id).is_some());
 
     // The pending approval is closed when the requester loses the signing role.
     stage.company.behaviour().groups.insert("lea".into(), vec!["staff"]);
-    assert_eq!(
-        other.post(&stage, &confirm, &digest).await.status,
-        StatusCode::NOT_FOUND
-    );
+    assert_eq!(other.post(&stage, &confirm, &digest).await.status, StatusCode::NOT_FOUND);
     assert!(stage.desk.requests().all().is_empty());
     assert!(stage.verified_audit_log().contains("no longer allowed to sign"));
 }
@@ -512,12 +410,7 @@ async fn user_cannot_self_approve_with_second_account() {
     let called = |name: &str| stage.company.behaviour().lies = json!({ "email": name });
     called("lea@ada.example");
     Browser::sign_in(&stage, "lea").await;
-    let one = stage.request_approval(
-        &stage.session("lea"),
-        FormPermission::Votes,
-        "/ui/proposals/1/vote",
-        &[],
-    );
+    let one = stage.request_approval(&stage.session("lea"), FormPermission::Votes, "/ui/proposals/1/vote", &[]);
     let confirm = format!("/desk/requests/{}/confirm", one.id);
     let digest = format!("digest={}", one.digest());
     called("Lea@ada.example");
@@ -542,10 +435,7 @@ async fn user_cannot_self_approve_with_second_account() {
 async fn pending_approvals_close_when_client_registration_changes() {
     let (config, agent, _company, folder) = TestPortal::prepare().await;
     let open = |config: &Config| Desk::open(config.clone(), agent.clone(), web_ui::Tools::default());
-    let who = UserIdentity {
-        id: "lea".into(),
-        name: "Lea".into(),
-    };
+    let who = UserIdentity { id: "lea".into(), name: "Lea".into() };
     let desk = open(&config).await.unwrap();
     let requests = desk.requests();
     let vote = "/ui/proposals/1/vote";
@@ -554,11 +444,7 @@ async fn pending_approvals_close_when_client_registration_changes() {
         vote,
         FormSummary::default(),
         Vec::new(),
-        &ApprovalRequester {
-            by: &who,
-            account: &AccountIdentifiers::default(),
-            is_signatory: true,
-        },
+        &ApprovalRequester { by: &who, account: &AccountIdentifiers::default(), is_signatory: true },
     );
     let asked = asked.unwrap();
     drop(desk);
@@ -578,20 +464,13 @@ async fn pending_approvals_close_when_client_registration_changes() {
     let desk = open(&anew).await.unwrap();
     assert_eq!(desk.requests().all(), []);
     let record = fs::read_to_string(folder.path().join("desk/record.jsonl")).unwrap();
-    assert!(
-        record.contains("registration with the identity provider changed"),
-        "{record}"
-    );
+    assert!(record.contains("registration with the identity provider changed"), "{record}");
 }
 
 #[tokio::test]
 async fn stopping_actions_skip_dual_approval() {
     let stage = TestPortal::start_with(|config| {
-        config.two_people = vec![
-            FormPermission::Votes,
-            FormPermission::Proposals,
-            FormPermission::Consent,
-        ]
+        config.two_people = vec![FormPermission::Votes, FormPermission::Proposals, FormPermission::Consent]
     })
     .await;
     Browser::sign_in(&stage, "lea").await;
@@ -603,18 +482,8 @@ async fn stopping_actions_skip_dual_approval() {
         (FormPermission::Consent, "/ui/contracts/a/consent", ("to", "off"), false),
         (FormPermission::Consent, "/ui/contracts/a/consent", ("to", "on"), true),
         (FormPermission::Proposals, "/ui/proposals/1/withdraw", ("", ""), false),
-        (
-            FormPermission::Proposals,
-            "/ui/contracts/a/propose",
-            ("seen", "ab"),
-            true,
-        ),
-        (
-            FormPermission::Proposals,
-            "/ui/contracts/a/propose",
-            ("actions", software),
-            true,
-        ),
+        (FormPermission::Proposals, "/ui/contracts/a/propose", ("seen", "ab"), true),
+        (FormPermission::Proposals, "/ui/contracts/a/propose", ("actions", software), true),
         (FormPermission::Proposals, "/ui/propose", ("actions", software), false),
         (FormPermission::Proposals, "/ui/propose", ("actions", both), true),
         (FormPermission::Proposals, "/ui/propose", ("actions", "[]"), true),

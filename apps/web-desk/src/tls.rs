@@ -166,25 +166,17 @@ impl LoadedCertificate {
         let certificates: std::result::Result<Vec<CertificateDer<'static>>, _> =
             CertificateDer::pem_slice_iter(&chain).collect();
         let certificates = certificates.map_err(|why| in_certificate(&why))?;
-        let first = certificates
-            .first()
-            .ok_or_else(|| in_certificate(&"the file does not contain a PEM certificate"))?;
+        let first =
+            certificates.first().ok_or_else(|| in_certificate(&"the file does not contain a PEM certificate"))?;
         let certificate = Certificate::from_der(first).map_err(|why| in_certificate(&why))?;
         let key = PrivateKeyDer::from_pem_slice(&key)
             .map_err(|_| in_key(&"the file does not contain an unencrypted PEM private key"))?;
         let key = aws_lc_rs::sign::any_supported_type(&key).map_err(|why| in_key(&why))?;
         let key = CertifiedKey::new(certificates, key);
         key.keys_match().map_err(|_| {
-            in_key(&format!(
-                "the key does not match the certificate in {}",
-                certificate_file.display()
-            ))
+            in_key(&format!("the key does not match the certificate in {}", certificate_file.display()))
         })?;
-        Ok(Self {
-            digest,
-            key: Arc::new(key),
-            certificate,
-        })
+        Ok(Self { digest, key: Arc::new(key), certificate })
     }
 }
 
@@ -227,13 +219,7 @@ mod tests {
                 && !identity.covers_host("127.0.0.1")
         );
         write(1_800_000_000, [true, false]);
-        assert!(
-            identity
-                .reload_if_changed()
-                .unwrap_err()
-                .to_string()
-                .contains("does not match the certificate in")
-        );
+        assert!(identity.reload_if_changed().unwrap_err().to_string().contains("does not match the certificate in"));
         assert_eq!(identity.expires_at(), first);
         assert_eq!(identity.describe_expiry(), "expired on 2023-11-15");
         let second = write(1_900_000_000, [true, true]);

@@ -81,10 +81,7 @@ pub(crate) fn verify(
 
 /// Checks that a token with several audiences was issued to this client (OpenID Connect Core 1.0, section 3.1.3.7).
 fn check_authorized_party(claims: &Claims, client: &str) -> Result<(), &'static str> {
-    let is_for_several = claims
-        .get("aud")
-        .and_then(Value::as_array)
-        .is_some_and(|all| all.len() > 1);
+    let is_for_several = claims.get("aud").and_then(Value::as_array).is_some_and(|all| all.len() > 1);
     match string_claim(claims, "azp") {
         Some(party) if party != client => Err("the token was issued to a different client (azp)"),
         None if is_for_several => Err("the token has several audiences but no authorised party (azp)"),
@@ -95,9 +92,7 @@ fn check_authorized_party(claims: &Claims, client: &str) -> Result<(), &'static 
 /// Returns the signing key that matches the token's `kid`. Without a `kid`, the key set must contain exactly one
 /// signing key.
 fn find_signing_key<'a>(keys: &'a [Jwk], header: &Header) -> Option<&'a Jwk> {
-    let mut signing = keys
-        .iter()
-        .filter(|key| !matches!(key.common.public_key_use, Some(PublicKeyUse::Encryption)));
+    let mut signing = keys.iter().filter(|key| !matches!(key.common.public_key_use, Some(PublicKeyUse::Encryption)));
     match &header.kid {
         Some(id) => signing.find(|key| key.common.key_id.as_ref() == Some(id)),
         None => signing.next().filter(|_| signing.next().is_none()),
@@ -137,9 +132,7 @@ pub(crate) fn check_access_token(id_token: &str, claims: &Claims, access: &str) 
     if URL_SAFE_NO_PAD.encode(half) == expected {
         Ok(())
     } else {
-        Err(verification_error(
-            "the access token belongs to a different sign-in (at_hash)",
-        ))
+        Err(verification_error("the access token belongs to a different sign-in (at_hash)"))
     }
 }
 

@@ -104,12 +104,7 @@ impl VerdictSummary {
             (Verdict::NotVerifiable, None) => (begin, "unsure", "but some checks could not be completed.", ATTESTED),
             (_, Some(warning)) => (begin, "unsure", "but its software cannot be verified.", warning),
         };
-        Self {
-            begin,
-            class,
-            end,
-            lead,
-        }
+        Self { begin, class, end, lead }
     }
 }
 
@@ -178,14 +173,8 @@ impl Property {
 /// of the same property.
 pub(crate) fn checks(assessment: &Assessment) -> Vec<PropertyCheck> {
     const ORDER: [(Property, &[&str]); 23] = [
-        (
-            Property::Protection,
-            &[NO_PROTECTION, PROGRAM_NOT_ATTESTED, PROGRAM_ATTESTED],
-        ),
-        (
-            Property::Software,
-            &[EVIDENCE, "invitation: build", IMAGE_BUILD, LAUNCH_MEASUREMENT],
-        ),
+        (Property::Protection, &[NO_PROTECTION, PROGRAM_NOT_ATTESTED, PROGRAM_ATTESTED]),
+        (Property::Software, &[EVIDENCE, "invitation: build", IMAGE_BUILD, LAUNCH_MEASUREMENT]),
         (Property::Caveats, &[IMAGE, ACPI, REMOVED_NODES, LIMITS]),
         (Property::Quorums, &[QUORUMS]),
         (Property::Deposits, &[DEPOSITS]),
@@ -234,11 +223,7 @@ impl PropertyCheck {
             Level::Warning | Level::NotVerifiable => "unsure",
             Level::Failure => "no",
         };
-        Self {
-            label,
-            class,
-            text: text.into(),
-        }
+        Self { label, class, text: text.into() }
     }
 }
 
@@ -263,11 +248,7 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
     let subject = findings.first().map_or("", |finding| finding.subject());
     // If the service merely reports a value about itself and that value was compared with the invitation, show the
     // check as passed, although the comparison does not prove the value.
-    let level = if is_promised && level == Level::Note {
-        Level::Good
-    } else {
-        level
-    };
+    let level = if is_promised && level == Level::Note { Level::Good } else { level };
     let text = match property {
         Property::Protection => {
             let reasons = findings.iter().map(|finding| finding.text.as_str());
@@ -286,11 +267,7 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
         Property::Rules => "This service uses custom rules.".into(),
         Property::Version => {
             let application = &assessment.judged.application;
-            let source = if is_promised {
-                "as specified in the invitation"
-            } else {
-                "as reported by the service"
-            };
+            let source = if is_promised { "as specified in the invitation" } else { "as reported by the service" };
             format!("{} {}, {source}.", application.name, application.version)
         }
         Property::Restart => describe_restart_mode(&assessment.judged.resume).into(),
@@ -316,11 +293,9 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
         | Property::Caveats
         | Property::RecoveryAccess
         | Property::RecoveryDrills
-        | Property::ReadAccess => findings
-            .iter()
-            .map(|finding| sentence(finding.subject()))
-            .collect::<Vec<_>>()
-            .join(" "),
+        | Property::ReadAccess => {
+            findings.iter().map(|finding| sentence(finding.subject())).collect::<Vec<_>>().join(" ")
+        }
     };
     vec![PropertyCheck::new(label, level, text)]
 }
@@ -365,11 +340,7 @@ fn describe_restart_mode(mode: &str) -> &'static str {
 fn certificate_checks(findings: &[&Finding]) -> Vec<PropertyCheck> {
     let ending = |finding: &&Finding| {
         let ends = finding.subject();
-        let whose = if finding.what == SERVICE_CERTIFICATE {
-            "service"
-        } else {
-            "node"
-        };
+        let whose = if finding.what == SERVICE_CERTIFICATE { "service" } else { "node" };
         PropertyCheck::new(
             Property::Certificates.label(),
             finding.level,
@@ -406,10 +377,7 @@ pub(crate) fn unilateral_powers(powers: &[Power]) -> Vec<UnilateralPowers> {
         let what = power.actions().map(sentence);
         match all.iter_mut().find(|known| known.who == who) {
             Some(known) => known.what.extend(what),
-            None => all.push(UnilateralPowers {
-                who,
-                what: what.collect(),
-            }),
+            None => all.push(UnilateralPowers { who, what: what.collect() }),
         }
     }
     all
@@ -418,21 +386,13 @@ pub(crate) fn unilateral_powers(powers: &[Power]) -> Vec<UnilateralPowers> {
 /// Formats a finding as a sentence. It is capitalised only if its first word cannot be a name or a digest.
 pub(crate) fn sentence_of_finding(text: &str) -> String {
     let first = text.split(' ').next().unwrap_or_default();
-    if ["a", "an", "each", "the", "this", "you", "your"].contains(&first) {
-        sentence(text)
-    } else {
-        format!("{text}.")
-    }
+    if ["a", "an", "each", "the", "this", "you", "your"].contains(&first) { sentence(text) } else { format!("{text}.") }
 }
 
 /// Formats a policy warning as a sentence. A leading claim name is not capitalised.
 pub(crate) fn warning(text: &str) -> String {
     let first = text.split(' ').next().unwrap_or_default();
-    if first.bytes().all(|byte| byte.is_ascii_alphabetic()) {
-        sentence(text)
-    } else {
-        format!("{text}.")
-    }
+    if first.bytes().all(|byte| byte.is_ascii_alphabetic()) { sentence(text) } else { format!("{text}.") }
 }
 
 #[cfg(test)]
@@ -458,11 +418,8 @@ mod tests {
             let member = json!({"memberId": "a", "certificate": "", "recoveryRole": "Participant", "status": status});
             serde_json::from_value(member).unwrap()
         };
-        let finding = |(what, level, text): &(&'static str, Level, &str)| Finding {
-            what,
-            level: *level,
-            text: (*text).into(),
-        };
+        let finding =
+            |(what, level, text): &(&'static str, Level, &str)| Finding { what, level: *level, text: (*text).into() };
         Assessment {
             judged: serde_json::from_value(judged).unwrap(),
             constitution: String::new(),
@@ -476,42 +433,24 @@ mod tests {
     fn unattested_software_is_never_shown_as_good() {
         let plain = assessment(
             VIRTUAL_PLATFORM,
-            &[
-                ("evidence", Level::NotVerifiable, "x"),
-                ("invitation: build", Level::Good, "b"),
-            ],
+            &[("evidence", Level::NotVerifiable, "x"), ("invitation: build", Level::Good, "b")],
         );
-        assert_eq!(
-            (summarize_for_invitee(&plain).class, summarize_for_member(&plain).class),
-            ("unsure", "unsure")
-        );
+        assert_eq!((summarize_for_invitee(&plain).class, summarize_for_member(&plain).class), ("unsure", "unsure"));
         let checks = checks(&plain);
         let shown: Vec<_> = checks.iter().map(|check| (check.label, check.class)).collect();
         assert_eq!(shown, [("Protection", "unsure"), ("Software", "unsure")]);
         assert_eq!(checks[0].text, "No protection.");
-        assert!(
-            summarize_for_member(&plain)
-                .lead
-                .contains("without hardware protection")
-        );
+        assert!(summarize_for_member(&plain).lead.contains("without hardware protection"));
     }
 
     #[test]
     fn matching_evidence_is_shown_as_proof_only_if_program_is_attested() {
         for (name, level, class, text) in [
             (PROGRAM_ATTESTED, Level::Good, "good", "Program attested. Why."),
-            (
-                PROGRAM_NOT_ATTESTED,
-                Level::Warning,
-                "unsure",
-                "Memory encrypted, program not attested. Why.",
-            ),
+            (PROGRAM_NOT_ATTESTED, Level::Warning, "unsure", "Memory encrypted, program not attested. Why."),
             (NO_PROTECTION, Level::Warning, "unsure", "No protection. Why."),
         ] {
-            let service = assessment(
-                "AMD_SEV_SNP_v1",
-                &[("evidence", Level::Good, "x"), (name, level, "why")],
-            );
+            let service = assessment("AMD_SEV_SNP_v1", &[("evidence", Level::Good, "x"), (name, level, "why")]);
             assert_eq!(service.verdict(), Verdict::Verified);
             for summary in [summarize_for_invitee(&service), summarize_for_member(&service)] {
                 assert_eq!(summary.class, class, "{name}");
@@ -532,10 +471,7 @@ mod tests {
             ],
         );
         let summary = summarize_for_member(&service);
-        assert_eq!(
-            (summary.class, summary.end),
-            ("unsure", "but others could obtain your keys.")
-        );
+        assert_eq!((summary.class, summary.end), ("unsure", "but others could obtain your keys."));
         let texts: Vec<String> = checks(&service).into_iter().skip(1).map(|check| check.text).collect();
         assert_eq!(texts, [format!("{risk}."), "The CA key is stale.".to_owned()]);
     }
@@ -551,10 +487,7 @@ mod tests {
             ],
         );
         assert_eq!(summarize_for_invitee(&other).class, "no");
-        let shown: Vec<_> = checks(&other)
-            .into_iter()
-            .map(|check| (check.label, check.class, check.text))
-            .collect();
+        let shown: Vec<_> = checks(&other).into_iter().map(|check| (check.label, check.class, check.text)).collect();
         assert_eq!(
             shown,
             [
@@ -578,21 +511,14 @@ mod tests {
         let texts: Vec<String> = checks(&promised).into_iter().map(|check| check.text).collect();
         assert_eq!(
             texts,
-            [
-                "No protection.",
-                "cgs 1.2.0, as specified in the invitation.",
-                "Requires 2 of the 3 recovery shares."
-            ]
+            ["No protection.", "cgs 1.2.0, as specified in the invitation.", "Requires 2 of the 3 recovery shares."]
         );
     }
 
     #[test]
     fn check_text_omits_cli_commands() {
         let text = "tokens of https://a, https://b are accepted for any audience, so … cgs jwt-issuer set-audiences";
-        let shown = checks(&assessment(
-            VIRTUAL_PLATFORM,
-            &[("token audience", Level::Warning, text)],
-        ));
+        let shown = checks(&assessment(VIRTUAL_PLATFORM, &[("token audience", Level::Warning, text)]));
         assert_eq!(
             shown[1].text,
             "Users can sign in with tokens of https://a, https://b, even if the tokens were issued for other \
@@ -602,17 +528,11 @@ mod tests {
 
     #[test]
     fn parties_with_same_powers_are_grouped() {
-        let power = |what: &str| Power {
-            who: "ada, birch".into(),
-            what: what.into(),
-        };
+        let power = |what: &str| Power { who: "ada, birch".into(), what: what.into() };
         let expected = UnilateralPowers {
             who: vec!["ada".into(), "birch".into()],
             what: vec!["Reject a contract.".into(), "Change drafts.".into(), "Read all.".into()],
         };
-        assert_eq!(
-            unilateral_powers(&[power("reject a contract; change drafts"), power("read all")]),
-            [expected]
-        );
+        assert_eq!(unilateral_powers(&[power("reject a contract; change drafts"), power("read all")]), [expected]);
     }
 }

@@ -33,11 +33,8 @@ impl Auditor {
         progress: &mut dyn FnMut(u64),
     ) -> Result<AuditReport, String> {
         let pool = audit_report::script_pool(self.script_hosts.clone())?;
-        let input = AuditInput {
-            contract: Some(contract),
-            programs: Some(programs),
-            ..AuditInput::new(ledger, service)
-        };
+        let input =
+            AuditInput { contract: Some(contract), programs: Some(programs), ..AuditInput::new(ledger, service) };
         let report = ::audit::audit(&input, &pool, progress).map_err(|why| why.to_string())?;
         let html = audit_report::html(&report, &TimeZone::default()).map_err(|why| why.to_string())?;
         let json = audit_report::json(&report).map_err(|why| why.to_string())?;

@@ -84,9 +84,7 @@ async fn html(
     own.sort_by_key(|task| !task.awaits(me));
     let has_approvals = own.iter().any(|task| matches!(task.action, TaskAction::Approve { .. }));
     let analyses = match has_approvals {
-        true => catalog::open_analyses(context.service(), contract)
-            .await
-            .unwrap_or_default(),
+        true => catalog::open_analyses(context.service(), contract).await.unwrap_or_default(),
         false => Vec::new(),
     };
     // The inbox does not list these, so they must not be cut off.
@@ -100,10 +98,7 @@ async fn html(
         address: Tab::Data.url(contract),
         command: None,
     });
-    let own = deliveries
-        .chain(unchecked)
-        .chain(task_rows(&own, &analyses, contract))
-        .collect();
+    let own = deliveries.chain(unchecked).chain(task_rows(&own, &analyses, contract)).collect();
     Ok(Safe(render(&ChecklistSection {
         checklist: checklist.as_ref().ok(),
         own,
@@ -135,11 +130,7 @@ fn task_rows(tasks: &[&Task], analyses: &[PendingAnalysis], contract: &str) -> V
                 .add_text("”"),
             (action, None) => RichText::from_text(text_diff::sentence(&action.instruction()).trim_end_matches('.')),
         };
-        TaskRow {
-            text,
-            address: task_url(task, contract),
-            command: terminal_command(task),
-        }
+        TaskRow { text, address: task_url(task, contract), command: terminal_command(task) }
     };
     reviews.first().into_iter().chain(&others).map(row).collect()
 }
@@ -153,25 +144,19 @@ pub(crate) fn task_url(task: &Task, contract: &str) -> String {
         TaskAction::Review { result } => format!("{}/{}", Tab::Results.url(contract), segment(result)),
         TaskAction::ProposeText { .. } => section(Tab::Overview, "text"),
         TaskAction::Approve { document }
-        | TaskAction::RunCleanRoom {
-            jobs: Some(JobTask::Approve { document, .. }),
-            ..
-        } => TextKind::UserDocument.address(document),
-        TaskAction::CarryOver {
-            kind: CarriedKind::Job,
-            name,
-        } => crate::jobs::urls::carry_over(contract, name),
+        | TaskAction::RunCleanRoom { jobs: Some(JobTask::Approve { document, .. }), .. } => {
+            TextKind::UserDocument.address(document)
+        }
+        TaskAction::CarryOver { kind: CarriedKind::Job, name } => crate::jobs::urls::carry_over(contract, name),
         TaskAction::Query { .. } => Tab::Analyses.url(contract),
         TaskAction::ProposePolicy => section(Tab::Agreement, "policy"),
         TaskAction::CarryOver { .. }
         | TaskAction::ProvideData { .. }
         | TaskAction::PublishTable { .. }
         | TaskAction::AllowTrustedHost { .. } => Tab::Data.url(contract),
-        TaskAction::RunCleanRoom {
-            is_generated: true,
-            jobs: None | Some(JobTask::StartRunner),
-            ..
-        } => section(Tab::Agreement, "policy"),
+        TaskAction::RunCleanRoom { is_generated: true, jobs: None | Some(JobTask::StartRunner), .. } => {
+            section(Tab::Agreement, "policy")
+        }
         TaskAction::RunCleanRoom { .. } if terminal_command(task).is_none() => Tab::Analyses.url(contract),
         TaskAction::RunCleanRoom { .. } => section(Tab::Overview, "progress"),
         TaskAction::Upgrade { .. } => "/ui/risks".into(),
@@ -184,10 +169,7 @@ fn terminal_command(task: &Task) -> Option<&'static str> {
     match task.action {
         TaskAction::RunCleanRoom { is_generated: true, .. } => None,
         TaskAction::RunCleanRoom { jobs: None, .. } => Some("cgs room run"),
-        TaskAction::RunCleanRoom {
-            jobs: Some(JobTask::StartRunner),
-            ..
-        } => Some("cgs room run --jobs"),
+        TaskAction::RunCleanRoom { jobs: Some(JobTask::StartRunner), .. } => Some("cgs room run --jobs"),
         _ => None,
     }
 }
@@ -208,22 +190,15 @@ impl AgendaCache {
     /// Returns the member's agenda. It is only advice, so a failure does not hide the rest of the inbox.
     pub(crate) async fn read(&self, context: &PartContext) -> Agenda {
         let connection = context.service().connection();
-        let key = (
-            connection.url().to_owned(),
-            context.session.member_id().map(str::to_owned),
-            connection.highest_seen(),
-        );
+        let key =
+            (connection.url().to_owned(), context.session.member_id().map(str::to_owned), connection.highest_seen());
         let cached = self.0.lock().clone();
         if let Some(cached) = cached.filter(|cached| cached.key == key && cached.read_at.elapsed() < MAX_AGENDA_AGE) {
             return cached.agenda;
         }
         match Agenda::read(context.service()).await {
             Ok(agenda) => {
-                let cached = CachedAgenda {
-                    key,
-                    read_at: Instant::now(),
-                    agenda: agenda.clone(),
-                };
+                let cached = CachedAgenda { key, read_at: Instant::now(), agenda: agenda.clone() };
                 *self.0.lock() = Some(cached);
                 agenda
             }

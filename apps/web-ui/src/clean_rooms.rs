@@ -22,11 +22,7 @@ pub(crate) fn routes() -> Routes {
         .form("/ui/contracts/{id}/audit", FormPermission::Look, audit::begin)
         .page("/ui/contracts/{id}/audit/live", audit::poll)
         .page("/ui/contracts/{id}/audit/{form}", audit::download)
-        .form(
-            "/ui/contracts/{id}/statement",
-            FormPermission::Draft,
-            proof::download_statement,
-        )
+        .form("/ui/contracts/{id}/statement", FormPermission::Draft, proof::download_statement)
         .page("/ui/receipts/{transaction}", show)
         .page("/ui/receipts/{transaction}/file", download)
         .with_extension(audit::AuditSlot::default())

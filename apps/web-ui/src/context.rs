@@ -52,9 +52,7 @@ impl PartContext {
 
     /// Returns the viewer's own member record, or `None` if the viewer is a user rather than a member.
     pub(crate) fn my_record(&self) -> Option<&Member> {
-        self.members
-            .iter()
-            .find(|member| self.session.member_id() == Some(&member.id))
+        self.members.iter().find(|member| self.session.member_id() == Some(&member.id))
     }
 
     /// Returns the viewing member's name, or "User" for a non-member.
@@ -69,12 +67,7 @@ impl FromRequestParts<Site> for PartContext {
     async fn from_request_parts(_: &mut Parts, site: &Site) -> Result<Self> {
         let session = site.session().await?;
         let members = session.service().members().await?;
-        Ok(Self {
-            site: site.clone(),
-            names: crate::names::display_names(&members),
-            session,
-            members,
-        })
+        Ok(Self { site: site.clone(), names: crate::names::display_names(&members), session, members })
     }
 }
 
@@ -119,22 +112,14 @@ impl FromRequestParts<Site> for PageContext {
     async fn from_request_parts(parts: &mut Parts, site: &Site) -> Result<Self> {
         let session = site.session().await?;
         let service = session.service();
-        let (members, inbox, rules) = tokio::join!(
-            service.members(),
-            actionable_inbox(service),
-            site.has_default_constitution(service)
-        );
+        let (members, inbox, rules) =
+            tokio::join!(service.members(), actionable_inbox(service), site.has_default_constitution(service));
         let members = members?;
         let mut visit = Self {
             guidance: None,
             inbox: inbox?,
             has_shipped_rules: rules?,
-            context: PartContext {
-                site: site.clone(),
-                names: crate::names::display_names(&members),
-                session,
-                members,
-            },
+            context: PartContext { site: site.clone(), names: crate::names::display_names(&members), session, members },
         };
         site.set_member_name(visit.me());
         if let Some(simulation) = site.simulation() {

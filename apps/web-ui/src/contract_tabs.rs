@@ -15,13 +15,7 @@ pub(crate) enum Tab {
 const DATA_FORMS: [&str; 5] = ["data", "secrets", "tables", "carry-over", "table-folder"];
 
 impl Tab {
-    pub(crate) const ALL: [Self; 5] = [
-        Self::Overview,
-        Self::Data,
-        Self::Analyses,
-        Self::Results,
-        Self::Agreement,
-    ];
+    pub(crate) const ALL: [Self; 5] = [Self::Overview, Self::Data, Self::Analyses, Self::Results, Self::Agreement];
 
     pub(crate) fn label(self) -> &'static str {
         match self {
@@ -48,17 +42,9 @@ impl Tab {
             Self::Data => &["tables", "data-sets", "secrets"],
             Self::Analyses => &["jobs", "questions"],
             Self::Results => &["results", "log"],
-            Self::Agreement => &[
-                "changed",
-                "terms",
-                "text",
-                "policy",
-                "software",
-                "deployment",
-                "comments",
-                "next",
-                "proof",
-            ],
+            Self::Agreement => {
+                &["changed", "terms", "text", "policy", "software", "deployment", "comments", "next", "proof"]
+            }
         }
     }
 }

@@ -90,12 +90,8 @@ const STATE_FILTERS: [(&str, &str); 5] = [
 ];
 
 /// Options for the expiry filter, as `(days, label)`.
-const EXPIRY_FILTERS: [(&str, &str); 4] = [
-    ("", "at any time"),
-    ("30", "within 30 days"),
-    ("90", "within 90 days"),
-    ("365", "within a year"),
-];
+const EXPIRY_FILTERS: [(&str, &str); 4] =
+    [("", "at any time"), ("30", "within 30 days"), ("90", "within 90 days"), ("365", "within a year")];
 
 impl ContractQuery {
     /// Returns whether the query filters by state or expiry, which requires each contract's details.
@@ -179,11 +175,7 @@ async fn show(
 ) -> Result {
     let service = visit.service();
     let ListedContracts { contracts: all, is_old } = list_contracts(&index, &visit.site, service).await?;
-    let contents = if wanted.find.trim().is_empty() {
-        None
-    } else {
-        contents::read(&texts, service, &all).await?
-    };
+    let contents = if wanted.find.trim().is_empty() { None } else { contents::read(&texts, service, &all).await? };
     let has_names_only = contents.is_none() && !wanted.find.trim().is_empty();
     let words = |id: &String| {
         let Some(content) = contents.as_ref().and_then(|contents| contents.get(id)) else {
@@ -194,10 +186,7 @@ async fn show(
         format!("{id} {} {}", parties.join(" "), content.text)
     };
     let searched = all.iter().map(|(id, state)| (id, *state, words(id)));
-    let mut search = Search {
-        find: wanted.find.clone(),
-        page: wanted.page,
-    };
+    let mut search = Search { find: wanted.find.clone(), page: wanted.page };
     let total = all.len();
     let count = |state: ContractState| all.values().filter(|listed| **listed == state).count();
     let drafts = count(ContractState::Draft);
@@ -215,11 +204,7 @@ async fn show(
         (items, found, pages)
     } else {
         let SearchResults { items, found, pages } = search.select(searched, |(_, _, words)| words);
-        (
-            join_all(items.into_iter().map(view).collect::<Vec<_>>()).await,
-            found,
-            pages,
-        )
+        (join_all(items.into_iter().map(view).collect::<Vec<_>>()).await, found, pages)
     };
     wanted.page = search.page;
     let rows = join_all(rows.into_iter().map(|row| row.with_title(service)).collect::<Vec<_>>()).await;

@@ -71,10 +71,7 @@ fn with_signatures(Safe(text): Safe<String>, signatures: &[Signature]) -> Safe<S
     if signatures.is_empty() {
         return Safe(text);
     }
-    Safe(format!(
-        r#"<div class="sheet">{text}{}</div>"#,
-        signatures::html(signatures).0
-    ))
+    Safe(format!(r#"<div class="sheet">{text}{}</div>"#, signatures::html(signatures).0))
 }
 
 /// Time budget shared by all diffs on one page. Once it expires, diffs are still correct but may be longer than
@@ -152,39 +149,19 @@ mod tests {
         let limit = TimeLimit::new();
         assert!(limit.0 <= Instant::now() + PAGE_TIMEOUT);
         assert_eq!(limit.within(hour), limit.0);
-        assert_eq!(
-            words("a b c", "a b d", TimeLimit(Instant::now())).0,
-            "<del>a b c</del> <ins>a b d</ins>"
-        );
+        assert_eq!(words("a b c", "a b d", TimeLimit(Instant::now())).0, "<del>a b c</del> <ins>a b d</ins>");
     }
 
     #[test]
     fn signatures_are_rendered_inside_sheet() {
-        let ada = [Signature {
-            name: "ada".into(),
-            vote: Some(true),
-            ..Signature::default()
-        }];
-        for (data, text) in [
-            (json!("One"), "<ol class=\"clauses\" lang="),
-            (json!({"a": 1}), "<pre lang="),
-        ] {
+        let ada = [Signature { name: "ada".into(), vote: Some(true), ..Signature::default() }];
+        for (data, text) in [(json!("One"), "<ol class=\"clauses\" lang="), (json!({"a": 1}), "<pre lang=")] {
             let render = |signatures: &[Signature]| {
-                DocumentView::new(
-                    &data,
-                    &ComparisonBaseline::Nothing,
-                    &ClauseAnnotations::default(),
-                    signatures,
-                )
-                .html
-                .0
+                DocumentView::new(&data, &ComparisonBaseline::Nothing, &ClauseAnnotations::default(), signatures).html.0
             };
             let html = render(&ada);
             assert!(html.starts_with(&format!("<div class=\"sheet\">{text}")), "{html}");
-            assert!(
-                html.ends_with("</ol></div>") && html.contains("<ol class=\"signatures\">"),
-                "{html}"
-            );
+            assert!(html.ends_with("</ol></div>") && html.contains("<ol class=\"signatures\">"), "{html}");
             assert_eq!(render(&[]).replace(r#" id="clause-0""#, ""), document(&data).0);
         }
     }

@@ -61,10 +61,7 @@ struct DocumentRow {
 async fn show(visit: PageContext, Query(mut search): Query<Search>) -> Result {
     let service = visit.service();
     let (of_members, of_users) = tokio::join!(service.member_documents(), service.user_documents(None));
-    let of_members = of_members?
-        .into_iter()
-        .filter(|id| !drafts::is_comment(id))
-        .map(|id| (id, TextKind::Document));
+    let of_members = of_members?.into_iter().filter(|id| !drafts::is_comment(id)).map(|id| (id, TextKind::Document));
     let of_users = of_users?.into_keys().map(|id| (id, TextKind::UserDocument));
     let mut all: Vec<(String, TextKind)> = of_members.chain(of_users).collect();
     all.sort_by(|first, other| first.0.cmp(&other.0));
@@ -72,14 +69,7 @@ async fn show(visit: PageContext, Query(mut search): Query<Search>) -> Result {
     let SearchResults { items, found, pages } = search.select(all.into_iter(), |(id, _)| id);
     let rows: Vec<_> = items.into_iter().map(|(id, kind)| row(service, kind, id)).collect();
     let rows = join_all(rows).await;
-    Ok(page(&DocumentsPage {
-        frame: visit.frame(Section::Contracts),
-        search: &search,
-        rows,
-        found,
-        total,
-        pages,
-    }))
+    Ok(page(&DocumentsPage { frame: visit.frame(Section::Contracts), search: &search, rows, found, total, pages }))
 }
 
 async fn row(service: &Service, kind: TextKind, id: String) -> DocumentRow {
@@ -116,11 +106,7 @@ struct DocumentPage<'a> {
 impl DocumentPage<'_> {
     /// Returns the noun used for this document in sentences: "analysis" or "document".
     fn noun(&self) -> &'static str {
-        if self.analysis.is_some() {
-            "analysis"
-        } else {
-            "document"
-        }
+        if self.analysis.is_some() { "analysis" } else { "document" }
     }
 
     fn headline(&self) -> RichText {
@@ -155,13 +141,10 @@ impl ApprovalPage for DocumentPage<'_> {
         let mut actions = self.next.actions.clone();
         if let Some(digest) = &self.decides {
             let vote = |verb: &str, value, consequence: &str| {
-                FormAction::new(
-                    format!("{}/vote", self.now.address()),
-                    &format!("{verb} {}", self.now.id),
-                )
-                .with_button("vote", value)
-                .with_digest(digest)
-                .with_consequence(consequence)
+                FormAction::new(format!("{}/vote", self.now.address()), &format!("{verb} {}", self.now.id))
+                    .with_button("vote", value)
+                    .with_digest(digest)
+                    .with_consequence(consequence)
             };
             if !self.is_unreadable_job() {
                 actions.push(vote("approve", "yes", &self.approval_consequence()));
@@ -187,11 +170,7 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
         drafts::proposal_log(&now, service),
         async {
             let is_decided_here = kind == TextKind::UserDocument && !now.proposal.is_empty();
-            if is_decided_here {
-                service.user_proposal(&now.proposal).await.ok()
-            } else {
-                None
-            }
+            if is_decided_here { service.user_proposal(&now.proposal).await.ok() } else { None }
         }
     );
     let signatures = match &proposal {
@@ -206,9 +185,7 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
         _ => Vec::new(),
     };
     let read = DraftChanges::load(&now, &visit).await?;
-    let awaits_me = signatures
-        .iter()
-        .any(|signature| signature.is_me && signature.vote.is_none());
+    let awaits_me = signatures.iter().any(|signature| signature.is_me && signature.vote.is_none());
     let author = TransactionAuthors::draft_author(&visit, draft.as_ref()).await;
     let next = drafts::render_next_steps(&now, &visit, None).await?;
     Ok(approval_page(
@@ -230,19 +207,14 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
 
 fn approvers(now: &CurrentText) -> &[Approver] {
     let document = now.user_document.as_ref();
-    document
-        .and_then(|document| document.approvers.as_deref())
-        .unwrap_or_default()
+    document.and_then(|document| document.approvers.as_deref()).unwrap_or_default()
 }
 
 /// Returns the names of the approvers that have voted without a signature.
 fn unsigned_voters(approvers: &[Approver], proposal: &UserProposal, signers: &[String], names: &Names) -> Vec<String> {
     let has_voted = |approver: &&Approver| proposal.ballots.iter().any(|ballot| ballot.approver_id == approver.id);
     let has_signed = |approver: &&Approver| approver.kind == ApproverKind::Member && signers.contains(&approver.id);
-    let unsigned = approvers
-        .iter()
-        .filter(has_voted)
-        .filter(|approver| !has_signed(approver));
+    let unsigned = approvers.iter().filter(has_voted).filter(|approver| !has_signed(approver));
     unsigned.map(|approver| approver_name(approver, names)).collect()
 }
 
@@ -285,10 +257,7 @@ async fn decide(visit: PageContext, Path(id): Path<String>, Form(signed): Form<S
         "" => Vec::new(),
         proposal => service.user_proposal(proposal).await.map(|proposal| proposal.ballots)?,
     };
-    if ballots
-        .iter()
-        .any(|ballot| visit.session.member_id() == Some(&ballot.approver_id))
-    {
+    if ballots.iter().any(|ballot| visit.session.member_id() == Some(&ballot.approver_id)) {
         // The form was submitted twice. Redirect to the page, which shows the recorded vote.
         return Ok(redirect_to(&now.address()));
     }
@@ -297,18 +266,12 @@ async fn decide(visit: PageContext, Path(id): Path<String>, Form(signed): Form<S
         "yes" => UserBallot::Accepted,
         "no" => UserBallot::Rejected,
         _ => {
-            return Err(Refusal::invalid(
-                "Nothing was signed.",
-                "Choose whether to approve or reject the document.",
-            ));
+            return Err(Refusal::invalid("Nothing was signed.", "Choose whether to approve or reject the document."));
         }
     };
     let reason = Some(signed.reason.trim()).filter(|reason| !reason.is_empty());
     if reason.is_some() && !(ballot == UserBallot::Rejected && is_job(&now.data)) {
-        return Err(Refusal::invalid(
-            "Nothing was signed.",
-            "Only the rejection of a job can have a reason.",
-        ));
+        return Err(Refusal::invalid("Nothing was signed.", "Only the rejection of a job can have a reason."));
     }
     match &now.user_document {
         Some(document) if is_job(&document.data) => jobs::approval::decide(&visit, document, ballot, reason).await?,
@@ -330,13 +293,7 @@ mod tests {
     #[test]
     fn only_ballots_without_a_signature_are_listed_as_unsigned() {
         let approver = |(id, kind)| json!({"approverId": id, "approverIdType": kind});
-        let approvers = [
-            ("ada", "member"),
-            ("birch", "member"),
-            ("cedar", "member"),
-            ("dana", "user"),
-        ]
-        .map(approver);
+        let approvers = [("ada", "member"), ("birch", "member"), ("cedar", "member"), ("dana", "user")].map(approver);
         let approvers: Vec<Approver> = serde_json::from_value(json!(approvers)).unwrap();
         let ballots = ["ada", "birch", "dana"].map(|id| json!({"approverId": id, "ballot": "accepted"}));
         let proposal = json!({"proposerId": "ada", "state": "Open", "ballots": ballots});

@@ -55,22 +55,13 @@ pub(crate) fn routes() -> Routes {
     let new = Routes::new()
         .page("/ui/drafts/new", new::form)
         .page("/ui/drafts/budget", questions::explain)
-        .form(
-            "/ui/drafts/new",
-            FormPermission::Draft,
-            async |visit: PageContext, Form(form)| new::save(visit, form, Disclosure::Asked).await,
-        )
-        .form(
-            "/ui/drafts/disclose",
-            FormPermission::Disclosures,
-            async |visit: PageContext, Form(form)| new::save(visit, form, Disclosure::Allowed).await,
-        )
-        .upload(
-            "/ui/drafts/file",
-            FormPermission::Prepare,
-            files::MAX_FILE_BYTES,
-            files::upload_new,
-        )
+        .form("/ui/drafts/new", FormPermission::Draft, async |visit: PageContext, Form(form)| {
+            new::save(visit, form, Disclosure::Asked).await
+        })
+        .form("/ui/drafts/disclose", FormPermission::Disclosures, async |visit: PageContext, Form(form)| {
+            new::save(visit, form, Disclosure::Allowed).await
+        })
+        .upload("/ui/drafts/file", FormPermission::Prepare, files::MAX_FILE_BYTES, files::upload_new)
         .page("/ui/contracts/{id}/terms", terms::form)
         .form(
             "/ui/contracts/{id}/terms",
@@ -87,14 +78,8 @@ pub(crate) fn routes() -> Routes {
             },
         )
         .form("/ui/contracts/{id}/comments", FormPermission::Draft, comments::write)
-        .form(
-            "/ui/contracts/{id}/comments/remove",
-            FormPermission::Draft,
-            comments::remove,
-        );
-    TextKind::ALL
-        .into_iter()
-        .fold(new, |routes, kind| routes.merge(routes_for_kind(kind)))
+        .form("/ui/contracts/{id}/comments/remove", FormPermission::Draft, comments::remove);
+    TextKind::ALL.into_iter().fold(new, |routes, kind| routes.merge(routes_for_kind(kind)))
 }
 
 fn routes_for_kind(kind: TextKind) -> Routes {
@@ -102,43 +87,31 @@ fn routes_for_kind(kind: TextKind) -> Routes {
     type Id = Path<String>;
     type Fields = Form<HashMap<String, String>>;
     Routes::new()
-        .page(&at("edit"), move |visit: PageContext, Path(id): Id| {
-            edit::form(kind, visit, id)
+        .page(&at("edit"), move |visit: PageContext, Path(id): Id| edit::form(kind, visit, id))
+        .form(&at("edit"), FormPermission::Draft, move |visit: PageContext, Path(id): Id, Form(edit)| {
+            edit::save(kind, visit, id, edit)
         })
-        .form(
-            &at("edit"),
-            FormPermission::Draft,
-            move |visit: PageContext, Path(id): Id, Form(edit)| edit::save(kind, visit, id, edit),
-        )
         .upload(
             &at("edit/file"),
             FormPermission::Prepare,
             files::MAX_FILE_BYTES,
             move |visit: PageContext, Path(id): Id, form: MultipartForm| files::upload(kind, visit, id, form),
         )
-        .page(
-            &at("text/{form}"),
-            move |visit: PageContext, Path((id, form)): Path<(String, String)>| files::download(kind, visit, id, form),
-        )
-        .form(
-            &at("merge"),
-            FormPermission::Draft,
-            move |visit: PageContext, Path(id): Id, Form(fields): Fields| edit::save_resolved(kind, visit, id, fields),
-        )
-        .page(
-            &at("versions"),
-            move |visit: PageContext, Path(id): Id, Query(wanted)| compare::show(kind, visit, id, wanted),
-        )
-        .form(
-            &at("propose"),
-            FormPermission::Proposals,
-            move |visit: PageContext, Path(id): Id, Form(signed)| edit::propose(kind, visit, id, signed),
-        )
-        .form(
-            &at("remove"),
-            FormPermission::Draft,
-            move |visit: PageContext, Path(id): Id, Form(read)| remove(kind, visit, id, read),
-        )
+        .page(&at("text/{form}"), move |visit: PageContext, Path((id, form)): Path<(String, String)>| {
+            files::download(kind, visit, id, form)
+        })
+        .form(&at("merge"), FormPermission::Draft, move |visit: PageContext, Path(id): Id, Form(fields): Fields| {
+            edit::save_resolved(kind, visit, id, fields)
+        })
+        .page(&at("versions"), move |visit: PageContext, Path(id): Id, Query(wanted)| {
+            compare::show(kind, visit, id, wanted)
+        })
+        .form(&at("propose"), FormPermission::Proposals, move |visit: PageContext, Path(id): Id, Form(signed)| {
+            edit::propose(kind, visit, id, signed)
+        })
+        .form(&at("remove"), FormPermission::Draft, move |visit: PageContext, Path(id): Id, Form(read)| {
+            remove(kind, visit, id, read)
+        })
 }
 
 /// Returns the id of a contract or document, followed by its title if it has one.
@@ -185,12 +158,9 @@ impl NextSteps<'_> {
 
     fn action(&self) -> Option<FormAction> {
         self.may_propose().then(|| {
-            FormAction::new(
-                format!("{}/propose", self.now.address()),
-                &format!("propose {}", self.now.id),
-            )
-            .with_digest(&self.seen)
-            .with_consequence(self.consequence().plain())
+            FormAction::new(format!("{}/propose", self.now.address()), &format!("propose {}", self.now.id))
+                .with_digest(&self.seen)
+                .with_consequence(self.consequence().plain())
         })
     }
 }
@@ -205,10 +175,7 @@ pub(crate) struct ProposalObstacle {
 
 impl ProposalObstacle {
     fn in_terms(why: impl Into<String>) -> Self {
-        Self {
-            why: why.into(),
-            is_in_terms: true,
-        }
+        Self { why: why.into(), is_in_terms: true }
     }
 }
 
@@ -219,16 +186,11 @@ impl ProposalObstacle {
 /// Fails if a request to the service fails.
 pub(crate) async fn signers(now: &CurrentText, visit: &PageContext) -> client::Result<Option<Vec<String>>> {
     let electorate = visit.electorate();
-    let has_parties = now
-        .terms
-        .as_ref()
-        .is_some_and(|terms| terms.get(key::PARTIES).is_some());
+    let has_parties = now.terms.as_ref().is_some_and(|terms| terms.get(key::PARTIES).is_some());
     match (now.state, now.kind, &now.contract) {
         _ if !visit.has_shipped_rules => Ok(None),
         (ContractState::Accepted, TextKind::Contract, _) if has_parties => {
-            deciders::required_approvers(now.action().as_slice(), &electorate)
-                .await
-                .map(Some)
+            deciders::required_approvers(now.action().as_slice(), &electorate).await.map(Some)
         }
         (ContractState::Accepted, TextKind::Document, Some(contract)) => electorate.parties_of(contract).await,
         _ => Ok(None),
@@ -257,16 +219,10 @@ pub(crate) async fn proposal_log(now: &CurrentText, service: &Service) -> Vec<Lo
 async fn voters_sentence(now: &CurrentText, visit: &PageContext) -> client::Result<RichText> {
     let ids: Vec<String> = match now.action() {
         Some(_) if !visit.has_shipped_rules => {
-            return Ok(RichText::from_text(
-                "This service's custom rules determine who must vote.",
-            ));
+            return Ok(RichText::from_text("This service's custom rules determine who must vote."));
         }
         Some(action) => deciders::required_approvers(&[action], &visit.electorate()).await?,
-        None => approvers(now, visit)
-            .await?
-            .into_iter()
-            .map(|approver| approver.id)
-            .collect(),
+        None => approvers(now, visit).await?.into_iter().map(|approver| approver.id).collect(),
     };
     let mut names: Vec<String> = ids.iter().map(|id| visit.names.of(id).to_owned()).collect();
     names.sort_unstable();
@@ -294,10 +250,7 @@ pub(crate) async fn render_next_steps(
     }
     let next = NextSteps {
         is_job: now.kind == TextKind::UserDocument && workflows::jobs::is_job(&now.data),
-        warnings: warnings
-            .iter()
-            .map(|warning| text_diff::sentence(&warning.text))
-            .collect(),
+        warnings: warnings.iter().map(|warning| text_diff::sentence(&warning.text)).collect(),
         now,
         form_token: visit.site.form_token(),
         me: visit.me(),
@@ -318,10 +271,7 @@ async fn removed_terms(now: &CurrentText, visit: &PageContext) -> client::Result
     else {
         return Ok(Vec::new());
     };
-    let removals = changes
-        .into_iter()
-        .flatten()
-        .filter(|change| !change.removed.is_empty());
+    let removals = changes.into_iter().flatten().filter(|change| !change.removed.is_empty());
     let warnings = removals.map(|change| {
         let removed: Vec<String> = change.removed.iter().map(workflows::Phrase::plain).collect();
         ProposalFinding::warning(format!(
@@ -347,12 +297,7 @@ pub(crate) async fn obstacle(now: &CurrentText, visit: &PageContext) -> client::
             is_in_terms: false,
         }));
     }
-    let is_voter = |id: &str| {
-        visit
-            .members
-            .iter()
-            .any(|member| member.id == id && member.is_counted())
-    };
+    let is_voter = |id: &str| visit.members.iter().any(|member| member.id == id && member.is_counted());
     let ids = known.parties.iter().flatten();
     let gone: Vec<&str> = ids.filter(|id| !is_voter(id)).map(|id| visit.names.of(id)).collect();
     if let Some(name) = gone.first() {
@@ -360,9 +305,7 @@ pub(crate) async fn obstacle(now: &CurrentText, visit: &PageContext) -> client::
         return Ok(Some(ProposalObstacle::in_terms(why)));
     }
     if known.valid_until.is_some_and(|end| end.0 <= client::now()) {
-        return Ok(Some(ProposalObstacle::in_terms(
-            "The contract's last day has already passed.",
-        )));
+        return Ok(Some(ProposalObstacle::in_terms("The contract's last day has already passed.")));
     }
     let of_terms = terms::obstacle(now.terms.as_ref(), &now.id, visit.service()).await?;
     Ok(of_terms.map(ProposalObstacle::in_terms))

@@ -62,14 +62,7 @@ impl Refusal {
     }
 
     pub(crate) fn new(status: StatusCode, headline: impl Into<String>, detail: impl Into<String>) -> Self {
-        Self {
-            status,
-            headline: headline.into(),
-            detail: detail.into(),
-            cause: None,
-            next: None,
-            is_for_start: false,
-        }
+        Self { status, headline: headline.into(), detail: detail.into(), cause: None, next: None, is_for_start: false }
     }
 
     /// Adds a link to the next step, unless one is already set.
@@ -80,21 +73,13 @@ impl Refusal {
 
     /// Returns the label shown in the page margin, which distinguishes an unavailable service from a rejected request.
     fn label(&self) -> &'static str {
-        if self.status.is_server_error() {
-            "Unavailable"
-        } else {
-            "Request failed"
-        }
+        if self.status.is_server_error() { "Unavailable" } else { "Request failed" }
     }
 }
 
 /// The fallback handler for unknown paths.
 pub(crate) async fn no_such_page() -> Refusal {
-    Refusal::new(
-        StatusCode::NOT_FOUND,
-        "Page not found.",
-        "The URL may be mistyped or out of date.",
-    )
+    Refusal::new(StatusCode::NOT_FOUND, "Page not found.", "The URL may be mistyped or out of date.")
 }
 
 // Translation of service errors into user-facing messages.
@@ -109,18 +94,9 @@ const CODE_MESSAGES: [(&str, &str); 4] = [
         "A party has withdrawn its consent to this contract or to a later version of it. Until that party gives consent \
          again, nothing runs and no result can be opened.",
     ),
-    (
-        "VoteAlreadyExists",
-        "You have already voted on this proposal, and a signed vote cannot be changed.",
-    ),
-    (
-        "FrontendNotOpen",
-        "You cannot create drafts until the members have opened the service.",
-    ),
-    (
-        "NotParty",
-        "Only the parties to this contract can do this, and you are not a party.",
-    ),
+    ("VoteAlreadyExists", "You have already voted on this proposal, and a signed vote cannot be changed."),
+    ("FrontendNotOpen", "You cannot create drafts until the members have opened the service."),
+    ("NotParty", "Only the parties to this contract can do this, and you are not a party."),
 ];
 
 /// User-facing messages for errors in contract terms, keyed by the start of the original message. The service and the
@@ -138,22 +114,10 @@ const TERMS_MESSAGES: [(&str, &str); 10] = [
         "terms.parties is missing",
         "Select the parties in the terms. Sealed text and result approval both require parties.",
     ),
-    (
-        "terms.sealed needs terms.parties",
-        "Select the parties in the terms. Only the parties can read a sealed text.",
-    ),
-    (
-        "terms.results.reviewers: ",
-        "Only parties can approve results. Edit the terms to fix this.",
-    ),
-    (
-        "terms.limits: perSeconds needs",
-        "A recurring limit requires an end date. Edit the terms and choose a last day.",
-    ),
-    (
-        "terms.limits",
-        "Each limit must be a whole number of at least 1. Edit the terms to fix this.",
-    ),
+    ("terms.sealed needs terms.parties", "Select the parties in the terms. Only the parties can read a sealed text."),
+    ("terms.results.reviewers: ", "Only parties can approve results. Edit the terms to fix this."),
+    ("terms.limits: perSeconds needs", "A recurring limit requires an end date. Edit the terms and choose a last day."),
+    ("terms.limits", "Each limit must be a whole number of at least 1. Edit the terms to fix this."),
     (
         "terms.budgets",
         "A budget in the terms is invalid, or it belongs to a member that is not a party. Select every budget owner \
@@ -163,10 +127,7 @@ const TERMS_MESSAGES: [(&str, &str); 10] = [
         "terms.replaces: ",
         "The contract to be replaced has not been accepted or has already been replaced. Edit the terms to fix this.",
     ),
-    (
-        "terms.parties: ",
-        "One of the parties is no longer a voting member. Edit the terms to fix this.",
-    ),
+    ("terms.parties: ", "One of the parties is no longer a voting member. Edit the terms to fix this."),
 ];
 
 /// Returns a user-facing message for a failure, without script stack traces and with the web UI's wording in place of
@@ -237,10 +198,7 @@ impl Refusal {
             _ => None,
         };
         if let Some((headline, detail)) = unanswered {
-            return Self {
-                cause: Some(message),
-                ..Self::new(status, headline, detail)
-            };
+            return Self { cause: Some(message), ..Self::new(status, headline, detail) };
         }
         if let Some(findings) = why.blocking_findings() {
             let reasons: Vec<String> = findings.iter().map(|text| text_diff::sentence(text)).collect();
@@ -267,10 +225,7 @@ impl Refusal {
             _ if status == StatusCode::NOT_FOUND => "Not found.",
             _ => refused,
         };
-        Self {
-            is_for_start: why.is_unconfigured(),
-            ..Self::new(status, headline, user_message(why))
-        }
+        Self { is_for_start: why.is_unconfigured(), ..Self::new(status, headline, user_message(why)) }
     }
 }
 
@@ -294,11 +249,7 @@ impl From<ClientError> for Refusal {
 
 impl From<askama::Error> for Refusal {
     fn from(why: askama::Error) -> Self {
-        Self::new(
-            StatusCode::INTERNAL_SERVER_ERROR,
-            "The page could not be displayed.",
-            why.to_string(),
-        )
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "The page could not be displayed.", why.to_string())
     }
 }
 
@@ -307,11 +258,8 @@ impl IntoResponse for Refusal {
         if self.is_for_start {
             return redirect_to("/ui/start");
         }
-        let page = RefusalPage {
-            frame: PageLayout::with_navigation(),
-            refusal: &self,
-            typed: saved_input::saved_input(),
-        };
+        let page =
+            RefusalPage { frame: PageLayout::with_navigation(), refusal: &self, typed: saved_input::saved_input() };
         approval_page(self.status, &page)
     }
 }

@@ -30,9 +30,5 @@ pub(crate) fn download_file(path: &Path, name: &str) -> Result {
         }
     });
     let parts = stream::unfold(receiver, async |mut parts| Some((parts.recv().await?, parts)));
-    Ok(download(
-        "application/octet-stream",
-        attachment(name),
-        Body::from_stream(parts),
-    ))
+    Ok(download("application/octet-stream", attachment(name), Body::from_stream(parts)))
 }

@@ -33,11 +33,7 @@ pub(crate) fn verdict(findings: &[DeploymentFinding]) -> String {
 /// Formats a finding as a sentence. A leading field path, such as `network.dns`, is not capitalised.
 fn sentence(text: &str) -> String {
     let first = text.split(' ').next().unwrap_or_default();
-    if first.contains('.') {
-        format!("{}.", text.trim_end_matches('.'))
-    } else {
-        text_diff::sentence(text)
-    }
+    if first.contains('.') { format!("{}.", text.trim_end_matches('.')) } else { text_diff::sentence(text) }
 }
 
 fn is_urgent(finding: &DeploymentFinding) -> bool {
@@ -65,11 +61,7 @@ fn label(level: &Level) -> &'static str {
 /// Formats a finding as a sentence. Its text is not capitalised, because it can begin with the name of a member,
 /// contract or claim.
 pub(crate) fn finding_sentence(finding: &ProposalFinding) -> String {
-    let label = if finding.severity == Severity::Note {
-        "Note"
-    } else {
-        "Warning"
-    };
+    let label = if finding.severity == Severity::Note { "Note" } else { "Warning" };
     format!("{label}: {}.", finding.text)
 }
 

@@ -43,16 +43,8 @@ impl<T: DeserializeOwned> FromRequest<Site> for Form<T> {
         let broken =
             |why: serde_urlencoded::de::Error| Refusal::invalid("Not sent.", format!("The form is incomplete: {why}."));
         let mut fields: Vec<(String, String)> = serde_urlencoded::from_bytes(&body).map_err(broken)?;
-        check_token(
-            site,
-            fields
-                .iter()
-                .find(|(name, _)| name == TOKEN_FIELD)
-                .map(|(_, value)| value.as_str()),
-        )?;
-        fields
-            .iter_mut()
-            .for_each(|(_, value)| *value = value.replace("\r\n", "\n"));
+        check_token(site, fields.iter().find(|(name, _)| name == TOKEN_FIELD).map(|(_, value)| value.as_str()))?;
+        fields.iter_mut().for_each(|(_, value)| *value = value.replace("\r\n", "\n"));
         let fields =
             serde_urlencoded::to_string(&fields).map_err(|why| Refusal::invalid("Not sent.", why.to_string()))?;
         serde_urlencoded::from_str(&fields).map(Self).map_err(broken)
@@ -78,11 +70,7 @@ pub(crate) struct UploadedFile {
 #[cfg(test)]
 impl UploadedFile {
     pub(crate) fn new(field: &str, name: &str, content: &'static [u8]) -> Self {
-        Self {
-            field: field.into(),
-            name: name.into(),
-            content: Bytes::from_static(content),
-        }
+        Self { field: field.into(), name: name.into(), content: Bytes::from_static(content) }
     }
 }
 
@@ -96,10 +84,7 @@ impl fmt::Debug for UploadedFile {
 impl MultipartForm {
     /// Returns the text fields as `(name, value)` pairs, and the non-empty files.
     pub(crate) fn into_parts(self) -> (Vec<(String, String)>, Vec<UploadedFile>) {
-        (
-            self.texts,
-            self.files.into_iter().filter(|file| !file.content.is_empty()).collect(),
-        )
+        (self.texts, self.files.into_iter().filter(|file| !file.content.is_empty()).collect())
     }
 
     /// Returns the text fields as `(name, value)` pairs.
@@ -109,10 +94,7 @@ impl MultipartForm {
 
     /// Returns a text field's value, or an empty string if it is missing.
     pub(crate) fn text(&self, field: &str) -> &str {
-        self.texts
-            .iter()
-            .find(|(name, _)| name == field)
-            .map_or("", |(_, text)| text)
+        self.texts.iter().find(|(name, _)| name == field).map_or("", |(_, text)| text)
     }
 
     /// Returns the file uploaded in `field`, or `None` if no file was chosen.
@@ -122,10 +104,7 @@ impl MultipartForm {
 
     /// Returns the files chosen in `field`, including empty files.
     pub(crate) fn files_in(&self, field: &str) -> impl Iterator<Item = &UploadedFile> {
-        let chosen = self
-            .files
-            .iter()
-            .filter(|file| !(file.name.is_empty() && file.content.is_empty()));
+        let chosen = self.files.iter().filter(|file| !(file.name.is_empty() && file.content.is_empty()));
         chosen.filter(move |file| file.field == field)
     }
 }
@@ -142,9 +121,7 @@ impl FromRequest<Site> for MultipartForm {
             }
             _ => Refusal::invalid("Not sent.", "The upload was interrupted. Submit the form again."),
         };
-        let mut parts = Multipart::from_request(request, site)
-            .await
-            .map_err(|why| broken(&why))?;
+        let mut parts = Multipart::from_request(request, site).await.map_err(|why| broken(&why))?;
         let mut form = Self::default();
         let mut is_checked = false;
         while let Some(part) = parts.next_field().await.map_err(|why| failed(&why))? {
@@ -158,9 +135,7 @@ impl FromRequest<Site> for MultipartForm {
                 form.files.push(UploadedFile { field, name, content });
                 continue;
             }
-            let text = std::str::from_utf8(&content)
-                .map_err(|why| broken(&why))?
-                .replace("\r\n", "\n");
+            let text = std::str::from_utf8(&content).map_err(|why| broken(&why))?.replace("\r\n", "\n");
             if field == TOKEN_FIELD {
                 check_token(site, Some(&text))?;
                 is_checked = true;
@@ -168,19 +143,13 @@ impl FromRequest<Site> for MultipartForm {
                 form.texts.push((field, text));
             }
         }
-        if is_checked {
-            Ok(form)
-        } else {
-            check_token(site, None).map(|()| form)
-        }
+        if is_checked { Ok(form) } else { check_token(site, None).map(|()| form) }
     }
 }
 
 /// Returns the value of the first field with the given name.
 pub(crate) fn value_of<'a>(form: &'a [(String, String)], name: &str) -> Option<&'a str> {
-    form.iter()
-        .find(|(field, _)| field == name)
-        .map(|(_, value)| value.as_str())
+    form.iter().find(|(field, _)| field == name).map(|(_, value)| value.as_str())
 }
 
 /// Rejects a form unless its CSRF token was issued by this web UI since the member agent last started.

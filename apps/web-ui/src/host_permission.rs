@@ -62,19 +62,10 @@ impl HostPermission {
 
     pub(crate) fn new(hosts: TrustedHosts) -> Self {
         let is_needed = hosts.is_permission_needed();
-        let mut operators: Vec<_> = hosts
-            .operators
-            .into_iter()
-            .map(|operator| (operator.name, operator.key))
-            .collect();
+        let mut operators: Vec<_> = hosts.operators.into_iter().map(|operator| (operator.name, operator.key)).collect();
         operators.sort();
         operators.dedup();
-        Self {
-            operators,
-            is_needed,
-            is_allowed: false,
-            is_refused: false,
-        }
+        Self { operators, is_needed, is_allowed: false, is_refused: false }
     }
 
     /// Returns whether the contract admits a trusted host, so that the owner has a choice to make.
@@ -118,11 +109,7 @@ impl HostPermission {
     pub(crate) fn choose(&mut self, submitted: &str) -> Result<(), &'static str> {
         self.is_allowed = self.is_offered() && submitted == self.digest();
         self.is_refused = submitted == REFUSED;
-        if self.is_allowed || self.is_refused || submitted.is_empty() {
-            Ok(())
-        } else {
-            Err(OPERATORS_CHANGED)
-        }
+        if self.is_allowed || self.is_refused || submitted.is_empty() { Ok(()) } else { Err(OPERATORS_CHANGED) }
     }
 
     /// Returns the operators' names as plain text.
@@ -143,10 +130,7 @@ impl HostPermission {
 
     /// Returns the warning that accompanies the permission, as plain text.
     pub(crate) fn warning(&self) -> String {
-        format!(
-            "No hardware protects the data there, so {} can read all of it.",
-            self.operators()
-        )
+        format!("No hardware protects the data there, so {} can read all of it.", self.operators())
     }
 
     /// Renders the choice: nothing if the contract admits no trusted host, Yes and No if it admits only trusted hosts,
@@ -166,11 +150,7 @@ impl HostPermission {
             return Safe(String::new());
         }
         let checked = |is_checked| if is_checked { " checked" } else { "" };
-        let yes = format!(
-            "name=\"{FIELD}\" value=\"{}\"{}",
-            self.digest(),
-            checked(self.is_allowed)
-        );
+        let yes = format!("name=\"{FIELD}\" value=\"{}\"{}", self.digest(), checked(self.is_allowed));
         let host = format!("the trusted host of <bdi>{}</bdi>", escape(&self.operators()));
         let risk = format!(
             "<b class=\"unsure\">{}</b> This also applies to trusted hosts that the parties admit later.",
@@ -217,10 +197,7 @@ pub(crate) mod tests {
 
     #[test]
     fn contract_with_only_trusted_hosts_needs_yes_or_no() {
-        let mut host = HostPermission {
-            is_needed: true,
-            ..trusted_host_of("Uni Lab")
-        };
+        let mut host = HostPermission { is_needed: true, ..trusted_host_of("Uni Lab") };
         let html = host.required_fields().0;
         assert_eq!(html.matches("type=\"radio\"").count(), 2);
         assert!(html.contains(" required") && !html.contains("checked"), "{html}");
@@ -239,10 +216,7 @@ pub(crate) mod tests {
         assert_eq!((host.choose(&ticked), host.is_allowed), (Ok(()), true));
         assert_eq!((host.choose(""), host.is_allowed), (Ok(()), false));
         for mut changed in [trusted_host_of("Birch"), HostPermission::default()] {
-            assert_eq!(
-                (changed.choose(&ticked), changed.is_allowed),
-                (Err(OPERATORS_CHANGED), false)
-            );
+            assert_eq!((changed.choose(&ticked), changed.is_allowed), (Err(OPERATORS_CHANGED), false));
         }
     }
 }

@@ -61,11 +61,7 @@ async fn inbox(visit: PageContext, Extension(agenda): Extension<AgendaCache>) ->
     let shown = request.as_ref().map(|request| request.details.proposal.id.as_str());
     let lists = InboxLists::load(&visit, &visit.inbox.items, shown).await?;
     let lists = lists.with_reminders(&agenda.read(&visit).await, &visit.inbox);
-    Ok(page(&InboxPage {
-        frame: visit.frame(Section::Inbox),
-        lists: lists.part(shown)?.html(),
-        request,
-    }))
+    Ok(page(&InboxPage { frame: visit.frame(Section::Inbox), lists: lists.part(shown)?.html(), request }))
 }
 
 // The inbox's lists, which appear below the proposal that is shown in full and poll for updates.
@@ -164,13 +160,8 @@ impl InboxLists {
             |listed: &&ListedTask| matches!(listed.task.action.subject(), None | Some(Subject::CarryOver(..)));
         let reminders: Vec<&ListedTask> = agenda.reminders(inbox).filter(is_reminder).collect();
         let lists_invited = matches!(self.headline, Some(Headline::Invited(..)));
-        let unlisted = reminders
-            .iter()
-            .filter(|next| next.contract.is_some() || !lists_invited);
-        self.steps = unlisted
-            .take(MAX_WAITING)
-            .map(|listed| InboxRow::from(*listed))
-            .collect();
+        let unlisted = reminders.iter().filter(|next| next.contract.is_some() || !lists_invited);
+        self.steps = unlisted.take(MAX_WAITING).map(|listed| InboxRow::from(*listed)).collect();
         if matches!(self.headline, Some(Headline::Nothing)) && reminders.iter().any(|next| next.contract.is_some()) {
             self.headline = Some(Headline::First(self.steps.remove(0)));
         }
@@ -190,11 +181,7 @@ impl InboxLists {
     /// Returns the lists as a live fragment, which also updates the inbox count in the navigation and page title.
     fn part(&self, shown: Option<&str>) -> Result<polling::LiveFragment> {
         let address = format!("/ui/inbox/lists?but={}", segment(shown.unwrap_or_default()));
-        let count = if self.count > 0 {
-            format!(" <b>{}</b>", self.count)
-        } else {
-            String::new()
-        };
+        let count = if self.count > 0 { format!(" <b>{}</b>", self.count) } else { String::new() };
         let beside = format!(
             "<span id=\"inbox-count\" hx-swap-oob=\"innerHTML\">{count}</span><title>{} · {}</title>",
             title(self.count),
@@ -226,23 +213,16 @@ impl InboxLists {
             .chain(closed)
             .map(|proposal| ProposalDetails::from_listed(&context.site, &electorate, proposal))
             .collect::<Vec<_>>();
-        let loaded = join_all(loaded)
-            .await
-            .into_iter()
-            .collect::<Result<Vec<ProposalDetails>, _>>()?;
+        let loaded = join_all(loaded).await.into_iter().collect::<Result<Vec<ProposalDetails>, _>>()?;
         let (open, closed): (Vec<ProposalDetails>, Vec<ProposalDetails>) =
             loaded.into_iter().partition(|details| details.proposal.is_open());
-        let mut others: Vec<&InboxItem> = items
-            .iter()
-            .filter(|item| item.kind != InboxKind::Proposal || Some(item.id.as_str()) != shown)
-            .collect();
+        let mut others: Vec<&InboxItem> =
+            items.iter().filter(|item| item.kind != InboxKind::Proposal || Some(item.id.as_str()) != shown).collect();
         others.sort_by_key(|item| is_notice(item));
         let more = others.len().saturating_sub(MAX_WAITING);
         let listed = others.into_iter().take(MAX_WAITING).collect::<Vec<_>>();
-        let mut waiting: Vec<InboxRow> = [ApprovalStage::Confirm, ApprovalStage::Ended]
-            .into_iter()
-            .flat_map(dual_approval_rows)
-            .collect();
+        let mut waiting: Vec<InboxRow> =
+            [ApprovalStage::Confirm, ApprovalStage::Ended].into_iter().flat_map(dual_approval_rows).collect();
         let errands = waiting.len();
         waiting.extend(rows(&listed, context).await);
         let headline = match shown {
@@ -253,11 +233,7 @@ impl InboxLists {
                 let item = listed.first().filter(|_| errands == 0);
                 let is_founder = item.is_some_and(|item| item.kind == InboxKind::Membership)
                     && !context.members.iter().any(Member::is_active);
-                Some(if is_founder {
-                    Headline::Founder
-                } else {
-                    Headline::First(first)
-                })
+                Some(if is_founder { Headline::Founder } else { Headline::First(first) })
             }
         };
         Ok(Self {
@@ -266,21 +242,12 @@ impl InboxLists {
             is_notice_first: shown.is_none() && errands == 0 && listed.first().is_some_and(|item| is_notice(item)),
             waiting,
             more,
-            asked: [ApprovalStage::Signed, ApprovalStage::Asked]
-                .into_iter()
-                .flat_map(dual_approval_rows)
-                .collect(),
+            asked: [ApprovalStage::Signed, ApprovalStage::Asked].into_iter().flat_map(dual_approval_rows).collect(),
             steps: Vec::new(),
             news: news::section(&context.site, service, names, me).await,
-            mine: open
-                .iter()
-                .map(|details| row(details, names, describe_missing_votes(details, names, me)))
-                .collect(),
+            mine: open.iter().map(|details| row(details, names, describe_missing_votes(details, names, me))).collect(),
             more_mine,
-            decided: closed
-                .iter()
-                .map(|details| row(details, names, proposals::summary(details, names)))
-                .collect(),
+            decided: closed.iter().map(|details| row(details, names, proposals::summary(details, names))).collect(),
             decisions,
             count: items.len() + errands,
             me: context.me().to_owned(),
@@ -302,11 +269,7 @@ async fn recent_proposals(service: &Service) -> client::Result<(Vec<Proposal>, u
 
 /// Returns the inbox page title, without the viewer's name.
 fn title(count: usize) -> String {
-    if count > 0 {
-        format!("Inbox ({count})")
-    } else {
-        "Inbox".to_owned()
-    }
+    if count > 0 { format!("Inbox ({count})") } else { "Inbox".to_owned() }
 }
 
 /// Returns inbox rows for the user's requests that need a second person's approval in the team portal and are at the
@@ -326,10 +289,8 @@ async fn rows(items: &[&InboxItem], context: &PartContext) -> Vec<InboxRow> {
     let service = context.service();
     let names = &context.names;
     let requests = items.iter().map(|item| describe_proposal(item, service, names));
-    let (requests, sentences) = tokio::join!(
-        join_all(requests.collect::<Vec<_>>()),
-        questions::sentences(service, items)
-    );
+    let (requests, sentences) =
+        tokio::join!(join_all(requests.collect::<Vec<_>>()), questions::sentences(service, items));
     let rows = items.iter().zip(requests.into_iter().zip(sentences));
     rows.map(|(item, (request, sentence))| InboxRow {
         answer_by: context.site.agent().answer_by(item),
@@ -352,10 +313,7 @@ async fn next_step(
     if !may_propose || decisions > NEW_SERVICE_DECISIONS {
         return Ok(Headline::Nothing);
     }
-    let asks = |action: &str| {
-        mine.iter()
-            .any(|details| details.actions.iter().any(|proposed| proposed.name == action))
-    };
+    let asks = |action: &str| mine.iter().any(|details| details.actions.iter().any(|proposed| proposed.name == action));
     if !service.is_open().await? {
         let is_asked = asks("transition_service_to_open");
         return Ok(if is_asked { Headline::Opening } else { Headline::Closed });
@@ -364,10 +322,7 @@ async fn next_step(
     // Only remind the member that issued the invitations, since others cannot know whether the invitation file was
     // sent.
     if !invited.is_empty() && has_invited(service, accepted).await {
-        let names: Vec<String> = invited
-            .iter()
-            .map(|member| name(context.names.of(&member.id)))
-            .collect();
+        let names: Vec<String> = invited.iter().map(|member| name(context.names.of(&member.id))).collect();
         let single = invited.first().filter(|_| invited.len() == 1);
         return Ok(Headline::Invited(list(&names), single.map(|member| member.id.clone())));
     }
@@ -390,22 +345,13 @@ async fn has_invited(service: &Service, accepted: &[String]) -> bool {
 
 fn row(details: &ProposalDetails, names: &Names, state: String) -> InboxRow {
     let request = workflows::request(&details.actions, names).capitalized();
-    InboxRow {
-        address: proposal_url(&details.proposal.id),
-        text: phrase(&request).0,
-        state,
-        answer_by: None,
-    }
+    InboxRow { address: proposal_url(&details.proposal.id), text: phrase(&request).0, state, answer_by: None }
 }
 
 /// Describes whose votes an open proposal is waiting for.
 fn describe_missing_votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> String {
     let others = proposals::member_names(&details.missing_voters().unwrap_or_default(), names, me);
-    if others.is_empty() {
-        proposals::summary(details, names)
-    } else {
-        format!("Waiting for {}", list(&others))
-    }
+    if others.is_empty() { proposals::summary(details, names) } else { format!("Waiting for {}", list(&others)) }
 }
 
 /// Describes what a proposal asks for. Returns `None` if the proposal has been decided and removed.
@@ -562,17 +508,14 @@ async fn stoppable_contract(
 ) -> Result<Option<(String, String)>, ClientError> {
     let contract = details.actions.iter().find_map(|action| {
         let args = action.args.as_ref()?;
-        let replaced = args
-            .get("contract")
-            .and_then(|contract| contract.get("terms")?.get(REPLACES));
+        let replaced = args.get("contract").and_then(|contract| contract.get("terms")?.get(REPLACES));
         replaced.or_else(|| args.get("contractId")).and_then(Value::as_str)
     });
     let Some(contract) = contract else { return Ok(None) };
     match service.contract_option(contract, "execution").await {
-        Ok(status) if status.status == Switch::Enabled => Ok(Some((
-            contract.to_owned(),
-            format!("/ui/contracts/{}/consent", segment(contract)),
-        ))),
+        Ok(status) if status.status == Switch::Enabled => {
+            Ok(Some((contract.to_owned(), format!("/ui/contracts/{}/consent", segment(contract)))))
+        }
         Ok(_) | Err(ClientError::Refused { .. }) => Ok(None),
         Err(other) => Err(other),
     }
@@ -617,10 +560,7 @@ mod tests {
             let row = item(kind);
             assert_eq!(row.address, address);
             let html = row.text + &row.state;
-            assert!(
-                !["<i>", "<b>", "<u>"].iter().any(|markup| html.contains(markup)),
-                "{kind}: {html}"
-            );
+            assert!(!["<i>", "<b>", "<u>"].iter().any(|markup| html.contains(markup)), "{kind}: {html}");
         }
     }
 
@@ -645,10 +585,7 @@ mod tests {
             };
             let mut agenda = Agenda::default();
             agenda.is_complete = is_complete;
-            let html = lists
-                .with_reminders(&agenda, &client::Inbox::default())
-                .render()
-                .unwrap();
+            let html = lists.with_reminders(&agenda, &client::Inbox::default()).render().unwrap();
             assert_eq!(html.contains("all caught up"), is_clear, "{html}");
         }
     }

@@ -36,28 +36,15 @@ pub(crate) fn routes() -> Routes {
     let job = "/ui/contracts/{id}/jobs/{document}";
     Routes::new()
         .page(new, propose::show)
-        .upload(
-            &format!("{new}/check-job"),
-            FormPermission::Prepare,
-            propose::MAX_UPLOAD_BYTES,
-            propose::check,
-        )
+        .upload(&format!("{new}/check-job"), FormPermission::Prepare, propose::MAX_UPLOAD_BYTES, propose::check)
         .form(&format!("{new}/look"), FormPermission::Look, propose::show_signed)
         .form(&format!("{new}/propose-job"), FormPermission::Proposals, propose::sign)
         .page(job, start::show)
         .page(&format!("{job}/status"), approval::poll)
         .form(&format!("{job}/ask"), FormPermission::Ask, start::run)
         .form(&format!("{job}/consent"), FormPermission::Consent, start::consent)
-        .form(
-            "/ui/contracts/{id}/questions/{question}/cancel",
-            FormPermission::Ask,
-            runs::cancel,
-        )
-        .form(
-            "/ui/contracts/{id}/output-key",
-            FormPermission::Prepare,
-            output_key::show,
-        )
+        .form("/ui/contracts/{id}/questions/{question}/cancel", FormPermission::Ask, runs::cancel)
+        .form("/ui/contracts/{id}/output-key", FormPermission::Prepare, output_key::show)
         .page("/ui/contracts/{id}/runs", runs::show_all)
         .page("/ui/contracts/{id}/latest-runs", runs::poll_rows)
 }
@@ -94,9 +81,7 @@ pub(crate) async fn section(
     let jobs = Catalogue::read(visit.service(), contract).await?.jobs().await?;
     let can_propose = can_propose(visit, status);
     // Jobs are outside the privacy guarantee, so a contract for private queries does not suggest them.
-    let is_for_jobs = now
-        .purpose
-        .map_or(status.budgets.is_empty(), |purpose| purpose == Purpose::Jobs);
+    let is_for_jobs = now.purpose.map_or(status.budgets.is_empty(), |purpose| purpose == Purpose::Jobs);
     if jobs.is_empty() && !(can_propose && is_for_jobs) {
         return Ok(Safe(String::new()));
     }

@@ -87,11 +87,8 @@ struct MembersPage<'a> {
 
 async fn list(visit: PageContext, Query(search): Query<UserQuery>) -> Result {
     let service = visit.service();
-    let (changes, users, issuers) = tokio::join!(
-        service.changes(ChangeKind::Members),
-        UserList::load(service, search),
-        service.token_issuers()
-    );
+    let (changes, users, issuers) =
+        tokio::join!(service.changes(ChangeKind::Members), UserList::load(service, search), service.token_issuers());
     let new = changed_since_last_view(&changes, &visit);
     let changed = last_change_times(changes)?;
     let row = |member| MemberRow::new(member, &visit, None);
@@ -171,9 +168,7 @@ async fn show_member(visit: PageContext, Path(id): Path<String>) -> Result {
         fingerprint: visit.service().connection().service().id(),
         frame: visit.frame(Section::Members),
         row: MemberRow::new(member, &visit, changed.get(&member.id).copied()),
-        is_ending: certificate
-            .as_ref()
-            .is_some_and(|cert| client::now() >= cert.expiry_warning_from()),
+        is_ending: certificate.as_ref().is_some_and(|cert| client::now() >= cert.expiry_warning_from()),
         certificate,
         data: render_member_data(member, &visit),
         may_propose: create::require_membership(&visit).is_ok(),
@@ -236,10 +231,7 @@ async fn download(visit: PageContext, Path(id): Path<String>, Query(wanted): Que
         connection.url().clone_into(&mut invitation.url);
     }
     let text = serde_json::to_string_pretty(&invitation).unwrap_or_default() + "\n";
-    let file = format!(
-        "attachment; filename=\"for-{}.json\"",
-        crate::text::file_name(visit.names.of(&member.id))
-    );
+    let file = format!("attachment; filename=\"for-{}.json\"", crate::text::file_name(visit.names.of(&member.id)));
     Ok(page::download("application/json", file, text))
 }
 
@@ -262,9 +254,6 @@ mod tests {
         assert_eq!((duties(&plain).as_str(), share(&plain)), ("Voting member", "One share"));
         let both = json!({"isOperator": true, "cgsRoles": {"contractOperator": "true"}});
         let operator = member("Accepted", "NonParticipant", both);
-        assert_eq!(
-            (duties(&operator).as_str(), share(&operator)),
-            ("Node operator, Contract operator", "None")
-        );
+        assert_eq!((duties(&operator).as_str(), share(&operator)), ("Node operator, Contract operator", "None"));
     }
 }

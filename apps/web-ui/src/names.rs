@@ -23,10 +23,8 @@ pub(crate) fn display_names(members: &[Member]) -> Names {
         .iter()
         .filter_map(|member| Some((member.id.as_str(), [written_name(member)?, member.name()?.to_owned()])))
         .collect();
-    let looks: Vec<(&str, [String; 2])> = spellings
-        .iter()
-        .flat_map(|(id, names)| names.iter().map(|name| (*id, skeletons(name))))
-        .collect();
+    let looks: Vec<(&str, [String; 2])> =
+        spellings.iter().flat_map(|(id, names)| names.iter().map(|name| (*id, skeletons(name)))).collect();
     let name = |member: &Member| {
         let others: Vec<&str> = looks
             .iter()
@@ -36,10 +34,7 @@ pub(crate) fn display_names(members: &[Member]) -> Names {
         // Voters did not read the certificate's spelling, so its punctuation and capitals must not set it apart.
         let is_respelt = |written: &str| {
             let others = spellings.iter().filter(|(id, _)| **id != member.id);
-            let mut taken = others
-                .flat_map(|(_, names)| names)
-                .map(String::as_str)
-                .chain(RESERVED_WORDS);
+            let mut taken = others.flat_map(|(_, names)| names).map(String::as_str).chain(RESERVED_WORDS);
             taken.any(|name| bare_look(name) == bare_look(written) || file_name(name) == file_name(written))
         };
         match spellings.get(member.id.as_str()) {
@@ -69,12 +64,8 @@ pub(crate) fn display_names(members: &[Member]) -> Names {
 fn written_name(member: &Member) -> Option<String> {
     let registered = member.name()?;
     let is_file_name = file_name(registered) == registered;
-    let certificate = is_file_name
-        .then(|| Certificate::from_pem(&member.certificate).ok())
-        .flatten();
-    let subject = certificate
-        .as_ref()
-        .and_then(|certificate| certificate.subject().strip_prefix("CN="));
+    let certificate = is_file_name.then(|| Certificate::from_pem(&member.certificate).ok()).flatten();
+    let subject = certificate.as_ref().and_then(|certificate| certificate.subject().strip_prefix("CN="));
     // Any other name in the certificate is not the name that the members voted for.
     let is_same = |name: &&str| file_name(name) == registered && is_unambiguous(name, &[]);
     Some(subject.filter(is_same).unwrap_or(registered).to_owned())

@@ -51,18 +51,12 @@ impl OpenedOutput {
         let mut layouts = Vec::new();
         let mut complete = |entry: &Entry| {
             is_archive_needed |= entry.is_cut();
-            let whole = Entry {
-                preview: contents.remove(&entry.path).unwrap_or_default(),
-                ..entry.clone()
-            };
+            let whole = Entry { preview: contents.remove(&entry.path).unwrap_or_default(), ..entry.clone() };
             layouts.push(Layout::new(&whole));
             whole
         };
         let mut whole = output.clone();
-        for entry in [&mut whole.stdout, &mut whole.stderr]
-            .into_iter()
-            .chain(&mut whole.files)
-        {
+        for entry in [&mut whole.stdout, &mut whole.stderr].into_iter().chain(&mut whole.files) {
             *entry = complete(entry);
         }
         for (_, entry) in output.decrypted() {
@@ -137,9 +131,7 @@ impl<T> OpenedResults<T> {
         }
         let person = current_user_id();
         let all = self.0.lock();
-        let found = all
-            .iter()
-            .find(|entry| entry.person == person && entry.commitment == result.commitment);
+        let found = all.iter().find(|entry| entry.person == person && entry.commitment == result.commitment);
         found.map(|entry| Arc::clone(&entry.content))
     }
 }

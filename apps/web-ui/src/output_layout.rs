@@ -78,12 +78,7 @@ impl Layout {
 
 impl Span {
     fn new(bytes: Range<usize>, number: usize, height: usize) -> Self {
-        Self {
-            bytes,
-            first: number,
-            last: number,
-            height,
-        }
+        Self { bytes, first: number, last: number, height }
     }
 }
 
@@ -108,11 +103,7 @@ impl Pages {
 fn text_pages(content: &[u8]) -> Pages {
     let mut pages = Pages::default();
     let mut start = 0;
-    let is_boundary = |at: &usize| {
-        content
-            .get(*at)
-            .is_none_or(|byte| byte & 0xc0 != 0x80 && *byte != b'\n')
-    };
+    let is_boundary = |at: &usize| content.get(*at).is_none_or(|byte| byte & 0xc0 != 0x80 && *byte != b'\n');
     for (line, number) in content.split_inclusive(|byte| *byte == b'\n').zip(1..) {
         let line_end = start + line.len();
         while start < line_end {

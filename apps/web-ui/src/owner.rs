@@ -23,10 +23,10 @@ impl AgentOwner {
     pub(crate) fn new(agent: &Agent) -> Self {
         Self {
             profile: agent.profile(),
-            files: agent.page_files().ok().map(|own| AgentFiles {
-                own,
-                shared: agent.data_store().map(Path::to_owned),
-            }),
+            files: agent
+                .page_files()
+                .ok()
+                .map(|own| AgentFiles { own, shared: agent.data_store().map(Path::to_owned) }),
             reporter: Reporter::new(Default::default(), |note| tracing::warn!(note, "while granting data")),
         }
     }
@@ -46,10 +46,6 @@ pub(crate) fn to_client_error(why: CliError, code: &str) -> ClientError {
     match why {
         CliError::Client(why) => why,
         // With a status of 500 or above, a team portal keeps the approval request open for another attempt.
-        why => ClientError::Refused {
-            status: 502,
-            code: code.into(),
-            message: why.to_string(),
-        },
+        why => ClientError::Refused { status: 502, code: code.into(), message: why.to_string() },
     }
 }

@@ -19,20 +19,13 @@ const CSP: &str = "default-src 'none'; style-src 'self'; script-src 'self'; conn
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 pub(crate) fn page(template: &impl Template) -> Response {
-    render(template).map_or_else(
-        |err| render_failure(&err),
-        |html| Html(with_permission_notes(&html)).into_response(),
-    )
+    render(template).map_or_else(|err| render_failure(&err), |html| Html(with_permission_notes(&html)).into_response())
 }
 
 /// Logs a template error and responds with status 500.
 pub(crate) fn render_failure(why: &askama::Error) -> Response {
     tracing::error!(%why, "failed to render a page");
-    (
-        StatusCode::INTERNAL_SERVER_ERROR,
-        "internal error: the page could not be rendered (see log)",
-    )
-        .into_response()
+    (StatusCode::INTERNAL_SERVER_ERROR, "internal error: the page could not be rendered (see log)").into_response()
 }
 
 /// Like [`page`], but with the given status instead of 200.
@@ -51,10 +44,7 @@ pub(crate) fn redirect_to(address: &str) -> Response {
 
 /// Returns a file download. `disposition` is the `Content-Disposition` value, which includes the file name.
 pub(crate) fn download(kind: &str, disposition: String, content: impl IntoResponse) -> Response {
-    let headers = [
-        (header::CONTENT_TYPE, kind.to_owned()),
-        (header::CONTENT_DISPOSITION, disposition),
-    ];
+    let headers = [(header::CONTENT_TYPE, kind.to_owned()), (header::CONTENT_DISPOSITION, disposition)];
     (headers, content).into_response()
 }
 
@@ -124,10 +114,7 @@ impl PageLayout {
 
     /// Returns the layout for an error page, with navigation to the other pages.
     pub(crate) fn with_navigation() -> Self {
-        Self {
-            inbox: Some(0),
-            ..Self::bare("")
-        }
+        Self { inbox: Some(0), ..Self::bare("") }
     }
 }
 
@@ -152,10 +139,7 @@ pub fn render_in_layout(person: Option<&Arc<PortalUser>>, status: StatusCode, ti
         Some(person) if person.acts.is_empty() => with_current_user(person, || make(PageLayout::bare(""))),
         Some(person) => with_current_user(person, || {
             let pages = PageLayout::with_navigation();
-            make(PageLayout {
-                me: person.member.clone().unwrap_or(pages.me),
-                ..pages
-            })
+            make(PageLayout { me: person.member.clone().unwrap_or(pages.me), ..pages })
         }),
         None => make(PageLayout::bare("")),
     }
@@ -190,9 +174,7 @@ pub(crate) mod tests {
     fn error_pages_signal_error_in_title() {
         let mut pages = 0;
         for (path, text) in templates() {
-            let title = text
-                .split_once("{% block title %}")
-                .and_then(|(_, rest)| rest.split_once("{% endblock %}"));
+            let title = text.split_once("{% block title %}").and_then(|(_, rest)| rest.split_once("{% endblock %}"));
             let Some((title, _)) = title.filter(|_| text.contains(r#"role="alert""#)) else {
                 continue;
             };

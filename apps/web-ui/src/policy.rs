@@ -145,21 +145,13 @@ fn describe_containers(values: &Value) -> PolicyRequirement {
             proof: proof(HOST_DATA, values),
         };
     }
-    let digests = accepted_values(values)
-        .into_iter()
-        .filter(|value| *value != NO_HOST_DATA)
-        .count();
+    let digests = accepted_values(values).into_iter().filter(|value| *value != NO_HOST_DATA).count();
     let sentence = match digests {
         0 => "No containers are currently allowed.".to_owned(),
         1 => "The clean room runs only the agreed containers.".to_owned(),
         more => format!("The clean room runs only one of the {more} agreed sets of containers."),
     };
-    PolicyRequirement {
-        name: HOST_DATA.into(),
-        sentence,
-        is_bad: false,
-        proof: proof(HOST_DATA, values),
-    }
+    PolicyRequirement { name: HOST_DATA.into(), sentence, is_bad: false, proof: proof(HOST_DATA, values) }
 }
 
 /// Returns the host data values that correspond to container policies which allow any workload.
@@ -171,9 +163,7 @@ fn allow_all_host_data(host_data: &Value) -> Vec<&Value> {
 
 /// Returns whether an attestation policy accepts a container policy that allows any workload.
 pub(crate) fn allows_any_program(policy: &Map<String, Value>) -> bool {
-    policy
-        .get(HOST_DATA)
-        .is_some_and(|values| !allow_all_host_data(values).is_empty())
+    policy.get(HOST_DATA).is_some_and(|values| !allow_all_host_data(values).is_empty())
 }
 
 /// Returns the lint warnings for a policy that its plain-language description does not already cover.
@@ -193,9 +183,7 @@ pub(crate) fn warnings(policy: &Map<String, Value>) -> Vec<String> {
 fn describe_endorsement(policy: &Map<String, Value>) -> Option<PolicyRequirement> {
     let [did, feed, release] = ENDORSEMENT_CLAIMS.map(|name| policy.get(name));
     let release = release.and_then(|values| accepted_values(values).into_iter().map(text).next());
-    let release = release
-        .map(|release| format!(" (version {release} or later)"))
-        .unwrap_or_default();
+    let release = release.map(|release| format!(" (version {release} or later)")).unwrap_or_default();
     let is_foreign = did.is_some_and(|values| accepted_values(values).into_iter().any(|value| value != AZURE_ISSUER));
     let sentence = match (did, feed) {
         (None, None) if release.is_empty() => return None,
@@ -206,15 +194,9 @@ fn describe_endorsement(policy: &Map<String, Value>) -> Option<PolicyRequirement
         (Some(_), _) => format!("The underlying virtual machine{release} is signed by its publisher."),
         _ => format!("The underlying virtual machine{release} comes from the agreed product line."),
     };
-    let proofs = ENDORSEMENT_CLAIMS
-        .iter()
-        .filter_map(|name| Some(proof(name, policy.get(*name)?).0));
+    let proofs = ENDORSEMENT_CLAIMS.iter().filter_map(|name| Some(proof(name, policy.get(*name)?).0));
     Some(PolicyRequirement {
-        name: ENDORSEMENT_CLAIMS
-            .into_iter()
-            .find(|name| policy.contains_key(*name))
-            .unwrap_or_default()
-            .into(),
+        name: ENDORSEMENT_CLAIMS.into_iter().find(|name| policy.contains_key(*name)).unwrap_or_default().into(),
         sentence,
         is_bad: is_foreign,
         proof: Safe(proofs.collect::<Vec<_>>().join("<br>")),
@@ -247,11 +229,7 @@ fn describe_software(policy: &Map<String, Value>) -> Option<PolicyRequirement> {
 
 /// Describes a single claim that is not covered by a dedicated function.
 fn describe_claim(name: &str, values: &Value) -> String {
-    let value = accepted_values(values)
-        .into_iter()
-        .map(text)
-        .collect::<Vec<_>>()
-        .join(" or ");
+    let value = accepted_values(values).into_iter().map(text).collect::<Vec<_>>().join(" or ");
     match name {
         "x-ms-sevsnpvm-launchmeasurement" => "The underlying virtual machine starts exactly as agreed.".into(),
         "x-ms-sevsnpvm-migration-allowed" if value == "false" => {
@@ -302,18 +280,12 @@ fn proof(name: &str, values: &Value) -> Safe<String> {
         return Safe(format!("<code>{}</code> {}", escape(name), digests.join(" or ")));
     }
     let values: Vec<String> = values.into_iter().map(text).collect();
-    Safe(format!(
-        "<code>{}: {}</code>",
-        escape(name),
-        escape(&values.join(" or "))
-    ))
+    Safe(format!("<code>{}: {}</code>", escape(name), escape(&values.join(" or "))))
 }
 
 /// Returns a claim's accepted values, which a policy may give as a list or a single value.
 fn accepted_values(values: &Value) -> Vec<&Value> {
-    values
-        .as_array()
-        .map_or_else(|| vec![values], |values| values.iter().collect())
+    values.as_array().map_or_else(|| vec![values], |values| values.iter().collect())
 }
 
 fn text(value: &Value) -> String {
@@ -336,16 +308,9 @@ mod tests {
         let requirements = describe(&policy);
         assert_eq!((requirements.len(), requirements[0].is_bad), (1, true));
         let page = html(policy.as_object().unwrap()).unwrap().0;
-        assert!(
-            page.contains("No hardware protects the data") && page.contains("Uni"),
-            "{page}"
-        );
+        assert!(page.contains("No hardware protects the data") && page.contains("Uni"), "{page}");
         assert!(!page.contains("<b>Uni") && !page.contains('\u{202e}'), "{page}");
-        assert_eq!(
-            warnings(policy.as_object().unwrap()),
-            [""; 0],
-            "the requirement already says it"
-        );
+        assert_eq!(warnings(policy.as_object().unwrap()), [""; 0], "the requirement already says it");
     }
 
     #[test]
@@ -368,11 +333,7 @@ mod tests {
                 "The machine has booted exactly the agreed software."
             ]
         );
-        assert!(
-            claims[0].proof.0.contains("<span>abababab</span>"),
-            "{}",
-            claims[0].proof.0
-        );
+        assert!(claims[0].proof.0.contains("<span>abababab</span>"), "{}", claims[0].proof.0);
         assert_eq!(claims[3].proof.0, "<code>pcr4: &#60;b&#62;</code>");
         assert!(claims.iter().all(|claim| !claim.is_bad));
     }
@@ -387,26 +348,15 @@ mod tests {
     fn policy_allowing_debugging_is_flagged() {
         for values in [json!([true]), json!([false, true]), json!(true)] {
             let claims = describe(&json!({ "x-ms-sevsnpvm-is-debuggable": values.clone() }));
-            assert!(
-                claims[0].is_bad && claims[0].sentence.contains("can see inside"),
-                "{values}"
-            );
+            assert!(claims[0].is_bad && claims[0].sentence.contains("can see inside"), "{values}");
         }
-        assert!(
-            describe(&json!({"x-ms-sevsnpvm-hostdata": ["none"]}))[0]
-                .sentence
-                .starts_with("No containers")
-        );
+        assert!(describe(&json!({"x-ms-sevsnpvm-hostdata": ["none"]}))[0].sentence.starts_with("No containers"));
         assert!(describe(&json!({})).is_empty());
         // This is the digest of the allow-all container policy generated by Azure's tools.
         let open = describe(
             &json!({"x-ms-sevsnpvm-hostdata": ["73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20"]}),
         );
-        assert!(
-            open[0].is_bad && open[0].sentence.starts_with("Any program"),
-            "{}",
-            open[0].sentence
-        );
+        assert!(open[0].is_bad && open[0].sentence.starts_with("Any program"), "{}", open[0].sentence);
     }
 
     #[test]
@@ -431,16 +381,8 @@ mod tests {
 
     #[test]
     fn evidence_kinds_are_shown_as_alternatives() {
-        let one = html(json!({"x-ms-sevsnpvm-hostdata": ["ab"]}).as_object().unwrap())
-            .unwrap()
-            .0;
-        let two = html(
-            json!({"x-ms-sevsnpvm-hostdata": ["ab"], "oid": ["u"]})
-                .as_object()
-                .unwrap(),
-        )
-        .unwrap()
-        .0;
+        let one = html(json!({"x-ms-sevsnpvm-hostdata": ["ab"]}).as_object().unwrap()).unwrap().0;
+        let two = html(json!({"x-ms-sevsnpvm-hostdata": ["ab"], "oid": ["u"]}).as_object().unwrap()).unwrap().0;
         assert!(!one.contains("<h3>") && two.matches("<h3>").count() == 2, "{two}");
     }
 }

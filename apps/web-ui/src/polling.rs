@@ -90,22 +90,13 @@ impl LiveFragment {
         let content = render(template)?;
         let digest = hex::encode(crypto::sha256(content.as_bytes()));
         let digest = digest.get(..16).unwrap_or_default().to_owned();
-        Ok(Self {
-            address: address.to_owned(),
-            content,
-            digest,
-            announcer: None,
-            beside: String::new(),
-        })
+        Ok(Self { address: address.to_owned(), content, digest, announcer: None, beside: String::new() })
     }
 
     /// Makes screen readers announce the messages that the page has not received yet. `news` is oldest first, and `id`
     /// is the live region's ID, which must be unique within the page.
     pub(crate) fn with_announcements(self, id: &'static str, news: Vec<Announcement>) -> Self {
-        Self {
-            announcer: Some(Announcer { id, news }),
-            ..self
-        }
+        Self { announcer: Some(Announcer { id, news }), ..self }
     }
 
     /// Sends `html` with each update of the fragment, to replace the page title or other elements marked with
@@ -116,11 +107,7 @@ impl LiveFragment {
 
     /// Returns the fragment's HTML for the initial page load.
     pub(crate) fn html(&self) -> Safe<String> {
-        let announced = self
-            .announcer
-            .as_ref()
-            .map(|announcer| announcer.element("", ""))
-            .unwrap_or_default();
+        let announced = self.announcer.as_ref().map(|announcer| announcer.element("", "")).unwrap_or_default();
         Safe(announced + &self.polling_element())
     }
 
@@ -129,10 +116,7 @@ impl LiveFragment {
         if self.digest == known.known {
             return StatusCode::NO_CONTENT.into_response();
         }
-        let announced = self
-            .announcer
-            .as_ref()
-            .and_then(|announcer| announcer.update(&known.heard));
+        let announced = self.announcer.as_ref().and_then(|announcer| announcer.update(&known.heard));
         let html = self.polling_element() + &announced.unwrap_or_default() + &self.beside;
         Html(with_permission_notes(&html)).into_response()
     }
@@ -160,23 +144,14 @@ impl Announcer {
     /// Returns an update for the live region with the messages after `heard`, the last one announced.
     fn update(&self, heard: &str) -> Option<String> {
         let is_new = |news: &&Announcement| news.key != heard;
-        let mut texts: Vec<&str> = self
-            .news
-            .iter()
-            .rev()
-            .take_while(is_new)
-            .take(MAX_ANNOUNCEMENTS)
-            .map(|news| news.html.as_str())
-            .collect();
+        let mut texts: Vec<&str> =
+            self.news.iter().rev().take_while(is_new).take(MAX_ANNOUNCEMENTS).map(|news| news.html.as_str()).collect();
         texts.reverse();
         (!texts.is_empty()).then(|| self.element(r#" hx-swap-oob="innerHTML""#, &texts.join("<br>")))
     }
 
     fn element(&self, attributes: &str, html: &str) -> String {
-        format!(
-            r#"<p class="unseen" role="status" id="{}"{attributes}>{html}</p>"#,
-            self.id
-        )
+        format!(r#"<p class="unseen" role="status" id="{}"{attributes}>{html}</p>"#, self.id)
     }
 }
 
@@ -191,23 +166,12 @@ mod tests {
     }
 
     fn part(text: &'static str, news: &[&str]) -> LiveFragment {
-        let news = news
-            .iter()
-            .map(|text| Announcement {
-                key: format!("2.{text}"),
-                html: (*text).into(),
-            })
-            .collect();
-        LiveFragment::new("/ui/log?from=1", &Text { text })
-            .unwrap()
-            .with_announcements("news", news)
+        let news = news.iter().map(|text| Announcement { key: format!("2.{text}"), html: (*text).into() }).collect();
+        LiveFragment::new("/ui/log?from=1", &Text { text }).unwrap().with_announcements("news", news)
     }
 
     async fn poll(part: &LiveFragment, known: &str, heard: &str) -> (StatusCode, String) {
-        let answer = part.respond(&PollQuery {
-            known: known.into(),
-            heard: heard.into(),
-        });
+        let answer = part.respond(&PollQuery { known: known.into(), heard: heard.into() });
         let status = answer.status();
         let body = axum::body::to_bytes(answer.into_body(), 10_000).await.unwrap();
         (status, String::from_utf8(body.to_vec()).unwrap())
@@ -216,10 +180,7 @@ mod tests {
     #[test]
     fn live_region_is_outside_fragment_and_initially_empty() {
         let html = part("a", &["a"]).html().0;
-        assert!(
-            html.starts_with(r#"<p class="unseen" role="status" id="news"></p><div class="live" "#),
-            "{html}"
-        );
+        assert!(html.starts_with(r#"<p class="unseen" role="status" id="news"></p><div class="live" "#), "{html}");
         assert!(html.contains(r#"&heard=2%2Ea""#), "{html}");
     }
 
@@ -227,10 +188,7 @@ mod tests {
     async fn only_new_messages_are_announced() {
         let first = part("a", &["a"]);
         let next = part("ab", &["a", "b", "c"]);
-        assert_eq!(
-            poll(&first, &first.digest, "2.a").await,
-            (StatusCode::NO_CONTENT, String::new())
-        );
+        assert_eq!(poll(&first, &first.digest, "2.a").await, (StatusCode::NO_CONTENT, String::new()));
         let (_, html) = poll(&next, &first.digest, "2.a").await;
         assert!(
             html.ends_with(r#"</div><p class="unseen" role="status" id="news" hx-swap-oob="innerHTML">b<br>c</p>"#),
@@ -239,10 +197,7 @@ mod tests {
         // The fragment's content has changed, but screen readers have already announced its last message, so the
         // response does not update the live region.
         let (_, html) = poll(&next, &first.digest, "2.c").await;
-        assert!(
-            html.starts_with(r#"<div class="live" "#) && !html.contains("status"),
-            "{html}"
-        );
+        assert!(html.starts_with(r#"<div class="live" "#) && !html.contains("status"), "{html}");
         let (_, html) = poll(&part("a", &["1", "2", "3", "4", "5", "6"]), "", "").await;
         assert!(html.contains(">2<br>3<br>4<br>5<br>6</p>"), "{html}");
     }

@@ -96,10 +96,7 @@ async fn page(visit: PageContext, Query(wanted): Query<PageQuery>) -> Result {
             .collect::<Vec<_>>(),
     )
     .await;
-    let rows = loaded
-        .into_iter()
-        .map(|details| Ok(row(&details?, &visit)))
-        .collect::<Result<Vec<ProposalRow>>>()?;
+    let rows = loaded.into_iter().map(|details| Ok(row(&details?, &visit))).collect::<Result<Vec<ProposalRow>>>()?;
     Ok(respond(&ProposalsPage {
         frame: visit.frame(Section::Inbox),
         first: first + 1,
@@ -162,11 +159,8 @@ pub(crate) async fn latest_first(service: &Service) -> client::Result<Vec<Propos
     let (proposals, changes) = tokio::join!(service.proposals(), service.changes(ChangeKind::Decisions));
     let mut proposals = proposals?;
     let changes = changes?;
-    let ranks: HashMap<&str, usize> = changes
-        .iter()
-        .enumerate()
-        .map(|(rank, change)| (change.id.as_str(), rank))
-        .collect();
+    let ranks: HashMap<&str, usize> =
+        changes.iter().enumerate().map(|(rank, change)| (change.id.as_str(), rank)).collect();
     proposals.sort_by_key(|proposal| ranks.get(proposal.id.as_str()).copied().unwrap_or(usize::MAX));
     Ok(proposals)
 }
@@ -219,26 +213,15 @@ fn votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> VotesFra
     // Show cast votes in the order they were cast, then missing votes by name, with the viewer's last.
     signatures.sort_by_cached_key(|entry| {
         let is_missing = entry.vote.is_none();
-        (
-            is_missing,
-            is_missing && entry.is_me,
-            if is_missing { entry.name.clone() } else { String::new() },
-        )
+        (is_missing, is_missing && entry.is_me, if is_missing { entry.name.clone() } else { String::new() })
     });
-    VotesFragment {
-        summary: Safe(summary(details, names)),
-        signatures: signatures::html(&signatures),
-    }
+    VotesFragment { summary: Safe(summary(details, names)), signatures: signatures::html(&signatures) }
 }
 
 /// Returns the members' names as sorted HTML, with the viewer last as "you".
 pub(crate) fn member_names(ids: &[String], names: &Names, me: Option<&str>) -> Vec<String> {
     let is_me = |id: &&String| me == Some(id.as_str());
-    let mut people: Vec<String> = ids
-        .iter()
-        .filter(|id| !is_me(id))
-        .map(|id| name(names.of(id)))
-        .collect();
+    let mut people: Vec<String> = ids.iter().filter(|id| !is_me(id)).map(|id| name(names.of(id))).collect();
     people.sort_unstable();
     people.extend(ids.iter().find(is_me).map(|_| "you".to_owned()));
     people
@@ -249,16 +232,10 @@ pub(crate) fn summary(details: &ProposalDetails, names: &Names) -> String {
     let proposal = &details.proposal;
     let voters = details.voters();
     let by = |vote: bool| {
-        let names = voters
-            .iter()
-            .filter(|voter| voter.vote == Some(vote))
-            .map(|voter| name(names.of(&voter.id)));
+        let names = voters.iter().filter(|voter| voter.vote == Some(vote)).map(|voter| name(names.of(&voter.id)));
         list(&names.collect::<Vec<_>>())
     };
-    let on = details
-        .decided_at()
-        .map(|at| format!(", {}", text::moment(at).0))
-        .unwrap_or_default();
+    let on = details.decided_at().map(|at| format!(", {}", text::moment(at).0)).unwrap_or_default();
     match proposal.state.as_str() {
         "Open" => {
             let needed = voters.iter().filter(|voter| voter.is_needed);
@@ -291,10 +268,7 @@ mod tests {
     #[test]
     fn viewer_is_listed_last() {
         let ids = ["c", "a", "b"].map(str::to_owned);
-        assert_eq!(
-            member_names(&ids, &Names::default(), Some("a")),
-            ["<bdi>b</bdi>", "<bdi>c</bdi>", "you"]
-        );
+        assert_eq!(member_names(&ids, &Names::default(), Some("a")), ["<bdi>b</bdi>", "<bdi>c</bdi>", "you"]);
         assert_eq!(member_names(&ids, &Names::default(), None).len(), 3);
     }
 }

@@ -43,29 +43,12 @@ const FOR_QUERIES: &str = "Queries can use this file only as a table. Add or rep
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
-        .upload(
-            "/ui/contracts/{id}/data",
-            FormPermission::Keys,
-            MAX_UPLOAD_BYTES,
-            receive,
-        )
+        .upload("/ui/contracts/{id}/data", FormPermission::Keys, MAX_UPLOAD_BYTES, receive)
         .page("/ui/contracts/{id}/import/{file}", import::show)
-        .form(
-            "/ui/contracts/{id}/import/{file}/look",
-            FormPermission::Look,
-            import::preview,
-        )
-        .form(
-            "/ui/contracts/{id}/import/{file}/provide-table",
-            FormPermission::Keys,
-            import::sign,
-        )
+        .form("/ui/contracts/{id}/import/{file}/look", FormPermission::Look, import::preview)
+        .form("/ui/contracts/{id}/import/{file}/provide-table", FormPermission::Keys, import::sign)
         .page("/ui/contracts/{id}/data/{name}/file", encrypted_file)
-        .form(
-            "/ui/contracts/{id}/data/{name}/remove-data",
-            FormPermission::Keys,
-            remove,
-        )
+        .form("/ui/contracts/{id}/data/{name}/remove-data", FormPermission::Keys, remove)
         .with_extension(PendingUploads::default())
 }
 
@@ -104,10 +87,7 @@ pub(crate) async fn own_data(visit: &PageContext, contract: &str, secrets: &[Str
         let form = format!("{}/{name}/remove-data", page_url(contract));
         FormAction::from_label(form, &format!("remove {name}"))
     };
-    Ok(FormSection::new(
-        render(&section)?,
-        section.data_sets.iter().map(remove),
-    ))
+    Ok(FormSection::new(render(&section)?, section.data_sets.iter().map(remove)))
 }
 
 #[derive(Template)]
@@ -160,23 +140,16 @@ async fn receive(
         Ok(_) if !column_warnings.is_empty() && !file.accepts_columns => {
             "Correct the file or tick the box below, and then choose the file again.".to_owned()
         }
-        Ok((current, _)) => match send(
-            &visit,
-            &file,
-            &current,
-            Content::Raw(source(&file)?),
-            &host,
-            file.is_replacing,
-        )
-        .await
-        {
-            Ok(()) => return Ok(redirect_to(&provided_url(&current))),
-            Err(why) => {
-                stop_if_blocked(&why, &contract)?;
-                is_taken |= why.code().as_deref() == Some(provide::NAME_TAKEN);
-                user_message(&why)
+        Ok((current, _)) => {
+            match send(&visit, &file, &current, Content::Raw(source(&file)?), &host, file.is_replacing).await {
+                Ok(()) => return Ok(redirect_to(&provided_url(&current))),
+                Err(why) => {
+                    stop_if_blocked(&why, &contract)?;
+                    is_taken |= why.code().as_deref() == Some(provide::NAME_TAKEN);
+                    user_message(&why)
+                }
             }
-        },
+        }
         Err(why) => user_message(&to_client_error(why, FAILED).into()),
     };
     let page = NotProvidedPage {
@@ -197,9 +170,7 @@ async fn receive(
 async fn check_columns(file: Arc<PendingUpload>) -> Result<Vec<String>> {
     let check = move || Ok(column_check::warnings(&file.name, file.open()?));
     let checked = tokio::task::spawn_blocking(check).await;
-    checked
-        .unwrap_or_else(|why| Err(io::Error::other(why)))
-        .map_err(|why| disk_refusal(&why))
+    checked.unwrap_or_else(|why| Err(io::Error::other(why))).map_err(|why| disk_refusal(&why))
 }
 
 fn source(file: &PendingUpload) -> Result<Source> {
@@ -259,10 +230,7 @@ async fn send(
         name,
         is_named: !file.data_name.trim().is_empty(),
         store,
-        key: KeyChoices {
-            trusted_host: Some(host.is_allowed),
-            ..KeyChoices::default()
-        },
+        key: KeyChoices { trusted_host: Some(host.is_allowed), ..KeyChoices::default() },
         job_outputs: None,
         is_replacing,
         is_countersigned: file.is_countersigned,
@@ -271,10 +239,7 @@ async fn send(
     visit
         .session
         .signed(|service| async move {
-            provide::provide(request, content, &owner.on(&service))
-                .await
-                .map(drop)
-                .map_err(failed)
+            provide::provide(request, content, &owner.on(&service)).await.map(drop).map_err(failed)
         })
         .await
 }
@@ -303,19 +268,14 @@ async fn remove(
 }
 
 async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String, String)>) -> Result {
-    let data = data_sets(&visit, &contract)
-        .await?
-        .into_iter()
-        .find(|data| data.name == name);
-    let (path, object) = data
-        .and_then(|data| Some((data.local_file()?, data.object)))
-        .ok_or_else(|| {
-            Refusal::new(
-                StatusCode::NOT_FOUND,
-                "File not found.",
-                "The encrypted file for this data set is not stored on this machine.",
-            )
-        })?;
+    let data = data_sets(&visit, &contract).await?.into_iter().find(|data| data.name == name);
+    let (path, object) = data.and_then(|data| Some((data.local_file()?, data.object))).ok_or_else(|| {
+        Refusal::new(
+            StatusCode::NOT_FOUND,
+            "File not found.",
+            "The encrypted file for this data set is not stored on this machine.",
+        )
+    })?;
     download_file(&path, &object)
 }
 

@@ -65,11 +65,7 @@ pub(crate) fn routes() -> Routes {
         .page("/ui/reference/{name}", reference::show)
         .form(&format!("{new}/propose"), FormPermission::Proposals, propose::propose)
         .form(&format!("{new}/draft"), FormPermission::Draft, propose::save)
-        .form(
-            "/ui/contracts/{id}/trial",
-            FormPermission::Look,
-            analysis_view::try_analysis,
-        )
+        .form("/ui/contracts/{id}/trial", FormPermission::Look, analysis_view::try_analysis)
         .page(analysis, ask::show)
         .page(&format!("{analysis}/agreement"), agreement::poll)
         .form(&format!("{analysis}/ask"), FormPermission::Ask, ask::ask)
@@ -194,9 +190,7 @@ pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<
     let loaded = loaded?;
     let mut analyses = Vec::new();
     for some in loaded.approved.chunks(MAX_CONCURRENT_FETCHES) {
-        let rows = some
-            .iter()
-            .map(|analysis| AnalysisRow::new(service, contract, analysis, &budgets));
+        let rows = some.iter().map(|analysis| AnalysisRow::new(service, contract, analysis, &budgets));
         analyses.extend(try_join_all(rows.collect::<Vec<_>>()).await?);
     }
     let bypasses = readers?.into_iter().map(|(table, versions)| BudgetBypass {
@@ -269,10 +263,7 @@ impl OpenRow {
 
 /// Returns when a clean room last reported that it was ready to answer questions, or `None` if none has.
 async fn ready_since(service: &Service, contract: &str) -> Option<i64> {
-    let which = Events {
-        id: Some("answers"),
-        scope: None,
-    };
+    let which = Events { id: Some("answers"), scope: None };
     let mut pages = service.events(contract, which, Range::default()).ok()?;
     let mut last = None;
     for _ in 0..MAX_EVENT_PAGES {
@@ -360,21 +351,9 @@ impl QuestionListData {
     }
 
     fn rows(&self, view: ContractContext<'_>) -> QuestionRows {
-        let row = |question| {
-            QuestionRow::new(
-                view,
-                question,
-                &self.approved,
-                &self.results,
-                &self.terms,
-                self.is_replaced,
-            )
-        };
-        QuestionRows {
-            heading: None,
-            rows: self.questions.items.iter().map(row).collect(),
-            all: None,
-        }
+        let row =
+            |question| QuestionRow::new(view, question, &self.approved, &self.results, &self.terms, self.is_replaced);
+        QuestionRows { heading: None, rows: self.questions.items.iter().map(row).collect(), all: None }
     }
 
     /// Returns the rows for the Analyses tab, with a heading and a link to the full list.

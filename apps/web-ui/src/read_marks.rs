@@ -54,10 +54,7 @@ pub(crate) struct DraftReadState<'a> {
 
 impl ReadTracker {
     pub(crate) fn new(agent: Agent) -> Self {
-        Self {
-            agent,
-            kept: Mutex::default(),
-        }
+        Self { agent, kept: Mutex::default() }
     }
 
     /// Returns the viewer's read history for a contract or document.
@@ -68,12 +65,7 @@ impl ReadTracker {
             DraftId::UserDocument { id, .. } => format!("user-document/{id}"),
             _ => String::new(),
         };
-        DraftReadState {
-            readings: self,
-            service,
-            draft,
-            key: format!("{}/{text}", viewer_key(service)),
-        }
+        DraftReadState { readings: self, service, draft, key: format!("{}/{text}", viewer_key(service)) }
     }
 }
 
@@ -98,11 +90,7 @@ impl DraftReadState<'_> {
     /// Returns the version that was shown before `version`.
     fn before(&self, version: &str) -> Option<TxId> {
         let known = self.shown_versions()?;
-        let before = if known.last == version {
-            known.before
-        } else {
-            Some(known.last)
-        };
+        let before = if known.last == version { known.before } else { Some(known.last) };
         before?.parse().ok()
     }
 
@@ -142,10 +130,7 @@ impl DraftReadState<'_> {
         };
         all.insert(self.key.clone(), reading);
         if all.len() > MAX_TEXTS {
-            let oldest = all
-                .iter()
-                .min_by_key(|(_, reading)| reading.at)
-                .map(|(text, _)| text.clone());
+            let oldest = all.iter().min_by_key(|(_, reading)| reading.at).map(|(text, _)| text.clone());
             oldest.and_then(|oldest| all.remove(&oldest));
         }
         if let Err(why) = agent.save_note(NOTE_NAME, &*all) {
@@ -178,9 +163,7 @@ impl DraftReadState<'_> {
         match self.service.draft_version(self.draft, last).await {
             Ok(mut draft) => {
                 let is_contract = matches!(self.draft, DraftId::Contract(_));
-                let purpose = is_contract
-                    .then(|| TextKind::Contract.take_purpose(&mut draft.data))
-                    .flatten();
+                let purpose = is_contract.then(|| TextKind::Contract.take_purpose(&mut draft.data)).flatten();
                 Ok(Some(LastRead { how, draft, purpose }))
             }
             Err(ClientError::Refused { .. } | ClientError::NotYet { .. } | ClientError::Malformed { .. }) => Ok(None),

@@ -20,9 +20,7 @@ use crate::{
 pub(crate) const RESTART_PATH: &str = "/ui/restart";
 
 pub(crate) fn routes() -> Routes {
-    Routes::new()
-        .page(RESTART_PATH, restart)
-        .form(RESTART_PATH, FormPermission::Confirmations, confirm)
+    Routes::new().page(RESTART_PATH, restart).form(RESTART_PATH, FormPermission::Confirmations, confirm)
 }
 
 #[derive(Template)]
@@ -90,14 +88,7 @@ async fn restart(visit: PageContext) -> Result {
         None => service.resume_status().await?,
     };
     let restart = status.map(|status| RestartView::new(status, request, &visit));
-    Ok(approval_page(
-        StatusCode::OK,
-        &RestartPage {
-            frame: visit.frame(Section::Inbox),
-            restart,
-            refused,
-        },
-    ))
+    Ok(approval_page(StatusCode::OK, &RestartPage { frame: visit.frame(Section::Inbox), restart, refused }))
 }
 
 impl RestartView {
@@ -109,12 +100,7 @@ impl RestartView {
         let signed = names(&status.signed);
         let awaited: Vec<String> = status.waits_for().cloned().collect();
         let awaited = names(&awaited);
-        Self {
-            last: status.statement.previous_transaction_id,
-            signed,
-            awaited,
-            request,
-        }
+        Self { last: status.statement.previous_transaction_id, signed, awaited, request }
     }
 }
 
@@ -128,10 +114,7 @@ async fn confirm(visit: PageContext, Form(form): Form<RestartForm>) -> Result {
     // If the restart no longer awaits this member, sign nothing. The page then shows who has confirmed it.
     if let Some(checked) = visit.service().check_resume(PinPolicy::Enforce).await? {
         check_seen("The restart", &form.seen, &checked.status.statement)?;
-        visit
-            .session
-            .signed(|service| async move { service.witness_resume(&checked).await })
-            .await?;
+        visit.session.signed(|service| async move { service.witness_resume(&checked).await }).await?;
     }
     Ok(redirect_to(RESTART_PATH))
 }

@@ -42,25 +42,12 @@ pub(crate) fn routes() -> Routes {
         .form(&format!("{one}/content"), FormPermission::Prepare, content::open)
         .page(&format!("{one}/csv"), content::csv)
         .page(&format!("{one}/xlsx"), content::xlsx)
-        .upload(
-            &format!("{one}/file"),
-            FormPermission::Prepare,
-            open::MAX_UPLOAD_BYTES,
-            open::open,
-        )
-        .upload(
-            &format!("{one}/output"),
-            FormPermission::Prepare,
-            open::MAX_UPLOAD_BYTES,
-            run::open,
-        )
+        .upload(&format!("{one}/file"), FormPermission::Prepare, open::MAX_UPLOAD_BYTES, open::open)
+        .upload(&format!("{one}/output"), FormPermission::Prepare, open::MAX_UPLOAD_BYTES, run::open)
         .page(&format!("{one}/files/{{index}}"), run::files::download_entry)
         .page(&format!("{one}/files/{{index}}/view"), run::files::show)
         .page(&format!("{one}/files/{{index}}/image"), run::files::image)
-        .page(
-            &format!("{one}/files/{{index}}/statement"),
-            run::files::download_statement,
-        )
+        .page(&format!("{one}/files/{{index}}/statement"), run::files::download_statement)
 }
 
 fn result_url(contract: &str, id: &str) -> String {
@@ -157,11 +144,7 @@ async fn poll_rows(
 /// Returns the part of the contract's terms that covers results, or `None` if there is no such part.
 async fn result_terms(view: ContractContext<'_>) -> Result<Option<ResultTerms>> {
     let terms = match view.service().contract_terms(view.contract).await {
-        Ok(status) => status
-            .terms
-            .as_ref()
-            .map(TermsDocument::from)
-            .filter(|terms| terms.contains(key::RESULTS)),
+        Ok(status) => status.terms.as_ref().map(TermsDocument::from).filter(|terms| terms.contains(key::RESULTS)),
         Err(ClientError::Refused { status: 404, .. }) => None,
         Err(why) => return Err(why.into()),
     };
@@ -224,10 +207,7 @@ impl ResultView {
         let with_reason = |id: &String| (name(id), result.reasons.get(id).cloned());
         let me = view.session.member_id();
         let is_pending = result.state == ResultState::Pending;
-        let undecided = terms
-            .reviewers
-            .iter()
-            .filter(|id| is_pending && !result.approvals.contains(id));
+        let undecided = terms.reviewers.iter().filter(|id| is_pending && !result.approvals.contains(id));
         let (mine, others): (Vec<_>, Vec<_>) = undecided.partition(|id| Some(id.as_str()) == me);
         let recipient = |principal: &Principal| match principal.kind {
             PrincipalKind::Member => name(&principal.id),
@@ -277,18 +257,12 @@ impl ResultView {
     fn choices(&self) -> String {
         let open = self.can_open();
         let decide = self.awaits_me;
-        [(open, "open"), (decide, "decide")]
-            .into_iter()
-            .filter_map(|(can, name)| can.then_some(name))
-            .collect()
+        [(open, "open"), (decide, "decide")].into_iter().filter_map(|(can, name)| can.then_some(name)).collect()
     }
 
     /// Returns whether the file is too large to open in the web UI.
     fn is_too_large(&self) -> bool {
-        self.result
-            .description
-            .as_ref()
-            .is_some_and(|description| description.size > MAX_FILE_BYTES)
+        self.result.description.as_ref().is_some_and(|description| description.size > MAX_FILE_BYTES)
     }
 }
 
@@ -316,16 +290,8 @@ mod tests {
 
     #[test]
     fn sizes_are_formatted_compactly() {
-        let sizes = [
-            (0_u64, "0 bytes"),
-            (1, "1 byte"),
-            (1023, "1023 bytes"),
-            (1536, "1.5 KB"),
-            (4 << 20, "4 MB"),
-        ];
-        sizes
-            .into_iter()
-            .for_each(|(bytes, text)| assert_eq!(size(bytes), text));
+        let sizes = [(0_u64, "0 bytes"), (1, "1 byte"), (1023, "1023 bytes"), (1536, "1.5 KB"), (4 << 20, "4 MB")];
+        sizes.into_iter().for_each(|(bytes, text)| assert_eq!(size(bytes), text));
         assert_eq!(size(u64::MAX), "17179869183 GB");
     }
 }

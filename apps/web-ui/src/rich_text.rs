@@ -23,10 +23,7 @@ impl RichText {
 
     /// Wraps trusted markup that has no plain-text form, such as a form field.
     pub(crate) fn from_markup(html: String) -> Self {
-        Self {
-            html,
-            plain: String::new(),
-        }
+        Self { html, plain: String::new() }
     }
 
     /// Lists the first few names. If there are more, the HTML links to `list_url`.
@@ -34,10 +31,7 @@ impl RichText {
         let mut parts: Vec<String> = names.iter().take(MAX_LISTED_NAMES).cloned().collect();
         let more = names.len() - parts.len();
         parts.extend((more > 0).then(|| format!("{} more", text::count(more))));
-        Self {
-            html: text::first_names(names, list_url).0,
-            plain: text::list(&parts),
-        }
+        Self { html: text::first_names(names, list_url).0, plain: text::list(&parts) }
     }
 
     pub(crate) fn add_text(mut self, text: &str) -> Self {
@@ -69,10 +63,7 @@ impl RichText {
 
     /// Encloses the HTML in an element. The plain text is unchanged.
     pub(crate) fn enclose(self, start_tag: &'static str, end_tag: &'static str) -> Self {
-        Self {
-            html: format!("{start_tag}{}{end_tag}", self.html),
-            ..self
-        }
+        Self { html: format!("{start_tag}{}{end_tag}", self.html), ..self }
     }
 
     pub(crate) fn html(&self) -> Safe<String> {
@@ -94,10 +85,7 @@ mod tests {
         let text = "R&D <b> \"x\" 'y' &amp; é";
         let sentence = RichText::from_text(text).add_name("<C>").enclose("<b>", "</b>");
         assert_eq!(sentence.plain(), format!("{text}<C>"));
-        assert_eq!(
-            sentence.html().0,
-            format!("<b>{}<bdi>&#60;C&#62;</bdi></b>", escape(text))
-        );
+        assert_eq!(sentence.html().0, format!("<b>{}<bdi>&#60;C&#62;</bdi></b>", escape(text)));
     }
 
     #[test]

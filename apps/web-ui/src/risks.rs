@@ -35,14 +35,10 @@ const ACCEPTANCE_CONSEQUENCE: &str = "Your keys can then be sent despite these r
 pub(crate) fn routes() -> Routes {
     Routes::new()
         .page("/ui/risks", async |visit| show(visit, None).await)
-        .form(
-            "/ui/risks/acceptance",
-            FormPermission::Confirmations,
-            async |visit, form| accept(visit, None, form).await,
-        )
-        .page("/ui/contracts/{id}/risks", async |visit, Path(id): Path<String>| {
-            show(visit, Some(&id)).await
+        .form("/ui/risks/acceptance", FormPermission::Confirmations, async |visit, form| {
+            accept(visit, None, form).await
         })
+        .page("/ui/contracts/{id}/risks", async |visit, Path(id): Path<String>| show(visit, Some(&id)).await)
         .form(
             "/ui/contracts/{id}/risks/acceptance",
             FormPermission::Confirmations,
@@ -101,11 +97,7 @@ impl RisksPage<'_> {
 
     /// A strict profile could store no key in a service that has not been upgraded.
     fn can_become_strict(&self) -> bool {
-        !self.is_strict
-            && self
-                .blocking
-                .iter()
-                .all(|finding| finding.concern != Concern::OldService)
+        !self.is_strict && self.blocking.iter().all(|finding| finding.concern != Concern::OldService)
     }
 
     fn has_exposed_deposit(&self) -> bool {
@@ -126,11 +118,7 @@ impl ApprovalPage for RisksPage<'_> {
     }
 
     fn actions(&self) -> Vec<FormAction> {
-        let mut names: Vec<&str> = self
-            .blocking
-            .iter()
-            .filter_map(|finding| Some(finding.risk?.name()))
-            .collect();
+        let mut names: Vec<&str> = self.blocking.iter().filter_map(|finding| Some(finding.risk?.name())).collect();
         names.sort_unstable();
         names.dedup();
         let wants = format!("accept these risks for the organisation's keys: {}", names.join(", "));
@@ -138,10 +126,7 @@ impl ApprovalPage for RisksPage<'_> {
             .with_digest(&self.seen)
             .with_consequence(ACCEPTANCE_CONSEQUENCE);
         let strict = FormAction::new(STRICT_URL, "make the profile strict");
-        let offered = [
-            self.can_accept().then_some(accept),
-            self.can_become_strict().then_some(strict),
-        ];
+        let offered = [self.can_accept().then_some(accept), self.can_become_strict().then_some(strict)];
         offered.into_iter().flatten().collect()
     }
 }
@@ -201,10 +186,7 @@ async fn accept(visit: PageContext, contract: Option<&str>, Form(form): Form<Acc
         return Err(Refusal::invalid("Nothing was signed.", why));
     }
     let acceptance = acceptance_of(&blocking);
-    visit
-        .session
-        .signed(|service| async move { service.accept_risks(&acceptance).await })
-        .await?;
+    visit.session.signed(|service| async move { service.accept_risks(&acceptance).await }).await?;
     Ok(back)
 }
 

@@ -25,9 +25,7 @@ const ROLLBACK_PATH: &str = "/ui/rollback";
 const FORM_URL: &str = "/ui/rollback/confirmation";
 
 pub(crate) fn routes() -> Routes {
-    Routes::new()
-        .page(ROLLBACK_PATH, review)
-        .form(FORM_URL, FormPermission::Consent, confirm)
+    Routes::new().page(ROLLBACK_PATH, review).form(FORM_URL, FormPermission::Consent, confirm)
 }
 
 #[derive(Template)]
@@ -43,11 +41,7 @@ struct RollbackPage {
 
 impl ApprovalPage for RollbackPage {
     fn plain_headline(&self) -> String {
-        let headline = if self.is_held {
-            "Review your consents."
-        } else {
-            "There is no rollback to confirm."
-        };
+        let headline = if self.is_held { "Review your consents." } else { "There is no rollback to confirm." };
         headline.to_owned()
     }
 
@@ -72,29 +66,19 @@ impl PermissionRow {
         let contract = format!("/ui/contracts/{}", segment(&permission.contract));
         let (kind, address) = match permission.kind {
             PermissionKind::Contract => ("Consent to the contract", contract),
-            PermissionKind::Document => (
-                "Consent to the document",
-                format!("/ui/user-documents/{}", segment(&permission.name)),
-            ),
+            PermissionKind::Document => {
+                ("Consent to the document", format!("/ui/user-documents/{}", segment(&permission.name)))
+            }
             PermissionKind::Secret => ("Stored secret", format!("{contract}/secrets")),
         };
-        Self {
-            contract: permission.contract.clone(),
-            kind,
-            name: permission.name.clone(),
-            address,
-        }
+        Self { contract: permission.contract.clone(), kind, name: permission.name.clone(), address }
     }
 }
 
 async fn review(visit: PageContext) -> Result {
     let service = visit.service();
     let is_held = service.awaits_consent_review().await?;
-    let permissions = if is_held {
-        service.permissions().await?
-    } else {
-        BTreeSet::new()
-    };
+    let permissions = if is_held { service.permissions().await? } else { BTreeSet::new() };
     Ok(approval_page(
         StatusCode::OK,
         &RollbackPage {

@@ -37,12 +37,7 @@ impl Routes {
         H: Handler<T, Site>,
         T: 'static,
     {
-        Self {
-            router: self
-                .router
-                .route(path, method_router(MethodFilter::GET, erase(handler))),
-            ..self
-        }
+        Self { router: self.router.route(path, method_router(MethodFilter::GET, erase(handler))), ..self }
     }
 
     /// Adds a form, submitted by POST, that requires the permission `act`.
@@ -51,9 +46,7 @@ impl Routes {
         H: Handler<T, Site>,
         T: 'static,
     {
-        self.with_form(path, act, |router| {
-            router.route(path, method_router(MethodFilter::POST, erase(handler)))
-        })
+        self.with_form(path, act, |router| router.route(path, method_router(MethodFilter::POST, erase(handler))))
     }
 
     /// Adds a form with file uploads totalling at most `max_bytes`.
@@ -69,27 +62,18 @@ impl Routes {
 
     fn with_form(mut self, path: &str, act: FormPermission, add: impl FnOnce(Router<Site>) -> Router<Site>) -> Self {
         self.forms.push((path.to_owned(), act));
-        Self {
-            router: add(self.router),
-            forms: self.forms,
-        }
+        Self { router: add(self.router), forms: self.forms }
     }
 
     /// Makes a value available to all of the area's handlers as an extension.
     pub(crate) fn with_extension<T: Clone + Send + Sync + 'static>(self, value: T) -> Self {
-        Self {
-            router: self.router.layer(Extension(value)),
-            ..self
-        }
+        Self { router: self.router.layer(Extension(value)), ..self }
     }
 
     /// Adds the routes of another area.
     pub(crate) fn merge(mut self, other: Self) -> Self {
         self.forms.extend(other.forms);
-        Self {
-            router: self.router.merge(other.router),
-            forms: self.forms,
-        }
+        Self { router: self.router.merge(other.router), forms: self.forms }
     }
 
     /// Returns the router and the permissions that its forms require.
@@ -103,7 +87,5 @@ fn erase<T: 'static>(handler: impl Handler<T, Site>) -> Endpoint {
 }
 
 fn method_router(method: MethodFilter, endpoint: Endpoint) -> MethodRouter<Site> {
-    on(method, move |State(site): State<Site>, request: Request| {
-        endpoint(request, site)
-    })
+    on(method, move |State(site): State<Site>, request: Request| endpoint(request, site))
 }

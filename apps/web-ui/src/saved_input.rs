@@ -54,9 +54,7 @@ pub async fn long_texts(request: Request, most: usize) -> Vec<String> {
 /// Like [`long_texts`], but for fields that are already parsed.
 #[must_use]
 pub fn long_texts_of(fields: &[(String, String)]) -> Vec<String> {
-    let written = fields
-        .iter()
-        .filter(|(name, text)| is_long_text(name) && !text.trim().is_empty());
+    let written = fields.iter().filter(|(name, text)| is_long_text(name) && !text.trim().is_empty());
     written.map(|(_, text)| text.clone()).collect()
 }
 
@@ -99,9 +97,7 @@ pub fn is_long_text(field: &str) -> bool {
 }
 
 pub(crate) fn is_multipart(headers: &HeaderMap) -> bool {
-    headers
-        .get(header::CONTENT_TYPE)
-        .is_some_and(|kind| kind.as_bytes().starts_with(b"multipart/form-data"))
+    headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"multipart/form-data"))
 }
 
 #[cfg(test)]
@@ -120,10 +116,7 @@ mod tests {
             "--b--\r\n".to_owned(),
         ];
         for (kind, form) in [
-            (
-                "application/x-www-form-urlencoded",
-                "passphrase=secret&comment=+&text=Three%0D%0Adays".to_owned(),
-            ),
+            ("application/x-www-form-urlencoded", "passphrase=secret&comment=+&text=Three%0D%0Adays".to_owned()),
             ("multipart/form-data; boundary=b", with_file.concat()),
         ] {
             let request = |most| {

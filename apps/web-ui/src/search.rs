@@ -63,18 +63,9 @@ mod tests {
     fn search_filters_by_words_and_paginates() {
         let names: Vec<String> = (0..60).map(|n| format!("Falls-in-{n:02}")).collect();
         let select = |find: &str, page| {
-            let mut search = Search {
-                find: find.into(),
-                page,
-            };
+            let mut search = Search { find: find.into(), page };
             let SearchResults { items, found, pages } = search.select(names.iter(), |name| name.as_str());
-            (
-                items.first().map(|name| name.as_str()),
-                items.len(),
-                found,
-                pages,
-                search.page,
-            )
+            (items.first().map(|name| name.as_str()), items.len(), found, pages, search.page)
         };
         assert_eq!(select("", 0), (Some("Falls-in-00"), 25, 60, 3, 1));
         assert_eq!(select("", 9), (Some("Falls-in-50"), 10, 60, 3, 3));

@@ -113,9 +113,7 @@ async fn service(visit: PageContext, Extension(verifiers): Extension<VerifierCac
         &ServicePage {
             frame: visit.frame(Section::Service),
             address: service.connection().url().trim_start_matches("https://").to_owned(),
-            ends: Certificate::from_pem(&settings.info.certificate)
-                .ok()
-                .map(|certificate| certificate.not_after()),
+            ends: Certificate::from_pem(&settings.info.certificate).ok().map(|certificate| certificate.not_after()),
             judgement: assessment::summarize_for_member(&assessment),
             warnings,
             changes: render_changes(&present, &visit),
@@ -156,12 +154,7 @@ fn describe_state(
     all.extend(settings.delegations.iter().map(|delegation| delegation.text.to_owned()));
     let running = machines.iter().filter(|machine| machine.state != MachineState::Retired);
     all.extend(running.map(|machine| format!("Node {}", machine.name)));
-    all.extend(
-        issuers
-            .trusted
-            .iter()
-            .map(|issuer| format!("Users from {} can sign in", issuer.name)),
-    );
+    all.extend(issuers.trusted.iter().map(|issuer| format!("Users from {} can sign in", issuer.name)));
     all
 }
 
@@ -176,15 +169,7 @@ fn render_changes(now: &BTreeSet<String>, visit: &PageContext) -> Option<Safe<St
 /// Assesses the service from the viewpoint of an existing member, without an invitation or an expected build.
 async fn assess_current_state(service: &Service) -> client::Result<Assessment> {
     let constitution = sandbox::DEFAULT_CONSTITUTION;
-    assess_state(
-        service,
-        Expectations {
-            constitution,
-            invitation: None,
-            build: None,
-        },
-    )
-    .await
+    assess_state(service, Expectations { constitution, invitation: None, build: None }).await
 }
 
 /// Serves the constitution as a plain-text download.

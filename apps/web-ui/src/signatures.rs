@@ -19,14 +19,7 @@ pub(crate) struct Signature {
 
 impl Default for Signature {
     fn default() -> Self {
-        Self {
-            name: String::new(),
-            is_me: false,
-            vote: None,
-            time: None,
-            reason: None,
-            is_needed: true,
-        }
+        Self { name: String::new(), is_me: false, vote: None, time: None, reason: None, is_needed: true }
     }
 }
 
@@ -49,23 +42,11 @@ mod tests {
     #[test]
     fn names_and_reasons_are_escaped() {
         let html = html(&[
-            Signature {
-                name: "<b>".into(),
-                vote: Some(false),
-                reason: Some("<i>".into()),
-                ..Signature::default()
-            },
-            Signature {
-                name: "ada".into(),
-                is_me: true,
-                ..Signature::default()
-            },
+            Signature { name: "<b>".into(), vote: Some(false), reason: Some("<i>".into()), ..Signature::default() },
+            Signature { name: "ada".into(), is_me: true, ..Signature::default() },
         ])
         .0;
-        assert!(
-            html.contains("<bdi>&#60;b&#62;</bdi>") && html.contains("<q dir=\"auto\">&#60;i&#62;</q>"),
-            "{html}"
-        );
+        assert!(html.contains("<bdi>&#60;b&#62;</bdi>") && html.contains("<q dir=\"auto\">&#60;i&#62;</q>"), "{html}");
         assert!(
             html.contains(r#"<li class="you"><p class="hand"></p><div><b><bdi>ada</bdi></b> has not signed yet"#),
             "{html}"

@@ -63,9 +63,7 @@ impl Simulation {
     /// Returns the banner for the page at `path`, as seen by the party `me`.
     pub(crate) async fn guidance(&self, me: &str, path: &str, service: &Service) -> Option<Guidance> {
         let sample = self.sample.as_ref()?;
-        let contract = path
-            .strip_prefix("/ui/contracts/")
-            .and_then(|rest| rest.split('/').next());
+        let contract = path.strip_prefix("/ui/contracts/").and_then(|rest| rest.split('/').next());
         let mut step = self.pending_step(me, path, contract).await;
         if step.is_none() && contract.is_none_or(|contract| contract == sample.contract) {
             step = self.sample_step(sample, service).await;
@@ -78,15 +76,9 @@ impl Simulation {
         let is_linked = |name: &str| name == me || step.as_ref().is_some_and(|step| step.party.name == name);
         let same_place = contract.map_or_else(|| "/ui".to_owned(), |contract| format!("/ui/contracts/{contract}"));
         for party in self.parties.iter().filter(|party| !is_linked(&party.name)) {
-            links.push((
-                format!("Switch to {}", party.name),
-                format!("{}{same_place}", party.origin),
-            ));
+            links.push((format!("Switch to {}", party.name), format!("{}{same_place}", party.origin)));
         }
-        Some(Guidance {
-            next: step.map(|step| step.sentence),
-            links,
-        })
+        Some(Guidance { next: step.map(|step| step.sentence), links })
     }
 
     /// Finds the most urgent item in any party's inbox, within `contract` if the page is about one. Among equals,
@@ -109,11 +101,7 @@ impl Simulation {
                 InboxKind::Result if Some(&party.name) != reviewer => (3, "reads a released answer"),
                 _ => return None,
             };
-            let step = Step {
-                party,
-                sentence: format!("{} {action}.", party.name),
-                path: agent::item_page(item),
-            };
+            let step = Step { party, sentence: format!("{} {action}.", party.name), path: agent::item_page(item) };
             Some(((urgency, party.name != me, step.path != path), step))
         });
         steps.min_by_key(|(order, _)| *order).map(|(_, step)| step)
@@ -127,11 +115,7 @@ impl Simulation {
             Some(question) if question.is_open() => (
                 reviewer,
                 format!("the clean room computes the answer, and then {reviewer} reviews it."),
-                format!(
-                    "{}/questions/{}",
-                    contract_path(&sample.contract),
-                    segment(&question.id)
-                ),
+                format!("{}/questions/{}", contract_path(&sample.contract), segment(&question.id)),
             ),
             Some(_) => return None,
             None => (

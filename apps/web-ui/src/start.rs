@@ -32,21 +32,9 @@ pub(crate) fn routes() -> Routes {
         .form("/ui/start/service/new", FormPermission::MemberKey, found_service)
         .page("/ui/start/certificate", certificate)
         .page("/ui/start/invitation", invitation::show_assessment)
-        .form(
-            "/ui/start/invitation",
-            FormPermission::MemberKey,
-            invitation::assess_invitation,
-        )
-        .form(
-            "/ui/start/service",
-            FormPermission::MemberKey,
-            invitation::judge_service,
-        )
-        .form(
-            "/ui/start/spare-key",
-            FormPermission::MemberKey,
-            invitation::download_spare_key,
-        )
+        .form("/ui/start/invitation", FormPermission::MemberKey, invitation::assess_invitation)
+        .form("/ui/start/service", FormPermission::MemberKey, invitation::judge_service)
+        .form("/ui/start/spare-key", FormPermission::MemberKey, invitation::download_spare_key)
         .form("/ui/start/accept", FormPermission::MemberKey, invitation::accept)
         .page("/ui/static/locked", async || locked())
         .with_extension(invitation::AssessmentSlot::default())
@@ -102,21 +90,13 @@ struct LockedPage {
 }
 
 fn locked() -> Response {
-    page_with(
-        StatusCode::UNAUTHORIZED,
-        &LockedPage {
-            frame: PageLayout::bare(""),
-        },
-    )
+    page_with(StatusCode::UNAUTHORIZED, &LockedPage { frame: PageLayout::bare("") })
 }
 
 fn frame(site: &Site, signer: Option<&MemberKey>) -> PageLayout {
     let frame = PageLayout::bare(site.form_token());
     match signer {
-        Some(key) => PageLayout {
-            me: key.name.clone(),
-            ..frame
-        },
+        Some(key) => PageLayout { me: key.name.clone(), ..frame },
         None => frame,
     }
 }
@@ -126,13 +106,8 @@ fn frame(site: &Site, signer: Option<&MemberKey>) -> PageLayout {
 /// # Errors
 /// Returns 404 if no key has been created yet.
 fn key(site: &Site) -> Result<MemberKey> {
-    let missing = || {
-        Refusal::new(
-            StatusCode::NOT_FOUND,
-            "You do not have a signing key yet.",
-            "Create one on the start page.",
-        )
-    };
+    let missing =
+        || Refusal::new(StatusCode::NOT_FOUND, "You do not have a signing key yet.", "Create one on the start page.");
     site.agent().member_key().ok_or_else(missing)
 }
 
@@ -158,11 +133,7 @@ async fn found_service(State(site): State<Site>, Form(new): Form<NewServiceForm>
     };
     tracing::info!(directory = %founded.directory.display(), "started a new service");
     let member_id = self::key(&site)?.id;
-    let application = client::AppVersion {
-        name: String::new(),
-        version: String::new(),
-        build: String::new(),
-    };
+    let application = client::AppVersion { name: String::new(), version: String::new(), build: String::new() };
     // Build an invitation from the new service's URL and certificate alone. Nobody invited the founder, so there are no
     // expected values, such as a constitution digest, to check.
     let own = Invitation {
@@ -237,33 +208,18 @@ fn is_active(members: &[client::Member], key: &MemberKey) -> bool {
 
 fn key_page(site: &Site, (name, is_protected): (&str, bool), problem: Option<String>) -> Response {
     let status = status_of(problem.as_ref());
-    let key = KeyPage {
-        frame: frame(site, None),
-        signer: None,
-        name,
-        is_protected,
-        problem,
-    };
+    let key = KeyPage { frame: frame(site, None), signer: None, name, is_protected, problem };
     page_with(status, &key)
 }
 
 fn unlock_page(site: &Site, file: std::path::PathBuf, problem: Option<String>) -> Response {
     let status = status_of(problem.as_ref());
-    let unlock = UnlockPage {
-        frame: frame(site, None),
-        signer: None,
-        file,
-        problem,
-    };
+    let unlock = UnlockPage { frame: frame(site, None), signer: None, file, problem };
     page_with(status, &unlock)
 }
 
 fn status_of(problem: Option<&String>) -> StatusCode {
-    if problem.is_some() {
-        StatusCode::BAD_REQUEST
-    } else {
-        StatusCode::OK
-    }
+    if problem.is_some() { StatusCode::BAD_REQUEST } else { StatusCode::OK }
 }
 
 #[derive(Deserialize)]
@@ -293,11 +249,7 @@ struct NewKey {
 async fn make_key(State(site): State<Site>, Form(new): Form<NewKey>) -> Response {
     let is_protected = !(new.passphrase.is_empty() && new.again.is_empty());
     if new.passphrase != new.again {
-        return key_page(
-            &site,
-            (&new.name, is_protected),
-            Some("The passphrases do not match.".into()),
-        );
+        return key_page(&site, (&new.name, is_protected), Some("The passphrases do not match.".into()));
     }
     let made = site.agent().make_key(&new.name, Zeroizing::new(new.passphrase)).await;
     with_key(&site, (&new.name, is_protected), made)
@@ -314,11 +266,7 @@ fn with_key(site: &Site, typed: (&str, bool), made: Result<(), Failure>) -> Resp
 
 async fn import_key(State(site): State<Site>, form: MultipartForm) -> Response {
     let Some(key) = form.file("key") else {
-        return key_page(
-            &site,
-            ("", false),
-            Some("Choose the file that contains your private key.".into()),
-        );
+        return key_page(&site, ("", false), Some("Choose the file that contains your private key.".into()));
     };
     let certificate = form.file("certificate").unwrap_or(key);
     let passphrase = Zeroizing::new(form.text("passphrase").to_owned());

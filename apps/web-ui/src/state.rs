@@ -131,10 +131,7 @@ impl Site {
 
     /// Sends withdrawals for the current user. They are kept even if the service is unreachable.
     pub(crate) async fn withdraw(&self, withdrawals: &[AccessWithdrawal]) -> Result<(), Failure> {
-        self.0
-            .agent
-            .withdraw(withdrawals, self.signing_guard().as_deref())
-            .await
+        self.0.agent.withdraw(withdrawals, self.signing_guard().as_deref()).await
     }
 
     fn signing_guard(&self) -> Option<Arc<dyn SigningGuard>> {
@@ -327,11 +324,7 @@ impl ActionCache {
         if self.0.len() >= MAX_ACTIONS_TOTAL {
             self.0.pop_front();
         }
-        self.0.push_back(CachedActions {
-            person,
-            digest: digest.clone(),
-            text,
-        });
+        self.0.push_back(CachedActions { person, digest: digest.clone(), text });
         digest
     }
 

@@ -48,74 +48,23 @@ pub(crate) use section::{TableSections, sections};
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
-        .upload(
-            "/ui/contracts/{id}/tables",
-            FormPermission::Keys,
-            MAX_UPLOAD_BYTES,
-            describe::upload,
-        )
+        .upload("/ui/contracts/{id}/tables", FormPermission::Keys, MAX_UPLOAD_BYTES, describe::upload)
         .page("/ui/contracts/{id}/new-tables", describe::unsigned_uploads)
         .page("/ui/contracts/{id}/new-table/{file}", describe::show)
-        .form(
-            "/ui/contracts/{id}/new-table/{file}/look",
-            FormPermission::Look,
-            describe::preview,
-        )
-        .form(
-            "/ui/contracts/{id}/new-table/{file}/describe",
-            FormPermission::Proposals,
-            describe::sign_for,
-        )
+        .form("/ui/contracts/{id}/new-table/{file}/look", FormPermission::Look, describe::preview)
+        .form("/ui/contracts/{id}/new-table/{file}/describe", FormPermission::Proposals, describe::sign_for)
         .page("/ui/contracts/{id}/tables/{name}", show)
         .page("/ui/contracts/{id}/tables/{name}/file", encrypted_file)
-        .upload(
-            "/ui/contracts/{id}/tables/{name}/newer",
-            FormPermission::Keys,
-            MAX_UPLOAD_BYTES,
-            update::replace,
-        )
-        .form(
-            "/ui/contracts/{id}/tables/{name}/retry",
-            FormPermission::Keys,
-            update::retry,
-        )
-        .form(
-            "/ui/contracts/{id}/tables/{name}/consent",
-            FormPermission::Consent,
-            consent::give,
-        )
-        .form(
-            "/ui/contracts/{id}/tables/{name}/take-back",
-            FormPermission::Keys,
-            update::take_back,
-        )
-        .form(
-            "/ui/contracts/{id}/carry-over",
-            FormPermission::Proposals,
-            carry_over::sign,
-        )
-        .form(
-            "/ui/contracts/{id}/table-folder",
-            FormPermission::MemberKey,
-            folder::choose,
-        )
-        .upload(
-            "/ui/contracts/{id}/tables/{name}/wider",
-            FormPermission::Keys,
-            MAX_UPLOAD_BYTES,
-            wider::upload,
-        )
+        .upload("/ui/contracts/{id}/tables/{name}/newer", FormPermission::Keys, MAX_UPLOAD_BYTES, update::replace)
+        .form("/ui/contracts/{id}/tables/{name}/retry", FormPermission::Keys, update::retry)
+        .form("/ui/contracts/{id}/tables/{name}/consent", FormPermission::Consent, consent::give)
+        .form("/ui/contracts/{id}/tables/{name}/take-back", FormPermission::Keys, update::take_back)
+        .form("/ui/contracts/{id}/carry-over", FormPermission::Proposals, carry_over::sign)
+        .form("/ui/contracts/{id}/table-folder", FormPermission::MemberKey, folder::choose)
+        .upload("/ui/contracts/{id}/tables/{name}/wider", FormPermission::Keys, MAX_UPLOAD_BYTES, wider::upload)
         .page("/ui/contracts/{id}/tables/{name}/wider/{file}", wider::show)
-        .form(
-            "/ui/contracts/{id}/tables/{name}/wider/{file}/look",
-            FormPermission::Look,
-            wider::preview,
-        )
-        .form(
-            "/ui/contracts/{id}/tables/{name}/wider/{file}/sign",
-            FormPermission::Proposals,
-            wider::sign,
-        )
+        .form("/ui/contracts/{id}/tables/{name}/wider/{file}/look", FormPermission::Look, wider::preview)
+        .form("/ui/contracts/{id}/tables/{name}/wider/{file}/sign", FormPermission::Proposals, wider::sign)
         .with_extension(PendingUploads::default())
 }
 
@@ -213,11 +162,7 @@ impl ApprovalPage for TablePage<'_> {
             TableState::Available | TableState::KeyMissing => {
                 vec![action("newer", "replace the file"), action("wider", "upload"), withdraw]
             }
-            TableState::Paused => vec![
-                restore,
-                action("consent", &format!("allow queries on {name} again")),
-                withdraw,
-            ],
+            TableState::Paused => vec![restore, action("consent", &format!("allow queries on {name} again")), withdraw],
             TableState::Withdrawn => vec![restore],
         }
     }
@@ -262,11 +207,7 @@ impl LoadedTable {
     ) -> Result {
         let row = TableRow::new(contract, &self.0, visit);
         let successor = visit.service().contract_terms(contract).await?.replaced_by;
-        let earlier = self
-            .0
-            .versions
-            .iter()
-            .filter(|version| version.document != self.0.document);
+        let earlier = self.0.versions.iter().filter(|version| version.document != self.0.document);
         let own = if row.is_mine && successor.is_none() {
             Some(OwnerView::read(visit, contract, &row.name, &self.secret_id()).await?)
         } else {
@@ -283,9 +224,7 @@ impl LoadedTable {
                 people: summary::people(&self.0.table),
                 columns: summary::columns(&self.0.table),
                 document: workflows::TextKind::UserDocument.address(&self.0.document),
-                earlier: earlier
-                    .map(|version| workflows::TextKind::UserDocument.address(&version.document))
-                    .collect(),
+                earlier: earlier.map(|version| workflows::TextKind::UserDocument.address(&version.document)).collect(),
                 successor,
                 own,
                 waiting: waiting.first().map(|file| WaitingFile::new(file)),

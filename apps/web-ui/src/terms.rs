@@ -53,15 +53,9 @@ pub(crate) fn html(
     privacy_budgets: &[&str],
     names: &Names,
 ) -> askama::Result<Safe<String>> {
-    Facts {
-        facts: purpose
-            .map(purpose_fact)
-            .into_iter()
-            .chain(facts(terms, status, privacy_budgets, names))
-            .collect(),
-    }
-    .render()
-    .map(Safe)
+    Facts { facts: purpose.map(purpose_fact).into_iter().chain(facts(terms, status, privacy_budgets, names)).collect() }
+        .render()
+        .map(Safe)
 }
 
 pub(crate) fn purpose_fact(purpose: Purpose) -> Fact {
@@ -149,18 +143,11 @@ pub(crate) async fn risks(site: &Site, service: &Service) -> client::Result<Safe
 
 /// Renders an HTML link to a contract's page.
 pub(crate) fn link_to(contract: &str) -> String {
-    format!(
-        "<a href=\"/ui/contracts/{}\"><bdi>{}</bdi></a>",
-        segment(contract),
-        escape(contract)
-    )
+    format!("<a href=\"/ui/contracts/{}\"><bdi>{}</bdi></a>", segment(contract), escape(contract))
 }
 
 fn fact(label: &str, text: String) -> Fact {
-    Fact {
-        label: label.to_owned(),
-        text: Safe(text),
-    }
+    Fact { label: label.to_owned(), text: Safe(text) }
 }
 
 /// Renders a phrase as HTML, capitalised and with a full stop.
@@ -222,10 +209,7 @@ mod tests {
 
     fn shown(terms: &Value, status: Option<&TermsStatus>) -> String {
         let facts = facts(Some(terms), status, &[], &Names::default());
-        facts
-            .into_iter()
-            .map(|fact| format!("{}: {}\n", fact.label, fact.text.0))
-            .collect()
+        facts.into_iter().map(|fact| format!("{}: {}\n", fact.label, fact.text.0)).collect()
     }
 
     #[test]
@@ -281,20 +265,12 @@ mod tests {
             "terms": {"limits": [{"kind": "secret", "most": 20}], "budgets": [{"name": "privacy", "most": 8000, "warnAt": 80}]},
             "budgets": [{"name": "privacy", "most": 8000, "left": 1500, "warnAt": 80}],
         });
-        let text = shown(
-            &json!({"limits": [{"kind": "secret", "most": 7}]}),
-            serde_json::from_value(status).ok().as_ref(),
-        );
+        let text =
+            shown(&json!({"limits": [{"kind": "secret", "most": 7}]}), serde_json::from_value(status).ok().as_ref());
         assert!(text.contains("20 secrets, 13 left."), "{text}");
-        assert!(
-            text.contains("<bdi>privacy</bdi>: 8, 1.5 left; warning at 80% (reached)."),
-            "{text}"
-        );
+        assert!(text.contains("<bdi>privacy</bdi>: 8, 1.5 left; warning at 80% (reached)."), "{text}");
         assert!(shown(&json!({}), None).contains("All voting members"));
-        assert!(
-            shown(&json!({"parties": 7}), None).starts_with("Terms: <code>"),
-            "terms of an unknown form"
-        );
+        assert!(shown(&json!({"parties": 7}), None).starts_with("Terms: <code>"), "terms of an unknown form");
     }
 
     #[test]

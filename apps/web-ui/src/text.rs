@@ -28,22 +28,12 @@ impl Escaper for Html {
 /// Formats the `Content-Disposition` header for a download (RFC 6266). Clean rooms choose the file name, so path
 /// separators and special characters are replaced.
 pub(crate) fn attachment(name: &str) -> String {
-    let name: String = name
-        .chars()
-        .map(|c| if c.is_control() || "/\\".contains(c) { '_' } else { c })
-        .collect();
+    let name: String = name.chars().map(|c| if c.is_control() || "/\\".contains(c) { '_' } else { c }).collect();
     let plain = |c: char| {
-        if c.is_ascii_alphanumeric() || "._- ".contains(c) {
-            c
-        } else {
-            '_'
-        }
+        if c.is_ascii_alphanumeric() || "._- ".contains(c) { c } else { '_' }
     };
     let encoded = percent_encoding::utf8_percent_encode(&name, percent_encoding::NON_ALPHANUMERIC);
-    format!(
-        "attachment; filename=\"{}\"; filename*=UTF-8''{encoded}",
-        name.chars().map(plain).collect::<String>()
-    )
+    format!("attachment; filename=\"{}\"; filename*=UTF-8''{encoded}", name.chars().map(plain).collect::<String>())
 }
 
 /// Converts a name into a form that is safe in a file name on every operating system.
@@ -51,11 +41,7 @@ pub(crate) fn file_name(name: &str) -> String {
     let plain = any_ascii::any_ascii(name).to_lowercase();
     let words = plain.split(|c: char| !c.is_ascii_alphanumeric());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).take(8).collect();
-    if words.is_empty() {
-        "member".into()
-    } else {
-        words.join("-")
-    }
+    if words.is_empty() { "member".into() } else { words.join("-") }
 }
 
 /// Renders a digest in groups of eight digits. The groups are copied to the clipboard as a single word.
@@ -194,10 +180,7 @@ mod tests {
     #[test]
     fn lists_are_joined_with_commas_and_and() {
         let of = |parts: &[&str]| list(&parts.iter().map(|&part| part.to_owned()).collect::<Vec<_>>());
-        assert_eq!(
-            [of(&[]), of(&["a"]), of(&["a", "b"]), of(&["a", "b", "c"])],
-            ["", "a", "a and b", "a, b and c"]
-        );
+        assert_eq!([of(&[]), of(&["a"]), of(&["a", "b"]), of(&["a", "b", "c"])], ["", "a", "a and b", "a, b and c"]);
     }
 
     #[test]
@@ -206,27 +189,18 @@ mod tests {
         let all = first_names(&names[..2], "/all").0;
         assert_eq!(all, "<bdi>&#60;1&#62;</bdi> and <bdi>&#60;2&#62;</bdi>");
         let cut = first_names(&names, "/all").0;
-        assert!(
-            cut.ends_with("<bdi>&#60;8&#62;</bdi> and <a href=\"/all\">2,992 more</a>"),
-            "{cut}"
-        );
+        assert!(cut.ends_with("<bdi>&#60;8&#62;</bdi> and <a href=\"/all\">2,992 more</a>"), "{cut}");
         assert!(!first_names(&names[..MAX_LISTED_NAMES], "/all").0.contains("more"));
     }
 
     #[test]
     fn large_numbers_have_thousands_separators() {
-        assert_eq!(
-            [0, 999, 10_412, 1_000_007].map(count),
-            ["0", "999", "10,412", "1,000,007"]
-        );
+        assert_eq!([0, 999, 10_412, 1_000_007].map(count), ["0", "999", "10,412", "1,000,007"]);
     }
 
     #[test]
     fn digest_is_split_into_groups() {
-        assert_eq!(
-            hash("0123456789<").0,
-            r#"<code class="hash"><span>01234567</span><span>89&#60;</span></code>"#
-        );
+        assert_eq!(hash("0123456789<").0, r#"<code class="hash"><span>01234567</span><span>89&#60;</span></code>"#);
     }
 
     #[test]

@@ -188,9 +188,7 @@ struct ReceivedFile {
 
 impl fmt::Debug for PendingUpload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WaitingFile")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
+        f.debug_struct("WaitingFile").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
@@ -209,10 +207,7 @@ impl PendingUpload {
 
     pub(crate) fn begin_attempt(&self) -> RunningAttempt<'_> {
         *self.attempt.lock() = Attempt::Running;
-        RunningAttempt {
-            file: self,
-            failure: None,
-        }
+        RunningAttempt { file: self, failure: None }
     }
 
     /// Returns whether the file is for this contract, and replaces the given table's data or is for a new table.
@@ -269,9 +264,7 @@ impl PendingUploads {
     /// Returns 404 if the upload has already been signed or discarded.
     pub(crate) fn get(&self, contract: &str, table: Option<&str>, id: &str) -> Result<Arc<PendingUpload>> {
         let all = self.files.lock();
-        let found = all
-            .iter()
-            .find(|upload| upload.id == id && upload.is_for(contract, table));
+        let found = all.iter().find(|upload| upload.id == id && upload.is_for(contract, table));
         let found = found.ok_or_else(|| {
             let why = "Uploads are removed when you sign them, after two hours of inactivity, or when the web UI \
                  restarts. Upload the file again on the contract's Data tab.";
@@ -336,12 +329,7 @@ impl PendingUploads {
                     let received = SealedFile::receive(&directory, field, room).await;
                     let (length, stored) = received.map_err(|why| incomplete_upload(&why))?;
                     room = room.saturating_sub(length);
-                    files.push(ReceivedFile {
-                        name,
-                        is_part,
-                        length,
-                        stored,
-                    });
+                    files.push(ReceivedFile { name, is_part, length, stored });
                 }
                 None if field_name != "file" && !is_part => {
                     fields.set(&field_name, field.text().await.map_err(|why| incomplete_upload(&why))?)?;
@@ -400,9 +388,7 @@ fn assemble(files: Vec<ReceivedFile>) -> Result<(String, SealedContent)> {
         return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "The upload failed.", why));
     }
     if length == 0 {
-        return Err(upload_refusal(&format!(
-            "The {kind} is empty. Choose the {kind} that contains your data."
-        )));
+        return Err(upload_refusal(&format!("The {kind} is empty. Choose the {kind} that contains your data.")));
     }
     let prefix = format!("{folder}/");
     let mut parts = BTreeMap::new();
@@ -411,19 +397,12 @@ fn assemble(files: Vec<ReceivedFile>) -> Result<(String, SealedContent)> {
         if count == 1 && !file.is_part {
             return Ok((file.name, SealedContent::File(stored)));
         }
-        let name = file
-            .name
-            .strip_prefix(&prefix)
-            .filter(|_| file.is_part)
-            .ok_or_else(|| {
-                upload_refusal(
-                    "Reload the page and choose a single file. For a table in several parts, choose only their folder.",
-                )
-            })?;
-        let part = SealedPart {
-            length: file.length,
-            file: stored,
-        };
+        let name = file.name.strip_prefix(&prefix).filter(|_| file.is_part).ok_or_else(|| {
+            upload_refusal(
+                "Reload the page and choose a single file. For a table in several parts, choose only their folder.",
+            )
+        })?;
+        let part = SealedPart { length: file.length, file: stored };
         if parts.insert(name.to_owned(), part).is_some() {
             return Err(upload_refusal("Two files in the folder have the same path."));
         }
@@ -547,11 +526,7 @@ pub(crate) mod tests {
         assert_eq!(count(), MAX_UPLOADS_PER_USER);
         assert!(files.get("trial", None, "1").is_err() && files.get("other", None, "5").is_err());
         assert!(files.get("trial", Some("patients"), "5").is_err());
-        let begun: Vec<String> = files
-            .for_current_user("trial", None)
-            .iter()
-            .map(|upload| upload.id.clone())
-            .collect();
+        let begun: Vec<String> = files.for_current_user("trial", None).iter().map(|upload| upload.id.clone()).collect();
         assert_eq!(begun, ["5", "4", "3", "2"]);
         assert!(files.for_current_user("other", None).is_empty());
         let last = files.get("trial", None, "5").unwrap();

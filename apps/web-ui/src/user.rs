@@ -256,10 +256,9 @@ mod tests {
                     let acts: Vec<FormPermission> = match action.rsplit_once("}}") {
                         None => vec![forms.permission_for(action).unwrap()],
                         Some((_, "")) => Vec::new(),
-                        Some((_, step)) => forms
-                            .iter()
-                            .filter_map(|(path, act)| path.ends_with(step).then_some(act))
-                            .collect(),
+                        Some((_, step)) => {
+                            forms.iter().filter_map(|(path, act)| path.ends_with(step).then_some(act)).collect()
+                        }
                     };
                     for act in acts.into_iter().filter(|_| asked.contains("may(")) {
                         assert!(
@@ -303,16 +302,11 @@ mod tests {
     fn permission_note_appears_once_per_page() {
         let left_out = permission_placeholder(FormPermission::Votes).0;
         let who = "You need signing permission to do this.";
-        let page = format!(
-            "<h1>a</h1>{left_out}<p>b</p>{left_out}{}",
-            permission_placeholder(FormPermission::MemberKey).0
-        );
+        let page =
+            format!("<h1>a</h1>{left_out}<p>b</p>{left_out}{}", permission_placeholder(FormPermission::MemberKey).0);
         let note = format!(r#"<p class="note">{who}</p>"#);
         let shown = with_permission_notes(&page);
-        assert!(
-            shown.starts_with(&format!("<h1>a</h1>{note}<p>b</p><p class=")),
-            "{shown}"
-        );
+        assert!(shown.starts_with(&format!("<h1>a</h1>{note}<p>b</p><p class=")), "{shown}");
         assert_eq!(shown.matches(who).count(), 1, "{shown}");
         // A permission note inside a collapsed section appears once more outside that section, where it is always
         // visible.
@@ -328,10 +322,7 @@ mod tests {
             ("/ui/propose".into(), FormPermission::Proposals),
             ("/ui/propose/{what}".into(), FormPermission::Prepare),
             ("/ui/propose/issuer".into(), FormPermission::MemberKey),
-            (
-                "/ui/contracts/{id}/results/{result}/approve".into(),
-                FormPermission::Results,
-            ),
+            ("/ui/contracts/{id}/results/{result}/approve".into(), FormPermission::Results),
         ]));
         for (path, expected) in [
             ("/ui/propose", Some(FormPermission::Proposals)),

@@ -54,10 +54,7 @@ pub fn request_with(actions: &[Action], name_of: &dyn Fn(&str) -> String) -> Phr
         (Some(second), 0) => first.text(" and ").then(second),
         (Some(second), more) => {
             let changes = if more == 1 { "change" } else { "changes" };
-            first
-                .text(", ")
-                .then(second)
-                .text(&format!(", and make {more} more {changes}"))
+            first.text(", ").then(second).text(&format!(", and make {more} more {changes}"))
         }
     }
 }
@@ -119,29 +116,19 @@ fn describe_contract_with_parts(actions: &[&Action], name_of: &dyn Fn(&str) -> S
     }
     parts.sort_unstable();
     let phrase = describe_action(contract, name_of);
-    Some(if parts.is_empty() {
-        phrase
-    } else {
-        phrase.text(&format!(", with its {}", parts.join(" and ")))
-    })
+    Some(if parts.is_empty() { phrase } else { phrase.text(&format!(", with its {}", parts.join(" and "))) })
 }
 
 /// Describes changes to several parts of one contract in a single phrase. Returns `None` if only one part changes.
 fn describe_contract_parts(action: &Action, actions: &[&Action]) -> Option<Phrase> {
     let part = |action: &Action| shipped(action)?.part.as_deref();
     let id = argument(action, "contractId").filter(|_| part(action).is_some())?;
-    let same = actions
-        .iter()
-        .filter(|other| argument(other, "contractId").as_ref() == Some(&id));
+    let same = actions.iter().filter(|other| argument(other, "contractId").as_ref() == Some(&id));
     let mut parts: Vec<&str> = same.filter_map(|other| part(other)).collect();
     parts.sort_unstable();
     parts.dedup();
     let (last, others) = parts.split_last().filter(|(_, others)| !others.is_empty())?;
-    Some(
-        Phrase::default()
-            .text(&format!("change the {} and {last} of ", others.join(", ")))
-            .name(&id),
-    )
+    Some(Phrase::default().text(&format!("change the {} and {last} of ", others.join(", "))).name(&id))
 }
 
 fn describe_action(action: &Action, name_of: &dyn Fn(&str) -> String) -> Phrase {
@@ -158,10 +145,7 @@ fn describe_action(action: &Action, name_of: &dyn Fn(&str) -> String) -> Phrase 
 /// Describes a contract extension that only raises budgets, such as `increase privacy to 9 in the contract trial`.
 fn describe_budget_increase(action: &Action, contract: &str) -> Option<Phrase> {
     let args = action.args.as_ref()?.as_object().filter(|args| args.len() == 2)?;
-    let budgets = args
-        .get(key::BUDGETS)?
-        .as_array()
-        .filter(|budgets| !budgets.is_empty())?;
+    let budgets = args.get(key::BUDGETS)?.as_array().filter(|budgets| !budgets.is_empty())?;
     let mut phrase = Phrase::default();
     for (at, budget) in budgets.iter().enumerate() {
         let most = Amount::from_record(budget.number("most")?, budget.text(key::EXACT_MOST));
@@ -180,9 +164,7 @@ fn describe_budget_increase(action: &Action, contract: &str) -> Option<Phrase> {
 /// Returns whether a policy change names one trusted host and has no other claims.
 fn names_one_trusted_host(action: &Action) -> bool {
     let claims = action.args.as_ref().and_then(|args| args.get("claims")?.as_object());
-    let hosts = claims
-        .filter(|claims| claims.len() == 1)
-        .and_then(|claims| claims.get(TrustedOperator::CLAIM));
+    let hosts = claims.filter(|claims| claims.len() == 1).and_then(|claims| claims.get(TrustedOperator::CLAIM));
     hosts.is_some_and(|hosts| hosts.as_array().is_none_or(|hosts| hosts.len() == 1))
 }
 
@@ -193,16 +175,9 @@ fn describe_by_arguments(action: &Action) -> Option<Phrase> {
     Some(match action.name.as_str() {
         "extend_contract" => {
             let contract = text("contractId")?;
-            let looks_first = action
-                .args
-                .as_ref()?
-                .get(key::FIRST_REVIEWERS)
-                .is_some_and(|first| !first.is_null());
+            let looks_first = action.args.as_ref()?.get(key::FIRST_REVIEWERS).is_some_and(|first| !first.is_null());
             match text(key::VALID_UNTIL) {
-                Some(until) => start("extend the contract ")
-                    .name(&contract)
-                    .text(" until ")
-                    .last_day(&until),
+                Some(until) => start("extend the contract ").name(&contract).text(" until ").last_day(&until),
                 None if looks_first => start("choose who first reviews the results of ").name(&contract),
                 None => return describe_budget_increase(action, &contract),
             }
@@ -229,11 +204,7 @@ fn describe_by_arguments(action: &Action) -> Option<Phrase> {
                 "autoapprove-cleanroompolicy-proposal" => "attestation policies",
                 _ => return None,
             };
-            let without = if text("status")? == "enabled" {
-                "without a vote"
-            } else {
-                "only with a vote"
-            };
+            let without = if text("status")? == "enabled" { "without a vote" } else { "only with a vote" };
             start(&format!("let operators change {what} {without}"))
         }
         "set_user_invitation_by_jwt_claims" if text("type")? == "remove" => {

@@ -91,9 +91,7 @@ pub async fn tables_of_analysis(
         return Ok(tables);
     };
     let names = text.possible_tables().into_iter().filter(|name| tabular::is_name(name));
-    let candidates: Vec<_> = names
-        .map(|name| (name, crate::tables::document(contract, name)))
-        .collect();
+    let candidates: Vec<_> = names.map(|name| (name, crate::tables::document(contract, name))).collect();
     // Listing the user documents only avoids requests for tables that do not exist, so tolerate a failure. Any member
     // can make the list too large to read by adding large labels to its own drafts.
     let ids: Vec<&str> = candidates.iter().map(|(_, id)| id.as_str()).collect();
@@ -113,10 +111,7 @@ pub async fn tables_of_analysis(
             continue;
         };
         if document.state == ContractState::Accepted && document.contract_id == contract {
-            let table = document
-                .data
-                .get("table")
-                .and_then(|table| Table::deserialize(table).ok());
+            let table = document.data.get("table").and_then(|table| Table::deserialize(table).ok());
             tables.extend(table.map(|table| (name.to_owned(), table)));
         }
     }
@@ -130,9 +125,7 @@ pub fn warnings_for_approvers(data: &Value) -> Vec<(&'static str, String)> {
         return Vec::new();
     };
     let size = text.check_size().err().map(|why| ("size", why));
-    size.into_iter()
-        .chain(text.funnel_note().map(|note| ("funnel", note.to_owned())))
-        .collect()
+    size.into_iter().chain(text.funnel_note().map(|note| ("funnel", note.to_owned()))).collect()
 }
 
 /// Explains why no clean room could start a question, and who can fix the problem. `code` comes from

@@ -48,10 +48,8 @@ const RECORDS: [(&str, &str); 39] = [
 
 /// Maps the prefixes of per-contract and per-invitation tables to a readable name for their records. The contract or
 /// invitation ID follows the prefix.
-const PREFIXED_RECORDS: [(&str, &str); 2] = [
-    ("policies.cleanroom-", "policy claim"),
-    ("user_invitations-", "invitation claim"),
-];
+const PREFIXED_RECORDS: [(&str, &str); 2] =
+    [("policies.cleanroom-", "policy claim"), ("user_invitations-", "invitation claim")];
 
 /// Describes a proposal's side effect, as opposed to a table write.
 #[must_use]
@@ -96,18 +94,12 @@ impl<'a> RecordDescriber<'a> {
     /// Creates a describer that knows the names of the current members and of any members that `effect` adds.
     #[must_use]
     pub fn new(names: &'a Names, effect: &'a Effect) -> Self {
-        let members = effect
-            .writes
-            .iter()
-            .filter(|write| write.table == "public:ccf.gov.members.info");
+        let members = effect.writes.iter().filter(|write| write.table == "public:ccf.gov.members.info");
         let name = |write: &'a Write| {
             let name = protocol::given_name(write.after.as_ref()?.get("member_data")?)?;
             Some((write.key.as_ref()?.as_str()?, name))
         };
-        Self {
-            names,
-            new: members.filter_map(name).collect(),
-        }
+        Self { names, new: members.filter_map(name).collect() }
     }
 
     /// Describes the change that one write makes.
@@ -119,51 +111,22 @@ impl<'a> RecordDescriber<'a> {
             _ => "changed",
         };
         let short = write.table.strip_prefix("public:ccf.gov.").unwrap_or_default();
-        let key = write
-            .key
-            .as_ref()
-            .map(|key| key.as_str().map_or_else(|| key.to_string(), str::to_owned));
+        let key = write.key.as_ref().map(|key| key.as_str().map_or_else(|| key.to_string(), str::to_owned));
         let member = key.as_deref().filter(|_| short.starts_with("members."));
-        let member = member
-            .and_then(|id| self.names.get(id).or_else(|| self.new.get(id).copied()))
-            .map(str::to_owned);
-        let part = PREFIXED_RECORDS
-            .iter()
-            .find_map(|(prefix, kind)| Some((*kind, short.strip_prefix(prefix)?)));
+        let member = member.and_then(|id| self.names.get(id).or_else(|| self.new.get(id).copied())).map(str::to_owned);
+        let part = PREFIXED_RECORDS.iter().find_map(|(prefix, kind)| Some((*kind, short.strip_prefix(prefix)?)));
         let (kind, key) = match part {
             Some((kind, whole)) => (kind, key.map(|key| format!("{key} of {whole}"))),
-            None => (
-                RECORDS
-                    .iter()
-                    .find(|(table, _)| *table == short)
-                    .map_or("record", |(_, words)| words),
-                key,
-            ),
+            None => (RECORDS.iter().find(|(table, _)| *table == short).map_or("record", |(_, words)| words), key),
         };
-        RecordChange {
-            change,
-            kind,
-            key,
-            member,
-            table: &write.table,
-        }
+        RecordChange { change, kind, key, member, table: &write.table }
     }
 }
 
 impl fmt::Display for RecordChange<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            change,
-            kind,
-            key,
-            member,
-            table,
-        } = self;
-        let words: String = [member, key]
-            .into_iter()
-            .flatten()
-            .map(|word| format!(" {word}"))
-            .collect();
+        let Self { change, kind, key, member, table } = self;
+        let words: String = [member, key].into_iter().flatten().map(|word| format!(" {word}")).collect();
         f.write_str(&one_line(&format!("{change}: {kind}{words} ({table})")))
     }
 }
@@ -194,11 +157,7 @@ mod tests {
         let names = Names::default();
         let records = RecordDescriber::new(&names, &effect);
         assert_eq!(
-            effect
-                .writes
-                .iter()
-                .map(|write| records.describe(write).to_string())
-                .collect::<Vec<_>>(),
+            effect.writes.iter().map(|write| records.describe(write).to_string()).collect::<Vec<_>>(),
             [
                 "new: certificate for member cedar cccc (public:ccf.gov.members.certs)",
                 "new: member cedar cccc (public:ccf.gov.members.info)",

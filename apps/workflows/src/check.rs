@@ -104,10 +104,7 @@ impl ProposalFinding {
     }
 
     fn new(severity: Severity, text: impl AsRef<str>) -> Self {
-        Self {
-            severity,
-            text: one_line(text.as_ref()).into_owned(),
-        }
+        Self { severity, text: one_line(text.as_ref()).into_owned() }
     }
 
     /// Creates a warning.
@@ -119,11 +116,7 @@ impl ProposalFinding {
 impl fmt::Display for ProposalFinding {
     /// Formats the finding for a signer who is allowed to proceed, so errors are labelled as warnings.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let label = if self.severity == Severity::Note {
-            "note"
-        } else {
-            "warning"
-        };
+        let label = if self.severity == Severity::Note { "note" } else { "warning" };
         write!(f, "{label}: {}", self.text)
     }
 }
@@ -132,10 +125,7 @@ impl ServiceState {
     /// Fetches only the state that the actions affect, so most proposals need no requests.
     async fn read(actions: &[Action], service: &Service) -> client::Result<Self> {
         let has = |names: &[&str]| actions.iter().any(|action| names.contains(&action.name.as_str()));
-        let mut state = Self {
-            is_strict: service.is_strict()?,
-            ..Self::default()
-        };
+        let mut state = Self { is_strict: service.is_strict()?, ..Self::default() };
         if has(&["set_member"]) {
             state.members = unless_refused(service.members().await)?.unwrap_or_default();
         }
@@ -151,13 +141,9 @@ impl ServiceState {
             if !state.policies.contains_key(contract)
                 && let Some(status) = unless_refused(service.policy_status(contract).await)?
             {
-                state
-                    .pending
-                    .push(PendingChanges::read(contract, &status, service).await?);
+                state.pending.push(PendingChanges::read(contract, &status, service).await?);
                 state.policies.insert(contract.to_owned(), status.present.claims);
-                state
-                    .next_policies
-                    .extend(status.next.map(|next| (contract.to_owned(), next)));
+                state.next_policies.extend(status.next.map(|next| (contract.to_owned(), next)));
             }
         }
         Ok(state)
@@ -182,11 +168,7 @@ impl ServiceState {
         }));
         let of_nodes = actions.iter().filter(|action| action.name == "add_snp_host_data");
         let of_nodes: Vec<Action> = of_nodes.cloned().collect();
-        findings.extend(
-            policy_lint::check_actions(&of_nodes)
-                .into_iter()
-                .map(ProposalFinding::warning),
-        );
+        findings.extend(policy_lint::check_actions(&of_nodes).into_iter().map(ProposalFinding::warning));
         findings
     }
 }

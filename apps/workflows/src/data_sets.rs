@@ -82,10 +82,7 @@ impl DataSets {
             tables = PublishedTable::read_all(service, contract, &terms).await?;
         }
         for some in tables.chunks(MAX_CONCURRENT_FETCHES) {
-            let reads: Vec<_> = some
-                .iter()
-                .map(|table| TableState::read(service, contract, table))
-                .collect();
+            let reads: Vec<_> = some.iter().map(|table| TableState::read(service, contract, table)).collect();
             states.extend(try_join_all(reads).await?);
         }
         let grants = inputs.as_deref().unwrap_or_default();
@@ -206,14 +203,8 @@ fn described_columns(table: &Table) -> Vec<SharedColumn> {
         };
         (name, kind)
     });
-    let shared = |(name, kind): (&String, &str)| SharedColumn {
-        name: name.clone(),
-        kind: kind.to_owned(),
-    };
-    std::iter::once((&table.person.column, "person"))
-        .chain(columns)
-        .map(shared)
-        .collect()
+    let shared = |(name, kind): (&String, &str)| SharedColumn { name: name.clone(), kind: kind.to_owned() };
+    std::iter::once((&table.person.column, "person")).chain(columns).map(shared).collect()
 }
 
 #[cfg(test)]
@@ -239,10 +230,7 @@ mod tests {
             ("", "file of unknown format, 2.0 kB", false),
         ] {
             let data = DataSet::from_grant(&grant("ada", "x", format, &Value::Null), &GrantTimes::default());
-            assert_eq!(
-                (data.summary().as_str(), data.hides_columns()),
-                (summary, hides_columns)
-            );
+            assert_eq!((data.summary().as_str(), data.hides_columns()), (summary, hides_columns));
         }
     }
 
@@ -260,10 +248,8 @@ mod tests {
         .unwrap();
         let tables = PublishedTable::all_in("study", &Terms::default(), [&document]);
         let columns = json!([{"name": "id", "type": "integer"}]);
-        let grants = [
-            grant("ada", "patients", "csv", &Value::Null),
-            grant("birch", "patients", "table.parquet", &columns),
-        ];
+        let grants =
+            [grant("ada", "patients", "csv", &Value::Null), grant("birch", "patients", "table.parquet", &columns)];
         let times = GrantTimes([(("ada".into(), "patients".into()), 7)].into());
         assert_eq!(
             json!(combine(&grants, tables.iter().zip([TableState::Paused]), &times)),

@@ -102,13 +102,7 @@ pub fn digest(signed: &Value) -> String {
 /// Returns the digest of everything that an approval of a user document accepts.
 #[must_use]
 pub fn document_digest(document: &UserDocument) -> String {
-    digest(&json!([
-        document.id,
-        document.contract_id,
-        document.approvers,
-        document.labels,
-        document.data
-    ]))
+    digest(&json!([document.id, document.contract_id, document.approvers, document.labels, document.data]))
 }
 
 #[cfg(test)]

@@ -33,18 +33,12 @@ impl GeneratedRoom {
         let template = unless_refused(service.deployment_spec(contract).await)?.map(|spec| spec.data);
         if let Some(template) = template.filter(|template| template.get("resources").is_some()) {
             let trusts_other_key = deployment::trusts_other_key(&template, service.connection().service());
-            return Ok(Some(if trusts_other_key {
-                Self::TrustsOtherKey
-            } else {
-                Self::Current
-            }));
+            return Ok(Some(if trusts_other_key { Self::TrustsOtherKey } else { Self::Current }));
         }
         if !policy.contains_key(LAUNCH_MEASUREMENT) {
             return Ok(None);
         }
-        let accepted = host_data
-            .as_array()
-            .map_or(std::slice::from_ref(host_data), Vec::as_slice);
+        let accepted = host_data.as_array().map_or(std::slice::from_ref(host_data), Vec::as_slice);
         let is_accepted = |binding: &GuestBinding| accepted.iter().any(|value| *value == binding.host_data);
         if guest_bindings(contract, service).await?.iter().any(is_accepted) {
             return Ok(Some(Self::Current));
@@ -52,12 +46,10 @@ impl GeneratedRoom {
         let Some(predecessor) = predecessor else {
             return Ok(None);
         };
-        Ok(Some(
-            match guest_bindings(predecessor, service).await?.iter().any(is_accepted) {
-                true => Self::BoundToPredecessor,
-                false => Self::Unrecognised,
-            },
-        ))
+        Ok(Some(match guest_bindings(predecessor, service).await?.iter().any(is_accepted) {
+            true => Self::BoundToPredecessor,
+            false => Self::Unrecognised,
+        }))
     }
 }
 
@@ -75,11 +67,7 @@ pub async fn check_plan(
         return Ok(plan.check(None));
     }
     let bindings = Box::pin(guest_bindings(&plan.contract, service)).await?;
-    Ok(plan.check_guests(&GuestExpectation {
-        images,
-        bindings: &bindings,
-        is_strict: service.is_strict()?,
-    }))
+    Ok(plan.check_guests(&GuestExpectation { images, bindings: &bindings, is_strict: service.is_strict()? }))
 }
 
 /// Checks each deployment that an open proposal would create. The result is empty if the proposal affects none.
@@ -117,10 +105,7 @@ async fn guest_bindings(contract: &str, service: &Service) -> client::Result<Vec
     let parties = unless_refused(contract_parties(service, contract).await)?;
     for (signers, description) in [
         (None, "this service, with an anchor in all voting members"),
-        (
-            parties.as_deref(),
-            "this service, with an anchor in the contract's parties",
-        ),
+        (parties.as_deref(), "this service, with an anchor in the contract's parties"),
     ] {
         if let Some(Ok(anchor)) = unless_refused(service.anchor(signers).await)? {
             bindings.push(binding(Some(&anchor.block()), description));

@@ -58,12 +58,7 @@ impl<'a> CurrentRecords<'a> {
         names: &Names,
     ) -> client::Result<Self> {
         let has = |names: &[&str]| actions.iter().any(|action| names.contains(&action.name.as_str()));
-        let mut records = Self {
-            me,
-            members,
-            names: names.clone(),
-            ..Self::default()
-        };
+        let mut records = Self { me, members, names: names.clone(), ..Self::default() };
         if has(&["remove_user_identity"]) {
             records.identities = service.user_identities().await?;
         }
@@ -111,11 +106,7 @@ impl ProposalDescription {
             self.untold.push(action.name.clone());
             return;
         };
-        let argument = |name: &str| {
-            protocol::argument(arguments, name)
-                .and_then(Value::as_str)
-                .unwrap_or_default()
-        };
+        let argument = |name: &str| protocol::argument(arguments, name).and_then(Value::as_str).unwrap_or_default();
         for (label, name) in &known.digests {
             self.digest(label, argument(name));
         }
@@ -137,11 +128,7 @@ impl ProposalDescription {
     /// Keeps only the signed values, for a decided proposal. Consequences and warnings depend on the state before the
     /// decision, so they are dropped.
     pub fn into_signed_values(self) -> Self {
-        let mut past = Self {
-            facts: self.facts,
-            untold: self.untold,
-            ..Self::default()
-        };
+        let mut past = Self { facts: self.facts, untold: self.untold, ..Self::default() };
         if let Some((_, data)) = self.change {
             past.text("Data", data.to_string());
         }

@@ -82,10 +82,7 @@ impl DraftHistory {
     fn drafts(&self) -> impl Iterator<Item = (TxId, Option<&str>)> {
         let of_text =
             |entry: &&LogEntry| entry.kind == "draft" && entry.subject == self.document && entry.text.is_none();
-        self.entries
-            .iter()
-            .filter(of_text)
-            .filter_map(|entry| Some((transaction(entry)?, entry.by.as_deref())))
+        self.entries.iter().filter(of_text).filter_map(|entry| Some((transaction(entry)?, entry.by.as_deref())))
     }
 
     /// Returns the draft's proposals with their transaction IDs, newest first.
@@ -104,15 +101,11 @@ impl DraftHistory {
 
     /// Returns the draft version that was current when the proposal in transaction `proposal` was made.
     fn proposed_version(&self, proposal: TxId) -> Option<TxId> {
-        self.drafts()
-            .map(|(version, _)| version)
-            .find(|version| *version < proposal)
+        self.drafts().map(|(version, _)| version).find(|version| *version < proposal)
     }
 
     fn proposal_entries<'a>(&'a self, proposal: &'a str, kind: &'a str) -> impl Iterator<Item = &'a LogEntry> {
-        self.entries
-            .iter()
-            .filter(move |entry| entry.kind == kind && entry.proposal.as_deref() == Some(proposal))
+        self.entries.iter().filter(move |entry| entry.kind == kind && entry.proposal.as_deref() == Some(proposal))
     }
 
     /// Returns the latest version up to `now` that a member wrote or voted on. The `merged` version is skipped, because
@@ -147,14 +140,8 @@ impl DraftHistory {
     #[must_use]
     pub fn last_unsuccessful_proposal(&self) -> Option<ClosedProposal> {
         self.proposals().find_map(|(proposal, transaction)| {
-            let withdrawn = || {
-                self.proposal_entries(proposal, "withdrawal")
-                    .next()
-                    .map(|_| "Withdrawn".to_owned())
-            };
-            let state = self
-                .proposal_entries(proposal, "decision")
-                .find_map(|entry| entry.text.clone());
+            let withdrawn = || self.proposal_entries(proposal, "withdrawal").next().map(|_| "Withdrawn".to_owned());
+            let state = self.proposal_entries(proposal, "decision").find_map(|entry| entry.text.clone());
             let state = state.or_else(withdrawn).filter(|state| state != "Accepted")?;
             let against = self
                 .proposal_entries(proposal, "ballot")
@@ -183,10 +170,7 @@ mod tests {
             entry.as_object_mut().unwrap().extend(rest.as_object().unwrap().clone());
             serde_json::from_value(entry).unwrap()
         };
-        DraftHistory {
-            entries: entries.iter().rev().map(entry).collect(),
-            document: None,
-        }
+        DraftHistory { entries: entries.iter().rev().map(entry).collect(), document: None }
     }
 
     fn version(text: &str) -> TxId {
@@ -198,18 +182,9 @@ mod tests {
             ("2.1", json!({"kind": "draft", "by": "ada"})),
             ("2.2", json!({"kind": "draft", "by": "birch"})),
             ("2.3", json!({"kind": "draft", "by": "birch", "subject": "annex"})),
-            (
-                "2.4",
-                json!({"kind": "proposal", "proposal": "p", "by": "birch", "subject": "set_contract"}),
-            ),
-            (
-                "2.5",
-                json!({"kind": "ballot", "proposal": "p", "by": "ada", "text": "accept"}),
-            ),
-            (
-                "2.6",
-                json!({"kind": "ballot", "proposal": "p", "by": "cedar", "text": "reject", "reason": "too long"}),
-            ),
+            ("2.4", json!({"kind": "proposal", "proposal": "p", "by": "birch", "subject": "set_contract"})),
+            ("2.5", json!({"kind": "ballot", "proposal": "p", "by": "ada", "text": "accept"})),
+            ("2.6", json!({"kind": "ballot", "proposal": "p", "by": "cedar", "text": "reject", "reason": "too long"})),
             ("2.6", json!({"kind": "decision", "proposal": "p", "text": "Rejected"})),
             ("2.7", json!({"kind": "draft", "by": "birch"})),
         ])
@@ -236,23 +211,14 @@ mod tests {
         let mut past = after_a_veto();
         assert_eq!(past.rejection(), None);
         past.entries.remove(0);
-        assert_eq!(
-            past.rejection().unwrap().opponents(&Names::new(&[])),
-            r#"cedar ("too long")"#
-        );
+        assert_eq!(past.rejection().unwrap().opponents(&Names::new(&[])), r#"cedar ("too long")"#);
     }
 
     #[test]
     fn rejection_is_found_with_reason() {
         let found = after_a_veto().last_unsuccessful_proposal().unwrap();
-        assert_eq!(
-            (found.state.as_str(), found.version),
-            ("Rejected", Some(version("2.2")))
-        );
+        assert_eq!((found.state.as_str(), found.version), ("Rejected", Some(version("2.2"))));
         assert_eq!(found.against, [("cedar".to_owned(), Some("too long".to_owned()))]);
-        assert_eq!(
-            past(&[("2.1", json!({"kind": "draft"}))]).last_unsuccessful_proposal(),
-            None
-        );
+        assert_eq!(past(&[("2.1", json!({"kind": "draft"}))]).last_unsuccessful_proposal(), None);
     }
 }

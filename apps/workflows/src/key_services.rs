@@ -55,11 +55,7 @@ fn is_same_access(first: &Kek, second: &Kek) -> bool {
     match (first, second) {
         (Kek::Vault(first), Kek::Vault(second)) => {
             first.vault.url() == second.vault.url()
-                && *first
-                    == TransitKey {
-                        vault: first.vault.clone(),
-                        ..second.clone()
-                    }
+                && *first == TransitKey { vault: first.vault.clone(), ..second.clone() }
         }
         (Kek::Azure(first), Kek::Azure(second)) => {
             first.key.url() == second.key.url() && first.application.client_id == second.application.client_id

@@ -116,9 +116,6 @@ fn amount(thousandths: u64, exact: Option<&str>) -> String {
 /// Formats an RFC 3339 time from a contract's terms as `YYYY-MM-DD HH:MM UTC`.
 #[must_use]
 pub fn format_moment(text: &str) -> String {
-    let short = text
-        .strip_suffix(":00Z")
-        .or_else(|| text.strip_suffix('Z'))
-        .unwrap_or(text);
+    let short = text.strip_suffix(":00Z").or_else(|| text.strip_suffix('Z')).unwrap_or(text);
     short.replace('T', " ") + " UTC"
 }

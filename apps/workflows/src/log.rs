@@ -51,22 +51,16 @@ fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
         ("documentBallot", ..) => ("voted with a script on {draft}", "voted on the document {subject}"),
         ("documentWithdrawal", ..) => ("withdrew the proposal for {draft}", "withdrew the document {subject}"),
         ("activation", ..) => ("became an active member", "became an active member"),
-        ("keys", "spare", "certificate") => (
-            "renewed its certificate, signed with its spare key",
-            "renewed its certificate with its spare key",
-        ),
-        ("keys", _, "certificate") => (
-            "renewed its certificate, signed with its previous key",
-            "renewed its certificate",
-        ),
-        ("keys", "spare", _) => (
-            "registered a spare key, signed with its existing spare key",
-            "registered a spare key",
-        ),
-        ("keys", ..) => (
-            "registered a spare key, signed with its signing key",
-            "registered a spare key",
-        ),
+        ("keys", "spare", "certificate") => {
+            ("renewed its certificate, signed with its spare key", "renewed its certificate with its spare key")
+        }
+        ("keys", _, "certificate") => {
+            ("renewed its certificate, signed with its previous key", "renewed its certificate")
+        }
+        ("keys", "spare", _) => {
+            ("registered a spare key, signed with its existing spare key", "registered a spare key")
+        }
+        ("keys", ..) => ("registered a spare key, signed with its signing key", "registered a spare key"),
         ("invitation", ..) => ("accepted invitation {subject}", "accepted an invitation"),
         ("draft", "deleted", _) => ("deleted the draft of {draft}", "deleted the draft of {name}"),
         ("draft", ..) => ("wrote a draft of {draft}", "wrote a draft of {name}"),
@@ -79,14 +73,10 @@ fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
         ("consent", _, "") => ("gave consent to run {contract}", "restored consent"),
         ("consent", ..) => ("gave consent to use {draft}", "restored consent to use {subject}"),
         ("release", ..) => ("received {text}{ subject}{ of}", ""),
-        ("charge", ..) if is_run => (
-            "used one approved run of job {job}",
-            "used one approved run of the job {job}",
-        ),
-        ("question", "asked", _) if is_run => (
-            "requested run {subject} of job {job}",
-            "requested a run of the job {job}",
-        ),
+        ("charge", ..) if is_run => ("used one approved run of job {job}", "used one approved run of the job {job}"),
+        ("question", "asked", _) if is_run => {
+            ("requested run {subject} of job {job}", "requested a run of the job {job}")
+        }
         ("question", "begun", _) if is_run => ("started run {subject} of job {job}", ""),
         ("question", "failed", _) if is_run => ("could not start run {subject} of job {job}", ""),
         ("question", "cancelled", _) if is_run => ("cancelled run {subject} of job {job}", ""),
@@ -109,10 +99,7 @@ fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
             "obtained a signed statement of the decision on {subject}",
             "obtained a signed statement of this decision for third parties",
         ),
-        ("statement", ..) => (
-            "registered a statement: {subject}{ text}",
-            "registered a statement about {subject}",
-        ),
+        ("statement", ..) => ("registered a statement: {subject}{ text}", "registered a statement about {subject}"),
         // Fall back to the raw fields for a kind of log entry that a newer version of the service wrote.
         _ => ("{kind}{ text}{ subject}{ contract}", ""),
     }
@@ -184,42 +171,18 @@ mod tests {
         let renewed = json!({"subject": "certificate", "text": "spare"});
         let document = json!({"contract": "trial", "subject": "annex", "text": "withdrawn"});
         for (kind, members, expected) in [
-            (
-                "proposal",
-                of_proposal(""),
-                "proposed set_contract trial (4f2a91c07d55)",
-            ),
-            (
-                "decision",
-                of_proposal("Accepted"),
-                "Accepted: set_contract trial (4f2a91c07d55)",
-            ),
-            (
-                "ballot",
-                ballot,
-                "voted no on set_contract trial (4f2a91c07d55): \"two\\nlines\"",
-            ),
+            ("proposal", of_proposal(""), "proposed set_contract trial (4f2a91c07d55)"),
+            ("decision", of_proposal("Accepted"), "Accepted: set_contract trial (4f2a91c07d55)"),
+            ("ballot", ballot, "voted no on set_contract trial (4f2a91c07d55): \"two\\nlines\""),
             ("draft", contract.clone(), "wrote a draft of contract trial"),
             ("consent", contract, "no known change of consent to run trial"),
-            (
-                "consent",
-                json!({"contract": "trial", "text": "given"}),
-                "gave consent to run trial",
-            ),
+            ("consent", json!({"contract": "trial", "text": "given"}), "gave consent to run trial"),
             ("consent", document, "withdrew consent to use document annex of trial"),
             ("release", release, "received secret key of trial"),
-            (
-                "question",
-                question,
-                "could not start on query age of trial: \"DataMissing\"",
-            ),
+            ("question", question, "could not start on query age of trial: \"DataMissing\""),
             ("question", run, "started run r1 of job trial.train.job-1"),
             ("keys", renewed, "renewed its certificate, signed with its spare key"),
-            (
-                "of tomorrow",
-                json!({"contract": "trial", "text": "a"}),
-                "of tomorrow a trial",
-            ),
+            ("of tomorrow", json!({"contract": "trial", "text": "a"}), "of tomorrow a trial"),
         ] {
             assert_eq!(line(&entry(kind, members)), expected);
         }

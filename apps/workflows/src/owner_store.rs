@@ -81,11 +81,7 @@ impl ProfileStore {
     #[must_use]
     pub fn stored_file(&self, name: &str) -> Option<StoredFile> {
         match self {
-            Self::Remote(store) => Some(StoredFile {
-                store: store.clone(),
-                file: name.to_owned(),
-                job_outputs: None,
-            }),
+            Self::Remote(store) => Some(StoredFile { store: store.clone(), file: name.to_owned(), job_outputs: None }),
             Self::Folder(_) => None,
         }
     }
@@ -191,24 +187,16 @@ fn check_object_name(name: &str) -> Result<(), UploadError> {
 
 /// Returns the size of a regular file that starts with a complete age header.
 fn encrypted_size(file: &Path) -> Result<u64, UploadError> {
-    let unreadable = |source| UploadError::File {
-        path: file.to_owned(),
-        source,
-    };
+    let unreadable = |source| UploadError::File { path: file.to_owned(), source };
     let found = file.metadata().map_err(unreadable)?;
     if !found.is_file() {
-        return Err(unreadable(io::Error::other(
-            "not a regular file. Upload the file that `cgs data encrypt` wrote",
-        )));
+        return Err(unreadable(io::Error::other("not a regular file. Upload the file that `cgs data encrypt` wrote")));
     }
     // Without a key, a well-formed header is reported as belonging to another key.
     match Decryptor::new(&[], File::open(file).map_err(unreadable)?) {
         Ok(_) | Err(AgeError::OtherKey) => Ok(found.len()),
         Err(AgeError::Io(source)) => Err(unreadable(source)),
-        Err(why) => Err(UploadError::NotEncrypted {
-            file: file.to_owned(),
-            why,
-        }),
+        Err(why) => Err(UploadError::NotEncrypted { file: file.to_owned(), why }),
     }
 }
 
@@ -217,10 +205,8 @@ async fn copy(file: &Path, target: &Path, progress: impl Fn(u64)) -> io::Result<
     let folder = target.parent().unwrap_or(target);
     std::fs::create_dir_all(folder)?;
     // The file holds only ciphertext, and the clean room may run as another user.
-    let (output, partial) = tempfile::Builder::new()
-        .permissions(Permissions::from_mode(0o666))
-        .tempfile_in(folder)?
-        .into_parts();
+    let (output, partial) =
+        tempfile::Builder::new().permissions(Permissions::from_mode(0o666)).tempfile_in(folder)?.into_parts();
     let files = Arc::new((File::open(file)?, output));
     let mut sent = 0;
     loop {
@@ -256,20 +242,13 @@ const UPGRADE: MissingStep = MissingStep {
     fix: "the operator must upgrade all nodes",
 };
 
-const ENABLE: MissingStep = MissingStep {
-    problem: "ID tokens are not enabled",
-    fix: "cgs oidc enable --vote",
-};
+const ENABLE: MissingStep = MissingStep { problem: "ID tokens are not enabled", fix: "cgs oidc enable --vote" };
 
-const GENERATE_KEY: MissingStep = MissingStep {
-    problem: "the token signing key has not been generated",
-    fix: "cgs oidc generate-key",
-};
+const GENERATE_KEY: MissingStep =
+    MissingStep { problem: "the token signing key has not been generated", fix: "cgs oidc generate-key" };
 
-const SET_ISSUER: MissingStep = MissingStep {
-    problem: "the members have not voted for an issuer URL",
-    fix: "cgs oidc issuer set URL --vote",
-};
+const SET_ISSUER: MissingStep =
+    MissingStep { problem: "the members have not voted for an issuer URL", fix: "cgs oidc issuer set URL --vote" };
 
 /// The reason why a contract's clean rooms cannot sign in to an owner's services.
 #[derive(Debug, thiserror::Error)]
@@ -313,18 +292,10 @@ pub async fn owner_tokens(
     let steps = [
         (UPGRADE, known.is_some_and(|identity| !identity.is_reserved)),
         (ENABLE, !issuer.enabled),
-        (
-            GENERATE_KEY,
-            issuer.enabled && known.is_some_and(|identity| !identity.has_signing_key),
-        ),
-        (
-            SET_ISSUER,
-            known.map_or(&issuer.issuer_url, |identity| &identity.issuer).is_none(),
-        ),
+        (GENERATE_KEY, issuer.enabled && known.is_some_and(|identity| !identity.has_signing_key)),
+        (SET_ISSUER, known.map_or(&issuer.issuer_url, |identity| &identity.issuer).is_none()),
     ];
-    let missing = steps
-        .into_iter()
-        .filter_map(|(step, is_missing)| is_missing.then_some(step));
+    let missing = steps.into_iter().filter_map(|(step, is_missing)| is_missing.then_some(step));
     Ok((identity, missing.collect()))
 }
 

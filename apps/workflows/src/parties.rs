@@ -14,11 +14,7 @@ pub async fn contract_parties(service: &Service, contract: &str) -> client::Resu
         crate::terms::in_force(&service.contract_terms(contract).await?)
     } else {
         let draft = service.contract_json(contract).await?;
-        draft
-            .get("terms")
-            .and_then(TermsDocument::read)
-            .unwrap_or_default()
-            .known
+        draft.get("terms").and_then(TermsDocument::read).unwrap_or_default().known
     };
     if let Some(parties) = terms.parties {
         return Ok(parties);

@@ -56,14 +56,8 @@ impl Phrase {
     }
 
     pub(crate) fn name(mut self, name: &str) -> Self {
-        let more = if name.chars().nth(MAX_NAME_CHARS).is_some() {
-            "…"
-        } else {
-            ""
-        };
-        self.0.push(Part::Name(
-            name.chars().take(MAX_NAME_CHARS).chain(more.chars()).collect(),
-        ));
+        let more = if name.chars().nth(MAX_NAME_CHARS).is_some() { "…" } else { "" };
+        self.0.push(Part::Name(name.chars().take(MAX_NAME_CHARS).chain(more.chars()).collect()));
         self
     }
 
@@ -81,14 +75,8 @@ impl Phrase {
 
     /// Appends a time from a proposal. A value that does not look like a time is treated as party-supplied text.
     pub(crate) fn day(self, text: &str) -> Self {
-        let is_time = text
-            .bytes()
-            .all(|byte| byte.is_ascii_digit() || b"-:TZ".contains(&byte));
-        if is_time {
-            self.text(&day(text))
-        } else {
-            self.name(text)
-        }
+        let is_time = text.bytes().all(|byte| byte.is_ascii_digit() || b"-:TZ".contains(&byte));
+        if is_time { self.text(&day(text)) } else { self.name(text) }
     }
 
     /// Appends a contract's expiry. If it expires at midnight UTC, its last full day is shown instead.

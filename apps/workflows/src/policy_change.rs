@@ -67,11 +67,7 @@ impl PolicyChange {
     #[must_use]
     pub fn for_deployment(generated: &GeneratedDeployment, present: &Map<String, Value>) -> Self {
         let change = Self::for_host_data(&generated.host_data);
-        if generated.has_fresh_evidence {
-            change.requiring_nonce_on_any_platform(present)
-        } else {
-            change
-        }
+        if generated.has_fresh_evidence { change.requiring_nonce_on_any_platform(present) } else { change }
     }
 
     /// Creates a change that admits a guest image with the given launch measurement and host data.
@@ -107,11 +103,7 @@ impl PolicyChange {
     /// Returns a message that says what the statement lacks. The caller must prefix it with a subject.
     pub fn from_statement(statement: &[u8]) -> Result<Self, String> {
         let parsed = Statement::from_bytes(statement).map_err(|why| format!("is not a signed statement: {why}"))?;
-        let mut ledgers: Vec<String> = parsed
-            .receipts()
-            .flatten()
-            .map(|receipt| receipt.ledger().to_owned())
-            .collect();
+        let mut ledgers: Vec<String> = parsed.receipts().flatten().map(|receipt| receipt.ledger().to_owned()).collect();
         ledgers.sort();
         ledgers.dedup();
         let feed = parsed.feed().ok_or("does not specify a product line (CWT claim sub)")?;
@@ -129,14 +121,8 @@ impl PolicyChange {
             ("svn", json!([svn])),
             ("ledgers", json!(ledgers)),
         ];
-        let claims = said
-            .into_iter()
-            .filter_map(|(part, values)| Some((kind.release_claim(part)?, values)));
-        let change = Self {
-            operation: Operation::Add,
-            kind: kind.name.to_owned(),
-            claims: claims.collect(),
-        };
+        let claims = said.into_iter().filter_map(|(part, values)| Some((kind.release_claim(part)?, values)));
+        let change = Self { operation: Operation::Add, kind: kind.name.to_owned(), claims: claims.collect() };
         Ok(change.with_default_claims())
     }
 
@@ -146,11 +132,7 @@ impl PolicyChange {
     /// # Errors
     /// Returns a message that describes the problem. The caller must prefix it with the file's name.
     pub fn read(mut file: Map<String, Value>, kind: &str) -> Result<Self, String> {
-        let kind = file
-            .get("policyType")
-            .and_then(Value::as_str)
-            .unwrap_or(kind)
-            .to_owned();
+        let kind = file.get("policyType").and_then(Value::as_str).unwrap_or(kind).to_owned();
         let operation = match file.get("type") {
             None => Operation::Add,
             Some(given) => {
@@ -161,7 +143,7 @@ impl PolicyChange {
         };
         if file.contains_key("from") {
             return Err(
-                "contains a \"from\" date. Remove that field and pass the date to `cgs policy replace --from`".into(),
+                "contains a \"from\" date. Remove that field and pass the date to `cgs policy replace --from`".into()
             );
         }
         let claims = match file.remove("claims") {
@@ -169,15 +151,9 @@ impl PolicyChange {
             _ => file,
         };
         if claims.is_empty() {
-            return Err(format!(
-                "contains no claims. Expected a policy such as {{\"{HOST_DATA}\": [\"...\"]}}"
-            ));
+            return Err(format!("contains no claims. Expected a policy such as {{\"{HOST_DATA}\": [\"...\"]}}"));
         }
-        Ok(Self {
-            operation,
-            kind,
-            claims,
-        })
+        Ok(Self { operation, kind, claims })
     }
 
     /// Splits the change into one change per evidence kind. Each claim name belongs to exactly one kind, and unknown
@@ -229,8 +205,7 @@ impl PolicyChange {
                 }
                 // Apart from host data, drop the claims that the policy already accepts from this change, since
                 // rewriting them would revoke the clean rooms' delegations.
-                self.claims
-                    .retain(|claim, values| claim == HOST_DATA || !accepts(present, claim, values));
+                self.claims.retain(|claim, values| claim == HOST_DATA || !accepts(present, claim, values));
                 vec![self]
             }
         }
@@ -274,8 +249,7 @@ impl PolicyChange {
             Operation::Replace => true,
         };
         if is_whole_policy {
-            self.claims
-                .extend(nonce_claim(kind).map(|claim| (claim, json!([true]))));
+            self.claims.extend(nonce_claim(kind).map(|claim| (claim, json!([true]))));
         }
         self
     }
@@ -325,10 +299,7 @@ impl PolicyChange {
 /// always needs a nonce, so its policy needs no claim.
 fn nonce_claim(kind: &EvidenceKind) -> Option<String> {
     let fresh = kind.with_nonce(&attestation::Claims::new());
-    let claim = fresh
-        .keys()
-        .next()
-        .filter(|claim| kind.has(claim) && kind.name != Platform::TrustedHost.name());
+    let claim = fresh.keys().next().filter(|claim| kind.has(claim) && kind.name != Platform::TrustedHost.name());
     claim.cloned()
 }
 
@@ -395,14 +366,8 @@ mod tests {
         assert_eq!(azure.clone().requiring_nonce(&none), azure);
         assert!(azure.nonce_warning(&none).unwrap().contains("/dev/sev-guest"));
         assert_eq!(guest.clone().requiring_nonce(&azure.claims), guest);
-        let with = |operation| PolicyChange {
-            operation,
-            ..guest.clone()
-        };
-        assert_eq!(
-            with(Operation::Replace).requiring_nonce(&azure.claims).claims,
-            fresh.claims
-        );
+        let with = |operation| PolicyChange { operation, ..guest.clone() };
+        assert_eq!(with(Operation::Replace).requiring_nonce(&azure.claims).claims, fresh.claims);
         assert!(with(Operation::Replace).nonce_warning(&fresh.claims).is_some());
         assert_eq!(with(Operation::Remove).requiring_nonce(&none).claims, guest.claims);
 
@@ -412,10 +377,7 @@ mod tests {
 
     #[test]
     fn kind_without_a_nonce_claim_is_not_asked_for_one() {
-        for (kind, claim) in [
-            ("dstack-app", "dstack-app-id"),
-            ("dstack-kms", "dstack-kms-mr-aggregated"),
-        ] {
+        for (kind, claim) in [("dstack-app", "dstack-app-id"), ("dstack-kms", "dstack-kms-mr-aggregated")] {
             let change = PolicyChange::read(claims(json!({claim: ["a"]})), kind).unwrap();
             assert_eq!(change.nonce_warning(&Map::new()), None);
             assert_eq!(change.clone().requiring_nonce(&Map::new()), change);
@@ -425,11 +387,8 @@ mod tests {
     #[test]
     fn claims_are_split_by_evidence_kind() {
         let whole = read(json!({"pcr4": ["x"], HOST_DATA: ["y"], "pcr7": ["z"]})).unwrap();
-        let parts: Vec<(String, usize)> = whole
-            .by_kind()
-            .into_iter()
-            .map(|part| (part.kind, part.claims.len()))
-            .collect();
+        let parts: Vec<(String, usize)> =
+            whole.by_kind().into_iter().map(|part| (part.kind, part.claims.len())).collect();
         assert_eq!(parts, [("snp-cvm".to_owned(), 2), ("snp-caci".to_owned(), 1)]);
     }
 
@@ -442,20 +401,14 @@ mod tests {
             claims: claims(bare.clone()),
         };
         assert_eq!(read(bare.clone()), Ok(expected(Operation::Add, "snp-cvm")));
-        for (name, operation) in [
-            ("add", Operation::Add),
-            ("remove", Operation::Remove),
-            ("replace", Operation::Replace),
-        ] {
+        for (name, operation) in
+            [("add", Operation::Add), ("remove", Operation::Remove), ("replace", Operation::Replace)]
+        {
             let file = json!({"type": name, "policyType": "jwt", "claims": bare});
             assert_eq!(read(file), Ok(expected(operation, "jwt")));
         }
         assert!(read(json!({})).unwrap_err().contains(HOST_DATA));
-        assert!(
-            read(json!({"type": "drop", "claims": bare}))
-                .unwrap_err()
-                .contains("\"drop\"")
-        );
+        assert!(read(json!({"type": "drop", "claims": bare})).unwrap_err().contains("\"drop\""));
         let later = json!({"type": "replace", "from": "2027-06-30T00:00:00Z", "claims": bare});
         assert!(read(later).unwrap_err().contains("--from"));
     }
@@ -468,10 +421,8 @@ mod tests {
             let changes = PolicyChange::for_host_data(digest).adapt_to(present);
             changes.into_iter().map(|change| change.claims).collect::<Vec<_>>()
         };
-        let removal_of = |digest: &str| PolicyChange {
-            operation: Operation::Remove,
-            ..PolicyChange::for_host_data(digest)
-        };
+        let removal_of =
+            |digest: &str| PolicyChange { operation: Operation::Remove, ..PolicyChange::for_host_data(digest) };
         let old = PolicyChange::for_host_data("aa").with_default_claims().claims;
         assert_eq!((old.len(), container_policy_warning(&old)), (4, None));
         let whole = std::slice::from_ref(&old);
@@ -497,15 +448,8 @@ mod tests {
         // adds all the default claims. If it has real host data but no endorsement claims, it only gets a warning.
         assert_eq!(addition_of("aa", &only(NO_HOST_DATA)), whole);
         assert_eq!(addition_of("bb", &only("aa")), [only("bb")]);
-        assert!(
-            container_policy_warning(&only("aa"))
-                .unwrap()
-                .contains("requires Microsoft's")
-        );
-        let all = PolicyChange {
-            claims: old.clone(),
-            ..removal_of("aa")
-        };
+        assert!(container_policy_warning(&only("aa")).unwrap().contains("requires Microsoft's"));
+        let all = PolicyChange { claims: old.clone(), ..removal_of("aa") };
         assert_eq!(container_policy_warning(&all.apply_to(old)), None, "nothing is left");
     }
 

@@ -19,11 +19,7 @@ use text_diff::one_line;
 use container_policy::{decode_base64_policy, restore_printed_policies};
 
 /// Claims that identify the paravisor of a virtual machine.
-const PARAVISOR: [&str; 3] = [
-    "paravisor-launchmeasurement",
-    "paravisor-idkeydigest",
-    "paravisor-authorkeydigest",
-];
+const PARAVISOR: [&str; 3] = ["paravisor-launchmeasurement", "paravisor-idkeydigest", "paravisor-authorkeydigest"];
 /// Claims that identify the utility VM in which a confidential container group runs. Either is sufficient.
 const UTILITY_VM: [&str; 2] = ["uvm_endorsements-did", "x-ms-sevsnpvm-launchmeasurement"];
 /// The substring that marks a claim as a GPU claim. It follows the prefix of the evidence kind in the claim's name.
@@ -61,16 +57,9 @@ pub fn check_policy(claims: &Map<String, Value>) -> Vec<String> {
 fn mistakes_in(claims: &Map<String, Value>) -> Vec<String> {
     let missing = EvidenceKind::of_policies().flat_map(|kind| {
         let part = kind.part(claims);
-        let missing = if part.is_empty() {
-            Vec::new()
-        } else {
-            kind.missing_in(&part)
-        };
+        let missing = if part.is_empty() { Vec::new() } else { kind.missing_in(&part) };
         missing.into_iter().map(|claim| {
-            format!(
-                "the policy must list the accepted values for {claim}, or no {} can satisfy it",
-                kind.holders
-            )
+            format!("the policy must list the accepted values for {claim}, or no {} can satisfy it", kind.holders)
         })
     });
     let unproven = unproven_registers(claims).map(str::to_owned);
@@ -88,9 +77,7 @@ fn mistakes_in(claims: &Map<String, Value>) -> Vec<String> {
 #[must_use]
 pub fn permissiveness_warnings(policy: &Map<String, Value>) -> Vec<String> {
     let kinds = EvidenceKind::of_policies().filter(|kind| !kind.part(policy).is_empty());
-    kinds
-        .filter_map(|kind| permissiveness_warning(kind, &kind.part(policy)))
-        .collect()
+    kinds.filter_map(|kind| permissiveness_warning(kind, &kind.part(policy))).collect()
 }
 
 fn permissiveness_warning(kind: &EvidenceKind, part: &Map<String, Value>) -> Option<String> {
@@ -253,10 +240,7 @@ fn describe_trusted_publisher(kind: &EvidenceKind, claims: &Map<String, Value>) 
 }
 
 pub(crate) fn check_claims(claims: &Map<String, Value>) -> Vec<String> {
-    claims
-        .iter()
-        .flat_map(|(claim, values)| check_claim(claim, values))
-        .collect()
+    claims.iter().flat_map(|(claim, values)| check_claim(claim, values)).collect()
 }
 
 /// Returns the mistakes in the claims and node policies that a proposal's actions add.
@@ -267,13 +251,9 @@ pub fn check_actions(actions: &[Action]) -> Vec<String> {
         .filter(|action| action.name == "set_clean_room_policy")
         .filter_map(|action| action.args.as_ref());
     let added = changes.filter(|args| args.get("type").is_some_and(|change| change != "remove"));
-    let added = added
-        .filter_map(|args| args.get("claims")?.as_object())
-        .flat_map(check_claims);
+    let added = added.filter_map(|args| args.get("claims")?.as_object()).flat_map(check_claims);
     let nodes = actions.iter().filter(|action| action.name == "add_snp_host_data");
-    added
-        .chain(nodes.filter_map(|action| check_node_policy(action.args.as_ref()?)))
-        .collect()
+    added.chain(nodes.filter_map(|action| check_node_policy(action.args.as_ref()?))).collect()
 }
 
 /// Detects a node container policy that is not in the exact form that the node receives, so that its digest will not
@@ -299,9 +279,7 @@ fn check_node_policy(args: &Value) -> Option<String> {
 /// Returns whether a host data value is the digest of a well-known allow-all container policy.
 #[must_use]
 pub fn allows_everything(host_data: &Value) -> bool {
-    host_data
-        .as_str()
-        .is_some_and(|digits| ALLOW_ALL_HOST_DATA.contains(&digits))
+    host_data.as_str().is_some_and(|digits| ALLOW_ALL_HOST_DATA.contains(&digits))
 }
 
 /// Returns the mistakes in the values that a policy accepts for one claim.
@@ -360,34 +338,21 @@ fn mistake(value: &Value, form: ClaimForm) -> Option<String> {
         ClaimForm::Base64(bytes) => (bytes, false),
         ClaimForm::Text => return None,
     };
-    let wanted = if in_hex {
-        format!("{} hexadecimal digits", 2 * bytes)
-    } else {
-        format!("{bytes} bytes in base64")
-    };
+    let wanted = if in_hex { format!("{} hexadecimal digits", 2 * bytes) } else { format!("{bytes} bytes in base64") };
     let text = value.as_str().unwrap_or_default();
     if text == NO_HOST_DATA {
         return Some("no machine reports this value, and no other value is allowed".into());
     }
     let write = |bytes: &[u8]| {
-        if in_hex {
-            hex::encode(bytes)
-        } else {
-            BASE64_STANDARD.encode(bytes)
-        }
+        if in_hex { hex::encode(bytes) } else { BASE64_STANDARD.encode(bytes) }
     };
-    match digest(text)
-        .filter(|digest| digest.len() == bytes)
-        .map(|digest| write(&digest))
-    {
+    match digest(text).filter(|digest| digest.len() == bytes).map(|digest| write(&digest)) {
         Some(meant) if meant == text => None,
         Some(meant) => Some(format!("expected {wanted}, written as {meant}")),
         None => match decode_base64_policy(text).filter(|_| in_hex && bytes == 32) {
             Some(policy) => {
                 let digest = hex::encode(crypto::sha256(&policy));
-                Some(format!(
-                    "this is a full container policy, but evidence contains only its SHA-256 hash: {digest}"
-                ))
+                Some(format!("this is a full container policy, but evidence contains only its SHA-256 hash: {digest}"))
             }
             None => Some(format!("expected {wanted}")),
         },
@@ -401,9 +366,7 @@ pub fn digest(text: &str) -> Option<Vec<u8>> {
     let text = text.trim();
     let bare = PREFIX.as_ref().map_or(text.into(), |prefix| prefix.replace(text, ""));
     let digits: String = bare.chars().filter(|c| !matches!(c, ':' | ' ')).collect();
-    hex::decode(digits)
-        .ok()
-        .or_else(|| BASE64_STANDARD.decode(bare.as_ref()).ok())
+    hex::decode(digits).ok().or_else(|| BASE64_STANDARD.decode(bare.as_ref()).ok())
 }
 
 #[cfg(test)]
@@ -421,10 +384,7 @@ mod tests {
     #[test]
     fn verified_evidence_values_have_no_mistakes() {
         let has_form = |claim: &str| ClaimForm::of(claim).is_some_and(|form| form != ClaimForm::Text);
-        for file in [
-            "caci/encryption/attestation.json",
-            "simulated/cvm/encryption/attestation.json",
-        ] {
+        for file in ["caci/encryption/attestation.json", "simulated/cvm/encryption/attestation.json"] {
             let evidence = std::fs::read(outside_samples::evidence(file)).unwrap();
             let evidence = Document::from_json(&evidence).unwrap();
             let claims = Verifier::new(0).verify(&evidence, &mut Trail::new()).unwrap().claims;
@@ -433,12 +393,7 @@ mod tests {
                 let mistakes = check_claim(&claim, &json!([value]));
                 // The evidence comes from an Azure sample with an allow-all container policy, so that warning is
                 // expected.
-                assert!(
-                    mistakes
-                        .iter()
-                        .all(|mistake| mistake.contains("allow-all container policy")),
-                    "{mistakes:?}"
-                );
+                assert!(mistakes.iter().all(|mistake| mistake.contains("allow-all container policy")), "{mistakes:?}");
             }
         }
     }
@@ -450,21 +405,12 @@ mod tests {
         let base64 = BASE64_STANDARD.encode(digest);
         let of = |value: &str| mistakes(json!({HOST_DATA: [value]}));
         assert_eq!(of(&right), "");
-        for wrong in [
-            right.to_uppercase(),
-            format!("0x{right}"),
-            format!("sha256:{right}"),
-            base64.clone(),
-        ] {
+        for wrong in [right.to_uppercase(), format!("0x{right}"), format!("sha256:{right}"), base64.clone()] {
             let text = of(&wrong);
             assert!(text.contains("can never match") && text.ends_with(&right), "{text}");
         }
         for wrong in ["", "ab", &right[1..], &format!("{right}00"), "policy"] {
-            assert!(
-                of(wrong).ends_with("expected 64 hexadecimal digits"),
-                "{wrong}: {}",
-                of(wrong)
-            );
+            assert!(of(wrong).ends_with("expected 64 hexadecimal digits"), "{wrong}: {}", of(wrong));
         }
         let policy = "package policy\n";
         assert!(of(&BASE64_STANDARD.encode(policy)).ends_with(&hex::encode(crypto::sha256(policy.as_bytes()))));
@@ -480,10 +426,7 @@ mod tests {
             (json!({HOST_DATA: 5}), "never match"),
             (json!({HOST_DATA: [NO_HOST_DATA]}), "no machine reports this value"),
             (json!({HOST_DATA: ALLOW_ALL_HOST_DATA}), "allow-all container policy"),
-            (
-                json!({"x-ms-sevsnpvm-launchmeasurement": ["ab".repeat(32)]}),
-                "96 hexadecimal digits",
-            ),
+            (json!({"x-ms-sevsnpvm-launchmeasurement": ["ab".repeat(32)]}), "96 hexadecimal digits"),
             (json!({"x-ms-sevsnpvm-is-debuggable": ["false"]}), "true or false"),
             (json!({"x-ms-sevsnpvm-is-debuggable": [false, true]}), "debug mode"),
             (json!({"x-ms-sevsnpvm-vmpl": "0"}), "a number"),
@@ -506,10 +449,7 @@ mod tests {
         let mrtd = "ab".repeat(48);
         let text = mistakes(json!({"tdx-mrtd": [mrtd]}));
         assert!(text.contains("accepted values for tdx-tcb-status"), "{text}");
-        assert_eq!(
-            mistakes(json!({"tdx-mrtd": [mrtd], "tdx-tcb-status": ["UpToDate"]})),
-            ""
-        );
+        assert_eq!(mistakes(json!({"tdx-mrtd": [mrtd], "tdx-tcb-status": ["UpToDate"]})), "");
     }
 
     #[test]
@@ -534,10 +474,7 @@ mod tests {
         let register = BASE64_STANDARD.encode([1; 32]);
         assert!(mistakes(json!({"pcr4": [register]})).contains("paravisor-idkeydigest"));
         let digest = "ab".repeat(48);
-        assert_eq!(
-            mistakes(json!({"pcr4": [register], "paravisor-idkeydigest": [digest]})),
-            ""
-        );
+        assert_eq!(mistakes(json!({"pcr4": [register], "paravisor-idkeydigest": [digest]})), "");
         assert_eq!(mistakes(json!({"machine-nonce-bound": [true]})), "");
     }
 
@@ -576,10 +513,7 @@ mod tests {
             describe_trusted_parties(claims.as_object().unwrap()).unwrap()
         };
         let text = of("google-confidential-space");
-        assert!(
-            text.contains("whatever Google (Confidential Space) or key:ab reports"),
-            "{text}"
-        );
+        assert!(text.contains("whatever Google (Confidential Space) or key:ab reports"), "{text}");
         assert!(!of("x\ny").contains('\n'));
     }
 
@@ -588,31 +522,19 @@ mod tests {
         let policy = "package policy\n";
         let of = |text: &str| {
             let host_data = hex::encode(crypto::sha256(text.as_bytes()));
-            check_actions(&[Action::new(
-                "add_snp_host_data",
-                json!({"host_data": host_data, "security_policy": text}),
-            )])
+            check_actions(&[Action::new("add_snp_host_data", json!({"host_data": host_data, "security_policy": text}))])
         };
         assert!(of(policy).is_empty() && of("").is_empty());
         let text = of(&format!("{policy}\n\n\n")).join("\n");
-        assert!(
-            text.ends_with(&hex::encode(crypto::sha256(policy.trim_end().as_bytes()))),
-            "{text}"
-        );
+        assert!(text.ends_with(&hex::encode(crypto::sha256(policy.trim_end().as_bytes()))), "{text}");
         let text = of(&BASE64_STANDARD.encode(policy)).join("\n");
-        assert!(
-            text.ends_with(&hex::encode(crypto::sha256(policy.as_bytes()))),
-            "{text}"
-        );
+        assert!(text.ends_with(&hex::encode(crypto::sha256(policy.as_bytes()))), "{text}");
     }
 
     #[test]
     fn only_added_claims_are_checked() {
         let action = |name: &str, change: &str| {
-            Action::new(
-                name,
-                json!({"contractId": "c", "type": change, "claims": {HOST_DATA: ["AB"]}}),
-            )
+            Action::new(name, json!({"contractId": "c", "type": change, "claims": {HOST_DATA: ["AB"]}}))
         };
         let of = |name, change| check_actions(&[action(name, change)]).len();
         assert_eq!(
@@ -631,27 +553,15 @@ mod tests {
         let of = |policy: Value| permissiveness_warnings(policy.as_object().unwrap()).join("\n");
         assert!(of(json!({"sample-svn": ["1"]})).contains("anyone who can reach the service"));
         for (policy, holders) in [
-            (
-                json!({"x-ms-sevsnpvm-is-debuggable": [false]}),
-                "confidential containers",
-            ),
+            (json!({"x-ms-sevsnpvm-is-debuggable": [false]}), "confidential containers"),
             (json!({"uvm_endorsements-feed": ["f"]}), "confidential containers"),
-            (
-                json!({"paravisor-launchmeasurement": ["a"]}),
-                "confidential virtual machines",
-            ),
+            (json!({"paravisor-launchmeasurement": ["a"]}), "confidential virtual machines"),
             (json!({"nitro-module-id": ["i"]}), "Enclaves"),
-            (
-                json!({"tdx-mrtd": ["a"], "tdx-tcb-status": ["UpToDate"]}),
-                "running any program",
-            ),
+            (json!({"tdx-mrtd": ["a"], "tdx-tcb-status": ["UpToDate"]}), "running any program"),
             (json!({"verifier": ["v"], "dbgstat": ["disabled"]}), "verifier"),
         ] {
             let text = of(policy.clone());
-            assert!(
-                text.contains("does not specify any software") && text.contains(holders),
-                "{policy}: {text}"
-            );
+            assert!(text.contains("does not specify any software") && text.contains(holders), "{policy}: {text}");
         }
         for closed in [
             json!({}),

@@ -78,11 +78,7 @@ fn format_epsilon(epsilon: f64) -> String {
 
 fn describe_risk(rho: f64) -> String {
     let percent = (100.0 * guessing_probability(rho)).round();
-    let share = if percent > 99.0 {
-        "more than 99%".to_owned()
-    } else {
-        format!("{percent}%")
-    };
+    let share = if percent > 99.0 { "more than 99%".to_owned() } else { format!("{percent}%") };
     format!(
         "an attacker who spends all of it on one yes-or-no fact about one person, starting from even odds, guesses \
          right {share} of the time"
@@ -145,11 +141,7 @@ mod tests {
         for (amount, shown, share) in [
             ("1", "rho 1 (epsilon 7.8 at delta 10⁻⁶)", "right 76% of"),
             ("0.02", "rho 0.02 (epsilon 0.9 at delta 10⁻⁶)", "right 54% of"),
-            (
-                "0.000001",
-                "rho 0.000001 (epsilon 0.0045 at delta 10⁻⁶)",
-                "right 50% of",
-            ),
+            ("0.000001", "rho 0.000001 (epsilon 0.0045 at delta 10⁻⁶)", "right 50% of"),
             ("0", "rho 0 (epsilon 0 at delta 10⁻⁶)", "right 50% of"),
             ("100", "rho 100 (epsilon 172.2 at delta 10⁻⁶)", "right more than 99% of"),
         ] {

@@ -136,13 +136,7 @@ impl StatedPurpose {
             return Ok(Self::Readable(split(recorded).1));
         }
         match service.sealed_text(contract).await {
-            Err(
-                ClientError::Refused {
-                    status: 401 | 403 | 404,
-                    ..
-                }
-                | ClientError::Name { .. },
-            ) => Ok(Self::Sealed),
+            Err(ClientError::Refused { status: 401 | 403 | 404, .. } | ClientError::Name { .. }) => Ok(Self::Sealed),
             text => Ok(Self::Readable(split(&text?.open(contract, recorded)?.data).1)),
         }
     }
@@ -169,11 +163,7 @@ mod tests {
         let budgets = json!([{"name": "people", "most": 1000}]);
         for (terms, jobs, queries) in [
             (None, Err(MissingTerm::Results), Err(MissingTerm::Results)),
-            (
-                Some(json!({ "budgets": budgets })),
-                Err(MissingTerm::Results),
-                Err(MissingTerm::Results),
-            ),
+            (Some(json!({ "budgets": budgets })), Err(MissingTerm::Results), Err(MissingTerm::Results)),
             (Some(json!({ "results": results })), Ok(()), Err(MissingTerm::Budget)),
             (Some(json!({ "results": results, "budgets": budgets })), Ok(()), Ok(())),
         ] {

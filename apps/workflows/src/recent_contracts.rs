@@ -9,10 +9,8 @@ pub(crate) const PAGE_SIZE: usize = 1000;
 
 /// Returns the IDs of up to `limit` contracts, starting with the one that was drafted or accepted last.
 pub(crate) async fn recent_contracts(service: &Service, limit: usize) -> client::Result<Vec<String>> {
-    let (drafted, accepted) = tokio::try_join!(
-        first_page(service, "contracts"),
-        first_page(service, "acceptedContracts")
-    )?;
+    let (drafted, accepted) =
+        tokio::try_join!(first_page(service, "contracts"), first_page(service, "acceptedContracts"))?;
     let mut changes: Vec<Change> = drafted.into_iter().chain(accepted).collect();
     changes.sort_by_cached_key(|change| Reverse(change.transaction_id.parse::<TxId>().ok()));
     let mut seen = BTreeSet::new();

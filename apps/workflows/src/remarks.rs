@@ -141,9 +141,7 @@ pub fn field_of(value: &PersonalValue) -> String {
 /// every value that the proposer signed.
 #[must_use]
 pub fn unverified_value_message(values: &[PersonalValue]) -> Option<String> {
-    let unknown = values
-        .iter()
-        .find(|value| value.state != PersonalValueState::Verified)?;
+    let unknown = values.iter().find(|value| value.state != PersonalValueState::Verified)?;
     let name = field_of(unknown);
     Some(match unknown.state {
         PersonalValueState::Forged => {
@@ -172,11 +170,7 @@ impl Departure<'_> {
     /// Describes the consequences of the departure, one per line. Contracts that are certain to stop come first.
     #[must_use]
     pub fn lines(self) -> Vec<String> {
-        let Self {
-            name,
-            contracts,
-            removed,
-        } = self;
+        let Self { name, contracts, removed } = self;
         let mut lines = Vec::new();
         if !contracts.named.is_empty() {
             let stop = if removed { "stop" } else { "pause" };
@@ -194,9 +188,7 @@ impl Departure<'_> {
             ));
         }
         if removed {
-            lines.push(format!(
-                "If {name} is removed without its own vote, its stored secrets will be deleted"
-            ));
+            lines.push(format!("If {name} is removed without its own vote, its stored secrets will be deleted"));
         }
         lines.into_iter().map(|line| one_line(&line).into_owned()).collect()
     }
@@ -204,17 +196,8 @@ impl Departure<'_> {
 
 fn list(contracts: &[String]) -> String {
     let more = contracts.len().saturating_sub(MAX_NAMED);
-    let named = contracts
-        .iter()
-        .take(MAX_NAMED)
-        .map(String::as_str)
-        .collect::<Vec<_>>()
-        .join(", ");
-    if more == 0 {
-        named
-    } else {
-        format!("{named} and {more} more")
-    }
+    let named = contracts.iter().take(MAX_NAMED).map(String::as_str).collect::<Vec<_>>().join(", ");
+    if more == 0 { named } else { format!("{named} and {more} more") }
 }
 
 /// Returns the IDs of the voting members that a proposal would remove or make non-voting.
@@ -232,11 +215,7 @@ fn ends_vote(action: &Action, member: &Member) -> bool {
         "remove_member" => true,
         "set_member_data" => {
             let member_data = argument("member_data").cloned().unwrap_or_default();
-            !Member {
-                member_data,
-                ..member.clone()
-            }
-            .is_counted()
+            !Member { member_data, ..member.clone() }.is_counted()
         }
         _ => false,
     }
@@ -257,10 +236,8 @@ mod tests {
     fn placeholder_certificates_are_marked() {
         let info = |cert: &str, status: &str| json!({"cert": cert, "status": status});
         let of = |after: Value| {
-            remarks(
-                json!({"table": "public:ccf.gov.service.info", "format": "json", "before": info("PEM", "Opening"),
-            "after": after}),
-            )
+            remarks(json!({"table": "public:ccf.gov.service.info", "format": "json", "before": info("PEM", "Opening"),
+            "after": after}))
             .contains("is a placeholder")
         };
         assert!(of(info("OTHER", "Opening")) && !of(info("PEM", "Open")));
@@ -269,19 +246,13 @@ mod tests {
     #[test]
     fn each_certificate_is_described() {
         let key = SigningKey::generate(Curve::P256).unwrap();
-        let validity = issue::Validity {
-            from: 1_700_000_000,
-            days: 2,
-        };
+        let validity = issue::Validity { from: 1_700_000_000, days: 2 };
         let made = ["ada", "birch"].map(|name| issue::self_signed(&key, name, &[], validity).unwrap());
         let after = made.clone().map(|certificate| certificate.to_pem()).concat();
         let text = remarks(json!({"table": "public:ccf.gov.tls.ca_cert_bundles", "format": "json", "after": after}));
         assert_eq!(text.lines().count(), 2, "{text}");
         for (line, certificate) in text.lines().zip(made) {
-            assert!(
-                line.contains(&certificate.id()) && line.contains(certificate.subject()),
-                "{line}"
-            );
+            assert!(line.contains(&certificate.id()) && line.contains(certificate.subject()), "{line}");
             assert!(line.contains("2023-11-14 to 2023-11-16"), "{line}");
         }
     }
@@ -289,10 +260,8 @@ mod tests {
     #[test]
     fn mistakes_in_policies_are_reported() {
         let of = |values: Value| {
-            remarks(
-                json!({"table": "public:ccf.gov.policies.cleanroom-c", "key": "x-ms-sevsnpvm-hostdata",
-            "format": "json", "after": values}),
-            )
+            remarks(json!({"table": "public:ccf.gov.policies.cleanroom-c", "key": "x-ms-sevsnpvm-hostdata",
+            "format": "json", "after": values}))
         };
         assert!(of(json!(["AB".repeat(32)])).contains(&format!("written as {}", "ab".repeat(32))));
         assert_eq!(of(json!(["ab".repeat(32)])), "");
@@ -341,21 +310,11 @@ mod tests {
     #[test]
     fn departure_lists_stopping_contracts_first() {
         let contracts = contracts(json!({"named": ["readmissions"], "ofAll": ["trial", "x\ny"]}));
-        let lines = Departure {
-            name: "cedar",
-            contracts: &contracts,
-            removed: true,
-        }
-        .lines();
+        let lines = Departure { name: "cedar", contracts: &contracts, removed: true }.lines();
         assert!(lines[0].ends_with("receive nothing: readmissions"), "{lines:?}");
         assert!(lines[1].contains("trial, x") && !lines[1].contains('\n'), "{lines:?}");
         assert!(lines[2].contains("secrets"), "{lines:?}");
-        let lines = Departure {
-            name: "cedar",
-            contracts: &contracts,
-            removed: false,
-        }
-        .lines();
+        let lines = Departure { name: "cedar", contracts: &contracts, removed: false }.lines();
         assert_eq!(lines.len(), 1, "{lines:?}");
     }
 

@@ -35,15 +35,11 @@ pub fn document(contract: &str, name: &str) -> String {
 /// # Errors
 /// Fails if a request to the service fails.
 pub async fn allow(contract: &str, name: &str, service: &Service) -> client::Result<()> {
-    let wider = PublishedTable::read(service, contract, name)
-        .await?
-        .map(|table| table.wider);
+    let wider = PublishedTable::read(service, contract, name).await?.map(|table| table.wider);
     let mut documents: Vec<String> = wider.into_iter().flatten().map(|version| version.document).collect();
     documents.push(document(contract, name));
     for document in documents {
-        service
-            .set_document_option(contract, &document, EXECUTION_OPTION, Switch::Enabled)
-            .await?;
+        service.set_document_option(contract, &document, EXECUTION_OPTION, Switch::Enabled).await?;
     }
     Ok(())
 }

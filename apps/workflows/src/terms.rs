@@ -19,13 +19,8 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use crate::{Phrase, phrase::last_day};
 
 /// The time units for rate limit windows, each with its length in seconds and its indefinite article.
-pub const UNITS: [(&str, u64, &str); 5] = [
-    ("second", 1, "a"),
-    ("minute", 60, "a"),
-    ("hour", 3600, "an"),
-    ("day", 86_400, "a"),
-    ("week", 604_800, "a"),
-];
+pub const UNITS: [(&str, u64, &str); 5] =
+    [("second", 1, "a"), ("minute", 60, "a"), ("hour", 3600, "an"), ("day", 86_400, "a"), ("week", 604_800, "a")];
 
 /// Labels that other crates use to recognise a term's description, so that rewording one cannot change their behaviour.
 pub mod label {
@@ -49,18 +44,11 @@ pub struct TermDescription {
 
 impl TermDescription {
     fn new(label: &str, phrases: Vec<Phrase>) -> Self {
-        Self {
-            label: label.to_owned(),
-            phrases,
-            value: None,
-        }
+        Self { label: label.to_owned(), phrases, value: None }
     }
 
     fn from_unknown_term(name: &str, value: &Value) -> Self {
-        Self {
-            value: Some(value.to_string()),
-            ..Self::new(name, Vec::new())
-        }
+        Self { value: Some(value.to_string()), ..Self::new(name, Vec::new()) }
     }
 }
 
@@ -113,28 +101,17 @@ pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
         let budgets = budgets.iter().map(|term| budget(term, left(&term.name), names));
         facts.push(TermDescription::new(label::BUDGETS, budgets.collect()));
     }
-    let unknown = document
-        .unknown()
-        .map(|(name, value)| (name, TermDescription::from_unknown_term(name, value)));
+    let unknown = document.unknown().map(|(name, value)| (name, TermDescription::from_unknown_term(name, value)));
     let mut additional: Vec<_> = unknown.collect();
     if *sealed {
-        additional.push((
-            key::SEALED,
-            TermDescription::new("Text", vec![Phrase::default().text(SEALED)]),
-        ));
+        additional.push((key::SEALED, TermDescription::new("Text", vec![Phrase::default().text(SEALED)])));
     }
     if let Some(result_terms) = result_terms {
-        additional.push((
-            key::RESULTS,
-            TermDescription::new(label::RESULTS, vec![results(result_terms, names)]),
-        ));
+        additional.push((key::RESULTS, TermDescription::new(label::RESULTS, vec![results(result_terms, names)])));
     }
     if *private_outputs {
         let phrase = Phrase::default().text(PRIVATE_OUTPUTS);
-        additional.push((
-            key::PRIVATE_OUTPUTS,
-            TermDescription::new("Private outputs", vec![phrase]),
-        ));
+        additional.push((key::PRIVATE_OUTPUTS, TermDescription::new("Private outputs", vec![phrase])));
     }
     if *spark {
         let phrase = Phrase::default().text(SPARK);
@@ -163,10 +140,7 @@ fn describe_expiry(valid_until: Option<&str>) -> Phrase {
     if OffsetDateTime::parse(text, &Rfc3339).is_err() {
         return phrase.name(text);
     }
-    phrase.text(&format!(
-        "{}, after which clean rooms no longer receive keys",
-        crate::format_moment(text)
-    ))
+    phrase.text(&format!("{}, after which clean rooms no longer receive keys", crate::format_moment(text)))
 }
 
 /// Lists a contract's parties and explains that they decide on it.
@@ -197,12 +171,7 @@ pub const SPARK: &str = "allowed, so a job can run on several machines if the ow
 /// or `1 token an hour`. The CLI uses the same vocabulary for limits.
 #[must_use]
 pub fn limit(limit: &Limit, left: Option<u64>, names: &Names) -> Phrase {
-    let Limit {
-        kind,
-        item,
-        most,
-        per_seconds,
-    } = limit;
+    let Limit { kind, item, most, per_seconds } = limit;
     let phrase = match item {
         Some(item) => {
             let releases = if *most == 1 { "release" } else { "releases" };
@@ -222,12 +191,7 @@ pub fn limit(limit: &Limit, left: Option<u64>, names: &Names) -> Phrase {
 /// Formats a release limit in the syntax that the CLI accepts, such as `secret ada/vitals: 20` or `tokens: 1 an hour`.
 #[must_use]
 pub fn limit_option(limit: &Limit, names: &Names) -> String {
-    let Limit {
-        kind,
-        item,
-        most,
-        per_seconds,
-    } = limit;
+    let Limit { kind, item, most, per_seconds } = limit;
     let kind = kind.name();
     let what = match item.as_deref().map(|item| item.split_once('_').ok_or(item)) {
         Some(Ok((owner, secret))) => format!("{kind} {}/{secret}", names.of(owner)),
@@ -259,11 +223,7 @@ impl Phrase {
 
 /// Formats a rate limit's window, such as ` an hour` or ` per 10 minutes`.
 fn window(seconds: u64) -> String {
-    match UNITS
-        .into_iter()
-        .rev()
-        .find(|(_, unit, _)| seconds.is_multiple_of(*unit))
-    {
+    match UNITS.into_iter().rev().find(|(_, unit, _)| seconds.is_multiple_of(*unit)) {
         Some((unit, one, article)) if seconds == one => format!(" {article} {unit}"),
         Some((unit, one, _)) => format!(" per {} {unit}s", seconds / one),
         None => format!(" per {seconds} seconds"),
@@ -273,23 +233,14 @@ fn window(seconds: u64) -> String {
 /// Describes the approval of results.
 #[must_use]
 pub fn results(terms: &ResultTerms, names: &Names) -> Phrase {
-    let ResultTerms {
-        reviewers,
-        needs: _,
-        recipients,
-        first_reviewers,
-    } = terms;
+    let ResultTerms { reviewers, needs: _, recipients, first_reviewers } = terms;
     let reviewers = sorted_names(reviewers, names);
     let recipients = sorted_names(recipients.iter().map(|recipient| &recipient.id), names);
     let first = sorted_names(first_reviewers.iter().flatten(), names);
     let needs = terms.needed();
     let has = if needs == 1 { " has" } else { " have" };
     let phrase = Phrase::default().text("each result is released only after ");
-    let phrase = if needs == reviewers.len() {
-        phrase
-    } else {
-        phrase.text(&format!("{needs} of "))
-    };
+    let phrase = if needs == reviewers.len() { phrase } else { phrase.text(&format!("{needs} of ")) };
     let phrase = phrase.names(reviewers.into_iter()).text(has).text(" approved it");
     let phrase = match first.len() {
         0 if !terms.is_reviewable() => {
@@ -299,9 +250,7 @@ pub fn results(terms: &ResultTerms, names: &Names) -> Phrase {
         count => {
             let look = if count == 1 { "reviews" } else { "review" };
             let phrase = phrase.text("; ").names(first.into_iter());
-            phrase.text(&format!(
-                " {look} each result first and could keep a copy without approving it"
-            ))
+            phrase.text(&format!(" {look} each result first and could keep a copy without approving it"))
         }
     };
     phrase.text("; results go to ").names(recipients.into_iter())
@@ -321,10 +270,7 @@ mod tests {
     use super::*;
 
     fn terms(reviewers: &[&str], needs: u64, recipients: &[&str], first: &[&str]) -> Value {
-        let recipients: Vec<Value> = recipients
-            .iter()
-            .map(|id| json!({ "id": id, "idType": "member" }))
-            .collect();
+        let recipients: Vec<Value> = recipients.iter().map(|id| json!({ "id": id, "idType": "member" })).collect();
         json!({ "reviewers": reviewers, "needs": needs, "recipients": recipients, "firstReviewers": first })
     }
 
@@ -341,19 +287,8 @@ mod tests {
             (terms(&both, 2, &both, &["ada"]), true),
             (terms(&both, 2, &["ada"], &[]), true),
             (terms(&both, 1, &both, &[]), true),
-            (
-                terms(&["ada", "birch", "cedar"], 3, &["ada", "birch", "cedar"], &["ada"]),
-                false,
-            ),
-            (
-                terms(
-                    &["ada", "birch", "cedar"],
-                    3,
-                    &["ada", "birch", "cedar"],
-                    &["ada", "cedar"],
-                ),
-                true,
-            ),
+            (terms(&["ada", "birch", "cedar"], 3, &["ada", "birch", "cedar"], &["ada"]), false),
+            (terms(&["ada", "birch", "cedar"], 3, &["ada", "birch", "cedar"], &["ada", "cedar"]), true),
             (json!({ "moon": 1 }), true),
         ] {
             assert_eq!(is_reviewable(&terms), expected, "{terms}");
@@ -388,12 +323,7 @@ mod tests {
         let facts = facts(&TermsDocument::read(&terms).unwrap(), None, &Names::default());
         let said = |fact: &TermDescription| {
             let phrases: Vec<String> = fact.phrases.iter().map(ToString::to_string).collect();
-            format!(
-                "{}: {}{}",
-                fact.label,
-                phrases.join(" / "),
-                fact.value.as_deref().unwrap_or_default()
-            )
+            format!("{}: {}{}", fact.label, phrases.join(" / "), fact.value.as_deref().unwrap_or_default())
         };
         let expected = [
             "Parties: ada and birch (only the parties vote, and any party can stop the contract)",
@@ -407,39 +337,23 @@ mod tests {
         ];
         assert_eq!(facts.iter().map(said).collect::<Vec<_>>(), expected);
         let end = |text: &str| super::describe_expiry(Some(text)).to_string();
-        assert_eq!(
-            end("2027-07-01T09:05:00Z"),
-            "2027-07-01 09:05 UTC, after which clean rooms no longer receive keys"
-        );
+        assert_eq!(end("2027-07-01T09:05:00Z"), "2027-07-01 09:05 UTC, after which clean rooms no longer receive keys");
     }
 
     #[test]
     fn limit_description_shows_remainder() {
         let said = |kind: &str, item: Option<&str>, most, per_seconds, left| {
-            let one = Limit {
-                kind: LimitedKind::from_name(kind).unwrap(),
-                item: item.map(str::to_owned),
-                most,
-                per_seconds,
-            };
+            let one =
+                Limit { kind: LimitedKind::from_name(kind).unwrap(), item: item.map(str::to_owned), most, per_seconds };
             limit(&one, left, &Names::default()).to_string()
         };
         let secret = "ab".repeat(32) + "_key_1";
         for (expected, text) in [
-            (
-                "20 releases of secret key_1 of abababababab, 13 left",
-                said("secret", Some(&secret), 20, None, Some(13)),
-            ),
+            ("20 releases of secret key_1 of abababababab, 13 left", said("secret", Some(&secret), 20, None, Some(13))),
             ("1 release of secret a_b", said("secret", Some("a_b"), 1, None, None)),
             ("1 token an hour", said("token", None, 1, Some(3600), None)),
-            (
-                "5 signatures per 10 minutes, 0 left",
-                said("signature", None, 5, Some(600), Some(0)),
-            ),
-            (
-                "2 certificates per 61 seconds",
-                said("certificate", None, 2, Some(61), None),
-            ),
+            ("5 signatures per 10 minutes, 0 left", said("signature", None, 5, Some(600), Some(0))),
+            ("2 certificates per 61 seconds", said("certificate", None, 2, Some(61), None)),
         ] {
             assert_eq!(text, expected);
         }

@@ -148,15 +148,8 @@ impl TextKind {
             Self::Document => self.parse(service.member_document_json(id).await?),
             Self::UserDocument => {
                 let document = service.user_document(id).await?;
-                let common = UserDocument {
-                    final_votes: None,
-                    ..document.clone()
-                };
-                Ok(CurrentText {
-                    user_document: Some(document),
-                    whole: Value::Null,
-                    ..self.parse(json!(common))?
-                })
+                let common = UserDocument { final_votes: None, ..document.clone() };
+                Ok(CurrentText { user_document: Some(document), whole: Value::Null, ..self.parse(json!(common))? })
             }
         }
     }
@@ -174,24 +167,12 @@ impl TextKind {
     /// Parses a contract or document from the service's JSON response.
     fn parse(self, whole: Value) -> client::Result<CurrentText> {
         let text = serde_json::from_value(whole.clone()).map_err(|why| ClientError::Malformed {
-            what: if self == Self::Contract {
-                "the contract"
-            } else {
-                "the document"
-            },
+            what: if self == Self::Contract { "the contract" } else { "the document" },
             why: why.to_string(),
         })?;
         let CurrentText { terms, .. } = &text;
-        let has_terms = terms
-            .as_ref()
-            .and_then(Value::as_object)
-            .is_some_and(|terms| !terms.is_empty());
-        Ok(CurrentText {
-            kind: self,
-            terms: text.terms.filter(|_| has_terms),
-            whole,
-            ..text
-        })
+        let has_terms = terms.as_ref().and_then(Value::as_object).is_some_and(|terms| !terms.is_empty());
+        Ok(CurrentText { kind: self, terms: text.terms.filter(|_| has_terms), whole, ..text })
     }
 
     /// Writes a new draft, or replaces the draft at `version`. The text is sealed if the terms require it.
@@ -235,20 +216,14 @@ impl TextKind {
 pub fn title(data: &Value) -> Option<&str> {
     let title = match data {
         Value::String(text) => text_diff::title(text).map(without_heading_mark),
-        other => other
-            .get("title")
-            .or(other.pointer("/analysis/title"))?
-            .as_str()
-            .map(str::trim),
+        other => other.get("title").or(other.pointer("/analysis/title"))?.as_str().map(str::trim),
     };
     title.filter(|title| !title.is_empty() && title.chars().count() <= MAX_TITLE_CHARS && !title.contains('\n'))
 }
 
 /// Removes the `#` signs that start a Markdown heading.
 fn without_heading_mark(line: &str) -> &str {
-    line.trim_start_matches('#')
-        .strip_prefix(' ')
-        .map_or(line, str::trim_start)
+    line.trim_start_matches('#').strip_prefix(' ').map_or(line, str::trim_start)
 }
 
 impl CurrentText {
@@ -303,9 +278,7 @@ impl CurrentText {
     #[must_use]
     pub fn digest(&self) -> String {
         let recorded = self.recorded();
-        let text = recorded
-            .as_str()
-            .map_or_else(|| handler::to_js_text(recorded), str::to_owned);
+        let text = recorded.as_str().map_or_else(|| handler::to_js_text(recorded), str::to_owned);
         hex::encode(crypto::sha256(text.as_bytes()))
     }
 
@@ -322,10 +295,7 @@ impl CurrentText {
     pub fn action(&self) -> Option<Action> {
         let Self { id, whole, .. } = self;
         match self.kind {
-            TextKind::Contract => Some(Action::new(
-                "set_contract",
-                json!({ "contractId": id, "contract": whole }),
-            )),
+            TextKind::Contract => Some(Action::new("set_contract", json!({ "contractId": id, "contract": whole }))),
             TextKind::Document => {
                 let arguments = json!({ "documentId": id, "document": whole });
                 Some(Action::new("set_member_document", arguments))
@@ -343,10 +313,7 @@ impl CurrentText {
     /// Fetches the history record of the current draft, with its timestamp and author. Returns `None` if the service
     /// cannot supply it yet.
     pub async fn current_draft_record(&self, service: &Service) -> Option<EarlierDraft> {
-        tokio::time::timeout(MAX_WAIT, self.earlier(service, &self.version))
-            .await
-            .ok()?
-            .ok()
+        tokio::time::timeout(MAX_WAIT, self.earlier(service, &self.version)).await.ok()?.ok()
     }
 
     /// Fetches a previous version of the draft, with its text as `data`.
@@ -366,10 +333,8 @@ impl CurrentText {
         service: &Service,
         version: &str,
     ) -> client::Result<(EarlierDraft, Option<Purpose>)> {
-        let malformed = |_| ClientError::Malformed {
-            what: "the version",
-            why: "expected a transaction ID, such as 2.31".into(),
-        };
+        let malformed =
+            |_| ClientError::Malformed { what: "the version", why: "expected a transaction ID, such as 2.31".into() };
         let version: TxId = version.parse().map_err(malformed)?;
         let mut draft = service.draft_version(self.draft(), version).await?;
         let purpose = self.kind.take_purpose(&mut draft.data);
@@ -384,9 +349,7 @@ impl CurrentText {
             contract: self.contract.clone(),
             terms: self.terms.clone(),
             purpose: self.purpose,
-            labels: document
-                .and_then(|document| document.labels.clone())
-                .unwrap_or_default(),
+            labels: document.and_then(|document| document.labels.clone()).unwrap_or_default(),
             approvers: document.and_then(|document| document.approvers.clone()),
         }
     }
@@ -396,9 +359,7 @@ impl CurrentText {
     /// # Errors
     /// Fails if the request to the service fails, with status 412 if there is a newer version.
     pub async fn replace(&self, service: &Service, data: &Value) -> client::Result<TxId> {
-        self.kind
-            .write(service, &self.id, data, &self.details(), Some(&self.version))
-            .await
+        self.kind.write(service, &self.id, data, &self.details(), Some(&self.version)).await
     }
 }
 
@@ -413,10 +374,7 @@ mod tests {
             "finalVotes": [{"memberId": "ada", "vote": true}],
         });
         let contract = TextKind::Contract.parse(whole.clone()).unwrap();
-        assert_eq!(
-            (contract.terms.as_ref(), contract.votes.as_ref().map(Vec::len)),
-            (None, Some(1))
-        );
+        assert_eq!((contract.terms.as_ref(), contract.votes.as_ref().map(Vec::len)), (None, Some(1)));
         assert_eq!(contract.draft(), DraftId::Contract("trial"));
         assert_eq!((&contract.whole, contract.recorded()), (&whole, &whole["data"]));
 

@@ -10,11 +10,7 @@ use protocol::codes::{AWAITING_OWNER, SERVICE_RESUMING};
 pub async fn refused(service: &Service) -> Result<Vec<AccessWithdrawal>> {
     let mut refused = Vec::new();
     let sent = service.resend_withdrawals(|withdrawal, refusal| {
-        refused.extend(
-            refusal
-                .filter(|why| why.code() != Some(AWAITING_OWNER))
-                .map(|_| withdrawal.clone()),
-        )
+        refused.extend(refusal.filter(|why| why.code() != Some(AWAITING_OWNER)).map(|_| withdrawal.clone()))
     });
     match sent.await {
         Err(why) if why.code() != Some(SERVICE_RESUMING) => Err(why),

@@ -63,13 +63,7 @@ impl Args {
     pub fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
         let mut url = None;
         let mut args = Args {
-            target: Target {
-                tls: false,
-                host: String::new(),
-                port: 0,
-                authority: String::new(),
-                path: String::new(),
-            },
+            target: Target { tls: false, host: String::new(), port: 0, authority: String::new(), path: String::new() },
             url: String::new(),
             method: "GET".into(),
             body: String::new(),
@@ -182,13 +176,7 @@ fn parse_url(url: &str) -> Result<Target, String> {
     if host.is_empty() {
         return Err(format!("no host in {url}"));
     }
-    Ok(Target {
-        tls,
-        host: host.trim_matches(['[', ']']).to_owned(),
-        port,
-        authority: authority.to_owned(),
-        path,
-    })
+    Ok(Target { tls, host: host.trim_matches(['[', ']']).to_owned(), port, authority: authority.to_owned(), path })
 }
 
 #[cfg(test)]

@@ -81,9 +81,7 @@ async fn run(args: Arc<Args>) -> Result<(), BoxError> {
         let args = args.clone();
         let tls = tls.clone();
         let counter = counter.clone();
-        workers.push(tokio::spawn(async move {
-            worker(args, tls, counter, connection, measure_from, deadline).await
-        }));
+        workers.push(tokio::spawn(async move { worker(args, tls, counter, connection, measure_from, deadline).await }));
     }
     let mut total = report::Totals::default();
     for worker in workers {
@@ -177,11 +175,7 @@ async fn exchange(args: &Args, connection: &mut Sender, n: u64, sent: Instant) -
     connection.ready().await?;
     let response = connection.send_request(request).await?;
     let status = response.status().as_u16();
-    let tx = response
-        .headers()
-        .get(args.commit_header.as_str())
-        .and_then(|v| v.to_str().ok())
-        .map(str::to_owned);
+    let tx = response.headers().get(args.commit_header.as_str()).and_then(|v| v.to_str().ok()).map(str::to_owned);
     let answer = response.into_body().collect().await?.to_bytes();
     let latency = sent.elapsed();
 
@@ -206,13 +200,7 @@ async fn exchange(args: &Args, connection: &mut Sender, n: u64, sent: Instant) -
     } else {
         Some(String::from_utf8_lossy(&answer[..answer.len().min(300)]).into_owned())
     };
-    Ok(Sample {
-        status,
-        latency,
-        commit,
-        bytes: answer.len() as u64,
-        excerpt,
-    })
+    Ok(Sample { status, latency, commit, bytes: answer.len() as u64, excerpt })
 }
 
 fn request(args: &Args, method: &str, path: &str, body: Bytes, n: u64) -> Result<Request<Full<Bytes>>, BoxError> {
@@ -224,10 +212,8 @@ fn request(args: &Args, method: &str, path: &str, body: Bytes, n: u64) -> Result
         builder = builder.header(CONTENT_LENGTH, body.len());
     }
     for (name, value) in &args.headers {
-        builder = builder.header(
-            HeaderName::from_bytes(name.as_bytes())?,
-            HeaderValue::from_str(&args.fill(value, n))?,
-        );
+        builder =
+            builder.header(HeaderName::from_bytes(name.as_bytes())?, HeaderValue::from_str(&args.fill(value, n))?);
     }
     Ok(builder.body(Full::new(body))?)
 }

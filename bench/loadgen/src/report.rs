@@ -59,11 +59,7 @@ impl Totals {
     }
 
     fn non_2xx(&self) -> u64 {
-        self.statuses
-            .iter()
-            .filter(|(status, _)| !(200..300).contains(*status))
-            .map(|(_, count)| count)
-            .sum()
+        self.statuses.iter().filter(|(status, _)| !(200..300).contains(*status)).map(|(_, count)| count).sum()
     }
 }
 
@@ -79,11 +75,8 @@ fn percentile(sorted: &[Duration], percent: f64) -> Duration {
 fn summary(samples: &mut [Duration]) -> [(&'static str, f64); 6] {
     samples.sort_unstable();
     let ms = |d: Duration| d.as_secs_f64() * 1e3;
-    let mean = if samples.is_empty() {
-        0.0
-    } else {
-        samples.iter().map(|d| ms(*d)).sum::<f64>() / samples.len() as f64
-    };
+    let mean =
+        if samples.is_empty() { 0.0 } else { samples.iter().map(|d| ms(*d)).sum::<f64>() / samples.len() as f64 };
     [
         ("p50", ms(percentile(samples, 50.0))),
         ("p90", ms(percentile(samples, 90.0))),
@@ -105,17 +98,11 @@ pub fn print(args: &Args, measured: Duration, mut totals: Totals, handshakes: &m
 
     if args.json {
         let object = |values: &[(&str, f64)]| {
-            let fields: Vec<String> = values
-                .iter()
-                .map(|(name, value)| format!("\"{name}\":{value:.4}"))
-                .collect();
+            let fields: Vec<String> = values.iter().map(|(name, value)| format!("\"{name}\":{value:.4}")).collect();
             format!("{{{}}}", fields.join(","))
         };
-        let statuses: Vec<String> = totals
-            .statuses
-            .iter()
-            .map(|(status, count)| format!("\"{status}\":{count}"))
-            .collect();
+        let statuses: Vec<String> =
+            totals.statuses.iter().map(|(status, count)| format!("\"{status}\":{count}")).collect();
         println!(
             "{{\"method\":{},\"url\":{},\"connections\":{},\"seconds\":{elapsed:.3},\"requests\":{},\
              \"rps\":{rate:.1},\"latency_ms\":{},\"commit_ms\":{},\"handshake_ms\":{},\
@@ -137,16 +124,10 @@ pub fn print(args: &Args, measured: Duration, mut totals: Totals, handshakes: &m
     }
 
     let line = |values: &[(&str, f64)]| {
-        let fields: Vec<String> = values
-            .iter()
-            .map(|(name, value)| format!("{name} {value:.3}"))
-            .collect();
+        let fields: Vec<String> = values.iter().map(|(name, value)| format!("{name} {value:.3}")).collect();
         fields.join("  ")
     };
-    println!(
-        "{} {}  connections {}  {elapsed:.3} s",
-        args.method, args.url, args.connections
-    );
+    println!("{} {}  connections {}  {elapsed:.3} s", args.method, args.url, args.connections);
     println!("requests   {}  ({rate:.1}/s)", totals.latencies.len());
     println!("latency    {} ms", line(&latency));
     if let Some(commit) = commit {

@@ -35,9 +35,7 @@ pub fn connector(args: &Args) -> Result<Connector, BoxError> {
     }
     let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
     let builder = if args.insecure {
-        builder
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyServer(provider)))
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer(provider)))
     } else {
         builder.with_root_certificates(roots)
     };
@@ -51,10 +49,7 @@ pub fn connector(args: &Args) -> Result<Connector, BoxError> {
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     // Disable session resumption, which would let the server skip the handshake signatures.
     config.resumption = Resumption::disabled();
-    Ok(Connector {
-        tls: TlsConnector::from(Arc::new(config)),
-        name: ServerName::try_from(args.target.host.clone())?,
-    })
+    Ok(Connector { tls: TlsConnector::from(Arc::new(config)), name: ServerName::try_from(args.target.host.clone())? })
 }
 
 /// Accepts any server certificate, but still checks the handshake signature.

@@ -70,10 +70,7 @@ impl Bound {
         // Also accept the user data itself as the quote's nonce, because the Confidential Containers guest components
         // use it rather than its hash.
         let is_quoted = bytes.is_some_and(|bytes| quote_nonce_of(&bytes) == nonce || bytes == nonce);
-        Self::UserData {
-            digits: user_data.map(str::to_owned),
-            is_quoted,
-        }
+        Self::UserData { digits: user_data.map(str::to_owned), is_quoted }
     }
 
     /// Checks that the evidence binds a public key, given as its PEM bytes.
@@ -98,11 +95,7 @@ impl Bound {
     /// # Errors
     /// [`BindingError`]
     pub fn check_nonce(&self, nonce: &[u8; 32]) -> Result<(), BindingError> {
-        let (Self::ReportData(found)
-        | Self::UserData {
-            digits: Some(found), ..
-        }) = self
-        else {
+        let (Self::ReportData(found) | Self::UserData { digits: Some(found), .. }) = self else {
             return Err(BindingError::UserDataMissing);
         };
         let key = found.get(..64).unwrap_or_default();
@@ -114,17 +107,10 @@ impl Bound {
     /// of the 64 bound bytes, which include the machine's key ([`quote_nonce_of`]), and the nonce in the second half of
     /// those bytes, if any.
     pub(crate) fn device_nonces(&self) -> Vec<[u8; 32]> {
-        let (Self::ReportData(digits)
-        | Self::UserData {
-            digits: Some(digits), ..
-        }) = self
-        else {
+        let (Self::ReportData(digits) | Self::UserData { digits: Some(digits), .. }) = self else {
             return Vec::new();
         };
-        let Some(bytes) = hex::decode(digits)
-            .ok()
-            .and_then(|bytes| <[u8; 64]>::try_from(bytes).ok())
-        else {
+        let Some(bytes) = hex::decode(digits).ok().and_then(|bytes| <[u8; 64]>::try_from(bytes).ok()) else {
             return Vec::new();
         };
         let nonce = bytes.last_chunk::<32>().filter(|nonce| **nonce != [0; 32]);
@@ -132,11 +118,7 @@ impl Bound {
     }
 
     fn check_quote(&self) -> Result<(), BindingError> {
-        if matches!(self, Self::UserData { is_quoted: false, .. }) {
-            Err(BindingError::Quote)
-        } else {
-            Ok(())
-        }
+        if matches!(self, Self::UserData { is_quoted: false, .. }) { Err(BindingError::Quote) } else { Ok(()) }
     }
 
     fn check(&self, wanted: &str) -> Result<(), BindingError> {
@@ -146,12 +128,12 @@ impl Bound {
             }
             Self::ReportData(found) if found != wanted => Err(BindingError::ReportData),
             Self::UserData { digits: None, .. } => Err(BindingError::UserDataMissing),
-            Self::UserData {
-                digits: Some(found), ..
-            } if found.len() != wanted.len() => Err(BindingError::UserDataLength(found.encode_utf16().count())),
-            Self::UserData {
-                digits: Some(found), ..
-            } if !found.eq_ignore_ascii_case(wanted) => Err(BindingError::UserData),
+            Self::UserData { digits: Some(found), .. } if found.len() != wanted.len() => {
+                Err(BindingError::UserDataLength(found.encode_utf16().count()))
+            }
+            Self::UserData { digits: Some(found), .. } if !found.eq_ignore_ascii_case(wanted) => {
+                Err(BindingError::UserData)
+            }
             Self::ReportData(_) | Self::UserData { .. } => Ok(()),
         }
     }
@@ -179,19 +161,13 @@ mod tests {
         let user_data = report_data_of(pem, Some(nonce));
         let bound = |quoted: &[u8]| Bound::for_cvm(Some(&hex::encode(user_data)), quoted);
         let fresh = bound(&quote_nonce_of(&user_data));
-        assert_eq!(
-            (fresh.check_key_and_nonce(pem, Some(nonce)), fresh.check_nonce(nonce)),
-            (Ok(()), Ok(()))
-        );
+        assert_eq!((fresh.check_key_and_nonce(pem, Some(nonce)), fresh.check_nonce(nonce)), (Ok(()), Ok(())));
         let old = bound(&sha256(b"azure-cleanroom"));
         assert_eq!(old.check_key_and_nonce(pem, Some(nonce)), Err(BindingError::Quote));
         assert_eq!(old.check_nonce(nonce), Err(BindingError::Quote));
         // If the evidence binds no nonce from the service, the TPM quote can contain the fixed nonce that Azure CGS
         // uses.
-        let plain = Bound::for_cvm(
-            Some(&hex::encode(report_data_of(pem, None))),
-            &sha256(b"azure-cleanroom"),
-        );
+        let plain = Bound::for_cvm(Some(&hex::encode(report_data_of(pem, None))), &sha256(b"azure-cleanroom"));
         assert_eq!(plain.check_key(pem), Ok(()));
     }
 
@@ -200,30 +176,12 @@ mod tests {
         let digits = hex::encode(report_data_of(b"abc", None));
         let other = format!("{}1", &digits[..127]);
         for (bound, expected) in [
-            (
-                Bound::ReportData("ab".into()),
-                "Unexpected string length of attestation.report_data: 2",
-            ),
-            (
-                Bound::ReportData("é".into()),
-                "Unexpected string length of attestation.report_data: 1",
-            ),
-            (
-                Bound::ReportData(other.clone()),
-                "Attestation report_data value did not match calculated value.",
-            ),
-            (
-                Bound::ReportData(digits.to_uppercase()),
-                "Attestation report_data value did not match calculated value.",
-            ),
-            (
-                Bound::for_cvm(None, b""),
-                "CVM SNP attestation result is missing runtimeClaims 'user-data'.",
-            ),
-            (
-                Bound::for_cvm(Some(""), b""),
-                "Unexpected string length of runtimeClaims user-data: 0",
-            ),
+            (Bound::ReportData("ab".into()), "Unexpected string length of attestation.report_data: 2"),
+            (Bound::ReportData("é".into()), "Unexpected string length of attestation.report_data: 1"),
+            (Bound::ReportData(other.clone()), "Attestation report_data value did not match calculated value."),
+            (Bound::ReportData(digits.to_uppercase()), "Attestation report_data value did not match calculated value."),
+            (Bound::for_cvm(None, b""), "CVM SNP attestation result is missing runtimeClaims 'user-data'."),
+            (Bound::for_cvm(Some(""), b""), "Unexpected string length of runtimeClaims user-data: 0"),
             (
                 Bound::for_cvm(Some(&other), b""),
                 "Attestation runtimeClaims user-data value did not match calculated value.",
@@ -231,9 +189,6 @@ mod tests {
         ] {
             assert_eq!(bound.check_key(b"abc").unwrap_err().to_string(), expected);
         }
-        assert_eq!(
-            Bound::ReportData(digits).check_key(b"abd"),
-            Err(BindingError::ReportData)
-        );
+        assert_eq!(Bound::ReportData(digits).check_key(b"abd"), Err(BindingError::ReportData));
     }
 }

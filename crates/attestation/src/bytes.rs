@@ -19,9 +19,7 @@ pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
 
 /// Returns whether every byte in `range` is zero. Returns `false` if the range is out of bounds.
 pub(crate) fn is_zero(bytes: &[u8], range: std::ops::Range<usize>) -> bool {
-    bytes
-        .get(range)
-        .is_some_and(|bytes| bytes.iter().all(|byte| *byte == 0))
+    bytes.get(range).is_some_and(|bytes| bytes.iter().all(|byte| *byte == 0))
 }
 
 /// Converts Unix time in seconds to a `YYYYMMDD` number, such as 20260128, which is both human-readable and comparable
@@ -49,20 +47,14 @@ mod tests {
 
     #[test]
     fn timestamps_convert_to_yyyymmdd_numbers() {
-        assert_eq!(
-            [0, 1_769_558_400, i64::MAX].map(date_number),
-            [19_700_101, 20_260_128, 0]
-        );
+        assert_eq!([0, 1_769_558_400, i64::MAX].map(date_number), [19_700_101, 20_260_128, 0]);
     }
 
     #[test]
     fn days_since_counts_whole_days() {
         let midnight = 1_769_558_400;
         let of = |date| days_since(date, midnight);
-        assert_eq!(
-            [20_260_128, 20_260_127, 20_250_128, 20_270_101].map(of),
-            [0, 1, 365, 0].map(Some)
-        );
+        assert_eq!([20_260_128, 20_260_127, 20_250_128, 20_270_101].map(of), [0, 1, 365, 0].map(Some));
         assert_eq!(days_since(20_260_127, midnight - 1), Some(0));
         assert_eq!([0, 20_260_230, u64::MAX].map(of), [None; 3]);
     }
@@ -70,10 +62,7 @@ mod tests {
     #[test]
     fn integer_reads_and_zero_checks_respect_bounds() {
         let bytes = [1, 0, 0, 0, 2, 0, 0, 0, 0];
-        assert_eq!(
-            (u32_at(&bytes, 4), u64_at(&bytes, 0), u32_at(&bytes, 8)),
-            (2, 0x2_0000_0001, 0)
-        );
+        assert_eq!((u32_at(&bytes, 4), u64_at(&bytes, 0), u32_at(&bytes, 8)), (2, 0x2_0000_0001, 0));
         assert!(is_zero(&bytes, 1..4) && is_zero(&bytes, 5..9));
         assert!(!is_zero(&bytes, 0..4) && !is_zero(&bytes, 5..10));
     }

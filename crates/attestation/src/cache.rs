@@ -17,11 +17,7 @@ pub(crate) struct FifoCache<V> {
 impl<V: Clone> FifoCache<V> {
     /// Creates a cache that holds at most `capacity` entries. A capacity of 0 disables caching.
     pub(crate) fn new(capacity: usize) -> Self {
-        Self {
-            capacity,
-            found: HashMap::new(),
-            order: VecDeque::new(),
-        }
+        Self { capacity, found: HashMap::new(), order: VecDeque::new() }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -38,10 +34,7 @@ impl<V: Clone> FifoCache<V> {
         verify: impl FnOnce(&mut Trail) -> Result<V>,
     ) -> Result<V> {
         if let Some(value) = self.found.get(&digest) {
-            return checks
-                .iter()
-                .try_for_each(|check| trail.record(*check, Ok(())))
-                .map(|()| value.clone());
+            return checks.iter().try_for_each(|check| trail.record(*check, Ok(()))).map(|()| value.clone());
         }
         let value = verify(trail)?;
         self.insert(digest, value.clone());

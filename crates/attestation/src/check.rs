@@ -233,11 +233,7 @@ impl Trail {
         expected: impl fmt::Display,
         found: impl fmt::Display,
     ) -> Result<()> {
-        let result = if holds {
-            Ok(())
-        } else {
-            Err(Rejection::new(check, expected, found))
-        };
+        let result = if holds { Ok(()) } else { Err(Rejection::new(check, expected, found)) };
         self.record(check, result)
     }
 }
@@ -277,11 +273,7 @@ impl Rejection {
         expected: impl fmt::Display,
         found: impl fmt::Display,
     ) -> Result<()> {
-        if holds {
-            Ok(())
-        } else {
-            Err(Self::new(check, expected, found))
-        }
+        if holds { Ok(()) } else { Err(Self::new(check, expected, found)) }
     }
 }
 
@@ -290,10 +282,7 @@ impl fmt::Display for Rejection {
         let Self { check, expected, found } = self;
         match check {
             Check::ReportSize => {
-                write!(
-                    f,
-                    "Input SEV-SNP attestation report is not of expected size {expected}: {found}"
-                )
+                write!(f, "Input SEV-SNP attestation report is not of expected size {expected}: {found}")
             }
             Check::ChainCount => write!(f, "Expected {expected} endorsement certificates but got {found}"),
             Check::ReportSignature => f.write_str("SEV-SNP: Chip certificate (VCEK) did not sign this attestation"),
@@ -325,10 +314,7 @@ mod tests {
             text(Check::ReportSignature, "a signature", "another"),
             "SEV-SNP: Chip certificate (VCEK) did not sign this attestation"
         );
-        assert_eq!(
-            text(Check::ChainCount, "3", "2"),
-            "Expected 3 endorsement certificates but got 2"
-        );
+        assert_eq!(text(Check::ChainCount, "3", "2"), "Expected 3 endorsement certificates but got 2");
         assert_eq!(
             text(Check::PolicyDebug, "0", "1"),
             "policy.debug: The host cannot debug the guest. Expected 0, found 1."

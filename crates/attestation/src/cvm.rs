@@ -71,11 +71,7 @@ pub struct Verified {
 pub fn verify(evidence: &Evidence<'_>, cache: &mut ChainCache, trail: &mut Trail) -> Result<Verified> {
     trail.record(Check::CvmFormat, check_format(evidence))?;
     let (report, claims) = trail.record(Check::HclReport, hcl::parts(evidence.hcl_report, evidence.snp_report))?;
-    let snp_evidence = snp::Evidence {
-        report,
-        chain: evidence.chain,
-        endorsed_tcb: None,
-    };
+    let snp_evidence = snp::Evidence { report, chain: evidence.chain, endorsed_tcb: None };
     let snp = snp::verify(&snp_evidence, cache, trail)?;
     verify_with_report(evidence, claims, snp, trail)
 }
@@ -91,12 +87,7 @@ pub(crate) fn verify_with_report(
     trail.record(Check::HclPrivilege, hcl::check_privilege(&snp.report))?;
     trail.record(Check::HclBinding, check_binding(claims, &snp.report.report_data()))?;
     let guest = verify_guest(evidence, claims, trail)?;
-    Ok(Verified {
-        snp,
-        runtime_claims: guest.runtime_claims,
-        pcrs: evidence.pcrs.clone(),
-        statement: guest.statement,
-    })
+    Ok(Verified { snp, runtime_claims: guest.runtime_claims, pcrs: evidence.pcrs.clone(), statement: guest.statement })
 }
 
 /// The facts about the guest that are proven through the paravisor's runtime claims.
@@ -115,10 +106,7 @@ pub(crate) fn verify_guest(evidence: &Evidence<'_>, claims: &[u8], trail: &mut T
     }
     let quote = check_quote(evidence, &runtime_claims, trail)?;
     let statement = sha256(quote.attest());
-    Ok(VerifiedGuest {
-        runtime_claims,
-        statement,
-    })
+    Ok(VerifiedGuest { runtime_claims, statement })
 }
 
 /// Extracts the runtime claims from a paravisor's report on Intel TDX. The claims are not verified yet.
@@ -132,9 +120,7 @@ pub(crate) fn runtime_claims_on_tdx<'a>(evidence: &Evidence<'a>, trail: &mut Tra
 pub(crate) fn checks(has_aik_certificate: bool) -> impl Iterator<Item = Check> {
     let head = [Check::CvmFormat, Check::HclReport].into_iter();
     let paravisor = [Check::HclPrivilege, Check::HclBinding];
-    head.chain(snp::checks(false))
-        .chain(paravisor)
-        .chain(guest_checks(has_aik_certificate))
+    head.chain(snp::checks(false)).chain(paravisor).chain(guest_checks(has_aik_certificate))
 }
 
 /// Returns the checks that [`verify_guest`] performs, in order.
@@ -150,10 +136,7 @@ fn check_format(evidence: &Evidence<'_>) -> Result<()> {
         ("quote", evidence.quote.len()),
         ("HCL report", evidence.hcl_report.len()),
         ("processor report", evidence.snp_report.map_or(0, <[u8]>::len)),
-        (
-            "attestation key certificate",
-            evidence.aik_certificate.map_or(0, <[u8]>::len),
-        ),
+        ("attestation key certificate", evidence.aik_certificate.map_or(0, <[u8]>::len)),
         ("nonce", evidence.nonce.len()),
     ];
     let too_long = parts.iter().find(|(_, length)| *length > MAX_BYTES);
@@ -170,31 +153,19 @@ fn check_format(evidence: &Evidence<'_>) -> Result<()> {
 }
 
 fn check_aik(padded: &[u8], claims: &RuntimeClaims) -> Result<()> {
-    let reject = |found: String| {
-        Rejection::new(
-            Check::AikCertificate,
-            "a certificate for the key in the runtime claims",
-            found,
-        )
-    };
+    let reject =
+        |found: String| Rejection::new(Check::AikCertificate, "a certificate for the key in the runtime claims", found);
     let der = hcl::der_prefix(padded).ok_or_else(|| reject("data that is not zero-padded DER".into()))?;
     let certificate = Certificate::from_der(der).map_err(|why| reject(why.to_string()))?;
     let is_same = certificate.spki_der() == claims.attestation_key().spki_der();
-    if is_same {
-        Ok(())
-    } else {
-        Err(reject("a certificate for a different key".into()))
-    }
+    if is_same { Ok(()) } else { Err(reject("a certificate for a different key".into())) }
 }
 
 fn check_quote<'a>(evidence: &Evidence<'a>, claims: &RuntimeClaims, trail: &mut Trail) -> Result<Quote<'a>> {
     let quote = trail.record(Check::QuoteFormat, Quote::parse(evidence.quote))?;
     trail.record(Check::QuoteSignature, quote.check_signature(claims.attestation_key()))?;
     trail.record(Check::QuoteNonce, quote.check_nonce(evidence.nonce))?;
-    trail.record(
-        Check::QuoteSelection,
-        quote.check_selection(evidence.pcrs.keys().copied()),
-    )?;
+    trail.record(Check::QuoteSelection, quote.check_selection(evidence.pcrs.keys().copied()))?;
     trail.record(Check::QuoteDigest, quote.check_digest(evidence.pcrs.values()))?;
     Ok(quote)
 }
@@ -252,11 +223,7 @@ impl<'a> Quote<'a> {
         let mut reader = TpmReader(bytes);
         let quote = reader.quote().filter(|_| reader.0.is_empty());
         quote.ok_or_else(|| {
-            Rejection::new(
-                Check::QuoteFormat,
-                "a quote with its RSASSA signature",
-                "a different structure",
-            )
+            Rejection::new(Check::QuoteFormat, "a quote with its RSASSA signature", "a different structure")
         })
     }
 
@@ -291,10 +258,8 @@ impl<'a> Quote<'a> {
             _ => None,
         };
         let fits = found.as_ref() == Some(&wanted);
-        let shown = found.map_or_else(
-            || "something other than a single SHA-256 bank".to_owned(),
-            |found| format!("{found:?}"),
-        );
+        let shown =
+            found.map_or_else(|| "something other than a single SHA-256 bank".to_owned(), |found| format!("{found:?}"));
         Rejection::unless(fits, Check::QuoteSelection, format!("{wanted:?}"), shown)
     }
 
@@ -312,9 +277,7 @@ impl<'a> Quote<'a> {
 
 /// Returns the indices of the set bits, counting from the least significant bit of the first byte.
 fn selected_pcrs(map: &[u8]) -> Vec<u8> {
-    let bits = (0_u8..)
-        .zip(map)
-        .flat_map(|(at, byte)| (0..8).map(move |bit| (at * 8 + bit, byte >> bit & 1)));
+    let bits = (0_u8..).zip(map).flat_map(|(at, byte)| (0..8).map(move |bit| (at * 8 + bit, byte >> bit & 1)));
     bits.filter(|(_, set)| *set == 1).map(|(number, _)| number).collect()
 }
 
@@ -328,19 +291,10 @@ impl<'a> TpmReader<'a> {
         if (self.u16()?, self.u16()?) != (RSASSA, SHA256) {
             return None;
         }
-        Some(Quote {
-            attest,
-            extra_data,
-            selections,
-            digest,
-            signature: self.sized()?,
-        })
+        Some(Quote { attest, extra_data, selections, digest, signature: self.sized()? })
     }
 
-    #[expect(
-        clippy::type_complexity,
-        reason = "the parts of a quote, named where they are put together"
-    )]
+    #[expect(clippy::type_complexity, reason = "the parts of a quote, named where they are put together")]
     fn attest(mut self) -> Option<(&'a [u8], Vec<(u16, &'a [u8])>, &'a [u8])> {
         if (self.u32()?, self.u16()?) != (MAGIC, QUOTE) {
             return None;

@@ -18,11 +18,7 @@ const MAX_BYTES: usize = 2048;
 const MAX_POLICIES: usize = 8;
 const MAX_ATTRIBUTES: usize = 32;
 /// Supported fingerprint hash functions, by name.
-const HASHES: [(&str, Hash); 3] = [
-    ("sha256", Hash::Sha256),
-    ("sha384", Hash::Sha384),
-    ("sha512", Hash::Sha512),
-];
+const HASHES: [(&str, Hash); 3] = [("sha256", Hash::Sha256), ("sha384", Hash::Sha384), ("sha512", Hash::Sha512)];
 /// OID of the Fulcio extension that holds the issuer of the identity token for which a certificate was issued.
 const FULCIO_ISSUER: &str = "1.3.6.1.4.1.57264.1.1";
 
@@ -32,18 +28,10 @@ const FULCIO_ISSUER: &str = "1.3.6.1.4.1.57264.1.1";
 /// # Errors
 /// [`Check::UvmIssuer`]
 pub fn resolve(did: &str, chain: &[Certificate]) -> Result<()> {
-    let reject = |found: String| {
-        Rejection::new(
-            Check::UvmIssuer,
-            "a did:x509 identifier that matches the certificates",
-            found,
-        )
-    };
+    let reject =
+        |found: String| Rejection::new(Check::UvmIssuer, "a did:x509 identifier that matches the certificates", found);
     if did.len() > MAX_BYTES {
-        return Err(reject(format!(
-            "an identifier of {} bytes (the limit is {MAX_BYTES})",
-            did.len()
-        )));
+        return Err(reject(format!("an identifier of {} bytes (the limit is {MAX_BYTES})", did.len())));
     }
     let (hash, authority, policies) = parse(did).ok_or_else(|| reject(did.to_owned()))?;
     let (leaf, authorities) = chain.split_first().ok_or_else(|| reject("no certificate".into()))?;
@@ -53,12 +41,8 @@ pub fn resolve(did: &str, chain: &[Certificate]) -> Result<()> {
         return Err(reject(format!("no CA with the fingerprint {authority}")));
     }
     let leaf = path_validation::parse(leaf).map_err(reject)?;
-    let broken = policies
-        .into_iter()
-        .find(|policy| !satisfies(&leaf, policy).unwrap_or(false));
-    broken.map_or(Ok(()), |policy| {
-        Err(reject(format!("a certificate that does not satisfy {policy}")))
-    })
+    let broken = policies.into_iter().find(|policy| !satisfies(&leaf, policy).unwrap_or(false));
+    broken.map_or(Ok(()), |policy| Err(reject(format!("a certificate that does not satisfy {policy}"))))
 }
 
 /// Normalises an identifier's fingerprint to unpadded base64url, as the specification requires. Some tools write
@@ -95,9 +79,7 @@ fn parse(did: &str) -> Option<(Hash, &str, Vec<&str>)> {
     let (name, authority) = parts.next()?.strip_prefix("did:x509:0:")?.split_once(':')?;
     let (_, hash) = HASHES.iter().find(|(known, _)| *known == name)?;
     let policies: Vec<&str> = parts.collect();
-    (1..=MAX_POLICIES)
-        .contains(&policies.len())
-        .then_some((*hash, authority, policies))
+    (1..=MAX_POLICIES).contains(&policies.len()).then_some((*hash, authority, policies))
 }
 
 /// Returns whether a certificate satisfies a did:x509 policy, or `None` if the policy is malformed.
@@ -119,10 +101,7 @@ fn has_extended_key_usage(leaf: &X509Certificate<'_>, oid: &str) -> bool {
     let usage = usage.value;
     // Compare parsed OIDs, so that only the expected OID is converted to a string, not every OID in an untrusted
     // certificate.
-    let wanted = oid
-        .parse::<Oid<'_>>()
-        .ok()
-        .filter(|parsed| parsed.to_id_string() == oid);
+    let wanted = oid.parse::<Oid<'_>>().ok().filter(|parsed| parsed.to_id_string() == oid);
     let named = [
         (usage.any, "2.5.29.37.0"),
         (usage.server_auth, "1.3.6.1.5.5.7.3.1"),
@@ -152,10 +131,7 @@ fn has_subject(leaf: &X509Certificate<'_>, pairs: &str) -> Option<bool> {
             return None;
         }
         named.push(oid);
-        let mut attributes = leaf
-            .subject()
-            .iter_attributes()
-            .filter(|attr| attr.attr_type().to_id_string() == oid);
+        let mut attributes = leaf.subject().iter_attributes().filter(|attr| attr.attr_type().to_id_string() == oid);
         let first = attributes.next().and_then(|attr| attr.as_str().ok());
         all &= first == Some(value.as_str()) && attributes.next().is_none();
     }
@@ -194,10 +170,7 @@ fn has_alternative_name(leaf: &X509Certificate<'_>, san: &str) -> Option<bool> {
 /// Checks the Fulcio issuer extension, whose value is a raw string with no ASN.1 type.
 fn has_fulcio_issuer(leaf: &X509Certificate<'_>, value: &str) -> Option<bool> {
     let wanted = format!("https://{}", percent_decode(value)?);
-    let mut issuers = leaf
-        .extensions()
-        .iter()
-        .filter(|extension| extension.oid.to_id_string() == FULCIO_ISSUER);
+    let mut issuers = leaf.extensions().iter().filter(|extension| extension.oid.to_id_string() == FULCIO_ISSUER);
     Some(issuers.any(|extension| extension.value == wanted.as_bytes()))
 }
 

@@ -193,13 +193,8 @@ fn check_chain(certificates: &[Certificate], root: &str) -> Result<(), String> {
 impl Report<'_> {
     /// Checks that the device's certificates chain to NVIDIA's root.
     pub(crate) fn check_chain(&self) -> Result<()> {
-        check_chain(&self.certificates, ROOT).map_err(|why| {
-            Rejection::new(
-                Check::GpuChain,
-                "a certificate chain from the device to NVIDIA's root",
-                why,
-            )
-        })
+        check_chain(&self.certificates, ROOT)
+            .map_err(|why| Rejection::new(Check::GpuChain, "a certificate chain from the device to NVIDIA's root", why))
     }
 
     /// Returns the sorted indices of the measurements that differ from NVIDIA's reference values. Returns `None` unless
@@ -214,9 +209,7 @@ impl Report<'_> {
         let driver = references.iter().find(|reference| is_for(reference, &driver))?;
         let firmware = self.vbios()?;
         let firmware = references.iter().filter(|reference| is_for(reference, &firmware));
-        firmware
-            .map(|firmware| self.mismatches(driver, firmware))
-            .min_by_key(Vec::len)
+        firmware.map(|firmware| self.mismatches(driver, firmware)).min_by_key(Vec::len)
     }
 
     /// Returns the indices of the measurements that differ from one driver manifest and one firmware manifest,
@@ -226,30 +219,21 @@ impl Report<'_> {
         let of_firmware = firmware.measurements.iter();
         let is_right = |(index, accepted): &(&u16, &ReferenceValue)| match accepted {
             ReferenceValue::Digests(digests) => {
-                let mut found = self
-                    .measurements
-                    .iter()
-                    .filter(|(known, _)| u16::from(*known) == **index);
+                let mut found = self.measurements.iter().filter(|(known, _)| u16::from(*known) == **index);
                 // A measurement must have exactly one reference value, so an index that appears in both the driver and
                 // the firmware manifest counts as a mismatch.
                 let is_single = !(driver.measurements.contains_key(index) && firmware.measurements.contains_key(index));
                 is_single && found.any(|(_, value)| digests.iter().any(|digest| digest == value))
             }
             ReferenceValue::Minimum(minimum) => {
-                let found = index
-                    .checked_sub(OPAQUE_DATA_BASE_INDEX)
-                    .and_then(|kind| self.number(kind));
+                let found = index.checked_sub(OPAQUE_DATA_BASE_INDEX).and_then(|kind| self.number(kind));
                 found.is_some_and(|found| found >= *minimum)
             }
         };
         let is_off = self.entry(VIDEO_DECODER) == Some(OFF);
-        let compared = of_driver
-            .chain(of_firmware)
-            .filter(|(index, _)| !(is_off && **index == VIDEO_DECODER_INDEX));
-        let mut differing: Vec<u16> = compared
-            .filter(|reference| !is_right(reference))
-            .map(|(index, _)| *index)
-            .collect();
+        let compared = of_driver.chain(of_firmware).filter(|(index, _)| !(is_off && **index == VIDEO_DECODER_INDEX));
+        let mut differing: Vec<u16> =
+            compared.filter(|reference| !is_right(reference)).map(|(index, _)| *index).collect();
         differing.sort_unstable();
         differing.dedup();
         differing
@@ -275,14 +259,10 @@ impl Report<'_> {
     /// Verifies the signature over the SPDM request and response.
     pub(crate) fn check_signature(&self) -> Result<()> {
         let reject = |found: String| Rejection::new(Check::GpuSignature, "a signature by the certified key", found);
-        let device = self
-            .certificates
-            .first()
-            .ok_or_else(|| reject("no certificate".into()))?;
+        let device = self.certificates.first().ok_or_else(|| reject("no certificate".into()))?;
         let scheme = Scheme::EcdsaFixed(crypto::Curve::P384, crypto::Hash::Sha384);
         let key = device.peer_public_key().map_err(|why| reject(why.to_string()))?;
-        key.verify(scheme, self.signed, self.signature)
-            .map_err(|why| reject(why.to_string()))
+        key.verify(scheme, self.signed, self.signature).map_err(|why| reject(why.to_string()))
     }
 
     /// Checks that the device certificate contains the firmware digest from the report. Old drivers and switches do not
@@ -291,20 +271,14 @@ impl Report<'_> {
         let Some(reported) = self.entry(FWID) else {
             return Ok(());
         };
-        let device = self
-            .certificates
-            .first()
-            .and_then(|certificate| path_validation::parse(certificate).ok());
+        let device = self.certificates.first().and_then(|certificate| path_validation::parse(certificate).ok());
         let is_certified = device.is_some_and(|device| certifies_firmware(&device, reported));
         let expected = "the firmware digest from the device certificate";
         Rejection::unless(is_certified, Check::GpuFirmware, expected, hex::encode(reported))
     }
 
     fn entry(&self, kind: u16) -> Option<&[u8]> {
-        self.opaque
-            .iter()
-            .find(|(known, _)| *known == kind)
-            .map(|(_, value)| *value)
+        self.opaque.iter().find(|(known, _)| *known == kind).map(|(_, value)| *value)
     }
 
     fn text(&self, kind: u16) -> Option<String> {

@@ -61,12 +61,7 @@ pub fn from_guest_components(evidence: Value) -> Result<Caci> {
     let report = evidence.attestation_report.to_bytes();
     let report = report.ok_or_else(|| reject("fields with the wrong sizes"))?;
     let chain = build_chain(evidence.cert_chain.as_deref().unwrap_or_default()).map_err(reject)?;
-    Ok(Caci {
-        report,
-        chain,
-        uvm_endorsements: None,
-        endorsed_tcb: None,
-    })
+    Ok(Caci { report, chain, uvm_endorsements: None, endorsed_tcb: None })
 }
 
 /// Parses a certificate that a host provides to its guest. The specification requires DER, but some hosts use PEM.
@@ -153,15 +148,7 @@ impl AzureVtpmEvidence {
             }
             None => String::new(),
         };
-        Ok(Box::new(Cvm {
-            quote,
-            hcl_report,
-            snp_report: None,
-            aik_certificate: None,
-            pcrs,
-            nonce,
-            chain,
-        }))
+        Ok(Box::new(Cvm { quote, hcl_report, snp_report: None, aik_certificate: None, pcrs, nonce, chain }))
     }
 }
 
@@ -211,21 +198,16 @@ struct HostCertificateEntry {
 /// Returns the certificates as PEM, in chain order.
 fn build_chain(entries: &[HostCertificateEntry]) -> crypto::Result<String> {
     let named = |names: &[&str]| {
-        entries
-            .iter()
-            .find(|entry| entry.cert_type.as_str().is_some_and(|name| names.contains(&name)))
+        entries.iter().find(|entry| entry.cert_type.as_str().is_some_and(|name| names.contains(&name)))
     };
     // Without the certificate of the chip's signing key (VCEK or VLEK), the other certificates are useless. Return an
     // empty chain, so that the whole chain has to be fetched.
     if named(&["VCEK", "VLEK"]).is_none() {
         return Ok(String::new());
     }
-    let links = [&["VCEK", "VLEK"][..], &["ASK"], &["ARK"]]
-        .into_iter()
-        .filter_map(named);
-    let certificates: Vec<Certificate> = links
-        .map(|entry| host_certificate(&entry.data))
-        .collect::<crypto::Result<_>>()?;
+    let links = [&["VCEK", "VLEK"][..], &["ASK"], &["ARK"]].into_iter().filter_map(named);
+    let certificates: Vec<Certificate> =
+        links.map(|entry| host_certificate(&entry.data)).collect::<crypto::Result<_>>()?;
     Ok(complete_chain(&certificates))
 }
 
@@ -290,13 +272,7 @@ struct Signature {
 
 impl Tcb {
     fn to_bytes(&self) -> [u8; 8] {
-        let Self {
-            bootloader,
-            tee,
-            snp,
-            microcode,
-            ..
-        } = *self;
+        let Self { bootloader, tee, snp, microcode, .. } = *self;
         match self.fmc {
             Some(fmc) => [fmc, bootloader, tee, snp, 0, 0, 0, microcode],
             None => [bootloader, tee, 0, 0, 0, 0, snp, microcode],

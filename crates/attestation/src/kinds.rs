@@ -330,10 +330,7 @@ impl EvidenceKind {
                 Err(gpu::reject_unsupported_gpus(self))
             }
             (Some(format), attestation) => (format.parse)(attestation),
-            (None, _) => Err(reject(format!(
-                "the kind {}, which does not support this evidence format",
-                self.name
-            ))),
+            (None, _) => Err(reject(format!("the kind {}, which does not support this evidence format", self.name))),
         }
     }
 
@@ -509,14 +506,7 @@ impl Proven {
     /// Creates the result for evidence that has no SEV-SNP report. `statements` holds the digests from which
     /// [`Self::identity`] is computed.
     fn new(platform: Platform, claims: Claims, bound: Bound, statements: &[Digest]) -> Self {
-        Self {
-            platform,
-            snp: None,
-            uvm: None,
-            claims,
-            bound,
-            identity: identity(platform, statements),
-        }
+        Self { platform, snp: None, uvm: None, claims, bound, identity: identity(platform, statements) }
     }
 }
 
@@ -545,12 +535,7 @@ impl Verifier {
 /// The identity therefore covers only the *signed* content, without the signatures.
 pub(crate) fn identity(platform: Platform, statements: &[Digest]) -> Digest {
     let head = [platform.name().as_bytes(), &[0]];
-    sha256_parts(
-        &head
-            .into_iter()
-            .chain(statements.iter().map(Digest::as_slice))
-            .collect::<Vec<_>>(),
-    )
+    sha256_parts(&head.into_iter().chain(statements.iter().map(Digest::as_slice)).collect::<Vec<_>>())
 }
 
 /// Maximum size of an evidence document, in bytes.
@@ -578,10 +563,7 @@ pub(crate) fn reject(found: impl fmt::Display) -> Rejection {
     let origins = KINDS.iter().filter_map(|kind| Some(kind.format.as_ref()?.origin));
     let mut origins: Vec<&str> = origins.collect();
     let last = origins.pop().unwrap_or_default();
-    let expected = format!(
-        "evidence from {} or {last}, as JSON of at most 256 KiB",
-        origins.join(", ")
-    );
+    let expected = format!("evidence from {} or {last}, as JSON of at most 256 KiB", origins.join(", "));
     Rejection::new(Check::DocumentFormat, expected, found)
 }
 
@@ -592,9 +574,7 @@ pub(crate) fn deserialize_fields<T: DeserializeOwned>(json: Value) -> Result<T> 
 
 /// Decodes canonical base64 with padding.
 pub(crate) fn decode(name: &str, text: &str) -> Result<Vec<u8>> {
-    BASE64_STANDARD
-        .decode(text)
-        .map_err(|why| reject(format!("invalid base64 in {name}: {why}")))
+    BASE64_STANDARD.decode(text).map_err(|why| reject(format!("invalid base64 in {name}: {why}")))
 }
 
 /// Parses the JSON document that accompanies raw evidence.

@@ -27,12 +27,7 @@ const COSE_SIGN1_TAG: u8 = 0xd2;
 const MEASUREMENT_PCRS: [u8; 3] = [0, 1, 2];
 
 /// The checks that [`verify`] performs, in order.
-pub(crate) const CHECKS: [Check; 4] = [
-    Check::NitroFormat,
-    Check::NitroChain,
-    Check::NitroSignature,
-    Check::NitroDebug,
-];
+pub(crate) const CHECKS: [Check; 4] = [Check::NitroFormat, Check::NitroChain, Check::NitroSignature, Check::NitroDebug];
 
 /// A verified Nitro attestation document.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,20 +55,11 @@ pub(crate) fn verify(bytes: &[u8], trail: &mut Trail) -> Result<Document> {
     let key = signer.public_key();
     let signed = key.and_then(|key| message.verify(&key));
     let expected = "a signature by the certified key";
-    trail.record(
-        Check::NitroSignature,
-        signed.map_err(|why| Rejection::new(Check::NitroSignature, expected, why)),
-    )?;
-    let is_measured = MEASUREMENT_PCRS
-        .iter()
-        .any(|number| document.pcrs.get(number).is_some_and(|register| *register != [0; 48]));
+    trail.record(Check::NitroSignature, signed.map_err(|why| Rejection::new(Check::NitroSignature, expected, why)))?;
+    let is_measured =
+        MEASUREMENT_PCRS.iter().any(|number| document.pcrs.get(number).is_some_and(|register| *register != [0; 48]));
     let expected = "enclave measurements in registers 0 to 2";
-    trail.require(
-        Check::NitroDebug,
-        is_measured,
-        expected,
-        "all zeros, which indicates debug mode",
-    )?;
+    trail.require(Check::NitroDebug, is_measured, expected, "all zeros, which indicates debug mode")?;
     Ok(document)
 }
 
@@ -104,13 +90,10 @@ fn parse(bytes: &[u8]) -> Result<(Sign1, Document)> {
     let members = PayloadFields::from_payload(payload)
         .ok_or_else(|| reject("a payload that is not a map with unique keys".into()))?;
     if members.0.contains_key("nitrotpm_pcrs") {
-        return Err(reject(
-            "a virtual machine document (NitroTPM) instead of an enclave document".into(),
-        ));
+        return Err(reject("a virtual machine document (NitroTPM) instead of an enclave document".into()));
     }
-    let document = members
-        .document(sha256(&message.signed()))
-        .map_err(|name| reject(format!("an invalid {name} field")))?;
+    let document =
+        members.document(sha256(&message.signed())).map_err(|name| reject(format!("an invalid {name} field")))?;
     Ok((message, document))
 }
 
@@ -121,9 +104,7 @@ impl PayloadFields {
     fn from_payload(payload: Value) -> Option<Self> {
         let entries = payload.into_map().ok()?;
         let count = entries.len();
-        let members = entries
-            .into_iter()
-            .map(|(name, value)| Some((name.into_text().ok()?, value)));
+        let members = entries.into_iter().map(|(name, value)| Some((name.into_text().ok()?, value)));
         let members: BTreeMap<String, Value> = members.collect::<Option<_>>()?;
         (members.len() == count).then_some(Self(members))
     }
@@ -137,12 +118,7 @@ impl PayloadFields {
         let signer = self.certificate("certificate").ok_or("certificate")?;
         let authorities = self.authorities().ok_or("cabundle")?;
         Ok(Document {
-            module_id: self
-                .0
-                .get("module_id")
-                .and_then(Value::as_text)
-                .ok_or("module_id")?
-                .to_owned(),
+            module_id: self.0.get("module_id").and_then(Value::as_text).ok_or("module_id")?.to_owned(),
             time: self.time().ok_or("timestamp")?,
             pcrs: self.registers().ok_or("pcrs")?,
             public_key: self.optional("public_key")?,
@@ -177,14 +153,9 @@ impl PayloadFields {
     fn authorities(&self) -> Option<Vec<Certificate>> {
         let bundle = self.0.get("cabundle")?.as_array()?;
         let certificate = |value: &Value| Certificate::from_der(value.as_bytes()?).ok();
-        let certificates: Vec<Certificate> = bundle
-            .iter()
-            .take(MAX_AUTHORITIES + 1)
-            .map(certificate)
-            .collect::<Option<_>>()?;
-        (1..=MAX_AUTHORITIES)
-            .contains(&certificates.len())
-            .then_some(certificates)
+        let certificates: Vec<Certificate> =
+            bundle.iter().take(MAX_AUTHORITIES + 1).map(certificate).collect::<Option<_>>()?;
+        (1..=MAX_AUTHORITIES).contains(&certificates.len()).then_some(certificates)
     }
 
     fn optional(&self, name: &'static str) -> Result<Option<Vec<u8>>, &'static str> {
@@ -210,14 +181,10 @@ fn check_chain(signer: &Certificate, authorities: &[Certificate], time: i64) -> 
     let path: Vec<&Certificate> = std::iter::once(signer).chain(authorities.iter().rev()).collect();
     path_validation::check_path(path.iter().copied()).map_err(reject)?;
     path_validation::check_signer(signer).map_err(reject)?;
-    match path
-        .iter()
-        .find(|certificate| !path_validation::is_valid_at(certificate, time))
-    {
-        Some(expired) => Err(reject(format!(
-            "{}, which was not valid when the document was created",
-            expired.subject()
-        ))),
+    match path.iter().find(|certificate| !path_validation::is_valid_at(certificate, time)) {
+        Some(expired) => {
+            Err(reject(format!("{}, which was not valid when the document was created", expired.subject())))
+        }
         None => Ok(()),
     }
 }

@@ -41,16 +41,10 @@ pub(crate) fn validated_chain(message: &Sign1) -> Result<Vec<Certificate>, Reaso
 pub(crate) fn linked_chain(message: &Sign1) -> Result<Vec<Certificate>, Reason> {
     let chain = message.x5chain().ok_or("no x5chain")?;
     if !(2..=MAX_CERTIFICATES).contains(&chain.len()) {
-        return Err(format!(
-            "{} certificates (the supported range is 2 to {MAX_CERTIFICATES})",
-            chain.len()
-        ));
+        return Err(format!("{} certificates (the supported range is 2 to {MAX_CERTIFICATES})", chain.len()));
     }
-    let chain: Vec<Certificate> = chain
-        .into_iter()
-        .map(Certificate::from_der)
-        .collect::<crypto::Result<_>>()
-        .map_err(|why| why.to_string())?;
+    let chain: Vec<Certificate> =
+        chain.into_iter().map(Certificate::from_der).collect::<crypto::Result<_>>().map_err(|why| why.to_string())?;
     check_chain(&chain)?;
     Ok(chain)
 }
@@ -77,11 +71,7 @@ pub(crate) fn check_allowed(certificate: &Certificate, issuer: &Certificate, bet
     let issuer = parse(issuer)?;
     check_extensions(&certificate)?;
     if certificate.issuer().as_raw() != issuer.subject().as_raw() {
-        return Err(format!(
-            "the certificate was issued by {}, not by {}",
-            certificate.issuer(),
-            issuer.subject()
-        ));
+        return Err(format!("the certificate was issued by {}, not by {}", certificate.issuer(), issuer.subject()));
     }
     check_authority(&issuer, between)
 }
@@ -144,9 +134,7 @@ pub(crate) fn is_self_issued(certificate: &Certificate) -> bool {
 
 /// Parses a certificate. [`Certificate`] has already run the same parser, so there are no trailing bytes.
 pub(crate) fn parse(certificate: &Certificate) -> Result<X509Certificate<'_>, Reason> {
-    X509Certificate::from_der(certificate.der())
-        .map(|(_, parsed)| parsed)
-        .map_err(|why| why.to_string())
+    X509Certificate::from_der(certificate.der()).map(|(_, parsed)| parsed).map_err(|why| why.to_string())
 }
 
 fn check_extensions(certificate: &X509Certificate<'_>) -> Result<(), Reason> {
@@ -176,14 +164,8 @@ fn check_extensions(certificate: &X509Certificate<'_>) -> Result<(), Reason> {
 fn check_authority(issuer: &X509Certificate<'_>, between: usize) -> Result<(), Reason> {
     check_extensions(issuer).map_err(|why| format!("in the issuer's certificate ({}): {why}", issuer.subject()))?;
     let constraints = issuer.basic_constraints().map_err(|why| why.to_string())?;
-    let constraints = constraints
-        .filter(|found| found.value.ca)
-        .ok_or("the issuer is not a CA")?;
-    if constraints
-        .value
-        .path_len_constraint
-        .is_some_and(|most| between > most as usize)
-    {
+    let constraints = constraints.filter(|found| found.value.ca).ok_or("the issuer is not a CA")?;
+    if constraints.value.path_len_constraint.is_some_and(|most| between > most as usize) {
         return Err("the chain exceeds the issuer's path length constraint".into());
     }
     match issuer.key_usage().map_err(|why| why.to_string())? {

@@ -34,9 +34,7 @@ impl Policy {
             let values = values.as_array().cloned().ok_or_else(|| Malformed(name.clone()))?;
             Ok((name.clone(), values))
         };
-        Ok(Self {
-            claims: object.iter().map(list).collect::<Result<_, _>>()?,
-        })
+        Ok(Self { claims: object.iter().map(list).collect::<Result<_, _>>()? })
     }
 
     /// Returns whether the policy has no claims. A missing policy is stored as an empty policy.
@@ -51,10 +49,7 @@ impl Policy {
     pub fn is_met(&self, claims: &Claims) -> bool {
         !self.is_empty()
             && self.missing_claims().is_empty()
-            && self
-                .claims
-                .iter()
-                .all(|(name, accepted)| is_accepted(name, accepted, claims.get(name)))
+            && self.claims.iter().all(|(name, accepted)| is_accepted(name, accepted, claims.get(name)))
     }
 
     /// Returns whether the claims about a signed software version satisfy the policy. Returns `true` if the policy has
@@ -152,21 +147,11 @@ pub fn delegated(voted: &Map<String, Value>, delegate: &Map<String, Value>) -> M
 /// Compares `claims` with each named policy and reports which claims match.
 #[must_use]
 pub fn explain(policies: &[(&str, &Policy)], claims: &Claims) -> Explanation {
-    let alternatives: Vec<_> = policies
-        .iter()
-        .map(|(name, policy)| policy.explain(name, claims))
-        .collect();
+    let alternatives: Vec<_> = policies.iter().map(|(name, policy)| policy.explain(name, claims)).collect();
     let misses = |alternative: &&Alternative| alternative.claims.iter().filter(|claim| !claim.met).count();
-    let closest = alternatives
-        .iter()
-        .filter(|alternative| !alternative.claims.is_empty())
-        .min_by_key(misses);
+    let closest = alternatives.iter().filter(|alternative| !alternative.claims.is_empty()).min_by_key(misses);
     let closest = closest.map(|alternative| alternative.name.clone());
-    Explanation {
-        met: alternatives.iter().any(|alternative| alternative.met),
-        closest,
-        alternatives,
-    }
+    Explanation { met: alternatives.iter().any(|alternative| alternative.met), closest, alternatives }
 }
 
 fn is_accepted(name: &str, accepted: &[Value], found: Option<&Value>) -> bool {
@@ -293,13 +278,7 @@ mod tests {
     fn each_kind_maps_to_one_evidence_kind() {
         for kind in Kind::ALL {
             let row: &EvidenceKind = kind.into();
-            assert_eq!(
-                (
-                    kind.name(),
-                    EvidenceKind::all().filter(|candidate| *candidate == row).count()
-                ),
-                (row.name, 1)
-            );
+            assert_eq!((kind.name(), EvidenceKind::all().filter(|candidate| *candidate == row).count()), (row.name, 1));
         }
         assert_eq!(Platform::ALL.map(Kind::of), [Some(Kind::Caci), Some(Kind::Cvm), None]);
         let refused = EvidenceKind::token_kind().parse(json!({})).unwrap_err();
@@ -343,16 +322,9 @@ mod tests {
             (json!([""]), false),
             (json!([-1]), false),
         ] {
-            assert_eq!(
-                policy(json!({"uvm_endorsements-svn": wanted})).is_met(&found),
-                met,
-                "{wanted}"
-            );
+            assert_eq!(policy(json!({"uvm_endorsements-svn": wanted})).is_met(&found), met, "{wanted}");
         }
-        assert!(
-            !policy(json!({"uvm_endorsements-svn": ["0"]})).is_met(&Claims::new()),
-            "not endorsed at all"
-        );
+        assert!(!policy(json!({"uvm_endorsements-svn": ["0"]})).is_met(&Claims::new()), "not endorsed at all");
     }
 
     #[test]
@@ -375,10 +347,7 @@ mod tests {
             (json!({did: [AZURE_ISSUER]}), [false, true, false, false, false]),
             (json!({did: ["did:own"]}), [false, false, false, true, true]),
             (json!({measurement: ["m"]}), [true; 5]),
-            (
-                json!({measurement: ["m"], svn: [1]}),
-                [false, true, false, false, false],
-            ),
+            (json!({measurement: ["m"], svn: [1]}), [false, true, false, false, false]),
             (json!({}), [false; 5]),
         ] {
             let policy = policy(with_defaults(voted.as_object().unwrap().clone()).into());
@@ -402,11 +371,7 @@ mod tests {
             (json!(["a month"]), 1, false),
         ] {
             let policy = policy(json!({"nitro-age": wanted}));
-            assert_eq!(
-                policy.is_met(&kind.claims_at(&proven, january(day))),
-                met,
-                "{wanted}, {day}"
-            );
+            assert_eq!(policy.is_met(&kind.claims_at(&proven, january(day))), met, "{wanted}, {day}");
             assert!(!policy.is_met(&proven), "evidence without a time is of unknown age");
         }
         let forged = claims(json!({"nitro-pcr0": "ab", "nitro-age": 0}));

@@ -51,12 +51,8 @@ const ATTESTED_SERVICE_PREFIX: &str = "did:attestedsvc:";
 /// Describes what was expected, in the rejection of a statement whose certificate chain is invalid.
 const VALID_CHAIN: &str = "a valid certificate chain that leads to its CA";
 /// The checks run on each receipt, in order.
-const RECEIPT_CHECKS: [Check; 4] = [
-    Check::ReceiptFormat,
-    Check::ReceiptKey,
-    Check::ReceiptStatement,
-    Check::ReceiptSignature,
-];
+const RECEIPT_CHECKS: [Check; 4] =
+    [Check::ReceiptFormat, Check::ReceiptKey, Check::ReceiptStatement, Check::ReceiptSignature];
 
 /// The checks that [`verify`] runs, in order.
 pub const CHECKS: [Check; 8] = [
@@ -132,10 +128,8 @@ pub fn verify(message: &[u8], ledgers: &Ledgers, trail: &mut Trail) -> Result<Ve
     let statement = trail.record(Check::StatementFormat, Statement::from_bytes(message))?;
     trail.record(Check::StatementSignature, statement.check_signature())?;
     let registrations = statement.registrations(ledgers, trail)?;
-    let (chain, registrations) = trail.record(
-        Check::StatementChain,
-        statement.chain_and_valid_registrations(registrations),
-    )?;
+    let (chain, registrations) =
+        trail.record(Check::StatementChain, statement.chain_and_valid_registrations(registrations))?;
     trail.record(Check::StatementIssuer, statement.check_issuer(&chain))?;
     Ok(VerifiedStatement {
         svn: statement.svn(),
@@ -181,18 +175,14 @@ impl Statement {
             return Err(reject(format!("{} bytes (the limit is {MAX_BYTES})", bytes.len())));
         }
         let message = Sign1::from_bytes(bytes).map_err(|why| reject(why.to_string()))?;
-        let issuer = message
-            .claimed_issuer()
-            .ok_or_else(|| reject("no issuer (CWT claim 1)".into()))?;
+        let issuer = message.claimed_issuer().ok_or_else(|| reject("no issuer (CWT claim 1)".into()))?;
         let issuer = did::canonical(issuer);
         let feed = message.claimed_subject().map(str::to_owned);
         if issuer.len().max(feed.as_ref().map_or(0, String::len)) > MAX_NAME_BYTES {
             return Err(reject(format!("an issuer or feed longer than {MAX_NAME_BYTES} bytes")));
         }
         if message.has_claim(SVN_CLAIM) && read_svn(&message).is_none() {
-            return Err(reject(format!(
-                "a security version (svn) that is not an integer from 0 to {MAX_VERSION}"
-            )));
+            return Err(reject(format!("a security version (svn) that is not an integer from 0 to {MAX_VERSION}")));
         }
         // Critical headers are unsupported, but statements from an attested signing service are let through here so
         // that they can still be parsed. Verification rejects those issuers later.
@@ -200,12 +190,7 @@ impl Statement {
             return Err(reject("critical headers, which are not supported".into()));
         }
         let registered = message.registered().map_err(|why| reject(why.to_string()))?;
-        Ok(Self {
-            registered: sha256(&registered),
-            message,
-            issuer,
-            feed,
-        })
+        Ok(Self { registered: sha256(&registered), message, issuer, feed })
     }
 
     /// Returns the issuer.
@@ -261,9 +246,8 @@ impl Statement {
             self.message.verify(&key)
         } else {
             let chain = self.message.x5chain().unwrap_or_default();
-            let signer = chain
-                .first()
-                .ok_or_else(|| reject("no certificate in the protected header (x5chain)".into()))?;
+            let signer =
+                chain.first().ok_or_else(|| reject("no certificate in the protected header (x5chain)".into()))?;
             let key = Certificate::from_der(signer).and_then(|signer| signer.peer_public_key());
             key.and_then(|key| self.message.verify_peer(&key))
         };
@@ -274,14 +258,8 @@ impl Statement {
     /// service.
     fn service_key(&self) -> Option<PublicKey> {
         let name = self.issuer.strip_prefix(ATTESTED_SERVICE_PREFIX)?.split(':').next()?;
-        let header = self
-            .message
-            .header("attestedsvc")
-            .or_else(|| self.message.header(name))?;
-        let key = header
-            .as_map()?
-            .iter()
-            .find(|(label, _)| label.as_text() == Some("cose_key"));
+        let header = self.message.header("attestedsvc").or_else(|| self.message.header(name))?;
+        let key = header.as_map()?.iter().find(|(label, _)| label.as_text() == Some("cose_key"));
         cose::ec_key(&key?.1).ok()
     }
 
@@ -333,9 +311,7 @@ impl Statement {
             Rejection::unless(found == expected, Check::ReceiptStatement, &expected, found)?;
             roots.push(proof.root());
         }
-        let signed = roots
-            .iter()
-            .try_for_each(|root| receipt.message.verify_detached(root, key));
+        let signed = roots.iter().try_for_each(|root| receipt.message.verify_detached(root, key));
         signed.map_err(|why| {
             let expected = format!("a signature by the ledger key {}", key_id(&receipt.message));
             Rejection::new(Check::ReceiptSignature, expected, why)
@@ -363,10 +339,7 @@ impl Statement {
             }
         }
         let is_passed = |check: &&Check| !held.is_empty() || **check < failed.check;
-        RECEIPT_CHECKS
-            .iter()
-            .take_while(is_passed)
-            .try_for_each(|check| trail.record(*check, Ok(())))?;
+        RECEIPT_CHECKS.iter().take_while(is_passed).try_for_each(|check| trail.record(*check, Ok(())))?;
         if held.is_empty() { Err(failed) } else { Ok(held) }
     }
 
@@ -378,14 +351,9 @@ impl Statement {
         let expected = "certificates that were valid when the receipt was issued";
         let reject = |found: String| Rejection::new(Check::StatementChain, expected, found);
         let chain = path_validation::validated_chain(&self.message).map_err(reject)?;
-        let is_valid = |time: i64| {
-            chain
-                .iter()
-                .all(|certificate| path_validation::is_valid_at(certificate, time))
-        };
-        let (mut valid, others): (Vec<_>, Vec<_>) = registrations
-            .into_iter()
-            .partition(|registration| is_valid(registration.time));
+        let is_valid = |time: i64| chain.iter().all(|certificate| path_validation::is_valid_at(certificate, time));
+        let (mut valid, others): (Vec<_>, Vec<_>) =
+            registrations.into_iter().partition(|registration| is_valid(registration.time));
         if let (true, Some(other)) = (valid.is_empty(), others.first()) {
             return Err(reject(format!("a receipt issued at Unix time {}", other.time)));
         }
@@ -395,10 +363,7 @@ impl Statement {
     }
 
     fn check_issuer(&self, chain: &[Certificate]) -> Result<()> {
-        did::resolve(&self.issuer, chain).map_err(|why| Rejection {
-            check: Check::StatementIssuer,
-            ..why
-        })
+        did::resolve(&self.issuer, chain).map_err(|why| Rejection { check: Check::StatementIssuer, ..why })
     }
 }
 
@@ -413,9 +378,7 @@ impl Receipt {
         let proofs = message
             .inclusion_proofs()
             .ok_or_else(|| reject("a missing or malformed inclusion proof (header 396)".into()))?;
-        let has_name = message
-            .claimed_issuer()
-            .is_some_and(|name| (1..=MAX_NAME_BYTES).contains(&name.len()));
+        let has_name = message.claimed_issuer().is_some_and(|name| (1..=MAX_NAME_BYTES).contains(&name.len()));
         if !has_name || message.has_critical_headers() {
             return Err(reject("a missing ledger name or unsupported critical headers".into()));
         }
@@ -457,11 +420,7 @@ impl Receipt {
             } else {
                 format!("a trusted ledger ({})", known.join(", "))
             };
-            return Err(Rejection::new(
-                Check::ReceiptKey,
-                expected,
-                format!("the ledger {ledger}"),
-            ));
+            return Err(Rejection::new(Check::ReceiptKey, expected, format!("the ledger {ledger}")));
         };
         let key = keys.iter().find(|key| key.has_id(&id));
         key.map(LedgerKey::key).ok_or_else(|| {

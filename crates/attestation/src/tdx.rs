@@ -53,9 +53,7 @@ pub(crate) struct VerifiedQuote {
 
 /// Returns the checks that [`verify`] runs, in order.
 pub(crate) fn checks() -> impl Iterator<Item = Check> {
-    [Check::TdxQuote, Check::TdxCollateral]
-        .into_iter()
-        .chain(diagnosis::CHECKS)
+    [Check::TdxQuote, Check::TdxCollateral].into_iter().chain(diagnosis::CHECKS)
 }
 
 /// Verifies a TDX quote. The checks that pass are recorded in `trail`, even if a later check fails.
@@ -64,9 +62,7 @@ pub(crate) fn verify(bytes: &[u8], collateral: &Collateral, trail: &mut Trail) -
     let collateral = collateral.for_quote(&quote);
     let certificates = collateral.certificates(&quote);
     let dates = trail.record(Check::TdxCollateral, Dates::from_collateral(&collateral, &certificates))?;
-    let root = certificates
-        .into_iter()
-        .find(|certificate| simulated::is_root(certificate, ROOT));
+    let root = certificates.into_iter().find(|certificate| simulated::is_root(certificate, ROOT));
     let now = u64::try_from(dates.newest).unwrap_or_default();
     let verdict = match &root {
         Some(root) => QuoteVerifier::<Provider>::new_with_config(root.der().to_vec())
@@ -85,15 +81,7 @@ pub(crate) fn verify(bytes: &[u8], collateral: &Collateral, trail: &mut Trail) -
                 collateral_date: dates.collateral,
             })
         }
-        Err(why) => Err(diagnosis::explain(
-            &quote,
-            bytes,
-            &collateral,
-            root.as_ref(),
-            &dates,
-            &why,
-            trail,
-        )),
+        Err(why) => Err(diagnosis::explain(&quote, bytes, &collateral, root.as_ref(), &dates, &why, trail)),
     }
 }
 
@@ -147,19 +135,11 @@ impl Processor {
     /// [`Check::TdxQuote`]
     pub fn of_quote(bytes: &[u8]) -> Result<Self> {
         let quote = parse(bytes)?;
-        let reject = |why: String| {
-            Rejection::new(
-                Check::TdxQuote,
-                "a quote that includes the processor's certificate",
-                why,
-            )
-        };
+        let reject =
+            |why: String| Rejection::new(Check::TdxQuote, "a quote that includes the processor's certificate", why);
         let model = quote_fmspc_with::<Provider>(&quote).map_err(|why| reject(format!("{why:#}")))?;
         let authority = quote_ca_with::<Provider>(&quote).map_err(|why| reject(format!("{why:#}")))?;
-        Ok(Self {
-            model,
-            authority: authority.as_id_str(),
-        })
+        Ok(Self { model, authority: authority.as_id_str() })
     }
 }
 

@@ -93,13 +93,7 @@ pub fn verify(message: &[u8], trail: &mut Trail) -> Result<Endorsement> {
     trail.record(Check::UvmIssuer, did::resolve(&did, &chain))?;
     trail.record(Check::UvmSignature, check_signature(&message, &chain))?;
     let (measurement, svn) = trail.record(Check::UvmPayload, payload(&message, svn))?;
-    Ok(Endorsement {
-        did,
-        feed,
-        svn,
-        measurement,
-        statement: sha256(&message.signed()),
-    })
+    Ok(Endorsement { did, feed, svn, measurement, statement: sha256(&message.signed()) })
 }
 
 impl Endorsement {
@@ -126,17 +120,10 @@ fn parse(bytes: &[u8]) -> Result<(Sign1, Headers)> {
     if message.has_critical_headers() {
         return Err(reject("critical headers, which are not supported".into()));
     }
-    let headers = if message.has_cwt_claims() {
-        read_cwt_headers(&message)
-    } else {
-        read_legacy_headers(&message)
-    };
+    let headers = if message.has_cwt_claims() { read_cwt_headers(&message) } else { read_legacy_headers(&message) };
     let headers = headers.map_err(reject)?;
     if headers.feed.len() > MAX_FEED_BYTES {
-        return Err(reject(format!(
-            "a feed of {} bytes (the limit is {MAX_FEED_BYTES})",
-            headers.feed.len()
-        )));
+        return Err(reject(format!("a feed of {} bytes (the limit is {MAX_FEED_BYTES})", headers.feed.len())));
     }
     Ok((message, headers))
 }
@@ -146,39 +133,21 @@ fn read_legacy_headers(message: &Sign1) -> Result<Headers, String> {
     if message.content_type() != Some(CONTENT_TYPE) {
         return Err(format!("a content type other than {CONTENT_TYPE}"));
     }
-    let text = |name: &str| {
-        message
-            .text_header(name)
-            .map(str::to_owned)
-            .ok_or_else(|| format!("no {name}"))
-    };
-    Ok(Headers {
-        did: text("iss")?,
-        feed: text("feed")?,
-        svn: None,
-    })
+    let text = |name: &str| message.text_header(name).map(str::to_owned).ok_or_else(|| format!("no {name}"));
+    Ok(Headers { did: text("iss")?, feed: text("feed")?, svn: None })
 }
 
 /// Reads the headers in the format used from ContainerPlat 0.2.10.
 fn read_cwt_headers(message: &Sign1) -> Result<Headers, String> {
-    if !message
-        .preimage_content_type()
-        .is_some_and(|found| PREIMAGE_CONTENT_TYPES.contains(&found))
-    {
-        return Err(format!(
-            "a payload that is not the digest of {}",
-            PREIMAGE_CONTENT_TYPES.join(" or ")
-        ));
+    if !message.preimage_content_type().is_some_and(|found| PREIMAGE_CONTENT_TYPES.contains(&found)) {
+        return Err(format!("a payload that is not the digest of {}", PREIMAGE_CONTENT_TYPES.join(" or ")));
     }
     if let Some(other) = message.preimage_hash().filter(|hash| *hash != SHA384) {
-        return Err(format!(
-            "a payload hashed with algorithm {other} instead of SHA-384 ({SHA384})"
-        ));
+        return Err(format!("a payload hashed with algorithm {other} instead of SHA-384 ({SHA384})"));
     }
     let text = |claim: Option<&str>, name| claim.map(str::to_owned).ok_or_else(|| format!("no CWT claim {name}"));
-    let svn = message
-        .claimed_number(SVN_CLAIM)
-        .ok_or_else(|| format!("a missing or non-numeric CWT claim {SVN_CLAIM}"))?;
+    let svn =
+        message.claimed_number(SVN_CLAIM).ok_or_else(|| format!("a missing or non-numeric CWT claim {SVN_CLAIM}"))?;
     Ok(Headers {
         did: text(message.claimed_issuer(), "iss")?,
         feed: text(message.claimed_subject(), "sub")?,
@@ -203,23 +172,14 @@ fn check_signature(message: &Sign1, chain: &[Certificate]) -> Result<()> {
 fn payload(message: &Sign1, svn: Option<String>) -> Result<([u8; 48], String)> {
     let bytes = message.payload().unwrap_or_default();
     let Some(svn) = svn else { return json_payload(bytes) };
-    let reject = |_| {
-        Rejection::new(
-            Check::UvmPayload,
-            "a launch measurement of 48 bytes",
-            format!("{} bytes", bytes.len()),
-        )
-    };
+    let reject =
+        |_| Rejection::new(Check::UvmPayload, "a launch measurement of 48 bytes", format!("{} bytes", bytes.len()));
     Ok((bytes.try_into().map_err(reject)?, svn))
 }
 
 fn json_payload(bytes: &[u8]) -> Result<([u8; 48], String)> {
     let reject = |found: &dyn std::fmt::Display| {
-        Rejection::new(
-            Check::UvmPayload,
-            "a launch measurement of 96 hex digits and a decimal version",
-            found,
-        )
+        Rejection::new(Check::UvmPayload, "a launch measurement of 96 hex digits and a decimal version", found)
     };
     let json = from_unique_json(bytes).and_then(Payload::deserialize);
     let Payload { measurement, svn } = json.map_err(|why| reject(&why))?;
@@ -234,13 +194,8 @@ fn json_payload(bytes: &[u8]) -> Result<([u8; 48], String)> {
 }
 
 /// The checks run on an endorsement, in order.
-const CHECKS: [Check; 5] = [
-    Check::UvmFormat,
-    Check::UvmChain,
-    Check::UvmIssuer,
-    Check::UvmSignature,
-    Check::UvmPayload,
-];
+const CHECKS: [Check; 5] =
+    [Check::UvmFormat, Check::UvmChain, Check::UvmIssuer, Check::UvmSignature, Check::UvmPayload];
 
 /// A cache of verified UVM endorsements. All clean rooms on the same UVM version send the same endorsement, and its
 /// signatures cost more to verify than the report's signature.
@@ -264,7 +219,6 @@ impl EndorsementCache {
     /// # Errors
     /// See [`verify`].
     pub fn verify(&mut self, message: &[u8], trail: &mut Trail) -> Result<Endorsement> {
-        self.0
-            .get_or_verify(sha256(message), &CHECKS, trail, |trail| verify(message, trail))
+        self.0.get_or_verify(sha256(message), &CHECKS, trail, |trail| verify(message, trail))
     }
 }

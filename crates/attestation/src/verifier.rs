@@ -22,19 +22,12 @@ impl Verifier {
     pub fn new(capacity: usize) -> Self {
         let chains = ChainCache::new(capacity);
         let endorsements = EndorsementCache::new(capacity);
-        Self {
-            chains,
-            endorsements,
-            allows_virtual: false,
-        }
+        Self { chains, endorsements, allows_virtual: false }
     }
 
     /// Configures the verifier to also accept evidence from the virtual platform, which has no TEE.
     #[must_use]
     pub fn allowing_virtual(self, _: RunsAsVirtual) -> Self {
-        Self {
-            allows_virtual: true,
-            ..self
-        }
+        Self { allows_virtual: true, ..self }
     }
 }

@@ -49,11 +49,7 @@ const KNOWN_VERIFIERS: [KnownVerifier; 2] = [
 #[must_use]
 pub fn trusted_verifiers(policy: &Map<String, Value>) -> Vec<String> {
     let accepted = policy.get("verifier");
-    let accepted = accepted.map(|accepted| {
-        accepted
-            .as_array()
-            .map_or(std::slice::from_ref(accepted), Vec::as_slice)
-    });
+    let accepted = accepted.map(|accepted| accepted.as_array().map_or(std::slice::from_ref(accepted), Vec::as_slice));
     let names = accepted.unwrap_or_default().iter().filter_map(Value::as_str);
     let owner = |name: &str| {
         let known = KNOWN_VERIFIERS.iter().find(|known| known.name == name);
@@ -113,32 +109,19 @@ fn parse(token: &str) -> Result<TokenParts<'_>> {
     if token.len() > MAX_BYTES {
         return Err(reject("a larger token"));
     }
-    let decode = |text: &str| {
-        BASE64_URL_SAFE_NO_PAD
-            .decode(text)
-            .map_err(|why| reject(&why.to_string()))
-    };
+    let decode = |text: &str| BASE64_URL_SAFE_NO_PAD.decode(text).map_err(|why| reject(&why.to_string()));
     let json = |text: &str| from_unique_json(&decode(text)?).map_err(|why| reject(&why.to_string()));
     let (signed, signature) = token.rsplit_once('.').ok_or_else(|| reject("no signature"))?;
     let (header, claims) = signed.split_once('.').ok_or_else(|| reject("no claims"))?;
     let Value::Object(claims) = json(claims)? else {
         return Err(reject("claims that are not an object"));
     };
-    let issued = claims
-        .get("iat")
-        .and_then(parse_numeric_date)
-        .ok_or_else(|| reject("no iat"))?;
+    let issued = claims.get("iat").and_then(parse_numeric_date).ok_or_else(|| reject("no iat"))?;
     let header = json(header)?;
     if header.get("crit").is_some() {
         return Err(reject("unsupported critical extensions (crit)"));
     }
-    Ok(TokenParts {
-        header,
-        claims,
-        issued,
-        signed,
-        signature: decode(signature)?,
-    })
+    Ok(TokenParts { header, claims, issued, signed, signature: decode(signature)? })
 }
 
 /// Reads a NumericDate (RFC 7519 section 2), discarding any fractional part.
@@ -206,8 +189,7 @@ fn key_from_x5c(chain: &Value, time: i64) -> Result<VerifierKey, String> {
     let (Some(signer), Some(root)) = (chain.first(), chain.last()) else {
         return Err("no certificate".into());
     };
-    root.verify_peer(root)
-        .map_err(|_| "a certificate chain without its root")?;
+    root.verify_peer(root).map_err(|_| "a certificate chain without its root")?;
     path_validation::check_path(&chain)?;
     if let Some(expired) = chain.iter().find(|cert| !path_validation::is_valid_at(cert, time)) {
         return Err(format!("{}, which was not valid", expired.subject()));

@@ -4,11 +4,7 @@
 //! verifier accepts. Evidence that only `sev` accepts may differ from genuine evidence only in the parts that `sev`
 //! ignores: the [`IGNORED_BY_SEV`] ranges of a report, and the unsigned signature algorithm field of a certificate.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{path::PathBuf, process::Command, sync::LazyLock};
 
@@ -22,15 +18,8 @@ use sev::{
 
 /// Reserved report bytes that must be zero, but that `sev` zeroes itself before verifying the signature. They are the
 /// unused parts of the four firmware versions and the padding after r, after s and after the signature.
-const IGNORED_BY_SEV: [std::ops::Range<usize>; 7] = [
-    0x3a..0x3e,
-    0x182..0x186,
-    0x1e2..0x1e6,
-    0x1f2..0x1f6,
-    0x2d0..0x2e8,
-    0x318..0x330,
-    0x330..snp::SIZE,
-];
+const IGNORED_BY_SEV: [std::ops::Range<usize>; 7] =
+    [0x3a..0x3e, 0x182..0x186, 0x1e2..0x1e6, 0x1f2..0x1f6, 0x2d0..0x2e8, 0x318..0x330, 0x330..snp::SIZE];
 /// The genuine container evidence in the repository.
 const CONTAINERS: [&str; 2] = ["caci/encryption/attestation.json", "caci/signing/attestation.json"];
 /// The version 2 Milan report in the package of the `sev` crate.
@@ -56,10 +45,7 @@ fn read(name: &str) -> Vec<u8> {
 /// The directory into which Cargo has unpacked the `sev` crate.
 static SEV_CRATE_DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
     let mut cargo = Command::new(env!("CARGO"));
-    let output = cargo
-        .args(["metadata", "--offline", "--format-version=1"])
-        .output()
-        .unwrap();
+    let output = cargo.args(["metadata", "--offline", "--format-version=1"]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let mut packages = metadata["packages"].as_array().unwrap().iter();
@@ -93,10 +79,7 @@ impl Evidence {
         };
         let chain = crypto::certificates_from_pem(&pem).unwrap();
         let chain: Vec<Vec<u8>> = chain.iter().map(|certificate| certificate.der().to_vec()).collect();
-        Self {
-            report,
-            chain: chain.try_into().unwrap(),
-        }
+        Self { report, chain: chain.try_into().unwrap() }
     }
 
     fn with_genoa_authorities(mut self) -> Self {
@@ -121,29 +104,18 @@ impl Evidence {
     }
 
     fn ours(&self, cache: &mut snp::ChainCache) -> Result<snp::Verified, Check> {
-        let certificates: Result<Vec<_>, _> = self
-            .chain
-            .iter()
-            .map(|der| crypto::Certificate::from_der(der))
-            .collect();
+        let certificates: Result<Vec<_>, _> = self.chain.iter().map(|der| crypto::Certificate::from_der(der)).collect();
         let Ok(certificates) = certificates else {
             return Err(Check::ChainFormat);
         };
         let pem: String = certificates.iter().map(crypto::Certificate::to_pem).collect();
-        let evidence = snp::Evidence {
-            report: &self.report,
-            chain: &pem,
-            endorsed_tcb: None,
-        };
+        let evidence = snp::Evidence { report: &self.report, chain: &pem, endorsed_tcb: None };
         snp::verify(&evidence, cache, &mut Trail::new()).map_err(|rejection| rejection.check)
     }
 
     fn theirs(&self) -> std::io::Result<AttestationReport> {
         let [vek, ask, ark] = self.chain.each_ref().map(|der| Certificate::from_der(der));
-        let chain = Chain {
-            ca: ca::Chain { ark: ark?, ask: ask? },
-            vek: vek?,
-        };
+        let chain = Chain { ca: ca::Chain { ark: ark?, ask: ask? }, vek: vek? };
         let report = AttestationReport::from_bytes(&self.report)?;
         (&chain, &report).verify()?;
         Ok(report)
@@ -168,30 +140,12 @@ fn both_accept_genuine_reports_with_equal_fields(origin: Origin) {
             (report.version(), report.guest_svn(), report.vmpl()),
             (theirs.version, theirs.guest_svn, theirs.vmpl)
         );
-        assert_eq!(
-            (report.family_id(), report.image_id()),
-            (theirs.family_id, theirs.image_id)
-        );
-        assert_eq!(
-            (report.report_data(), report.measurement()),
-            (theirs.report_data, theirs.measurement)
-        );
-        assert_eq!(
-            (report.host_data(), report.id_key_digest()),
-            (theirs.host_data, theirs.id_key_digest)
-        );
-        assert_eq!(
-            (report.author_key_digest(), report.report_id()),
-            (theirs.author_key_digest, theirs.report_id)
-        );
-        assert_eq!(
-            (report.report_id_ma(), report.chip_id()),
-            (theirs.report_id_ma, theirs.chip_id)
-        );
-        assert_eq!(
-            (report.signature_algorithm(), report.policy().0),
-            (theirs.sig_algo, theirs.policy.into())
-        );
+        assert_eq!((report.family_id(), report.image_id()), (theirs.family_id, theirs.image_id));
+        assert_eq!((report.report_data(), report.measurement()), (theirs.report_data, theirs.measurement));
+        assert_eq!((report.host_data(), report.id_key_digest()), (theirs.host_data, theirs.id_key_digest));
+        assert_eq!((report.author_key_digest(), report.report_id()), (theirs.author_key_digest, theirs.report_id));
+        assert_eq!((report.report_id_ma(), report.chip_id()), (theirs.report_id_ma, theirs.chip_id));
+        assert_eq!((report.signature_algorithm(), report.policy().0), (theirs.sig_algo, theirs.policy.into()));
         assert_eq!(report.cpuid(), theirs.cpuid_fam_id.zip(theirs.cpuid_mod_id));
         assert_eq!(report.policy().debug(), theirs.policy.debug_allowed());
         assert_eq!(report.policy().migration_agent(), theirs.policy.migrate_ma_allowed());
@@ -204,11 +158,7 @@ fn both_accept_genuine_reports_with_equal_fields(origin: Origin) {
             (report.launch_tcb(family), theirs.launch_tcb),
         ] {
             let levels = (theirs.fmc, theirs.bootloader, theirs.tee, theirs.snp, theirs.microcode);
-            assert_eq!(
-                (ours.fmc(), ours.boot_loader(), ours.tee(), ours.snp(), ours.microcode()),
-                levels,
-                "{name}"
-            );
+            assert_eq!((ours.fmc(), ours.boot_loader(), ours.tee(), ours.snp(), ours.microcode()), levels, "{name}");
         }
     }
 }
@@ -239,10 +189,7 @@ fn both_reject_modified_reports(origin: Origin) {
             }
         }
     }
-    assert!(
-        believed_there > cases() / 5,
-        "the places that only one of them looks at were tried"
-    );
+    assert!(believed_there > cases() / 5, "the places that only one of them looks at were tried");
 }
 test_each_origin!(both_reject_modified_reports);
 
@@ -260,10 +207,7 @@ fn both_reject_modified_chains(origin: Origin) {
                 let theirs = changed.theirs();
                 assert!(ours.is_err(), "{name}: certificate {which}, byte {at}, bit {bit}");
                 let is_unread = unsigned_part(&genuine.chain[which]).contains(&at);
-                assert!(
-                    theirs.is_err() || is_unread,
-                    "{name}: certificate {which}, byte {at}, bit {bit}: {ours:?}"
-                );
+                assert!(theirs.is_err() || is_unread, "{name}: certificate {which}, byte {at}, bit {bit}: {ours:?}");
             }
         }
     }
@@ -278,12 +222,7 @@ fn unsigned_part(certificate: &[u8]) -> std::ops::Range<usize> {
 }
 
 fn both_reject_mixed_evidence(origin: Origin) {
-    let outside = vec![
-        ("genoa", SEV_CRATE),
-        (SEV_CRATE, "vlek"),
-        ("vlek", "genoa"),
-        ("vlek", SEV_CRATE),
-    ];
+    let outside = vec![("genoa", SEV_CRATE), (SEV_CRATE, "vlek"), ("vlek", "genoa"), ("vlek", SEV_CRATE)];
     let repository = vec![(CONTAINERS[0], "simulated"), (CONTAINERS[0], GENOA_AUTHORITIES)];
     for (ours, other) in origin.pick(repository, outside) {
         let genuine = Evidence::sample(ours);
@@ -295,11 +234,7 @@ fn both_reject_mixed_evidence(origin: Origin) {
                 None => mixed.report.clone_from(&stranger.report),
             }
             let is_same = mixed.chain == genuine.chain && mixed.report == genuine.report;
-            assert_eq!(
-                mixed.ours(&mut snp::ChainCache::new(0)).is_ok(),
-                is_same,
-                "{ours}, part {which} of {other}"
-            );
+            assert_eq!(mixed.ours(&mut snp::ChainCache::new(0)).is_ok(), is_same, "{ours}, part {which} of {other}");
             assert_eq!(mixed.theirs().is_ok(), is_same, "{ours}, part {which} of {other}");
         }
     }

@@ -113,10 +113,9 @@ fn prepare_node(guest: Guest) -> Result<Vec<Program>> {
 
 fn prepare_clean_room(guest: Guest, host_data: [u8; 32]) -> Result<Vec<Program>> {
     let mut workload = guest.workload.into_iter();
-    let executable = workload.next().ok_or_else(|| InitError::File {
-        file: GUEST_FILE.into(),
-        why: "a clean room requires a workload".into(),
-    })?;
+    let executable = workload
+        .next()
+        .ok_or_else(|| InitError::File { file: GUEST_FILE.into(), why: "a clean room requires a workload".into() })?;
     system::create_private_directory(WORKLOAD_DIRECTORY, WORKLOAD_USER)?;
     let runs_jobs = guest.role == Role::Jobs;
     if runs_jobs {

@@ -57,22 +57,13 @@ pub(crate) fn sidecar_arguments(disk: &Path, launch_host_data: [u8; 32]) -> Resu
     let anchor = anchor.as_deref().map(anchor_pem::encode).unwrap_or_default();
     let options = [
         ("address", vec!["127.0.0.1".to_owned()]),
-        (
-            "service-cert-base64",
-            vec![BASE64_STANDARD.encode(certificate.to_pem() + &anchor)],
-        ),
+        ("service-cert-base64", vec![BASE64_STANDARD.encode(certificate.to_pem() + &anchor)]),
         ("contract", vec![room.contract]),
         ("endpoint", room.endpoints),
-        (
-            "data-dir",
-            Vec::from_iter(tables.map(|directory| directory.display().to_string())),
-        ),
+        ("data-dir", Vec::from_iter(tables.map(|directory| directory.display().to_string()))),
         ("data-url", room.data_urls),
         ("endorsements-server", room.endorsements_servers),
-        (
-            "processor-chain",
-            Vec::from_iter(chain.map(|file| file.display().to_string())),
-        ),
+        ("processor-chain", Vec::from_iter(chain.map(|file| file.display().to_string()))),
         ("expect-measurement", Vec::from_iter(room.expect_measurement)),
         ("expect-host-data", Vec::from_iter(room.expect_host_data)),
         ("pin-json", Vec::from_iter(pin)),
@@ -81,11 +72,7 @@ pub(crate) fn sidecar_arguments(disk: &Path, launch_host_data: [u8; 32]) -> Resu
     let arguments = options
         .into_iter()
         .flat_map(|(option, values)| values.into_iter().map(move |value| format!("--{option}={value}")));
-    Ok(["sidecar", "--strict"]
-        .map(str::to_owned)
-        .into_iter()
-        .chain(arguments)
-        .collect())
+    Ok(["sidecar", "--strict"].map(str::to_owned).into_iter().chain(arguments).collect())
 }
 
 fn parse_settings(text: &str) -> std::result::Result<CleanRoomSettings, String> {

@@ -34,16 +34,8 @@ pub(crate) fn mount(user: u32, access: Access) -> Result {
     // The host must not be able to supply a program, or to redirect a path to a device or to a process's memory.
     let mut flags = MountFlags::NOEXEC | MountFlags::NODEV | MountFlags::NOSUID | MountFlags::NOSYMFOLLOW;
     flags.set(MountFlags::RDONLY, access == Access::ReadOnly);
-    mount::mount(
-        DEVICE,
-        MOUNT_POINT,
-        "ext4",
-        flags | MountFlags::NOATIME,
-        c"errors=remount-ro",
-    )
-    .during(format!(
-        "mount {DEVICE}, which must contain an ext4 file system without a partition table"
-    ))?;
+    mount::mount(DEVICE, MOUNT_POINT, "ext4", flags | MountFlags::NOATIME, c"errors=remount-ro")
+        .during(format!("mount {DEVICE}, which must contain an ext4 file system without a partition table"))?;
     if access == Access::ReadWrite {
         change_owner(MOUNT_POINT.into(), user).during("change the owner of the files on the data disk")?;
     }

@@ -14,11 +14,7 @@ pub(crate) enum InitError {
     File { file: PathBuf, why: String },
     /// The host did not attach a device.
     #[error("{name} did not appear within {seconds} seconds. Attach {hardware} to the VM")]
-    MissingDevice {
-        name: &'static str,
-        hardware: &'static str,
-        seconds: u64,
-    },
+    MissingDevice { name: &'static str, hardware: &'static str, seconds: u64 },
     /// The processor did not provide an attestation report.
     #[error(
         "cannot obtain an attestation report from /dev/sev-guest: {why}. This image runs only in an SEV-SNP guest. \
@@ -30,11 +26,7 @@ pub(crate) enum InitError {
         "this VM's host data is {found}, but service_cert.pem and the contract {contract:?} require {expected}. Put \
          the certificate and contract that you passed to `cgs deployment guest` on the data disk"
     )]
-    WrongHostData {
-        contract: String,
-        expected: String,
-        found: String,
-    },
+    WrongHostData { contract: String, expected: String, found: String },
 }
 
 /// Adds the attempted action to the result of a system call.
@@ -45,9 +37,6 @@ pub(crate) trait During<T> {
 
 impl<T, E: Into<io::Error>> During<T> for std::result::Result<T, E> {
     fn during(self, action: impl Into<String>) -> Result<T> {
-        self.map_err(|why| InitError::System {
-            action: action.into(),
-            why: why.into(),
-        })
+        self.map_err(|why| InitError::System { action: action.into(), why: why.into() })
     }
 }

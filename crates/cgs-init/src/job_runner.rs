@@ -63,9 +63,7 @@ fn free_memory() -> u64 {
 
 fn mount_work_directory(directory: &str, user: u32, bytes: u64) -> io::Result<()> {
     let files = bytes / BYTES_PER_FILE;
-    let options = CString::new(format!(
-        "size={bytes},nr_inodes={files},mode=0700,uid={user},gid={user}"
-    ))?;
+    let options = CString::new(format!("size={bytes},nr_inodes={files},mode=0700,uid={user},gid={user}"))?;
     let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
     Ok(mount("tmpfs", directory, "tmpfs", flags, options.as_c_str())?)
 }

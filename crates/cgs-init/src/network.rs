@@ -38,10 +38,7 @@ impl NetworkSettings {
     /// Reads the settings. If the file does not exist, returns the settings for QEMU's user network.
     pub(crate) fn read(file: &Path) -> Result<Self> {
         Ok(settings::optional(file, settings::json)?.unwrap_or_else(|| Self {
-            address: InterfaceAddress {
-                ip: Ipv4Addr::new(10, 0, 2, 15),
-                prefix_length: 24,
-            },
+            address: InterfaceAddress { ip: Ipv4Addr::new(10, 0, 2, 15), prefix_length: 24 },
             gateway: Some(Ipv4Addr::new(10, 0, 2, 2)),
             name_servers: vec![Ipv4Addr::new(10, 0, 2, 3)],
         }))
@@ -53,16 +50,12 @@ impl NetworkSettings {
         let index = system::wait_for_device(INTERFACE, "a virtio network interface", || socket.index_of(INTERFACE))?;
         let InterfaceAddress { ip, prefix_length } = self.address;
         socket.send(&Request::link_up(LOOPBACK_INDEX)).during("enable lo")?;
-        socket
-            .send(&Request::link_up(index))
-            .during(format!("enable {INTERFACE}"))?;
+        socket.send(&Request::link_up(index)).during(format!("enable {INTERFACE}"))?;
         socket
             .send(&Request::add_address(index, ip, prefix_length))
             .during(format!("assign the address {ip}/{prefix_length}"))?;
         if let Some(gateway) = self.gateway {
-            socket
-                .send(&Request::add_default_route(index, gateway))
-                .during(format!("use the gateway {gateway}"))?;
+            socket.send(&Request::add_default_route(index, gateway)).during(format!("use the gateway {gateway}"))?;
         }
         // The host answers DNS queries, so `localhost` must be resolved without one.
         for (file, content) in [
@@ -118,10 +111,7 @@ mod tests {
             (r#"{"address": "192.0.2.5"}"#, "address"),
             (r#"{"address": "192.0.2.5/33"}"#, "address"),
             (r#"{"address": "127.0.0.1/8"}"#, "address"),
-            (
-                r#"{"address": "192.0.2.5/24", "name_servers": ["192.0.2.1\noptions x"]}"#,
-                "name_servers[0]",
-            ),
+            (r#"{"address": "192.0.2.5/24", "name_servers": ["192.0.2.1\noptions x"]}"#, "name_servers[0]"),
             (r#"{"address": "192.0.2.5/24", "hosts": []}"#, "hosts"),
         ] {
             let why = settings::json::<NetworkSettings>(text).unwrap_err();

@@ -48,10 +48,8 @@ pub(crate) struct Program {
 pub(crate) fn run(programs: &[Program]) -> Result {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.during("start the supervisor")?.block_on(async {
-        let mut supervisor = Supervisor {
-            running: Vec::new(),
-            exits: signal(SignalKind::child()).during("handle SIGCHLD")?,
-        };
+        let mut supervisor =
+            Supervisor { running: Vec::new(), exits: signal(SignalKind::child()).during("handle SIGCHLD")? };
         let outcome = supervisor.start_and_wait(programs).await;
         supervisor.stop_all().await;
         outcome
@@ -121,10 +119,7 @@ fn describe(status: WaitStatus) -> String {
 impl Program {
     fn start(&self) -> io::Result<Pid> {
         let mut command = Command::new(&self.executable);
-        command
-            .args(&self.arguments)
-            .current_dir(self.directory)
-            .stdin(Stdio::null());
+        command.args(&self.arguments).current_dir(self.directory).stdin(Stdio::null());
         // The console is a terminal to the guest, but the host usually writes it to a log file.
         command.env_clear().env("HOME", self.directory).env("NO_COLOR", "1");
         if !self.uses_console {
@@ -152,14 +147,9 @@ impl Program {
         set_thread_res_uid(user, user, user)?;
         let mut kept = CapabilitySet::empty();
         kept.set(CapabilitySet::DAC_READ_SEARCH, self.reads_any_file);
-        let sets = CapabilitySets {
-            effective: kept,
-            permitted: kept,
-            inheritable: kept,
-        };
+        let sets = CapabilitySets { effective: kept, permitted: kept, inheritable: kept };
         set_capabilities(None, sets)?;
         // An unprivileged process keeps only its ambient capabilities across `exec`.
-        kept.iter()
-            .try_for_each(|capability| configure_capability_in_ambient_set(capability, true))
+        kept.iter().try_for_each(|capability| configure_capability_in_ambient_set(capability, true))
     }
 }

@@ -26,12 +26,7 @@ pub(crate) fn optional<T>(
             .and_then(|opened| strict_input::text::read(opened, MAX_FILE_BYTES))
             .map_err(|why| why.to_string()),
     };
-    text.and_then(|text| parse(&text))
-        .map(Some)
-        .map_err(|why| InitError::File {
-            file: file.to_owned(),
-            why,
-        })
+    text.and_then(|text| parse(&text)).map(Some).map_err(|why| InitError::File { file: file.to_owned(), why })
 }
 
 /// Like [`optional`], but fails if the file does not exist.

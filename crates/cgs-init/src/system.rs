@@ -95,10 +95,7 @@ pub(crate) fn harden() -> Result {
             written => written.during(format!("set /proc/sys/{name}"))?,
         }
     }
-    let limit = |value| Rlimit {
-        current: Some(value),
-        maximum: Some(value),
-    };
+    let limit = |value| Rlimit { current: Some(value), maximum: Some(value) };
     setrlimit(Resource::Core, limit(0)).during("disable core dumps")?;
     setrlimit(Resource::Nofile, limit(MAX_OPEN_FILES)).during("raise the limit on open files")
 }
@@ -143,11 +140,7 @@ pub(crate) fn wait_for_device<T>(
             return Ok(device);
         }
         if started.elapsed() > DEVICE_TIMEOUT {
-            return Err(InitError::MissingDevice {
-                name,
-                hardware,
-                seconds: DEVICE_TIMEOUT.as_secs(),
-            });
+            return Err(InitError::MissingDevice { name, hardware, seconds: DEVICE_TIMEOUT.as_secs() });
         }
         sleep(DEVICE_POLL_INTERVAL);
     }

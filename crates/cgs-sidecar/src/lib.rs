@@ -89,11 +89,7 @@ pub struct SidecarArgs {
 /// to the empty string.
 fn unless_empty(argument: Arg) -> Arg {
     let value = argument.get_env().and_then(std::env::var_os);
-    if value.is_some_and(|value| value.is_empty()) {
-        argument.env(None::<&str>)
-    } else {
-        argument
-    }
+    if value.is_some_and(|value| value.is_empty()) { argument.env(None::<&str>) } else { argument }
 }
 
 /// Serves the local API until a signal arrives, then prints the pinned receipt.
@@ -107,9 +103,7 @@ pub async fn run(args: &SidecarArgs, output: Printer) -> Result {
     // sidecar.
     net::proxy::bypass_proxy_for_loopback();
     let room = CleanRoom::new(settings.link()?, settings.credentials()?);
-    let room = settings
-        .prefix()?
-        .map_or_else(|| Ok(room.clone()), |prefix| room.at(&prefix))?;
+    let room = settings.prefix()?.map_or_else(|| Ok(room.clone()), |prefix| room.at(&prefix))?;
     let mut api = LocalApi::reserve(&args.api, &room, SocketAddr::new(args.address, args.port))?;
     // Start listening only when ready, because the open port is the readiness signal.
     let ready = async {
@@ -168,10 +162,7 @@ async fn serve(api: LocalApi) -> Result {
 pub async fn final_pin(room: &CleanRoom) -> (Option<Pin>, Option<CommandError>) {
     let silent = || {
         let why = format!("the latest transactions could not be pinned within {PIN_TIMEOUT:?}");
-        ClientError::Unreachable {
-            url: room.link().url().to_owned(),
-            why,
-        }
+        ClientError::Unreachable { url: room.link().url().to_owned(), why }
     };
     let pinned = tokio::select! {
         pinned = room.pin() => pinned.map_err(CommandError::from),
@@ -190,11 +181,7 @@ async fn print_final_pin(room: &CleanRoom, output: Printer) -> Result {
     if let Some(pin) = pin {
         print(
             output,
-            json!(PinHandover {
-                pin,
-                witnesses: room.link().witnesses(),
-                addresses: room.link().addresses()
-            }),
+            json!(PinHandover { pin, witnesses: room.link().witnesses(), addresses: room.link().addresses() }),
         )
         .await?;
     }
@@ -206,14 +193,10 @@ async fn print(output: Printer, value: Value) -> Result {
     let (done, printed) = oneshot::channel();
     // Print on a plain thread rather than in a runtime task, because runtime shutdown would wait for a task that is
     // blocked on standard output.
-    thread::Builder::new()
-        .name("output".into())
-        .spawn(move || done.send(output.row(value)))?;
+    thread::Builder::new().name("output".into()).spawn(move || done.send(output.row(value)))?;
     match tokio::time::timeout(PRINT_TIMEOUT, printed).await {
         Ok(Ok(Ok(()))) => Ok(()),
         Ok(Ok(Err(why))) if why.kind() != ErrorKind::BrokenPipe => Err(why.into()),
-        _ => Err(usage!(
-            "could not print the pinned receipt, because standard output is closed or not being read"
-        )),
+        _ => Err(usage!("could not print the pinned receipt, because standard output is closed or not being read")),
     }
 }

@@ -49,22 +49,12 @@ impl LocalApi {
             places.push(DataPlace::at(url)?);
         }
         let files = args.token_files.prepare(room)?;
-        let socket = if address.is_ipv4() {
-            TcpSocket::new_v4()
-        } else {
-            TcpSocket::new_v6()
-        }?;
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         // Set `SO_REUSEADDR`, as listeners normally do, so that a previous process's closed connections do not block
         // the port.
         socket.set_reuseaddr(true)?;
         socket.bind(address).map_err(|why| cannot_listen(address, &why))?;
-        Ok(Self {
-            room: room.clone(),
-            address: socket.local_addr()?,
-            socket,
-            files,
-            places,
-        })
+        Ok(Self { room: room.clone(), address: socket.local_addr()?, socket, files, places })
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -84,13 +74,7 @@ impl LocalApi {
     /// Opens the port immediately, and returns a future that serves requests. Once `stop` completes, the future drains
     /// in-flight responses.
     pub fn listen(self, stop: impl Future<Output = ()> + Send + 'static) -> Result<impl Future<Output = Result>> {
-        let Self {
-            room,
-            socket,
-            address,
-            files,
-            places,
-        } = self;
+        let Self { room, socket, address, files, places } = self;
         let listener = socket.listen(BACKLOG).map_err(|why| cannot_listen(address, &why))?;
         if !address.ip().is_loopback() {
             tracing::warn!(%address, "anyone who can reach this address can obtain the clean room's secrets");

@@ -28,12 +28,7 @@ pub(super) struct EvidenceSourceArgs {
     #[arg(long, env = "SKR_PORT", default_value_t = 8284, value_name = "PORT")]
     pub(super) skr_port: u16,
     /// Port of the attestation agent in a confidential virtual machine
-    #[arg(
-        long,
-        env = "CVM_ATTESTATION_AGENT_PORT",
-        default_value_t = 8900,
-        value_name = "PORT"
-    )]
+    #[arg(long, env = "CVM_ATTESTATION_AGENT_PORT", default_value_t = 8900, value_name = "PORT")]
     cvm_agent_port: u16,
     /// Port of the attestation agent in a Kata guest, used if the confidential VM agent does not respond
     #[arg(long, env = "KATA_EVIDENCE_PORT", default_value_t = 8006, value_name = "PORT")]
@@ -107,9 +102,7 @@ impl EvidenceSourceArgs {
 }
 
 fn server(text: &str) -> std::result::Result<Online, String> {
-    let (name, address) = text
-        .split_once('=')
-        .map_or((text, None), |(name, address)| (name, Some(address)));
+    let (name, address) = text.split_once('=').map_or((text, None), |(name, address)| (name, Some(address)));
     Online::of_type(name, address).ok_or_else(|| format!("unknown server type {name:?}: expected AMD, Azure or THIM"))
 }
 
@@ -134,21 +127,12 @@ mod tests {
     fn thim_endpoint_is_used_as_certificate_server() {
         let [azure, amd] = ["Azure", "AMD"].map(|name| Online::of_type(name, None).unwrap());
         let thim = Online::Thim("http://127.0.0.1:2377".into());
-        for told in [
-            "http://127.0.0.1:2377/metadata/THIM/amd/certification",
-            "127.0.0.1:2377",
-        ] {
+        for told in ["http://127.0.0.1:2377/metadata/THIM/amd/certification", "127.0.0.1:2377"] {
             let line = format!("sidecar --thim-endpoint {told}");
             assert_eq!(servers(&line), [thim.clone(), azure.clone(), amd.clone()]);
-            assert_eq!(
-                servers(&format!("{line} --endorsements-server AMD,THIM")),
-                [amd.clone(), thim.clone()]
-            );
+            assert_eq!(servers(&format!("{line} --endorsements-server AMD,THIM")), [amd.clone(), thim.clone()]);
             let other = Online::Thim("http://127.0.0.2".into());
-            assert_eq!(
-                servers(&format!("{line} --endorsements-server THIM=127.0.0.2")),
-                [other]
-            );
+            assert_eq!(servers(&format!("{line} --endorsements-server THIM=127.0.0.2")), [other]);
         }
         let unreplaced = "sidecar --thim-endpoint ===VIRTUALNODE2.CC.THIM.ENDPOINT===";
         assert_eq!(servers(unreplaced), [azure, amd]);

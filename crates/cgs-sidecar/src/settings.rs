@@ -19,13 +19,7 @@ use super::EvidenceArgs;
 #[derive(Debug, clap::Args)]
 pub(super) struct Settings {
     /// Service URL, as https://HOST:PORT. For multiple nodes, repeat the option or separate the URLs with commas
-    #[arg(
-        long,
-        alias = "url",
-        env = "ccrgovEndpoint",
-        value_name = "URL",
-        value_delimiter = ','
-    )]
+    #[arg(long, alias = "url", env = "ccrgovEndpoint", value_name = "URL", value_delimiter = ',')]
     endpoint: Vec<String>,
     /// Contract that this clean room runs under
     #[arg(long, value_name = "ID", conflicts_with = "api_path_prefix")]
@@ -115,10 +109,7 @@ impl Settings {
         if let Some(policy) = self.nodes() {
             link = link.requiring(policy);
         }
-        let Some(PinHandover {
-            witnesses, addresses, ..
-        }) = handed
-        else {
+        let Some(PinHandover { witnesses, addresses, .. }) = handed else {
             return Ok(link);
         };
         link = link.with_addresses(addresses);
@@ -176,9 +167,7 @@ impl Settings {
                 "the service certificate",
                 "--service-cert (serviceCertPath, serviceCert) or --discovery-endpoint (serviceCertDiscoveryEndpoint)",
             )),
-            _ => Err(argument!(
-                "a service certificate cannot be used together with certificate discovery",
-            )),
+            _ => Err(argument!("a service certificate cannot be used together with certificate discovery",)),
         }
     }
 
@@ -228,18 +217,13 @@ impl Settings {
                 Err(argument!("--trusted-host-key cannot be used with --auth-mode {mode}"))
             }
             ("LocalIdp", Some(url)) => self.evidence.complete(|| Credentials::with_tokens(LocalIdp::at(url)?)),
-            ("LocalIdp", None) => Err(missing_setting_error(
-                "the token issuer",
-                "--local-idp (LOCAL_IDP_ENDPOINT)",
-            )),
+            ("LocalIdp", None) => Err(missing_setting_error("the token issuer", "--local-idp (LOCAL_IDP_ENDPOINT)")),
             ("AzureLogin", ..) => Err(CommandError::Argument(
                 "AzureLogin is not supported. Use LocalIdp with a local URL that returns {\"accessToken\": …}, such \
                  as a proxy for Azure"
                     .into(),
             )),
-            (other, ..) => Err(argument!(
-                "unknown authentication mode {other:?}: expected SnpAttestation or LocalIdp"
-            )),
+            (other, ..) => Err(argument!("unknown authentication mode {other:?}: expected SnpAttestation or LocalIdp")),
         }
     }
 }
@@ -260,10 +244,9 @@ impl DiscoverySettings {
             // Ignore both digests if digest checks are skipped, because deployment templates then set them to
             // placeholders.
             _ if self.discovery_skip_digests => None,
-            (Some(constitution), Some(application)) => Some(Digests {
-                constitution: constitution.clone(),
-                application: application.clone(),
-            }),
+            (Some(constitution), Some(application)) => {
+                Some(Digests { constitution: constitution.clone(), application: application.clone() })
+            }
             _ => {
                 let setting = "the constitution and application digests";
                 return Err(missing_setting_error(
@@ -272,11 +255,7 @@ impl DiscoverySettings {
                 ));
             }
         };
-        Ok(Some(Discovery {
-            url: url.clone(),
-            host_data,
-            digests,
-        }))
+        Ok(Some(Discovery { url: url.clone(), host_data, digests }))
     }
 }
 
@@ -292,10 +271,7 @@ fn parse_certificate(text: &str) -> Result<Certificate> {
         Err("certificates do not have a passphrase".to_owned())
     });
     let keys = keys.map_err(|why| malformed(why.to_string()))?;
-    keys.certificates()
-        .first()
-        .cloned()
-        .ok_or_else(|| malformed("no certificate was found".to_owned()))
+    keys.certificates().first().cloned().ok_or_else(|| malformed("no certificate was found".to_owned()))
 }
 
 #[cfg(test)]
@@ -315,27 +291,19 @@ mod tests {
             #[command(flatten)]
             settings: Settings,
         }
-        let trust = |line: &str| {
-            <Arguments as clap::Parser>::parse_from(line.split(' '))
-                .settings
-                .trust()
-        };
+        let trust = |line: &str| <Arguments as clap::Parser>::parse_from(line.split(' ')).settings.trust();
         let key = SigningKey::generate(Curve::P384).unwrap();
         let service = self_signed(&key, "service", &[], Validity { from: 0, days: 1 }).unwrap();
         let given = format!("sidecar --service-cert-base64 {}", STANDARD.encode(service.to_pem()));
-        assert_eq!(
-            trust(&format!("{given} --strict")).unwrap(),
-            (Trust::Certificate(service), None)
-        );
+        assert_eq!(trust(&format!("{given} --strict")).unwrap(), (Trust::Certificate(service), None));
 
         let discovery = format!(
             "sidecar --discovery-endpoint https://node.example --discovery-skip-digests --discovery-host-data {}",
             "0".repeat(64)
         );
-        for (line, reason) in [
-            (discovery, "refuses certificate discovery"),
-            (format!("{given} --service-cert other.pem"), "exactly one"),
-        ] {
+        for (line, reason) in
+            [(discovery, "refuses certificate discovery"), (format!("{given} --service-cert other.pem"), "exactly one")]
+        {
             trust(&line).unwrap();
             let refusal = trust(&format!("{line} --strict")).unwrap_err().to_string();
             assert!(refusal.contains(reason), "{refusal}");

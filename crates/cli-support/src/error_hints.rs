@@ -22,9 +22,7 @@ pub fn advice_for_error(error: &ClientError) -> Option<String> {
             ));
         }
         ClientError::NoProfile { name, .. } => {
-            return Some(format!(
-                ". To create it, run `cgs login {name} --strict --url … --service-cert …`"
-            ));
+            return Some(format!(". To create it, run `cgs login {name} --strict --url … --service-cert …`"));
         }
         ClientError::Refused { code, .. } => error.cause().map_or_else(|| advice_for_code(code), advice_for_cause),
         _ => return None,
@@ -111,10 +109,7 @@ mod tests {
     /// `--replace` would discard the pinned receipt, and the member could then recover only with `--accept-rollback`.
     #[test]
     fn advice_for_changed_measurement_keeps_the_pinned_receipt() {
-        let error = ClientError::NotProven {
-            url: "https://cgs.example".to_owned(),
-            why: String::new(),
-        };
+        let error = ClientError::NotProven { url: "https://cgs.example".to_owned(), why: String::new() };
         let advice = advice_for_error(&error).unwrap();
         assert!(advice.contains("--expect-measurement"), "{advice}");
         assert!(!advice.contains("--replace"), "{advice}");
@@ -126,12 +121,7 @@ mod tests {
         let refused = |code: &str, message: &str| {
             let code = code.to_owned();
             let message = message.to_owned();
-            ClientError::Refused {
-                status: 403,
-                code,
-                message,
-            }
-            .to_string()
+            ClientError::Refused { status: 403, code, message }.to_string()
         };
         assert_eq!(
             refused("FrontendNotOpen", "Frontend is not open."),
@@ -149,10 +139,6 @@ mod tests {
         let nowhere = client::Profiles::in_directory("nowhere".into());
         let unknown = nowhere.load("a").unwrap_err().to_string();
         assert!(unknown.contains("cgs login a"), "{unknown}");
-        assert!(
-            ClientError::NoIdentity
-                .to_string()
-                .ends_with("--member-key and --member-cert")
-        );
+        assert!(ClientError::NoIdentity.to_string().ends_with("--member-key and --member-cert"));
     }
 }

@@ -28,11 +28,7 @@ pub fn bytes(path: &Path) -> Result<Vec<u8>> {
 }
 
 pub fn input_name(path: &Path) -> String {
-    if path == Path::new("-") {
-        "standard input".to_owned()
-    } else {
-        path.display().to_string()
-    }
+    if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
 }
 
 /// Whether `directory` is on tmpfs or ramfs, identified by their magic numbers in statfs(2).
@@ -41,9 +37,5 @@ pub fn is_in_memory(directory: &Path) -> bool {
 }
 
 fn open<T>(path: &Path, read: impl FnOnce(&mut dyn Read) -> std::io::Result<T>) -> std::io::Result<T> {
-    if path == Path::new("-") {
-        read(&mut std::io::stdin().lock())
-    } else {
-        read(&mut File::open(path)?)
-    }
+    if path == Path::new("-") { read(&mut std::io::stdin().lock()) } else { read(&mut File::open(path)?) }
 }

@@ -38,15 +38,9 @@ pub fn of_clean_room(file: &Path) -> Result<(Certificate, Option<Anchor>)> {
     let bytes = Zeroizing::new(files::bytes(file)?);
     let (certificate, _) = parse(file, &bytes, "a certificate", first_certificate)?;
     let anchor = Anchor::read(&certificate, &bytes);
-    Ok((
-        certificate,
-        anchor.map_err(|why| usage!("the anchor in {} is invalid: {why}", file.display()))?,
-    ))
+    Ok((certificate, anchor.map_err(|why| usage!("the anchor in {} is invalid: {why}", file.display()))?))
 }
 
 fn first_certificate(keys: &KeyFile) -> Result<Certificate, KeyFileError> {
-    keys.certificates()
-        .first()
-        .map_or_else(|| keys.certificate(), Ok)
-        .cloned()
+    keys.certificates().first().map_or_else(|| keys.certificate(), Ok).cloned()
 }

@@ -76,10 +76,7 @@ struct NamedItem {
 fn check_id(id: &str, answer: Value) -> Result<Value> {
     match answer.get("id").and_then(Value::as_str) {
         Some(found) if found == id => Ok(answer),
-        other => Err(ClientError::malformed(
-            "the response",
-            format!("expected {id:?}, but received {other:?}"),
-        )),
+        other => Err(ClientError::malformed("the response", format!("expected {id:?}, but received {other:?}"))),
     }
 }
 

@@ -91,9 +91,7 @@ impl Assessment {
     }
 
     fn has_compared_invitation(&self) -> bool {
-        self.findings
-            .iter()
-            .any(|finding| finding.what == finding::INVITED_SERVICE)
+        self.findings.iter().any(|finding| finding.what == finding::INVITED_SERVICE)
     }
 
     /// Returns the overall outcome, which is determined by the most severe finding.
@@ -163,11 +161,8 @@ impl Service {
 
     /// Determines the service's protection from the given programs.
     pub(crate) async fn protection_trusting(&self, trusted: &TrustedPrograms) -> Result<ServiceProtection> {
-        let (facts, application, cluster) = tokio::try_join!(
-            fetch_facts(self),
-            self.application(),
-            protection::ClusterFacts::read(self)
-        )?;
+        let (facts, application, cluster) =
+            tokio::try_join!(fetch_facts(self), self.application(), protection::ClusterFacts::read(self))?;
         let protection = protection::evaluate(self, &facts, cluster, trusted).await?;
         Ok(protection::check_image_build(protection, &application).0)
     }
@@ -191,22 +186,13 @@ impl AssessedState {
             service.proposals()
         )?;
         let judged = Judged::new(service, &facts, &constitution, application, &members, proposals);
-        Ok(Self {
-            facts,
-            constitution,
-            members,
-            judged,
-        })
+        Ok(Self { facts, constitution, members, judged })
     }
 }
 
 async fn fetch_facts(service: &Service) -> Result<ServiceFacts> {
     let (quote, info, node) = tokio::try_join!(service.quote(), service.service_info(), service.node_state())?;
-    let join_policy = if quote.is_virtual() {
-        None
-    } else {
-        Some(join_policy(service.connection()).await?)
-    };
+    let join_policy = if quote.is_virtual() { None } else { Some(join_policy(service.connection()).await?) };
     Ok(ServiceFacts {
         info,
         node,
@@ -222,9 +208,7 @@ async fn fetch_facts(service: &Service) -> Result<ServiceFacts> {
 /// # Errors
 /// Fails if a request fails. An unexpected response is reported as a finding, not an error.
 pub async fn assess(service: &Service, expectations: Expectations<'_>) -> Result<Assessment> {
-    Ok(assess_requiring(service, expectations, &TrustedPrograms::default())
-        .await?
-        .0)
+    Ok(assess_requiring(service, expectations, &TrustedPrograms::default()).await?.0)
 }
 
 /// Like [`assess`], but the connected node must also satisfy the [policy](TrustedPrograms::node_policy) of `required`.
@@ -264,18 +248,11 @@ pub async fn assess_for_activation(
     required: &TrustedPrograms,
     requires_all_shares: bool,
 ) -> Result<(Assessment, ServiceProtection, CustodyReport)> {
-    let assessing = Box::pin(assess_without_verifiers(
-        service,
-        expectations,
-        required,
-        requires_all_shares,
-    ));
+    let assessing = Box::pin(assess_without_verifiers(service, expectations, required, requires_all_shares));
     let (assessed, verifiers) = tokio::join!(assessing, trusted_verifiers(service));
     let (mut assessment, protection, report) = assessed?;
     assessment.findings.extend(verifiers?);
-    assessment
-        .findings
-        .sort_by_key(|finding| std::cmp::Reverse(finding.level));
+    assessment.findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     Ok((assessment, protection, report))
 }
 
@@ -292,11 +269,7 @@ pub async fn assess_protection(service: &Service) -> Result<ServiceProtection> {
 /// # Errors
 /// See [`assess`].
 pub async fn assess_state(service: &Service, expectations: Expectations<'_>) -> Result<Assessment> {
-    Ok(
-        assess_without_verifiers(service, expectations, &TrustedPrograms::default(), false)
-            .await?
-            .0,
-    )
+    Ok(assess_without_verifiers(service, expectations, &TrustedPrograms::default(), false).await?.0)
 }
 
 /// In a strict service, a member that can decrypt the ledger alone can be removed only with its own vote.
@@ -304,10 +277,7 @@ fn restrict_removals(powers: &mut Vec<Power>, members: &[Member], threshold: u64
     let names = Names::new(members);
     let is_quorum = |member: &&Member| member.holds_recovery_secret() || (member.holds_share() && threshold <= 1);
     powers::restrict_removals(powers, |name| {
-        members
-            .iter()
-            .filter(is_quorum)
-            .any(|member| names.of(&member.id) == name)
+        members.iter().filter(is_quorum).any(|member| names.of(&member.id) == name)
     });
 }
 
@@ -328,22 +298,15 @@ async fn assess_without_verifiers(
         service.token_audiences(),
         findings::check_anonymous_access(&strangers),
     );
-    let AssessedState {
-        facts,
-        constitution,
-        members,
-        judged,
-    } = state?;
+    let AssessedState { facts, constitution, members, judged } = state?;
     let report = report?;
     let shipped = constitution == expectations.constitution;
     let is_strict = service.is_strict()?;
     let is_active =
         (members.iter()).any(|member| Some(member.id.as_str()) == service.calling_member() && member.is_active());
     let kept = (service.gate_state()?.invitation).filter(|_| expectations.invitation.is_none() && !is_active);
-    let expectations = Expectations {
-        invitation: expectations.invitation.or(kept.as_ref().filter(|_| is_strict)),
-        ..expectations
-    };
+    let expectations =
+        Expectations { invitation: expectations.invitation.or(kept.as_ref().filter(|_| is_strict)), ..expectations };
     let mut findings = findings::run_checks(
         service.connection(),
         &facts,
@@ -363,26 +326,14 @@ async fn assess_without_verifiers(
     findings.extend(custody::findings(&report, &names, is_strict, requires_all_shares));
     let upcoming = report.quorums.after_activation.as_ref();
     let threshold = upcoming.map_or(judged.recovery_threshold, |quorum| quorum.threshold);
-    findings.push(shares::check_recovery_threshold(&Judged {
-        recovery_threshold: threshold,
-        ..judged.clone()
-    }));
+    findings.push(shares::check_recovery_threshold(&Judged { recovery_threshold: threshold, ..judged.clone() }));
     let protection = protection::evaluate(service, &facts, cluster?, &trusted).await?;
     let (protection, image_build) = protection::check_image_build(protection, &judged.application);
     findings.extend(image_build);
-    findings.extend(protection::findings(
-        &protection,
-        &facts,
-        &trusted,
-        report.custody.service_key,
-    ));
+    findings.extend(protection::findings(&protection, &facts, &trusted, report.custody.service_key));
     findings.extend(findings::check_private_keys(exposed)?);
-    let mut holders = shares::share_holders(
-        &members,
-        judged.recovery_threshold,
-        &constitution,
-        expectations.constitution,
-    );
+    let mut holders =
+        shares::share_holders(&members, judged.recovery_threshold, &constitution, expectations.constitution);
     if upcoming.is_some() && report.quorums.current.is_some() {
         holders.text.insert_str(0, "until you are active, ");
     }
@@ -398,13 +349,7 @@ async fn assess_without_verifiers(
         restrict_removals(&mut powers, &members, threshold);
     }
     powers.extend(powers::merge(custody::powers(&report, &names)));
-    let mut assessment = Assessment {
-        judged,
-        constitution,
-        members,
-        findings,
-        powers,
-    };
+    let mut assessment = Assessment { judged, constitution, members, findings, powers };
     if protection.level < Protection::ProgramAttested
         && !facts.quote.is_virtual()
         && let Some(host) = assessment.powers.iter_mut().find(|power| power.who == HOST_OPERATOR)

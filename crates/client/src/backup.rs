@@ -132,20 +132,9 @@ impl Backup {
             };
             if let Some(known) = known.filter(|known| broken.is_none() && last < Some(*known)) {
                 let file = ChunkName::open(complete.next_seqno()).to_string();
-                damaged.push(Damage {
-                    file,
-                    fault: format!("the file ends before transaction {known}"),
-                });
+                damaged.push(Damage { file, fault: format!("the file ends before transaction {known}") });
             }
-            Ok(Self {
-                directory: Arc::new(directory),
-                manifest,
-                damaged,
-                complete,
-                broken,
-                last,
-                known,
-            })
+            Ok(Self { directory: Arc::new(directory), manifest, damaged, complete, broken, last, known })
         })
         .await
     }
@@ -170,10 +159,7 @@ impl Backup {
         let started = crate::now();
         let is_confirmed = fetch::select_node(service).await?;
         self.check_service(service).await?;
-        let mut update = Update {
-            is_confirmed,
-            ..Update::default()
-        };
+        let mut update = Update { is_confirmed, ..Update::default() };
         let outcome = self.update_files(service.connection(), &mut update, progress).await;
         if is_confirmed && outcome.is_ok() {
             self.manifest.set_complete_at(started);
@@ -289,11 +275,7 @@ impl Backup {
                 }
                 self.last = report.verified;
                 self.manifest.set_end(report.verified, report.root);
-                self.complete = if name.committed {
-                    verified.clone()
-                } else {
-                    ahead.clone()
-                };
+                self.complete = if name.committed { verified.clone() } else { ahead.clone() };
             }
             if !name.committed {
                 break;
@@ -378,10 +360,7 @@ impl Backup {
             return Ok(());
         };
         let unexpected = || ClientError::malformed("the snapshot name", format!("{file:?}"));
-        let name = file
-            .parse::<SnapshotName>()
-            .ok()
-            .filter(|name| name.committed && name.seqno > newest);
+        let name = file.parse::<SnapshotName>().ok().filter(|name| name.committed && name.seqno > newest);
         let name = name.ok_or_else(unexpected)?;
         // The node took this snapshot after the chunks were fetched. A recovery from this backup would record another
         // transaction in place of its evidence, so it must wait for the next update.
@@ -431,10 +410,7 @@ pub fn ledger_in(directory: &Path) -> PathBuf {
 fn parse_next_chunk(file: &str, next: u64) -> Result<NextChunk, BackupError> {
     let name: Option<ChunkName> = file.strip_suffix(PREFIX_SUFFIX).unwrap_or(file).parse().ok();
     match name.filter(|name| !name.recovery && !name.ignored && name.end.is_some()) {
-        Some(name) if name.start != next => Err(BackupError::Boundary {
-            file: file.to_owned(),
-            expected: next,
-        }),
+        Some(name) if name.start != next => Err(BackupError::Boundary { file: file.to_owned(), expected: next }),
         Some(name) if file == name.to_string() && name.committed => Ok(NextChunk::Complete(name)),
         Some(name) if file == format!("{name}{PREFIX_SUFFIX}") && !name.committed => {
             Ok(NextChunk::Open(name.start, name.end.unwrap_or_default()))
@@ -452,33 +428,12 @@ mod tests {
         assert!(
             matches!(parse_next_chunk("ledger_5-9.committed", 5), Ok(NextChunk::Complete(name)) if name.end == Some(9))
         );
-        assert!(matches!(
-            parse_next_chunk("ledger_5-9.committed_prefix", 5),
-            Ok(NextChunk::Open(5, 9))
-        ));
-        for other in [
-            "ledger_4-9.committed",
-            "ledger_6-9.committed",
-            "ledger_1-9.committed_prefix",
-        ] {
-            assert!(
-                matches!(parse_next_chunk(other, 5), Err(BackupError::Boundary { .. })),
-                "{other}"
-            );
+        assert!(matches!(parse_next_chunk("ledger_5-9.committed_prefix", 5), Ok(NextChunk::Open(5, 9))));
+        for other in ["ledger_4-9.committed", "ledger_6-9.committed", "ledger_1-9.committed_prefix"] {
+            assert!(matches!(parse_next_chunk(other, 5), Err(BackupError::Boundary { .. })), "{other}");
         }
-        for wrong in [
-            "",
-            "..",
-            "ledger_5",
-            "ledger_5-9",
-            "ledger_5.committed_prefix",
-            "ledger_05-9.committed",
-            "x",
-        ] {
-            assert!(
-                matches!(parse_next_chunk(wrong, 5), Err(BackupError::Client(_))),
-                "{wrong}"
-            );
+        for wrong in ["", "..", "ledger_5", "ledger_5-9", "ledger_5.committed_prefix", "ledger_05-9.committed", "x"] {
+            assert!(matches!(parse_next_chunk(wrong, 5), Err(BackupError::Client(_))), "{wrong}");
         }
     }
 }

@@ -33,9 +33,6 @@ impl Ballot {
     /// Creates a ballot from a script, recognising the standard accept and reject scripts.
     #[must_use]
     pub fn from_script(text: String) -> Self {
-        [Self::Accept, Self::Reject]
-            .into_iter()
-            .find(|ballot| ballot.script() == text)
-            .unwrap_or(Self::Script(text))
+        [Self::Accept, Self::Reject].into_iter().find(|ballot| ballot.script() == text).unwrap_or(Self::Script(text))
     }
 }

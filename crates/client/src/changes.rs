@@ -124,10 +124,7 @@ impl Service {
     /// # Errors
     /// See [`Self::changes`].
     pub async fn changes_to(&self, kind: &ChangeKind, ids: &[&str]) -> Result<Vec<Change>> {
-        match self
-            .select_ids(&kind.path()?, ids, |change: &Change| &change.id, LIST)
-            .await
-        {
+        match self.select_ids(&kind.path()?, ids, |change: &Change| &change.id, LIST).await {
             Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
             changes => changes,
         }

@@ -17,12 +17,7 @@ pub(crate) async fn join_all<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
     let mut done = Vec::new();
     loop {
         let batch = futures.by_ref().take(MAX_CONCURRENT);
-        let mut batch: Vec<Job<F>> = batch
-            .map(|future| Job {
-                future: Box::pin(future),
-                output: None,
-            })
-            .collect();
+        let mut batch: Vec<Job<F>> = batch.map(|future| Job { future: Box::pin(future), output: None }).collect();
         if batch.is_empty() {
             return done;
         }
@@ -32,11 +27,7 @@ pub(crate) async fn join_all<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
                     job.output = Some(output);
                 }
             }
-            if batch.iter().all(|job| job.output.is_some()) {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
-            }
+            if batch.iter().all(|job| job.output.is_some()) { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
         done.extend(batch.into_iter().filter_map(|job| job.output));
@@ -46,13 +37,7 @@ pub(crate) async fn join_all<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
 /// Runs futures concurrently. Returns the first successful value or, if all of them fail, the errors in the original
 /// order.
 pub(crate) async fn first_success<T, E>(futures: Vec<impl Future<Output = Result<T, E>>>) -> Result<T, Vec<E>> {
-    let mut jobs: Vec<_> = futures
-        .into_iter()
-        .map(|future| Job {
-            future: Box::pin(future),
-            output: None,
-        })
-        .collect();
+    let mut jobs: Vec<_> = futures.into_iter().map(|future| Job { future: Box::pin(future), output: None }).collect();
     let found = poll_fn(|context| {
         for job in jobs.iter_mut().filter(|job| job.output.is_none()) {
             match job.future.as_mut().poll(context) {
@@ -61,11 +46,7 @@ pub(crate) async fn first_success<T, E>(futures: Vec<impl Future<Output = Result
                 Poll::Pending => {}
             }
         }
-        if jobs.iter().all(|job| job.output.is_some()) {
-            Poll::Ready(None)
-        } else {
-            Poll::Pending
-        }
+        if jobs.iter().all(|job| job.output.is_some()) { Poll::Ready(None) } else { Poll::Pending }
     })
     .await;
     let errors = || jobs.into_iter().filter_map(|job| job.output?.err()).collect();

@@ -42,10 +42,7 @@ pub(crate) struct ResponseStream {
 impl ResponseStream {
     /// Returns the next chunk, or `None` once the service has closed the stream.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>> {
-        self.response
-            .chunk()
-            .await
-            .map_err(|error| tls::to_client_error(&self.url, &error))
+        self.response.chunk().await.map_err(|error| tls::to_client_error(&self.url, &error))
     }
 }
 
@@ -142,20 +139,12 @@ impl Connection {
         self.redirected = Mutex::default();
         self.learned = LearnedEndpoints::default();
         self.first = match self.others.is_empty() {
-            true => Endpoint::new(
-                self.first.url(),
-                &self.service,
-                self.identity.as_ref(),
-                self.policy.as_ref(),
-            )?
-            .into(),
+            true => {
+                Endpoint::new(self.first.url(), &self.service, self.identity.as_ref(), self.policy.as_ref())?.into()
+            }
             false => self.failover_endpoint(self.first.url())?,
         };
-        self.others = self
-            .others
-            .iter()
-            .map(|other| self.failover_endpoint(other.url()))
-            .collect::<Result<_>>()?;
+        self.others = self.others.iter().map(|other| self.failover_endpoint(other.url())).collect::<Result<_>>()?;
         Ok(self)
     }
 
@@ -197,11 +186,7 @@ impl Connection {
     /// that either of them discovers.
     #[must_use]
     pub fn continuing(self, earlier: &Self) -> Self {
-        Self {
-            rollback_detector: earlier.rollback_detector.clone(),
-            published: earlier.published.clone(),
-            ..self
-        }
+        Self { rollback_detector: earlier.rollback_detector.clone(), published: earlier.published.clone(), ..self }
     }
 
     /// Creates an anonymous connection to the same nodes, without this connection's member key or token. The new
@@ -275,8 +260,7 @@ impl Connection {
 
     /// Returns the latest transaction known to the client. Responses must be at least this recent.
     fn min_response_tx(&self) -> Option<TxId> {
-        self.highest_seen()
-            .max(*self.known.lock().unwrap_or_else(PoisonError::into_inner))
+        self.highest_seen().max(*self.known.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub(crate) fn rollback_detector(&self) -> &RollbackDetector {
@@ -324,8 +308,7 @@ impl Connection {
     /// # Errors
     /// See [`Self::send`].
     pub async fn send_repeatable(&self, method: Method, path: &str, body: Body) -> Result<Answer> {
-        self.exchange(self.request(method, path, body), RetryPolicy::Change)
-            .await
+        self.exchange(self.request(method, path, body), RetryPolicy::Change).await
     }
 
     /// Like [`Self::send`], but for an idempotent request whose outcome does not matter if the response is lost.
@@ -333,8 +316,7 @@ impl Connection {
     /// # Errors
     /// See [`Self::send`]. Never returns [`ClientError::OutcomeUnknown`].
     pub async fn send_idempotent(&self, method: Method, path: &str, body: Body) -> Result<Answer> {
-        self.exchange(self.request(method, path, body), RetryPolicy::Always)
-            .await
+        self.exchange(self.request(method, path, body), RetryPolicy::Always).await
     }
 
     /// Like [`Self::send`], but authenticates with a bearer token (RFC 6750).
@@ -342,11 +324,7 @@ impl Connection {
     /// # Errors
     /// See [`Self::send`].
     pub async fn send_as(&self, token: &str, method: Method, path: &str, body: Body) -> Result<Answer> {
-        let repeat = if method == Method::GET {
-            RetryPolicy::Always
-        } else {
-            RetryPolicy::IfNotSent
-        };
+        let repeat = if method == Method::GET { RetryPolicy::Always } else { RetryPolicy::IfNotSent };
         self.exchange_as(token, self.request(method, path, body), repeat).await
     }
 
@@ -355,15 +333,11 @@ impl Connection {
     /// # Errors
     /// See [`Self::send`].
     pub async fn send_repeatable_as(&self, token: &str, method: Method, path: &str, body: Body) -> Result<Answer> {
-        self.exchange_as(token, self.request(method, path, body), RetryPolicy::Change)
-            .await
+        self.exchange_as(token, self.request(method, path, body), RetryPolicy::Change).await
     }
 
     async fn exchange_as(&self, token: &str, request: NodeRequest<'_>, repeat: RetryPolicy) -> Result<Answer> {
-        let request = NodeRequest {
-            token: Some(token),
-            ..request
-        };
+        let request = NodeRequest { token: Some(token), ..request };
         self.exchange(request, repeat).await
     }
 
@@ -379,10 +353,7 @@ impl Connection {
             }
             return Err(answer.refusal());
         }
-        Ok(ResponseStream {
-            response,
-            url: endpoint.url().to_owned(),
-        })
+        Ok(ResponseStream { response, url: endpoint.url().to_owned() })
     }
 
     fn request<'a>(&'a self, method: Method, path: &'a str, body: Body) -> NodeRequest<'a> {
@@ -506,10 +477,7 @@ impl Connection {
     /// # Errors
     /// See [`Self::get`].
     pub(crate) async fn get_within(&self, path: &str, limit: Duration) -> Result<Answer> {
-        let request = NodeRequest {
-            timeout: Some(limit),
-            ..self.request(Method::GET, path, Body::Empty)
-        };
+        let request = NodeRequest { timeout: Some(limit), ..self.request(Method::GET, path, Body::Empty) };
         self.exchange(request, RetryPolicy::Always).await?.success()
     }
 

@@ -91,21 +91,14 @@ impl Consensus {
     /// Returns the address at which the other nodes reach the given cluster node.
     #[must_use]
     pub fn address(&self, node_id: &str) -> Option<&str> {
-        let voters = self
-            .configs
-            .iter()
-            .find_map(|configuration| configuration.nodes.get(node_id));
+        let voters = self.configs.iter().find_map(|configuration| configuration.nodes.get(node_id));
         voters.or_else(|| self.learners.get(node_id))?.get("address")?.as_str()
     }
 
     /// Returns a node's role, or `None` if the node is not in the cluster.
     #[must_use]
     pub fn role(&self, node_id: &str) -> Option<NodeRole> {
-        let votes = || {
-            self.configs
-                .iter()
-                .any(|configuration| configuration.nodes.contains_key(node_id))
-        };
+        let votes = || self.configs.iter().any(|configuration| configuration.nodes.contains_key(node_id));
         if self.primary_id.as_deref() == Some(node_id) {
             Some(NodeRole::Primary)
         } else if self.learners.contains_key(node_id) {
@@ -201,11 +194,7 @@ impl Service {
     /// [`crate::ClientError::Refused`] if the node is not removable.
     pub async fn remove_node_record(&self, node_id: &str) -> Result<()> {
         let path = format!("/node/network/nodes/{node_id}");
-        self.connection()
-            .send_repeatable(Method::DELETE, &path, Body::Empty)
-            .await?
-            .success()
-            .map(|_| ())
+        self.connection().send_repeatable(Method::DELETE, &path, Body::Empty).await?.success().map(|_| ())
     }
 }
 
@@ -243,10 +232,7 @@ impl Service {
     /// # Errors
     /// See [`Self::network`].
     pub async fn quote(&self) -> Result<Quote> {
-        self.connection()
-            .get("/node/quotes/self")
-            .await?
-            .json("/node/quotes/self")
+        self.connection().get("/node/quotes/self").await?.json("/node/quotes/self")
     }
 
     /// Returns the ID of the last committed transaction (`GET /node/commit`).
@@ -255,10 +241,7 @@ impl Service {
     /// See [`Self::network`].
     pub async fn commit(&self) -> Result<TxId> {
         let answer: CommitResponse = self.connection().get("/node/commit").await?.json("/node/commit")?;
-        answer
-            .transaction_id
-            .parse()
-            .map_err(|why| crate::ClientError::malformed("/node/commit", why))
+        answer.transaction_id.parse().map_err(|why| crate::ClientError::malformed("/node/commit", why))
     }
 
     /// Returns a transaction's status: `Committed`, `Invalid`, `Pending` or `Unknown` (`GET /node/tx`).
@@ -276,10 +259,7 @@ impl Service {
     /// # Errors
     /// Fails on connection errors.
     pub async fn is_open(&self) -> Result<bool> {
-        let answer = self
-            .connection()
-            .send(http::Method::GET, "/node/ready/app", crate::Body::Empty)
-            .await?;
+        let answer = self.connection().send(http::Method::GET, "/node/ready/app", crate::Body::Empty).await?;
         Ok(answer.status == 204)
     }
 }
@@ -300,20 +280,9 @@ mod tests {
         }))
         .unwrap();
         assert!(consensus.is_from_primary());
-        assert_eq!(
-            ["a", "b", "c"].map(|id| consensus.address(id)),
-            [None, Some("b:8090"), Some("c:8090")]
-        );
+        assert_eq!(["a", "b", "c"].map(|id| consensus.address(id)), [None, Some("b:8090"), Some("c:8090")]);
         let roles = ["a", "b", "c", "d"].map(|id| consensus.role(id));
-        assert_eq!(
-            roles,
-            [
-                Some(NodeRole::Primary),
-                Some(NodeRole::Backup),
-                Some(NodeRole::Learner),
-                None
-            ]
-        );
+        assert_eq!(roles, [Some(NodeRole::Primary), Some(NodeRole::Backup), Some(NodeRole::Learner), None]);
         assert_eq!(consensus.acks["b"].lag, Some(3));
         assert_eq!(consensus.acks["c"], Acknowledgement::default());
     }

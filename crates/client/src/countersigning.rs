@@ -164,10 +164,7 @@ impl Service {
         if let Some(pin) = &pin {
             self.check_seen_transaction(pin, chains.seen)?;
         }
-        let mut round = Round {
-            read_at: chains.read_at,
-            ..Round::default()
-        };
+        let mut round = Round { read_at: chains.read_at, ..Round::default() };
         let mut sent = Ok(());
         for (chain, verdict, checkpoint) in file.sign(&before, &chains.value, crate::now())? {
             if let Some(checkpoint) = checkpoint {
@@ -250,33 +247,21 @@ impl Service {
     async fn send_checkpoint(&self, contract: &str, checkpoint: &Checkpoint) -> Result<()> {
         let path = path::stored_contract(contract)? + "/checkpoints";
         let body = Body::Json(json!(checkpoint));
-        let answer = self
-            .connection()
-            .send_repeatable(http::Method::POST, &path, body)
-            .await?;
+        let answer = self.connection().send_repeatable(http::Method::POST, &path, body).await?;
         answer.success().map(drop)
     }
 
     async fn chains(&self, query: &ChainQuery) -> Result<Chains> {
-        let answer = match self
-            .connection()
-            .post_idempotent(STATUS_PATH, Body::Json(json!(query)))
-            .await
-        {
+        let answer = match self.connection().post_idempotent(STATUS_PATH, Body::Json(json!(query))).await {
             Err(why) if why.code() == Some(codes::RESOURCE_NOT_FOUND) && query.seen.is_none() => {
                 return Ok(Chains::default());
             }
             answer => answer?,
         };
         if answer.status == 202 {
-            return Err(ClientError::NotYet {
-                what: "the pinned receipt".into(),
-            });
+            return Err(ClientError::NotYet { what: "the pinned receipt".into() });
         }
-        Ok(Chains {
-            read_at: answer.tx_id,
-            ..answer.json("the list of countersigners")?
-        })
+        Ok(Chains { read_at: answer.tx_id, ..answer.json("the list of countersigners")? })
     }
 
     /// Returns the nomination that a secret for `contract` must carry, if any. The profile records it first, so that it
@@ -312,17 +297,12 @@ impl Service {
         if !is_required && !is_known {
             return Ok(None);
         }
-        let nomination = Nomination {
-            contract_id: first.to_owned(),
-            public_key: file.add_lineage(first, &lineage)?.to_pem(),
-        };
+        let nomination =
+            Nomination { contract_id: first.to_owned(), public_key: file.add_lineage(first, &lineage)?.to_pem() };
         let payload = json!(nomination).to_string();
         let signed = identity.sign_request(MESSAGE_TYPE, None, payload.as_bytes()).await;
-        let mut prepared = PreparedNomination {
-            request: String::new(),
-            new: (!is_known).then(|| first.to_owned()),
-            file,
-        };
+        let mut prepared =
+            PreparedNomination { request: String::new(), new: (!is_known).then(|| first.to_owned()), file };
         prepared.request = STANDARD.encode(signed.inspect_err(|_| drop(prepared.withdraw()))?);
         Ok(Some(prepared))
     }
@@ -332,11 +312,7 @@ impl Service {
         let mut lineage = Vec::new();
         let mut next = Some(contract.to_owned());
         while let Some(contract) = next.filter(|_| lineage.len() < MAX_LINEAGE) {
-            next = self
-                .contract_terms(&contract)
-                .await?
-                .terms
-                .and_then(|terms| terms.replaces);
+            next = self.contract_terms(&contract).await?.terms.and_then(|terms| terms.replaces);
             lineage.push(contract);
         }
         Ok(lineage)

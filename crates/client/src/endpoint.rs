@@ -202,15 +202,7 @@ impl Endpoint {
         let limit = if blocks { SLOW_CONNECT_TIMEOUT } else { limit };
         let route = route(&url)?;
         let http = http_client(&url, tls::config(service, identity, proven)?, limit, &contact, &route)?;
-        Ok(Self {
-            http,
-            url,
-            route,
-            gate,
-            blocks,
-            contact,
-            last: Mutex::default(),
-        })
+        Ok(Self { http, url, route, gate, blocks, contact, last: Mutex::default() })
     }
 
     /// Creates an endpoint for a service whose certificate is not known yet. Any TLS certificate is accepted or, if
@@ -237,15 +229,7 @@ impl Endpoint {
         let contact = ConnectedFlag::default();
         let route = route(&url)?;
         let http = http_client(&url, tls, limit, &contact, &route)?;
-        Ok(Self {
-            http,
-            url,
-            route,
-            gate: None,
-            blocks: false,
-            contact,
-            last: Mutex::default(),
-        })
+        Ok(Self { http, url, route, gate: None, blocks: false, contact, last: Mutex::default() })
     }
 
     /// Returns the URL, without a trailing slash.
@@ -281,31 +265,23 @@ impl Endpoint {
 
     /// Returns whether the last request failed within `FAILURE_MEMORY`.
     pub(crate) fn failed_recently(&self) -> bool {
-        self.last()
-            .is_some_and(|last| !last.has_answered && last.at.elapsed() < FAILURE_MEMORY)
+        self.last().is_some_and(|last| !last.has_answered && last.at.elapsed() < FAILURE_MEMORY)
     }
 
     /// Returns whether the last request got a response within `RESPONSE_MEMORY`.
     pub(crate) fn responded_recently(&self) -> bool {
-        self.last()
-            .is_some_and(|last| last.has_answered && last.at.elapsed() < RESPONSE_MEMORY)
+        self.last().is_some_and(|last| last.has_answered && last.at.elapsed() < RESPONSE_MEMORY)
     }
 
     /// Returns whether the node responds to a liveness probe within `limit`.
     pub(crate) async fn is_responsive(&self, limit: Duration) -> bool {
-        let question = NodeRequest {
-            timeout: Some(limit),
-            ..NodeRequest::get(LIVENESS_PATH)
-        };
+        let question = NodeRequest { timeout: Some(limit), ..NodeRequest::get(LIVENESS_PATH) };
         self.send(&question).await.is_ok()
     }
 
     /// Builds the error for a failed attestation of this node.
     pub(crate) fn attestation_error(&self, why: impl ToString) -> ClientError {
-        ClientError::NotProven {
-            url: self.url.clone(),
-            why: why.to_string(),
-        }
+        ClientError::NotProven { url: self.url.clone(), why: why.to_string() }
     }
 
     /// Attests the node if required, then sends a request and returns the response, whatever its status.
@@ -317,10 +293,7 @@ impl Endpoint {
         match self.transmit(request).await {
             // The node's TLS key is not the attested key, so the request was not sent. A different node may now be
             // serving this URL, so repeat the attestation and try again.
-            Err(SendFailure {
-                error: ClientError::NotProven { .. },
-                ..
-            }) => {
+            Err(SendFailure { error: ClientError::NotProven { .. }, .. }) => {
                 gate.attest().await.map_err(SendFailure::before_sending)?;
                 self.transmit_to_attested(request).await
             }
@@ -359,10 +332,7 @@ impl Endpoint {
     /// Sends an unauthenticated GET request without requiring attestation. Returns the response and the node's TLS
     /// certificate.
     async fn get_unattested(&self, path: &str) -> Result<(Answer, Option<Certificate>)> {
-        let response = self
-            .transmit_to_attested(&NodeRequest::get(path))
-            .await
-            .map_err(|failure| failure.error)?;
+        let response = self.transmit_to_attested(&NodeRequest::get(path)).await.map_err(|failure| failure.error)?;
         let peer = peer_certificate_der(&response).and_then(|der| Certificate::from_der(&der).ok());
         Ok((self.read_response(response, path).await?, peer))
     }
@@ -388,10 +358,7 @@ impl Endpoint {
         let failed = |error: reqwest::Error| SendFailure {
             was_sent: !error.is_connect(),
             error: match tls::to_client_error(&self.url, &error) {
-                ClientError::Unreachable { url, why } => ClientError::Unreachable {
-                    url,
-                    why: self.route.explain(why),
-                },
+                ClientError::Unreachable { url, why } => ClientError::Unreachable { url, why: self.route.explain(why) },
                 other => other,
             },
         };
@@ -400,43 +367,26 @@ impl Endpoint {
             return request.send().await.map_err(failed);
         }
         let why = "the request task panicked";
-        let panicked = || ClientError::Unreachable {
-            url: self.url.clone(),
-            why: why.into(),
-        };
+        let panicked = || ClientError::Unreachable { url: self.url.clone(), why: why.into() };
         tls::send_with_external_key(request)
             .await
-            .ok_or_else(|| SendFailure {
-                was_sent: true,
-                error: panicked(),
-            })?
+            .ok_or_else(|| SendFailure { was_sent: true, error: panicked() })?
             .map_err(failed)
     }
 
     fn build(&self, request: &NodeRequest<'_>) -> RequestBuilder {
-        let builder = self
-            .http
-            .request(request.method.clone(), format!("{}{}", self.url, request.path));
+        let builder = self.http.request(request.method.clone(), format!("{}{}", self.url, request.path));
         let builder = request.token.into_iter().fold(builder, RequestBuilder::bearer_auth);
-        let builder = request
-            .headers
-            .iter()
-            .fold(builder, |builder, (name, value)| builder.header(*name, value));
+        let builder = request.headers.iter().fold(builder, |builder, (name, value)| builder.header(*name, value));
         let builder = request.timeout.into_iter().fold(builder, RequestBuilder::timeout);
-        let builder = request
-            .seen
-            .into_iter()
-            .fold(builder, |builder, seen| builder.header(SEEN_HEADER, seen.to_string()));
+        let builder =
+            request.seen.into_iter().fold(builder, |builder, seen| builder.header(SEEN_HEADER, seen.to_string()));
         let builder = custody_head::expected(&request.method)
             .into_iter()
-            .fold(builder, |builder, head| {
-                builder.header(custody::HEADER, head.to_string())
-            });
+            .fold(builder, |builder, head| builder.header(custody::HEADER, head.to_string()));
         match &request.body {
             Body::Empty => builder,
-            Body::Json(value) => builder
-                .header("content-type", "application/json")
-                .body(value.to_string()),
+            Body::Json(value) => builder.header("content-type", "application/json").body(value.to_string()),
             Body::Cose(bytes) => builder.header("content-type", "application/cose").body(bytes.clone()),
         }
     }
@@ -449,26 +399,14 @@ impl Endpoint {
         custody_head::record(response.headers());
         crate::same_copy::record(status, response.headers());
         let body = self.read_body(response, path).await?;
-        Ok(Answer {
-            status,
-            tx_id,
-            retry_after,
-            body,
-        })
+        Ok(Answer { status, tx_id, retry_after, body })
     }
 
     async fn read_body(&self, mut response: Response, path: &str) -> Result<Bytes> {
         let mut body = BytesMut::new();
-        while let Some(part) = response
-            .chunk()
-            .await
-            .map_err(|error| tls::to_client_error(&self.url, &error))?
-        {
+        while let Some(part) = response.chunk().await.map_err(|error| tls::to_client_error(&self.url, &error))? {
             if body.len() + part.len() > MAX_RESPONSE_BYTES {
-                return Err(ClientError::TooLong {
-                    path: path.to_owned(),
-                    limit: MAX_RESPONSE_BYTES,
-                });
+                return Err(ClientError::TooLong { path: path.to_owned(), limit: MAX_RESPONSE_BYTES });
             }
             body.extend_from_slice(&part);
         }
@@ -499,10 +437,7 @@ fn successor_url(response: &Response) -> Option<String> {
 
 /// Returns the network route to a URL, using the proxy configured in the environment, if any.
 fn route(url: &str) -> Result<Route> {
-    Route::to(url).map_err(|why| ClientError::Unreachable {
-        url: url.to_owned(),
-        why: why.to_string(),
-    })
+    Route::to(url).map_err(|why| ClientError::Unreachable { url: url.to_owned(), why: why.to_string() })
 }
 
 fn http_client(
@@ -524,10 +459,7 @@ fn http_client(
         .tcp_keepalive_interval(KEEPALIVE)
         .timeout(REQUEST_TIMEOUT)
         .build()
-        .map_err(|why| ClientError::Url {
-            url: url.to_owned(),
-            why: why.to_string(),
-        })
+        .map_err(|why| ClientError::Url { url: url.to_owned(), why: why.to_string() })
 }
 
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
@@ -537,22 +469,13 @@ pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> 
 /// Returns a URL's host and port.
 pub(crate) fn authority(url: &str) -> String {
     let authority = url.strip_prefix("https://").unwrap_or(url);
-    let has_port = authority
-        .rsplit_once(':')
-        .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    if has_port {
-        authority.to_owned()
-    } else {
-        format!("{authority}:443")
-    }
+    let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    if has_port { authority.to_owned() } else { format!("{authority}:443") }
 }
 
 /// Normalises a URL to `https://HOST:PORT`. The scheme and a trailing slash are optional in the input.
 pub(crate) fn base_url(text: &str) -> Result<String> {
-    let refuse = |why: &str| ClientError::Url {
-        url: text.chars().take(200).collect(),
-        why: why.into(),
-    };
+    let refuse = |why: &str| ClientError::Url { url: text.chars().take(200).collect(), why: why.into() };
     let rest = match text.split_once("://") {
         Some(("https", rest)) => rest,
         Some(_) => return Err(refuse("the scheme must be https")),
@@ -561,9 +484,7 @@ pub(crate) fn base_url(text: &str) -> Result<String> {
     let authority = rest.strip_suffix('/').unwrap_or(rest);
     let valid = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
     if authority.is_empty() || !authority.chars().all(valid) {
-        return Err(refuse(
-            "the URL must include a host name and have nothing after the port",
-        ));
+        return Err(refuse("the URL must include a host name and have nothing after the port"));
     }
     Ok(format!("https://{authority}"))
 }
@@ -585,10 +506,7 @@ impl<S> Layer<S> for ConnectedFlag {
     type Service = TrackingConnector<S>;
 
     fn layer(&self, connector: S) -> TrackingConnector<S> {
-        TrackingConnector {
-            connector,
-            contact: self.clone(),
-        }
+        TrackingConnector { connector, contact: self.clone() }
     }
 }
 
@@ -633,14 +551,7 @@ mod tests {
             assert_eq!(base_url(text).unwrap(), "https://127.0.0.1:8080");
         }
         assert_eq!(base_url("https://[::1]:1").unwrap(), "https://[::1]:1");
-        for bad in [
-            "",
-            "http://host:1",
-            "https://",
-            "https://host/path",
-            "https://user@host",
-            "https://host?x",
-        ] {
+        for bad in ["", "http://host:1", "https://", "https://host/path", "https://user@host", "https://host?x"] {
             assert!(base_url(bad).is_err(), "{bad}");
         }
     }

@@ -106,10 +106,7 @@ pub enum ClientError {
         why: String,
     },
     /// The node's attestation evidence does not satisfy the connection's [`NodePolicy`](crate::NodePolicy).
-    #[error(
-        "the node at {url} failed attestation: {why}. Nothing was sent to the node.{}",
-        next_step(self, "")
-    )]
+    #[error("the node at {url} failed attestation: {why}. Nothing was sent to the node.{}", next_step(self, ""))]
     NotProven {
         /// The node's URL.
         url: String,
@@ -189,10 +186,7 @@ pub enum ClientError {
         got: TxId,
     },
     /// The call requires a member key, but the connection has none.
-    #[error(
-        "this operation requires a member key, but the profile does not have one{}",
-        next_step(self, "")
-    )]
+    #[error("this operation requires a member key, but the profile does not have one{}", next_step(self, ""))]
     NoIdentity,
     /// The profile does not exist.
     #[error("profile {name:?} was not found in {}{}", directory.display(), next_step(self, ""))]
@@ -294,10 +288,7 @@ impl ClientError {
     /// Returns whether a retry may succeed because the node is only unreachable or still starting.
     #[must_use]
     pub fn is_transient(&self) -> bool {
-        matches!(
-            self,
-            Self::Unreachable { .. } | Self::NotYet { .. } | Self::Refused { status: 503, .. }
-        )
+        matches!(self, Self::Unreachable { .. } | Self::NotYet { .. } | Self::Refused { status: 503, .. })
     }
 
     /// Checks that a payload destined for the public ledger contains no private key.
@@ -318,10 +309,7 @@ impl ClientError {
     }
 
     pub(crate) fn malformed(what: &'static str, why: impl std::fmt::Display) -> Self {
-        Self::Malformed {
-            what,
-            why: why.to_string(),
-        }
+        Self::Malformed { what, why: why.to_string() }
     }
 
     /// Returns whether the service may have executed the request despite this error. The service itself can report an
@@ -418,11 +406,7 @@ fn retry_advice(command: Option<&str>) -> String {
 /// Returns advice to append to the error for a private key found in a request: if the key is in PEM format, it may be
 /// only an example, whose body can be omitted. Returns an empty string for other formats.
 fn example_key_advice(key: &ExposedKey) -> &'static str {
-    if key.form == "PEM" {
-        ". If it is only an example, omit the lines between BEGIN and END"
-    } else {
-        ""
-    }
+    if key.form == "PEM" { ". If it is only an example, omit the lines between BEGIN and END" } else { "" }
 }
 
 // Application-specific advice that is appended to error messages.
@@ -479,16 +463,8 @@ pub(crate) fn unknown_outcome(error: ClientError, method: &Method, path: &str) -
         return error;
     };
     let path = path.split('?').next().unwrap_or_default();
-    let look = STATUS_COMMANDS
-        .iter()
-        .find(|(part, _)| path.contains(part))
-        .map(|(_, command)| *command);
-    ClientError::OutcomeUnknown {
-        url,
-        request: format!("{method} {path}"),
-        why,
-        look,
-    }
+    let look = STATUS_COMMANDS.iter().find(|(part, _)| path.contains(part)).map(|(_, command)| *command);
+    ClientError::OutcomeUnknown { url, request: format!("{method} {path}"), why, look }
 }
 
 /// Accumulates the errors from trying one request on several nodes.
@@ -505,10 +481,7 @@ impl NodeFailures {
 
     /// Returns the most informative error.
     pub(crate) fn into_error(self) -> ClientError {
-        let nowhere = || ClientError::Url {
-            url: String::new(),
-            why: "no address was given".into(),
-        };
+        let nowhere = || ClientError::Url { url: String::new(), why: "no address was given".into() };
         self.0.unwrap_or_else(nowhere)
     }
 }
@@ -521,10 +494,7 @@ fn combine(first: ClientError, second: ClientError) -> ClientError {
             ClientError::Unreachable { url, why }
         }
         (ClientError::Unreachable { url, why }, ClientError::Unreachable { url: other, why: also }) => {
-            ClientError::Unreachable {
-                url,
-                why: format!("{why}; {other} is also unreachable: {also}"),
-            }
+            ClientError::Unreachable { url, why: format!("{why}; {other} is also unreachable: {also}") }
         }
         (first, second) if informativeness(&second) > informativeness(&first) => second,
         (first, _) => first,

@@ -16,26 +16,18 @@ const MAX_FILE_BYTES: u64 = 8 << 20;
 
 /// Returns a closure that wraps an I/O error together with the file's path.
 pub(crate) fn io_error(path: &Path) -> impl Fn(std::io::Error) -> ClientError {
-    move |source| ClientError::File {
-        path: path.to_path_buf(),
-        source,
-    }
+    move |source| ClientError::File { path: path.to_path_buf(), source }
 }
 
 /// Reads a file as text, in any encoding that [`strict_input::text`] supports.
 pub(crate) fn read_text(path: &Path) -> Result<String> {
-    File::open(path)
-        .and_then(|file| strict_input::text::read(file, MAX_FILE_BYTES))
-        .map_err(io_error(path))
+    File::open(path).and_then(|file| strict_input::text::read(file, MAX_FILE_BYTES)).map_err(io_error(path))
 }
 
 /// Reads and deserialises a JSON file. `what` describes the expected content in errors.
 pub(crate) fn read_json<T: DeserializeOwned>(path: &Path, what: &'static str) -> Result<T> {
-    let content = |why: serde_json::Error| ClientError::Content {
-        path: path.to_path_buf(),
-        what,
-        why: why.to_string(),
-    };
+    let content =
+        |why: serde_json::Error| ClientError::Content { path: path.to_path_buf(), what, why: why.to_string() };
     serde_json::from_str(&read_text(path)?).map_err(content)
 }
 
@@ -57,11 +49,7 @@ pub(crate) fn remove(path: &Path) -> Result<()> {
 
 /// Creates a directory and any missing parents with mode 0700.
 pub(crate) fn create_private_directory(path: &Path) -> Result<()> {
-    fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(path)
-        .map_err(io_error(path))
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io_error(path))
 }
 
 /// Replaces a file atomically and durably, so that it has either the old or the new content after a power failure. The
@@ -80,11 +68,5 @@ pub(crate) fn lock(path: &Path) -> Result<File> {
 
 /// Opens or creates a lock file, without locking it.
 pub(crate) fn open_lock(path: &Path) -> Result<File> {
-    OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .mode(0o600)
-        .open(path)
-        .map_err(io_error(path))
+    OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path).map_err(io_error(path))
 }

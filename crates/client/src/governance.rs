@@ -81,16 +81,11 @@ impl Service {
                 let path = "members/proposals:create";
                 self.sign_for(path, PROPOSAL_TYPE, None, None, text.as_bytes()).await
             }
-            MemberRequest::Ballot {
-                proposal,
-                ballot,
-                reason,
-            } => {
+            MemberRequest::Ballot { proposal, ballot, reason } => {
                 self.check_ballot(proposal, ballot).await?;
                 let member = self.connection().identity()?.id();
                 let path = format!("{}/ballots/{member}:submit", proposal_path(proposal)?);
-                self.sign_for(&path, "ballot", Some(proposal), reason, ballot.as_bytes())
-                    .await
+                self.sign_for(&path, "ballot", Some(proposal), reason, ballot.as_bytes()).await
             }
             MemberRequest::Withdrawal(proposal) => {
                 let path = proposal_path(proposal)? + ":withdraw";
@@ -155,9 +150,7 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`].
     pub async fn constitution(&self) -> Result<String> {
-        self.get_governance("service/constitution")
-            .await?
-            .text("/gov/service/constitution")
+        self.get_governance("service/constitution").await?.text("/gov/service/constitution")
     }
 
     /// Returns the members, sorted by ID (`GET /gov/service/members`).
@@ -165,10 +158,7 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`].
     pub async fn members(&self) -> Result<Vec<Member>> {
-        let mut members: Vec<Member> = self
-            .get_governance("service/members")
-            .await?
-            .list("/gov/service/members")?;
+        let mut members: Vec<Member> = self.get_governance("service/members").await?.list("/gov/service/members")?;
         members.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(members)
     }
@@ -225,9 +215,7 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`].
     pub async fn proposals(&self) -> Result<Vec<Proposal>> {
-        self.get_governance("members/proposals")
-            .await?
-            .list("/gov/members/proposals")
+        self.get_governance("members/proposals").await?.list("/gov/members/proposals")
     }
 
     /// Returns the open proposals, sorted by ID.
@@ -249,15 +237,11 @@ impl Service {
     /// See [`Self::service_info`].
     pub async fn newest_proposals(&self, limit: usize, after: Option<&str>) -> Result<ListPage<Proposal>> {
         let list = format!("/gov/members/proposals?{API_VERSION}");
-        let mut all: Vec<Proposal> = match self
-            .newest_page(&list, (limit, after), "/gov/members/proposals")
-            .await?
-        {
+        let mut all: Vec<Proposal> = match self.newest_page(&list, (limit, after), "/gov/members/proposals").await? {
             PageResponse::Page(page) => return Ok(page),
             PageResponse::Complete(all) => all,
         };
-        self.sort_by_last_change(ChangeKind::Decisions, &mut all, |proposal| &proposal.id)
-            .await?;
+        self.sort_by_last_change(ChangeKind::Decisions, &mut all, |proposal| &proposal.id).await?;
         Ok(ListPage::from_complete_list(all, limit, after))
     }
 
@@ -270,10 +254,7 @@ impl Service {
         if proposal.id == id {
             return Ok(proposal);
         }
-        Err(ClientError::malformed(
-            "the response",
-            format!("expected proposal {id}, but received {}", proposal.id),
-        ))
+        Err(ClientError::malformed("the response", format!("expected proposal {id}, but received {}", proposal.id)))
     }
 
     /// Returns a proposal's actions.
@@ -332,11 +313,7 @@ impl Service {
 
     async fn cast(&self, proposal: &str, ballot: &Ballot, reason: Option<&str>) -> Result<Proposal> {
         let ballot = json!({ "ballot": ballot.script() }).to_string();
-        let request = MemberRequest::Ballot {
-            proposal,
-            ballot: &ballot,
-            reason,
-        };
+        let request = MemberRequest::Ballot { proposal, ballot: &ballot, reason };
         self.submit(request).await?.json("the proposal")
     }
 
@@ -430,11 +407,7 @@ mod tests {
 
     #[test]
     fn ballots_round_trip_through_their_script() {
-        for ballot in [
-            Ballot::Accept,
-            Ballot::Reject,
-            Ballot::Script("export const vote = () => true".into()),
-        ] {
+        for ballot in [Ballot::Accept, Ballot::Reject, Ballot::Script("export const vote = () => true".into())] {
             assert_eq!(Ballot::from_script(ballot.script().to_owned()), ballot);
         }
     }
@@ -443,10 +416,7 @@ mod tests {
     fn write_distinguishes_null_from_missing_field() {
         let read = |value: Value| serde_json::from_value::<Write>(value).unwrap();
         let both = read(json!({"table": "t", "before": null, "format": "json"}));
-        assert_eq!(
-            (&both.before, &both.after, &both.key),
-            (&Some(Value::Null), &None, &None)
-        );
+        assert_eq!((&both.before, &both.after, &both.key), (&Some(Value::Null), &None, &None));
         assert_eq!(json!(both), json!({"table": "t", "before": null, "format": "json"}));
     }
 }

@@ -110,19 +110,10 @@ impl Identity {
     pub(crate) fn with_key(certificate: Certificate, key: IdentityKey) -> Result<Self> {
         if certificate.public_key()? != *key.public() {
             let why = "the key does not match the certificate".into();
-            return Err(CryptoError::Key {
-                what: "member key",
-                why,
-            }
-            .into());
+            return Err(CryptoError::Key { what: "member key", why }.into());
         }
         let id = certificate.member_id().into();
-        Ok(Self {
-            certificate,
-            key,
-            id,
-            reference: None,
-        })
+        Ok(Self { certificate, key, id, reference: None })
     }
 
     /// Reads a certificate and key from files in any format that [`KeyFile`] supports. Both can be in the same file.
@@ -189,11 +180,7 @@ impl Identity {
         }
         // No certificate matches the current key. The vault may have rotated the key since the certificate was issued,
         // so try the key's previous versions.
-        let versions = if reference.follows_versions() {
-            signer::versions(reference)?
-        } else {
-            Vec::new()
-        };
+        let versions = if reference.follows_versions() { signer::versions(reference)? } else { Vec::new() };
         for version in &versions {
             let Ok(earlier) = signer::open(version, &|| passphrase_for(key_file)) else {
                 continue;
@@ -211,10 +198,7 @@ impl Identity {
 
     fn with_opened_key(certificate: Certificate, opened: OpenKey) -> Result<Self> {
         let identity = Self::with_external_key(certificate, opened.key)?;
-        Ok(Self {
-            reference: Some(opened.reference),
-            ..identity
-        })
+        Ok(Self { reference: Some(opened.reference), ..identity })
     }
 
     /// Returns the reference through which [`Self::read`] found the key in a hardware token or vault. The reference
@@ -266,8 +250,7 @@ impl Identity {
     /// # Errors
     /// See [`Self::sign`].
     pub async fn sign_request(&self, kind: &str, proposal_id: Option<&str>, payload: &[u8]) -> Result<Vec<u8>> {
-        self.sign_with_headers(kind, proposal_id, None, None, None, payload)
-            .await
+        self.sign_with_headers(kind, proposal_id, None, None, None, payload).await
     }
 
     /// Decrypts an [`hpke`] message that was encrypted to this identity's key.
@@ -293,15 +276,8 @@ impl Identity {
         upgrade: Option<&str>,
         payload: &[u8],
     ) -> Result<Vec<u8>> {
-        let header = GovernanceHeader {
-            kid: &self.id,
-            kind,
-            created_at: now(),
-            proposal_id,
-            reason,
-            service_key,
-            upgrade,
-        };
+        let header =
+            GovernanceHeader { kid: &self.id, kind, created_at: now(), proposal_id, reason, service_key, upgrade };
         if let IdentityKey::Local(_) = self.key {
             return self.key.sign(&header, payload);
         }
@@ -339,9 +315,7 @@ impl Identity {
 pub(crate) fn read_key_file(path: &Path, what: &'static str) -> Result<KeyFile> {
     let mut bytes = Zeroizing::new(Vec::new());
     let file = File::open(path).map_err(files::io_error(path))?;
-    file.take(MAX_KEY_FILE_BYTES + 1)
-        .read_to_end(&mut bytes)
-        .map_err(files::io_error(path))?;
+    file.take(MAX_KEY_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(files::io_error(path))?;
     if bytes.len() as u64 > MAX_KEY_FILE_BYTES {
         return Err(ClientError::Content {
             path: path.to_path_buf(),
@@ -361,14 +335,9 @@ pub(crate) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> Resul
         // Sending fails if the caller has stopped waiting, which is harmless.
         let _ = sender.send(work());
     });
-    let failed = |why: String| SignerError::Unreachable {
-        key: "the key".into(),
-        why,
-    };
+    let failed = |why: String| SignerError::Unreachable { key: "the key".into(), why };
     thread.map_err(|why| failed(format!("failed to start a signing thread: {why}")))?;
-    receiver
-        .await
-        .map_err(|_| failed("the signing thread panicked".into()))?
+    receiver.await.map_err(|_| failed("the signing thread panicked".into()))?
 }
 
 #[cfg(test)]
@@ -382,10 +351,7 @@ mod tests {
 
     #[test]
     fn identity_key_must_match_certificate() {
-        let validity = Validity {
-            from: 1_700_000_000,
-            days: 1,
-        };
+        let validity = Validity { from: 1_700_000_000, days: 1 };
         let key = SigningKey::generate(Curve::P384).unwrap();
         let certificate = self_signed(&key, "member", &[], validity).unwrap();
         let other = SigningKey::generate(Curve::P384).unwrap();
@@ -400,32 +366,18 @@ mod tests {
     #[test]
     fn certificate_and_key_can_share_one_file() {
         let directory = tempfile::tempdir().unwrap();
-        let validity = Validity {
-            from: 1_700_000_000,
-            days: 1,
-        };
+        let validity = Validity { from: 1_700_000_000, days: 1 };
         let key = SigningKey::generate(Curve::P256).unwrap();
         let certificate = self_signed(&key, "member", &[], validity).unwrap();
         let [both, other] = ["both.pem", "other.pem"].map(|name| directory.path().join(name));
         std::fs::write(&both, [key.to_pem().unwrap().as_str(), &certificate.to_pem()].concat()).unwrap();
         assert_eq!(Identity::read(&both, &both).unwrap().id(), certificate.id());
-        std::fs::write(
-            &other,
-            SigningKey::generate(Curve::P256).unwrap().to_pem().unwrap().as_str(),
-        )
-        .unwrap();
+        std::fs::write(&other, SigningKey::generate(Curve::P256).unwrap().to_pem().unwrap().as_str()).unwrap();
         let error = |certificate, key| Identity::read(certificate, key).unwrap_err().to_string();
-        assert!(
-            error(&both, &other).contains("the key does not match"),
-            "{}",
-            error(&both, &other)
-        );
+        assert!(error(&both, &other).contains("the key does not match"), "{}", error(&both, &other));
         assert!(error(&other, &both).contains("expected a certificate, but the file contains a private key"));
         std::fs::write(&other, certificate.to_pem()).unwrap();
         let without = error(&other, &other);
-        assert!(
-            without.contains("is not a member's private key: expected a private key"),
-            "{without}"
-        );
+        assert!(without.contains("is not a member's private key: expected a private key"), "{without}");
     }
 }

@@ -165,16 +165,7 @@ pub enum InboxKind {
 impl InboxItem {
     /// Creates an item with no author or timestamp.
     fn new(kind: InboxKind, id: String, summary: String) -> Self {
-        Self {
-            kind,
-            id,
-            contract: None,
-            summary,
-            by: None,
-            by_name: None,
-            since: None,
-            advice: None,
-        }
+        Self { kind, id, contract: None, summary, by: None, by_name: None, since: None, advice: None }
     }
 
     /// Returns whether the caller cannot act on the item yet, because it is a result that the caller can read only
@@ -259,9 +250,7 @@ fn summarize_first_actions(actions: &[Action], count: usize) -> String {
 /// Returns the ID of the contract that an action applies to.
 pub(crate) fn action_contract_id(action: &Action) -> Option<&str> {
     let args = action.args.as_ref()?;
-    args.get("contractId")
-        .or_else(|| args.get("document")?.get("contractId"))?
-        .as_str()
+    args.get("contractId").or_else(|| args.get("document")?.get("contractId"))?.as_str()
 }
 
 fn subject(action: &Action) -> Option<&str> {
@@ -274,11 +263,7 @@ fn shorten(subject: &str) -> String {
     if crypto::is_sha256(subject) {
         return abbreviate_id(subject).to_owned();
     }
-    let more = if subject.chars().nth(MAX_SUBJECT_CHARS).is_some() {
-        "…"
-    } else {
-        ""
-    };
+    let more = if subject.chars().nth(MAX_SUBJECT_CHARS).is_some() { "…" } else { "" };
     subject.chars().take(MAX_SUBJECT_CHARS).chain(more.chars()).collect()
 }
 
@@ -294,30 +279,18 @@ impl Service {
             return Ok(Vec::new());
         };
         if !member.is_active() {
-            return Ok(vec![InboxItem::new(
-                InboxKind::Membership,
-                me.to_owned(),
-                MEMBERSHIP_SUMMARY.into(),
-            )]);
+            return Ok(vec![InboxItem::new(InboxKind::Membership, me.to_owned(), MEMBERSHIP_SUMMARY.into())]);
         }
         if !member.is_counted() {
             return Ok(Vec::new());
         }
         let names = Names::new(members);
         let open = self.proposals().await?.into_iter().filter(Proposal::is_open);
-        let items = join_all(
-            open.map(|proposal| self.pending_proposal_item(proposal, me, &names))
-                .collect(),
-        )
-        .await;
+        let items = join_all(open.map(|proposal| self.pending_proposal_item(proposal, me, &names)).collect()).await;
         let resume = self.resume_status().await?.filter(|status| status.awaits(me));
         let resume =
             resume.map(|status| InboxItem::new(InboxKind::Resume, status.counter.to_string(), RESUME_SUMMARY.into()));
-        resume
-            .map(Ok)
-            .into_iter()
-            .chain(items.into_iter().filter_map(Result::transpose))
-            .collect()
+        resume.map(Ok).into_iter().chain(items.into_iter().filter_map(Result::transpose)).collect()
     }
 
     async fn pending_proposal_item(&self, proposal: Proposal, me: &str, names: &Names) -> Result<Option<InboxItem>> {
@@ -349,10 +322,7 @@ mod tests {
             contract: Some("a b".into()),
             ..InboxItem::new(kind, id.into(), String::new())
         };
-        assert_eq!(
-            item(InboxKind::Proposal, &"ab".repeat(32)).command(),
-            "proposal show abababababab"
-        );
+        assert_eq!(item(InboxKind::Proposal, &"ab".repeat(32)).command(), "proposal show abababababab");
         assert_eq!(item(InboxKind::Review, "5d;0e").command(), "result show 'a b' '5d;0e'");
         let document = |id| item(InboxKind::UserDocument, id).command();
         assert_eq!(document("a b.train.job-2"), "job show 'a b' train --version 2");

@@ -32,9 +32,7 @@ impl InstalledImages {
     fn read_beside(program: &Path) -> Option<Self> {
         let file = File::open(program.parent()?.join(IMAGES_PATH)).ok()?;
         let metadata = file.metadata().ok()?;
-        let is_protected = program
-            .metadata()
-            .is_ok_and(|program| has_no_other_writers(&metadata, &program));
+        let is_protected = program.metadata().is_ok_and(|program| has_no_other_writers(&metadata, &program));
         let mut text = String::new();
         file.take(MAX_BYTES).read_to_string(&mut text).ok()?;
         Some(Self { text, is_protected })

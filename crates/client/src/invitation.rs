@@ -37,17 +37,10 @@ impl Invitation {
     /// Fails if a request fails.
     pub async fn of(service: &Service, member_id: &str) -> Result<Self> {
         let constitution = service.constitution().await?;
-        let resume = service
-            .node_state()
-            .await?
-            .resume
-            .map_or_else(|| "unknown".into(), |resume| resume.mode);
+        let resume = service.node_state().await?.resume.map_or_else(|| "unknown".into(), |resume| resume.mode);
         let nodes = match service.quote().await?.is_virtual() {
             true => None,
-            false => Some(NodePolicy {
-                promised: true,
-                ..fetch_node_policy(service.connection()).await?
-            }),
+            false => Some(NodePolicy { promised: true, ..fetch_node_policy(service.connection()).await? }),
         };
         Ok(Self {
             url: service.connection().url().to_owned(),
@@ -91,11 +84,7 @@ mod tests {
             url: "https://127.0.0.1:1".into(),
             service_certificate: "PEM".into(),
             constitution_digest: "00".repeat(32),
-            application: AppVersion {
-                name: "cgs".into(),
-                version: "0.1.0".into(),
-                build: "11".repeat(32),
-            },
+            application: AppVersion { name: "cgs".into(), version: "0.1.0".into(), build: "11".repeat(32) },
             resume: "auto".into(),
             member_id: "22".repeat(32),
             nodes: None,
@@ -104,9 +93,6 @@ mod tests {
         assert_eq!(Invitation::read(&path).unwrap(), invitation);
         std::fs::write(&path, "{}").unwrap();
         let error = Invitation::read(&path).unwrap_err().to_string();
-        assert!(
-            error.contains("invitation.json") && error.contains("cgs member invite"),
-            "{error}"
-        );
+        assert!(error.contains("invitation.json") && error.contains("cgs member invite"), "{error}");
     }
 }

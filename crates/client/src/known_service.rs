@@ -50,12 +50,7 @@ impl KnownService {
                 left.push(known);
             }
         }
-        Self {
-            addresses: Vec::new(),
-            left,
-            preferred: None,
-            ..self
-        }
+        Self { addresses: Vec::new(), left, preferred: None, ..self }
     }
 
     /// Merges in freshly fetched information, keeping the cached value for anything that could not be fetched. An older
@@ -94,10 +89,7 @@ mod tests {
             let known = KnownService::new(String::new()).after_move("https://gateway.example");
             let published = vec!["https://a.example:443".into(), "https://b.example:443".into()];
             let witnesses = Err(ClientError::malformed("the members", "none"));
-            assert_eq!(
-                known.with_refreshed(url, Ok(published), witnesses, None).left.len(),
-                kept
-            );
+            assert_eq!(known.with_refreshed(url, Ok(published), witnesses, None).left.len(), kept);
         }
     }
 }

@@ -119,12 +119,7 @@ impl OpenServiceState {
 impl<S: ServiceSource> LiveService<S> {
     /// Creates the connection without sending anything.
     pub fn new(source: S) -> Self {
-        Self {
-            source,
-            opened: Mutex::default(),
-            attempts: SingleFlight::default(),
-            is_refused: Arc::default(),
-        }
+        Self { source, opened: Mutex::default(), attempts: SingleFlight::default(), is_refused: Arc::default() }
     }
 
     /// Returns the [`ServiceSource`] that opens the service.
@@ -181,10 +176,7 @@ impl<S: ServiceSource> LiveService<S> {
             }
             let service = Arc::new(self.record_check(self.source.open(earlier).await)?);
             tokio::spawn(nodes::track_nodes(Arc::downgrade(&service), self.is_refused.clone()));
-            *self.lock() = OpenServiceState {
-                service: Some(service.clone()),
-                is_outdated: false,
-            };
+            *self.lock() = OpenServiceState { service: Some(service.clone()), is_outdated: false };
             Ok(service)
         })
     }
@@ -232,9 +224,9 @@ impl<S: ServiceSource> LiveService<S> {
                 // The service lost its primary while handling the request, so the outcome is unknown. The service is
                 // not busy, so retry after the usual backoff and ignore `Retry-After`.
                 Ok(answer) if is_repeatable && is_uncertain(answer) => backoff,
-                Ok(answer) if is_busy(answer, is_repeatable) => answer
-                    .retry_after
-                    .map_or(backoff, |seconds| Duration::from_secs(seconds).min(MAX_BACKOFF)),
+                Ok(answer) if is_busy(answer, is_repeatable) => {
+                    answer.retry_after.map_or(backoff, |seconds| Duration::from_secs(seconds).min(MAX_BACKOFF))
+                }
                 Err(why) if is_repeatable && started.elapsed() < retry_window(why) => backoff,
                 _ => return lost.resolve(outcome),
             };
@@ -264,12 +256,8 @@ impl<S: ServiceSource> LiveService<S> {
 
     /// Records that `service` presented a different certificate, and returns whether the service can be reopened.
     fn mark_certificate_changed(&self, service: &Arc<Service>) -> bool {
-        let is_current = |opened: &OpenServiceState| {
-            opened
-                .service
-                .as_ref()
-                .is_some_and(|current| Arc::ptr_eq(current, service))
-        };
+        let is_current =
+            |opened: &OpenServiceState| opened.service.as_ref().is_some_and(|current| Arc::ptr_eq(current, service));
         if !is_current(&self.lock()) {
             // `service` is no longer the current connection, because a concurrent request has already opened a new one.
             return true;
@@ -329,12 +317,7 @@ impl LostResponse {
             Ok(answer) if is_uncertain(answer) => answer.refusal(),
             Ok(_) => return,
             Err(why) => match why.as_client_error() {
-                Some(ClientError::OutcomeUnknown {
-                    url,
-                    request,
-                    why,
-                    look,
-                }) => ClientError::OutcomeUnknown {
+                Some(ClientError::OutcomeUnknown { url, request, why, look }) => ClientError::OutcomeUnknown {
                     url: url.clone(),
                     request: request.clone(),
                     why: why.clone(),
@@ -400,32 +383,20 @@ impl ProfileSource {
     /// Creates a source for the profile `name`. `policy` determines how its pinned receipt is handled.
     #[must_use]
     pub fn new(profiles: &Profiles, name: &str, policy: PinPolicy) -> Self {
-        Self {
-            profiles: profiles.clone(),
-            name: name.to_owned(),
-            policy,
-            has_identity: true,
-            spare_key: None,
-        }
+        Self { profiles: profiles.clone(), name: name.to_owned(), policy, has_identity: true, spare_key: None }
     }
 
     /// Opens the service anonymously, without the profile's key, for reading public data.
     #[must_use]
     pub fn without_identity(self) -> Self {
-        Self {
-            has_identity: false,
-            ..self
-        }
+        Self { has_identity: false, ..self }
     }
 
     /// Opens the service with a member's spare key instead of the profile's key. The service has no identity, but can
     /// read the members' records even under members-only governance.
     #[must_use]
     pub fn with_spare_key(self, spare: &SpareKey) -> Self {
-        Self {
-            spare_key: Some(spare.clone()),
-            ..self
-        }
+        Self { spare_key: Some(spare.clone()), ..self }
     }
 }
 
@@ -490,15 +461,8 @@ impl SingleFlight {
             return Err(error.into());
         }
         let outcome = attempt.await;
-        let error = outcome
-            .as_ref()
-            .err()
-            .and_then(E::as_client_error)
-            .and_then(clone_if_shareable);
-        *last = error.map(|error| FailedAttempt {
-            at: Instant::now(),
-            error,
-        });
+        let error = outcome.as_ref().err().and_then(E::as_client_error).and_then(clone_if_shareable);
+        *last = error.map(|error| FailedAttempt { at: Instant::now(), error });
         outcome
     }
 }
@@ -507,22 +471,10 @@ impl SingleFlight {
 /// for other errors, which occur quickly and need not be shared.
 fn clone_if_shareable(error: &ClientError) -> Option<ClientError> {
     Some(match error {
-        ClientError::Unreachable { url, why } => ClientError::Unreachable {
-            url: url.clone(),
-            why: why.clone(),
-        },
-        ClientError::Recovering { url, status } => ClientError::Recovering {
-            url: url.clone(),
-            status: status.clone(),
-        },
-        ClientError::ServiceChanged { url, why } => ClientError::ServiceChanged {
-            url: url.clone(),
-            why: why.clone(),
-        },
-        ClientError::NotProven { url, why } => ClientError::NotProven {
-            url: url.clone(),
-            why: why.clone(),
-        },
+        ClientError::Unreachable { url, why } => ClientError::Unreachable { url: url.clone(), why: why.clone() },
+        ClientError::Recovering { url, status } => ClientError::Recovering { url: url.clone(), status: status.clone() },
+        ClientError::ServiceChanged { url, why } => ClientError::ServiceChanged { url: url.clone(), why: why.clone() },
+        ClientError::NotProven { url, why } => ClientError::NotProven { url: url.clone(), why: why.clone() },
         ClientError::Forked { fork } => ClientError::Forked { fork: fork.clone() },
         ClientError::Signer(why) => ClientError::Signer(why.clone()),
         _ => return None,

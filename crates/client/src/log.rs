@@ -74,37 +74,25 @@ impl LogFilter {
     /// Creates a filter for a contract, including its proposals and documents.
     #[must_use]
     pub fn of_contract(contract: impl Into<String>) -> Self {
-        Self {
-            contract: Some(contract.into()),
-            ..Self::default()
-        }
+        Self { contract: Some(contract.into()), ..Self::default() }
     }
 
     /// Creates a filter for a single proposal.
     #[must_use]
     pub fn of_proposal(proposal: impl Into<String>) -> Self {
-        Self {
-            proposal: Some(proposal.into()),
-            ..Self::default()
-        }
+        Self { proposal: Some(proposal.into()), ..Self::default() }
     }
 
     /// Restricts the filter to transactions since the given Unix time, in seconds.
     #[must_use]
     pub fn since(self, seconds: i64) -> Self {
-        Self {
-            since: Some(seconds),
-            ..self
-        }
+        Self { since: Some(seconds), ..self }
     }
 
     /// Restricts the filter to transactions up to the given sequence number.
     #[must_use]
     pub fn up_to(self, seqno: u64) -> Self {
-        Self {
-            to_seqno: Some(seqno),
-            ..self
-        }
+        Self { to_seqno: Some(seqno), ..self }
     }
 
     fn path(&self, limit: Option<&str>) -> Result<String> {
@@ -150,19 +138,14 @@ impl Service {
     /// # Errors
     /// See [`Self::application`].
     pub async fn transaction_log(&self, transaction: TxId) -> Result<Vec<LogEntry>> {
-        let mut entries = self
-            .log_page(&LogFilter::default().up_to(transaction.seqno), "1")
-            .await?;
+        let mut entries = self.log_page(&LogFilter::default().up_to(transaction.seqno), "1").await?;
         entries.retain(|entry| entry.transaction_id == transaction.to_string());
         Ok(entries)
     }
 
     async fn log_page(&self, filter: &LogFilter, limit: &str) -> Result<Vec<LogEntry>> {
         let answer = match self.connection().get(&filter.path(Some(limit))?).await {
-            Err(ClientError::Refused {
-                status: 401 | 403 | 404 | 405,
-                ..
-            }) => return Ok(Vec::new()),
+            Err(ClientError::Refused { status: 401 | 403 | 404 | 405, .. }) => return Ok(Vec::new()),
             answer => answer?,
         };
         if answer.status == 202 {
@@ -180,18 +163,9 @@ mod tests {
     fn log_filter_builds_query_string() {
         let path = |filter: LogFilter| filter.path(None).unwrap();
         assert_eq!(path(LogFilter::default()), "/app/log");
-        assert_eq!(
-            path(LogFilter::of_contract("trial").since(17)),
-            "/app/log?contract=trial&since=17"
-        );
-        assert_eq!(
-            path(LogFilter::of_contract("trial").up_to(9)),
-            "/app/log?contract=trial&to_seqno=9"
-        );
-        assert_eq!(
-            LogFilter::of_proposal("4f2a").path(Some("5")).unwrap(),
-            "/app/log?proposal=4f2a&limit=5"
-        );
+        assert_eq!(path(LogFilter::of_contract("trial").since(17)), "/app/log?contract=trial&since=17");
+        assert_eq!(path(LogFilter::of_contract("trial").up_to(9)), "/app/log?contract=trial&to_seqno=9");
+        assert_eq!(LogFilter::of_proposal("4f2a").path(Some("5")).unwrap(), "/app/log?proposal=4f2a&limit=5");
         assert!(LogFilter::of_contract("a/b").path(None).is_err());
     }
 }

@@ -128,10 +128,7 @@ impl SpareKey {
                 IdentityKey::Local(key) => key.sign(data).ok(),
                 IdentityKey::External(key) => key.sign(data).map_err(|why| failure.set(Some(why))).ok(),
             };
-            let validity = Validity {
-                from: crate::now() - 3600,
-                days: 1,
-            };
+            let validity = Validity { from: crate::now() - 3600, days: 1 };
             let certificate = member_certificate(key.public(), "spare key", None, validity, sign);
             match failure.take() {
                 Some(why) => Err(why.into()),
@@ -169,13 +166,7 @@ impl EarlierKey {
         };
         let mut keys: Vec<Self> = profiles.recall(name, Self::FILE)?.unwrap_or_default();
         keys.retain(|key| key.key_file != key_file);
-        keys.insert(
-            0,
-            Self {
-                certificate_file,
-                key_file,
-            },
-        );
+        keys.insert(0, Self { certificate_file, key_file });
         profiles.remember(name, Self::FILE, &keys)
     }
 }
@@ -187,10 +178,8 @@ impl Service {
             Err(why @ ClientError::Crypto(_)) => why,
             opened => return opened,
         };
-        for EarlierKey {
-            certificate_file,
-            key_file,
-        } in self.recall::<Vec<EarlierKey>>(EarlierKey::FILE)?.unwrap_or_default()
+        for EarlierKey { certificate_file, key_file } in
+            self.recall::<Vec<EarlierKey>>(EarlierKey::FILE)?.unwrap_or_default()
         {
             let Ok(earlier) = Identity::read(&certificate_file, &key_file) else {
                 continue;
@@ -275,12 +264,7 @@ impl Service {
         let path = format!("/gov/members/keys/{member_id}?{API_VERSION}");
         let now: MemberKeys = self.connection().get(&path).await?.json("the member's keys")?;
         let service = key_id(self.connection().service())?;
-        let statement = KeyChangeStatement {
-            member_id,
-            service,
-            change: now.change + 1,
-            new: fields,
-        };
+        let statement = KeyChangeStatement { member_id, service, change: now.change + 1, new: fields };
         let statement = json!(statement).to_string().into_bytes();
         ClientError::check_public(&statement)?;
         let proven = new.sign_request(member_id, kind, statement).await?;

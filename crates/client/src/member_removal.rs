@@ -49,14 +49,9 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`].
     pub async fn removals(&self) -> Result<BTreeMap<String, Removal>> {
-        let members: Vec<MemberRemovalEntry> = self
-            .get_governance("service/members")
-            .await?
-            .list("/gov/service/members")?;
-        Ok(members
-            .into_iter()
-            .filter_map(|member| Some((member.member_id, member.removal?)))
-            .collect())
+        let members: Vec<MemberRemovalEntry> =
+            self.get_governance("service/members").await?.list("/gov/service/members")?;
+        Ok(members.into_iter().filter_map(|member| Some((member.member_id, member.removal?))).collect())
     }
 
     /// Returns the contracts that would stop if a member left. Older services report none.
@@ -64,15 +59,9 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`].
     pub async fn contracts_of_member(&self, member: &str) -> Result<MemberContracts> {
-        let path = format!(
-            "/gov/service/members/{}?{API_VERSION}&contracts=true",
-            segment("member", member)?
-        );
+        let path = format!("/gov/service/members/{}?{API_VERSION}&contracts=true", segment("member", member)?);
         let answer = self.connection().get(&path).await?;
-        Ok(answer
-            .json::<MemberContractsResponse>("the member")?
-            .contracts
-            .unwrap_or_default())
+        Ok(answer.json::<MemberContractsResponse>("the member")?.contracts.unwrap_or_default())
     }
 
     /// Cancels the caller's pending removal by voting on the removal proposal. Returns the proposal, or `None` if no
@@ -88,8 +77,6 @@ impl Service {
         // A member can cast only one ballot per proposal, so if the caller has already voted, sign the same ballot
         // again. That also cancels the removal.
         let earlier = self.ballot(&removal.proposal_id, &me).await?;
-        self.vote(&removal.proposal_id, &earlier.unwrap_or(Ballot::Reject))
-            .await
-            .map(Some)
+        self.vote(&removal.proposal_id, &earlier.unwrap_or(Ballot::Reject)).await.map(Some)
     }
 }

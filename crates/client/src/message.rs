@@ -84,11 +84,7 @@ impl Answer {
     /// # Errors
     /// [`ClientError::Refused`] if the status is 400 or higher.
     pub fn success(self) -> Result<Self> {
-        if self.status < 400 {
-            Ok(self)
-        } else {
-            Err(self.refusal())
-        }
+        if self.status < 400 { Ok(self) } else { Err(self.refusal()) }
     }
 
     /// Returns whether the node rejected the request because its state is older than what the client has already seen.
@@ -104,28 +100,14 @@ impl Answer {
     pub(crate) fn refusal(&self) -> ClientError {
         let body: Option<Value> = serde_json::from_slice(&self.body).ok();
         let error = body.as_ref().and_then(|body| body.get("error"));
-        let text = |name| {
-            error
-                .and_then(|error| error.get(name))
-                .and_then(Value::as_str)
-                .map(str::to_owned)
-        };
+        let text = |name| error.and_then(|error| error.get(name)).and_then(Value::as_str).map(str::to_owned);
         let raw = || String::from_utf8_lossy(&self.body).chars().take(200).collect();
         let mut message = text("message").unwrap_or_else(raw);
         let details = error.and_then(|error| error.get("details")).and_then(Value::as_array);
-        for detail in details
-            .into_iter()
-            .flatten()
-            .filter_map(|detail| detail.get("message")?.as_str())
-            .take(8)
-        {
+        for detail in details.into_iter().flatten().filter_map(|detail| detail.get("message")?.as_str()).take(8) {
             message = format!("{message} {detail}.");
         }
-        ClientError::Refused {
-            status: self.status,
-            code: text("code").unwrap_or_else(|| "-".into()),
-            message,
-        }
+        ClientError::Refused { status: self.status, code: text("code").unwrap_or_else(|| "-".into()), message }
     }
 }
 
@@ -135,20 +117,12 @@ mod tests {
 
     #[test]
     fn request_bodies_are_not_printed() {
-        assert_eq!(
-            format!("{:?}", Body::Json(serde_json::json!({"value": "hidden"}))),
-            "Json"
-        );
+        assert_eq!(format!("{:?}", Body::Json(serde_json::json!({"value": "hidden"}))), "Json");
     }
 
     #[test]
     fn list_is_parsed_from_value_field() {
-        let answer = |body: &'static str| Answer {
-            status: 200,
-            tx_id: None,
-            retry_after: None,
-            body: body.into(),
-        };
+        let answer = |body: &'static str| Answer { status: 200, tx_id: None, retry_after: None, body: body.into() };
         let listed: Vec<String> = answer(r#"{"value":["a"],"nextLink":null}"#).list("the names").unwrap();
         assert_eq!(listed, ["a"]);
         let other = answer("[]").list::<String>("the names").unwrap_err().to_string();
@@ -157,12 +131,7 @@ mod tests {
 
     #[test]
     fn error_response_preserves_code_and_message() {
-        let answer = |body: &'static str| Answer {
-            status: 404,
-            tx_id: None,
-            retry_after: None,
-            body: body.into(),
-        };
+        let answer = |body: &'static str| Answer { status: 404, tx_id: None, retry_after: None, body: body.into() };
         let error = answer(r#"{"error":{"code":"FrontendNotOpen","message":"Frontend is not open."}}"#).success();
         let error = error.unwrap_err();
         assert_eq!(error.code(), Some("FrontendNotOpen"));

@@ -227,16 +227,9 @@ impl NewsReader {
         // result.
         let mut state = self.0.lock().await;
         if state.whose != whose {
-            *state = NewsState {
-                whose,
-                ..NewsState::default()
-            };
+            *state = NewsState { whose, ..NewsState::default() };
         }
-        if let Some((_, news)) = state
-            .latest
-            .as_ref()
-            .filter(|(at, _)| (0..FEED_CACHE_SECONDS).contains(&(now - at)))
-        {
+        if let Some((_, news)) = state.latest.as_ref().filter(|(at, _)| (0..FEED_CACHE_SECONDS).contains(&(now - at))) {
             return Ok(news.clone());
         }
         let members = service.members().await?;
@@ -244,13 +237,7 @@ impl NewsReader {
         let Some(me) = me.filter(|me| me.is_active()) else {
             return Ok(Vec::new());
         };
-        let caller = NewsCaller {
-            service,
-            id: &me.id,
-            is_counted: me.is_counted(),
-            names: Names::new(&members),
-            now,
-        };
+        let caller = NewsCaller { service, id: &me.id, is_counted: me.is_counted(), names: Names::new(&members), now };
         let news = state.read(&caller).await?;
         state.latest = Some((now, news.clone()));
         Ok(news)
@@ -283,10 +270,7 @@ impl NewsState {
     }
 
     async fn draft_news(&mut self, caller: &NewsCaller<'_>, changes: Vec<Change>) -> Result<Vec<News>> {
-        let changes: Vec<Change> = changes
-            .into_iter()
-            .filter(|change| caller.is_by_someone_else(change))
-            .collect();
+        let changes: Vec<Change> = changes.into_iter().filter(|change| caller.is_by_someone_else(change)).collect();
         let drafts = caller
             .refresh_cache(
                 &mut self.drafts,
@@ -308,10 +292,7 @@ impl NewsState {
 
     /// Returns news about comments and documents, with at most one item per author and contract, or per document.
     async fn document_news(&mut self, caller: &NewsCaller<'_>, changes: Vec<Change>) -> Result<Vec<News>> {
-        let changes: Vec<Change> = changes
-            .into_iter()
-            .filter(|change| caller.is_by_someone_else(change))
-            .collect();
+        let changes: Vec<Change> = changes.into_iter().filter(|change| caller.is_by_someone_else(change)).collect();
         let contracts = caller
             .refresh_cache(
                 &mut self.documents,
@@ -323,12 +304,7 @@ impl NewsState {
         let documented: BTreeSet<&str> = contracts.values().flatten().map(String::as_str).collect();
         let wanted = documented.into_iter().map(|contract| (contract, "")).collect();
         let drafts = caller
-            .refresh_cache(
-                &mut self.documented,
-                wanted,
-                |_| SHORT_CACHE_SECONDS,
-                |id| caller.fetch_draft(id),
-            )
+            .refresh_cache(&mut self.documented, wanted, |_| SHORT_CACHE_SECONDS, |id| caller.fetch_draft(id))
             .await?;
         let mut subjects = BTreeSet::new();
         let mut news = Vec::new();
@@ -340,11 +316,7 @@ impl NewsState {
             let is_comment = is_comment(&change.id);
             // Comments are no longer of interest once a contract has been proposed or accepted.
             let is_wanted = draft.is_some_and(|draft| draft.concerns_me && (draft.is_open || !is_comment));
-            let kind = if is_comment {
-                NewsKind::Comment
-            } else {
-                NewsKind::Document
-            };
+            let kind = if is_comment { NewsKind::Comment } else { NewsKind::Document };
             let one = News {
                 contract: Some(contract),
                 document: Some(change.id.clone()).filter(|_| !is_comment),
@@ -367,30 +339,15 @@ impl NewsState {
         accepted.truncate(MAX_CONTRACTS);
         let wanted = accepted.iter().map(|id| (id.as_str(), "")).collect();
         let age = |contract: &AcceptedContractSummary| {
-            let ends_soon = contract
-                .ends
-                .is_some_and(|ends| notice_days(ends, caller.now + DAY_SECONDS).is_some());
-            if ends_soon {
-                SHORT_CACHE_SECONDS
-            } else {
-                LONG_CACHE_SECONDS
-            }
+            let ends_soon = contract.ends.is_some_and(|ends| notice_days(ends, caller.now + DAY_SECONDS).is_some());
+            if ends_soon { SHORT_CACHE_SECONDS } else { LONG_CACHE_SECONDS }
         };
-        caller
-            .refresh_cache(&mut self.contracts, wanted, age, |id| {
-                caller.fetch_accepted_contract(id)
-            })
-            .await
+        caller.refresh_cache(&mut self.contracts, wanted, age, |id| caller.fetch_accepted_contract(id)).await
     }
 
     async fn decision_news(&mut self, caller: &NewsCaller<'_>, changes: Vec<Change>) -> Result<Vec<News>> {
         let decisions = caller
-            .refresh_cache(
-                &mut self.decisions,
-                changed_records(&changes),
-                |_| i64::MAX,
-                |id| caller.fetch_decision(id),
-            )
+            .refresh_cache(&mut self.decisions, changed_records(&changes), |_| i64::MAX, |id| caller.fetch_decision(id))
             .await?;
         let mut news = Vec::new();
         for change in &changes {
@@ -406,10 +363,7 @@ impl NewsState {
                 continue;
             }
             news.push(News {
-                contract: actions
-                    .iter()
-                    .find_map(crate::inbox::action_contract_id)
-                    .map(str::to_owned),
+                contract: actions.iter().find_map(crate::inbox::action_contract_id).map(str::to_owned),
                 proposal: Some(change.id.clone()),
                 state: Some(state),
                 summary: Some(summarize_actions(&actions)),
@@ -422,9 +376,7 @@ impl NewsState {
 
 /// Returns the record ID and transaction ID of each change.
 fn changed_records(changes: &[Change]) -> Vec<(&str, &str)> {
-    let wanted = changes
-        .iter()
-        .map(|change| (change.id.as_str(), change.transaction_id.as_str()));
+    let wanted = changes.iter().map(|change| (change.id.as_str(), change.transaction_id.as_str()));
     wanted.collect()
 }
 
@@ -511,10 +463,7 @@ impl NewsCaller<'_> {
         if proposal.is_open() || proposal.state == "Withdrawn" || proposal.proposer_id != self.id {
             return Ok(None);
         }
-        Ok(Some(ProposalOutcome {
-            state: proposal.state,
-            actions: self.service.proposal_actions(&id).await?,
-        }))
+        Ok(Some(ProposalOutcome { state: proposal.state, actions: self.service.proposal_actions(&id).await? }))
     }
 }
 
@@ -550,17 +499,10 @@ mod tests {
     #[test]
     fn parties_are_notified_three_times_before_contract_expires() {
         let contracts = |concerns_me| {
-            let contract = AcceptedContractSummary {
-                concerns_me,
-                ends: Some(100 * DAY_SECONDS),
-            };
+            let contract = AcceptedContractSummary { concerns_me, ends: Some(100 * DAY_SECONDS) };
             BTreeMap::from([("lease".to_owned(), contract)])
         };
-        let event = |day: i64| {
-            expiry_news(&contracts(true), day * DAY_SECONDS)
-                .pop()
-                .map(|ending| ending.event)
-        };
+        let event = |day: i64| expiry_news(&contracts(true), day * DAY_SECONDS).pop().map(|ending| ending.event);
         assert_eq!(event(69), None);
         let events: BTreeSet<Option<String>> = (70..100).map(event).collect();
         assert_eq!(events.len(), 3, "{events:?}");

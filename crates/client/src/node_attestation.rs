@@ -61,10 +61,7 @@ pub(crate) fn verify(quote: &Quote, key: &PublicKey) -> Result<Proven, String> {
     if forms.into_iter().any(binds) {
         return Ok(proven);
     }
-    Err(format!(
-        "the evidence is valid, but does not bind the TLS connection's key {}",
-        key.id()
-    ))
+    Err(format!("the evidence is valid, but does not bind the TLS connection's key {}", key.id()))
 }
 
 /// Like [`verify`], but leaves it to the caller to check which key the evidence binds.
@@ -73,32 +70,17 @@ pub(crate) fn verify(quote: &Quote, key: &PublicKey) -> Result<Proven, String> {
 /// A description of the check that failed.
 pub(crate) fn verify_report(quote: &Quote) -> Result<Proven, String> {
     if quote.format != "AMD_SEV_SNP_v1" {
-        return Err(format!(
-            "the evidence is in the {} format, which provides no hardware attestation",
-            quote.format
-        ));
+        return Err(format!("the evidence is in the {} format, which provides no hardware attestation", quote.format));
     }
     let decode = |name: &str, text: &str| {
-        BASE64_STANDARD
-            .decode(text)
-            .map_err(|why| format!("{name} is not valid base64: {why}"))
+        BASE64_STANDARD.decode(text).map_err(|why| format!("{name} is not valid base64: {why}"))
     };
     let chain = String::from_utf8(decode("endorsements", &quote.endorsements)?).map_err(|why| why.to_string())?;
-    let uvm_endorsements = quote
-        .uvm_endorsements
-        .as_deref()
-        .map(|text| decode("uvm_endorsements", text))
-        .transpose()?;
+    let uvm_endorsements =
+        quote.uvm_endorsements.as_deref().map(|text| decode("uvm_endorsements", text)).transpose()?;
     let report = decode("raw", &quote.raw)?;
-    let document = Document::Caci(Caci {
-        report,
-        chain,
-        uvm_endorsements,
-        endorsed_tcb: None,
-    });
-    Verifier::new(0)
-        .verify(&document, &mut Trail::new())
-        .map_err(|why| why.to_string())
+    let document = Document::Caci(Caci { report, chain, uvm_endorsements, endorsed_tcb: None });
+    Verifier::new(0).verify(&document, &mut Trail::new()).map_err(|why| why.to_string())
 }
 
 /// Describes the attested software and CPU.
@@ -108,10 +90,7 @@ pub(crate) fn describe(proven: &Proven) -> String {
     };
     let measurement = hex::encode(snp.report.measurement());
     let host_data = hex::encode(snp.report.host_data());
-    format!(
-        "AMD SEV-SNP, measurement {measurement}, host data {host_data}, TCB version {}",
-        snp.tcb().to_hex()
-    )
+    format!("AMD SEV-SNP, measurement {measurement}, host data {host_data}, TCB version {}", snp.tcb().to_hex())
 }
 
 // Attestation policy for nodes.
@@ -191,11 +170,7 @@ impl NodePolicy {
             claims.insert(UVM_ISSUER.into(), json!([uvm::AZURE_ISSUER]));
             claims.insert(UVM_FEED.into(), json!([uvm::AZURE_FEED]));
         }
-        Some(Self {
-            any_of: vec![claims],
-            minimum_tcb: BTreeMap::new(),
-            promised: true,
-        })
+        Some(Self { any_of: vec![claims], minimum_tcb: BTreeMap::new(), promised: true })
     }
 
     /// Returns this policy with the minimum firmware versions of `earlier`. A service can move to other machines, so
@@ -220,17 +195,11 @@ impl NodePolicy {
         };
         let measured =
             (!policy.measurements.is_empty()).then(|| alternative(json!({ LAUNCH_MEASUREMENT: policy.measurements })));
-        let feeds = policy
-            .uvm_endorsements
-            .iter()
-            .flat_map(|(did, feeds)| feeds.iter().map(move |feed| (did, feed)));
+        let feeds = policy.uvm_endorsements.iter().flat_map(|(did, feeds)| feeds.iter().map(move |feed| (did, feed)));
         let endorsed = feeds.map(|(did, (feed, UvmFeedRequirement { svn }))| {
             alternative(json!({ UVM_ISSUER: [did], UVM_FEED: [feed], "uvm_endorsements-svn": [svn] }))
         });
-        let minimum_tcb = policy
-            .tcb_versions
-            .into_iter()
-            .map(|(cpuid, tcb)| (cpuid, tcb.hexstring));
+        let minimum_tcb = policy.tcb_versions.into_iter().map(|(cpuid, tcb)| (cpuid, tcb.hexstring));
         Self {
             any_of: measured.into_iter().chain(endorsed).collect(),
             minimum_tcb: minimum_tcb.collect(),
@@ -247,22 +216,14 @@ impl NodePolicy {
         let policies = policies.map_err(|why| ClientError::malformed("the node policy", why))?;
         let named: Vec<_> = policies.iter().map(|policy| ("", policy)).collect();
         let explanation = explain(&named, &proven.claims);
-        Ok(if explanation.met {
-            self.check_tcb(proven)
-        } else {
-            Err(describe_mismatch(&explanation))
-        })
+        Ok(if explanation.met { self.check_tcb(proven) } else { Err(describe_mismatch(&explanation)) })
     }
 
     fn check_tcb(&self, proven: &Proven) -> Result<(), String> {
         let Some(snp) = proven.snp.as_ref().filter(|_| !self.minimum_tcb.is_empty()) else {
             return Ok(());
         };
-        let cpuid = snp
-            .report
-            .cpuid_eax()
-            .map(|cpuid| format!("{cpuid:08x}"))
-            .unwrap_or_default();
+        let cpuid = snp.report.cpuid_eax().map(|cpuid| format!("{cpuid:08x}")).unwrap_or_default();
         let minimum = self.minimum_tcb.get(&cpuid).ok_or_else(|| {
             format!(
                 "the policy does not accept processors with CPUID {cpuid}. If the members have admitted this model, \
@@ -274,32 +235,19 @@ impl NodePolicy {
         if least.is_some_and(|least| found.is_at_least(least)) {
             return Ok(());
         }
-        Err(format!(
-            "the processor's TCB version is {}, but the minimum is {minimum}",
-            found.to_hex()
-        ))
+        Err(format!("the processor's TCB version is {}, but the minimum is {minimum}", found.to_hex()))
     }
 }
 
 /// Describes the unmet claims of the policy alternative that came closest to matching.
 fn describe_mismatch(explanation: &Explanation) -> String {
     let misses = |claims: &[attestation::policy::Explained]| claims.iter().filter(|claim| !claim.met).count();
-    let closest = explanation
-        .alternatives
-        .iter()
-        .min_by_key(|alternative| misses(&alternative.claims));
-    let unmet = closest
-        .into_iter()
-        .flat_map(|alternative| &alternative.claims)
-        .filter(|claim| !claim.met);
+    let closest = explanation.alternatives.iter().min_by_key(|alternative| misses(&alternative.claims));
+    let unmet = closest.into_iter().flat_map(|alternative| &alternative.claims).filter(|claim| !claim.met);
     let tell = |claim: &attestation::policy::Explained| {
         let found = claim.found.as_ref().map_or_else(|| "missing".into(), Value::to_string);
         format!("{} is {found}, expected one of {}", claim.claim, json!(claim.wanted))
     };
     let unmet: Vec<String> = unmet.map(tell).collect();
-    if unmet.is_empty() {
-        "the policy does not accept SEV-SNP nodes".into()
-    } else {
-        unmet.join("; ")
-    }
+    if unmet.is_empty() { "the policy does not accept SEV-SNP nodes".into() } else { unmet.join("; ") }
 }

@@ -43,10 +43,7 @@ impl Pin {
     /// Creates a pin from a verified receipt.
     #[must_use]
     pub fn new(tx_id: TxId, receipt: Receipt) -> Self {
-        Self {
-            transaction_id: tx_id.to_string(),
-            receipt,
-        }
+        Self { transaction_id: tx_id.to_string(), receipt }
     }
 
     /// Returns the pinned transaction ID, or `None` if `transaction_id` is malformed.
@@ -67,12 +64,7 @@ impl Pin {
         let fields = ledger_fields(&self.receipt).into_iter().zip(ledger_fields(got));
         for ((field, pinned), (_, got)) in fields {
             if pinned != got {
-                return Err(Fork::Differs {
-                    tx_id,
-                    field,
-                    pinned,
-                    got,
-                });
+                return Err(Fork::Differs { tx_id, field, pinned, got });
             }
         }
         Ok(())
@@ -82,12 +74,7 @@ impl Pin {
 fn ledger_fields(receipt: &Receipt) -> [(&'static str, String); 7] {
     let absent = || String::from("absent");
     let part = |read: fn(&LeafComponents) -> Option<&String>| {
-        receipt
-            .leaf_components
-            .as_ref()
-            .and_then(read)
-            .cloned()
-            .unwrap_or_else(absent)
+        receipt.leaf_components.as_ref().and_then(read).cloned().unwrap_or_else(absent)
     };
     let proof: Vec<String> = receipt.proof.iter().map(|step| format!("{step:?}")).collect();
     [
@@ -124,10 +111,7 @@ impl PinFileContents {
             earlier.truncate(MAX_PREVIOUS_PINS - 1);
             earlier.push(self.pin);
         }
-        Self {
-            pin: pin.clone(),
-            earlier,
-        }
+        Self { pin: pin.clone(), earlier }
     }
 }
 
@@ -150,24 +134,15 @@ impl PinFile {
     pub(crate) fn all(&self) -> Result<Vec<Pin>> {
         Ok(self
             .read_contents()?
-            .map_or(Vec::new(), |PinFileContents { pin, earlier }| {
-                earlier.into_iter().chain([pin]).collect()
-            }))
+            .map_or(Vec::new(), |PinFileContents { pin, earlier }| earlier.into_iter().chain([pin]).collect()))
     }
 
     fn read_contents(&self) -> Result<Option<PinFileContents>> {
         let stored: Option<PinFileContents> = files::read_optional_json(&self.path, PIN_DESCRIPTION)?;
-        for pin in stored
-            .iter()
-            .flat_map(|stored| stored.earlier.iter().chain([&stored.pin]))
-        {
+        for pin in stored.iter().flat_map(|stored| stored.earlier.iter().chain([&stored.pin])) {
             if pin.tx_id().is_none() {
                 let why = format!("transaction_id is {:?}", pin.transaction_id);
-                return Err(crate::ClientError::Content {
-                    path: self.path.clone(),
-                    what: PIN_DESCRIPTION,
-                    why,
-                });
+                return Err(crate::ClientError::Content { path: self.path.clone(), what: PIN_DESCRIPTION, why });
             }
         }
         Ok(stored)
@@ -179,10 +154,7 @@ impl PinFile {
         match self.read_contents()? {
             Some(kept) if pin.tx_id() <= kept.pin.tx_id() => Ok(()),
             Some(kept) => self.write(&kept.advance_to(pin)),
-            None => self.write(&PinFileContents {
-                pin: pin.clone(),
-                earlier: Vec::new(),
-            }),
+            None => self.write(&PinFileContents { pin: pin.clone(), earlier: Vec::new() }),
         }
     }
 
@@ -190,10 +162,7 @@ impl PinFile {
     pub(crate) fn forget_earlier(&self) -> Result<()> {
         let _lock = files::lock(&self.path.with_extension("lock"))?;
         match self.read_contents()? {
-            Some(kept) if !kept.earlier.is_empty() => self.write(&PinFileContents {
-                earlier: Vec::new(),
-                ..kept
-            }),
+            Some(kept) if !kept.earlier.is_empty() => self.write(&PinFileContents { earlier: Vec::new(), ..kept }),
             _ => Ok(()),
         }
     }
@@ -249,10 +218,7 @@ impl RollbackDetector {
 
     /// Returns the highest transaction ID seen so far.
     pub(crate) fn highest(&self) -> Option<TxId> {
-        self.views()
-            .highest
-            .last_key_value()
-            .map(|(view, seqno)| TxId::new(*view, *seqno))
+        self.views().highest.last_key_value().map(|(view, seqno)| TxId::new(*view, *seqno))
     }
 
     /// Returns whether a rollback is possible, so that the recorded transactions need to be checked.
@@ -263,20 +229,14 @@ impl RollbackDetector {
 
     /// Returns the highest transaction ID seen in each Raft view.
     pub(crate) fn highest_per_view(&self) -> Vec<TxId> {
-        self.views()
-            .highest
-            .iter()
-            .map(|(view, seqno)| TxId::new(*view, *seqno))
-            .collect()
+        self.views().highest.iter().map(|(view, seqno)| TxId::new(*view, *seqno)).collect()
     }
 
     /// Stops tracking the transactions that the service has confirmed it still has, except in the latest view.
     pub(crate) fn confirm(&self, there: &[TxId]) {
         let mut views = self.views();
         let last = views.highest.last_key_value().map(|(view, _)| *view);
-        views
-            .highest
-            .retain(|view, seqno| Some(*view) == last || !there.contains(&TxId::new(*view, *seqno)));
+        views.highest.retain(|view, seqno| Some(*view) == last || !there.contains(&TxId::new(*view, *seqno)));
         views.went_back = false;
     }
 
@@ -348,8 +308,7 @@ mod tests {
         let file = PinFile::new(directory.path().join("pin.json"));
         assert_eq!(file.read().unwrap(), None);
         file.advance(&pin()).unwrap();
-        file.advance(&Pin::new(TxId::new(3, 40), receipt("ce:3.40:aa")))
-            .unwrap();
+        file.advance(&Pin::new(TxId::new(3, 40), receipt("ce:3.40:aa"))).unwrap();
         assert_eq!(file.read().unwrap(), Some(pin()));
         let higher = Pin::new(TxId::new(4, 2), receipt("ce:4.2:aa"));
         file.advance(&higher).unwrap();
@@ -364,13 +323,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("pin.json");
         let file = PinFile::new(path.clone());
-        let kept = || {
-            file.all()
-                .unwrap()
-                .iter()
-                .map(|pin| pin.transaction_id.clone())
-                .collect::<Vec<_>>()
-        };
+        let kept = || file.all().unwrap().iter().map(|pin| pin.transaction_id.clone()).collect::<Vec<_>>();
         let advance = |view, seqno| file.advance(&Pin::new(TxId::new(view, seqno), receipt("ce"))).unwrap();
         assert!(kept().is_empty());
         // Write the pin in the format that older versions used.
@@ -383,22 +336,14 @@ mod tests {
         assert_eq!(kept(), ["3.42", "4.50", "5.105", "10.110", "11.111"]);
         file.forget_earlier().unwrap();
         assert_eq!(kept(), ["11.111"]);
-        assert_eq!(
-            serde_json::from_slice::<Pin>(&std::fs::read(&path).unwrap())
-                .unwrap()
-                .transaction_id,
-            "11.111"
-        );
+        assert_eq!(serde_json::from_slice::<Pin>(&std::fs::read(&path).unwrap()).unwrap().transaction_id, "11.111");
     }
 
     #[test]
     fn corrupt_pin_file_error_includes_path() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("pin.json");
-        for text in [
-            "{",
-            r#"{"transaction_id":"x","receipt":{"cert":"","node_id":"","proof":[],"signature":""}}"#,
-        ] {
+        for text in ["{", r#"{"transaction_id":"x","receipt":{"cert":"","node_id":"","proof":[],"signature":""}}"#] {
             std::fs::write(&path, text).unwrap();
             let error = PinFile::new(path.clone()).read().unwrap_err().to_string();
             assert!(error.contains("pin.json"), "{error}");
@@ -407,9 +352,7 @@ mod tests {
 
     fn detector_with(tx_ids: &[(u64, u64)]) -> RollbackDetector {
         let seen = RollbackDetector::default();
-        tx_ids
-            .iter()
-            .for_each(|(view, seqno)| seen.record(TxId::new(*view, *seqno), None));
+        tx_ids.iter().for_each(|(view, seqno)| seen.record(TxId::new(*view, *seqno), None));
         seen
     }
 
@@ -426,10 +369,7 @@ mod tests {
         seen.confirm(&all);
         assert_eq!(seen.highest_per_view(), [TxId::new(2, 151), TxId::new(3, 121)]);
         seen.confirm(&seen.highest_per_view());
-        assert_eq!(
-            (seen.highest_per_view(), seen.is_doubtful()),
-            (vec![TxId::new(3, 121)], false)
-        );
+        assert_eq!((seen.highest_per_view(), seen.is_doubtful()), (vec![TxId::new(3, 121)], false));
     }
 
     #[test]
@@ -448,9 +388,6 @@ mod tests {
     fn tracked_views_are_bounded_and_oldest_are_kept() {
         let seen = detector_with(&(2..100).map(|view| (view, 10 * view)).collect::<Vec<_>>());
         let all = seen.highest_per_view();
-        assert_eq!(
-            (all.len(), all[0], seen.highest()),
-            (MAX_VIEWS, TxId::new(2, 20), Some(TxId::new(99, 990)))
-        );
+        assert_eq!((all.len(), all[0], seen.highest()), (MAX_VIEWS, TxId::new(2, 20), Some(TxId::new(99, 990))));
     }
 }

@@ -164,15 +164,9 @@ impl Profiles {
     pub fn load(&self, name: &str) -> Result<Profile> {
         let profile: Option<Profile> =
             files::read_optional_json(&self.profile_dir(name)?.join(PROFILE_FILE), "a profile")?;
-        let mut profile = profile.ok_or_else(|| ClientError::NoProfile {
-            name: name.to_owned(),
-            directory: self.directory.clone(),
-        })?;
-        let files = [
-            &mut profile.member_certificate_file,
-            &mut profile.member_key_file,
-            &mut profile.token_file,
-        ];
+        let mut profile = profile
+            .ok_or_else(|| ClientError::NoProfile { name: name.to_owned(), directory: self.directory.clone() })?;
+        let files = [&mut profile.member_certificate_file, &mut profile.member_key_file, &mut profile.token_file];
         for file in files.into_iter().flatten() {
             if let Some(copy) = self.find_relocated_file(file) {
                 *file = copy;
@@ -231,10 +225,7 @@ impl Profiles {
     pub fn remove(&self, name: &str) -> Result<()> {
         let directory = self.profile_dir(name)?;
         if !directory.join(PROFILE_FILE).is_file() {
-            return Err(ClientError::NoProfile {
-                name: name.to_owned(),
-                directory: self.directory.clone(),
-            });
+            return Err(ClientError::NoProfile { name: name.to_owned(), directory: self.directory.clone() });
         }
         if self.current()?.as_deref() == Some(name) {
             files::remove(&self.directory.join(CURRENT_PROFILE_FILE))?;
@@ -300,9 +291,7 @@ impl Profiles {
     pub(crate) fn known_service(&self, name: &str, profile: &Profile) -> Result<KnownService> {
         let key = key_id(&profile.service()?)?;
         let known: Option<KnownService> = self.recall(name, SERVICE_FILE)?;
-        Ok(known
-            .filter(|known| known.service_key == key)
-            .unwrap_or_else(|| KnownService::new(key)))
+        Ok(known.filter(|known| known.service_key == key).unwrap_or_else(|| KnownService::new(key)))
     }
 
     /// Returns every current or former URL that any profile in this directory has for the service with this
@@ -312,10 +301,7 @@ impl Profiles {
         for name in self.names()? {
             // Skip a profile that cannot be loaded, since it could only have supplied additional URLs.
             let Ok(profile) = self.load(&name) else { continue };
-            if !profile
-                .service()
-                .is_ok_and(|known| known.spki_der() == service.spki_der())
-            {
+            if !profile.service().is_ok_and(|known| known.spki_der() == service.spki_der()) {
                 continue;
             }
             let known = self.known_service(&name, &profile)?;
@@ -425,11 +411,7 @@ mod tests {
         assert_eq!(copied.member_key_file, key(&after));
         assert_eq!(copied.member_certificate_file, stored.member_certificate_file);
         std::fs::remove_file(key(&after).unwrap()).unwrap();
-        assert_eq!(
-            Profiles::in_directory(after).load("a").unwrap(),
-            stored,
-            "the error names the stored path"
-        );
+        assert_eq!(Profiles::in_directory(after).load("a").unwrap(), stored, "the error names the stored path");
     }
 
     #[test]
@@ -475,10 +457,7 @@ mod tests {
         profiles.save("a", &profile("one")).unwrap();
         profiles.save("b", &profile("two")).unwrap();
         profiles.remove("a").unwrap();
-        assert_eq!(
-            (profiles.names().unwrap(), profiles.current().unwrap().as_deref()),
-            (vec!["b".into()], Some("b"))
-        );
+        assert_eq!((profiles.names().unwrap(), profiles.current().unwrap().as_deref()), (vec!["b".into()], Some("b")));
         profiles.remove("b").unwrap();
         assert_eq!((profiles.names().unwrap(), profiles.current().unwrap()), (vec![], None));
         assert!(matches!(profiles.remove("b"), Err(ClientError::NoProfile { .. })));

@@ -69,10 +69,8 @@ impl ServiceProtection {
             let id = node.node_id.get(..12).unwrap_or(&node.node_id);
             nodes_by_reason.entry(&node.reason).or_default().push(id);
         }
-        let mut reasons: Vec<String> = nodes_by_reason
-            .iter()
-            .map(|(reason, ids)| format!("node {}: {reason}", ids.join(", node ")))
-            .collect();
+        let mut reasons: Vec<String> =
+            nodes_by_reason.iter().map(|(reason, ids)| format!("node {}: {reason}", ids.join(", node "))).collect();
         if reasons.is_empty() {
             let limits = self.limits.iter().filter(|limit| limit.level == self.level);
             reasons.extend(limits.map(|limit| limit.reason.clone()));

@@ -141,10 +141,7 @@ pub struct Shares {
 impl Shares {
     /// Returns the IDs of the members that have not submitted their share yet.
     pub fn missing(&self) -> impl Iterator<Item = &str> {
-        self.holders
-            .iter()
-            .filter(|holder| !self.submitted.contains(holder))
-            .map(String::as_str)
+        self.holders.iter().filter(|holder| !self.submitted.contains(holder)).map(String::as_str)
     }
 }
 

@@ -123,9 +123,7 @@ impl Service {
     /// # Errors
     /// See [`Self::service_info`]. Older services respond with 404.
     pub async fn exposed_records(&self) -> Result<Vec<ExposedRecord>> {
-        self.get_governance("service/private-keys")
-            .await?
-            .list("/gov/service/private-keys")
+        self.get_governance("service/private-keys").await?.list("/gov/service/private-keys")
     }
 
     /// Returns the nodes, sorted by ID (`GET /gov/service/nodes`).
@@ -167,11 +165,7 @@ impl Service {
     /// See [`Self::service_info`].
     pub async fn token_audiences(&self) -> Result<BTreeMap<String, Vec<String>>> {
         let known: IssuerAudiencesResponse = self.get_governance("service/jwk").await?.json("/gov/service/jwk")?;
-        Ok(known
-            .issuers
-            .into_iter()
-            .map(|(issuer, known)| (issuer, known.audiences))
-            .collect())
+        Ok(known.issuers.into_iter().map(|(issuer, known)| (issuer, known.audiences)).collect())
     }
 }
 
@@ -199,11 +193,7 @@ impl Witnesses {
             custody: None,
             service_key: key_id(service.connection().service())?,
             recovery_threshold: info.configuration.recovery_threshold,
-            members: members
-                .iter()
-                .filter(|member| member.is_active())
-                .map(Witness::from)
-                .collect(),
+            members: members.iter().filter(|member| member.is_active()).map(Witness::from).collect(),
         })
     }
 }

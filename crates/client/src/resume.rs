@@ -121,9 +121,7 @@ impl Status {
 
     /// Returns the IDs of the members that the service is waiting for before it resumes.
     pub fn waits_for(&self) -> impl Iterator<Item = &String> {
-        self.awaited
-            .iter()
-            .filter(|member| !self.leaving.contains(member) && !self.absent.contains(member))
+        self.awaited.iter().filter(|member| !self.leaving.contains(member) && !self.absent.contains(member))
     }
 }
 
@@ -136,10 +134,7 @@ impl Statement {
         if last.view < first.view && last.seqno < first.seqno {
             return Ok((last, first));
         }
-        Err(ClientError::malformed(
-            RESUME_PATH,
-            format!("restart transaction {first} does not follow {last}"),
-        ))
+        Err(ClientError::malformed(RESUME_PATH, format!("restart transaction {first} does not follow {last}")))
     }
 
     /// Checks that a transaction that the client has seen survived the restart. The transaction must be either no later
@@ -151,9 +146,7 @@ impl Statement {
         if is_before || tx_id >= first && tx_id.seqno >= first.seqno {
             return Ok(());
         }
-        Err(ClientError::Forked {
-            fork: Fork::LeftOut { tx_id, last, first },
-        })
+        Err(ClientError::Forked { fork: Fork::LeftOut { tx_id, last, first } })
     }
 }
 
@@ -185,24 +178,15 @@ impl Service {
                 return Ok(None);
             };
             if policy == PinPolicy::Forget {
-                return Ok(Some(Checked {
-                    status,
-                    last_seen: None,
-                }));
+                return Ok(Some(Checked { status, last_seen: None }));
             }
             // Transactions seen since the last pin have no stored receipt, but must also still be in the ledger.
             self.check_seen().await?;
             let pins = self.pins()?;
             if self.has_pinned_transactions(&status.statement, &pins).await? {
                 let (_, first) = status.statement.boundary()?;
-                let last_seen = pins
-                    .iter()
-                    .filter_map(Pin::tx_id)
-                    .filter(|pinned| *pinned < first)
-                    .max();
-                let nothing = || ClientError::NothingSeen {
-                    transaction: status.statement.transaction_id.clone(),
-                };
+                let last_seen = pins.iter().filter_map(Pin::tx_id).filter(|pinned| *pinned < first).max();
+                let nothing = || ClientError::NothingSeen { transaction: status.statement.transaction_id.clone() };
                 let last_seen = Some(last_seen.ok_or_else(nothing)?);
                 return Ok(Some(Checked { status, last_seen }));
             }
@@ -215,10 +199,8 @@ impl Service {
     async fn has_pinned_transactions(&self, statement: &Statement, pins: &[Pin]) -> Result<bool> {
         for pin in pins {
             let tx_id = pin.tx_id().unwrap_or_default();
-            let answer: ResumeResponse = self
-                .get_for_known_tx(tx_id, &format!("{RESUME_PATH}?seen={tx_id}"))
-                .await?
-                .json(RESUME_PATH)?;
+            let answer: ResumeResponse =
+                self.get_for_known_tx(tx_id, &format!("{RESUME_PATH}?seen={tx_id}")).await?.json(RESUME_PATH)?;
             if answer.resume.is_none_or(|now| now.statement != *statement) {
                 return Ok(false);
             }
@@ -234,8 +216,7 @@ impl Service {
         let seen = seen.filter(|seen| seen.transaction_id == pin.transaction_id);
         let seen =
             seen.ok_or_else(|| ClientError::malformed("the response", format!("it has no receipt for {tx_id}")))?;
-        pin.compare(&seen.receipt)
-            .map_err(|fork| ClientError::Forked { fork })?;
+        pin.compare(&seen.receipt).map_err(|fork| ClientError::Forked { fork })?;
         self.verify_receipt(tx_id, &seen.receipt)
     }
 
@@ -248,8 +229,7 @@ impl Service {
         if let Some(file) = self.rollback_file().filter(|_| checked.last_seen.is_none()) {
             file.record(false)?;
         }
-        self.deliver_withdrawals_to_restart(&checked.status.statement.nonce)
-            .await?;
+        self.deliver_withdrawals_to_restart(&checked.status.statement.nonce).await?;
         self.report_rollback().await?;
         let path = format!("resume/members/{}:witness", self.connection().identity()?.id());
         let statement = json!(checked.status.statement).to_string();
@@ -282,10 +262,7 @@ mod tests {
         }
         for (view, seqno) in [(2, 18), (3, 17), (3, 18), (2, 40), (5, 3)] {
             let lost = has(view, seqno).unwrap_err().to_string();
-            assert!(
-                lost.contains(&format!("{view}.{seqno}")) && lost.contains("2.17"),
-                "{lost}"
-            );
+            assert!(lost.contains(&format!("{view}.{seqno}")) && lost.contains("2.17"), "{lost}");
         }
     }
 
@@ -294,16 +271,7 @@ mod tests {
         let mut other = json!(statement());
         other["alsoAgreed"] = "everything".into();
         assert!(serde_json::from_value::<Statement>(other).is_err());
-        let reversed = Statement {
-            transaction_id: "2.16".into(),
-            ..statement()
-        };
-        assert!(
-            reversed
-                .boundary()
-                .unwrap_err()
-                .to_string()
-                .contains("does not follow 2.17")
-        );
+        let reversed = Statement { transaction_id: "2.16".into(), ..statement() };
+        assert!(reversed.boundary().unwrap_err().to_string().contains("does not follow 2.17"));
     }
 }

@@ -54,11 +54,7 @@ impl RollbackFile {
 
     /// Records a rollback during an ongoing recovery, preserving the record of any report already made to that service.
     pub(crate) fn record_in_recovery(&self) -> Result<()> {
-        self.write(&RollbackNote {
-            needs_hold: true,
-            hold: None,
-            ..self.read().ok().flatten().unwrap_or_default()
-        })
+        self.write(&RollbackNote { needs_hold: true, hold: None, ..self.read().ok().flatten().unwrap_or_default() })
     }
 
     pub(crate) fn remove(&self) -> Result<()> {

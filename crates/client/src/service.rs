@@ -108,16 +108,12 @@ impl Service {
     }
 
     pub(crate) fn countersigned_withdrawals(&self) -> std::sync::MutexGuard<'_, Vec<crate::AccessWithdrawal>> {
-        self.countersigned_withdrawals
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.countersigned_withdrawals.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     /// Reads a value stored in the profile. Returns `None` if there is no such value or no profile.
     pub(crate) fn recall<T: DeserializeOwned>(&self, file: &str) -> Result<Option<T>> {
-        self.stored
-            .as_ref()
-            .map_or(Ok(None), |stored| stored.profiles.recall(&stored.name, file))
+        self.stored.as_ref().map_or(Ok(None), |stored| stored.profiles.recall(&stored.name, file))
     }
 
     /// Records the recoveries that led to this service.
@@ -131,10 +127,7 @@ impl Service {
     }
 
     pub(crate) fn with_rollback_file(self, file: RollbackFile) -> Self {
-        Self {
-            rollback_file: Some(file),
-            ..self
-        }
+        Self { rollback_file: Some(file), ..self }
     }
 
     pub(crate) fn rollback_file(&self) -> Option<&RollbackFile> {
@@ -178,10 +171,7 @@ impl Service {
     /// Inherits the transactions that an earlier connection has seen, so that [`Self::check_seen`] covers them.
     #[must_use]
     pub fn continuing(self, earlier: &Self) -> Self {
-        Self {
-            connection: self.connection.continuing(&earlier.connection),
-            ..self
-        }
+        Self { connection: self.connection.continuing(&earlier.connection), ..self }
     }
 
     /// Starts a backoff for waiting on a node that does not have a transaction yet.
@@ -222,12 +212,7 @@ impl Service {
     /// # Errors
     /// See [`Self::check_pin`].
     pub async fn check_stored_pin(&self) -> Result<()> {
-        let kept = self
-            .stored
-            .as_ref()
-            .map(|stored| stored.pin.read())
-            .transpose()?
-            .flatten();
+        let kept = self.stored.as_ref().map(|stored| stored.pin.read()).transpose()?.flatten();
         match kept {
             Some(pin) => self.check_pin(&pin).await,
             None => Ok(()),
@@ -264,16 +249,12 @@ impl Service {
     /// Discards all of the profile's pinned receipts except the latest. Call this only after checking that the
     /// service's ledger contains their transactions.
     pub(crate) fn forget_earlier_pins(&self) -> Result<()> {
-        self.stored
-            .as_ref()
-            .map_or(Ok(()), |stored| stored.pin.forget_earlier())
+        self.stored.as_ref().map_or(Ok(()), |stored| stored.pin.forget_earlier())
     }
 
     /// Returns the profile store and profile name, or `None` if the service was not opened from a profile.
     pub(crate) fn profile(&self) -> Option<(&Profiles, &str)> {
-        self.stored
-            .as_ref()
-            .map(|stored| (&stored.profiles, stored.name.as_str()))
+        self.stored.as_ref().map(|stored| (&stored.profiles, stored.name.as_str()))
     }
 
     /// Returns a committed transaction's receipt, verified against the service certificate.
@@ -305,20 +286,11 @@ impl Service {
     /// [`ClientError::Refused`], [`ClientError::Receipt`] or [`ClientError::OtherReceipt`].
     pub async fn cose_receipt(&self, tx_id: TxId) -> Result<Vec<u8>> {
         let path = format!("/node/receipt/cose?transaction_id={tx_id}");
-        let answer = self
-            .get_when_available(&path, &format!("the receipt for {tx_id}"))
-            .await?;
-        let verified = receipt::verify_cose_receipt(&answer.body, self.connection.service()).map_err(|why| {
-            ClientError::Receipt {
-                tx_id,
-                source: ReceiptError::Cose(why),
-            }
-        })?;
+        let answer = self.get_when_available(&path, &format!("the receipt for {tx_id}")).await?;
+        let verified = receipt::verify_cose_receipt(&answer.body, self.connection.service())
+            .map_err(|why| ClientError::Receipt { tx_id, source: ReceiptError::Cose(why) })?;
         if verified.tx_id != tx_id {
-            return Err(ClientError::OtherReceipt {
-                tx_id,
-                got: verified.tx_id,
-            });
+            return Err(ClientError::OtherReceipt { tx_id, got: verified.tx_id });
         }
         Ok(answer.body.to_vec())
     }
@@ -332,22 +304,15 @@ impl Service {
         let malformed = |why| ClientError::malformed("the receipt", why);
         let tx_id = of.tx_id().map_err(malformed)?;
         let path = format!("/app/receipt/entry?transaction_id={tx_id}");
-        let answer = self
-            .get_when_available(&path, &format!("the ledger entry for {tx_id}"))
-            .await?;
+        let answer = self.get_when_available(&path, &format!("the ledger entry for {tx_id}")).await?;
         let other = |why: ledger::LedgerError| ReceiptError::Content(why.to_string());
-        of.read_entry(&answer.body).map_err(|why| ClientError::Receipt {
-            tx_id,
-            source: other(why),
-        })?;
+        of.read_entry(&answer.body).map_err(|why| ClientError::Receipt { tx_id, source: other(why) })?;
         Ok(answer.body.to_vec())
     }
 
     /// Fetches, without verifying, the receipt for a transaction that appeared in a previous response.
     async fn fetch_known_receipt(&self, tx_id: TxId) -> Result<Receipt> {
-        self.get_for_known_tx(tx_id, &receipt_path(tx_id))
-            .await?
-            .json("the receipt")
+        self.get_for_known_tx(tx_id, &receipt_path(tx_id)).await?.json("the receipt")
     }
 
     /// Sends a GET request whose response includes the receipt for a previously seen transaction. A node that does not
@@ -371,20 +336,15 @@ impl Service {
     /// previous transactions, so that case is not reported as a fork.
     async fn missing_tx_error(&self, tx_id: TxId, code: String) -> ClientError {
         match self.network().await {
-            Ok(network) if network.is_recovering() => ClientError::Recovering {
-                url: self.connection.url().to_owned(),
-                status: network.service_status,
-            },
-            _ => ClientError::Forked {
-                fork: Fork::Missing { tx_id, code },
-            },
+            Ok(network) if network.is_recovering() => {
+                ClientError::Recovering { url: self.connection.url().to_owned(), status: network.service_status }
+            }
+            _ => ClientError::Forked { fork: Fork::Missing { tx_id, code } },
         }
     }
 
     async fn fetch_receipt(&self, tx_id: TxId) -> Result<Receipt> {
-        self.get_when_available(&receipt_path(tx_id), &format!("the receipt for {tx_id}"))
-            .await?
-            .json("the receipt")
+        self.get_when_available(&receipt_path(tx_id), &format!("the receipt for {tx_id}")).await?.json("the receipt")
     }
 
     pub(crate) fn verify_receipt(&self, tx_id: TxId, receipt: &Receipt) -> Result<()> {
@@ -469,16 +429,9 @@ impl Service {
 
 impl NetworkNodes {
     fn urls_on_interface(&self, known: &[String]) -> Vec<String> {
-        let trusted = || {
-            self.nodes
-                .iter()
-                .filter(|node| node.status == NodeStatus::Trusted.name())
-        };
+        let trusted = || self.nodes.iter().filter(|node| node.status == NodeStatus::Trusted.name());
         // The only address that this client knows may belong to a node that has just been removed.
-        let retired = self
-            .nodes
-            .iter()
-            .filter(|node| node.status == NodeStatus::Retired.name());
+        let retired = self.nodes.iter().filter(|node| node.status == NodeStatus::Retired.name());
         let mut interfaces = trusted().chain(retired).flat_map(|node| &node.rpc_interfaces);
         let exact = interfaces.find(|(_, interface)| known.contains(&interface.published_address));
         let shared = || interface_behind_name(trusted(), known.first()?);
@@ -525,14 +478,8 @@ mod tests {
         };
         let nodes = json!({ "nodes": [node("Trusted", "a"), node("Retired", "b"), node("Trusted", "c")] });
         let nodes: NetworkNodes = serde_json::from_value(nodes).unwrap();
-        assert_eq!(
-            nodes.urls_on_interface(&[authority("https://c")]),
-            ["https://a:443", "https://c:443"]
-        );
-        assert_eq!(
-            nodes.urls_on_interface(&[authority("https://a:1")]),
-            ["https://a:1", "https://c:1"]
-        );
+        assert_eq!(nodes.urls_on_interface(&[authority("https://c")]), ["https://a:443", "https://c:443"]);
+        assert_eq!(nodes.urls_on_interface(&[authority("https://a:1")]), ["https://a:1", "https://c:1"]);
         assert_eq!(
             nodes.urls_on_interface(&[authority("https://b")]),
             ["https://a:443", "https://c:443"],

@@ -40,9 +40,7 @@ pub(crate) async fn read(key: impl FnOnce() -> ReadKey, send: impl Future<Output
         with_reads(|reads| {
             let key = key();
             reads.retain(|_, (sent, _)| sent.elapsed() < MAX_AGE);
-            let (_, response) = reads
-                .entry(key.clone())
-                .or_insert_with(|| (Instant::now(), Arc::default()));
+            let (_, response) = reads.entry(key.clone()).or_insert_with(|| (Instant::now(), Arc::default()));
             (key, response.clone())
         })
     });
@@ -83,12 +81,7 @@ mod tests {
             let send = async {
                 tokio::task::yield_now().await;
                 self.0.fetch_add(1, Relaxed);
-                Ok(Answer {
-                    status,
-                    tx_id: None,
-                    retry_after: None,
-                    body: Default::default(),
-                })
+                Ok(Answer { status, tx_id: None, retry_after: None, body: Default::default() })
             };
             read(|| (1, path.to_owned()), send).await.unwrap();
             self.0.load(Relaxed)
@@ -113,18 +106,8 @@ mod tests {
     async fn unready_responses_and_the_checks_before_a_deposit_are_never_shared() {
         let sent = Counter::default();
         with_shared_reads(async {
-            assert_eq!(
-                [
-                    sent.read("/a", 202).await,
-                    sent.read("/a", 503).await,
-                    sent.read("/a", 200).await
-                ],
-                [1, 2, 3]
-            );
-            assert_eq!(
-                same_copy::watch(CustodyHead::default(), sent.read("/a", 200)).await.0,
-                4
-            );
+            assert_eq!([sent.read("/a", 202).await, sent.read("/a", 503).await, sent.read("/a", 200).await], [1, 2, 3]);
+            assert_eq!(same_copy::watch(CustodyHead::default(), sent.read("/a", 200)).await.0, 4);
         })
         .await;
     }

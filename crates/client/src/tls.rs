@@ -41,9 +41,7 @@ pub(crate) fn config(
     proven: Option<Arc<AttestedKeys>>,
 ) -> Result<ClientConfig> {
     let mut roots = RootCertStore::empty();
-    roots
-        .add(CertificateDer::from(service.der().to_vec()))
-        .map_err(config_error)?;
+    roots.add(CertificateDer::from(service.der().to_vec())).map_err(config_error)?;
     let provider = Arc::new(aws_lc_rs::default_provider());
     let webpki = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build();
     let webpki = webpki.map_err(|why| ClientError::Crypto(crypto::CryptoError::Certificate(why.to_string())))?;
@@ -55,9 +53,7 @@ pub(crate) fn config(
     let accepts = move |server: &PresentedServer<'_>| {
         // Intermediates are ignored. Receipts endorse the service's previous keys, which must not stand in for it here.
         webpki.verify_server_cert(server.certificate, &[], server.name, server.ocsp_response, server.now)?;
-        proven
-            .as_ref()
-            .map_or(Ok(()), |proven| check_attested(proven, server.certificate))
+        proven.as_ref().map_or(Ok(()), |proven| check_attested(proven, server.certificate))
     };
     let builder = builder
         .dangerous()
@@ -79,11 +75,7 @@ pub(crate) fn config(
 
 /// Checks that the certificate is for a key that a node has attested.
 fn check_attested(proven: &AttestedKeys, certificate: &CertificateDer<'_>) -> Result<(), rustls::Error> {
-    if proven.contains(certificate) {
-        Ok(())
-    } else {
-        Err(CertificateError::ApplicationVerificationFailure.into())
-    }
+    if proven.contains(certificate) { Ok(()) } else { Err(CertificateError::ApplicationVerificationFailure.into()) }
 }
 
 /// Creates a client configuration for a service whose certificate is not known yet. Any certificate is accepted or, if
@@ -144,10 +136,7 @@ pub(crate) fn to_client_error(url: &str, error: &reqwest::Error) -> ClientError 
             let why = "this port does not use TLS. It may be the node's metrics port or its node-to-node port".into();
             ClientError::Unreachable { url, why }
         }
-        Some(why) => ClientError::Unreachable {
-            url,
-            why: format!("TLS: {why}"),
-        },
+        Some(why) => ClientError::Unreachable { url, why: format!("TLS: {why}") },
         None => {
             let cause = net::proxy::root_cause(error);
             // Strip the documentation link that rustls appends to its message.
@@ -177,10 +166,9 @@ fn explain_certificate(url: String, error: &CertificateError) -> ClientError {
             let why = "its TLS certificate was not issued by the profile's service certificate".into();
             ClientError::ServiceChanged { url, why }
         }
-        CertificateError::ApplicationVerificationFailure => ClientError::NotProven {
-            url,
-            why: "the node that responded is not the node that attested".into(),
-        },
+        CertificateError::ApplicationVerificationFailure => {
+            ClientError::NotProven { url, why: "the node that responded is not the node that attested".into() }
+        }
         other => unusable(other.to_string()),
     }
 }
@@ -194,12 +182,8 @@ fn find_tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Er
         if let Some(found) = current.downcast_ref::<rustls::Error>() {
             return Some(found);
         }
-        let inner = current
-            .downcast_ref::<std::io::Error>()
-            .and_then(std::io::Error::get_ref);
-        next = inner
-            .map(|inner| inner as &(dyn Error + 'static))
-            .or_else(|| current.source());
+        let inner = current.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
+        next = inner.map(|inner| inner as &(dyn Error + 'static)).or_else(|| current.source());
     }
     None
 }
@@ -208,14 +192,8 @@ fn find_tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Er
 
 /// A dedicated runtime for connections that authenticate with a hardware token or vault key. `None` if the runtime
 /// could not be started.
-static EXTERNAL_KEY_RUNTIME: LazyLock<Option<Runtime>> = LazyLock::new(|| {
-    Builder::new_multi_thread()
-        .worker_threads(1)
-        .thread_name("cgs-tls")
-        .enable_all()
-        .build()
-        .ok()
-});
+static EXTERNAL_KEY_RUNTIME: LazyLock<Option<Runtime>> =
+    LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).thread_name("cgs-tls").enable_all().build().ok());
 
 /// Sends a request on a dedicated runtime, because rustls signs synchronously during the handshake. This keeps the
 /// caller's runtime responsive, even if it is single-threaded.
@@ -234,10 +212,7 @@ pub(crate) async fn send_with_external_key(request: RequestBuilder) -> Option<re
 /// Creates a rustls client certificate resolver that signs with an external key.
 fn resolver(certificate: &Certificate, key: &Arc<dyn ExternalKey>) -> Arc<dyn ResolvesClientCert> {
     let chain = vec![CertificateDer::from(certificate.der().to_vec())];
-    Arc::new(SingleCertAndKey::from(CertifiedKey::new(
-        chain,
-        Arc::new(ClientKey(key.clone())),
-    )))
+    Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, Arc::new(ClientKey(key.clone())))))
 }
 
 #[derive(Debug, Clone)]
@@ -245,9 +220,7 @@ struct ClientKey(Arc<dyn ExternalKey>);
 
 impl SigningKey for ClientKey {
     fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
-        offered
-            .contains(&self.scheme())
-            .then(|| Box::new(self.clone()) as Box<dyn Signer>)
+        offered.contains(&self.scheme()).then(|| Box::new(self.clone()) as Box<dyn Signer>)
     }
 
     fn public_key(&self) -> Option<SubjectPublicKeyInfoDer<'_>> {

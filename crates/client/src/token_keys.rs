@@ -55,11 +55,7 @@ impl TokenKeys {
             let pem = KeyParts::from_jwk(key).and_then(|parts| parts.to_pem());
             public_keys.push(pem.map_err(|why| malformed(why.to_string()))?);
         }
-        Ok(Self {
-            key_set,
-            ids,
-            public_keys,
-        })
+        Ok(Self { key_set, ids, public_keys })
     }
 }
 
@@ -74,9 +70,7 @@ impl Service {
         let (key_set, reported) = with_custody_head(CustodyHead::default(), self.issuer_keys()).await;
         let key_set = key_set?;
         match clearance.head() {
-            Some(known) if known != reported => Err(ClientError::Forked {
-                fork: Fork::OtherCopy { known, reported },
-            }),
+            Some(known) if known != reported => Err(ClientError::Forked { fork: Fork::OtherCopy { known, reported } }),
             _ => TokenKeys::parse(key_set),
         }
     }

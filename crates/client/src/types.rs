@@ -167,11 +167,7 @@ impl Member {
     /// Returns whether the member has an application role, such as `cgsOperator`.
     #[must_use]
     pub fn has_role(&self, role: &str) -> bool {
-        self.member_data
-            .get("cgsRoles")
-            .and_then(|roles| roles.get(role))
-            .and_then(Value::as_str)
-            == Some("true")
+        self.member_data.get("cgsRoles").and_then(|roles| roles.get(role)).and_then(Value::as_str) == Some("true")
     }
 
     /// Returns whether the member's vote is required on proposals under the bundled constitution.

@@ -60,8 +60,7 @@ impl Profiles {
     /// See [`Self::pending_withdrawals`].
     pub fn discard_withdrawal(&self, name: &str, withdrawal: &AccessWithdrawal) -> Result<()> {
         self.countersigning_file(name)?.discard(withdrawal)?;
-        self.withdrawal_file(name)?
-            .remove(|kept| kept.withdrawal == *withdrawal)
+        self.withdrawal_file(name)?.remove(|kept| kept.withdrawal == *withdrawal)
     }
 
     fn withdrawal_file(&self, name: &str) -> Result<WithdrawalFile> {
@@ -75,10 +74,7 @@ impl Service {
     /// # Errors
     /// The first error of [`Self::set_consent`], [`Self::set_document_option`] or [`Self::delete_secret`].
     pub async fn withdraw_access(&self, withdrawals: &[AccessWithdrawal]) -> Result<()> {
-        let entries: Vec<_> = withdrawals
-            .iter()
-            .map(|withdrawal| self.keep_withdrawal(withdrawal))
-            .collect();
+        let entries: Vec<_> = withdrawals.iter().map(|withdrawal| self.keep_withdrawal(withdrawal)).collect();
         let mut outcome = Ok(());
         for entry in entries {
             let sent = async { self.send_new_withdrawal(entry?).await?.success() };
@@ -113,9 +109,7 @@ impl Service {
             let is_refused = match refusal_code(&answer).as_deref() {
                 // Data that is removed offline need not be a table, and the deletion of its key has its own report.
                 Some(codes::USER_DOCUMENT_NOT_ACCEPTED)
-                    if entries
-                        .iter()
-                        .any(|other| withdrawal.is_for_table_of(&other.withdrawal)) =>
+                    if entries.iter().any(|other| withdrawal.is_for_table_of(&other.withdrawal)) =>
                 {
                     None
                 }
@@ -125,10 +119,7 @@ impl Service {
             match is_refused {
                 Some(true) => report(withdrawal, Some(answer.refusal())),
                 Some(false) if finished.is_ok() => {
-                    report(
-                        withdrawal,
-                        Box::pin(self.confirm_withdrawal(withdrawal, &answer)).await.err(),
-                    );
+                    report(withdrawal, Box::pin(self.confirm_withdrawal(withdrawal, &answer)).await.err());
                 }
                 _ => {}
             }
@@ -207,9 +198,7 @@ impl Service {
                 }
             }
         }
-        self.rollback_file()
-            .filter(|_| needs_hold)
-            .map_or(Ok(()), |file| file.record(true))
+        self.rollback_file().filter(|_| needs_hold).map_or(Ok(()), |file| file.record(true))
     }
 
     /// Sends pending withdrawals before an acknowledgement. A failure blocks it only if it would confirm a recovery,
@@ -296,11 +285,9 @@ impl Service {
         }
         let was_unreported = file.set_unreported(entry, !is_conclusive(&answer)).unwrap_or(false);
         match self.calling_member().filter(|_| is_missing && was_unreported) {
-            Some(me) => Answer {
-                status: 200,
-                body: json!({ "secretId": format!("{me}_{name}") }).to_string().into(),
-                ..answer
-            },
+            Some(me) => {
+                Answer { status: 200, body: json!({ "secretId": format!("{me}_{name}") }).to_string().into(), ..answer }
+            }
             None => answer,
         }
     }
@@ -332,25 +319,15 @@ impl Service {
                 }
                 *entry = moved;
             }
-            Err(ClientError::malformed(
-                "the contract's successor",
-                "it was replaced too many times",
-            ))
+            Err(ClientError::malformed("the contract's successor", "it was replaced too many times"))
         })
     }
 
     async fn post_withdrawal(&self, withdrawal: &AccessWithdrawal, signs: bool) -> Result<Answer> {
         let path = withdrawal.path()?;
-        let action = if withdrawal.is_deletion() {
-            ConsentAction::Delete
-        } else {
-            ConsentAction::Disable
-        };
+        let action = if withdrawal.is_deletion() { ConsentAction::Delete } else { ConsentAction::Disable };
         let body = match signs {
-            true => {
-                self.withdrawal_body(&withdrawal.contract, withdrawal.item.clone(), action)
-                    .await
-            }
+            true => self.withdrawal_body(&withdrawal.contract, withdrawal.item.clone(), action).await,
             false => Body::Empty,
         };
         if withdrawal.is_deletion() {
@@ -391,11 +368,8 @@ impl Service {
             if !is_conclusive(answer) {
                 return Err(answer.refusal());
             }
-            let decided = if answer.status < 300 {
-                answer.tx_id
-            } else {
-                self.corroborate_refusal(&entry.withdrawal).await?
-            };
+            let decided =
+                if answer.status < 300 { answer.tx_id } else { self.corroborate_refusal(&entry.withdrawal).await? };
             self.keep_pin().await?;
             // A pin from a later view may belong to a copy that was restarted without the withdrawal.
             let is_pinned = self
@@ -404,9 +378,7 @@ impl Service {
                 .filter_map(|pin| pin.tx_id().zip(decided))
                 .any(|(pinned, decided)| pinned.view == decided.view && pinned >= decided);
             if !is_pinned {
-                return Err(ClientError::NotYet {
-                    what: format!("the receipt for the {}", entry.withdrawal),
-                });
+                return Err(ClientError::NotYet { what: format!("the receipt for the {}", entry.withdrawal) });
             }
             file.remove(|kept| kept == entry)
         })

@@ -52,10 +52,7 @@ pub struct Witness {
 impl Witnesses {
     /// Returns the same members, associated with the successor service's key.
     pub(crate) fn for_successor(self, successor: &Certificate) -> Result<Self> {
-        Ok(Self {
-            service_key: key_id(successor)?,
-            ..self
-        })
+        Ok(Self { service_key: key_id(successor)?, ..self })
     }
 
     pub(crate) fn find(&self, member: &str) -> Option<&Witness> {
@@ -91,9 +88,7 @@ impl SignedWitnesses {
         if node.may_sign_certificates() && node.spki_der() != service.spki_der() {
             return Err(malformed("it was not signed by a node".into()));
         }
-        let message = BASE64_STANDARD
-            .decode(&self.message)
-            .map_err(|why| malformed(why.to_string()))?;
+        let message = BASE64_STANDARD.decode(&self.message).map_err(|why| malformed(why.to_string()))?;
         let message = Sign1::from_bytes(&message)?;
         message.verify(&node.public_key()?)?;
         if message.text_header("ccf.gov.msg.type") != Some("witnesses") {

@@ -38,10 +38,7 @@ impl AesKey {
     /// Does not fail for a 32-byte key. The `Result` only reflects the crypto provider's interface.
     pub fn from_bytes(bytes: [u8; 32]) -> Result<Self> {
         let key = UnboundKey::new(&AES_256_GCM, &bytes).map_err(|_| CryptoError::key("AES-256 key", "length"))?;
-        Ok(Self {
-            bytes: Zeroizing::new(bytes),
-            key: Arc::new(LessSafeKey::new(key)),
-        })
+        Ok(Self { bytes: Zeroizing::new(bytes), key: Arc::new(LessSafeKey::new(key)) })
     }
 
     /// Generates a random key.

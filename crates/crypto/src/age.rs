@@ -109,12 +109,9 @@ impl Identity {
     /// # Errors
     /// Does not fail for keys of this length. The `Result` only reflects the encoder's interface.
     pub fn to_text(&self) -> Result<Zeroizing<String>> {
-        let encoded = Hrp::parse(IDENTITY_HRP)
-            .ok()
-            .and_then(|hrp| bech32::encode_upper::<Bech32>(hrp, &*self.secret).ok());
-        encoded
-            .map(Zeroizing::new)
-            .ok_or_else(|| CryptoError::key("age key", "the key cannot be encoded"))
+        let encoded =
+            Hrp::parse(IDENTITY_HRP).ok().and_then(|hrp| bech32::encode_upper::<Bech32>(hrp, &*self.secret).ok());
+        encoded.map(Zeroizing::new).ok_or_else(|| CryptoError::key("age key", "the key cannot be encoded"))
     }
 
     /// Formats a key file as `age-keygen` does: a comment with the public key, followed by the private key.
@@ -122,11 +119,7 @@ impl Identity {
     /// # Errors
     /// Fails in the same cases as [`Self::to_text`].
     pub fn to_key_file(&self) -> Result<Zeroizing<String>> {
-        Ok(Zeroizing::new(format!(
-            "# public key: {}\n{}\n",
-            self.recipient,
-            *self.to_text()?
-        )))
+        Ok(Zeroizing::new(format!("# public key: {}\n{}\n", self.recipient, *self.to_text()?)))
     }
 
     /// Performs X25519 key agreement with `peer` and returns the shared secret.
@@ -141,17 +134,9 @@ impl Identity {
 
     fn from_secret(secret: Zeroizing<[u8; 32]>) -> Result<Self> {
         let invalid = || CryptoError::key("age key", "the cryptographic library rejected the key");
-        let public = PrivateKey::from_private_key(&X25519, &*secret)
-            .map_err(|_| invalid())?
-            .compute_public_key();
-        let recipient = public
-            .ok()
-            .and_then(|public| public.as_ref().try_into().ok())
-            .map(Recipient);
-        Ok(Self {
-            secret,
-            recipient: recipient.ok_or_else(invalid)?,
-        })
+        let public = PrivateKey::from_private_key(&X25519, &*secret).map_err(|_| invalid())?.compute_public_key();
+        let recipient = public.ok().and_then(|public| public.as_ref().try_into().ok()).map(Recipient);
+        Ok(Self { secret, recipient: recipient.ok_or_else(invalid)? })
     }
 }
 
@@ -194,9 +179,7 @@ impl FromStr for Recipient {
             };
             CryptoError::key("public age key", why)
         };
-        decode(RECIPIENT_HRP, text)
-            .map(|bytes| Self(*bytes))
-            .ok_or_else(invalid)
+        decode(RECIPIENT_HRP, text).map(|bytes| Self(*bytes)).ok_or_else(invalid)
     }
 }
 
@@ -224,18 +207,12 @@ pub fn is_key_file(text: &str) -> bool {
 /// # Errors
 /// Returns [`CryptoError::Key`] if any other line is present or the file contains no key.
 pub fn read_key_file(text: &str) -> Result<Vec<Identity>> {
-    let lines = text
-        .lines()
-        .map(str::trim)
-        .filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let keys = lines.map(|line| {
         if line.starts_with(IDENTITY_PREFIX) {
             return line.parse();
         }
-        Err(CryptoError::key(
-            "age key file",
-            "a line does not start with AGE-SECRET-KEY-1",
-        ))
+        Err(CryptoError::key("age key file", "a line does not start with AGE-SECRET-KEY-1"))
     });
     match keys.collect::<Result<Vec<Identity>>>()? {
         keys if keys.is_empty() => Err(CryptoError::key("age key file", "the file contains no key")),
@@ -248,12 +225,7 @@ fn decode(prefix: &str, text: &str) -> Option<Zeroizing<[u8; 32]>> {
     let parsed = CheckedHrpstring::new::<Bech32>(text).ok()?;
     let is_expected = parsed.hrp().to_lowercase() == prefix;
     let bytes: Zeroizing<Vec<u8>> = Zeroizing::new(parsed.byte_iter().collect());
-    bytes
-        .as_slice()
-        .try_into()
-        .ok()
-        .filter(|_| is_expected)
-        .map(Zeroizing::new)
+    bytes.as_slice().try_into().ok().filter(|_| is_expected).map(Zeroizing::new)
 }
 
 #[cfg(test)]

@@ -35,11 +35,8 @@ pub fn find(file: &[u8]) -> Result<Option<Vec<u8>>, String> {
 #[must_use]
 pub fn split(text: &str) -> (&str, &str) {
     let end = format!("-----END {LABEL}-----\n");
-    let at = text
-        .find(&end)
-        .filter(|_| text.starts_with(&format!("-----BEGIN {LABEL}-----")));
-    at.and_then(|at| text.split_at_checked(at + end.len()))
-        .unwrap_or(("", text))
+    let at = text.find(&end).filter(|_| text.starts_with(&format!("-----BEGIN {LABEL}-----")));
+    at.and_then(|at| text.split_at_checked(at + end.len())).unwrap_or(("", text))
 }
 
 #[cfg(test)]
@@ -50,11 +47,7 @@ mod tests {
     #[test]
     fn damaged_anchor_is_never_taken_for_a_plain_certificate() {
         let block = encode(b"anchor");
-        for file in [
-            block.clone(),
-            block.replace('\n', "\r\n"),
-            pem_file::BASE64.encode(&block),
-        ] {
+        for file in [block.clone(), block.replace('\n', "\r\n"), pem_file::BASE64.encode(&block)] {
             assert_eq!(find(file.as_bytes()), Ok(Some(b"anchor".to_vec())));
         }
         for file in [&block.repeat(2), &block[..35], &block[5..]] {

@@ -89,10 +89,7 @@ impl Certificate {
     /// The claim is not verified: whoever creates a certificate can put any ID in it.
     #[must_use]
     pub fn member_id(&self) -> String {
-        parse(&self.der)
-            .ok()
-            .and_then(|parsed| digest_from_san(&parsed))
-            .unwrap_or_else(|| self.id())
+        parse(&self.der).ok().and_then(|parsed| digest_from_san(&parsed)).unwrap_or_else(|| self.id())
     }
 
     /// Returns the subject's public key.
@@ -198,16 +195,10 @@ pub fn certificates_from_pem(text: &str) -> Result<Vec<Certificate>> {
     let blocks = pem_file::parse_all(text).map_err(CryptoError::Certificate)?;
     let certificates: Vec<_> = blocks.iter().filter(|block| block.tag() == "CERTIFICATE").collect();
     if certificates.len() > MAX_CERTIFICATES {
-        let why = format!(
-            "there are {} certificates; there may be {MAX_CERTIFICATES}",
-            certificates.len()
-        );
+        let why = format!("there are {} certificates; there may be {MAX_CERTIFICATES}", certificates.len());
         return Err(CryptoError::Certificate(why));
     }
-    certificates
-        .into_iter()
-        .map(|block| Certificate::from_der(block.contents()))
-        .collect()
+    certificates.into_iter().map(|block| Certificate::from_der(block.contents())).collect()
 }
 
 /// Returns the hex-encoded digest from a subject alternative name that starts with [`DIGEST_URI_PREFIX`].
@@ -223,10 +214,7 @@ fn digest_from_san(certificate: &X509Certificate<'_>) -> Option<String> {
 
 /// Returns the raw value of the subject alternative name extension.
 fn alternative_names<'a>(certificate: &X509Certificate<'a>) -> Option<&'a [u8]> {
-    let names = certificate
-        .extensions()
-        .iter()
-        .find(|extension| extension.oid == OID_X509_EXT_SUBJECT_ALT_NAME);
+    let names = certificate.extensions().iter().find(|extension| extension.oid == OID_X509_EXT_SUBJECT_ALT_NAME);
     names.map(|names| names.value)
 }
 
@@ -243,9 +231,7 @@ fn check_size(what: &str, bytes: usize, most: usize) -> Result<()> {
     if bytes <= most {
         return Ok(());
     }
-    Err(CryptoError::Certificate(format!(
-        "{what} has {bytes} bytes; there may be {most}"
-    )))
+    Err(CryptoError::Certificate(format!("{what} has {bytes} bytes; there may be {most}")))
 }
 
 // Checks of a certificate's intended use, based on its extensions.
@@ -256,11 +242,7 @@ impl Certificate {
     #[must_use]
     pub fn may_sign_certificates(&self) -> bool {
         let Ok(parsed) = parse(&self.der) else { return false };
-        parsed
-            .key_usage()
-            .ok()
-            .flatten()
-            .is_some_and(|usage| usage.value.key_cert_sign())
+        parsed.key_usage().ok().flatten().is_some_and(|usage| usage.value.key_cert_sign())
     }
 
     /// Returns whether this is a server certificate that is also marked as a CA, as `openssl req -x509` creates them.
@@ -307,9 +289,7 @@ impl Certificate {
             return Err(CryptoError::Certificate("two signature algorithms".into()));
         }
         let scheme = peer_key::scheme_of(&parsed.signature_algorithm)?;
-        issuer
-            .peer_public_key()?
-            .verify(scheme, parsed.tbs_certificate.as_ref(), &parsed.signature_value.data)
+        issuer.peer_public_key()?.verify(scheme, parsed.tbs_certificate.as_ref(), &parsed.signature_value.data)
     }
 
     /// Renamed to [`Self::verify_peer`].
@@ -346,9 +326,7 @@ fn outer_signature_algorithm<'a>(der: &'a [u8], signed: &[u8], signature: &[u8])
     let bits = [der_header(0x03, signature.len() + 1), vec![0], signature.to_vec()].concat();
     let heads = (2..=5).filter_map(|length| Some(der_header(0x30, der.len().checked_sub(length)?)));
     let head = heads.into_iter().find(|head| der.starts_with(head))?;
-    der.strip_prefix(head.as_slice())?
-        .strip_prefix(signed)?
-        .strip_suffix(bits.as_slice())
+    der.strip_prefix(head.as_slice())?.strip_prefix(signed)?.strip_suffix(bits.as_slice())
 }
 
 /// Encodes the tag and length of a DER value.
@@ -370,22 +348,10 @@ mod tests {
     fn d38_expiry_warnings_leave_time_to_renew() {
         let key = SigningKey::generate(Curve::P256).unwrap();
         let near = |days: u32| {
-            let made = issue::self_signed(
-                &key,
-                "CN=x",
-                &[],
-                issue::Validity {
-                    from: 1_700_000_000,
-                    days,
-                },
-            )
-            .unwrap();
+            let made = issue::self_signed(&key, "CN=x", &[], issue::Validity { from: 1_700_000_000, days }).unwrap();
             (made.not_after() - made.expiry_warning_from()) / 3600
         };
-        assert_eq!(
-            [near(365), near(90), near(30), near(1)],
-            [30 * 24, 30 * 24 - 1, 10 * 24 - 1, 7]
-        );
+        assert_eq!([near(365), near(90), near(30), near(1)], [30 * 24, 30 * 24 - 1, 10 * 24 - 1, 7]);
     }
 
     #[test]
@@ -406,13 +372,8 @@ mod tests {
     fn oversized_certificates_and_bundles_are_rejected() {
         let refused = |text: &str| certificates_from_pem(text).unwrap_err().to_string();
         let key = SigningKey::generate(Curve::P256).unwrap();
-        let one = issue::self_signed(&key, "CN=x", &[], issue::Validity { from: 0, days: 1 })
-            .unwrap()
-            .to_pem();
-        assert_eq!(
-            certificates_from_pem(&one.repeat(MAX_CERTIFICATES)).unwrap().len(),
-            MAX_CERTIFICATES
-        );
+        let one = issue::self_signed(&key, "CN=x", &[], issue::Validity { from: 0, days: 1 }).unwrap().to_pem();
+        assert_eq!(certificates_from_pem(&one.repeat(MAX_CERTIFICATES)).unwrap().len(), MAX_CERTIFICATES);
         assert!(refused(&one.repeat(MAX_CERTIFICATES + 1)).contains("257 certificates; there may be 256"));
         assert!(refused(&" ".repeat(MAX_PEM_BYTES + 1)).contains("has 524289 bytes; there may be 524288"));
         let large = encode_pem(&pem::Pem::new("CERTIFICATE", vec![0x30; MAX_CERTIFICATE_BYTES + 1]));
@@ -429,10 +390,7 @@ mod tests {
         assert!(server.is_server_and_authority());
         assert!(!server.may_sign_certificates(), "it has no keyUsage");
         let key = SigningKey::generate(Curve::P256).unwrap();
-        let validity = issue::Validity {
-            from: 1_700_000_000,
-            days: 2,
-        };
+        let validity = issue::Validity { from: 1_700_000_000, days: 2 };
         let names = ["dNSName:localhost".to_owned()];
         let plain = issue::self_signed(&key, "localhost", &names, validity).unwrap();
         let authority = issue::service_certificate(&key, "authority", validity).unwrap();
@@ -443,17 +401,10 @@ mod tests {
     #[test]
     fn non_canonical_certificate_encoding_is_rejected() {
         let key = SigningKey::generate(Curve::P384).unwrap();
-        let validity = issue::Validity {
-            from: 1_700_000_000,
-            days: 2,
-        };
+        let validity = issue::Validity { from: 1_700_000_000, days: 2 };
         let made = issue::self_signed(&key, "CN=x", &[], validity).unwrap();
         made.verify_peer(&made).unwrap();
-        let refused = |der: &[u8]| {
-            Certificate::from_der(der)
-                .and_then(|changed| changed.verify_peer(&made))
-                .is_err()
-        };
+        let refused = |der: &[u8]| Certificate::from_der(der).and_then(|changed| changed.verify_peer(&made)).is_err();
         for at in 0..made.der().len() {
             for bit in 0..8 {
                 let mut changed = made.der().to_vec();
@@ -461,9 +412,7 @@ mod tests {
                 assert!(refused(&changed), "byte {at}, bit {bit}");
             }
         }
-        let [0x30, 0x82, rest @ ..] = made.der() else {
-            panic!("a long sequence")
-        };
+        let [0x30, 0x82, rest @ ..] = made.der() else { panic!("a long sequence") };
         assert!(refused(&[&[0x30, 0x83, 0], rest].concat()), "a longer length");
     }
 

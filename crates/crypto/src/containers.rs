@@ -72,11 +72,7 @@ pub(crate) fn decrypt_pkcs12(bytes: &[u8], passphrase: &str) -> Result<Pkcs12Con
             }
             _ => return Err(DecryptError::Algorithm),
         };
-        read_bags(
-            Der::only_sequence(&opened).ok_or(DecryptError::Passphrase)?,
-            passphrase,
-            &mut contents,
-        )?;
+        read_bags(Der::only_sequence(&opened).ok_or(DecryptError::Passphrase)?, passphrase, &mut contents)?;
     }
     Ok(contents)
 }
@@ -116,11 +112,7 @@ pub(crate) fn open_key(encrypted: &[u8], passphrase: &str) -> Result<Zeroizing<V
     let (algorithm, encrypted) = parts.ok_or(DecryptError::Algorithm)?;
     let key = password::decrypt(algorithm, encrypted, passphrase)?;
     // A wrong passphrase yields valid padding once in 256 attempts, so check the DER structure too.
-    if Der::only_sequence(&key).is_some() {
-        Ok(key)
-    } else {
-        Err(DecryptError::Passphrase)
-    }
+    if Der::only_sequence(&key).is_some() { Ok(key) } else { Err(DecryptError::Passphrase) }
 }
 
 /// Returns the DER certificates in a PKCS#7 file, or `None` if the input is not PKCS#7.

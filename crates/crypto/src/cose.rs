@@ -83,13 +83,7 @@ impl Sign1 {
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&Value> {
         let wanted = Label::Text(name.to_owned());
-        self.inner
-            .protected
-            .header
-            .rest
-            .iter()
-            .find(|(label, _)| *label == wanted)
-            .map(|(_, value)| value)
+        self.inner.protected.header.rest.iter().find(|(label, _)| *label == wanted).map(|(_, value)| value)
     }
 
     /// Returns the protected header `name` if its value is a string.
@@ -134,10 +128,7 @@ impl Sign1 {
     /// Returns [`CryptoError::Cose`] if the headers cannot be encoded.
     pub fn with_payload(&self, payload: Option<&[u8]>) -> Result<Vec<u8>> {
         let payload = payload.map(<[u8]>::to_vec);
-        encode(CoseSign1 {
-            payload,
-            ..self.inner.clone()
-        })
+        encode(CoseSign1 { payload, ..self.inner.clone() })
     }
 
     /// Returns the signed bytes of a message with an attached payload (`Sig_structure`, RFC 9052 section 4.4).
@@ -162,8 +153,7 @@ impl Sign1 {
         if self.inner.payload.is_none() {
             return Err(CryptoError::Cose("the payload is detached".into()));
         }
-        self.inner
-            .verify_signature(b"", |signature, data| key.check(data, signature))
+        self.inner.verify_signature(b"", |signature, data| key.check(data, signature))
     }
 
     /// Verifies the signature of a message with a detached payload.
@@ -175,17 +165,14 @@ impl Sign1 {
         if self.inner.payload.is_some() {
             return Err(CryptoError::Cose("the payload is not detached".into()));
         }
-        self.inner
-            .verify_detached_signature(payload, b"", |signature, data| key.check(data, signature))
+        self.inner.verify_detached_signature(payload, b"", |signature, data| key.check(data, signature))
     }
 
     fn check_algorithm(&self, key: &impl Verifier) -> Result<()> {
         let expected = key.algorithms();
         match self.algorithm() {
             Some(found) if expected.contains(&found) => Ok(()),
-            found => Err(CryptoError::Cose(format!(
-                "alg is {found:?}, but the key requires {expected:?}"
-            ))),
+            found => Err(CryptoError::Cose(format!("alg is {found:?}, but the key requires {expected:?}"))),
         }
     }
 }
@@ -232,9 +219,7 @@ impl GovernanceHeader<'_> {
         if let Some(terms) = self.upgrade {
             header = header.text_value(UPGRADE.into(), Value::from(terms));
         }
-        let header = header
-            .text_value("ccf.gov.msg.created_at".into(), Value::from(self.created_at))
-            .build();
+        let header = header.text_value("ccf.gov.msg.created_at".into(), Value::from(self.created_at)).build();
         let message = CoseSign1Builder::new()
             .protected(header)
             .payload(payload.to_vec())
@@ -257,15 +242,8 @@ pub fn sign_governance(
     proposal_id: Option<&str>,
     payload: &[u8],
 ) -> Result<Vec<u8>> {
-    let header = GovernanceHeader {
-        kid,
-        kind,
-        created_at,
-        proposal_id,
-        reason: None,
-        service_key: None,
-        upgrade: None,
-    };
+    let header =
+        GovernanceHeader { kid, kind, created_at, proposal_id, reason: None, service_key: None, upgrade: None };
     header.sign(key.curve(), payload, |data| key.sign(data))
 }
 
@@ -291,10 +269,7 @@ pub fn sign_ledger_root(
         .key_id(key.public().id().into_bytes())
         .value(VDS.0, Value::from(VDS.1))
         .value(CWT_CLAIMS, Value::Map(claims))
-        .text_value(
-            "ccf.v1".into(),
-            Value::Map(vec![(Value::from("txid"), Value::from(txid))]),
-        )
+        .text_value("ccf.v1".into(), Value::Map(vec![(Value::from("txid"), Value::from(txid))]))
         .build();
     let message = CoseSign1Builder::new()
         .protected(header)
@@ -352,15 +327,8 @@ pub fn attach_proof(
 ) -> Result<Vec<u8>> {
     let mut message = Sign1::from_bytes(ledger_signature)?.inner;
     let bytes = |digest: &Digest| Value::Bytes(digest.to_vec());
-    let leaf = Value::Array(vec![
-        bytes(write_set_digest),
-        Value::from(commit_evidence),
-        bytes(claims_digest),
-    ]);
-    let steps = path
-        .iter()
-        .map(|(left, hash)| Value::Array(vec![Value::Bool(*left), bytes(hash)]))
-        .collect();
+    let leaf = Value::Array(vec![bytes(write_set_digest), Value::from(commit_evidence), bytes(claims_digest)]);
+    let steps = path.iter().map(|(left, hash)| Value::Array(vec![Value::Bool(*left), bytes(hash)])).collect();
     let proof = Value::Map(vec![(Value::from(1), leaf), (Value::from(2), Value::Array(steps))]);
     let mut encoded = Vec::new();
     coset::cbor::ser::into_writer(&proof, &mut encoded).map_err(|why| CryptoError::Cose(why.to_string()))?;
@@ -373,10 +341,7 @@ fn whole_seconds(seconds: f64) -> Option<i64> {
     /// 2^53, the limit up to which an `f64` represents every integer exactly.
     const MAX_SECONDS: f64 = 9_007_199_254_740_992.0;
     let is_kept = (0.0..=MAX_SECONDS).contains(&seconds);
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "others are not returned, and fractions are ignored"
-    )]
+    #[expect(clippy::cast_possible_truncation, reason = "others are not returned, and fractions are ignored")]
     let whole = seconds as i64;
     is_kept.then_some(whole)
 }
@@ -390,9 +355,7 @@ fn algorithm(curve: Curve) -> iana::Algorithm {
 }
 
 fn encode(message: CoseSign1) -> Result<Vec<u8>> {
-    message
-        .to_tagged_vec()
-        .map_err(|why| CryptoError::Cose(why.to_string()))
+    message.to_tagged_vec().map_err(|why| CryptoError::Cose(why.to_string()))
 }
 
 /// A public key that can verify COSE signatures.
@@ -502,9 +465,6 @@ mod tests {
         message.verify_detached(&root, key.public()).unwrap();
         assert!(message.verify_detached(&crate::sha256(b"other"), key.public()).is_err());
         let receipt = attach_proof(&bytes, &root, "ce:2.2:00", &[0; 32], &[(true, root)]).unwrap();
-        Sign1::from_bytes(&receipt)
-            .unwrap()
-            .verify_detached(&root, key.public())
-            .unwrap();
+        Sign1::from_bytes(&receipt).unwrap().verify_detached(&root, key.public()).unwrap();
     }
 }

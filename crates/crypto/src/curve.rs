@@ -114,11 +114,7 @@ pub(crate) fn der_integer(number: &[u8]) -> Vec<u8> {
     let zeros = number.iter().take_while(|byte| **byte == 0).count();
     let digits = number.get(zeros..).unwrap_or_default();
     // DER integers are signed, so add a zero byte if the high bit is set or the value is zero.
-    let sign: &[u8] = if digits.first().is_none_or(|first| *first >= 0x80) {
-        &[0]
-    } else {
-        &[]
-    };
+    let sign: &[u8] = if digits.first().is_none_or(|first| *first >= 0x80) { &[0] } else { &[] };
     der::encode(INTEGER, &[sign, digits])
 }
 

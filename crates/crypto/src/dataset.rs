@@ -54,24 +54,16 @@ impl DataLabel {
     /// Creates a label from a file name and a version number.
     #[must_use]
     pub fn new(name: impl Into<String>, number: u64) -> Self {
-        Self {
-            name: name.into(),
-            number,
-            description: None,
-            contract: None,
-            extension: None,
-        }
+        Self { name: name.into(), number, description: None, contract: None, extension: None }
     }
 
     /// Serialises the label for storage in an encrypted file.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut label = Map::from_iter([("name".into(), json!(self.name)), ("number".into(), json!(self.number))]);
-        for (member, text) in [
-            ("description", &self.description),
-            ("contract", &self.contract),
-            ("extension", &self.extension),
-        ] {
+        for (member, text) in
+            [("description", &self.description), ("contract", &self.contract), ("extension", &self.extension)]
+        {
             label.extend(text.as_ref().map(|text| (member.to_owned(), json!(text))));
         }
         Value::Object(label).to_string().into_bytes()
@@ -240,9 +232,7 @@ impl DataGrant {
         let mut keys = Zeroizing::new(String::with_capacity(text.len()));
         for line in text.lines() {
             let asked = line.strip_prefix(GRANT_LINE_PREFIX);
-            let noted = line
-                .strip_prefix("# ")
-                .and_then(|line| line.strip_prefix(GRANT_LINE_PREFIX));
+            let noted = line.strip_prefix("# ").and_then(|line| line.strip_prefix(GRANT_LINE_PREFIX));
             match (asked, noted) {
                 (Some(value), _) => files = parse_granted_files(value, true).ok_or_else(unsupported_grant_error)?,
                 (_, Some(value)) => files = parse_granted_files(value, false).unwrap_or_default(),
@@ -252,10 +242,7 @@ impl DataGrant {
                 }
             }
         }
-        Ok(Self {
-            keys: read_key_file(&keys)?,
-            files,
-        })
+        Ok(Self { keys: read_key_file(&keys)?, files })
     }
 }
 
@@ -298,10 +285,7 @@ mod tests {
     fn grant_round_trips_key_and_granted_files() {
         let key = Identity::generate().unwrap();
         let file = key.to_key_file().unwrap();
-        let since = |is_asked| GrantedFiles::Since {
-            first: DataLabel::new("patients.tar", 17),
-            is_asked,
-        };
+        let since = |is_asked| GrantedFiles::Since { first: DataLabel::new("patients.tar", 17), is_asked };
         let only = GrantedFiles::Only(Arc::new(DataVersion::of(&b"abc"[..], 3).unwrap()));
         for (files, is_read_by_earlier_releases) in [
             (GrantedFiles::Any, true),
@@ -321,12 +305,7 @@ mod tests {
     }
 
     fn table_grant(since: u64) -> TableGrant {
-        TableGrant {
-            name: "patients".into(),
-            since,
-            contract: "study".into(),
-            description: "d1".into(),
-        }
+        TableGrant { name: "patients".into(), since, contract: "study".into(), description: "d1".into() }
     }
 
     #[test]

@@ -25,10 +25,7 @@ impl<'a> Der<'a> {
             0..=0x7f => (usize::from(first), rest),
             0x81..=0x84 => {
                 let (bytes, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-                (
-                    bytes.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)),
-                    rest,
-                )
+                (bytes.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)), rest)
             }
             _ => return None,
         };
@@ -40,9 +37,7 @@ impl<'a> Der<'a> {
     /// Reads the next value if it has this tag.
     pub(crate) fn take(&mut self, tag: u8) -> Option<&'a [u8]> {
         let mut next = *self;
-        let contents = next
-            .any()
-            .and_then(|(found, contents)| (found == tag).then_some(contents))?;
+        let contents = next.any().and_then(|(found, contents)| (found == tag).then_some(contents))?;
         *self = next;
         Some(contents)
     }
@@ -55,9 +50,7 @@ impl<'a> Der<'a> {
     /// Reads the next value if it is a non-negative integer below 2^32.
     pub(crate) fn number(&mut self) -> Option<u32> {
         let bytes = self.take(INTEGER)?;
-        let number = bytes.iter().try_fold(0_u32, |number, byte| {
-            number.checked_mul(256)?.checked_add((*byte).into())
-        });
+        let number = bytes.iter().try_fold(0_u32, |number, byte| number.checked_mul(256)?.checked_add((*byte).into()));
         number.filter(|_| bytes.first().is_some_and(|first| *first < 0x80))
     }
 }
@@ -83,10 +76,7 @@ mod tests {
     fn reader_consumes_values_in_order() {
         let mut inside = Der::only_sequence(&[0x30, 0x81, 7, 2, 1, 5, 4, 2, 7, 8]).unwrap();
         assert_eq!((inside.take(OCTET_STRING), inside.number()), (None, Some(5)));
-        assert_eq!(
-            (inside.take(OCTET_STRING), inside.any()),
-            (Some([7, 8].as_slice()), None)
-        );
+        assert_eq!((inside.take(OCTET_STRING), inside.any()), (Some([7, 8].as_slice()), None));
     }
 
     #[test]

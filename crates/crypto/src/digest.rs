@@ -135,9 +135,7 @@ mod tests {
             "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
         );
         let mut hasher = Hasher::default();
-        [b"a".as_slice(), b"", b"bc"]
-            .iter()
-            .for_each(|piece| hasher.update(piece));
+        [b"a".as_slice(), b"", b"bc"].iter().for_each(|piece| hasher.update(piece));
         assert_eq!(hasher.finish(), sha256(b"abc"));
         let long = vec![7; 200_000];
         assert_eq!(sha256_of(long.as_slice()).unwrap(), sha256(&long));

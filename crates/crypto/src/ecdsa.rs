@@ -65,10 +65,7 @@ impl SigningKey {
         match block.map(|block| (block.tag(), block.contents())) {
             Some(("PRIVATE KEY", der)) => Self::from_pkcs8_der(der),
             Some(("EC PRIVATE KEY", der)) => Self::from_sec1_der(der),
-            Some((tag, _)) => Err(CryptoError::key(
-                "private key",
-                format!("PEM block {tag:?} is not supported"),
-            )),
+            Some((tag, _)) => Err(CryptoError::key("private key", format!("PEM block {tag:?} is not supported"))),
             None => Err(CryptoError::key("private key", "no private key PEM block was found")),
         }
     }
@@ -80,12 +77,7 @@ impl SigningKey {
     ) -> Option<Self> {
         let fixed = parse(curve.fixed_signing_algorithm(), der).ok()?;
         let public = PublicKey::from_point(curve, fixed.public_key().as_ref()).ok()?;
-        Some(Self {
-            curve,
-            der: parse(curve.der_signing_algorithm(), der).ok()?,
-            fixed,
-            public,
-        })
+        Some(Self { curve, der: parse(curve.der_signing_algorithm(), der).ok()?, fixed, public })
     }
 
     /// Returns the key as PKCS#8 DER.
@@ -93,10 +85,7 @@ impl SigningKey {
     /// # Errors
     /// Fails if the crypto provider cannot encode the key.
     pub fn to_pkcs8_der(&self) -> Result<Zeroizing<Vec<u8>>> {
-        let document = self
-            .fixed
-            .to_pkcs8v1()
-            .map_err(|_| CryptoError::key("private key", "encoding"))?;
+        let document = self.fixed.to_pkcs8v1().map_err(|_| CryptoError::key("private key", "encoding"))?;
         Ok(Zeroizing::new(document.as_ref().to_vec()))
     }
 
@@ -137,9 +126,7 @@ impl SigningKey {
     /// Fails if the crypto provider fails to sign.
     pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>> {
         let signed = self.fixed.sign(&SystemRandom::new(), message);
-        signed
-            .map(|signature| signature.as_ref().to_vec())
-            .map_err(|_| CryptoError::Signing)
+        signed.map(|signature| signature.as_ref().to_vec()).map_err(|_| CryptoError::Signing)
     }
 
     /// Signs a 32-byte digest without hashing it again. Returns an ASN.1 DER signature, as used in CCF ledgers.
@@ -148,9 +135,7 @@ impl SigningKey {
     /// Fails if the crypto provider fails to sign.
     pub fn sign_digest_der(&self, root: &Digest) -> Result<Vec<u8>> {
         let signed = self.der.sign_digest(&self.curve.prehashed(root)?);
-        signed
-            .map(|signature| signature.as_ref().to_vec())
-            .map_err(|_| CryptoError::Signing)
+        signed.map(|signature| signature.as_ref().to_vec()).map_err(|_| CryptoError::Signing)
     }
 
     /// Returns the private scalar as big-endian bytes. Tests use it to search memory and files for copies of the key.

@@ -29,9 +29,7 @@ pub fn seal(recipient: &PublicKey, info: &[u8], plain: &[u8]) -> Result<Vec<u8>>
     let ephemeral = PrivateKey::generate(kem.agreement).map_err(|_| CryptoError::Encryption)?;
     let encapsulated = ephemeral.compute_public_key().map_err(|_| CryptoError::Encryption)?;
     let parties = [encapsulated.as_ref(), recipient.point()];
-    let secret = kem
-        .agree(&ephemeral, recipient.point())
-        .ok_or(CryptoError::Encryption)?;
+    let secret = kem.agree(&ephemeral, recipient.point()).ok_or(CryptoError::Encryption)?;
     let (key, iv) = kem.schedule(&secret, parties, info).ok_or(CryptoError::Encryption)?;
     let mut data = plain.to_vec();
     let tag = key.seal_in_place(&iv, b"", &mut data)?;
@@ -75,9 +73,7 @@ pub fn open_with<E: From<CryptoError>>(
     let ephemeral = PublicKey::from_point(recipient.curve(), encapsulated).map_err(|_| CryptoError::Decryption)?;
     ephemeral.check_point().map_err(|_| CryptoError::Decryption)?;
     let secret = agree(&ephemeral)?;
-    let (key, iv) = kem
-        .schedule(&secret, [encapsulated, own], info)
-        .ok_or(CryptoError::Decryption)?;
+    let (key, iv) = kem.schedule(&secret, [encapsulated, own], info).ok_or(CryptoError::Decryption)?;
     let mut plain = Zeroizing::new(Vec::with_capacity(data.len() + TAG_LEN));
     plain.extend_from_slice(data);
     key.open_in_place(&iv, b"", &mut plain, tag)?;
@@ -100,12 +96,7 @@ impl Kem {
             Curve::P384 => (0x11, &ECDH_P384, HKDF_SHA384, 48),
             Curve::P521 => (0x12, &ECDH_P521, HKDF_SHA512, 64),
         };
-        Self {
-            id: [0, id],
-            agreement,
-            hash,
-            secret,
-        }
+        Self { id: [0, id], agreement, hash, secret }
     }
 
     /// Performs ECDH between a private key and the peer's public point.
@@ -122,12 +113,7 @@ impl Kem {
         let shared = expand(&extracted, &suite, b"shared_secret", &parties.concat(), self.secret)?;
         let suite = [b"HPKE", &self.id[..], &KDF_AND_AEAD].concat();
         let digest = |label: &[u8], value: &[u8]| hmac_sha256(b"", &[VERSION, &suite, label, value].concat());
-        let context = [
-            &[MODE_BASE][..],
-            &digest(b"psk_id_hash", b""),
-            &digest(b"info_hash", info),
-        ]
-        .concat();
+        let context = [&[MODE_BASE][..], &digest(b"psk_id_hash", b""), &digest(b"info_hash", info)].concat();
         let secret = extract(HKDF_SHA256, &shared, &suite, b"secret", b"");
         let key = expand(&secret, &suite, b"key", &context, 32)?;
         let iv = expand(&secret, &suite, b"base_nonce", &context, 12)?;
@@ -145,9 +131,7 @@ fn expand(key: &Prk, suite: &[u8], label: &[u8], info: &[u8], length: usize) -> 
     let mut out = Zeroizing::new(vec![0; length]);
     let encoded = u16::try_from(length).ok()?.to_be_bytes();
     let parts = [&encoded[..], VERSION, suite, label, info];
-    key.expand(&parts, Length(length))
-        .and_then(|okm| okm.fill(&mut out))
-        .ok()?;
+    key.expand(&parts, Length(length)).and_then(|okm| okm.fill(&mut out)).ok()?;
     Some(out)
 }
 
@@ -175,11 +159,7 @@ mod tests {
                 let mut changed = sealed.clone();
                 changed[at] ^= 1;
                 assert_eq!(open(&key, b"share", &changed), Err(CryptoError::Decryption), "{at}");
-                assert_eq!(
-                    open(&key, b"share", &sealed[..at]),
-                    Err(CryptoError::Decryption),
-                    "{at}"
-                );
+                assert_eq!(open(&key, b"share", &sealed[..at]), Err(CryptoError::Decryption), "{at}");
             }
         }
     }
@@ -189,10 +169,7 @@ mod tests {
     fn decrypts_pyhpke_messages() {
         for (key, sealed) in [P256, P384, P521] {
             let key = SigningKey::from_pem(key).unwrap();
-            assert_eq!(
-                &**open(&key, b"cgs test", &hex::decode(sealed).unwrap()).unwrap(),
-                b"a share of a key"
-            );
+            assert_eq!(&**open(&key, b"cgs test", &hex::decode(sealed).unwrap()).unwrap(), b"a share of a key");
         }
     }
 

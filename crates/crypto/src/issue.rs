@@ -43,19 +43,14 @@ pub fn renew_service_certificate(key: &SigningKey, current: &Certificate, validi
     if raw_subject(&renewed)? == raw_subject(current)? {
         return Ok(renewed);
     }
-    Err(certificate_error(format!(
-        "the subject {} cannot be re-encoded unchanged",
-        current.subject()
-    )))
+    Err(certificate_error(format!("the subject {} cannot be re-encoded unchanged", current.subject())))
 }
 
 fn check_certificate_matches_key(key: &SigningKey, certificate: &Certificate) -> Result<()> {
     if certificate.public_key()? == *key.public() {
         return Ok(());
     }
-    Err(CryptoError::Certificate(
-        "the service certificate does not match the service key".into(),
-    ))
+    Err(CryptoError::Certificate("the service certificate does not match the service key".into()))
 }
 
 fn self_sign_service(key: &SigningKey, name: DistinguishedName, validity: Validity) -> Result<Certificate> {
@@ -122,19 +117,9 @@ pub fn statement_certificate(
 ) -> Result<Certificate> {
     const DAY: i64 = 86_400;
     let days = (node.not_after() + 1 - node.not_before()) / DAY;
-    let validity = Validity {
-        from: node.not_before(),
-        days: days.try_into().map_err(certificate_error)?,
-    };
+    let validity = Validity { from: node.not_before(), days: days.try_into().map_err(certificate_error)? };
     let name = subject_of(node)?;
-    endorse(
-        &node.public_key()?,
-        name,
-        Vec::new(),
-        validity,
-        service,
-        service_certificate,
-    )
+    endorse(&node.public_key()?, name, Vec::new(), validity, service, service_certificate)
 }
 
 fn endorse(
@@ -173,10 +158,7 @@ fn params(name: DistinguishedName, validity: Validity) -> Result<CertificatePara
     let length = Duration::days(validity.days.into()) - Duration::seconds(1);
     let end = params.not_before.checked_add(length);
     params.not_after = end.ok_or_else(|| {
-        certificate_error(format!(
-            "a validity period of {} days would end after the year 9999",
-            validity.days
-        ))
+        certificate_error(format!("a validity period of {} days would end after the year 9999", validity.days))
     })?;
     let mut serial = random_bytes::<16>()?;
     serial[0] &= 0x7f;
@@ -190,10 +172,7 @@ fn params(name: DistinguishedName, validity: Validity) -> Result<CertificatePara
 /// members can keep names that older cgs versions accepted.
 fn distinguished_name(common_name: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
-    name.push(
-        DnType::CommonName,
-        common_name.strip_prefix("CN=").unwrap_or(common_name),
-    );
+    name.push(DnType::CommonName, common_name.strip_prefix("CN=").unwrap_or(common_name));
     name
 }
 
@@ -338,10 +317,7 @@ mod tests {
     use super::*;
     use crate::{Curve, PeerPublicKey, SigningKey, wrap::generate_rsa_pair};
 
-    const VALIDITY: Validity = Validity {
-        from: 1_700_000_000,
-        days: 2,
-    };
+    const VALIDITY: Validity = Validity { from: 1_700_000_000, days: 2 };
 
     #[test]
     fn node_certificate_verifies_only_against_issuing_service() {
@@ -371,11 +347,7 @@ mod tests {
         let key = SigningKey::generate(Curve::P256).unwrap();
         let error = self_signed(&key, "x", &["localhost".into()], VALIDITY).unwrap_err();
         assert!(error.to_string().contains("dNSName:"), "{error}");
-        assert!(
-            signing_request(&key, "CN=n", &[])
-                .unwrap()
-                .starts_with("-----BEGIN CERTIFICATE REQUEST-----\n")
-        );
+        assert!(signing_request(&key, "CN=n", &[]).unwrap().starts_with("-----BEGIN CERTIFICATE REQUEST-----\n"));
     }
 
     #[test]
@@ -387,34 +359,18 @@ mod tests {
         let request = signing_request(&node, "CN=CCF Node", &names).unwrap();
         let made = endorse_request(&request, VALIDITY, &service, &certificate).unwrap();
         made.verify_issued_by(&certificate).unwrap();
-        assert_eq!(
-            (made.subject(), &made.public_key().unwrap()),
-            ("CN=CCF Node", node.public())
-        );
-        assert_eq!(
-            (made.not_before(), made.not_after()),
-            (VALIDITY.from, VALIDITY.from + 2 * 86_400 - 1)
-        );
+        assert_eq!((made.subject(), &made.public_key().unwrap()), ("CN=CCF Node", node.public()));
+        assert_eq!((made.not_before(), made.not_after()), (VALIDITY.from, VALIDITY.from + 2 * 86_400 - 1));
         let same = node_certificate(node.public(), "CCF Node", &names, VALIDITY, &service, &certificate).unwrap();
         assert_eq!(extensions(&made), extensions(&same));
-        assert!(
-            !extensions(&made).contains(&"2.5.29.15".into()),
-            "a node has no keyUsage"
-        );
+        assert!(!extensions(&made).contains(&"2.5.29.15".into()), "a node has no keyUsage");
     }
 
     /// Returns the OIDs of the certificate's extensions, in order.
     fn extensions(certificate: &Certificate) -> Vec<String> {
         let (_, parsed) = x509_parser::parse_x509_certificate(certificate.der()).unwrap();
-        assert_eq!(
-            parsed.serial.to_bytes_be().len().max(15),
-            parsed.serial.to_bytes_be().len()
-        );
-        parsed
-            .extensions()
-            .iter()
-            .map(|extension| extension.oid.to_id_string())
-            .collect()
+        assert_eq!(parsed.serial.to_bytes_be().len().max(15), parsed.serial.to_bytes_be().len());
+        parsed.extensions().iter().map(|extension| extension.oid.to_id_string()).collect()
     }
 
     #[test]
@@ -422,11 +378,7 @@ mod tests {
         let service = SigningKey::generate(Curve::P384).unwrap();
         let certificate = service_certificate(&service, "CCF Service", VALIDITY).unwrap();
         let request = signing_request(&SigningKey::generate(Curve::P384).unwrap(), "n", &[]).unwrap();
-        let refusal = |text: &str| {
-            endorse_request(text, VALIDITY, &service, &certificate)
-                .unwrap_err()
-                .to_string()
-        };
+        let refusal = |text: &str| endorse_request(text, VALIDITY, &service, &certificate).unwrap_err().to_string();
         let block = pem::parse(&request).unwrap();
         // A CSR is a sequence of the signed part, the algorithm and the signature. Each length takes three bytes.
         let signed = 4..block.contents().len() - 120;
@@ -434,10 +386,7 @@ mod tests {
         for at in signed.chain(signature) {
             let mut changed = block.contents().to_vec();
             changed[at] ^= 1;
-            refusal(&crate::pem_file::encode_pem(&pem::Pem::new(
-                "CERTIFICATE REQUEST",
-                changed,
-            )));
+            refusal(&crate::pem_file::encode_pem(&pem::Pem::new("CERTIFICATE REQUEST", changed)));
         }
         let mut longer = block.contents().to_vec();
         longer.push(0);
@@ -454,19 +403,10 @@ mod tests {
     fn renewal_keeps_key_and_subject() {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let first = service_certificate(&key, "My Service", VALIDITY).unwrap();
-        let later = Validity {
-            from: VALIDITY.from + 86_400,
-            days: 30,
-        };
+        let later = Validity { from: VALIDITY.from + 86_400, days: 30 };
         let renewed = renew_service_certificate(&key, &first, later).unwrap();
-        assert_eq!(
-            (renewed.subject(), renewed.public_key()),
-            ("CN=My Service", first.public_key())
-        );
-        assert_eq!(
-            (renewed.not_before(), renewed.not_after()),
-            (later.from, later.from + 30 * 86_400 - 1)
-        );
+        assert_eq!((renewed.subject(), renewed.public_key()), ("CN=My Service", first.public_key()));
+        assert_eq!((renewed.not_before(), renewed.not_after()), (later.from, later.from + 30 * 86_400 - 1));
         assert_eq!(extensions(&renewed), extensions(&first));
         let node = SigningKey::generate(Curve::P384).unwrap();
         let node = node_certificate(node.public(), "n", &[], VALIDITY, &key, &first).unwrap();
@@ -477,22 +417,8 @@ mod tests {
     #[test]
     fn dates_after_the_year_9999_are_rejected() {
         let key = SigningKey::generate(Curve::P384).unwrap();
-        for validity in [
-            Validity {
-                from: 253_402_300_799,
-                days: 2,
-            },
-            Validity {
-                from: 0,
-                days: u32::MAX,
-            },
-        ] {
-            assert!(
-                service_certificate(&key, "x", validity)
-                    .unwrap_err()
-                    .to_string()
-                    .contains("9999")
-            );
+        for validity in [Validity { from: 253_402_300_799, days: 2 }, Validity { from: 0, days: u32::MAX }] {
+            assert!(service_certificate(&key, "x", validity).unwrap_err().to_string().contains("9999"));
         }
     }
 
@@ -508,10 +434,7 @@ mod tests {
 
     #[test]
     fn self_signed_by_uses_external_signer() {
-        let validity = Validity {
-            from: 1_700_000_000,
-            days: 1,
-        };
+        let validity = Validity { from: 1_700_000_000, days: 1 };
         for curve in [Curve::P256, Curve::P384, Curve::P521] {
             let key = SigningKey::generate(curve).unwrap();
             let made = self_signed_by(key.public(), "ada", validity, |message| key.sign(message).ok()).unwrap();
@@ -523,10 +446,7 @@ mod tests {
 
     #[test]
     fn renewed_member_certificate_carries_original_member_id() {
-        let validity = Validity {
-            from: 1_700_000_000,
-            days: 1,
-        };
+        let validity = Validity { from: 1_700_000_000, days: 1 };
         let key = SigningKey::generate(Curve::P384).unwrap();
         let make = |id: Option<&str>| member_certificate(key.public(), "ada", id, validity, |data| key.sign(data).ok());
         let first = make(None).unwrap();

@@ -121,15 +121,8 @@ fn derive(secret: &[u8]) -> Zeroizing<[u8; 32]> {
     const ALGORITHM_ID_LENGTH: [u8; 4] = 14_u32.to_be_bytes();
     const EMPTY_PARTY_INFO: [u8; 4] = [0; 4];
     const BITS: [u8; 4] = 256_u32.to_be_bytes();
-    let parts = [
-        &ROUND[..],
-        secret,
-        &ALGORITHM_ID_LENGTH,
-        ECDH.as_bytes(),
-        &EMPTY_PARTY_INFO,
-        &EMPTY_PARTY_INFO,
-        &BITS,
-    ];
+    let parts =
+        [&ROUND[..], secret, &ALGORITHM_ID_LENGTH, ECDH.as_bytes(), &EMPTY_PARTY_INFO, &EMPTY_PARTY_INFO, &BITS];
     Zeroizing::new(sha256_parts(&parts))
 }
 
@@ -154,11 +147,7 @@ mod tests {
             rsa_oaep_decrypt(private_pem, &encrypted_key)?
         } else {
             let own = SigningKey::from_pem(private_pem).unwrap();
-            let number = |name: &str| {
-                BASE64_URL_SAFE_NO_PAD
-                    .decode(header["epk"][name].as_str().unwrap())
-                    .unwrap()
-            };
+            let number = |name: &str| BASE64_URL_SAFE_NO_PAD.decode(header["epk"][name].as_str().unwrap()).unwrap();
             let peer = [&[4][..], &number("x"), &number("y")].concat();
             let algorithm = ecdh_algorithm(own.curve());
             let private = PrivateKey::from_private_key(algorithm, &own.scalar().unwrap()).unwrap();
@@ -204,10 +193,7 @@ mod tests {
     #[ignore = "needs $CGS_SAMPLES/key-broker"]
     fn jwe_matches_recorded_key_broker_responses() {
         for (name, header) in [
-            (
-                "resource-pod",
-                r#"{"alg":"ECDH-ES+A256KW","enc":"A256GCM","epk":{"crv":"P-256","kty":"EC","x":""#,
-            ),
+            ("resource-pod", r#"{"alg":"ECDH-ES+A256KW","enc":"A256GCM","epk":{"crv":"P-256","kty":"EC","x":""#),
             ("key-rsa", r#"{"alg":"RSA-OAEP-256","enc":"A256GCM"}"#),
         ] {
             let recording = recording(name);
@@ -217,9 +203,7 @@ mod tests {
             let ours = JweRecipient::from_jwk(&jwk).unwrap().encrypt("é\0".as_bytes()).unwrap();
             assert_eq!(open(&ours, private).unwrap(), "é\0".as_bytes(), "{name}");
             let ours: Value = serde_json::from_str(&ours).unwrap();
-            let protected = BASE64_URL_SAFE_NO_PAD
-                .decode(ours["protected"].as_str().unwrap())
-                .unwrap();
+            let protected = BASE64_URL_SAFE_NO_PAD.decode(ours["protected"].as_str().unwrap()).unwrap();
             assert!(String::from_utf8(protected).unwrap().starts_with(header), "{name}");
         }
     }

@@ -36,10 +36,7 @@ impl PublicKey {
             ("x", BASE64_URL_SAFE_NO_PAD.encode(x)),
             ("y", BASE64_URL_SAFE_NO_PAD.encode(y)),
         ];
-        members
-            .map(|(name, value)| (name.to_owned(), value.into()))
-            .into_iter()
-            .collect()
+        members.map(|(name, value)| (name.to_owned(), value.into())).into_iter().collect()
     }
 }
 
@@ -54,10 +51,7 @@ pub(crate) fn read(jwk: &Value) -> Result<KeyParts, String> {
                 y: number(jwk, "y")?,
             })
         }
-        "RSA" => Ok(KeyParts::Rsa {
-            n: number(jwk, "n")?,
-            e: number(jwk, "e")?,
-        }),
+        "RSA" => Ok(KeyParts::Rsa { n: number(jwk, "n")?, e: number(jwk, "e")? }),
         kind => Err(format!("keys of type {kind:?} are not supported")),
     }
 }
@@ -72,9 +66,7 @@ pub(crate) fn text<'a>(jwk: &'a Value, name: &str) -> Result<&'a str, String> {
 pub(crate) fn number(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
     // JWKs must not use base64 padding, but some producers add it. It does not affect the value, so accept it.
     let digits = text(jwk, name)?.trim_end_matches('=');
-    BASE64_URL_SAFE_NO_PAD
-        .decode(digits)
-        .map_err(|why| format!("{name} is not valid base64url: {why}"))
+    BASE64_URL_SAFE_NO_PAD.decode(digits).map_err(|why| format!("{name} is not valid base64url: {why}"))
 }
 
 #[cfg(test)]

@@ -60,9 +60,7 @@ pub struct KeyFile {
 
 impl std::fmt::Debug for KeyFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("KeyFile")
-            .field("certificates", &self.certificates.len())
-            .finish_non_exhaustive()
+        f.debug_struct("KeyFile").field("certificates", &self.certificates.len()).finish_non_exhaustive()
     }
 }
 
@@ -89,10 +87,7 @@ impl ConversionPaths {
     /// Creates the paths for a suggested command that converts the file at `path`. The output path uses the extension
     /// `new.pem`, so that converting `ada.pfx` does not overwrite an existing `ada.pem`.
     fn for_path(path: &Path) -> Self {
-        Self {
-            from: shell_path(path),
-            to: shell_path(&path.with_extension("new.pem")),
-        }
+        Self { from: shell_path(path), to: shell_path(&path.with_extension("new.pem")) }
     }
 
     fn unsupported_encryption_message(&self) -> String {
@@ -120,11 +115,7 @@ pub fn shell_word(text: &str) -> String {
 #[must_use]
 pub fn shell_path(path: &Path) -> String {
     let text = path.display().to_string();
-    if text.len() > 1 && text.starts_with('-') {
-        shell_word(&format!("./{text}"))
-    } else {
-        shell_word(&text)
-    }
+    if text.len() > 1 && text.starts_with('-') { shell_word(&format!("./{text}")) } else { shell_word(&text) }
 }
 
 impl KeyFile {
@@ -175,8 +166,7 @@ impl KeyFile {
                 let mut rest = Der(&block.contents);
                 rest.any();
                 let length = block.contents.len() - rest.0.len();
-                self.certificates
-                    .push(Certificate::from_der(block.contents.get(..length).unwrap_or_default())?);
+                self.certificates.push(Certificate::from_der(block.contents.get(..length).unwrap_or_default())?);
             }
             "PKCS7" | "CMS" => self.take_pkcs7(&block.contents, "pem")?,
             "PUBLIC KEY" => self.public_keys.push(block.contents.to_vec()),
@@ -184,8 +174,7 @@ impl KeyFile {
             "CERTIFICATE REQUEST" | "NEW CERTIFICATE REQUEST" => self.has_request = true,
             "ENCRYPTED PRIVATE KEY" => self.private_keys.push(PrivateKey::Sealed(block.contents)),
             _ if block.has_old_encryption => {
-                self.private_keys
-                    .push(PrivateKey::Other(self.names.unsupported_encryption_message()));
+                self.private_keys.push(PrivateKey::Other(self.names.unsupported_encryption_message()));
             }
             "PRIVATE KEY" => self.private_keys.push(PrivateKey::Pkcs8(block.contents)),
             "EC PRIVATE KEY" => self.private_keys.push(PrivateKey::Sec1(block.contents)),
@@ -194,9 +183,7 @@ impl KeyFile {
                 "the key is in OpenSSH format. Convert it with: cp {from} {to} && ssh-keygen -p -m PKCS8 -f {to}"
             ))),
             label if label.contains("PRIVATE KEY") => {
-                self.private_keys.push(PrivateKey::Other(format!(
-                    "the key type is {label:?}, but {SIGNING_CURVES}"
-                )));
+                self.private_keys.push(PrivateKey::Other(format!("the key type is {label:?}, but {SIGNING_CURVES}")));
             }
             _ => {}
         }
@@ -215,9 +202,9 @@ impl KeyFile {
             Some("PKCS#8") => self.private_keys.push(PrivateKey::Pkcs8(owned())),
             Some("PKCS#8, encrypted") => self.private_keys.push(PrivateKey::Sealed(owned())),
             Some("SEC 1") => self.private_keys.push(PrivateKey::Sec1(owned())),
-            Some(form) => self.private_keys.push(PrivateKey::Other(format!(
-                "the key type is {form}, but {SIGNING_CURVES}"
-            ))),
+            Some(form) => {
+                self.private_keys.push(PrivateKey::Other(format!("the key type is {form}, but {SIGNING_CURVES}")))
+            }
             None => match Certificate::from_der(bytes) {
                 Ok(certificate) => self.certificates.push(certificate),
                 Err(_) if KeyParts::from_spki_der(bytes).is_ok() => self.public_keys.push(bytes.to_vec()),
@@ -257,8 +244,7 @@ impl KeyFile {
         for der in contents.certificates {
             self.certificates.push(Certificate::from_der(&der)?);
         }
-        self.private_keys
-            .extend(contents.keys.into_iter().map(PrivateKey::Pkcs8));
+        self.private_keys.extend(contents.keys.into_iter().map(PrivateKey::Pkcs8));
         Ok(())
     }
 
@@ -280,9 +266,7 @@ impl KeyFile {
     /// Fails if the file contains no certificate or several end-entity certificates.
     pub fn certificate(&self) -> Result<&Certificate> {
         let issued_another = |issuer: &Certificate| {
-            self.certificates
-                .iter()
-                .any(|other| other != issuer && issuer_name_matches(other, issuer))
+            self.certificates.iter().any(|other| other != issuer && issuer_name_matches(other, issuer))
         };
         let mut meant: Vec<&Certificate> = self.certificates.iter().filter(|cert| !issued_another(cert)).collect();
         meant.dedup();
@@ -325,9 +309,7 @@ impl KeyFile {
     /// Returns the certificate that matches `key`, if any.
     #[must_use]
     pub fn certificate_for(&self, key: &PublicKey) -> Option<&Certificate> {
-        self.certificates
-            .iter()
-            .find(|certificate| certificate.spki_der() == key.spki_der())
+        self.certificates.iter().find(|certificate| certificate.spki_der() == key.spki_der())
     }
 
     /// Returns the member signing key in this file.
@@ -430,11 +412,7 @@ impl KeyFile {
 
     /// Describes the file's contents for an error message.
     fn describe_contents(&self) -> &'static str {
-        match (
-            self.certificates.is_empty(),
-            self.private_keys.is_empty(),
-            self.public_keys.is_empty(),
-        ) {
+        match (self.certificates.is_empty(), self.private_keys.is_empty(), self.public_keys.is_empty()) {
             (false, ..) => "a certificate",
             (_, false, _) => "a private key",
             (.., false) => "a public key",
@@ -449,9 +427,9 @@ impl PrivateKey {
         match self {
             Self::Pkcs8(der) => Ok(SigningKey::from_pkcs8_der(der)?),
             Self::Sec1(der) => Ok(SigningKey::from_sec1_der(der)?),
-            Self::Pkcs1(_) => Err(KeyFileError::Content(format!(
-                "the key type is {RSA_LABEL:?}, but {SIGNING_CURVES}"
-            ))),
+            Self::Pkcs1(_) => {
+                Err(KeyFileError::Content(format!("the key type is {RSA_LABEL:?}, but {SIGNING_CURVES}")))
+            }
             Self::Other(why) => Err(KeyFileError::Content(why.clone())),
             Self::Sealed(sealed) => Ok(SigningKey::from_pkcs8_der(&decrypt_pkcs8(sealed, names, passphrase)?)?),
         }
@@ -484,9 +462,7 @@ pub fn check_member_key(certificate: &Certificate) -> Result<()> {
     } else {
         String::new()
     };
-    Err(KeyFileError::Content(format!(
-        "the key is {kind}{why}, but {SIGNING_CURVES}"
-    )))
+    Err(KeyFileError::Content(format!("the key is {kind}{why}, but {SIGNING_CURVES}")))
 }
 
 /// Returns whether `certificate`'s issuer name equals `issuer`'s subject. The signature is not checked.
@@ -495,9 +471,7 @@ fn issuer_name_matches(certificate: &Certificate, issuer: &Certificate) -> bool 
         let (_, parsed) = X509Certificate::from_der(certificate.der()).ok()?;
         Some((parsed.issuer().as_raw().to_vec(), parsed.subject().as_raw().to_vec()))
     };
-    parse(certificate)
-        .zip(parse(issuer))
-        .is_some_and(|((issuer, _), (_, subject))| issuer == subject)
+    parse(certificate).zip(parse(issuer)).is_some_and(|((issuer, _), (_, subject))| issuer == subject)
 }
 
 fn ask(passphrase: AskPassphrase<'_>) -> Result<Zeroizing<String>> {
@@ -508,11 +482,7 @@ fn ask(passphrase: AskPassphrase<'_>) -> Result<Zeroizing<String>> {
 fn rsa_spki(pkcs1: &[u8]) -> Result<Vec<u8>> {
     let numbers = Der::only_sequence(pkcs1).and_then(|mut key| Some((key.take(INTEGER)?, key.take(INTEGER)?)));
     let (n, e) = numbers.ok_or_else(|| KeyFileError::Content("the public key is damaged".into()))?;
-    Ok(KeyParts::Rsa {
-        n: n.to_vec(),
-        e: e.to_vec(),
-    }
-    .to_spki_der()?)
+    Ok(KeyParts::Rsa { n: n.to_vec(), e: e.to_vec() }.to_spki_der()?)
 }
 
 #[cfg(test)]

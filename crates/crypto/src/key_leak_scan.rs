@@ -106,10 +106,7 @@ impl ExposedKey {
     }
 
     fn with_format(form: &'static str) -> Self {
-        Self {
-            place: String::new(),
-            form,
-        }
+        Self { place: String::new(), form }
     }
 
     fn in_bytes(bytes: &[u8], layers: u8) -> Option<Self> {
@@ -132,10 +129,7 @@ impl ExposedKey {
             Value::Object(members) => {
                 return members.iter().find_map(|(name, value)| {
                     path.push(PathStep::Member(name));
-                    let found = Self::in_text(name, layers).map(|key| Self {
-                        place: format_path(path),
-                        ..key
-                    });
+                    let found = Self::in_text(name, layers).map(|key| Self { place: format_path(path), ..key });
                     let found = found.or_else(|| Self::in_json(value, path, layers));
                     path.pop();
                     found
@@ -151,10 +145,7 @@ impl ExposedKey {
             }
             _ => None,
         };
-        found.map(|key| Self {
-            place: format_path(path),
-            ..key
-        })
+        found.map(|key| Self { place: format_path(path), ..key })
     }
 
     fn in_text(text: &str, layers: u8) -> Option<Self> {
@@ -170,9 +161,7 @@ impl ExposedKey {
             let bytes = decode(whole);
             let form = bytes.as_deref().and_then(der_key_format);
             let signed = bytes.as_deref().and_then(|bytes| Sign1::from_bytes(bytes).ok());
-            let signed = signed
-                .as_ref()
-                .and_then(|message| Self::in_bytes(message.payload()?, layers));
+            let signed = signed.as_ref().and_then(|message| Self::in_bytes(message.payload()?, layers));
             return form.map(Self::with_format).or(signed);
         }
         if whole.starts_with(['{', '[']) && whole.contains("\"kty\"") {
@@ -339,35 +328,16 @@ mod tests {
             );
         }
         let jwk = json!({"keys": [{"kty": "RSA", "n": "AQ"}, {"kty": "oct", "k": "c2VjcmV0LXNlY3JldC1zZWNyZXQ"}]});
-        assert_eq!(
-            describe_exposed_key(&jwk).unwrap(),
-            "a private key (JSON Web Key) in keys[1]"
-        );
+        assert_eq!(describe_exposed_key(&jwk).unwrap(), "a private key (JSON Web Key) in keys[1]");
         assert_eq!(
             describe_exposed_key(&json!({ pem.as_str(): 1 })).unwrap(),
             "a private key (PEM) in …",
             "names are not repeated"
         );
-        assert_eq!(
-            ExposedKey::find(key.to_pkcs8_der().unwrap().as_slice()).unwrap().form,
-            "PKCS#8"
-        );
-        assert_eq!(
-            ExposedKey::find(pem.as_bytes()).unwrap().to_string(),
-            "a private key (PEM)"
-        );
-        let signed = cose::sign_governance(
-            &key,
-            "id",
-            "proposal",
-            1,
-            None,
-            json!({"a": pem}).to_string().as_bytes(),
-        );
-        assert_eq!(
-            describe_exposed_key(&json!(BASE64.encode(signed.unwrap()))).unwrap(),
-            "a private key (PEM)"
-        );
+        assert_eq!(ExposedKey::find(key.to_pkcs8_der().unwrap().as_slice()).unwrap().form, "PKCS#8");
+        assert_eq!(ExposedKey::find(pem.as_bytes()).unwrap().to_string(), "a private key (PEM)");
+        let signed = cose::sign_governance(&key, "id", "proposal", 1, None, json!({"a": pem}).to_string().as_bytes());
+        assert_eq!(describe_exposed_key(&json!(BASE64.encode(signed.unwrap()))).unwrap(), "a private key (PEM)");
     }
 
     #[test]
@@ -379,10 +349,7 @@ mod tests {
         for text in [
             "The file begins with -----BEGIN PRIVATE KEY----- and ends with -----END PRIVATE KEY-----.",
             "-----BEGIN PRIVATE KEY-----\nMIGHAgEAMBMGByqGSM49...\n-----END PRIVATE KEY-----",
-            &format!(
-                "-----BEGIN EC PRIVATE KEY-----\n{}\n-----END EC PRIVATE KEY-----",
-                "x".repeat(64)
-            ),
+            &format!("-----BEGIN EC PRIVATE KEY-----\n{}\n-----END EC PRIVATE KEY-----", "x".repeat(64)),
             "Members keep their PRIVATE KEY to themselves.",
             "A key of data begins with AGE-SECRET-KEY-1QQPQ… and has a line of its own.",
             &Identity::generate().unwrap().recipient().to_string(),
@@ -394,11 +361,7 @@ mod tests {
             "M",
             "",
         ] {
-            assert_eq!(
-                describe_exposed_key(&json!({"text": text, "x5c": [text]})),
-                None,
-                "{text}"
-            );
+            assert_eq!(describe_exposed_key(&json!({"text": text, "x5c": [text]})), None, "{text}");
             assert_eq!(ExposedKey::find(text.as_bytes()), None, "{text}");
         }
         assert_eq!(

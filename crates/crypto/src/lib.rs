@@ -124,10 +124,7 @@ pub enum CryptoError {
 
 impl CryptoError {
     fn key(what: &'static str, why: impl ToString) -> Self {
-        Self::Key {
-            what,
-            why: why.to_string(),
-        }
+        Self::Key { what, why: why.to_string() }
     }
 }
 

@@ -21,24 +21,9 @@ struct ParameterSet {
 }
 
 static PARAMETER_SETS: [ParameterSet; 3] = [
-    ParameterSet {
-        oid: 17,
-        cose: [-48],
-        key_bytes: 1312,
-        algorithm: &ML_DSA_44,
-    },
-    ParameterSet {
-        oid: 18,
-        cose: [-49],
-        key_bytes: 1952,
-        algorithm: &ML_DSA_65,
-    },
-    ParameterSet {
-        oid: 19,
-        cose: [-50],
-        key_bytes: 2592,
-        algorithm: &ML_DSA_87,
-    },
+    ParameterSet { oid: 17, cose: [-48], key_bytes: 1312, algorithm: &ML_DSA_44 },
+    ParameterSet { oid: 18, cose: [-49], key_bytes: 1952, algorithm: &ML_DSA_65 },
+    ParameterSet { oid: 19, cose: [-50], key_bytes: 2592, algorithm: &ML_DSA_87 },
 ];
 
 /// A public key for ML-DSA (FIPS 204), a post-quantum signature scheme.
@@ -55,14 +40,8 @@ impl MlDsaKey {
     /// Returns [`CryptoError::Key`] if the input is not an ML-DSA key.
     pub fn from_spki_der(der: &[u8]) -> Result<Self> {
         let with = |parameters: &'static ParameterSet| {
-            let key = der
-                .len()
-                .checked_sub(parameters.key_bytes.into())
-                .and_then(|start| der.get(start..))?;
-            Some(Self {
-                parameters,
-                key: key.to_vec(),
-            })
+            let key = der.len().checked_sub(parameters.key_bytes.into()).and_then(|start| der.get(start..))?;
+            Some(Self { parameters, key: key.to_vec() })
         };
         let mut keys = PARAMETER_SETS.iter().filter_map(with);
         keys.find(|key| key.spki_der() == der)
@@ -78,12 +57,7 @@ impl MlDsaKey {
         let mut rest = bytes;
         let decoded: Value = from_reader_with_recursion_limit(&mut rest, 4).map_err(|_| malformed())?;
         let fields = decoded.as_map().filter(|_| rest.is_empty()).ok_or_else(malformed)?;
-        let field = |label: i64| {
-            fields
-                .iter()
-                .find(|(found, _)| *found == Value::from(label))
-                .map(|(_, value)| value)
-        };
+        let field = |label: i64| fields.iter().find(|(found, _)| *found == Value::from(label)).map(|(_, value)| value);
         let [kind, algorithm, key] = KEY_LABELS.map(field);
         if kind != Some(&Value::from(KEY_TYPE)) {
             return Err(malformed());
@@ -94,10 +68,7 @@ impl MlDsaKey {
         let found = parameters.zip(key.and_then(Value::as_bytes));
         let found = found.filter(|(parameters, key)| key.len() == usize::from(parameters.key_bytes));
         let (parameters, key) = found.ok_or_else(malformed)?;
-        Ok(Self {
-            parameters,
-            key: key.clone(),
-        })
+        Ok(Self { parameters, key: key.clone() })
     }
 
     /// Returns the key as SubjectPublicKeyInfo DER.
@@ -107,15 +78,8 @@ impl MlDsaKey {
         let length = self.parameters.key_bytes + 18;
         let bits = self.parameters.key_bytes + 1;
         let algorithm = [0x30, 11, 6, 9, 0x60, 0x86, 0x48, 1, 101, 3, 4, 3, self.parameters.oid];
-        let mut der = [
-            &[0x30, 0x82][..],
-            &length.to_be_bytes(),
-            &algorithm,
-            &[3, 0x82],
-            &bits.to_be_bytes(),
-            &[0],
-        ]
-        .concat();
+        let mut der =
+            [&[0x30, 0x82][..], &length.to_be_bytes(), &algorithm, &[3, 0x82], &bits.to_be_bytes(), &[0]].concat();
         der.extend_from_slice(&self.key);
         der
     }
@@ -149,17 +113,9 @@ mod tests {
     use super::*;
 
     fn cose_key(alg: i64, key: &[u8]) -> Vec<u8> {
-        let fields = [
-            (1, Value::from(7)),
-            (3, Value::from(alg)),
-            (-1, Value::Bytes(key.to_vec())),
-        ];
+        let fields = [(1, Value::from(7)), (3, Value::from(alg)), (-1, Value::Bytes(key.to_vec()))];
         let mut bytes = Vec::new();
-        into_writer(
-            &Value::Map(fields.map(|(label, value)| (label.into(), value)).to_vec()),
-            &mut bytes,
-        )
-        .unwrap();
+        into_writer(&Value::Map(fields.map(|(label, value)| (label.into(), value)).to_vec()), &mut bytes).unwrap();
         bytes
     }
 
@@ -170,10 +126,7 @@ mod tests {
             let der = pair.subject_public_key_info();
             let key = MlDsaKey::from_spki_der(&der).unwrap();
             assert_eq!((key.spki_der(), key.id()), (der.clone(), hex::encode(sha256(&der))));
-            assert_eq!(
-                MlDsaKey::from_cose_key(&cose_key(cose, pair.der_bytes())),
-                Ok(key.clone())
-            );
+            assert_eq!(MlDsaKey::from_cose_key(&cose_key(cose, pair.der_bytes())), Ok(key.clone()));
             let signature = pair.sign(b"message").unwrap();
             key.verify(b"message", &signature).unwrap();
             assert_eq!(key.verify(b"other", &signature), Err(CryptoError::Signature));

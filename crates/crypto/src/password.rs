@@ -64,9 +64,7 @@ type Plain = Zeroizing<Vec<u8>>;
 
 /// Returns whether `algorithm`, the contents of an `AlgorithmIdentifier` sequence, specifies password-based encryption.
 pub(crate) fn is_password_based(mut algorithm: Der<'_>) -> bool {
-    algorithm
-        .take(OID)
-        .is_some_and(|oid| oid == PBES2 || oid.starts_with(PKCS12_PBE))
+    algorithm.take(OID).is_some_and(|oid| oid == PBES2 || oid.starts_with(PKCS12_PBE))
 }
 
 /// Decrypts data with a passphrase. `algorithm` is the contents of the `AlgorithmIdentifier` sequence that specifies
@@ -154,33 +152,20 @@ fn rounds(rounds: u32) -> Option<NonZeroU32> {
 
 /// Encodes a passphrase as in PKCS#12: big-endian UTF-16 with a terminating zero.
 fn utf_16(passphrase: &str) -> Plain {
-    Zeroizing::new(
-        passphrase
-            .encode_utf16()
-            .chain([0])
-            .flat_map(u16::to_be_bytes)
-            .collect(),
-    )
+    Zeroizing::new(passphrase.encode_utf16().chain([0]).flat_map(u16::to_be_bytes).collect())
 }
 
 /// The PKCS#12 key derivation function with SHA-1 (RFC 7292 appendix B.2).
 fn derive(purpose: u8, length: usize, salt: &[u8], rounds: u32, secret: &[u8]) -> Plain {
     const BLOCK: usize = 64;
-    let filled = |bytes: &[u8]| -> Vec<u8> {
-        bytes
-            .iter()
-            .copied()
-            .cycle()
-            .take(bytes.len().next_multiple_of(BLOCK))
-            .collect()
-    };
+    let filled =
+        |bytes: &[u8]| -> Vec<u8> { bytes.iter().copied().cycle().take(bytes.len().next_multiple_of(BLOCK)).collect() };
     let mut input = Zeroizing::new([filled(salt), filled(secret)].concat());
     let mut key = Zeroizing::new(Vec::with_capacity(length + 20));
     while key.len() < length {
         let first = Zeroizing::new([&[purpose; BLOCK], input.as_slice()].concat());
-        let hash = (0..rounds).fold(first, |before, _| {
-            Zeroizing::new(digest(&SHA1_FOR_LEGACY_USE_ONLY, &before).as_ref().to_vec())
-        });
+        let hash = (0..rounds)
+            .fold(first, |before, _| Zeroizing::new(digest(&SHA1_FOR_LEGACY_USE_ONLY, &before).as_ref().to_vec()));
         key.extend_from_slice(&hash);
         let added = Zeroizing::new(hash.iter().copied().cycle().take(BLOCK).collect::<Vec<u8>>());
         for block in input.chunks_mut(BLOCK) {
@@ -229,10 +214,7 @@ fn cbc(decrypt: impl Fn(&mut Array<u8, U8>), iv: &[u8], encrypted: &[u8]) -> Opt
         before = *block;
     }
     let padding = *plain.last()?;
-    let length = plain
-        .len()
-        .checked_sub(padding.into())
-        .filter(|_| (1..=8).contains(&padding))?;
+    let length = plain.len().checked_sub(padding.into()).filter(|_| (1..=8).contains(&padding))?;
     if plain.iter().skip(length).any(|byte| *byte != padding) {
         return None;
     }
@@ -262,10 +244,7 @@ impl SigningKey {
 pub fn encrypt_private_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>> {
     let block = crate::pem_file::parse_first(pem).map_err(|why| CryptoError::key("private key", why))?;
     if block.tag() != "PRIVATE KEY" {
-        return Err(CryptoError::key(
-            "private key",
-            format!("unexpected PEM block {:?}", block.tag()),
-        ));
+        return Err(CryptoError::key("private key", format!("unexpected PEM block {:?}", block.tag())));
     }
     let plain = Zeroizing::new(block.into_contents());
     let block = pem::Pem::new("ENCRYPTED PRIVATE KEY", encrypt(&plain, passphrase)?);
@@ -276,13 +255,7 @@ fn encrypt(plain: &[u8], passphrase: &str) -> Result<Vec<u8>> {
     let failed = |_| CryptoError::key("private key", "encryption");
     let salt: [u8; 16] = random_bytes()?;
     let mut key = Zeroizing::new([0; 32]);
-    pbkdf2::derive(
-        pbkdf2::PBKDF2_HMAC_SHA256,
-        ROUNDS,
-        &salt,
-        passphrase.as_bytes(),
-        key.as_mut_slice(),
-    );
+    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ROUNDS, &salt, passphrase.as_bytes(), key.as_mut_slice());
     let key = UnboundCipherKey::new(&AES_256, key.as_slice()).and_then(PaddedBlockEncryptingKey::cbc_pkcs7);
     // Reserve space for the padding, so that a reallocation cannot leave a copy of the private key in memory.
     let mut buffer = Vec::with_capacity(plain.len() + AES_BLOCK_LEN);
@@ -296,28 +269,12 @@ fn encrypt(plain: &[u8], passphrase: &str) -> Result<Vec<u8>> {
     let function = der::encode(SEQUENCE, &[der::encode(OID, &[HMAC, &[9]]), vec![NULL, 0]]);
     let derivation = der::encode(
         SEQUENCE,
-        &[
-            der::encode(OCTET_STRING, &[&salt]),
-            der::encode(INTEGER, &[&[first, second, third]]),
-            function,
-        ],
+        &[der::encode(OCTET_STRING, &[&salt]), der::encode(INTEGER, &[&[first, second, third]]), function],
     );
     let derivation = der::encode(SEQUENCE, &[der::encode(OID, &[PBKDF2]), derivation]);
-    let scheme = der::encode(
-        SEQUENCE,
-        &[
-            der::encode(OID, &[AES, &[42]]),
-            der::encode(OCTET_STRING, &[iv.as_ref()]),
-        ],
-    );
-    let algorithm = der::encode(
-        SEQUENCE,
-        &[der::encode(OID, &[PBES2]), der::encode(SEQUENCE, &[derivation, scheme])],
-    );
-    Ok(der::encode(
-        SEQUENCE,
-        &[algorithm, der::encode(OCTET_STRING, &[&buffer])],
-    ))
+    let scheme = der::encode(SEQUENCE, &[der::encode(OID, &[AES, &[42]]), der::encode(OCTET_STRING, &[iv.as_ref()])]);
+    let algorithm = der::encode(SEQUENCE, &[der::encode(OID, &[PBES2]), der::encode(SEQUENCE, &[derivation, scheme])]);
+    Ok(der::encode(SEQUENCE, &[algorithm, der::encode(OCTET_STRING, &[&buffer])]))
 }
 
 #[cfg(test)]
@@ -335,9 +292,7 @@ mod tests {
             assert!(pem.starts_with("-----BEGIN ENCRYPTED PRIVATE KEY-----"));
             let read = |passphrase: &'static str| {
                 let ask = || Ok(Zeroizing::new(passphrase.to_owned()));
-                KeyFile::read(Path::new("key.pem"), pem.as_bytes(), &ask)
-                    .unwrap()
-                    .signing_key(&ask)
+                KeyFile::read(Path::new("key.pem"), pem.as_bytes(), &ask).unwrap().signing_key(&ask)
             };
             assert_eq!(read("correct").unwrap().public(), key.public());
             assert!(read("wrong").is_err());
@@ -350,9 +305,7 @@ mod tests {
         let pem = encrypt_private_key(&plain, "correct").unwrap();
         let read = |passphrase: &'static str| {
             let ask = || Ok(Zeroizing::new(passphrase.to_owned()));
-            KeyFile::read(Path::new("key.pem"), pem.as_bytes(), &ask)
-                .unwrap()
-                .decryption_key(&ask)
+            KeyFile::read(Path::new("key.pem"), pem.as_bytes(), &ask).unwrap().decryption_key(&ask)
         };
         assert_eq!(read("correct").unwrap(), plain);
         assert!(read("wrong").is_err());

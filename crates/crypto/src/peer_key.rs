@@ -65,17 +65,10 @@ impl PeerPublicKey {
         match parts {
             KeyParts::Rsa { n, e } => Self::from_rsa(&n, &e),
             KeyParts::Ec { curve, x, y } => Self::from_ec(curve, &x, &y),
-            KeyParts::Okp {
-                curve: OkpCurve::Ed25519,
-                x,
-            } => Ok(Self {
-                kind: PeerKeyKind::Ed25519(x),
-                spki: parts.to_spki_der()?,
-            }),
-            KeyParts::Okp {
-                curve: OkpCurve::X25519,
-                ..
-            } => Err(scheme_mismatch_error()),
+            KeyParts::Okp { curve: OkpCurve::Ed25519, x } => {
+                Ok(Self { kind: PeerKeyKind::Ed25519(x), spki: parts.to_spki_der()? })
+            }
+            KeyParts::Okp { curve: OkpCurve::X25519, .. } => Err(scheme_mismatch_error()),
         }
     }
 
@@ -100,19 +93,10 @@ impl PeerPublicKey {
             return Err(public_key_error("the RSA modulus must be odd"));
         }
         if !is_supported_exponent(e) {
-            return Err(public_key_error(
-                "the RSA exponent must be an odd number from 3 to 2^33 - 1",
-            ));
+            return Err(public_key_error("the RSA exponent must be an odd number from 3 to 2^33 - 1"));
         }
-        let spki = KeyParts::Rsa {
-            n: n.to_vec(),
-            e: e.to_vec(),
-        }
-        .to_spki_der()?;
-        Ok(Self {
-            kind: PeerKeyKind::Rsa,
-            spki,
-        })
+        let spki = KeyParts::Rsa { n: n.to_vec(), e: e.to_vec() }.to_spki_der()?;
+        Ok(Self { kind: PeerKeyKind::Rsa, spki })
     }
 
     /// Creates an EC key from its big-endian coordinates (JWK `x` and `y`), each padded to the curve's full length.
@@ -122,10 +106,7 @@ impl PeerPublicKey {
     pub fn from_ec(curve: Curve, x: &[u8], y: &[u8]) -> Result<Self> {
         let key = PublicKey::from_coordinates(curve, x, y)?;
         let spki = key.spki_der().to_vec();
-        Ok(Self {
-            kind: PeerKeyKind::Ec(key),
-            spki,
-        })
+        Ok(Self { kind: PeerKeyKind::Ec(key), spki })
     }
 
     /// Returns the SubjectPublicKeyInfo as DER.
@@ -173,16 +154,12 @@ fn scheme_mismatch_error() -> CryptoError {
 }
 
 fn verify(algorithm: &'static dyn VerificationAlgorithm, key: &[u8], message: &[u8], signature: &[u8]) -> Result<()> {
-    UnparsedPublicKey::new(algorithm, key)
-        .verify(message, signature)
-        .map_err(|_| CryptoError::Signature)
+    UnparsedPublicKey::new(algorithm, key).verify(message, signature).map_err(|_| CryptoError::Signature)
 }
 
 /// Returns whether the crypto provider supports this RSA exponent, which must be odd and 2 to 33 bits long.
 fn is_supported_exponent(e: &[u8]) -> bool {
-    let value = e.iter().try_fold(0_u64, |value, byte| {
-        value.checked_mul(256).map(|value| value + u64::from(*byte))
-    });
+    let value = e.iter().try_fold(0_u64, |value, byte| value.checked_mul(256).map(|value| value + u64::from(*byte)));
     value.is_some_and(|value| value % 2 == 1 && (3..1 << 33).contains(&value))
 }
 
@@ -196,8 +173,7 @@ pub fn sign_rs256(private_key_pem: &str, message: &[u8]) -> Result<Vec<u8>> {
     let key = RsaKeyPair::from_pkcs8(block.contents()).map_err(|why| CryptoError::key("RSA private key", why))?;
     let mut signed = vec![0; key.public_modulus_len()];
     let padding = &signature::RSA_PKCS1_SHA256;
-    key.sign(padding, &SystemRandom::new(), message, &mut signed)
-        .map_err(|_| CryptoError::Signing)?;
+    key.sign(padding, &SystemRandom::new(), message, &mut signed).map_err(|_| CryptoError::Signing)?;
     Ok(signed)
 }
 

@@ -38,10 +38,7 @@ pub(crate) fn text(bytes: &[u8]) -> Option<Cow<'_, str>> {
         let (units, []) = rest.as_chunks::<2>() else {
             return None;
         };
-        char::decode_utf16(units.iter().map(|unit| read(*unit)))
-            .collect::<Result<String, _>>()
-            .ok()
-            .map(Cow::Owned)
+        char::decode_utf16(units.iter().map(|unit| read(*unit))).collect::<Result<String, _>>().ok().map(Cow::Owned)
     };
     match bytes {
         [0xef, 0xbb, 0xbf, rest @ ..] => std::str::from_utf8(rest).ok().map(Cow::Borrowed),
@@ -74,15 +71,9 @@ fn block(label: &str, body: &str) -> Result<PemBlock, String> {
     let body = Zeroizing::new(body.replace("\\r", "").replace("\\n", "\n"));
     let lines = || body.lines().map(str::trim);
     // Skip PEM header lines (RFC 1421). They contain a colon, which is not a base64 character.
-    let encoded: Zeroizing<String> = Zeroizing::new(
-        lines()
-            .filter(|line| !line.contains(':'))
-            .flat_map(str::split_whitespace)
-            .collect(),
-    );
-    let contents = BASE64
-        .decode(encoded.as_bytes())
-        .map_err(|_| format!("the block {label:?} is not base64"))?;
+    let encoded: Zeroizing<String> =
+        Zeroizing::new(lines().filter(|line| !line.contains(':')).flat_map(str::split_whitespace).collect());
+    let contents = BASE64.decode(encoded.as_bytes()).map_err(|_| format!("the block {label:?} is not base64"))?;
     Ok(PemBlock {
         label: label.to_owned(),
         contents: Zeroizing::new(contents),
@@ -99,11 +90,7 @@ pub(crate) fn parse_first(text: &str) -> Result<Pem, String> {
 
 /// Strictly parses all PEM blocks in `text`.
 pub(crate) fn parse_all(text: &str) -> Result<Vec<Pem>, String> {
-    pem::parse_many(text)
-        .map_err(|why| explain(&why))?
-        .into_iter()
-        .map(with_short_tag)
-        .collect()
+    pem::parse_many(text).map_err(|why| explain(&why))?.into_iter().map(with_short_tag).collect()
 }
 
 /// Encodes a PEM block as OpenSSL does, with LF line endings and a trailing newline.
@@ -115,9 +102,7 @@ fn with_short_tag(block: Pem) -> Result<Pem, String> {
     if block.tag().len() <= MAX_TAG_BYTES {
         return Ok(block);
     }
-    Err(format!(
-        "the BEGIN line of a PEM block names more than {MAX_TAG_BYTES} bytes"
-    ))
+    Err(format!("the BEGIN line of a PEM block names more than {MAX_TAG_BYTES} bytes"))
 }
 
 fn explain(why: &PemError) -> String {
@@ -137,9 +122,7 @@ mod tests {
     fn pem_is_parsed_in_every_text_encoding() {
         let pem = "Bag Attributes\n-----BEGIN A-----\nAAEC\nAwQ=\n-----END A-----\n";
         let utf_16 = |mark: [u8; 2], write: fn(u16) -> [u8; 2]| {
-            mark.into_iter()
-                .chain(pem.encode_utf16().flat_map(write))
-                .collect::<Vec<u8>>()
+            mark.into_iter().chain(pem.encode_utf16().flat_map(write)).collect::<Vec<u8>>()
         };
         for saved in [
             pem.as_bytes().to_vec(),
@@ -153,14 +136,8 @@ mod tests {
             pem.replace("-\nAA", "-\nComment: x\n\nAA").into_bytes(),
         ] {
             let blocks = blocks(&text(&saved).unwrap()).unwrap();
-            let [block] = blocks.as_slice() else {
-                panic!("{saved:?}")
-            };
-            assert_eq!(
-                (block.label.as_str(), block.contents.as_slice()),
-                ("A", &[0, 1, 2, 3, 4][..]),
-                "{saved:?}"
-            );
+            let [block] = blocks.as_slice() else { panic!("{saved:?}") };
+            assert_eq!((block.label.as_str(), block.contents.as_slice()), ("A", &[0, 1, 2, 3, 4][..]), "{saved:?}");
         }
         assert!(text(b"\xff\xfe\x00").is_none() && text(b"\x30\x82").is_none());
     }
@@ -170,10 +147,7 @@ mod tests {
         let secret = "SECRET".repeat(20);
         for (text, says) in [
             (format!("-----BEGIN A-----\n{secret}\n"), "truncated"),
-            (
-                format!("-----BEGIN A-----\n{secret}\n-----END B-----\n"),
-                "no matching END line",
-            ),
+            (format!("-----BEGIN A-----\n{secret}\n-----END B-----\n"), "no matching END line"),
             (format!("-----BEGIN A-----\n{secret}!\n-----END A-----\n"), "not base64"),
             (format!("-----BEGIN {secret}-----\n"), "damaged"),
             (format!("-----BEGIN {secret}"), "truncated"),
@@ -193,18 +167,12 @@ mod tests {
             format!("-----BEGIN A-----\n{long}!\n-----END A-----\n"),
             long,
         ] {
-            for why in [
-                parse_first(&text).unwrap_err(),
-                parse_all(&format!("{text}-----BEGIN ")).err().unwrap_or_default(),
-            ] {
+            for why in
+                [parse_first(&text).unwrap_err(), parse_all(&format!("{text}-----BEGIN ")).err().unwrap_or_default()]
+            {
                 assert!(why.len() < 100 && !why.contains("SECRET"), "{why}");
             }
         }
-        assert_eq!(
-            parse_first("-----BEGIN A-----\nAA==\n-----END A-----\n")
-                .unwrap()
-                .contents(),
-            [0]
-        );
+        assert_eq!(parse_first("-----BEGIN A-----\nAA==\n-----END A-----\n").unwrap().contents(), [0]);
     }
 }

@@ -49,11 +49,7 @@ impl PublicKey {
         if !rest.is_empty() {
             return Err(public_key_error("trailing bytes after the key"));
         }
-        let oid = info
-            .algorithm
-            .parameters
-            .as_ref()
-            .and_then(|parameters| parameters.as_oid().ok());
+        let oid = info.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
         let curve = match oid {
             Some(oid) if oid == oid_registry::OID_EC_P256 => Curve::P256,
             Some(oid) if oid == oid_registry::OID_NIST_EC_P384 => Curve::P384,
@@ -89,11 +85,7 @@ impl PublicKey {
         }
         let mut spki = hex::decode(prefix).map_err(public_key_error)?;
         spki.extend_from_slice(point);
-        Ok(Self {
-            curve,
-            spki,
-            point: point.to_vec(),
-        })
+        Ok(Self { curve, spki, point: point.to_vec() })
     }
 
     /// Creates a key from its point's coordinates, each padded to the curve's full length.
@@ -116,9 +108,7 @@ impl PublicKey {
     /// Returns [`CryptoError::Key`] if the point is not on the curve.
     pub fn check_point(&self) -> Result<()> {
         let parsed = ParsedPublicKey::new(self.algorithm(), &self.point);
-        parsed
-            .map(|_| ())
-            .map_err(|_| public_key_error("the point is not on the curve"))
+        parsed.map(|_| ()).map_err(|_| public_key_error("the point is not on the curve"))
     }
 
     /// Returns the point's x and y coordinates.
@@ -185,9 +175,7 @@ impl PublicKey {
     /// # Errors
     /// Returns [`CryptoError::Signature`] if the signature is invalid.
     pub fn verify(&self, message: &[u8], raw: &[u8]) -> Result<()> {
-        self.verifier(self.algorithm())
-            .verify(message, raw)
-            .map_err(|_| CryptoError::Signature)
+        self.verifier(self.algorithm()).verify(message, raw).map_err(|_| CryptoError::Signature)
     }
 
     /// Verifies a DER signature over a 32-byte digest that was signed without being hashed again.
@@ -208,9 +196,7 @@ impl PublicKey {
 
     /// Like [`Self::verify_fixed`], but for a DER signature.
     pub(crate) fn verify_der(&self, hash: Hash, message: &[u8], der: &[u8]) -> Result<()> {
-        self.verifier(self.der_algorithm(hash))
-            .verify(message, der)
-            .map_err(|_| CryptoError::Signature)
+        self.verifier(self.der_algorithm(hash)).verify(message, der).map_err(|_| CryptoError::Signature)
     }
 
     /// Returns the algorithm that verifies DER signatures on this key's curve with `hash`.
@@ -294,9 +280,7 @@ impl KeyParts {
     /// Fails in the same cases as [`Self::from_pem`].
     pub fn from_spki_der(der: &[u8]) -> Result<Self> {
         for curve in [OkpCurve::Ed25519, OkpCurve::X25519] {
-            let key = der
-                .strip_prefix(curve.prefix())
-                .and_then(|key| <[u8; 32]>::try_from(key).ok());
+            let key = der.strip_prefix(curve.prefix()).and_then(|key| <[u8; 32]>::try_from(key).ok());
             if let Some(x) = key {
                 return Ok(Self::Okp { curve, x });
             }
@@ -317,11 +301,7 @@ impl KeyParts {
     fn from_ec(key: &PublicKey) -> Result<Self> {
         key.check_point()?;
         let (x, y) = key.coordinates();
-        Ok(Self::Ec {
-            curve: key.curve(),
-            x: x.to_vec(),
-            y: y.to_vec(),
-        })
+        Ok(Self::Ec { curve: key.curve(), x: x.to_vec(), y: y.to_vec() })
     }
 
     /// Returns the SubjectPublicKeyInfo as DER.
@@ -372,10 +352,7 @@ pub fn key_kind(spki_der: &[u8]) -> String {
         // Check the tag first, because the ASN.1 parser's `as_oid` accepts any value as an object identifier, including
         // explicit curve parameters.
         "1.2.840.10045.2.1" => {
-            match parameters
-                .filter(|curve| curve.tag() == Tag::Oid)
-                .and_then(|curve| curve.as_oid().ok())
-            {
+            match parameters.filter(|curve| curve.tag() == Tag::Oid).and_then(|curve| curve.as_oid().ok()) {
                 Some(curve) => format!("EC on {}", curve_name(&curve.to_id_string())),
                 None => "EC on an unnamed curve".into(),
             }
@@ -396,8 +373,7 @@ fn rsa_spki(n: &[u8], e: &[u8]) -> Result<Vec<u8>> {
         )));
     }
     let der: Result<PublicKeyX509Der<'_>, _> = RsaPublicKeyComponents { n, e }.as_der();
-    der.map(|der| der.as_ref().to_vec())
-        .map_err(|_| public_key_error("not an RSA key"))
+    der.map(|der| der.as_ref().to_vec()).map_err(|_| public_key_error("not an RSA key"))
 }
 
 /// Strips leading zero bytes from a big-endian integer.
@@ -423,9 +399,7 @@ pub(crate) fn public_key_error(why: impl ToString) -> CryptoError {
 /// Returns the length of a big-endian integer in bits.
 pub(crate) fn bit_length(number: &[u8]) -> usize {
     let number = strip_leading_zeros(number);
-    number
-        .first()
-        .map_or(0, |first| number.len() * 8 - first.leading_zeros() as usize)
+    number.first().map_or(0, |first| number.len() * 8 - first.leading_zeros() as usize)
 }
 
 fn curve_name(oid: &str) -> &str {
@@ -466,45 +440,17 @@ mod tests {
         let x = vec![1; 32];
         let y = vec![2; 32];
         for parts in [
-            KeyParts::Ec {
-                curve: Curve::P256,
-                x: x.clone(),
-                y: y.clone(),
-            },
-            KeyParts::Ec {
-                curve: Curve::P384,
-                x: x.clone(),
-                y: y.clone(),
-            },
-            KeyParts::Ec {
-                curve: Curve::P256,
-                x: vec![1; 31],
-                y: vec![1; 33],
-            },
-            KeyParts::Rsa {
-                n: Vec::new(),
-                e: vec![3],
-            },
-            KeyParts::Rsa {
-                n: vec![0; 256],
-                e: vec![3],
-            },
-            KeyParts::Rsa {
-                n: vec![0xff; MAX_RSA_MODULUS_BYTES + 1],
-                e: vec![3],
-            },
-            KeyParts::Rsa {
-                n: vec![0xff; 256],
-                e: vec![0],
-            },
+            KeyParts::Ec { curve: Curve::P256, x: x.clone(), y: y.clone() },
+            KeyParts::Ec { curve: Curve::P384, x: x.clone(), y: y.clone() },
+            KeyParts::Ec { curve: Curve::P256, x: vec![1; 31], y: vec![1; 33] },
+            KeyParts::Rsa { n: Vec::new(), e: vec![3] },
+            KeyParts::Rsa { n: vec![0; 256], e: vec![3] },
+            KeyParts::Rsa { n: vec![0xff; MAX_RSA_MODULUS_BYTES + 1], e: vec![3] },
+            KeyParts::Rsa { n: vec![0xff; 256], e: vec![0] },
         ] {
             assert!(matches!(parts.to_pem(), Err(CryptoError::Key { .. })), "{parts:?}");
         }
-        for text in [
-            "",
-            "no",
-            "-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----\n",
-        ] {
+        for text in ["", "no", "-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----\n"] {
             assert!(KeyParts::from_pem(text).is_err(), "{text}");
         }
     }
@@ -534,10 +480,7 @@ mod tests {
     #[test]
     fn key_kind_uses_common_algorithm_names() {
         let ec = |curve| key_kind(SigningKey::generate(curve).unwrap().public().spki_der());
-        assert_eq!(
-            [Curve::P256, Curve::P384, Curve::P521].map(ec),
-            ["EC on P-256", "EC on P-384", "EC on P-521"]
-        );
+        assert_eq!([Curve::P256, Curve::P384, Curve::P521].map(ec), ["EC on P-256", "EC on P-384", "EC on P-521"]);
         let rsa = PeerPublicKey::from_pem(&generate_rsa_pair().unwrap().0).unwrap();
         assert_eq!(key_kind(rsa.spki_der()), "RSA with 2048 bits");
         // An Ed25519 key with the same encoding as the example in RFC 8410 section 10.1.
@@ -547,10 +490,7 @@ mod tests {
         // PSS-only RSA key (RFC 4055 section 1.2).
         let spelled_out = hex::decode("3014300e06072a8648ce3d02013003020101030200ff").unwrap();
         assert_eq!(key_kind(&spelled_out), "EC on an unnamed curve");
-        assert_eq!(
-            key_kind(&hex::decode("3011300b06092a864886f70d01010a030200ff").unwrap()),
-            "RSA-PSS"
-        );
+        assert_eq!(key_kind(&hex::decode("3011300b06092a864886f70d01010a030200ff").unwrap()), "RSA-PSS");
         assert_eq!(key_kind(b"no"), "of an unknown type");
     }
 }

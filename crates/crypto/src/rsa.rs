@@ -23,8 +23,7 @@ impl RsaKey {
     /// Returns [`CryptoError::Key`] if the crypto provider fails.
     pub fn generate() -> Result<Self> {
         let pair = RsaKeyPair::generate(KeySize::Rsa2048);
-        pair.map(|pair| Self { pair })
-            .map_err(|_| CryptoError::key("RSA key", "key generation failed"))
+        pair.map(|pair| Self { pair }).map_err(|_| CryptoError::key("RSA key", "key generation failed"))
     }
 
     /// Parses a key from PKCS#8 PEM (`PRIVATE KEY`).
@@ -38,14 +37,12 @@ impl RsaKey {
 
     pub(crate) fn from_pkcs8_der(der: &[u8]) -> Result<Self> {
         let pair = RsaKeyPair::from_pkcs8(der);
-        pair.map(|pair| Self { pair })
-            .map_err(|why| CryptoError::key("RSA private key", why))
+        pair.map(|pair| Self { pair }).map_err(|why| CryptoError::key("RSA private key", why))
     }
 
     pub(crate) fn from_pkcs1_der(der: &[u8]) -> Result<Self> {
         let pair = RsaKeyPair::from_der(der);
-        pair.map(|pair| Self { pair })
-            .map_err(|why| CryptoError::key("RSA private key", why))
+        pair.map(|pair| Self { pair }).map_err(|why| CryptoError::key("RSA private key", why))
     }
 
     /// Returns the private key as PKCS#8 PEM, with a trailing newline.
@@ -127,10 +124,7 @@ mod tests {
         assert!(public.verify(Scheme::RsaPss(Hash::Sha256), b"other", &signed).is_err());
         let other = again.sign_pkcs1(b"text").unwrap();
         public.verify(Scheme::RS256, b"text", &other).unwrap();
-        assert!(
-            public.verify(Scheme::RS256, b"text", &signed).is_err(),
-            "each padding is its own"
-        );
+        assert!(public.verify(Scheme::RS256, b"text", &signed).is_err(), "each padding is its own");
         assert_eq!(format!("{key:?}"), "RsaKey(…)");
         let (n, e) = rsa_numbers(&key.public_pem().unwrap()).unwrap();
         assert_eq!((n.len(), e.as_slice()), (256, [1, 0, 1].as_slice()));

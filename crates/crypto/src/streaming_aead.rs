@@ -54,9 +54,7 @@ impl Plaintext {
 /// Returns the encrypted length of a file with `plain` bytes of plaintext.
 #[must_use]
 pub fn encrypted_length(plain: u64) -> u64 {
-    let segments = (plain + HEADER_LEN as u64)
-        .div_ceil((SEGMENT_LEN - TAG_LEN) as u64)
-        .max(1);
+    let segments = (plain + HEADER_LEN as u64).div_ceil((SEGMENT_LEN - TAG_LEN) as u64).max(1);
     plain + HEADER_LEN as u64 + segments * TAG_LEN as u64
 }
 
@@ -148,11 +146,7 @@ impl Decryption {
     /// Starts decrypting a file with `key`.
     #[must_use]
     pub fn new(key: &[u8; 32]) -> Self {
-        Self {
-            key: Zeroizing::new(*key),
-            cipher: None,
-            measure: PlaintextHasher::default(),
-        }
+        Self { key: Zeroizing::new(*key), cipher: None, measure: PlaintextHasher::default() }
     }
 
     /// Decrypts the next chunk. After an error, discard all previous output.
@@ -169,10 +163,7 @@ impl Decryption {
             }
         };
         let iv = cipher.next_iv(is_last).map_err(invalid)?;
-        let tag = piece
-            .last_chunk::<TAG_LEN>()
-            .copied()
-            .ok_or_else(|| invalid(CryptoError::Decryption))?;
+        let tag = piece.last_chunk::<TAG_LEN>().copied().ok_or_else(|| invalid(CryptoError::Decryption))?;
         let end = piece.len() - TAG_LEN;
         piece.truncate(end);
         cipher.key.open_in_place(&iv, b"", &mut piece, &tag).map_err(invalid)?;
@@ -208,11 +199,7 @@ impl SegmentCipher {
     }
 
     fn new(key: &[u8; 32], salt: &[u8; SALT_LEN], prefix: [u8; IV_PREFIX_LEN]) -> Result<Self> {
-        Ok(Self {
-            key: AesKey::from_bytes(hkdf_sha256(key, salt, b"")?)?,
-            prefix,
-            next: Some(0),
-        })
+        Ok(Self { key: AesKey::from_bytes(hkdf_sha256(key, salt, b"")?)?, prefix, next: Some(0) })
     }
 
     /// Returns the next segment's IV: the prefix, a 4-byte big-endian segment index, and a byte that is 1 for the final
@@ -239,10 +226,7 @@ impl PlaintextHasher {
     }
 
     fn finish(self) -> Plaintext {
-        Plaintext {
-            size: self.size,
-            digest: self.hasher.finish(),
-        }
+        Plaintext { size: self.size, digest: self.hasher.finish() }
     }
 }
 
@@ -279,10 +263,7 @@ mod tests {
     #[test]
     fn decrypts_files_encrypted_by_tink() {
         for (length, sealed) in [(0, TINK_EMPTY), (73, TINK_TWO_SEGMENTS)] {
-            assert_eq!(
-                decrypt_to_vec(&hex::decode(sealed).unwrap(), 128).unwrap(),
-                data(length)
-            );
+            assert_eq!(decrypt_to_vec(&hex::decode(sealed).unwrap(), 128).unwrap(), data(length));
         }
     }
 
@@ -290,29 +271,12 @@ mod tests {
     fn files_of_any_length_round_trip() {
         for length in [0, 1, 71, 72, 73, 183, 184, 185, 300] {
             let mut sealed = Vec::new();
-            let read = encrypt_segments(
-                &KEY,
-                (&[7; SALT_LEN], [1; IV_PREFIX_LEN]),
-                128,
-                &*data(length),
-                &mut sealed,
-            )
-            .unwrap();
-            assert_eq!(
-                read,
-                Plaintext {
-                    size: length as u64,
-                    digest: crate::sha256(&data(length))
-                }
-            );
+            let read =
+                encrypt_segments(&KEY, (&[7; SALT_LEN], [1; IV_PREFIX_LEN]), 128, &*data(length), &mut sealed).unwrap();
+            assert_eq!(read, Plaintext { size: length as u64, digest: crate::sha256(&data(length)) });
             assert_eq!(decrypt_to_vec(&sealed, 128).unwrap(), data(length), "{length}");
         }
-        for length in [
-            0,
-            SEGMENT_LEN - HEADER_LEN - TAG_LEN,
-            SEGMENT_LEN - HEADER_LEN - TAG_LEN + 1,
-            3 * SEGMENT_LEN,
-        ] {
+        for length in [0, SEGMENT_LEN - HEADER_LEN - TAG_LEN, SEGMENT_LEN - HEADER_LEN - TAG_LEN + 1, 3 * SEGMENT_LEN] {
             let mut sealed = Vec::new();
             encrypt(&KEY, &*data(length), &mut sealed).unwrap();
             assert_eq!(encrypted_length(length as u64), sealed.len() as u64, "{length}");
@@ -321,27 +285,14 @@ mod tests {
         let mut sealed = Vec::new();
         let mut out = Vec::new();
         let read = encrypt(&KEY, &*long, &mut sealed).unwrap();
-        assert_eq!(
-            (read, read),
-            (
-                decrypt(&KEY, &*sealed, &mut out).unwrap(),
-                Plaintext::of(&*long).unwrap()
-            )
-        );
+        assert_eq!((read, read), (decrypt(&KEY, &*sealed, &mut out).unwrap(), Plaintext::of(&*long).unwrap()));
         assert_eq!(out, long);
     }
 
     #[test]
     fn modified_truncated_and_reordered_files_are_rejected() {
         let mut sealed = Vec::new();
-        encrypt_segments(
-            &KEY,
-            (&[7; SALT_LEN], [1; IV_PREFIX_LEN]),
-            128,
-            &*data(300),
-            &mut sealed,
-        )
-        .unwrap();
+        encrypt_segments(&KEY, (&[7; SALT_LEN], [1; IV_PREFIX_LEN]), 128, &*data(300), &mut sealed).unwrap();
         let refused = |sealed: &[u8]| decrypt_to_vec(sealed, 128).unwrap_err().kind() == io::ErrorKind::InvalidData;
         for at in 0..sealed.len() {
             let mut changed = sealed.clone();

@@ -48,9 +48,7 @@ pub fn wrap_for(public_key_pem: &str, key: &[u8; 32], data: &[u8]) -> Result<Vec
     let mut wrapped = rsa_oaep_encrypt(public_key_pem, key)?;
     let mut out = vec![0; data.len() + 2 * KEY_WRAP_BLOCK_LEN];
     let kek = AesKek::new(&AES_256, key).map_err(|_| CryptoError::Encryption)?;
-    let behind = kek
-        .wrap_with_padding(data, &mut out)
-        .map_err(|_| CryptoError::Encryption)?;
+    let behind = kek.wrap_with_padding(data, &mut out).map_err(|_| CryptoError::Encryption)?;
     wrapped.extend_from_slice(behind);
     Ok(wrapped)
 }
@@ -87,16 +85,12 @@ pub fn unwrap_with_jwk(private_key: &Value, wrapped: &[u8]) -> Result<Zeroizing<
 const MAX_RSA_NUMBER_BYTES: usize = 1025;
 
 fn unwrap(private: &OaepPrivateDecryptingKey, wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
-    let (head, behind) = wrapped
-        .split_at_checked(private.min_output_size())
-        .ok_or(CryptoError::Decryption)?;
+    let (head, behind) = wrapped.split_at_checked(private.min_output_size()).ok_or(CryptoError::Decryption)?;
     let key = decrypt(private, head)?;
     let kek = AesKek::new(&AES_256, &key).map_err(|_| CryptoError::Decryption)?;
     let mut out = Zeroizing::new(vec![0; behind.len() + KEY_WRAP_BLOCK_LEN]);
-    let length = kek
-        .unwrap_with_padding(behind, &mut out)
-        .map(|data| data.len())
-        .map_err(|_| CryptoError::Decryption)?;
+    let length =
+        kek.unwrap_with_padding(behind, &mut out).map(|data| data.len()).map_err(|_| CryptoError::Decryption)?;
     out.truncate(length);
     Ok(out)
 }
@@ -152,17 +146,7 @@ fn wrap_pkcs1(key: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
     let two_bytes = |len: usize| u16::try_from(len).map(u16::to_be_bytes).map_err(too_long);
     let octets = two_bytes(key.len())?;
     let all = two_bytes(VERSION_AND_ALGORITHM.len() + 4 + key.len())?;
-    Ok(Zeroizing::new(
-        [
-            b"\x30\x82",
-            &all[..],
-            VERSION_AND_ALGORITHM,
-            b"\x04\x82",
-            &octets[..],
-            key,
-        ]
-        .concat(),
-    ))
+    Ok(Zeroizing::new([b"\x30\x82", &all[..], VERSION_AND_ALGORITHM, b"\x04\x82", &octets[..], key].concat()))
 }
 
 /// Generates an RSA-2048 key pair and returns the public and private keys as PEM, in that order.
@@ -176,10 +160,7 @@ pub fn generate_rsa_pair() -> Result<(String, Zeroizing<String>)> {
     let public: PublicKeyX509Der<'_> = key.public_key().as_der().map_err(failed)?;
     let private: Pkcs8V1Der<'_> = key.as_der().map_err(failed)?;
     let encode = |tag, der: &[u8]| crate::pem_file::encode_pem(&pem::Pem::new(tag, der.to_vec()));
-    Ok((
-        encode("PUBLIC KEY", public.as_ref()),
-        Zeroizing::new(encode("PRIVATE KEY", private.as_ref())),
-    ))
+    Ok((encode("PUBLIC KEY", public.as_ref()), Zeroizing::new(encode("PRIVATE KEY", private.as_ref()))))
 }
 
 fn public_key(text: &str) -> Result<OaepPublicEncryptingKey> {

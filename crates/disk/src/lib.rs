@@ -292,9 +292,7 @@ pub fn remove_if_present(disk: &dyn Disk, path: &Path) -> Result<()> {
 /// Returns a path's parent directory, or the current directory for a bare file name.
 #[must_use]
 pub fn parent(path: &Path) -> &Path {
-    path.parent()
-        .filter(|parent| !parent.as_os_str().is_empty())
-        .unwrap_or(Path::new("."))
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// An error from a file system operation.
@@ -419,10 +417,7 @@ mod tests {
         let syncs = disk.syncs_seen();
         assert_eq!(syncs.len(), 2);
         for what in syncs {
-            assert!(
-                (0..500).any(|seed| !atomicity_holds(seed, Some(what))),
-                "not detected when omitted: {what}"
-            );
+            assert!((0..500).any(|seed| !atomicity_holds(seed, Some(what))), "not detected when omitted: {what}");
         }
     }
 

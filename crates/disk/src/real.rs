@@ -33,11 +33,7 @@ pub struct RealDisk;
 impl Disk for RealDisk {
     fn create_new(&self, path: &Path) -> Result<Box<dyn DiskFile>> {
         let mut options = OpenOptions::new();
-        open_with(
-            path,
-            "create",
-            options.read(true).write(true).create_new(true).mode(0o600),
-        )
+        open_with(path, "create", options.read(true).write(true).create_new(true).mode(0o600))
     }
 
     fn create_ahead(&self, path: &Path, len: u64) -> Option<FileAhead> {
@@ -97,10 +93,7 @@ impl Disk for RealDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
         if parent(from) != parent(to) {
-            return Err(DiskError::AcrossDirectories {
-                from: from.to_owned(),
-                to: to.to_owned(),
-            });
+            return Err(DiskError::AcrossDirectories { from: from.to_owned(), to: to.to_owned() });
         }
         std::fs::rename(from, to).map_err(|e| DiskError::io("rename", from, e))
     }
@@ -126,22 +119,15 @@ impl Disk for RealDisk {
     }
 
     fn create_dir(&self, path: &Path) -> Result<()> {
-        DirBuilder::new()
-            .mode(0o700)
-            .create(path)
-            .map_err(|e| DiskError::io("create directory", path, e))
+        DirBuilder::new().mode(0o700).create(path).map_err(|e| DiskError::io("create directory", path, e))
     }
 
     fn create_shared_dir(&self, path: &Path) -> Result<()> {
-        DirBuilder::new()
-            .create(path)
-            .map_err(|e| DiskError::io("create directory", path, e))
+        DirBuilder::new().create(path).map_err(|e| DiskError::io("create directory", path, e))
     }
 
     fn sync_dir(&self, dir: &Path, what: &'static str) -> Result<()> {
-        File::open(dir)
-            .and_then(|opened| opened.sync_all())
-            .map_err(|e| sync_failed(dir, what, e))?;
+        File::open(dir).and_then(|opened| opened.sync_all()).map_err(|e| sync_failed(dir, what, e))?;
         SYNCS.fetch_add(1, Relaxed);
         Ok(())
     }
@@ -170,13 +156,7 @@ struct RealFile {
 
 impl RealFile {
     fn writable(&self) -> Result<()> {
-        if self.poisoned {
-            Err(DiskError::Poisoned {
-                path: self.path.clone(),
-            })
-        } else {
-            Ok(())
-        }
+        if self.poisoned { Err(DiskError::Poisoned { path: self.path.clone() }) } else { Ok(()) }
     }
 
     fn io<T>(&self, action: &'static str, result: io::Result<T>) -> Result<T> {
@@ -231,11 +211,7 @@ fn open_with(path: &Path, action: &'static str, options: &OpenOptions) -> Result
 }
 
 fn sync_failed(path: &Path, what: &'static str, source: io::Error) -> DiskError {
-    DiskError::SyncFailed {
-        path: path.to_owned(),
-        what,
-        source,
-    }
+    DiskError::SyncFailed { path: path.to_owned(), what, source }
 }
 
 #[cfg(test)]
@@ -263,10 +239,7 @@ mod tests {
         RealDisk.create_dir(&dir).unwrap();
         RealDisk.create_new(&dir.join("key")).unwrap();
         let _lock = RealDisk.lock(&dir.join("lock")).unwrap();
-        assert_eq!(
-            [mode(&dir), mode(&dir.join("key")), mode(&dir.join("lock"))],
-            [0o700, 0o600, 0o600]
-        );
+        assert_eq!([mode(&dir), mode(&dir.join("key")), mode(&dir.join("lock"))], [0o700, 0o600, 0o600]);
     }
 
     #[test]
@@ -274,27 +247,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         RealDisk.check_access(dir.path()).unwrap();
         assert_eq!(RealDisk.list(dir.path()).unwrap(), [""; 0]);
-        assert!(
-            RealDisk
-                .check_access(&dir.path().join("none"))
-                .is_err_and(|e| e.is_not_found())
-        );
+        assert!(RealDisk.check_access(&dir.path().join("none")).is_err_and(|e| e.is_not_found()));
         let file = dir.path().join("file");
         std::fs::write(&file, "").unwrap();
-        assert!(
-            RealDisk
-                .check_access(&file)
-                .unwrap_err()
-                .to_string()
-                .contains("Not a directory")
-        );
+        assert!(RealDisk.check_access(&file).unwrap_err().to_string().contains("Not a directory"));
         let closed = dir.path().join("closed");
         DirBuilder::new().mode(0o500).create(&closed).unwrap();
         // The directory is read-only, so the access check passes only for root, which bypasses permissions.
-        assert_eq!(
-            RealDisk.check_access(&closed).is_ok(),
-            rustix::process::geteuid().is_root()
-        );
+        assert_eq!(RealDisk.check_access(&closed).is_ok(), rustix::process::geteuid().is_root());
     }
 
     #[test]
@@ -352,10 +312,7 @@ mod tests {
         RealDisk.rename(&a, &b).unwrap();
         assert_eq!(RealDisk.list(dir.path()).unwrap(), ["b"]);
         let elsewhere = Path::new("/elsewhere");
-        assert!(matches!(
-            RealDisk.rename(&b, elsewhere),
-            Err(DiskError::AcrossDirectories { .. })
-        ));
+        assert!(matches!(RealDisk.rename(&b, elsewhere), Err(DiskError::AcrossDirectories { .. })));
         RealDisk.remove(&b).unwrap();
         assert!(!RealDisk.exists(&b).unwrap());
         assert!(RealDisk.open_read(&b).is_err_and(|e| e.is_not_found()));
@@ -367,15 +324,8 @@ mod tests {
         // Use a pipe as the file, because syncing a pipe always fails.
         let (reader, _writer) = io::pipe().unwrap();
         let file = File::from(std::os::fd::OwnedFd::from(reader));
-        let mut file = RealFile {
-            file,
-            path: "/pipe".into(),
-            poisoned: false,
-        };
-        assert!(matches!(
-            file.sync_data("test"),
-            Err(DiskError::SyncFailed { what: "test", .. })
-        ));
+        let mut file = RealFile { file, path: "/pipe".into(), poisoned: false };
+        assert!(matches!(file.sync_data("test"), Err(DiskError::SyncFailed { what: "test", .. })));
         assert!(matches!(file.sync_data("test"), Err(DiskError::Poisoned { .. })));
         assert!(matches!(file.write_at(0, b"x"), Err(DiskError::Poisoned { .. })));
     }

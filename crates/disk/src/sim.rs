@@ -151,9 +151,7 @@ impl SimDisk {
     }
 
     fn from_state(state: DiskState) -> Self {
-        Self {
-            state: Arc::new(Mutex::new(state)),
-        }
+        Self { state: Arc::new(Mutex::new(state)) }
     }
 
     fn take(&self) -> DiskState {
@@ -167,13 +165,7 @@ impl SimDisk {
     }
 
     fn file(&self, path: &Path, id: FileId, writable: bool) -> Box<dyn DiskFile> {
-        Box::new(SimFile {
-            disk: self.clone(),
-            path: path.to_owned(),
-            id,
-            writable,
-            poisoned: false,
-        })
+        Box::new(SimFile { disk: self.clone(), path: path.to_owned(), id, writable, poisoned: false })
     }
 }
 
@@ -214,10 +206,7 @@ impl Disk for SimDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
         if parent(from) != parent(to) {
-            return Err(DiskError::AcrossDirectories {
-                from: from.to_owned(),
-                to: to.to_owned(),
-            });
+            return Err(DiskError::AcrossDirectories { from: from.to_owned(), to: to.to_owned() });
         }
         self.state().rename(from, to)
     }
@@ -240,12 +229,7 @@ impl Disk for SimDisk {
 
     fn lock(&self, path: &Path) -> Result<Lock> {
         self.state().lock(path)?;
-        Ok(Lock {
-            _held: Box::new(HeldLock {
-                disk: self.clone(),
-                path: path.to_owned(),
-            }),
-        })
+        Ok(Lock { _held: Box::new(HeldLock { disk: self.clone(), path: path.to_owned() }) })
     }
 }
 
@@ -271,9 +255,7 @@ struct SimFile {
 impl SimFile {
     fn check_writable(&self) -> Result<()> {
         if self.poisoned {
-            return Err(DiskError::Poisoned {
-                path: self.path.clone(),
-            });
+            return Err(DiskError::Poisoned { path: self.path.clone() });
         }
         if !self.writable {
             let source = std::io::Error::from(std::io::ErrorKind::PermissionDenied);
@@ -299,10 +281,7 @@ impl DiskFile for SimFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<()> {
         let mut state = self.disk.state();
         state.faults.read(&self.path)?;
-        state
-            .content(self.id, &self.path)?
-            .read(offset, buffer)
-            .map_err(|e| DiskError::io("read", &self.path, e))
+        state.content(self.id, &self.path)?.read(offset, buffer).map_err(|e| DiskError::io("read", &self.path, e))
     }
 
     fn len(&self) -> Result<u64> {
@@ -339,11 +318,7 @@ struct Content {
 
 impl Content {
     fn durable(bytes: Vec<u8>) -> Self {
-        Self {
-            synced: bytes.clone(),
-            pending: Vec::new(),
-            now: bytes,
-        }
+        Self { synced: bytes.clone(), pending: Vec::new(), now: bytes }
     }
 
     fn now(&self) -> &[u8] {
@@ -351,10 +326,7 @@ impl Content {
     }
 
     fn write(&mut self, offset: u64, bytes: &[u8]) {
-        self.change(ContentChange::Write {
-            offset: size(offset),
-            bytes: bytes.to_vec(),
-        });
+        self.change(ContentChange::Write { offset: size(offset), bytes: bytes.to_vec() });
     }
 
     fn set_len(&mut self, len: u64) {
@@ -441,9 +413,7 @@ fn sectors(offset: usize, bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> 
     let mut at = offset;
     let mut rest = bytes;
     std::iter::from_fn(move || {
-        let (piece, remaining) = rest
-            .split_at_checked(SECTOR_SIZE - at % SECTOR_SIZE)
-            .unwrap_or((rest, &[]));
+        let (piece, remaining) = rest.split_at_checked(SECTOR_SIZE - at % SECTOR_SIZE).unwrap_or((rest, &[]));
         let here = at;
         at += piece.len();
         rest = remaining;

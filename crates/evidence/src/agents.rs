@@ -88,10 +88,7 @@ impl Source for SkrAgent {
         Box::pin(async move {
             if nonce.is_some() {
                 let why = "the attestation agent can only include the key's digest in the report";
-                return Err(EvidenceError::NoNonce {
-                    place: self.0.url.clone(),
-                    why,
-                });
+                return Err(EvidenceError::NoNonce { place: self.0.url.clone(), why });
             }
             into_document(self.0.request_evidence(Platform::SnpCaci, &request).await?)
         })
@@ -114,24 +111,16 @@ impl Source for CvmAgent {
 
 impl Agent {
     fn new(url: &str, path: &str, limit: Duration) -> Result<Self> {
-        Ok(Self {
-            http: Http::beside(limit)?,
-            url: format!("{}{path}", url.trim_end_matches('/')),
-        })
+        Ok(Self { http: Http::beside(limit)?, url: format!("{}{path}", url.trim_end_matches('/')) })
     }
 
     async fn request_evidence(&self, platform: Platform, request: &Value) -> Result<Box<dyn ParsedEvidence>> {
         let answer = self.http.post(&self.url, Some(request)).await?;
         let json = from_unique_json(&answer).map_err(|why| EvidenceError::malformed(&self.url, why))?;
-        platform
-            .kind()
-            .parse(json)
-            .map_err(|why| EvidenceError::malformed(&self.url, why))
+        platform.kind().parse(json).map_err(|why| EvidenceError::malformed(&self.url, why))
     }
 }
 
 fn into_document(evidence: Box<dyn ParsedEvidence>) -> Result<Document> {
-    evidence
-        .into_document()
-        .ok_or(EvidenceError::NoDocument("this attestation agent"))
+    evidence.into_document().ok_or(EvidenceError::NoDocument("this attestation agent"))
 }

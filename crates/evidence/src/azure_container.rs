@@ -35,10 +35,7 @@ impl AzureContainer {
                 .inspect_err(|why| tracing::warn!(%why, "ignoring a file in the container's security context"))
                 .ok()
         };
-        Self {
-            uvm_endorsements: read("reference-info-base64"),
-            host_certificates: read("host-amd-cert-base64"),
-        }
+        Self { uvm_endorsements: read("reference-info-base64"), host_certificates: read("host-amd-cert-base64") }
     }
 
     /// Returns whether this process can obtain complete evidence without an attestation agent, and logs the reason if
@@ -64,7 +61,5 @@ impl AzureContainer {
 
 fn read_base64(file: &Path) -> Result<Vec<u8>> {
     let text = read_bounded(file, MAX_FILE_BYTES).map_err(EvidenceError::file(file))?;
-    BASE64_STANDARD
-        .decode(text.trim_ascii())
-        .map_err(|why| EvidenceError::malformed(file.display().to_string(), why))
+    BASE64_STANDARD.decode(text.trim_ascii()).map_err(|why| EvidenceError::malformed(file.display().to_string(), why))
 }

@@ -41,10 +41,7 @@ impl Canned {
         let text = Zeroizing::new(std::fs::read(path).map_err(EvidenceError::file(path))?);
         let odd = |why: String| EvidenceError::malformed(path.display().to_string(), why);
         if text.len() > MAX_FILE_BYTES {
-            return Err(odd(format!(
-                "the file is {} bytes long, but the limit is {MAX_FILE_BYTES}",
-                text.len()
-            )));
+            return Err(odd(format!("the file is {} bytes long, but the limit is {MAX_FILE_BYTES}", text.len())));
         }
         let evidence = EvidenceKind::parse_any(&text).map_err(|why| odd(why.to_string()))?;
         let keys: Keys = serde_json::from_slice(&text).map_err(|why| odd(why.to_string()))?;
@@ -73,9 +70,7 @@ impl Canned {
     /// Returns the recorded evidence, provided that it binds `public_key_pem` and no nonce is requested.
     fn evidence_for_key(&self, public_key_pem: &[u8], nonce: Option<&[u8; 32]>) -> Result<Box<dyn ParsedEvidence>> {
         if self.public_key.as_bytes() != public_key_pem {
-            return Err(EvidenceError::OtherKey {
-                path: self.path.clone(),
-            });
+            return Err(EvidenceError::OtherKey { path: self.path.clone() });
         }
         let place = || self.path.display().to_string();
         if nonce.is_some() {
@@ -105,10 +100,7 @@ impl Source for Canned {
 
 impl fmt::Debug for Canned {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Canned")
-            .field("path", &self.path)
-            .field("private_key", &"…")
-            .finish_non_exhaustive()
+        f.debug_struct("Canned").field("path", &self.path).field("private_key", &"…").finish_non_exhaustive()
     }
 }
 
@@ -128,9 +120,7 @@ impl<S> Certified<S> {
 
     async fn chain(&self, report: &[u8], given: &str) -> Result<String> {
         let chip = certificates_from_pem(given).unwrap_or_default().into_iter().next();
-        self.certificates
-            .chain_for(report, Some(given).filter(|given| !given.is_empty()), chip.as_ref())
-            .await
+        self.certificates.chain_for(report, Some(given).filter(|given| !given.is_empty()), chip.as_ref()).await
     }
 }
 
@@ -169,9 +159,7 @@ mod tests {
             let key = std::fs::read_to_string(outside_samples::evidence(&format!("{folder}/pub_key.pem"))).unwrap();
             assert_eq!(canned.public_key_pem(), key);
             let document = canned.evidence(key.as_bytes(), None).await.unwrap();
-            let proven = attestation::Verifier::new(0)
-                .verify(&document, &mut attestation::Trail::new())
-                .unwrap();
+            let proven = attestation::Verifier::new(0).verify(&document, &mut attestation::Trail::new()).unwrap();
             assert_eq!(proven.bound.check_key(key.as_bytes()), Ok(()));
             let error = canned.evidence(b"another", None).await.unwrap_err();
             assert!(matches!(error, EvidenceError::OtherKey { .. }), "{error}");
@@ -190,12 +178,7 @@ mod tests {
             std::fs::write(&file, content).unwrap();
             Canned::read(&file).unwrap_err().to_string()
         };
-        assert!(
-            Canned::read(&file)
-                .unwrap_err()
-                .to_string()
-                .contains("attestation.json")
-        );
+        assert!(Canned::read(&file).unwrap_err().to_string().contains("attestation.json"));
         for (content, part) in [
             (&b"{}"[..], "missing field"),
             (br#"{"evidence":"","endorsements":""}"#, "publicKey"),

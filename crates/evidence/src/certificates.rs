@@ -95,8 +95,7 @@ impl Certificates {
     }
 
     pub(crate) fn remember_thim_response(&self, response: &[u8]) -> Result<()> {
-        self.cache
-            .insert(online::parse_thim_chain("the host's certificates", response)?);
+        self.cache.insert(online::parse_thim_chain("the host's certificates", response)?);
         Ok(())
     }
 
@@ -118,10 +117,7 @@ impl Certificates {
     pub async fn chain_for(&self, report: &[u8], given: Option<&str>, chip: Option<&Certificate>) -> Result<String> {
         let found = self.find_chain(report, given, chip).await;
         found.map_err(|why| match self.setting {
-            Some(setting) => EvidenceError::NoChain {
-                why: Box::new(why),
-                setting,
-            },
+            Some(setting) => EvidenceError::NoChain { why: Box::new(why), setting },
             None => why,
         })
     }
@@ -131,10 +127,7 @@ impl Certificates {
         if let Some(chain) = given {
             match check(report, chain) {
                 Ok(()) => return Ok(chain.to_owned()),
-                Err(source) => failures.push(EvidenceError::NotProven {
-                    place: "the host".into(),
-                    source,
-                }),
+                Err(source) => failures.push(EvidenceError::NotProven { place: "the host".into(), source }),
             }
         }
         if let Some(chain) = chip.and_then(|chip| with_built_in_authorities(report, chip)) {
@@ -195,9 +188,7 @@ impl Certificates {
             }
         }
         if self.directory.is_none() && self.servers.is_empty() {
-            failures.push(EvidenceError::NotFound(
-                "neither a directory nor a server is configured".into(),
-            ));
+            failures.push(EvidenceError::NotFound("neither a directory nor a server is configured".into()));
         }
         None
     }
@@ -214,19 +205,10 @@ impl Certificates {
         if let Some(chain) = with_built_in_authorities(report, chip) {
             return Some(chain);
         }
-        let in_directory = self
-            .directory
-            .as_ref()
-            .and_then(|directory| directory.authorities(wanted).ok());
-        let of_chains = self
-            .cache
-            .authorities()
-            .into_iter()
-            .chain(given.and_then(authorities_of));
+        let in_directory = self.directory.as_ref().and_then(|directory| directory.authorities(wanted).ok());
+        let of_chains = self.cache.authorities().into_iter().chain(given.and_then(authorities_of));
         let known = of_chains.map(String::into_bytes).chain(in_directory);
-        known
-            .map(|authorities| join_chain(chip, &authorities))
-            .find(|chain| check(report, chain).is_ok())
+        known.map(|authorities| join_chain(chip, &authorities)).find(|chain| check(report, chain).is_ok())
     }
 
     /// Saves a chain to the directory, so that the next process does not have to query the servers again.
@@ -246,11 +228,7 @@ fn with_built_in_authorities(report: &[u8], chip: &Certificate) -> Option<String
 /// Checks that a certificate chain verifies an attestation report. Failed checks that concern only the report's
 /// contents (`snp::REPORT_CHECKS`) are ignored, and left to whoever verifies the evidence.
 fn check(report: &[u8], chain: &str) -> attestation::Result<()> {
-    let evidence = snp::Evidence {
-        report,
-        chain,
-        endorsed_tcb: None,
-    };
+    let evidence = snp::Evidence { report, chain, endorsed_tcb: None };
     match snp::verify(&evidence, &mut ChainCache::new(0), &mut Trail::new()) {
         Err(why) if !snp::REPORT_CHECKS.contains(&why.check) => Err(why),
         _ => Ok(()),
@@ -270,9 +248,7 @@ impl ChainQuery {
         let report = Report::parse(bytes, &mut Trail::new());
         let report = report.map_err(|why| EvidenceError::malformed("the report", why))?;
         let family = report.family();
-        let family = family.ok_or(EvidenceError::Unnamed(
-            "the report does not specify the processor family",
-        ))?;
+        let family = family.ok_or(EvidenceError::Unnamed("the report does not specify the processor family"))?;
         let key = match report.signing_key() {
             0 => ChipKey::Vcek,
             1 => ChipKey::Vlek,
@@ -288,12 +264,7 @@ impl ChainQuery {
                 "the host masks the chip ID, so it must provide the certificates itself",
             ));
         }
-        Ok(Self {
-            family,
-            key,
-            chip_id,
-            tcb: report.reported_tcb(family),
-        })
+        Ok(Self { family, key, chip_id, tcb: report.reported_tcb(family) })
     }
 
     /// Returns the key type as used in AMD's URL paths: `vcek` or `vlek`.
@@ -312,10 +283,7 @@ impl ChainQuery {
     /// Returns the chip ID and TCB version as Azure's servers expect them: in hexadecimal, with no leading zeros in the
     /// version.
     fn azure_parameters(&self) -> (String, String) {
-        (
-            hex::encode(&self.chip_id),
-            self.tcb.to_hex().trim_start_matches('0').to_owned(),
-        )
+        (hex::encode(&self.chip_id), self.tcb.to_hex().trim_start_matches('0').to_owned())
     }
 }
 
@@ -341,11 +309,7 @@ pub fn chip_url(base: &str, family: Family, chip_id: &[u8], tcb: Tcb) -> String 
 /// Returns the URL of the CA certificates for a CPU family and key type in AMD's Key Distribution Service.
 #[must_use]
 pub fn chain_url(base: &str, family: Family, key: ChipKey) -> String {
-    format!(
-        "{}/{}/v1/{family}/cert_chain",
-        base.trim_end_matches('/'),
-        key.name().to_lowercase()
-    )
+    format!("{}/{}/v1/{family}/cert_chain", base.trim_end_matches('/'), key.name().to_lowercase())
 }
 
 /// A cache of recently used certificate chains. It has no lookup key: a lookup tries each chain against the attestation
@@ -359,10 +323,7 @@ struct Cache {
 impl Cache {
     /// Creates a cache that holds up to `capacity` chains and evicts the oldest first.
     fn new(capacity: usize) -> Self {
-        Self {
-            capacity,
-            chains: Mutex::new(VecDeque::new()),
-        }
+        Self { capacity, chains: Mutex::new(VecDeque::new()) }
     }
 
     /// Returns the newest chain for which `fits` returns true.
@@ -420,9 +381,7 @@ impl CertificateDirectory {
             }
             (None, Some(lent)) => lent.clone(),
             (None, None) => {
-                return Err(EvidenceError::NotFound(
-                    "a VLEK certificate is only available from the host".into(),
-                ));
+                return Err(EvidenceError::NotFound("a VLEK certificate is only available from the host".into()));
             }
         };
         Ok(join_chain(&chip, &self.authorities(wanted)?))
@@ -514,14 +473,8 @@ mod tests {
             "https://kdsintf.amd.com/vcek/v1/Turin/0001020304050607?fmcSPL=01&blSPL=02&teeSPL=03&snpSPL=04&ucodeSPL=09"
         );
         let chain = |family, key| chain_url("https://kdsintf.amd.com", family, key);
-        assert_eq!(
-            chain(Family::Genoa, ChipKey::Vcek),
-            "https://kdsintf.amd.com/vcek/v1/Genoa/cert_chain"
-        );
-        assert_eq!(
-            chain(Family::Milan, ChipKey::Vlek),
-            "https://kdsintf.amd.com/vlek/v1/Milan/cert_chain"
-        );
+        assert_eq!(chain(Family::Genoa, ChipKey::Vcek), "https://kdsintf.amd.com/vcek/v1/Genoa/cert_chain");
+        assert_eq!(chain(Family::Milan, ChipKey::Vlek), "https://kdsintf.amd.com/vlek/v1/Milan/cert_chain");
     }
 
     #[test]

@@ -30,10 +30,7 @@ impl ConfidentialSpace {
     /// # Errors
     /// Returns [`EvidenceError::Unreachable`] if the HTTP client cannot be created.
     pub fn at(socket: &Path) -> Result<Self> {
-        Ok(Self {
-            http: Http::on_socket(socket)?,
-            socket: socket.to_path_buf(),
-        })
+        Ok(Self { http: Http::on_socket(socket)?, socket: socket.to_path_buf() })
     }
 
     async fn token(&self, report_data: [u8; 64]) -> Result<VerifierToken> {

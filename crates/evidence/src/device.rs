@@ -121,15 +121,11 @@ mod tests {
 
     #[test]
     fn open_errors_give_device_and_fix() {
-        for (kind, fix) in [
-            (ErrorKind::NotFound, "`modprobe sev-guest`"),
-            (ErrorKind::PermissionDenied, "give this user read access"),
-        ] {
+        for (kind, fix) in
+            [(ErrorKind::NotFound, "`modprobe sev-guest`"), (ErrorKind::PermissionDenied, "give this user read access")]
+        {
             let message = EvidenceError::Device(kind.into()).to_string();
-            assert!(
-                message.contains(GuestDevice::PATH) && message.contains(fix),
-                "{message}"
-            );
+            assert!(message.contains(GuestDevice::PATH) && message.contains(fix), "{message}");
         }
     }
 }

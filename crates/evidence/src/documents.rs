@@ -32,10 +32,7 @@ struct CachedDocument<S, D> {
 
 impl<S, D> Default for DocumentCache<S, D> {
     fn default() -> Self {
-        Self {
-            life: REFRESH_INTERVAL,
-            kept: Mutex::default(),
-        }
+        Self { life: REFRESH_INTERVAL, kept: Mutex::default() }
     }
 }
 
@@ -47,11 +44,7 @@ impl<S: Clone + PartialEq, D: Clone> DocumentCache<S, D> {
     /// # Errors
     /// Returns the request's error if no previous document is cached.
     pub(crate) async fn get(&self, subject: &S, request: impl Future<Output = Result<D>>) -> Result<D> {
-        let known = self
-            .lock_entries()
-            .iter()
-            .find(|entry| entry.subject == *subject)
-            .cloned();
+        let known = self.lock_entries().iter().find(|entry| entry.subject == *subject).cloned();
         if let Some(known) = &known
             && known.at.elapsed() < self.life
         {
@@ -81,11 +74,7 @@ impl<S: Clone + PartialEq, D: Clone> DocumentCache<S, D> {
         if kept.len() >= MAX_DOCUMENTS {
             kept.remove(0);
         }
-        kept.push(CachedDocument {
-            at: Instant::now(),
-            subject,
-            document,
-        });
+        kept.push(CachedDocument { at: Instant::now(), subject, document });
     }
 
     fn lock_entries(&self) -> MutexGuard<'_, Vec<CachedDocument<S, D>>> {
@@ -100,10 +89,7 @@ mod tests {
 
     #[tokio::test]
     async fn stale_document_is_used_when_refresh_fails() {
-        let documents = DocumentCache {
-            life: Duration::ZERO,
-            ..DocumentCache::default()
-        };
+        let documents = DocumentCache { life: Duration::ZERO, ..DocumentCache::default() };
         let silent = async || Err(EvidenceError::NotFound("no answer".into()));
         assert!(documents.get(&1, silent()).await.is_err());
         assert_eq!(documents.get(&1, async { Ok("first") }).await.unwrap(), "first");
@@ -118,14 +104,7 @@ mod tests {
         for subject in 0..=MAX_DOCUMENTS {
             assert_eq!(documents.get(&subject, async { Ok(subject) }).await.unwrap(), subject);
         }
-        assert_eq!(
-            documents.get(&MAX_DOCUMENTS, async { Ok(0) }).await.unwrap(),
-            MAX_DOCUMENTS
-        );
-        assert_eq!(
-            documents.get(&0, async { Ok(7) }).await.unwrap(),
-            7,
-            "the oldest has made room"
-        );
+        assert_eq!(documents.get(&MAX_DOCUMENTS, async { Ok(0) }).await.unwrap(), MAX_DOCUMENTS);
+        assert_eq!(documents.get(&0, async { Ok(7) }).await.unwrap(), 7, "the oldest has made room");
     }
 }

@@ -109,9 +109,7 @@ impl NvidiaReferences {
         let answer = self.http.get(&url, &[]).await?;
         let odd = |why: String| EvidenceError::malformed(&url, why);
         let published: RimResponse = serde_json::from_slice(&answer).map_err(|why| odd(why.to_string()))?;
-        let document = BASE64_STANDARD
-            .decode(published.rim)
-            .map_err(|why| odd(why.to_string()))?;
+        let document = BASE64_STANDARD.decode(published.rim).map_err(|why| odd(why.to_string()))?;
         let document = String::from_utf8(document).map_err(|why| odd(why.to_string()))?;
         // Validate the document before it is cached, because the connection is not authenticated.
         check_gpu_references(&document).map_err(|why| odd(why.to_string()))?;
@@ -141,29 +139,19 @@ impl NvidiaTool {
     /// Uses the `nvattest` binary at the given path.
     #[must_use]
     pub fn at(program: impl Into<PathBuf>) -> Self {
-        Self {
-            program: program.into(),
-            driver: None,
-            references: None,
-        }
+        Self { program: program.into(), driver: None, references: None }
     }
 
     /// Enables the GPU developer mode check, using the `nvidia-smi` binary at the given path.
     #[must_use]
     pub fn with_driver(self, program: impl Into<PathBuf>) -> Self {
-        Self {
-            driver: Some(program.into()),
-            ..self
-        }
+        Self { driver: Some(program.into()), ..self }
     }
 
     /// Attaches reference values from `references` to the GPU reports.
     #[must_use]
     pub fn with_references(self, references: NvidiaReferences) -> Self {
-        Self {
-            references: Some(references),
-            ..self
-        }
+        Self { references: Some(references), ..self }
     }
 
     /// Finds `nvattest` in `PATH`. Returns `None` if it is not installed or the machine has no NVIDIA GPUs.
@@ -200,9 +188,7 @@ impl NvidiaTool {
         let program = self.program.clone();
         self.check_developer_mode().await?;
         let gpus = tokio::task::spawn_blocking(move || collect(&program, &nonce)).await;
-        let gpus = gpus
-            .map_err(|why| self.tool_error(&why.to_string()))?
-            .map_err(|why| self.tool_error(&why))?;
+        let gpus = gpus.map_err(|why| self.tool_error(&why.to_string()))?.map_err(|why| self.tool_error(&why))?;
         let references = match &self.references {
             Some(service) => service.fetch_if_published(&gpus).await,
             None => Vec::new(),
@@ -212,11 +198,7 @@ impl NvidiaTool {
             members.insert("gpus".to_owned(), gpus);
             members.insert("gpuReferences".to_owned(), json!(references));
         }
-        machine
-            .platform()
-            .kind()
-            .parse(json)
-            .map_err(|why| self.tool_error(&why.to_string()))
+        machine.platform().kind().parse(json).map_err(|why| self.tool_error(&why.to_string()))
     }
 
     /// Asks the driver whether developer mode is off, if this check is enabled ([`Self::with_driver`]).
@@ -228,9 +210,7 @@ impl NvidiaTool {
             return Ok(());
         };
         let checked = tokio::task::spawn_blocking(move || check_mode(&driver)).await;
-        checked
-            .map_err(|why| self.tool_error(&why.to_string()))?
-            .map_err(|why| self.tool_error(&why))
+        checked.map_err(|why| self.tool_error(&why.to_string()))?.map_err(|why| self.tool_error(&why))
     }
 
     fn tool_error(&self, why: &str) -> EvidenceError {
@@ -243,9 +223,7 @@ impl NvidiaTool {
 fn check_mode(driver: &Path) -> Result<(), String> {
     let answer = run(driver, &["conf-compute", "-d"]).map_err(|why| format!("{}: {why}", driver.display()))?;
     let answer = String::from_utf8_lossy(&answer);
-    let modes = answer
-        .lines()
-        .map(|line| line.split_whitespace().collect::<String>().to_lowercase());
+    let modes = answer.lines().map(|line| line.split_whitespace().collect::<String>().to_lowercase());
     let modes: Vec<String> = modes.filter(|mode| !mode.is_empty()).collect();
     if modes.iter().any(|mode| mode == DEVELOPER_MODE_ON) {
         return Err("the GPUs are in developer mode, which lets the host read their memory".to_owned());
@@ -265,15 +243,7 @@ fn check_mode(driver: &Path) -> Result<(), String> {
 /// Runs `nvattest` and returns the list of GPU reports.
 fn collect(program: &Path, nonce: &[u8; 32]) -> Result<Value, String> {
     let nonce = hex::encode(nonce);
-    let arguments = [
-        "collect-evidence",
-        "--device",
-        "gpu",
-        "--format",
-        "json",
-        "--nonce",
-        &nonce,
-    ];
+    let arguments = ["collect-evidence", "--device", "gpu", "--format", "json", "--nonce", &nonce];
     let text = run(program, &arguments)?;
     let mut json = from_unique_json(&text).map_err(|why| why.to_string())?;
     let list = json.get_mut("evidences").map(Value::take);

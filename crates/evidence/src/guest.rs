@@ -85,16 +85,8 @@ impl GuestReports {
     /// Adds the certificate chain and the UVM endorsement to a report from the device.
     async fn complete(&self, report: Vec<u8>) -> Result<Document> {
         let given = self.table.chain();
-        let chain = self
-            .certificates
-            .chain_for(&report, given.as_deref(), self.table.chip.as_ref())
-            .await?;
-        Ok(Document::Caci(Caci {
-            report,
-            chain,
-            uvm_endorsements: self.uvm_endorsements(),
-            endorsed_tcb: None,
-        }))
+        let chain = self.certificates.chain_for(&report, given.as_deref(), self.table.chip.as_ref()).await?;
+        Ok(Document::Caci(Caci { report, chain, uvm_endorsements: self.uvm_endorsements(), endorsed_tcb: None }))
     }
 
     fn uvm_endorsements(&self) -> Option<Vec<u8>> {
@@ -123,9 +115,7 @@ mod tests {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation/caci/signing");
         let canned = Canned::read(&file.join("attestation.json")).unwrap();
         let recorded = canned.evidence(canned.public_key_pem().as_bytes(), None).await;
-        let Ok(Document::Caci(recorded)) = recorded else {
-            panic!("a report")
-        };
+        let Ok(Document::Caci(recorded)) = recorded else { panic!("a report") };
         let directory = tempfile::tempdir().unwrap();
         let write = |name, bytes: &[u8]| fs::write(directory.path().join(name), BASE64_STANDARD.encode(bytes) + "\n");
         let complete = async || {

@@ -87,22 +87,13 @@ impl Http {
     /// Creates a client that uses `builder` for direct connections.
     fn from_builder(builder: ClientBuilder, trust: Trust, is_beside: bool, limit: Duration) -> Result<Self> {
         let client = builder.no_proxy().timeout(limit).build().map_err(client_build_error)?;
-        Ok(Self {
-            client,
-            trust,
-            is_beside,
-            limit,
-            retries: 0,
-        })
+        Ok(Self { client, trust, is_beside, limit, retries: 0 })
     }
 
     /// Enables retries after a temporary error status, unless the server asks for a long delay. Intended for services
     /// that have no fallback.
     pub(crate) fn with_retries(self) -> Self {
-        Self {
-            retries: RETRIES,
-            ..self
-        }
+        Self { retries: RETRIES, ..self }
     }
 
     /// Returns the client to use for `url`, and the proxy route if there is one.
@@ -110,19 +101,12 @@ impl Http {
         if self.is_beside {
             return Ok((self.client.clone(), None));
         }
-        let unreachable = |why: String| EvidenceError::Unreachable {
-            url: url.to_owned(),
-            why,
-        };
+        let unreachable = |why: String| EvidenceError::Unreachable { url: url.to_owned(), why };
         let route = Route::to_other_machine(url).map_err(|why| unreachable(why.to_string()))?;
         if !route.has_proxy() {
             return Ok((self.client.clone(), None));
         }
-        let client = route
-            .configure(self.trust.builder()?)
-            .timeout(self.limit)
-            .build()
-            .map_err(client_build_error)?;
+        let client = route.configure(self.trust.builder()?).timeout(self.limit).build().map_err(client_build_error)?;
         Ok((client, Some(route)))
     }
 
@@ -133,9 +117,7 @@ impl Http {
     pub async fn get(&self, url: &str, headers: &[(&'static str, &'static str)]) -> Result<Vec<u8>> {
         let (client, route) = self.client_for(url)?;
         let request = client.request(Method::GET, url);
-        let request = headers
-            .iter()
-            .fold(request, |request, (name, value)| request.header(*name, *value));
+        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         self.fetch(url, request, route.as_ref()).await
     }
 
@@ -231,10 +213,7 @@ impl Http {
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|why| self.explain(url, &why, None))? {
             if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
-                return Err(EvidenceError::TooLarge {
-                    url: url.to_owned(),
-                    limit: MAX_RESPONSE_BYTES,
-                });
+                return Err(EvidenceError::TooLarge { url: url.to_owned(), limit: MAX_RESPONSE_BYTES });
             }
             body.extend_from_slice(&chunk);
         }
@@ -318,8 +297,5 @@ fn escape_for_display(text: &[u8]) -> String {
 }
 
 fn client_build_error(why: impl std::fmt::Display) -> EvidenceError {
-    EvidenceError::Unreachable {
-        url: "any address".into(),
-        why: why.to_string(),
-    }
+    EvidenceError::Unreachable { url: "any address".into(), why: why.to_string() }
 }

@@ -81,17 +81,10 @@ impl IntelService {
                 &["tcb-info-issuer-chain", "sgx-tcb-info-issuer-chain"],
             )
             .await?;
-        let (identity, identity_chain) = self
-            .get(
-                "/tdx/certification/v4/qe/identity",
-                &["sgx-enclave-identity-issuer-chain"],
-            )
-            .await?;
+        let (identity, identity_chain) =
+            self.get("/tdx/certification/v4/qe/identity", &["sgx-enclave-identity-issuer-chain"]).await?;
         let (list, list_chain) = self
-            .get(
-                &format!("/sgx/certification/v4/pckcrl?ca={authority}&encoding=der"),
-                &["sgx-pck-crl-issuer-chain"],
-            )
+            .get(&format!("/sgx/certification/v4/pckcrl?ca={authority}&encoding=der"), &["sgx-pck-crl-issuer-chain"])
             .await?;
         let root_list = if self.url == Self::DEFAULT_URL {
             ROOT_CRL_URL.to_owned()
@@ -147,10 +140,7 @@ impl TdxKernel {
     /// [`KernelReports::DEFAULT_DIRECTORY`](crate::KernelReports).
     #[must_use]
     pub fn new(directory: impl Into<PathBuf>, service: IntelService) -> Self {
-        Self {
-            directory: directory.into(),
-            service,
-        }
+        Self { directory: directory.into(), service }
     }
 
     /// Returns whether the TDX guest device exists on this machine.

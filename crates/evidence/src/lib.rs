@@ -265,14 +265,8 @@ impl EvidenceError {
             Self::Unreachable { .. } | Self::Slow { .. } => Some(RETRY_PAUSE),
             // Azure's metadata service responds with 410 while it is being updated (`instance-metadata-service.md`,
             // "Errors and debugging").
-            Self::Refused {
-                status: 408 | 410 | 429 | 500..=599,
-                retry_after,
-                ..
-            } => {
-                let growing = RETRY_PAUSE
-                    .saturating_mul(2_u32.saturating_pow(earlier))
-                    .min(MAX_RETRY_PAUSE);
+            Self::Refused { status: 408 | 410 | 429 | 500..=599, retry_after, .. } => {
+                let growing = RETRY_PAUSE.saturating_mul(2_u32.saturating_pow(earlier)).min(MAX_RETRY_PAUSE);
                 Some(retry_after.unwrap_or(growing)).filter(|pause| *pause <= MAX_RETRY_PAUSE)
             }
             _ => None,
@@ -280,10 +274,7 @@ impl EvidenceError {
     }
 
     fn malformed(place: impl Into<String>, why: impl ToString) -> Self {
-        Self::Malformed {
-            place: place.into(),
-            why: why.to_string(),
-        }
+        Self::Malformed { place: place.into(), why: why.to_string() }
     }
 }
 
@@ -361,22 +352,13 @@ mod tests {
             retry_after: retry_after.map(Duration::from_secs),
         };
         let seconds = |why: &EvidenceError, earlier| why.retry_delay(earlier).map(|pause| pause.as_secs());
-        let pauses: Vec<_> = (0..7)
-            .filter_map(|earlier| seconds(&refused(429, None), earlier))
-            .collect();
+        let pauses: Vec<_> = (0..7).filter_map(|earlier| seconds(&refused(429, None), earlier)).collect();
         assert_eq!(pauses, [3, 6, 12, 24, 48, 60, 60]);
         assert_eq!(seconds(&refused(503, Some(20)), 0), Some(20), "as the server asks");
         assert_eq!(seconds(&refused(429, Some(61)), 0), None, "another server is asked");
         assert_eq!(seconds(&refused(404, None), 0), None);
-        assert_eq!(
-            seconds(&refused(410, None), 0),
-            Some(3),
-            "the metadata service of Azure is updated"
-        );
-        let silent = EvidenceError::Unreachable {
-            url: String::new(),
-            why: String::new(),
-        };
+        assert_eq!(seconds(&refused(410, None), 0), Some(3), "the metadata service of Azure is updated");
+        let silent = EvidenceError::Unreachable { url: String::new(), why: String::new() };
         assert_eq!(seconds(&silent, 5), Some(3));
     }
 }

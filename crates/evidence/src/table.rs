@@ -63,16 +63,8 @@ impl CertificateTable {
             _ => return Ok(()),
         };
         let odd = |why: String| EvidenceError::malformed("the host's certificates", why);
-        let number = |at: usize| {
-            place
-                .get(at..at + 4)
-                .and_then(<[u8]>::first_chunk)
-                .copied()
-                .map(u32::from_le_bytes)
-        };
-        let (offset, length) = number(0)
-            .zip(number(4))
-            .ok_or_else(|| odd("an entry is truncated".into()))?;
+        let number = |at: usize| place.get(at..at + 4).and_then(<[u8]>::first_chunk).copied().map(u32::from_le_bytes);
+        let (offset, length) = number(0).zip(number(4)).ok_or_else(|| odd("an entry is truncated".into()))?;
         let offset = offset as usize;
         let length = length as usize;
         let der = offset.checked_add(length).and_then(|end| bytes.get(offset..end));
@@ -108,12 +100,7 @@ pub(crate) mod tests {
         let chain = crypto::certificates_from_pem(&pem).unwrap();
         let ders: Vec<Vec<u8>> = chain.iter().map(|cert| cert.der().to_vec()).collect();
         let crl = ("92f81bc358114d3d97ffd19f88dc67ea", vec![1, 2, 3]);
-        let entries = [
-            (ARK, ders[2].clone()),
-            crl,
-            (VCEK, ders[0].clone()),
-            (ASK, ders[1].clone()),
-        ];
+        let entries = [(ARK, ders[2].clone()), crl, (VCEK, ders[0].clone()), (ASK, ders[1].clone())];
         (table(&entries), chain.iter().map(Certificate::to_pem).collect())
     }
 

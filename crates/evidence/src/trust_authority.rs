@@ -89,11 +89,7 @@ impl TrustAuthority {
     async fn token(&self, report_data: [u8; 64]) -> Result<VerifierToken> {
         let url = format!("{}/appraisal/v2/nonce", self.api);
         let nonce: Nonce = self.call_api(&url, None).await?;
-        let decode = |text: &str| {
-            BASE64_STANDARD
-                .decode(text)
-                .map_err(|why| EvidenceError::malformed(&url, why))
-        };
+        let decode = |text: &str| BASE64_STANDARD.decode(text).map_err(|why| EvidenceError::malformed(&url, why));
         // The quote's report data is a SHA-512 digest of Intel's nonce and the caller's `report_data`. Intel's token
         // then includes the caller's `report_data`.
         let bound = [decode(&nonce.val)?, decode(&nonce.iat)?, report_data.to_vec()].concat();
@@ -113,10 +109,7 @@ impl TrustAuthority {
     }
 
     async fn call_api<T: for<'a> Deserialize<'a>>(&self, url: &str, body: Option<&Value>) -> Result<T> {
-        let answer = self
-            .http
-            .send_with_api_key(url, (API_KEY_HEADER, &self.key), body)
-            .await?;
+        let answer = self.http.send_with_api_key(url, (API_KEY_HEADER, &self.key), body).await?;
         serde_json::from_slice(&answer).map_err(|why| EvidenceError::malformed(url, why))
     }
 }

@@ -33,10 +33,7 @@ impl OperatorKey {
             let why = format!("{why}. Use the operator's private key file that `cgs room keygen` wrote");
             EvidenceError::malformed(path.display().to_string(), why)
         })?;
-        Ok(Self {
-            path: path.to_path_buf(),
-            key,
-        })
+        Ok(Self { path: path.to_path_buf(), key })
     }
 
     /// Returns the public key, which the contract's policy must list.

@@ -46,10 +46,7 @@ impl KernelReports {
     /// Creates a source that uses the configfs-tsm `directory`.
     #[must_use]
     pub fn new(directory: impl Into<PathBuf>, certificates: Arc<Certificates>) -> Self {
-        Self {
-            directory: directory.into(),
-            certificates,
-        }
+        Self { directory: directory.into(), certificates }
     }
 
     async fn obtain(&self, report_data: [u8; 64], filled: impl FnOnce(&Path) + Send + 'static) -> Result<Document> {
@@ -57,10 +54,7 @@ impl KernelReports {
         let asked = tokio::task::spawn_blocking(move || request_report(&directory, &report_data, filled)).await;
         let blobs = asked.map_err(|why| EvidenceError::NotFound(why.to_string()))??;
         let table = CertificateTable::read(&blobs.table);
-        let (given, chip) = table
-            .as_ref()
-            .map(|table| (table.chain(), table.chip.as_ref()))
-            .unwrap_or_default();
+        let (given, chip) = table.as_ref().map(|table| (table.chain(), table.chip.as_ref())).unwrap_or_default();
         let found = self.certificates.chain_for(&blobs.report, given.as_deref(), chip).await;
         let chain = match (found, table) {
             (Ok(chain), _) => chain,
@@ -68,12 +62,7 @@ impl KernelReports {
             (Err(_), Err(odd)) => return Err(odd),
             (Err(why), Ok(_)) => return Err(why),
         };
-        Ok(Document::Caci(Caci {
-            report: blobs.report,
-            chain,
-            uvm_endorsements: None,
-            endorsed_tcb: None,
-        }))
+        Ok(Document::Caci(Caci { report: blobs.report, chain, uvm_endorsements: None, endorsed_tcb: None }))
     }
 }
 
@@ -90,9 +79,7 @@ impl Source for KernelReports {
 /// for root.
 pub(crate) fn is_usable(directory: &Path) -> bool {
     let probe = ReportRequestDir::create(directory).and_then(|entry| entry.check_provider(PROVIDER));
-    probe
-        .inspect_err(|why| tracing::debug!(%why, "configfs-tsm is unavailable"))
-        .is_ok()
+    probe.inspect_err(|why| tracing::debug!(%why, "configfs-tsm is unavailable")).is_ok()
 }
 
 /// Obtains a report from a provider other than SEV-SNP. Such providers have no privilege levels or certificate table.
@@ -170,10 +157,8 @@ impl ReportRequestDir {
         let path = self.path.join(name);
         let failed = EvidenceError::file(&path);
         // configfs attributes already exist, and each must be written in a single `write` call.
-        let written = fs::File::options()
-            .write(true)
-            .open(&path)
-            .and_then(|mut file| io::Write::write(&mut file, bytes));
+        let written =
+            fs::File::options().write(true).open(&path).and_then(|mut file| io::Write::write(&mut file, bytes));
         match written.map_err(failed)? {
             length if length == bytes.len() => Ok(()),
             length => Err(self.kernel_error(format!("{name} accepted only {length} of {} bytes", bytes.len()))),
@@ -182,14 +167,9 @@ impl ReportRequestDir {
 
     fn generation(&self) -> Result<u64> {
         let text = self.read("generation")?;
-        let number = std::str::from_utf8(&text)
-            .ok()
-            .and_then(|text| text.trim().parse().ok());
+        let number = std::str::from_utf8(&text).ok().and_then(|text| text.trim().parse().ok());
         number.ok_or_else(|| {
-            self.kernel_error(format!(
-                "invalid generation counter {:?}",
-                String::from_utf8_lossy(&text)
-            ))
+            self.kernel_error(format!("invalid generation counter {:?}", String::from_utf8_lossy(&text)))
         })
     }
 
@@ -202,23 +182,17 @@ impl ReportRequestDir {
             Err(EvidenceError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => return Ok(None),
             floor => floor?,
         };
-        let level = std::str::from_utf8(&floor)
-            .ok()
-            .and_then(|text| text.trim().parse().ok());
+        let level = std::str::from_utf8(&floor).ok().and_then(|text| text.trim().parse().ok());
         match level.filter(|level| *level <= MAX_LEVEL) {
             Some(level) => Ok(Some(level).filter(|level| *level > 0)),
-            None => Err(self.kernel_error(format!(
-                "invalid privlevel_floor {:?}",
-                String::from_utf8_lossy(&floor).trim()
-            ))),
+            None => {
+                Err(self.kernel_error(format!("invalid privlevel_floor {:?}", String::from_utf8_lossy(&floor).trim())))
+            }
         }
     }
 
     fn kernel_error(&self, found: String) -> EvidenceError {
-        EvidenceError::Kernel {
-            path: self.path.clone(),
-            found,
-        }
+        EvidenceError::Kernel { path: self.path.clone(), found }
     }
 }
 
@@ -257,13 +231,7 @@ mod tests {
 
     impl MockKernel {
         fn for_sample(name: &str) -> Self {
-            Self {
-                provider: "sev_guest\n",
-                report: report(name),
-                table: genuine(name).0,
-                counts: 1,
-                floor: None,
-            }
+            Self { provider: "sev_guest\n", report: report(name), table: genuine(name).0, counts: 1, floor: None }
         }
 
         /// Returns a callback that populates a request directory and increments its generation counter after the write.
@@ -280,13 +248,7 @@ mod tests {
                 }
                 // Make `outblob` a FIFO, so that reading the report blocks until the mock kernel writes it.
                 let pipe = entry.join("outblob");
-                assert!(
-                    std::process::Command::new("mkfifo")
-                        .arg(&pipe)
-                        .status()
-                        .unwrap()
-                        .success()
-                );
+                assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
                 let entry = entry.to_path_buf();
                 std::thread::spawn(move || {
                     let mut pipe = fs::File::options().write(true).open(&pipe).unwrap();
@@ -298,35 +260,19 @@ mod tests {
     }
 
     fn reports(directory: &Path) -> KernelReports {
-        KernelReports::new(
-            directory,
-            Arc::new(Certificates::new(None, Vec::new(), Duration::from_secs(1)).unwrap()),
-        )
+        KernelReports::new(directory, Arc::new(Certificates::new(None, Vec::new(), Duration::from_secs(1)).unwrap()))
     }
 
     #[tokio::test]
     async fn report_includes_host_certificate_chain() {
         let directory = tempfile::tempdir().unwrap();
         let wanted = report_data_of(b"key", None);
-        let obtained = reports(directory.path())
-            .obtain(wanted, MockKernel::for_sample("simulated").fill())
-            .await;
-        let Document::Caci(evidence) = obtained.unwrap() else {
-            panic!("a report")
-        };
-        assert_eq!(
-            (&evidence.report, &evidence.chain),
-            (&report("simulated"), &genuine("simulated").1)
-        );
-        attestation::Verifier::new(0)
-            .verify(&Document::Caci(evidence), &mut attestation::Trail::new())
-            .unwrap();
+        let obtained = reports(directory.path()).obtain(wanted, MockKernel::for_sample("simulated").fill()).await;
+        let Document::Caci(evidence) = obtained.unwrap() else { panic!("a report") };
+        assert_eq!((&evidence.report, &evidence.chain), (&report("simulated"), &genuine("simulated").1));
+        attestation::Verifier::new(0).verify(&Document::Caci(evidence), &mut attestation::Trail::new()).unwrap();
         let entries: Vec<_> = fs::read_dir(directory.path()).unwrap().collect();
-        assert_eq!(
-            entries.len(),
-            1,
-            "files of a real directory keep it; the kernel's do not"
-        );
+        assert_eq!(entries.len(), 1, "files of a real directory keep it; the kernel's do not");
         let entry = entries[0].as_ref().unwrap().path();
         assert_eq!(fs::read(entry.join("inblob")).unwrap(), wanted);
     }
@@ -335,48 +281,26 @@ mod tests {
     async fn report_uses_kernel_vmpl_under_svsm() {
         for (floor, counts, written) in [("0\n", 1, ""), ("1\n", 2, "1"), ("3\n", 2, "3")] {
             let directory = tempfile::tempdir().unwrap();
-            let kernel = MockKernel {
-                floor: Some(floor),
-                counts,
-                ..MockKernel::for_sample("simulated")
-            };
+            let kernel = MockKernel { floor: Some(floor), counts, ..MockKernel::for_sample("simulated") };
             reports(directory.path()).obtain([7; 64], kernel.fill()).await.unwrap();
             let entry = fs::read_dir(directory.path()).unwrap().next().unwrap().unwrap().path();
-            assert_eq!(
-                fs::read_to_string(entry.join("privlevel")).unwrap(),
-                written,
-                "{floor:?}"
-            );
+            assert_eq!(fs::read_to_string(entry.join("privlevel")).unwrap(), written, "{floor:?}");
         }
     }
 
     async fn outdated_host_certificates_are_replaced(origin: Origin) {
         let directory = tempfile::tempdir().unwrap();
-        let kernel = || MockKernel {
-            table: genuine(&origin.name("milan-v2")).0,
-            ..MockKernel::for_sample("simulated")
-        };
-        let error = reports(directory.path())
-            .obtain([7; 64], kernel().fill())
-            .await
-            .unwrap_err()
-            .to_string();
-        assert!(
-            error.contains("the evidence from the host failed verification: chain."),
-            "{error}"
-        );
+        let kernel =
+            || MockKernel { table: genuine(&origin.name("milan-v2")).0, ..MockKernel::for_sample("simulated") };
+        let error = reports(directory.path()).obtain([7; 64], kernel().fill()).await.unwrap_err().to_string();
+        assert!(error.contains("the evidence from the host failed verification: chain."), "{error}");
         assert!(error.contains("neither a directory nor a server"), "{error}");
         // Retry with the correct certificates available from another source.
         let known = serde_json::json!({"vcekCert": genuine("simulated").1, "certificateChain": ""}).to_string();
         let certificates = Certificates::new(None, Vec::new(), Duration::from_secs(1)).unwrap();
-        let reports = KernelReports::new(
-            directory.path(),
-            Arc::new(certificates.knowing(known.as_bytes()).unwrap()),
-        );
+        let reports = KernelReports::new(directory.path(), Arc::new(certificates.knowing(known.as_bytes()).unwrap()));
         let obtained = reports.obtain([7; 64], kernel().fill()).await.unwrap();
-        attestation::Verifier::new(0)
-            .verify(&obtained, &mut attestation::Trail::new())
-            .unwrap();
+        attestation::Verifier::new(0).verify(&obtained, &mut attestation::Trail::new()).unwrap();
     }
     test_each_origin!(async outdated_host_certificates_are_replaced);
 
@@ -387,30 +311,15 @@ mod tests {
                 Box::new(|kernel: &mut MockKernel| kernel.provider = "tdx_guest") as Box<dyn Fn(&mut MockKernel)>,
                 "unexpected provider \"tdx_guest\"",
             ),
-            (
-                Box::new(|kernel: &mut MockKernel| kernel.report.truncate(1183)),
-                "an unexpected size of 1183 bytes",
-            ),
-            (
-                Box::new(|kernel: &mut MockKernel| kernel.report.resize(1 << 20, 0)),
-                "an unexpected size of 65536 bytes",
-            ),
-            (
-                Box::new(|kernel: &mut MockKernel| kernel.counts = 2),
-                "the generation counter changed from 0 to 2",
-            ),
-            (
-                Box::new(|kernel: &mut MockKernel| kernel.floor = Some("4\n")),
-                "invalid privlevel_floor \"4\"",
-            ),
+            (Box::new(|kernel: &mut MockKernel| kernel.report.truncate(1183)), "an unexpected size of 1183 bytes"),
+            (Box::new(|kernel: &mut MockKernel| kernel.report.resize(1 << 20, 0)), "an unexpected size of 65536 bytes"),
+            (Box::new(|kernel: &mut MockKernel| kernel.counts = 2), "the generation counter changed from 0 to 2"),
+            (Box::new(|kernel: &mut MockKernel| kernel.floor = Some("4\n")), "invalid privlevel_floor \"4\""),
             (
                 Box::new(|kernel: &mut MockKernel| kernel.floor = Some("1\n")),
                 "the generation counter changed from 0 to 1",
             ),
-            (
-                Box::new(|kernel: &mut MockKernel| kernel.table.truncate(40)),
-                "are missing",
-            ),
+            (Box::new(|kernel: &mut MockKernel| kernel.table.truncate(40)), "are missing"),
         ] {
             let directory = tempfile::tempdir().unwrap();
             let mut kernel = MockKernel::for_sample("simulated");
@@ -424,14 +333,8 @@ mod tests {
     #[tokio::test]
     async fn missing_chain_without_fallback_source_is_not_found() {
         let directory = tempfile::tempdir().unwrap();
-        let kernel = MockKernel {
-            table: Vec::new(),
-            ..MockKernel::for_sample("simulated")
-        };
-        let error = reports(directory.path())
-            .obtain([7; 64], kernel.fill())
-            .await
-            .unwrap_err();
+        let kernel = MockKernel { table: Vec::new(), ..MockKernel::for_sample("simulated") };
+        let error = reports(directory.path()).obtain([7; 64], kernel.fill()).await.unwrap_err();
         assert!(matches!(error, EvidenceError::NotFound(_)), "{error}");
     }
 
@@ -439,15 +342,8 @@ mod tests {
     async fn evidence_fails_without_configfs_tsm() {
         let directory = tempfile::tempdir().unwrap();
         let error = reports(directory.path()).evidence(b"key", None).await.unwrap_err();
-        assert!(
-            matches!(error, EvidenceError::File { ref path, .. } if path.ends_with("provider")),
-            "{error}"
-        );
-        assert_eq!(
-            fs::read_dir(directory.path()).unwrap().count(),
-            0,
-            "the request is removed"
-        );
+        assert!(matches!(error, EvidenceError::File { ref path, .. } if path.ends_with("provider")), "{error}");
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0, "the request is removed");
         let missing = directory.path().join("missing");
         let error = reports(&missing).evidence(b"key", None).await.unwrap_err();
         assert!(error.to_string().contains("missing"), "{error}");

@@ -279,11 +279,7 @@ mod tests {
 
     fn read(body: &'static str) -> Result<Draft> {
         let body = body.into();
-        Request::from(&Input {
-            body,
-            ..Input::default()
-        })
-        .read()
+        Request::from(&Input { body, ..Input::default() }).read()
     }
 
     #[test]
@@ -318,10 +314,7 @@ mod tests {
             b: StoredJson,
             a: Option<f64>,
         }
-        let answer = ExampleResponse {
-            b: StoredJson::from(&json!({"x": 1.0, "1": "é"})),
-            a: Some(2.0),
-        };
+        let answer = ExampleResponse { b: StoredJson::from(&json!({"x": 1.0, "1": "é"})), a: Some(2.0) };
         let text = r#"{"b":{"1":"é","x":1},"a":2}"#;
         assert_eq!(Output::from_body(&answer).unwrap().body, Body::Json(text.into()));
     }

@@ -46,11 +46,7 @@ fn estimate_length(value: &Value) -> usize {
         Value::String(text) => text.len() + 2,
         Value::Array(items) => 1 + items.iter().map(|item| estimate_length(item) + 1).sum::<usize>().max(1),
         Value::Object(members) => {
-            1 + members
-                .iter()
-                .map(|(name, item)| name.len() + 4 + estimate_length(item))
-                .sum::<usize>()
-                .max(1)
+            1 + members.iter().map(|(name, item)| name.len() + 4 + estimate_length(item)).sum::<usize>().max(1)
         }
     }
 }
@@ -89,11 +85,7 @@ fn format_number(value: f64) -> String {
     let exponent = exponent.parse::<i32>().unwrap_or(0);
     let point = exponent + 1;
     let zeros = |count: i32| "0".repeat(usize::try_from(count).unwrap_or(0));
-    let split = |at: i32| {
-        digits
-            .split_at_checked(usize::try_from(at).unwrap_or(0))
-            .unwrap_or((&digits, ""))
-    };
+    let split = |at: i32| digits.split_at_checked(usize::try_from(at).unwrap_or(0)).unwrap_or((&digits, ""));
     let text = match point {
         _ if (length..=21).contains(&point) => digits.clone() + &zeros(point - length),
         1..=21 => format!("{}.{}", split(point).0, split(point).1),
@@ -105,11 +97,7 @@ fn format_number(value: f64) -> String {
 
 /// Returns the value with all object keys in JavaScript's property order.
 fn to_js_key_order(value: &Value) -> Cow<'_, Value> {
-    if has_index(value) {
-        Cow::Owned(reorder_keys(value))
-    } else {
-        Cow::Borrowed(value)
-    }
+    if has_index(value) { Cow::Owned(reorder_keys(value)) } else { Cow::Borrowed(value) }
 }
 
 fn parse_array_index(name: &str) -> Option<u32> {
@@ -120,9 +108,9 @@ fn parse_array_index(name: &str) -> Option<u32> {
 fn has_index(value: &Value) -> bool {
     match value {
         Value::Array(items) => items.iter().any(has_index),
-        Value::Object(members) => members
-            .iter()
-            .any(|(name, item)| parse_array_index(name).is_some() || has_index(item)),
+        Value::Object(members) => {
+            members.iter().any(|(name, item)| parse_array_index(name).is_some() || has_index(item))
+        }
         _ => false,
     }
 }
@@ -133,12 +121,7 @@ fn reorder_keys(value: &Value) -> Value {
         Value::Object(members) => {
             let mut members: Vec<(&String, &Value)> = members.iter().collect();
             members.sort_by_key(|(name, _)| parse_array_index(name).map_or((true, 0), |index| (false, index)));
-            Value::Object(
-                members
-                    .into_iter()
-                    .map(|(name, item)| (name.clone(), reorder_keys(item)))
-                    .collect(),
-            )
+            Value::Object(members.into_iter().map(|(name, item)| (name.clone(), reorder_keys(item))).collect())
         }
         other => other.clone(),
     }
@@ -156,19 +139,13 @@ mod tests {
     fn number_formatting_matches_javascript() {
         for (given, written) in [
             ("[1.0,2.5,-0.0,-0,1e3,null]", "[1,2.5,0,0,1000,null]"),
-            (
-                "[9007199254740993,-9007199254740993]",
-                "[9007199254740992,-9007199254740992]",
-            ),
+            ("[9007199254740993,-9007199254740993]", "[9007199254740992,-9007199254740992]"),
             (
                 "[18446744073709551615,1e20,123456789012345678901]",
                 "[18446744073709552000,100000000000000000000,123456789012345680000]",
             ),
             ("[1e21,-1.5e300,5e-324]", "[1e+21,-1.5e+300,5e-324]"),
-            (
-                "[0.000001,0.00000123,1e-7,-1.25e-9]",
-                "[0.000001,0.00000123,1e-7,-1.25e-9]",
-            ),
+            ("[0.000001,0.00000123,1e-7,-1.25e-9]", "[0.000001,0.00000123,1e-7,-1.25e-9]"),
             ("[123456.789,0.1]", "[123456.789,0.1]"),
         ] {
             assert_eq!(reserialise(given), written);
@@ -177,12 +154,7 @@ mod tests {
 
     #[test]
     fn floats_round_trip_exactly() {
-        for exact in [
-            "0.30000000000000004",
-            "0.36298962312359884",
-            "0.9768813373382741",
-            "2.225073858507201e-308",
-        ] {
+        for exact in ["0.30000000000000004", "0.36298962312359884", "0.9768813373382741", "2.225073858507201e-308"] {
             assert_eq!(reserialise(exact), exact);
         }
     }

@@ -82,42 +82,22 @@ impl Caller {
     /// Creates a caller with the given policy and ID, and no token.
     #[must_use]
     pub fn identified(policy: CallerPolicy, id: impl Into<String>) -> Self {
-        Self {
-            policy,
-            id: id.into(),
-            token: None,
-            refused: None,
-        }
+        Self { policy, id: id.into(), token: None, refused: None }
     }
 
     /// Returns the member or user behind the request. The result is meaningful only for an authorised caller.
     #[must_use]
     pub fn principal(&self) -> Principal {
-        let kind = if self.policy == CallerPolicy::MemberCert {
-            PrincipalKind::Member
-        } else {
-            PrincipalKind::User
-        };
-        Principal {
-            id: self.id.clone(),
-            kind,
-        }
+        let kind = if self.policy == CallerPolicy::MemberCert { PrincipalKind::Member } else { PrincipalKind::User };
+        Principal { id: self.id.clone(), kind }
     }
 
     /// Creates a caller from a token, taking its ID from the `oid` or `sub` claim.
     #[must_use]
     pub fn with_token(token: Token) -> Self {
         let id = if token.has_object_ids() { "oid" } else { "sub" };
-        let id = token
-            .payload
-            .get(id)
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-            .to_owned();
-        Self {
-            token: Some(token),
-            ..Self::identified(CallerPolicy::Jwt, id)
-        }
+        let id = token.payload.get(id).and_then(Value::as_str).unwrap_or_default().to_owned();
+        Self { token: Some(token), ..Self::identified(CallerPolicy::Jwt, id) }
     }
 
     /// Returns the namespace in which a token user's ID is unique. For an `oid`, this is the `tid` claim. For a `sub`,
@@ -164,11 +144,7 @@ impl Query {
     /// the last occurrence wins.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.pairs
-            .iter()
-            .rev()
-            .find(|(key, _)| key == name)
-            .and_then(|(_, value)| value.as_deref())
+        self.pairs.iter().rev().find(|(key, _)| key == name).and_then(|(_, value)| value.as_deref())
     }
 }
 
@@ -205,10 +181,7 @@ impl Input {
     /// Returns a path parameter, or an empty string if the route template has no such parameter.
     #[must_use]
     pub fn param(&self, name: &str) -> &str {
-        self.params
-            .iter()
-            .find(|(key, _)| *key == name)
-            .map_or("", |(_, value)| value)
+        self.params.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
     }
 
     /// Parses the body as JSON that can be stored losslessly: objects must not have duplicate keys, and numbers must
@@ -264,13 +237,7 @@ pub struct Output<T = UntypedBody> {
 impl Output {
     #[must_use]
     pub fn new(status: u16, body: Body) -> Self {
-        Self {
-            status,
-            body,
-            headers: Vec::new(),
-            claims_digest: [0; 32],
-            described_as: PhantomData,
-        }
+        Self { status, body, headers: Vec::new(), claims_digest: [0; 32], described_as: PhantomData }
     }
 
     /// Creates a 200 response with JSON formatted as in JavaScript.
@@ -359,13 +326,7 @@ pub struct ApiError {
 impl ApiError {
     #[must_use]
     pub fn new(status: u16, code: &'static str, message: impl Into<String>) -> Self {
-        Self {
-            status,
-            code,
-            message: message.into(),
-            details: Vec::new(),
-            headers: Vec::new(),
-        }
+        Self { status, code, message: message.into(), details: Vec::new(), headers: Vec::new() }
     }
 
     #[must_use]
@@ -454,17 +415,8 @@ mod tests {
 
     #[test]
     fn json_body_must_be_losslessly_storable() {
-        let read = |body: &[u8]| {
-            Input {
-                body: Bytes::copy_from_slice(body),
-                ..Input::default()
-            }
-            .json()
-        };
-        assert_eq!(
-            read(b"\xef\xbb\xbf{\"a\": 1.50}").unwrap(),
-            serde_json::json!({"a": 1.5})
-        );
+        let read = |body: &[u8]| Input { body: Bytes::copy_from_slice(body), ..Input::default() }.json();
+        assert_eq!(read(b"\xef\xbb\xbf{\"a\": 1.50}").unwrap(), serde_json::json!({"a": 1.5}));
         for (body, says) in [
             (
                 &br#"{"data":{"account":9007199254740993}}"#[..],

@@ -71,10 +71,7 @@ impl Position {
     /// Returns the position of a record in a list that is ordered by ID.
     #[must_use]
     pub fn of_id(id: &[u8]) -> Self {
-        Self {
-            id: String::from_utf8_lossy(id).into_owned(),
-            cursor: id.to_vec(),
-        }
+        Self { id: String::from_utf8_lossy(id).into_owned(), cursor: id.to_vec() }
     }
 
     fn in_ordered_list(cursor: &[u8]) -> Self {
@@ -96,10 +93,7 @@ pub struct Selection {
 impl Selection {
     /// Creates a selection that has no further pages.
     pub fn complete(ids: impl IntoIterator<Item = String>) -> Self {
-        Self {
-            ids: ids.into_iter().collect(),
-            last: None,
-        }
+        Self { ids: ids.into_iter().collect(), last: None }
     }
 }
 
@@ -165,9 +159,7 @@ impl Paging {
             return Selection::complete(ids.iter().filter(exists).cloned());
         }
         let wanted = self.limit.map_or(usize::MAX, |limit| limit + 1);
-        let keys = tables
-            .iter()
-            .flat_map(|table| tx.keys_after(table, self.after.as_deref(), wanted));
+        let keys = tables.iter().flat_map(|table| tx.keys_after(table, self.after.as_deref(), wanted));
         let keys: BTreeSet<_> = keys.collect();
         self.take_page(keys.iter().map(|key| Position::of_id(key)))
     }
@@ -203,15 +195,9 @@ impl Paging {
             ListOrder::Newest => "&order=newest",
         };
         let link = |(limit, last): (usize, &Position)| {
-            format!(
-                "{path}?limit={limit}{order}{filters}&after={}",
-                hex::encode(&last.cursor)
-            )
+            format!("{path}?limit={limit}{order}{filters}&after={}", hex::encode(&last.cursor))
         };
-        PageFields {
-            total: self.limit.and(total),
-            next_link: self.limit.zip(last).map(link),
-        }
+        PageFields { total: self.limit.and(total), next_link: self.limit.zip(last).map(link) }
     }
 
     /// Returns whether the request limits the size of the page.

@@ -22,17 +22,11 @@ impl Admission {
     #[must_use]
     pub fn new(binding: &Binding, origin: Option<&Proven>, baseline: Option<&str>) -> Self {
         let later = BASELINE.flaws.iter().filter(|flaw| flaw.since.as_deref() > baseline);
-        let unchecked = later.map(|flaw| Shortfall {
-            flaw,
-            detail: "which the key's program does not check".into(),
-        });
+        let unchecked = later.map(|flaw| Shortfall { flaw, detail: "which the key's program does not check".into() });
         let shown = origin.map(Shortfalls::from_evidence).into_iter().flatten();
         Self {
             binding: binding.clone(),
-            tolerated: shown
-                .chain(Shortfalls::from_binding(binding))
-                .chain(unchecked)
-                .collect(),
+            tolerated: shown.chain(Shortfalls::from_binding(binding)).chain(unchecked).collect(),
         }
     }
 
@@ -144,16 +138,11 @@ pub fn admits_milan(binding: &Binding) -> bool {
 #[must_use]
 pub fn new_binding(node: &Binding, configured: &[(String, String)], recovered: Option<&Binding>) -> Binding {
     let is_kept = |(cpuid, version): &(&String, &String)| {
-        let alone = Binding {
-            program: node.program.clone(),
-            minimum_tcb: [((*cpuid).clone(), (*version).clone())].into(),
-        };
+        let alone =
+            Binding { program: node.program.clone(), minimum_tcb: [((*cpuid).clone(), (*version).clone())].into() };
         is_milan(cpuid) || Shortfalls::from_binding(&alone).risk() != Some(Risk::UnprovenCustody)
     };
-    let inherited = recovered
-        .iter()
-        .flat_map(|binding| &binding.minimum_tcb)
-        .filter(is_kept);
+    let inherited = recovered.iter().flat_map(|binding| &binding.minimum_tcb).filter(is_kept);
     let mut minimum_tcb = BASELINE.minimums(|model| !model.opt_in);
     let bits = |version: &String| u64::from_str_radix(version, 16).ok();
     for (cpuid, version) in inherited.chain(&node.minimum_tcb) {
@@ -166,9 +155,7 @@ pub fn new_binding(node: &Binding, configured: &[(String, String)], recovered: O
     let mut program = node.program.clone();
     if let Program::Container { minimum_svn, .. } = &mut program {
         let earlier = recovered.and_then(|binding| utility_vm(&binding.program));
-        *minimum_svn = (*minimum_svn)
-            .min(BASELINE.minimum_utility_vm())
-            .min(earlier.unwrap_or(u64::MAX));
+        *minimum_svn = (*minimum_svn).min(BASELINE.minimum_utility_vm()).min(earlier.unwrap_or(u64::MAX));
     }
     Binding { program, minimum_tcb }
 }
@@ -183,10 +170,7 @@ mod tests {
 
     fn node(cpuid: &str, tcb: &str, minimum_svn: u64) -> Binding {
         Binding {
-            program: Program::Container {
-                host_data: String::new(),
-                minimum_svn,
-            },
+            program: Program::Container { host_data: String::new(), minimum_svn },
             minimum_tcb: [(cpuid.into(), tcb.into())].into(),
         }
     }
@@ -232,13 +216,7 @@ mod tests {
     fn d156_key_without_a_recorded_baseline_tolerates_every_later_flaw() {
         let patched = node(GENOA, "5b1f00000000000c", 105);
         let flaws = |baseline| ids(&Admission::new(&patched, None, baseline).shortfalls());
-        let later = [
-            "AMD-SB-3015",
-            "AMD-SB-3020",
-            "AMD-SB-3027",
-            "AMD-SB-3059",
-            "utility-vm-104",
-        ];
+        let later = ["AMD-SB-3015", "AMD-SB-3020", "AMD-SB-3027", "AMD-SB-3059", "utility-vm-104"];
         assert_eq!(flaws(None), later);
         assert!(flaws(Some("2999-01-01")).is_empty());
     }
@@ -260,11 +238,7 @@ mod tests {
             (&milan, &key(MILAN, "da18000000000004"), &["AMD-SB-3019"]),
         ] {
             let checked = Admission::from_binding(previous).check_next(&Admission::from_binding(next));
-            assert_eq!(
-                ids(&checked.err().unwrap_or_default()),
-                added,
-                "{previous:?} to {next:?}"
-            );
+            assert_eq!(ids(&checked.err().unwrap_or_default()), added, "{previous:?} to {next:?}");
         }
     }
 

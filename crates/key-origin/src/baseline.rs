@@ -128,9 +128,7 @@ impl Baseline {
     /// Returns the minimum TCB version of each model for which `is_wanted` is true, by CPUID.
     pub fn minimums(&self, is_wanted: impl Fn(&Model) -> bool) -> BTreeMap<String, String> {
         let models = self.models.iter().filter(|model| is_wanted(model));
-        models
-            .filter_map(|model| Some((model.cpuid.clone(), self.minimum_tcb(&model.cpuid)?.to_hex())))
-            .collect()
+        models.filter_map(|model| Some((model.cpuid.clone(), self.minimum_tcb(&model.cpuid)?.to_hex()))).collect()
     }
 
     /// Returns the lowest version of Microsoft's utility VM that meets every rule.

@@ -20,15 +20,9 @@ pub fn describe_node(proven: &Proven) -> Option<Binding> {
         (proven.uvm.as_ref()).filter(|found| found.did == uvm::AZURE_ISSUER && found.feed == uvm::AZURE_FEED);
     let program = match endorsed.and_then(|endorsement| endorsement.svn.parse().ok()) {
         Some(minimum_svn) => Program::Container { host_data, minimum_svn },
-        None => Program::Image {
-            measurement: hex::encode(snp.report.measurement()),
-            host_data,
-        },
+        None => Program::Image { measurement: hex::encode(snp.report.measurement()), host_data },
     };
-    Some(Binding {
-        program,
-        minimum_tcb: [describe_processor(&snp.report, snp.chain.family())].into(),
-    })
+    Some(Binding { program, minimum_tcb: [describe_processor(&snp.report, snp.chain.family())].into() })
 }
 
 /// Returns a report's CPUID and TCB version. A guest that survives a firmware update was exposed to the firmware that
@@ -72,11 +66,7 @@ pub(crate) fn admits(binding: &Binding, proven: &Proven) -> Result<(), String> {
 }
 
 pub(crate) fn verify_evidence(evidence: &SnpEvidence) -> Result<Proven, String> {
-    let decode = |text: &str| {
-        BASE64_STANDARD
-            .decode(text)
-            .map_err(|_| "its evidence is not valid base64")
-    };
+    let decode = |text: &str| BASE64_STANDARD.decode(text).map_err(|_| "its evidence is not valid base64");
     let document = Document::Caci(Caci {
         report: decode(&evidence.quote)?,
         chain: String::from_utf8_lossy(&decode(&evidence.endorsements)?).into_owned(),
@@ -93,10 +83,7 @@ mod tests {
 
     #[test]
     fn d83_guest_counts_with_the_firmware_that_launched_it() {
-        assert_eq!(
-            oldest_tcb(0xdb18_0000_0000_0004, 0xd119_0000_0000_0004),
-            "d118000000000004"
-        );
+        assert_eq!(oldest_tcb(0xdb18_0000_0000_0004, 0xd119_0000_0000_0004), "d118000000000004");
         assert_eq!(oldest_tcb(0xdb18_0000_0000_0004, 0), "db18000000000004");
     }
 }

@@ -37,13 +37,9 @@ pub fn trace(chain: &CustodyChain, current: &str) -> Result<Vec<ServiceKey>, Bro
     for (entry, recorded) in (0..).zip(chain.entries()) {
         let seqno = recorded.seqno;
         match &recorded.event {
-            CustodyEvent::Start { .. } | CustodyEvent::Recovery => keys.push(ServiceKey {
-                entry,
-                seqno,
-                origin: None,
-                baseline: None,
-                shortfalls: Shortfalls::default(),
-            }),
+            CustodyEvent::Start { .. } | CustodyEvent::Recovery => {
+                keys.push(ServiceKey { entry, seqno, origin: None, baseline: None, shortfalls: Shortfalls::default() })
+            }
             CustodyEvent::Origin(attested) => {
                 let broken = |why: String| BrokenChain { entry, why };
                 if keys.pop().is_none_or(|key| key.seqno != seqno || key.origin.is_some()) {
@@ -67,17 +63,10 @@ pub fn trace(chain: &CustodyChain, current: &str) -> Result<Vec<ServiceKey>, Bro
             _ => {}
         }
     }
-    if let Some(ServiceKey {
-        entry,
-        origin: Some(origin),
-        ..
-    }) = keys.last()
+    if let Some(ServiceKey { entry, origin: Some(origin), .. }) = keys.last()
         && origin.service_key != current
     {
-        return Err(BrokenChain {
-            entry: *entry,
-            why: "it describes another key than the service's".into(),
-        });
+        return Err(BrokenChain { entry: *entry, why: "it describes another key than the service's".into() });
     }
     Ok(keys)
 }
@@ -91,10 +80,7 @@ fn check_link(
     let why = match (&attested.origin.previous_key, before) {
         (None, None) if is_complete => return Ok(proven),
         (Some(previous), Some(before))
-            if before
-                .origin
-                .as_ref()
-                .is_none_or(|before| before.service_key == *previous) =>
+            if before.origin.as_ref().is_none_or(|before| before.service_key == *previous) =>
         {
             return Ok(proven);
         }

@@ -63,13 +63,7 @@ impl Shortfalls {
 
     fn from_report(report: &Report, family: Family, utility_vm: Option<u64>) -> Self {
         let (cpuid, tcb) = describe_processor(report, family);
-        let machine = Machine {
-            cpuid: &cpuid,
-            family: Some(family),
-            tcb: &tcb,
-            utility_vm,
-            report: Some(report),
-        };
+        let machine = Machine { cpuid: &cpuid, family: Some(family), tcb: &tcb, utility_vm, report: Some(report) };
         machine.shortfalls()
     }
 
@@ -134,10 +128,7 @@ impl fmt::Display for Shortfalls {
 impl Machine<'_> {
     fn shortfalls(&self) -> Shortfalls {
         let check = |flaw: &'static Flaw| {
-            let mut rules = flaw
-                .rules
-                .iter()
-                .filter(|rule| rule.applies_to(self.cpuid, self.family));
+            let mut rules = flaw.rules.iter().filter(|rule| rule.applies_to(self.cpuid, self.family));
             let detail = rules.find_map(|rule| self.lacks(rule.need))?;
             Some(Shortfall { flaw, detail })
         };

@@ -95,10 +95,7 @@ impl MapEntries {
 
     /// Iterates over the entries in key order.
     pub(crate) fn iter(&self) -> Iter<'_> {
-        Iter {
-            entries: slice::Iter::default(),
-            later: vec![&*self.root],
-        }
+        Iter { entries: slice::Iter::default(), later: vec![&*self.root] }
     }
 
     /// Iterates in key order over the entries whose keys are greater than `key`.
@@ -184,10 +181,7 @@ fn insert(node: &mut Arc<Node>, entry: Entry) -> (Option<Versioned>, Option<Chil
             Err(at) => {
                 let right = insert_at(entries, at, entry);
                 let from = right.first().map(|(key, _)| Box::from(&**key));
-                let split = from.map(|from| Child {
-                    from,
-                    node: Arc::new(Node::Leaf(right)),
-                });
+                let split = from.map(|from| Child { from, node: Arc::new(Node::Leaf(right)) });
                 (None, split)
             }
         },
@@ -198,10 +192,7 @@ fn insert(node: &mut Arc<Node>, entry: Entry) -> (Option<Versioned>, Option<Chil
             let mut right = right.unwrap_or_default().into_iter();
             let split = right.next().map(|Child { from, node }| {
                 let others = right.collect();
-                Child {
-                    from,
-                    node: Arc::new(Node::Branch(Branch { first: node, others })),
-                }
+                Child { from, node: Arc::new(Node::Branch(Branch { first: node, others })) }
             });
             (previous, split)
         }
@@ -292,10 +283,7 @@ mod tests {
     use crate::TxId;
 
     fn version(seqno: u64) -> Versioned {
-        Versioned {
-            value: Bytes::from(seqno.to_string()),
-            written: TxId::new(2, seqno),
-        }
+        Versioned { value: Bytes::from(seqno.to_string()), written: TxId::new(2, seqno) }
     }
 
     fn key(number: u16) -> Bytes {
@@ -313,21 +301,14 @@ mod tests {
             Node::Branch(Branch { first, others }) => {
                 assert!(others.len() <= WIDTH);
                 let depth = check(first);
-                assert!(
-                    others
-                        .iter()
-                        .all(|child| check(&child.node) == depth && !child.node.is_empty())
-                );
+                assert!(others.iter().all(|child| check(&child.node) == depth && !child.node.is_empty()));
                 depth + 1
             }
         }
     }
 
     fn collect_entries(entries: &MapEntries) -> Vec<(Bytes, Versioned)> {
-        entries
-            .iter()
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect()
+        entries.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
     }
 
     proptest! {

@@ -77,10 +77,7 @@ impl IndexKeys {
     }
 
     pub(crate) fn new(index: &'static Index, entries: Option<&MapEntries>) -> Self {
-        let mut keys = Self {
-            index,
-            counts: OrdMap::new(),
-        };
+        let mut keys = Self { index, counts: OrdMap::new() };
         for (key, stored) in entries.into_iter().flat_map(MapEntries::iter) {
             keys.update(key, None, Some(stored));
         }
@@ -143,15 +140,10 @@ mod tests {
 
     const MAP: &str = "indexed-map";
 
-    static BY_VALUE: Index = Index {
-        maps: "indexed-",
-        keys: |key, stored| vec![[&stored.value[..], key].concat(), stored.value.to_vec()],
-    };
+    static BY_VALUE: Index =
+        Index { maps: "indexed-", keys: |key, stored| vec![[&stored.value[..], key].concat(), stored.value.to_vec()] };
 
-    static UNREGISTERED: Index = Index {
-        maps: "indexed-",
-        keys: |key, stored| (BY_VALUE.keys)(key, stored),
-    };
+    static UNREGISTERED: Index = Index { maps: "indexed-", keys: |key, stored| (BY_VALUE.keys)(key, stored) };
 
     fn commit(tx: Tx) -> State {
         let mut state = tx.base().clone();
@@ -164,9 +156,7 @@ mod tests {
         for (name, map) in state.maps() {
             builder.map(name, map.changed()).unwrap();
             for (key, stored) in map.iter() {
-                builder
-                    .entry(key.clone(), stored.value.clone(), stored.written)
-                    .unwrap();
+                builder.entry(key.clone(), stored.value.clone(), stored.written).unwrap();
             }
         }
         builder.finish()

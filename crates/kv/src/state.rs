@@ -225,13 +225,7 @@ impl StateBuilder {
     /// Starts building a state whose last transaction is `tx_id`.
     #[must_use]
     pub fn new(tx_id: TxId) -> Self {
-        Self {
-            state: State {
-                tx_id,
-                ..State::default()
-            },
-            open: None,
-        }
+        Self { state: State { tx_id, ..State::default() }, open: None }
     }
 
     /// Starts a new map that was last changed by the transaction `changed`.
@@ -245,19 +239,9 @@ impl StateBuilder {
             return Err(RestoreError::MapTwice(name.to_owned()));
         }
         if changed.seqno == 0 || changed > last {
-            return Err(RestoreError::Changed {
-                map: name.to_owned(),
-                changed,
-                last,
-            });
+            return Err(RestoreError::Changed { map: name.to_owned(), changed, last });
         }
-        self.open = Some((
-            name.to_owned(),
-            Map {
-                changed,
-                ..Map::default()
-            },
-        ));
+        self.open = Some((name.to_owned(), Map { changed, ..Map::default() }));
         Ok(())
     }
 
@@ -269,11 +253,7 @@ impl StateBuilder {
     pub fn entry(&mut self, key: Bytes, value: Bytes, written: TxId) -> Result<(), RestoreError> {
         let (name, map) = self.open.as_mut().ok_or(RestoreError::NoMap)?;
         if written.seqno == 0 || written > map.changed {
-            return Err(RestoreError::Written {
-                map: name.clone(),
-                written,
-                changed: map.changed,
-            });
+            return Err(RestoreError::Written { map: name.clone(), written, changed: map.changed });
         }
         match map.entries.insert(key, Versioned { value, written }) {
             None => Ok(()),
@@ -321,30 +301,16 @@ mod tests {
     fn invalid_entries_are_rejected() {
         let entry = |builder: &mut StateBuilder, seqno| builder.entry("k".into(), "v".into(), at(seqno));
         assert_eq!(entry(&mut StateBuilder::new(at(9)), 1), Err(RestoreError::NoMap));
-        assert_eq!(
-            entry(&mut builder_with_entry(), 3),
-            Err(RestoreError::KeyTwice("m".into()))
-        );
+        assert_eq!(entry(&mut builder_with_entry(), 3), Err(RestoreError::KeyTwice("m".into())));
         for seqno in [0, 8] {
-            let refused = RestoreError::Written {
-                map: "m".into(),
-                written: at(seqno),
-                changed: at(7),
-            };
+            let refused = RestoreError::Written { map: "m".into(), written: at(seqno), changed: at(7) };
             assert_eq!(entry(&mut builder_with_entry(), seqno), Err(refused));
         }
         for seqno in [0, 10] {
-            let refused = RestoreError::Changed {
-                map: "n".into(),
-                changed: at(seqno),
-                last: at(9),
-            };
+            let refused = RestoreError::Changed { map: "n".into(), changed: at(seqno), last: at(9) };
             assert_eq!(builder_with_entry().map("n", at(seqno)), Err(refused));
         }
-        assert_eq!(
-            builder_with_entry().map("m", at(8)),
-            Err(RestoreError::MapTwice("m".into()))
-        );
+        assert_eq!(builder_with_entry().map("m", at(8)), Err(RestoreError::MapTwice("m".into())));
         let mut builder = builder_with_entry();
         assert_eq!(builder.so_far().len("m"), 1);
         assert_eq!(entry(&mut builder, 3), Err(RestoreError::NoMap), "the map is complete");

@@ -167,10 +167,7 @@ fn exact_base_transaction_conflicts_with_any_later_one() {
     state.apply(TxId::new(2, 2), &WriteSet::default());
     assert_eq!(
         reads.check(&state),
-        Err(ReadConflict::StaleBase {
-            expected: TxId::new(2, 1),
-            actual: TxId::new(2, 2)
-        })
+        Err(ReadConflict::StaleBase { expected: TxId::new(2, 1), actual: TxId::new(2, 2) })
     );
 }
 

@@ -21,12 +21,7 @@ impl Tx {
     /// Starts a transaction on `base`.
     #[must_use]
     pub fn new(base: State) -> Self {
-        Self {
-            base,
-            reads: ReadSet::default(),
-            writes: WriteSet::default(),
-            entries_read: 0,
-        }
+        Self { base, reads: ReadSet::default(), writes: WriteSet::default(), entries_read: 0 }
     }
 
     /// Returns the base state.
@@ -62,10 +57,7 @@ impl Tx {
     pub fn entries(&mut self, map: &str) -> Vec<(Bytes, Bytes)> {
         self.reads.map(map, self.base.changed(map));
         self.entries_read += self.base.len(map);
-        let stored = self
-            .base
-            .iter(map)
-            .map(|(key, versioned)| (key.clone(), versioned.value.clone()));
+        let stored = self.base.iter(map).map(|(key, versioned)| (key.clone(), versioned.value.clone()));
         let Some(own) = self.writes.map(map) else {
             return stored.collect();
         };
@@ -102,13 +94,10 @@ impl Tx {
         self.reads.map(map, self.base.changed(map));
         let stored = self.base.maps.get(map);
         let maintained = stored.and_then(|stored| stored.index.as_deref());
-        let mut keys = maintained
-            .filter(|keys| keys.belongs_to(index))
-            .cloned()
-            .unwrap_or_else(|| {
-                self.entries_read += self.base.len(map);
-                IndexKeys::new(index, stored.map(|stored| &stored.entries))
-            });
+        let mut keys = maintained.filter(|keys| keys.belongs_to(index)).cloned().unwrap_or_else(|| {
+            self.entries_read += self.base.len(map);
+            IndexKeys::new(index, stored.map(|stored| &stored.entries))
+        });
         let last = self.base.tx_id();
         let written = TxId::new(last.view, last.seqno.saturating_add(1));
         for (key, value) in self.writes.map(map).into_iter().flatten() {
@@ -224,11 +213,7 @@ impl KeyReads {
         }
         self.maps.push_str(map);
         self.keys.extend_from_slice(key);
-        self.reads.push(KeyRead {
-            map_len: map.len(),
-            key_len: key.len(),
-            version,
-        });
+        self.reads.push(KeyRead { map_len: map.len(), key_len: key.len(), version });
     }
 
     /// Deduplicates the recorded key reads, and reserves capacity for at least twice the number that remain. No
@@ -315,10 +300,7 @@ impl ReadSet {
     /// Returns the first conflict found.
     pub fn check(&self, state: &State) -> Result<(), ReadConflict> {
         if let Some(expected) = self.exact.filter(|expected| *expected != state.tx_id()) {
-            return Err(ReadConflict::StaleBase {
-                expected,
-                actual: state.tx_id(),
-            });
+            return Err(ReadConflict::StaleBase { expected, actual: state.tx_id() });
         }
         for (map, seen) in &self.maps {
             if state.changed(map) != *seen {

@@ -117,18 +117,7 @@ mod tests {
     fn tx_id_parses_only_view_dot_seqno() {
         assert_eq!("2.17".parse(), Ok(TxId::new(2, 17)));
         assert_eq!(TxId::new(2, 17).to_string(), "2.17");
-        for bad in [
-            "",
-            "2",
-            "2.",
-            ".1",
-            "0.1",
-            "1.0",
-            "+1.2",
-            "2.1.3",
-            " 2.1",
-            "99999999999999999999.1",
-        ] {
+        for bad in ["", "2", "2.", ".1", "0.1", "1.0", "+1.2", "2.1.3", " 2.1", "99999999999999999999.1"] {
             assert!(bad.parse::<TxId>().is_err(), "{bad}");
         }
     }

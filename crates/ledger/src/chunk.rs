@@ -43,25 +43,13 @@ impl ChunkName {
     /// Returns the name of a chunk that is being written: `ledger_<start>`.
     #[must_use]
     pub const fn open(start: u64) -> Self {
-        Self {
-            start,
-            end: None,
-            committed: false,
-            recovery: false,
-            ignored: false,
-        }
+        Self { start, end: None, committed: false, recovery: false, ignored: false }
     }
 
     /// Returns the name of a complete and committed chunk: `ledger_<start>-<end>.committed`.
     #[must_use]
     pub const fn committed(start: u64, end: u64) -> Self {
-        Self {
-            start,
-            end: Some(end),
-            committed: true,
-            recovery: false,
-            ignored: false,
-        }
+        Self { start, end: Some(end), committed: true, recovery: false, ignored: false }
     }
 
     /// Returns whether a file name claims to be a chunk, meaning that it has the chunk prefix and none of CCF's
@@ -78,15 +66,8 @@ impl fmt::Display for ChunkName {
         if let Some(end) = self.end {
             write!(f, "-{end}")?;
         }
-        let suffixes = [
-            (self.committed, COMMITTED),
-            (self.recovery, RECOVERY),
-            (self.ignored, IGNORED),
-        ];
-        suffixes
-            .into_iter()
-            .filter(|(set, _)| *set)
-            .try_for_each(|(_, suffix)| f.write_str(suffix))
+        let suffixes = [(self.committed, COMMITTED), (self.recovery, RECOVERY), (self.ignored, IGNORED)];
+        suffixes.into_iter().filter(|(set, _)| *set).try_for_each(|(_, suffix)| f.write_str(suffix))
     }
 }
 
@@ -107,13 +88,7 @@ impl FromStr for ChunkName {
         if end.map_or(committed, |end| end < start) {
             return Err(malformed());
         }
-        Ok(Self {
-            start,
-            end,
-            committed,
-            recovery,
-            ignored,
-        })
+        Ok(Self { start, end, committed, recovery, ignored })
     }
 }
 
@@ -123,9 +98,7 @@ fn strip<'a>(name: &'a str, suffix: &str) -> (&'a str, bool) {
 
 /// Parses a positive decimal number without sign or leading zeros.
 fn seqno(text: &str) -> Option<u64> {
-    text.parse::<u64>()
-        .ok()
-        .filter(|number| *number > 0 && number.to_string() == text)
+    text.parse::<u64>().ok().filter(|number| *number > 0 && number.to_string() == text)
 }
 
 /// Options that select which chunk files make up a ledger.
@@ -165,9 +138,8 @@ pub fn sequence<'a>(
             None => next.start > chunk.start && !next.committed,
         };
         if !is_next {
-            let expected = chunk.end.map_or("an uncommitted chunk".into(), |end| {
-                format!("ledger_{}…", end.saturating_add(1))
-            });
+            let expected =
+                chunk.end.map_or("an uncommitted chunk".into(), |end| format!("ledger_{}…", end.saturating_add(1)));
             return Err(LedgerError::differs("chunk", format!("{expected} after {chunk}"), next));
         }
     }
@@ -225,21 +197,9 @@ mod tests {
     #[test]
     fn chunk_sequence_must_be_contiguous() {
         let all = Selection::default();
-        let files = [
-            "ledger_10-11",
-            "snapshot_9_10",
-            "ledger_1-9.committed",
-            "ledger_12",
-            "ledger_3.ignored",
-        ];
-        assert_eq!(
-            names(&files, all).unwrap(),
-            ["ledger_1-9.committed", "ledger_10-11", "ledger_12"]
-        );
-        let committed = Selection {
-            committed_only: true,
-            ..all
-        };
+        let files = ["ledger_10-11", "snapshot_9_10", "ledger_1-9.committed", "ledger_12", "ledger_3.ignored"];
+        assert_eq!(names(&files, all).unwrap(), ["ledger_1-9.committed", "ledger_10-11", "ledger_12"]);
+        let committed = Selection { committed_only: true, ..all };
         assert_eq!(names(&files, committed).unwrap(), ["ledger_1-9.committed"]);
         for bad in [
             ["ledger_1-9.committed", "ledger_11-12"],
@@ -262,27 +222,13 @@ mod tests {
             "ledger_10-12.corrupted",
             "ledger_20-22.committed_prefix",
         ];
-        assert_eq!(
-            names(&files, Selection::default()).unwrap(),
-            ["ledger_1-9.committed", "ledger_10", "ledger_20"]
-        );
+        assert_eq!(names(&files, Selection::default()).unwrap(), ["ledger_1-9.committed", "ledger_10", "ledger_20"]);
     }
 
     #[test]
     fn recovery_chunks_are_opt_in() {
         let files = ["ledger_1-9.committed", "ledger_10.recovery"];
         assert_eq!(names(&files, Selection::default()).unwrap().len(), 1);
-        assert_eq!(
-            names(
-                &files,
-                Selection {
-                    recovery: true,
-                    committed_only: false
-                }
-            )
-            .unwrap()
-            .len(),
-            2
-        );
+        assert_eq!(names(&files, Selection { recovery: true, committed_only: false }).unwrap().len(), 2);
     }
 }

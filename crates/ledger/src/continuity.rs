@@ -102,9 +102,7 @@ impl Continuity {
             }
             .into());
         }
-        let bytes = BASE64_STANDARD
-            .decode(&self.entry)
-            .map_err(|why| LedgerError::malformed("entry", why))?;
+        let bytes = BASE64_STANDARD.decode(&self.entry).map_err(|why| LedgerError::malformed("entry", why))?;
         let entry = entry::decode(&bytes)?;
         let signed = signature(&entry)?;
         receipt::verify(&self.receipt(&entry, &signed), service).map_err(ContinuityError::Unproven)?;
@@ -128,11 +126,7 @@ impl Continuity {
         let is_last = self.proof.is_empty() && self.signature == signed.sig;
         Receipt {
             cert: self.certificate.clone(),
-            leaf: Some(if is_last {
-                signed.root.clone()
-            } else {
-                hex::encode(entry.leaf())
-            }),
+            leaf: Some(if is_last { signed.root.clone() } else { hex::encode(entry.leaf()) }),
             leaf_components: None::<LeafComponents>,
             node_id: self.node_id.clone(),
             proof: self.proof.clone(),
@@ -148,19 +142,11 @@ fn check_covers(entry: &Entry<'_>, pinned: &Receipt) -> Result<(), ContinuityErr
     let Some(id) = pinned.tx_id().map_err(ContinuityError::Receipt)? else {
         return Ok(());
     };
-    let tree = entry
-        .public
-        .get(tables::TREE, &UNIT_KEY)
-        .flatten()
-        .map(|tree| Tree::parse(tree))
-        .transpose()?;
+    let tree = entry.public.get(tables::TREE, &UNIT_KEY).flatten().map(|tree| Tree::parse(tree)).transpose()?;
     if tree.is_some_and(|tree| tree.leaf(id.seqno).is_some()) {
         return Ok(());
     }
-    let reason = format!(
-        "the signature in transaction {} does not cover transaction {id}",
-        entry.tx_id
-    );
+    let reason = format!("the signature in transaction {} does not cover transaction {id}", entry.tx_id);
     Err(LedgerError::malformed("entry", reason).into())
 }
 

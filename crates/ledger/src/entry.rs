@@ -73,11 +73,7 @@ impl Header {
     pub fn to_bytes(self) -> Result<[u8; HEADER_LEN]> {
         let Self { flags, size } = self;
         if size > MAX_SIZE {
-            return Err(LedgerError::TooLarge {
-                field: "entry size",
-                value: size,
-                max: MAX_SIZE,
-            });
+            return Err(LedgerError::TooLarge { field: "entry size", value: size, max: MAX_SIZE });
         }
         let [a, b, c, d, e, f, _, _] = size.to_le_bytes();
         Ok([VERSION, flags, a, b, c, d, e, f])
@@ -115,19 +111,13 @@ impl EntryType {
     /// Returns whether the public domain has a claims digest.
     #[must_use]
     pub fn has_claims(self) -> bool {
-        matches!(
-            self,
-            Self::WriteSetWithClaims | Self::WriteSetWithCommitEvidenceAndClaims
-        )
+        matches!(self, Self::WriteSetWithClaims | Self::WriteSetWithCommitEvidenceAndClaims)
     }
 
     /// Returns whether the public domain has a commit evidence digest.
     #[must_use]
     pub fn has_commit_evidence(self) -> bool {
-        matches!(
-            self,
-            Self::WriteSetWithCommitEvidence | Self::WriteSetWithCommitEvidenceAndClaims
-        )
+        matches!(self, Self::WriteSetWithCommitEvidence | Self::WriteSetWithCommitEvidenceAndClaims)
     }
 }
 
@@ -142,9 +132,7 @@ pub fn leaf(write_set_digest: &Digest, commit_evidence_digest: &Digest, claims_d
 /// # Errors
 /// Fails if the header is malformed or the entry is truncated.
 pub fn split_first(bytes: &[u8]) -> Result<(&[u8], &[u8])> {
-    let header = bytes
-        .first_chunk()
-        .ok_or(LedgerError::Truncated { field: "entry header" })?;
+    let header = bytes.first_chunk().ok_or(LedgerError::Truncated { field: "entry header" })?;
     let size = Header::from_bytes(*header)?.size;
     usize::try_from(size)
         .ok()
@@ -155,14 +143,8 @@ pub fn split_first(bytes: &[u8]) -> Result<(&[u8], &[u8])> {
 /// Returns a transaction's IV. The IV is unique for each ledger secret, because a seqno is only ever reused in a higher
 /// view.
 fn iv(tx_id: TxId) -> Result<[u8; 12]> {
-    let view = u32::try_from(tx_id.view)
-        .ok()
-        .filter(|view| u64::from(*view) <= MAX_VIEW);
-    let view = view.ok_or(LedgerError::TooLarge {
-        field: "view",
-        value: tx_id.view,
-        max: MAX_VIEW,
-    })?;
+    let view = u32::try_from(tx_id.view).ok().filter(|view| u64::from(*view) <= MAX_VIEW);
+    let view = view.ok_or(LedgerError::TooLarge { field: "view", value: tx_id.view, max: MAX_VIEW })?;
     let mut iv = [0; 12];
     let (seqno_bytes, view_bytes) = iv.split_at_mut(8);
     seqno_bytes.copy_from_slice(&tx_id.seqno.to_le_bytes());
@@ -230,10 +212,7 @@ impl std::fmt::Debug for Domains {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let public = self.public().len();
         let private = self.private().len();
-        f.debug_struct("Domains")
-            .field("public_bytes", &public)
-            .field("private_bytes", &private)
-            .finish()
+        f.debug_struct("Domains").field("public_bytes", &public).field("private_bytes", &private).finish()
     }
 }
 
@@ -287,10 +266,7 @@ impl Domains {
         let (prefix, public) = head.split_at_mut(PREFIX_LEN);
         let public_len = (public.len() as u64).to_le_bytes();
         let kind = [EntryType::WriteSetWithCommitEvidenceAndClaims as u8];
-        fill(
-            public,
-            &[&kind, &tx_id.seqno.to_le_bytes(), claims, &commit_evidence_digest],
-        );
+        fill(public, &[&kind, &tx_id.seqno.to_le_bytes(), claims, &commit_evidence_digest]);
         let tag = secret.key().seal_in_place(&iv, public, private)?;
         fill(prefix, &[&header, &tag, &iv, &public_len]);
 
@@ -318,9 +294,7 @@ fn fill(mut out: &mut [u8], fields: &[&[u8]]) {
 /// Returns the serialised size of a map.
 fn map_len(name: &str, map: &MapWrites) -> usize {
     let frame = |len: usize| 8 + len;
-    let entries = map
-        .iter()
-        .map(|(key, value)| frame(key.len()) + value.as_ref().map_or(0, |v| frame(v.len())));
+    let entries = map.iter().map(|(key, value)| frame(key.len()) + value.as_ref().map_or(0, |v| frame(v.len())));
     frame(name.len()) + 4 * 8 + entries.sum::<usize>()
 }
 

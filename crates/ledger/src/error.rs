@@ -149,37 +149,22 @@ fn malformed_text(field: &str, reason: &str) -> String {
 
 impl LedgerError {
     pub(crate) fn differs(field: &'static str, expected: impl fmt::Display, got: impl fmt::Display) -> Self {
-        Self::Differs {
-            field,
-            expected: expected.to_string(),
-            got: got.to_string(),
-        }
+        Self::Differs { field, expected: expected.to_string(), got: got.to_string() }
     }
 
     pub(crate) fn malformed(field: &'static str, reason: impl fmt::Display) -> Self {
-        Self::Malformed {
-            field,
-            reason: reason.to_string(),
-        }
+        Self::Malformed { field, reason: reason.to_string() }
     }
 
     /// Attaches the file position to the error, unless the error already identifies its file.
     pub(crate) fn at(self, file: impl fmt::Display, seqno: u64, offset: u64) -> Self {
         match self {
             Self::Io { .. } | Self::Disk(_) | Self::At { .. } => self,
-            source => Self::At {
-                file: file.to_string(),
-                seqno,
-                offset,
-                source: Box::new(source),
-            },
+            source => Self::At { file: file.to_string(), seqno, offset, source: Box::new(source) },
         }
     }
 
     pub(crate) fn io(file: impl fmt::Display, source: std::io::Error) -> Self {
-        Self::Io {
-            file: file.to_string(),
-            source,
-        }
+        Self::Io { file: file.to_string(), source }
     }
 }

@@ -42,10 +42,7 @@ pub struct ExposedRecord {
 /// Fails if the files cannot be read or do not form a ledger.
 pub fn private_keys(directory: &Path, selection: Selection) -> Result<Vec<ExposedRecord>> {
     let chunks = files::chunks(directory, selection)?;
-    let threads = thread::available_parallelism()
-        .map_or(1, NonZeroUsize::get)
-        .min(MAX_THREADS)
-        .min(chunks.len());
+    let threads = thread::available_parallelism().map_or(1, NonZeroUsize::get).min(MAX_THREADS).min(chunks.len());
     let next = AtomicUsize::new(0);
     let search = || -> Result<Vec<ExposedRecord>> {
         let mut found = Vec::new();
@@ -71,9 +68,7 @@ fn search_chunk(directory: &Path, name: ChunkName, found: &mut Vec<ExposedRecord
     while let Some(next) = next_entry(&mut reader)? {
         let entry = entry::decode(&next.bytes).map_err(|fault| fault.at(name, next.seqno, next.offset))?;
         for (table, writes) in entry.public.maps() {
-            let written = writes
-                .iter()
-                .filter_map(|(key, value)| Some((key, ExposedKey::find(value.as_deref()?)?)));
+            let written = writes.iter().filter_map(|(key, value)| Some((key, ExposedKey::find(value.as_deref()?)?)));
             found.extend(written.map(|(key, exposed)| ExposedRecord {
                 tx_id: entry.tx_id,
                 table: table.to_owned(),

@@ -37,10 +37,7 @@ pub fn check_ledger(directory: &Path) -> Result {
             String::new()
         };
         let text = format!("this directory does not contain ledger chunk files (ledger_1…){hint}");
-        return Err(LedgerError::io(
-            directory.display(),
-            io::Error::new(ErrorKind::NotFound, text),
-        ));
+        return Err(LedgerError::io(directory.display(), io::Error::new(ErrorKind::NotFound, text)));
     }
     Ok(())
 }
@@ -48,9 +45,7 @@ pub fn check_ledger(directory: &Path) -> Result {
 fn is_ledger(directory: &Path) -> Result<bool> {
     let names = names(directory)?;
     let others = strays(&names.iter().map(String::as_str).collect::<Vec<_>>());
-    Ok(names
-        .iter()
-        .any(|name| ChunkName::is_chunk(name) && !others.contains(&name.as_str())))
+    Ok(names.iter().any(|name| ChunkName::is_chunk(name) && !others.contains(&name.as_str())))
 }
 
 /// Returns the sorted names of the files in a ledger directory that are neither chunks nor snapshots.
@@ -61,11 +56,7 @@ pub fn others(directory: &Path) -> Result<Vec<String>> {
     let names = names(directory)?;
     let strays = strays(&names.iter().map(String::as_str).collect::<Vec<_>>());
     let is_snapshot = |name: &str| name.trim_end_matches(".ignored").parse::<SnapshotName>().is_ok();
-    let mut others: Vec<String> = strays
-        .into_iter()
-        .filter(|name| !is_snapshot(name))
-        .map(str::to_owned)
-        .collect();
+    let mut others: Vec<String> = strays.into_iter().filter(|name| !is_snapshot(name)).map(str::to_owned).collect();
     others.sort_unstable();
     Ok(others)
 }
@@ -147,10 +138,7 @@ mod tests {
         let directory = directory(&["ledger_1-9.committed", "ledger_10-20.committed"]);
         let found = |name| find_renamed(directory.path(), name).unwrap();
         assert_eq!(found(ChunkName::open(10)), Some(ChunkName::committed(10, 20)));
-        assert_eq!(
-            (found(ChunkName::open(5)), found(ChunkName::committed(1, 8))),
-            (None, None)
-        );
+        assert_eq!((found(ChunkName::open(5)), found(ChunkName::committed(1, 8))), (None, None));
     }
 
     #[test]
@@ -170,13 +158,8 @@ mod tests {
         let chunks = chunks(directory.path(), Selection::default()).unwrap();
         assert_eq!(chunks, [ChunkName::committed(1, 9), ChunkName::open(10)]);
         assert_eq!(snapshots(directory.path()).unwrap().len(), 1);
-        let expected = [
-            ".DS_Store",
-            "ledger_1",
-            "ledger_1-9.committed.bak",
-            "lost+found",
-            "snapshot_9_10 (copy).committed",
-        ];
+        let expected =
+            [".DS_Store", "ledger_1", "ledger_1-9.committed.bak", "lost+found", "snapshot_9_10 (copy).committed"];
         assert_eq!(others(directory.path()).unwrap(), expected);
     }
 

@@ -70,11 +70,7 @@ impl Tree {
     /// Creates the tree for an empty ledger, which contains only leaf 0.
     #[must_use]
     pub fn new() -> Self {
-        let mut tree = Self {
-            levels: Vec::new(),
-            first: 0,
-            size: 0,
-        };
+        let mut tree = Self { levels: Vec::new(), first: 0, size: 0 };
         tree.append([0; 32]);
         tree
     }
@@ -227,11 +223,7 @@ impl Tree {
     }
 
     fn no_leaf(&self, index: u64, size: u64) -> LedgerError {
-        LedgerError::NoLeaf {
-            index,
-            first: self.first,
-            size,
-        }
+        LedgerError::NoLeaf { index, first: self.first, size }
     }
 }
 
@@ -284,17 +276,10 @@ impl Tree {
         let expected = count.checked_add(peaks.len() as u64);
         if count == 0 || !surplus.is_empty() || expected != Some(hashes.len() as u64) {
             let expected = format!("{count} leaves (at least one) and {} subtrees of 32 bytes", peaks.len());
-            return Err(LedgerError::differs(
-                "serialised tree",
-                expected,
-                format!("{} bytes", rest.len()),
-            ));
+            return Err(LedgerError::differs("serialised tree", expected, format!("{} bytes", rest.len())));
         }
         if flushed.checked_add(count).is_none() {
-            return Err(LedgerError::malformed(
-                "serialised tree",
-                "the number of leaves exceeds the ledger's limit",
-            ));
+            return Err(LedgerError::malformed("serialised tree", "the number of leaves exceeds the ledger's limit"));
         }
         let (leaves, subtrees) = hashes.split_at_checked(hashes.len() - peaks.len()).unwrap_or_default();
         let mut tree = Self::flushed(flushed, peaks.into_iter().zip(subtrees));
@@ -305,25 +290,14 @@ impl Tree {
     /// Creates a tree whose first `flushed` leaves are represented only by their subtree hashes.
     fn flushed<'a>(flushed: u64, peaks: impl Iterator<Item = (u32, &'a Digest)>) -> Self {
         let depth = u64::BITS - flushed.leading_zeros();
-        let mut levels: Vec<TreeLevel> = (0..depth)
-            .map(|k| TreeLevel {
-                first: flushed >> k,
-                nodes: Vec::new(),
-            })
-            .collect();
+        let mut levels: Vec<TreeLevel> =
+            (0..depth).map(|k| TreeLevel { first: flushed >> k, nodes: Vec::new() }).collect();
         for (k, peak) in peaks {
             if let Some(level) = levels.get_mut(k as usize) {
-                *level = TreeLevel {
-                    first: level.first - 1,
-                    nodes: vec![*peak],
-                };
+                *level = TreeLevel { first: level.first - 1, nodes: vec![*peak] };
             }
         }
-        Self {
-            levels,
-            first: flushed,
-            size: flushed,
-        }
+        Self { levels, first: flushed, size: flushed }
     }
 }
 
@@ -333,9 +307,7 @@ fn peaks(size: u64) -> impl Iterator<Item = u32> {
 }
 
 fn take_u64(bytes: &[u8]) -> Result<(u64, &[u8])> {
-    let (first, rest) = bytes.split_first_chunk().ok_or(LedgerError::Truncated {
-        field: "serialised tree",
-    })?;
+    let (first, rest) = bytes.split_first_chunk().ok_or(LedgerError::Truncated { field: "serialised tree" })?;
     Ok((u64::from_be_bytes(*first), rest))
 }
 
@@ -349,18 +321,13 @@ mod tests {
     fn naive_root(leaves: &[Digest]) -> Digest {
         let mut level = leaves.to_vec();
         while level.len() > 1 {
-            level = level
-                .chunks(2)
-                .map(|pair| if let [l, r] = pair { join(l, r) } else { pair[0] })
-                .collect();
+            level = level.chunks(2).map(|pair| if let [l, r] = pair { join(l, r) } else { pair[0] }).collect();
         }
         level[0]
     }
 
     fn leaves(n: u64) -> Vec<Digest> {
-        (0..n)
-            .map(|i| if i == 0 { [0; 32] } else { sha256(&i.to_le_bytes()) })
-            .collect()
+        (0..n).map(|i| if i == 0 { [0; 32] } else { sha256(&i.to_le_bytes()) }).collect()
     }
 
     fn tree(leaves: &[Digest]) -> Tree {
@@ -378,11 +345,7 @@ mod tests {
             assert_eq!(tree.root_at(size).unwrap(), root);
             for index in 0..size {
                 let proof = tree.proof(index, size).unwrap();
-                assert_eq!(
-                    root_from_proof(leaves[index as usize], &proof),
-                    root,
-                    "{index} of {size}"
-                );
+                assert_eq!(root_from_proof(leaves[index as usize], &proof), root, "{index} of {size}");
             }
         }
         assert_eq!(tree.root(), naive_root(&leaves));
@@ -453,10 +416,7 @@ mod tests {
     fn first_signature_tree_serialises_with_two_leaves() {
         let bytes = tree_serialised(2).serialise(0, 2).unwrap();
         let leaf = hex::encode(sha256(&1u64.to_le_bytes()));
-        assert_eq!(
-            hex::encode(&bytes),
-            format!("{:016x}{:016x}{}{leaf}", 2, 0, "0".repeat(64))
-        );
+        assert_eq!(hex::encode(&bytes), format!("{:016x}{:016x}{}{leaf}", 2, 0, "0".repeat(64)));
     }
 
     proptest! {

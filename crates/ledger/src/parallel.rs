@@ -16,9 +16,8 @@ pub fn in_parallel<'i, T: Sync, R: Send>(items: &'i [T], min_share: usize, each:
     let first = shares.next().unwrap_or_default();
     thread::scope(|scope| {
         let each = &each;
-        let others: Vec<_> = shares
-            .map(|share| scope.spawn(move || share.iter().map(each).collect::<Vec<R>>()))
-            .collect();
+        let others: Vec<_> =
+            shares.map(|share| scope.spawn(move || share.iter().map(each).collect::<Vec<R>>())).collect();
         let mut results: Vec<R> = first.iter().map(each).collect();
         for other in others {
             match other.join() {

@@ -119,11 +119,7 @@ impl Receipt {
         let proof = tree.proof(seqno, signature.seqno)?;
         let root = root_from_proof(components.leaf(), &proof);
         if root != signature.root()? {
-            return Err(LedgerError::differs(
-                "root computed from the receipt",
-                &signature.root,
-                hex::encode(root),
-            ));
+            return Err(LedgerError::differs("root computed from the receipt", &signature.root, hex::encode(root)));
         }
         let leaf_components = LeafComponents {
             claims_digest: components.claims_digest.map(hex::encode),
@@ -132,12 +128,7 @@ impl Receipt {
         };
         let proof = proof.iter().map(ProofStep::from).collect();
         let receipt = Self::of_signature(signature, service_endorsements)?;
-        Ok(Self {
-            leaf: None,
-            leaf_components: Some(leaf_components),
-            proof,
-            ..receipt
-        })
+        Ok(Self { leaf: None, leaf_components: Some(leaf_components), proof, ..receipt })
     }
 
     /// Creates the receipt for a signature transaction, which contains the root that the transaction signed.
@@ -189,11 +180,7 @@ impl Receipt {
         let Some(parts) = &self.leaf_components else {
             return Ok(None);
         };
-        let claims = parts
-            .claims_digest
-            .as_deref()
-            .map(|hex| parse_digest("claims_digest", hex))
-            .transpose()?;
+        let claims = parts.claims_digest.as_deref().map(|hex| parse_digest("claims_digest", hex)).transpose()?;
         Ok(Some(Components {
             write_set_digest: parse_digest("write_set_digest", &parts.write_set_digest)?,
             commit_evidence: parts.commit_evidence.clone(),
@@ -207,26 +194,17 @@ impl Receipt {
         match (&self.leaf, self.components()?) {
             (Some(leaf), None) => Ok((parse_digest("leaf", leaf)?, None, None)),
             (None, Some(parts)) => Ok((parts.leaf(), Some(parts.tx_id()?), parts.claims_digest)),
-            _ => Err(LedgerError::malformed(
-                "receipt",
-                "expected either leaf or leaf_components",
-            )),
+            _ => Err(LedgerError::malformed("receipt", "expected either leaf or leaf_components")),
         }
     }
 }
 
 /// Parses the transaction ID from commit evidence of the form `ce:<view>.<seqno>:<nonce>`.
 fn evidence_tx_id(evidence: &str) -> Result<TxId> {
-    let id = evidence
-        .strip_prefix("ce:")
-        .and_then(|rest| rest.split_once(':'))
-        .map(|(id, _)| id.parse());
+    let id = evidence.strip_prefix("ce:").and_then(|rest| rest.split_once(':')).map(|(id, _)| id.parse());
     match id {
         Some(Ok(id)) => Ok(id),
-        _ => Err(LedgerError::malformed(
-            "commit_evidence",
-            "expected the form ce:VIEW.SEQNO:NONCE",
-        )),
+        _ => Err(LedgerError::malformed("commit_evidence", "expected the form ce:VIEW.SEQNO:NONCE")),
     }
 }
 
@@ -320,13 +298,8 @@ pub fn verify(receipt: &Receipt, service: &Certificate) -> Result<Verified, Rece
         .decode(&receipt.signature)
         .map_err(|error| ReceiptError::Malformed(LedgerError::malformed("signature", error)))?;
     let node = node_certificate(receipt).map_err(ReceiptError::NodeCertificate)?;
-    let key = node
-        .public_key()
-        .map_err(|error| ReceiptError::NodeCertificate(error.into()))?;
-    key.verify_digest_der(&root, &signature)
-        .map_err(|_| ReceiptError::Signature {
-            root: hex::encode(root),
-        })?;
+    let key = node.public_key().map_err(|error| ReceiptError::NodeCertificate(error.into()))?;
+    key.verify_digest_der(&root, &signature).map_err(|_| ReceiptError::Signature { root: hex::encode(root) })?;
     verify_chain(node, receipt, service)?;
     Ok(Verified {
         tx_id,
@@ -338,22 +311,10 @@ pub fn verify(receipt: &Receipt, service: &Certificate) -> Result<Verified, Rece
 
 fn check_bounds(receipt: &Receipt) -> Result {
     let bound = |field, len: usize, max: usize| {
-        if len > max {
-            Err(LedgerError::TooLarge {
-                field,
-                value: len as u64,
-                max: max as u64,
-            })
-        } else {
-            Ok(())
-        }
+        if len > max { Err(LedgerError::TooLarge { field, value: len as u64, max: max as u64 }) } else { Ok(()) }
     };
     bound("number of steps in the proof", receipt.proof.len(), MAX_PROOF_STEPS)?;
-    bound(
-        "number of service_endorsements",
-        receipt.service_endorsements.len(),
-        MAX_ENDORSEMENTS,
-    )
+    bound("number of service_endorsements", receipt.service_endorsements.len(), MAX_ENDORSEMENTS)
 }
 
 fn node_certificate(receipt: &Receipt) -> Result<Certificate> {
@@ -375,22 +336,15 @@ fn verify_chain(node: Certificate, receipt: &Receipt, service: &Certificate) -> 
         check_issued(&issued, &issuer)?;
         issued = issuer;
     }
-    if is_proven {
-        Ok(())
-    } else {
-        check_issued(&issued, &(SERVICE.to_owned(), service.clone()))
-    }
+    if is_proven { Ok(()) } else { check_issued(&issued, &(SERVICE.to_owned(), service.clone())) }
 }
 
 fn check_issued(issued: &(String, Certificate), issuer: &(String, Certificate)) -> Result<(), ReceiptError> {
-    issued
-        .1
-        .verify_issued_by(&issuer.1)
-        .map_err(|source| ReceiptError::Chain {
-            issued: issued.0.clone(),
-            issuer: issuer.0.clone(),
-            source,
-        })
+    issued.1.verify_issued_by(&issuer.1).map_err(|source| ReceiptError::Chain {
+        issued: issued.0.clone(),
+        issuer: issuer.0.clone(),
+        source,
+    })
 }
 
 #[cfg(test)]

@@ -48,11 +48,7 @@ impl Secret {
     #[must_use]
     pub fn new(version: u64, key: AesKey) -> Self {
         let commit_nonce_key = CommitKey(hmac_sha256(key.as_bytes(), COMMIT_LABEL));
-        Self {
-            version,
-            key,
-            commit_nonce_key,
-        }
+        Self { version, key, commit_nonce_key }
     }
 
     /// Returns the first seqno to which this secret applies.
@@ -161,14 +157,7 @@ impl LedgerSecrets {
     /// Returns a copy of the list without the secrets that take effect after `seqno`.
     #[must_use]
     pub fn up_to(&self, seqno: u64) -> Self {
-        Self {
-            secrets: self
-                .secrets
-                .iter()
-                .filter(|secret| secret.version <= seqno)
-                .cloned()
-                .collect(),
-        }
+        Self { secrets: self.secrets.iter().filter(|secret| secret.version <= seqno).cloned().collect() }
     }
 
     /// Verifies a secret chain record written at `seqno`, and adds the secret that it introduces.
@@ -190,11 +179,7 @@ impl LedgerSecrets {
         let unknown = || LedgerError::UnknownSecret { version };
         let previous = self.for_seqno(version.saturating_sub(1)).ok_or_else(unknown)?;
         if let Some(known) = self.of_version(version) {
-            return if record.links(previous, known.key()) {
-                Ok(())
-            } else {
-                Err(unknown())
-            };
+            return if record.links(previous, known.key()) { Ok(()) } else { Err(unknown()) };
         }
         let fits = |key: &&AesKey| record.is_rekey() && !self.contains(key) && record.links(previous, key);
         let next = candidates.iter().find(fits).ok_or_else(unknown)?;
@@ -307,10 +292,7 @@ mod tests {
         let (version, previous) = previous;
         let sealed =
             PreviousSecret::seal((version, &filled_key(previous)), &filled_key(next), [next; 12], None).unwrap();
-        HistoricalSecret {
-            next_version,
-            previous_ledger_secret: Some(sealed),
-        }
+        HistoricalSecret { next_version, previous_ledger_secret: Some(sealed) }
     }
 
     fn is_unknown_secret(result: Result<(), LedgerError>) -> bool {
@@ -322,22 +304,14 @@ mod tests {
         let start = LedgerSecrets::from_keys([(1, filled_key(1)), (7, filled_key(2))]).unwrap();
         let rekey = record((7, 2), 3, None);
         let mut secrets = start.clone();
-        secrets
-            .apply_record(20, &rekey, &[filled_key(9), filled_key(3), filled_key(8)])
-            .unwrap();
-        assert_eq!(
-            secrets.latest().map(|latest| (latest.version(), latest.key().clone())),
-            Some((21, filled_key(3)))
-        );
+        secrets.apply_record(20, &rekey, &[filled_key(9), filled_key(3), filled_key(8)]).unwrap();
+        assert_eq!(secrets.latest().map(|latest| (latest.version(), latest.key().clone())), Some((21, filled_key(3))));
         // Applying the same rekey record again needs no candidate keys, because its secret is already known.
         secrets.apply_record(20, &rekey, &[]).unwrap();
         assert_eq!(secrets.iter().count(), 3);
         assert_eq!(secrets.up_to(20).iter().count(), 2);
         for candidates in [vec![], vec![filled_key(9)]] {
-            assert!(
-                is_unknown_secret(start.clone().apply_record(20, &rekey, &candidates)),
-                "no candidate opens it"
-            );
+            assert!(is_unknown_secret(start.clone().apply_record(20, &rekey, &candidates)), "no candidate opens it");
         }
         assert!(
             is_unknown_secret(start.clone().apply_record(5, &rekey, &[filled_key(3)])),
@@ -348,10 +322,7 @@ mod tests {
     #[test]
     fn records_that_do_not_continue_the_chain_are_rejected() {
         let mut secrets = LedgerSecrets::from_keys([(1, filled_key(1)), (7, filled_key(2))]).unwrap();
-        assert!(
-            is_unknown_secret(secrets.apply_record(20, &record((7, 1), 3, None), &[filled_key(3)])),
-            "another key"
-        );
+        assert!(is_unknown_secret(secrets.apply_record(20, &record((7, 1), 3, None), &[filled_key(3)])), "another key");
         assert!(
             is_unknown_secret(secrets.apply_record(20, &record((1, 2), 3, None), &[filled_key(3)])),
             "another version"
@@ -379,10 +350,7 @@ mod tests {
             is_unknown_secret(secrets.apply_record(9, &record((7, 2), 3, Some(9)), &[filled_key(3)])),
             "none is kept for it"
         );
-        let opening = HistoricalSecret {
-            next_version: Some(1),
-            previous_ledger_secret: None,
-        };
+        let opening = HistoricalSecret { next_version: Some(1), previous_ledger_secret: None };
         secrets.apply_record(5, &opening, &[]).unwrap();
     }
 
@@ -402,11 +370,7 @@ mod tests {
         writes.put(tables::ENCRYPTED_LEDGER_SECRETS, UNIT_KEY.as_slice(), json);
         assert_eq!(encrypted_for_node(&writes, "aa").unwrap(), Some(vec![1, 2]));
         assert_eq!(encrypted_for_node(&writes, "bb").unwrap(), None);
-        writes.put(
-            tables::ENCRYPTED_LEDGER_SECRETS,
-            UNIT_KEY.as_slice(),
-            r#"{"aa":[{"encrypted_secret":"*"}]}"#,
-        );
+        writes.put(tables::ENCRYPTED_LEDGER_SECRETS, UNIT_KEY.as_slice(), r#"{"aa":[{"encrypted_secret":"*"}]}"#);
         assert!(encrypted_for_node(&writes, "aa").is_err());
     }
 }

@@ -67,16 +67,8 @@ impl Share {
             return Err(bad_length(bytes));
         };
         let y: &[[u8; 4]; LIMBS] = y.try_into().map_err(|_| bad_length(bytes))?;
-        let share = Self {
-            x: u32::from_le_bytes(*x),
-            y: y.map(u32::from_le_bytes),
-        };
-        if share
-            .y
-            .iter()
-            .chain([&share.x])
-            .any(|element| !is_field_element(*element))
-        {
+        let share = Self { x: u32::from_le_bytes(*x), y: y.map(u32::from_le_bytes) };
+        if share.y.iter().chain([&share.x]).any(|element| !is_field_element(*element)) {
             return Err(LedgerError::Shares {
                 reason: "a value is out of range (it must be less than 2^31 - 1)".into(),
             });
@@ -177,13 +169,7 @@ pub fn split(seed: &[u8; 32], threshold: usize, participants: usize) -> Result<(
     let polynomials: Zeroizing<Vec<[u32; LIMBS]>> =
         Zeroizing::new((0..threshold).map(|at| random_limbs(seed, at)).collect());
     let secret = SharedSecret(polynomials.first().copied().unwrap_or_default());
-    let shares = (1u32..)
-        .take(participants)
-        .map(|x| Share {
-            x,
-            y: evaluate(&polynomials, x),
-        })
-        .collect();
+    let shares = (1u32..).take(participants).map(|x| Share { x, y: evaluate(&polynomials, x) }).collect();
     Ok((secret, shares))
 }
 
@@ -199,9 +185,7 @@ fn random_limbs(seed: &[u8; 32], at: usize) -> [u32; LIMBS] {
 fn evaluate(coefficients: &[[u32; LIMBS]], x: u32) -> [u32; LIMBS] {
     coefficients.iter().rev().fold([0; LIMBS], |sum, coefficient| {
         let mut next = sum.map(|sum| mul(sum, x));
-        next.iter_mut()
-            .zip(coefficient)
-            .for_each(|(next, c)| *next = add(*next, *c));
+        next.iter_mut().zip(coefficient).for_each(|(next, c)| *next = add(*next, *c));
         next
     })
 }
@@ -217,26 +201,18 @@ pub fn combine(shares: &[Share]) -> Result<SharedSecret> {
         return Ok(SharedSecret(owner.y));
     }
     if shares.is_empty() || shares.len() > MAX_PARTICIPANTS {
-        return Err(LedgerError::Shares {
-            reason: format!("{} shares were given", shares.len()),
-        });
+        return Err(LedgerError::Shares { reason: format!("{} shares were given", shares.len()) });
     }
     let mut secret = SharedSecret([0; LIMBS]);
     for share in shares {
         let weight = lagrange_coefficient(share, shares)?;
-        secret
-            .0
-            .iter_mut()
-            .zip(&share.y)
-            .for_each(|(sum, y)| *sum = add(*sum, mul(*y, weight)));
+        secret.0.iter_mut().zip(&share.y).for_each(|(sum, y)| *sum = add(*sum, mul(*y, weight)));
     }
     Ok(secret)
 }
 
 fn bad_length(bytes: &[u8]) -> LedgerError {
-    LedgerError::Shares {
-        reason: format!("a share is {} bytes long, expected {SHARE_LEN}", bytes.len()),
-    }
+    LedgerError::Shares { reason: format!("a share is {} bytes long, expected {SHARE_LEN}", bytes.len()) }
 }
 
 /// Returns the Lagrange coefficient of a share at 0.
@@ -250,9 +226,7 @@ fn lagrange_coefficient(share: &Share, shares: &[Share]) -> Result<u32> {
         others += 1;
     }
     if others + 1 != shares.len() {
-        return Err(LedgerError::Shares {
-            reason: format!("share {} was given twice", share.x),
-        });
+        return Err(LedgerError::Shares { reason: format!("share {} was given twice", share.x) });
     }
     Ok(mul(numerator, invert(denominator)))
 }
@@ -317,10 +291,7 @@ mod tests {
     #[test]
     fn debug_output_hides_secret_and_shares() {
         let (secret, shares) = split(&[1; 32], 2, 3).unwrap();
-        assert_eq!(
-            format!("{secret:?} {:?}", shares[2]),
-            "SharedSecret(…) Share { x: 3, .. }"
-        );
+        assert_eq!(format!("{secret:?} {:?}", shares[2]), "SharedSecret(…) Share { x: 3, .. }");
     }
 
     proptest! {

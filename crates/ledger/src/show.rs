@@ -32,20 +32,13 @@ pub struct Filter<'a> {
 
 impl Default for Filter<'_> {
     fn default() -> Self {
-        Self {
-            selection: Selection::default(),
-            seqnos: 1..=u64::MAX,
-            table: None,
-            secrets: None,
-        }
+        Self { selection: Selection::default(), seqnos: 1..=u64::MAX, table: None, secrets: None }
     }
 }
 
 impl fmt::Debug for Filter<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Filter")
-            .field("seqnos", &self.seqnos)
-            .finish_non_exhaustive()
+        f.debug_struct("Filter").field("seqnos", &self.seqnos).finish_non_exhaustive()
     }
 }
 
@@ -209,10 +202,7 @@ pub fn record(entry: &Entry<'_>, filter: &Filter<'_>) -> Result<Option<Record>> 
         .unwrap_or(&entry.public)
         .maps()
         .filter(|(name, _)| wanted(name))
-        .map(|(name, writes)| Table {
-            name: name.to_owned(),
-            writes: writes.iter().map(decode_write).collect(),
-        })
+        .map(|(name, writes)| Table { name: name.to_owned(), writes: writes.iter().map(decode_write).collect() })
         .collect();
     if tables.is_empty() && filter.table.is_some() {
         return Ok(None);
@@ -229,10 +219,7 @@ pub fn record(entry: &Entry<'_>, filter: &Filter<'_>) -> Result<Option<Record>> 
 }
 
 fn decode_write((key, value): (&bytes::Bytes, &Option<bytes::Bytes>)) -> Write {
-    Write {
-        key: Shown::from(key.as_ref()),
-        value: value.as_ref().map(|value| Shown::from(value.as_ref())),
-    }
+    Write { key: Shown::from(key.as_ref()), value: value.as_ref().map(|value| Shown::from(value.as_ref())) }
 }
 
 #[cfg(test)]

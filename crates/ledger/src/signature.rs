@@ -94,9 +94,8 @@ impl NodeSignature {
     /// # Errors
     /// Fails if a field is malformed or the signature does not verify with `key`.
     pub fn verify(&self, key: &PublicKey) -> Result {
-        let sig = BASE64_STANDARD
-            .decode(&self.sig)
-            .map_err(|error| LedgerError::malformed("signature value", error))?;
+        let sig =
+            BASE64_STANDARD.decode(&self.sig).map_err(|error| LedgerError::malformed("signature value", error))?;
         Ok(key.verify_digest_der(&self.root()?, &sig)?)
     }
 }
@@ -110,19 +109,12 @@ impl NodeSignature {
 /// Fails unless `tree` ends immediately before the transaction given in `node`.
 pub fn write_set(node: &NodeSignature, cose: &[u8], tree: &Tree, flushed: u64) -> Result<WriteSet> {
     if tree.size() != node.seqno {
-        return Err(LedgerError::differs(
-            "number of leaves to sign",
-            node.seqno,
-            tree.size(),
-        ));
+        return Err(LedgerError::differs("number of leaves to sign", node.seqno, tree.size()));
     }
     let mut writes = WriteSet::default();
     let mut put = |table, value: Vec<u8>| writes.put(table, UNIT_KEY.as_slice(), value);
     put(tables::SIGNATURES, node.to_json()?);
-    put(
-        tables::COSE_SIGNATURES,
-        format!("\"{}\"", BASE64_STANDARD.encode(cose)).into_bytes(),
-    );
+    put(tables::COSE_SIGNATURES, format!("\"{}\"", BASE64_STANDARD.encode(cose)).into_bytes());
     put(tables::TREE, tree.serialise(flushed, node.seqno)?);
     Ok(writes)
 }
@@ -133,9 +125,7 @@ pub fn write_set(node: &NodeSignature, cose: &[u8], tree: &Tree, flushed: u64) -
 /// Fails if the value is not a JSON string containing base64.
 pub fn cose_bytes(json: &[u8]) -> Result<Vec<u8>> {
     let text: &str = parse_record(tables::COSE_SIGNATURES, json)?;
-    BASE64_STANDARD
-        .decode(text)
-        .map_err(|error| LedgerError::malformed(tables::COSE_SIGNATURES, error))
+    BASE64_STANDARD.decode(text).map_err(|error| LedgerError::malformed(tables::COSE_SIGNATURES, error))
 }
 
 /// Verifies the service's COSE signature over `root` in the transaction `tx_id`.
@@ -154,10 +144,7 @@ pub(crate) fn check_cose_form(cose: &[u8]) -> Result {
     if cose::Sign1::from_bytes(cose)?.is_encoded_as(cose) {
         return Ok(());
     }
-    Err(LedgerError::malformed(
-        "COSE signature",
-        "the encoding does not match CCF's",
-    ))
+    Err(LedgerError::malformed("COSE signature", "the encoding does not match CCF's"))
 }
 
 /// Like [`verify_cose`], but does not require CCF's exact CBOR encoding. Use this for a signature transaction that a
@@ -168,16 +155,10 @@ pub(crate) fn check_cose_form(cose: &[u8]) -> Result {
 pub(crate) fn check_cose(cose: &[u8], key: &impl Verifier, root: &Digest, tx_id: TxId) -> Result {
     let message = cose::Sign1::from_bytes(cose)?;
     if let Some(kid) = message.kid().filter(|kid| *kid != key.id().as_bytes()) {
-        return Err(LedgerError::differs(
-            "kid of the COSE signature",
-            key.id(),
-            String::from_utf8_lossy(kid),
-        ));
+        return Err(LedgerError::differs("kid of the COSE signature", key.id(), String::from_utf8_lossy(kid)));
     }
     message.verify_detached(root, key)?;
-    let named = header_tx_id(&message)
-        .or_else(|| message.text_header("ccf.txid"))
-        .unwrap_or_default();
+    let named = header_tx_id(&message).or_else(|| message.text_header("ccf.txid")).unwrap_or_default();
     if named != tx_id.to_string() {
         return Err(LedgerError::differs("txid of the COSE signature", tx_id, named));
     }
@@ -187,11 +168,7 @@ pub(crate) fn check_cose(cose: &[u8], key: &impl Verifier, root: &Digest, tx_id:
 /// Returns `txid` in the protected header `ccf.v1`.
 fn header_tx_id(message: &cose::Sign1) -> Option<&str> {
     let fields = message.header("ccf.v1")?.as_map()?;
-    fields
-        .iter()
-        .find(|(name, _)| name.as_text() == Some("txid"))?
-        .1
-        .as_text()
+    fields.iter().find(|(name, _)| name.as_text() == Some("txid"))?.1.as_text()
 }
 
 /// Parses a digest from 64 hex digits. Only lower case is accepted, as CCF writes it.
@@ -222,20 +199,12 @@ mod tests {
 
     fn keys(curve: Curve) -> Keys {
         let service = SigningKey::generate(curve).unwrap();
-        let validity = Validity {
-            from: 1_700_000_000,
-            days: 365,
-        };
+        let validity = Validity { from: 1_700_000_000, days: 365 };
         let certificate = service_certificate(&service, "CCF Service", validity).unwrap();
         let node = SigningKey::generate(curve).unwrap();
         let names = ["iPAddress:127.0.0.1".to_owned()];
         let endorsed = node_certificate(node.public(), "CCF Node", &names, validity, &service, &certificate).unwrap();
-        Keys {
-            service,
-            certificate,
-            node,
-            node_pem: endorsed.to_pem(),
-        }
+        Keys { service, certificate, node, node_pem: endorsed.to_pem() }
     }
 
     impl Keys {
@@ -272,19 +241,10 @@ mod tests {
 
             let cose = cose_bytes(value(tables::COSE_SIGNATURES)).unwrap();
             verify_cose(&cose, &keys.certificate, &tree.root(), tx_id).unwrap();
-            assert!(
-                verify_cose(&cose, &keys.certificate, &[1; 32], tx_id).is_err(),
-                "another root"
-            );
-            assert!(
-                verify_cose(&cose, &keys.certificate, &tree.root(), TxId::new(2, 8)).is_err(),
-                "another place"
-            );
+            assert!(verify_cose(&cose, &keys.certificate, &[1; 32], tx_id).is_err(), "another root");
+            assert!(verify_cose(&cose, &keys.certificate, &tree.root(), TxId::new(2, 8)).is_err(), "another place");
             let node_certificate = Certificate::from_pem(&keys.node_pem).unwrap();
-            assert!(
-                verify_cose(&cose, &node_certificate, &tree.root(), tx_id).is_err(),
-                "another key"
-            );
+            assert!(verify_cose(&cose, &node_certificate, &tree.root(), tx_id).is_err(), "another key");
 
             assert_eq!(Tree::parse(value(tables::TREE)).unwrap().root(), tree.root());
         }

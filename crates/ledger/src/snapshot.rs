@@ -114,12 +114,7 @@ fn parse_receipt(bytes: &[u8]) -> Result<Receipt> {
         serde_json::from_slice(bytes).map_err(|error| malformed(format!("invalid receipt: {error}")))?;
     let is_pem = |text: &String| Certificate::from_pem(text).is_ok_and(|certificate| certificate.to_pem() == *text);
     let canonical = serde_json::to_vec(&receipt).is_ok_and(|written| written == bytes);
-    if !canonical
-        || ![&receipt.cert]
-            .into_iter()
-            .chain(&receipt.service_endorsements)
-            .all(is_pem)
-    {
+    if !canonical || ![&receipt.cert].into_iter().chain(&receipt.service_endorsements).all(is_pem) {
         return Err(malformed("the receipt's encoding does not match CCF's"));
     }
     Ok(receipt)
@@ -169,11 +164,7 @@ impl FromStr for SnapshotName {
             let rest = name.strip_prefix(PREFIX)?;
             let (rest, committed) = rest.strip_suffix(COMMITTED).map_or((rest, false), |rest| (rest, true));
             let (seqno, evidence) = rest.split_once('_')?;
-            let name = Self {
-                seqno: seqno.parse().ok()?,
-                evidence: evidence.parse().ok()?,
-                committed,
-            };
+            let name = Self { seqno: seqno.parse().ok()?, evidence: evidence.parse().ok()?, committed };
             (name.seqno < name.evidence).then_some(name)
         };
         // Require the file name to equal its canonical form, which rejects numbers with a sign or leading zeros.
@@ -202,20 +193,8 @@ impl Snapshot {
     /// # Errors
     /// Fails if a field is invalid or an I/O error occurs.
     pub fn read(name: SnapshotName, reader: impl Read) -> Result<Self> {
-        let ScannedSnapshot {
-            digest,
-            leaf,
-            receipt,
-            maps,
-            ..
-        } = ScannedSnapshot::read(name, reader, None)?;
-        Ok(Self {
-            name,
-            digest,
-            leaf,
-            receipt,
-            tables: maps.into_verified(),
-        })
+        let ScannedSnapshot { digest, leaf, receipt, maps, .. } = ScannedSnapshot::read(name, reader, None)?;
+        Ok(Self { name, digest, leaf, receipt, tables: maps.into_verified() })
     }
 
     /// Returns the Merkle tree up to and including the snapshot's last transaction.
@@ -240,11 +219,7 @@ struct FieldReader<R> {
 
 impl<R: Read> FieldReader<R> {
     fn new(name: SnapshotName, reader: R, len: u64) -> Self {
-        Self {
-            name,
-            reader,
-            left: len,
-        }
+        Self { name, reader, left: len }
     }
 
     fn name(&self) -> SnapshotName {
@@ -294,9 +269,7 @@ impl<R: Read> FieldReader<R> {
     fn read_padded(&mut self, len: u64, field: &'static str) -> Result<Vec<u8>> {
         let bytes = self.bytes(len, field)?;
         let mut zeros = [0; 8];
-        let zeros = zeros
-            .get_mut(..usize::try_from(padding(len)).unwrap_or_default())
-            .unwrap_or_default();
+        let zeros = zeros.get_mut(..usize::try_from(padding(len)).unwrap_or_default()).unwrap_or_default();
         self.fill(zeros, field)?;
         if zeros.iter().any(|byte| *byte != 0) {
             return Err(malformed(format_args!("the padding after {field} is not zero")));
@@ -305,10 +278,7 @@ impl<R: Read> FieldReader<R> {
     }
 
     fn fill(&mut self, buffer: &mut [u8], field: &'static str) -> Result {
-        let left = self
-            .left
-            .checked_sub(buffer.len() as u64)
-            .ok_or(LedgerError::Truncated { field })?;
+        let left = self.left.checked_sub(buffer.len() as u64).ok_or(LedgerError::Truncated { field })?;
         self.reader.read_exact(buffer).map_err(|error| match error.kind() {
             ErrorKind::UnexpectedEof => LedgerError::Truncated { field },
             _ => LedgerError::io(self.name, error),
@@ -352,9 +322,7 @@ impl SnapshotReceipt {
         match self {
             Self::Node(receipt) => {
                 let verified = receipt::verify(receipt, service).map_err(malformed)?;
-                verified
-                    .tx_id
-                    .ok_or_else(|| malformed("the receipt is for a signature transaction"))
+                verified.tx_id.ok_or_else(|| malformed("the receipt is for a signature transaction"))
             }
             Self::Service(bytes) => {
                 let verified = verify_cose_receipt(bytes, service)?;
@@ -373,18 +341,10 @@ fn check_claims(name: SnapshotName, digest: &Digest, claimed: &str, seqno: u64) 
         return Err(LedgerError::differs("snapshot digest", claimed, digest));
     }
     if seqno != name.evidence {
-        return Err(LedgerError::differs(
-            "transaction in the snapshot's receipt",
-            name.evidence,
-            seqno,
-        ));
+        return Err(LedgerError::differs("transaction in the snapshot's receipt", name.evidence, seqno));
     }
     if seqno <= name.seqno {
-        return Err(LedgerError::differs(
-            "evidence seqno",
-            format!("more than {}", name.seqno),
-            seqno,
-        ));
+        return Err(LedgerError::differs("evidence seqno", format!("more than {}", name.seqno), seqno));
     }
     Ok(())
 }
@@ -406,14 +366,8 @@ mod tests {
         for name in ["snapshot_61_62.committed", "snapshot_61_62", "snapshot_1_200000"] {
             assert_eq!(name.parse::<SnapshotName>().unwrap().to_string(), name);
         }
-        let others = [
-            "snapshot_",
-            "snapshot_1",
-            "snapshot_2_1",
-            "snapshot_01_2",
-            "snapshot_1_2.commited",
-            "snapshot_1_+2",
-        ];
+        let others =
+            ["snapshot_", "snapshot_1", "snapshot_2_1", "snapshot_01_2", "snapshot_1_2.commited", "snapshot_1_+2"];
         for other in others {
             assert!(other.parse::<SnapshotName>().is_err(), "{other}");
         }

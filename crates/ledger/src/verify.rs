@@ -119,11 +119,7 @@ impl Report {
         let by = "the service, or a node with a certificate issued by the service";
         let got = "a node that only the ledger itself vouches for (always the case in CCF 1, whose ledgers can only be \
              checked for internal consistency)";
-        Err(VerifyError::new(
-            "the ledger",
-            Some(from.seqno),
-            LedgerError::differs("signer", by, got),
-        ))
+        Err(VerifyError::new("the ledger", Some(from.seqno), LedgerError::differs("signer", by, got)))
     }
 }
 
@@ -144,12 +140,7 @@ pub struct VerifyError {
 impl VerifyError {
     /// Creates an error located in `file`, with no offset.
     pub fn new(file: impl fmt::Display, seqno: Option<u64>, source: LedgerError) -> Self {
-        Self {
-            file: file.to_string(),
-            seqno,
-            offset: None,
-            source,
-        }
+        Self { file: file.to_string(), seqno, offset: None, source }
     }
 }
 
@@ -205,13 +196,7 @@ pub fn verify_directories(
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, VerifyError> {
     let (names, snapshots) = load_chunks_and_snapshots(directory, snapshots, options.selection)?;
-    verify_chunks(
-        &names,
-        |name| files::open(directory, name),
-        snapshots,
-        options,
-        progress,
-    )
+    verify_chunks(&names, |name| files::open(directory, name), snapshots, options, progress)
 }
 
 /// Verifies the ledger and snapshots in a directory, and passes the transactions to `take` in ordered batches.
@@ -297,11 +282,7 @@ fn verify_with<R: Read + Seek>(
 
 /// Checks that one of `issuers`, ordered oldest first, signed the certificate.
 fn issued_by_any(certificate: &Certificate, issuers: &[Certificate]) -> Result {
-    if issuers
-        .iter()
-        .rev()
-        .any(|issuer| certificate.verify_issued_by(issuer).is_ok())
-    {
+    if issuers.iter().rev().any(|issuer| certificate.verify_issued_by(issuer).is_ok()) {
         return Ok(());
     }
     Err(LedgerError::differs(
@@ -331,9 +312,7 @@ impl Continuation {
     /// Starts verification at the first transaction of a ledger.
     #[must_use]
     pub fn new() -> Self {
-        Self {
-            validator: Validator::new(Options::default()),
-        }
+        Self { validator: Validator::new(Options::default()) }
     }
 
     /// Starts verification at the transaction after `snapshot`, which the caller must already have
@@ -342,9 +321,7 @@ impl Continuation {
     /// # Errors
     /// Fails if the snapshot lacks the records needed to continue verification.
     pub fn after(snapshot: &Snapshot) -> Result<Self> {
-        Ok(Self {
-            validator: Validator::from_snapshot(snapshot, Options::default())?,
-        })
+        Ok(Self { validator: Validator::from_snapshot(snapshot, Options::default())? })
     }
 
     /// Returns the seqno of the next transaction.
@@ -391,9 +368,7 @@ impl Report {
 /// # Errors
 /// Fails if the snapshot has no receipt or none of the services signed it.
 pub fn verify_snapshot(snapshot: &Snapshot, services: &[Certificate]) -> Result {
-    let receipt = snapshot
-        .receipt
-        .as_ref()
-        .ok_or_else(|| LedgerError::malformed("snapshot", "the receipt is missing"))?;
+    let receipt =
+        snapshot.receipt.as_ref().ok_or_else(|| LedgerError::malformed("snapshot", "the receipt is missing"))?;
     verify_snapshot_receipt(snapshot, receipt, services)
 }

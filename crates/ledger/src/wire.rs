@@ -21,9 +21,7 @@ impl<'a> Cursor<'a> {
     }
 
     pub(crate) fn take(&mut self, len: u64, field: &'static str) -> Result<&'a [u8]> {
-        let split = usize::try_from(len)
-            .ok()
-            .and_then(|len| self.rest.split_at_checked(len));
+        let split = usize::try_from(len).ok().and_then(|len| self.rest.split_at_checked(len));
         let Some((taken, rest)) = split else {
             return Err(LedgerError::Truncated { field });
         };

@@ -41,13 +41,7 @@ impl Limit {
     /// Creates a limit on the number of concurrent units of work.
     #[must_use]
     pub const fn slots(name: &'static str, slots: usize) -> Self {
-        Self {
-            name,
-            slots,
-            bytes: u64::MAX,
-            slots_per_caller: usize::MAX,
-            retry_after: 1,
-        }
+        Self { name, slots, bytes: u64::MAX, slots_per_caller: usize::MAX, retry_after: 1 }
     }
 
     /// Creates a limit on the total bytes held by all concurrent units of work.
@@ -65,10 +59,7 @@ impl Limit {
     /// Adds a limit on each caller's number of concurrent units of work.
     #[must_use]
     pub const fn per_caller(self, slots_per_caller: usize) -> Self {
-        Self {
-            slots_per_caller,
-            ..self
-        }
+        Self { slots_per_caller, ..self }
     }
 
     /// Sets the number of seconds after which a rejected caller can retry. The default is 1.
@@ -124,14 +115,7 @@ impl Limiter {
     #[must_use]
     pub fn new(limit: Limit) -> Self {
         let (slots, bytes, callers) = Default::default();
-        Self {
-            shared: Arc::new(LimiterState {
-                limit,
-                slots,
-                bytes,
-                callers,
-            }),
-        }
+        Self { shared: Arc::new(LimiterState { limit, slots, bytes, callers }) }
     }
 
     /// Admits one unit of work.
@@ -149,12 +133,7 @@ impl Limiter {
     /// Returns [`LimitExceeded`] if all slots are in use or the bytes are not available.
     pub fn admit_bytes(&self, bytes: u64) -> Result<Permit, LimitExceeded> {
         let position = self.shared.take_slot()?;
-        let mut permit = Permit {
-            shared: self.shared.clone(),
-            position,
-            bytes: 0,
-            caller: None,
-        };
+        let mut permit = Permit { shared: self.shared.clone(), position, bytes: 0, caller: None };
         permit.grow_to(bytes)?;
         Ok(permit)
     }
@@ -189,10 +168,7 @@ impl LimiterState {
     /// Takes a slot and returns the number of slots now in use.
     fn take_slot(&self) -> Result<usize, LimitExceeded> {
         let next = |used: usize| (used < self.limit.slots).then_some(used + 1);
-        let before = self
-            .slots
-            .fetch_update(Relaxed, Relaxed, next)
-            .map_err(|_| self.exceeded(Bound::Slots))?;
+        let before = self.slots.fetch_update(Relaxed, Relaxed, next).map_err(|_| self.exceeded(Bound::Slots))?;
         Ok(before + 1)
     }
 
@@ -220,10 +196,7 @@ impl LimiterState {
     }
 
     fn exceeded(&self, bound: Bound) -> LimitExceeded {
-        LimitExceeded {
-            limit: self.limit,
-            bound,
-        }
+        LimitExceeded { limit: self.limit, bound }
     }
 }
 
@@ -266,13 +239,7 @@ impl Drop for Permit {
 
 impl fmt::Display for LimitExceeded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Limit {
-            name,
-            slots,
-            bytes,
-            slots_per_caller,
-            ..
-        } = self.limit;
+        let Limit { name, slots, bytes, slots_per_caller, .. } = self.limit;
         match self.bound {
             Bound::Slots => write!(f, "the limit of {slots} concurrent {name} has been reached"),
             Bound::Bytes => write!(f, "the limit of {} MiB for {name} has been reached", bytes >> 20),
@@ -293,10 +260,7 @@ mod tests {
         let first = limiter.admit().unwrap();
         let second = limiter.admit().unwrap();
         assert_eq!((first.position(), second.position()), (1, 2));
-        assert_eq!(
-            limiter.admit().unwrap_err().to_string(),
-            "the limit of 2 concurrent jobs has been reached"
-        );
+        assert_eq!(limiter.admit().unwrap_err().to_string(), "the limit of 2 concurrent jobs has been reached");
         drop(first);
         assert_eq!(limiter.in_use(), 1);
         assert!(limiter.admit().is_ok());
@@ -314,9 +278,7 @@ mod tests {
         let other = limiter.admit_bytes(1 << 20).unwrap();
         assert_eq!(upload.grow_to(4 << 20).unwrap_err().bound, Bound::Bytes);
         drop((upload, other));
-        let all = limiter
-            .admit_bytes(u64::MAX)
-            .expect("a unit larger than the limit is admitted alone");
+        let all = limiter.admit_bytes(u64::MAX).expect("a unit larger than the limit is admitted alone");
         assert!(limiter.admit_bytes(1).is_err());
         drop(all);
         assert!(limiter.admit_bytes(4 << 20).is_ok());
@@ -327,17 +289,11 @@ mod tests {
         let limiter = Limiter::new(Limit::slots("streams", 3).per_caller(2));
         let mut permits = vec![limiter.admit_caller("a").unwrap(), limiter.admit_caller("a").unwrap()];
         let exceeded = limiter.admit_caller("a").unwrap_err();
-        assert_eq!(
-            exceeded.to_string(),
-            "the limit of 2 streams per caller has been reached"
-        );
+        assert_eq!(exceeded.to_string(), "the limit of 2 streams per caller has been reached");
         permits.push(limiter.admit_caller("b").unwrap());
         assert_eq!(limiter.admit_caller("b").unwrap_err().bound, Bound::Slots);
         permits.clear();
         assert!(limiter.admit_caller("a").is_ok());
-        assert!(
-            limiter.shared.callers.lock().unwrap().is_empty(),
-            "callers without permits are forgotten"
-        );
+        assert!(limiter.shared.callers.lock().unwrap().is_empty(), "callers without permits are forgotten");
     }
 }

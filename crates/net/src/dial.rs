@@ -85,13 +85,7 @@ mod tests {
 
     #[test]
     fn address_families_alternate_in_resolver_order() {
-        let found = interleave_families(&addresses(&[
-            "[::1]:1",
-            "[::2]:1",
-            "[::3]:1",
-            "127.0.0.1:1",
-            "127.0.0.2:1",
-        ]));
+        let found = interleave_families(&addresses(&["[::1]:1", "[::2]:1", "[::3]:1", "127.0.0.1:1", "127.0.0.2:1"]));
         let expected = addresses(&["[::1]:1", "127.0.0.1:1", "[::2]:1", "127.0.0.2:1", "[::3]:1"]);
         assert_eq!(found, expected);
         assert_eq!(
@@ -139,10 +133,7 @@ mod tests {
         let (_running, finished) = std::sync::mpsc::channel::<()>();
         tokio::task::spawn_blocking(move || finished.recv_timeout(Duration::from_secs(60)));
         let begin = tokio::time::Instant::now();
-        assert_eq!(
-            connect_to_any(&[closed, live]).await.unwrap().peer_addr().unwrap(),
-            live
-        );
+        assert_eq!(connect_to_any(&[closed, live]).await.unwrap().peer_addr().unwrap(), live);
         assert!(begin.elapsed() < CONNECTION_ATTEMPT_DELAY);
         let refused = connect_to_any(&[closed]).await.unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);

@@ -70,11 +70,7 @@ impl fmt::Debug for Proxy {
 
 /// Formats `host:port` for a URL, with brackets around an IPv6 address.
 fn authority(host: &str, port: u16) -> String {
-    if host.contains(':') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    }
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 // A URL's server is reached in one of three ways: directly, through a tunnel, or by sending the request to the proxy.
@@ -108,20 +104,13 @@ impl Route {
 
     fn choose(url: &str, is_direct_here: bool) -> Result<Self, ProxyError> {
         let target = Target::parse(url);
-        let proxy = target
-            .as_ref()
-            .map(|target| proxy_for(target, is_direct_here))
-            .transpose()?
-            .flatten();
+        let proxy = target.as_ref().map(|target| proxy_for(target, is_direct_here)).transpose()?.flatten();
         let needs_tunnel = |proxy: &Proxy, target: &Target| target.is_https || proxy.is_tls;
         let tunnel = match (&proxy, &target) {
             (Some(proxy), Some(target)) if needs_tunnel(proxy, target) => {
                 let why = "cannot be used, because a local socket for the tunnel could not be opened";
                 let opened = Tunnel::open(proxy.clone(), target.clone());
-                Some(opened.map_err(|_| ProxyError {
-                    variable: proxy.variable,
-                    why,
-                })?)
+                Some(opened.map_err(|_| ProxyError { variable: proxy.variable, why })?)
             }
             _ => None,
         };

@@ -61,30 +61,19 @@ where
     /// Also accepts clients that present no certificate.
     #[must_use]
     pub fn optional(self) -> Self {
-        Self {
-            is_optional: true,
-            ..self
-        }
+        Self { is_optional: true, ..self }
     }
 }
 
 impl<C> PeerVerifier<C> {
     fn new(provider: &CryptoProvider, accepts: C) -> Self {
-        Self {
-            accepts,
-            algorithms: provider.signature_verification_algorithms,
-            is_optional: false,
-            allows_tls12: true,
-        }
+        Self { accepts, algorithms: provider.signature_verification_algorithms, is_optional: false, allows_tls12: true }
     }
 
     /// Rejects TLS 1.2 handshakes, even if the TLS configuration allows them by mistake.
     #[must_use]
     pub fn tls13_only(self) -> Self {
-        Self {
-            allows_tls12: false,
-            ..self
-        }
+        Self { allows_tls12: false, ..self }
     }
 
     fn verify_tls12(
@@ -127,13 +116,7 @@ where
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        (self.accepts)(&PresentedServer {
-            certificate,
-            intermediates,
-            name,
-            ocsp_response,
-            now,
-        })?;
+        (self.accepts)(&PresentedServer { certificate, intermediates, name, ocsp_response, now })?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -230,10 +213,7 @@ mod tests {
     impl TestIdentity {
         fn new(name: &str) -> Self {
             let key = SigningKey::generate(Curve::P384).unwrap();
-            let validity = issue::Validity {
-                from: 1_700_000_000,
-                days: 1,
-            };
+            let validity = issue::Validity { from: 1_700_000_000, days: 1 };
             let certificate = issue::self_signed(&key, name, &[], validity).unwrap();
             Self { key, certificate }
         }
@@ -340,10 +320,7 @@ mod tests {
         let server = TestIdentity::new("CN=server");
         let known = &server.certificate;
         let shown = || (&server, pinned_server_verifier(known));
-        assert_eq!(
-            handshake(&TLS13, (None, pinned_client_verifier(known).optional()), shown()),
-            Ok(())
-        );
+        assert_eq!(handshake(&TLS13, (None, pinned_client_verifier(known).optional()), shown()), Ok(()));
         assert_eq!(
             handshake(&TLS13, (None, pinned_client_verifier(known)), shown()),
             Err(Error::NoCertificatesPresented)
@@ -356,11 +333,7 @@ mod tests {
         let known = &party.certificate;
         let run = |version| {
             let clients = pinned_client_verifier(known).tls13_only();
-            handshake(
-                version,
-                (Some(&party), clients),
-                (&party, pinned_server_verifier(known)),
-            )
+            handshake(version, (Some(&party), clients), (&party, pinned_server_verifier(known)))
         };
         assert_eq!(run(&TLS13), Ok(()));
         assert!(matches!(run(&TLS12), Err(Error::General(_))));

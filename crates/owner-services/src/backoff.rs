@@ -27,11 +27,7 @@ impl Backoff {
     pub(crate) const TRANSFER: Self = Self::new(15, 60);
 
     const fn new(retries: u32, seconds: u64) -> Self {
-        Self {
-            retries,
-            time: Duration::from_secs(seconds),
-            delay: INITIAL_DELAY,
-        }
+        Self { retries, time: Duration::from_secs(seconds), delay: INITIAL_DELAY }
     }
 
     /// Returns the delay before the next attempt, or `None` if the request must fail.

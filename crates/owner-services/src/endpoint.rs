@@ -47,10 +47,7 @@ impl Endpoint {
         if ca.is_some_and(|ca| ca.contains("PRIVATE KEY")) {
             return Err(invalid_ca("it contains a private key"));
         }
-        let endpoint = Self {
-            url: parsed,
-            ca: ca.map(str::to_owned),
-        };
+        let endpoint = Self { url: parsed, ca: ca.map(str::to_owned) };
         endpoint.ca.as_deref().map(roots_in).transpose()?;
         Ok(endpoint)
     }
@@ -112,10 +109,7 @@ impl TryFrom<EndpointFields> for Endpoint {
 
 impl From<Endpoint> for EndpointFields {
     fn from(endpoint: Endpoint) -> Self {
-        Self {
-            url: endpoint.url.into(),
-            ca: endpoint.ca,
-        }
+        Self { url: endpoint.url.into(), ca: endpoint.ca }
     }
 }
 
@@ -157,10 +151,7 @@ mod tests {
 
     #[test]
     fn a_stored_endpoint_is_validated_again() {
-        for json in [
-            r#"{"url":"http://vault.example"}"#,
-            r#"{"url":"https://vault.example","ca":"text"}"#,
-        ] {
+        for json in [r#"{"url":"http://vault.example"}"#, r#"{"url":"https://vault.example","ca":"text"}"#] {
             assert!(serde_json::from_str::<Endpoint>(json).is_err(), "{json}");
         }
     }

@@ -72,10 +72,7 @@ impl EntraApplication {
         let (status, body) = request::sign_in(step, &self.authority, build, should_retry).await?;
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         match AccessToken::from_json(&body).filter(|_| status.is_success()) {
-            Some(token) => Ok(EntraToken {
-                lifetime: token.remaining(),
-                text: token.text,
-            }),
+            Some(token) => Ok(EntraToken { lifetime: token.remaining(), text: token.text }),
             None => Err(self.refusal(step, status, &body, id_token)),
         }
     }
@@ -94,11 +91,7 @@ impl EntraApplication {
     }
 
     fn refusal(&self, step: Step, status: StatusCode, body: &Value, id_token: &str) -> OwnerError {
-        let Self {
-            tenant,
-            client_id,
-            authority,
-        } = self;
+        let Self { tenant, client_id, authority } = self;
         let text = |name| body.get(name).and_then(Value::as_str);
         // The description's other lines hold only trace IDs.
         let message = text("error_description").or_else(|| text("error"));
@@ -116,12 +109,7 @@ impl EntraApplication {
             );
             (Cause::Refused, fix)
         };
-        OwnerError::new(
-            step,
-            cause,
-            format!("{authority} responded with {status}: {message}"),
-            fix,
-        )
+        OwnerError::new(step, cause, format!("{authority} responded with {status}: {message}"), fix)
     }
 }
 

@@ -100,10 +100,7 @@ impl OwnerError {
     }
 
     pub(crate) fn at_proxy(self) -> Self {
-        Self {
-            is_at_proxy: true,
-            ..self
-        }
+        Self { is_at_proxy: true, ..self }
     }
 
     /// Replaces the fix, for a caller that knows more about the server than the code that detected the failure.
@@ -158,9 +155,6 @@ mod tests {
                 .starts_with("signing in to the key service failed: bad token \"…\" for … at https://vault.example/v1"),
             "{shown}"
         );
-        assert!(
-            shown.ends_with("[2J. Check the role.") && !shown.contains('\u{1b}'),
-            "{shown}"
-        );
+        assert!(shown.ends_with("[2J. Check the role.") && !shown.contains('\u{1b}'), "{shown}");
     }
 }

@@ -38,10 +38,7 @@ impl Grant {
     /// # Errors
     /// Fails if a line is malformed, or describes a kind of service that this cgs version does not support.
     pub fn read(text: &str) -> Result<Self> {
-        Ok(Self {
-            key: read_line(text, KEY_LINE, "key service")?,
-            stored: read_line(text, STORE_LINE, "storage")?,
-        })
+        Ok(Self { key: read_line(text, KEY_LINE, "key service")?, stored: read_line(text, STORE_LINE, "storage")? })
     }
 
     /// Returns the secret to store in the service. It contains `key_file` only if the grant names no key service.

@@ -101,11 +101,7 @@ impl Kek {
                 WrappedKey::Secret { version, kek_version }
             }
         };
-        Ok(KeyService {
-            kek: self,
-            wrapped,
-            public_keys: public_keys_of(&keys),
-        })
+        Ok(KeyService { kek: self, wrapped, public_keys: public_keys_of(&keys) })
     }
 }
 
@@ -155,9 +151,7 @@ impl KeyService {
             }
         };
         // The file is rebuilt from its keys, so that a key service cannot add lines to the grant.
-        let keys = str::from_utf8(&plaintext)
-            .ok()
-            .and_then(|text| read_key_file(text).ok());
+        let keys = str::from_utf8(&plaintext).ok().and_then(|text| read_key_file(text).ok());
         let keys = keys.filter(|keys| public_keys_of(keys) == self.public_keys);
         keys.and_then(|keys| key_file_of(&keys).ok()).ok_or_else(|| {
             let detail = format!("{} unwrapped a key other than the granted key", self.kek);

@@ -49,11 +49,7 @@ impl Network {
     /// real hardware.
     #[must_use]
     pub fn for_clean_room(allows_loopback: bool) -> Self {
-        Self {
-            allows_loopback,
-            skr_url: DEFAULT_SKR_URL.to_owned(),
-            read_timeout: READ_TIMEOUT,
-        }
+        Self { allows_loopback, skr_url: DEFAULT_SKR_URL.to_owned(), read_timeout: READ_TIMEOUT }
     }
 
     /// Returns the rules for the owner's own machine. They trust the same roots as a clean room, so that the owner
@@ -66,10 +62,7 @@ impl Network {
     /// Sets the port of the `skr` container that runs next to the sidecar.
     #[must_use]
     pub fn with_skr_port(self, port: u16) -> Self {
-        Self {
-            skr_url: format!("http://localhost:{port}"),
-            ..self
-        }
+        Self { skr_url: format!("http://localhost:{port}"), ..self }
     }
 
     /// Sets the maximum time to wait for a response's headers, and then for more bytes of its body.
@@ -122,10 +115,7 @@ impl Network {
                 attempt.stop()
             }
         });
-        let resolver = CheckedResolver {
-            host: host.to_owned(),
-            allows_loopback: self.allows_loopback,
-        };
+        let resolver = CheckedResolver { host: host.to_owned(), allows_loopback: self.allows_loopback };
         let headers = HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("identity"))]);
         net::proxy::client_builder()
             .tls_backend_preconfigured(tls)
@@ -248,10 +238,7 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://localhost:{}", listener.local_addr().unwrap().port());
         let refused = client(&url, false).unwrap().get(&url).send().await.unwrap_err();
-        assert!(
-            net::proxy::root_cause(&refused).contains("loopback address"),
-            "{refused:?}"
-        );
+        assert!(net::proxy::root_cause(&refused).contains("loopback address"), "{refused:?}");
         let endpoint = Endpoint::new(&url, None).unwrap();
         assert!(Network::for_clean_room(false).check(&endpoint).await.is_err());
         assert!(Network::for_owner().check(&endpoint).await.is_ok());

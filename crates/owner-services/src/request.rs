@@ -120,11 +120,7 @@ fn connection_error(step: Step, server: ServerName<'_>, why: &reqwest::Error) ->
     ));
     let unreached = why.url().filter(|_| why.is_connect() && cause == Cause::Unavailable);
     let route = unreached.and_then(|url| Route::to_other_machine(url.as_str()).ok());
-    let why = if why.is_timeout() {
-        "it did not respond in time".to_owned()
-    } else {
-        net::proxy::root_cause(why)
-    };
+    let why = if why.is_timeout() { "it did not respond in time".to_owned() } else { net::proxy::root_cause(why) };
     let detail = format!("the connection to {server} failed: {why}");
     match route.filter(Route::has_proxy) {
         Some(route) => {
@@ -182,10 +178,7 @@ mod tests {
     #[test]
     fn whole_and_truncated_credentials_are_redacted() {
         let token = "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJhZGEtc3R1ZHkifQ.c2lnbmF0dXJlLW9mLXRoZS10b2tlbg";
-        let message = format!(
-            "key=hunter2, token '{}...' for arn:aws:iam::1:role/clean-room",
-            &token[..40]
-        );
+        let message = format!("key=hunter2, token '{}...' for arn:aws:iam::1:role/clean-room", &token[..40]);
         assert_eq!(
             redact(&message, &[token, "hunter2", ""]),
             "key=…, token '….…...' for arn:aws:iam::1:role/clean-room"

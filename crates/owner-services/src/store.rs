@@ -39,12 +39,7 @@ pub const FILE_PLACEHOLDER: &str = "{file}";
 pub const OUTPUT_FOLDER: &str = "job-outputs";
 
 /// The characters to percent-encode in a file path: all except unreserved characters and `/`.
-const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~')
-    .remove(b'/');
+const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
 /// Maximum length of a path in bytes, which is S3's limit for a key.
 const MAX_PATH_BYTES: usize = 1024;
@@ -133,8 +128,7 @@ impl Store {
         let folder = endpoint.url().as_str().replace("%7Bfile%7D", FILE_PLACEHOLDER);
         // A placeholder in the host name would lead to a server whose address has not been checked.
         let url = Url::parse(&file_url(&folder, &path)).ok();
-        url.filter(|url| url.origin() == endpoint.url().origin())
-            .ok_or_else(invalid)
+        url.filter(|url| url.origin() == endpoint.url().origin()).ok_or_else(invalid)
     }
 }
 

@@ -16,7 +16,5 @@ pub fn unless_empty(name: &'static str) -> Option<&'static str> {
 /// Returns the command-line arguments without the program name.
 pub fn arguments() -> Vec<String> {
     let arguments = env::args_os().skip(1);
-    arguments
-        .map(|argument| argument.to_string_lossy().into_owned())
-        .collect()
+    arguments.map(|argument| argument.to_string_lossy().into_owned()).collect()
 }

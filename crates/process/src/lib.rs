@@ -34,9 +34,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// Runs a binary's entry point with core dumps disabled, and flushes the log afterwards, even after a panic.
 pub fn main(run: fn() -> ExitCode) -> ExitCode {
     if let Err(why) = keep_memory_private() {
-        logging::line(&format!(
-            "cgs: failed to disable core dumps, which could expose keys: {why}"
-        ));
+        logging::line(&format!("cgs: failed to disable core dumps, which could expose keys: {why}"));
         return Exit::Failed.into();
     }
     let exit = catch_unwind(run).unwrap_or_else(flush_and_resume_panic);
@@ -53,13 +51,7 @@ fn flush_and_resume_panic(panic: Box<dyn Any + Send>) -> ExitCode {
 /// Disables core dumps and prevents other processes of the same user from attaching, because every command holds
 /// service keys or member keys in memory. Root can still read the memory on a machine without a TEE.
 fn keep_memory_private() -> rustix::io::Result<()> {
-    setrlimit(
-        Resource::Core,
-        Rlimit {
-            current: Some(0),
-            maximum: Some(0),
-        },
-    )?;
+    setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?;
     set_dumpable_behavior(DumpableBehavior::NotDumpable)
 }
 

@@ -57,9 +57,7 @@ pub fn detach() {
     if IS_STARTED.swap(true, Relaxed) {
         return;
     }
-    let started = thread::Builder::new()
-        .name("log".into())
-        .spawn(|| QUEUE.write_to(StandardError));
+    let started = thread::Builder::new().name("log".into()).spawn(|| QUEUE.write_to(StandardError));
     IS_STARTED.store(started.is_ok(), Relaxed);
 }
 
@@ -69,9 +67,7 @@ pub fn start(format: LogFormat, filter: EnvFilter) {
     // `set` fails only if the format is already set, and logging is initialised only once per process.
     let _ = FORMAT.set(format);
     let has_colours = io::stderr().is_terminal() && crate::environment::variable("NO_COLOR").is_none();
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(|| LogLine);
+    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogLine);
     let _ = match format {
         LogFormat::Text => builder.with_ansi(has_colours).try_init(),
         LogFormat::Json => builder.json().try_init(),
@@ -108,11 +104,8 @@ pub fn flush() {
 fn log_panic(panic: &PanicHookInfo<'_>) {
     let thread = thread::current();
     let backtrace = Backtrace::capture();
-    let mut text = format!(
-        "internal error: thread {:?} {panic}",
-        thread.name().unwrap_or("unnamed")
-    )
-    .replace('\n', " ");
+    let mut text =
+        format!("internal error: thread {:?} {panic}", thread.name().unwrap_or("unnamed")).replace('\n', " ");
     if backtrace.status() == BacktraceStatus::Captured {
         text = format!("{text}\n{backtrace}");
     }
@@ -127,10 +120,7 @@ fn entry(level: &str, message: &str) -> String {
     match FORMAT.get() {
         Some(LogFormat::Json) => {
             let fields = json!({ "message": message });
-            format!(
-                "{}\n",
-                json!({ "timestamp": timestamp, "level": level, "fields": fields, "target": target })
-            )
+            format!("{}\n", json!({ "timestamp": timestamp, "level": level, "fields": fields, "target": target }))
         }
         _ => format!("{timestamp} {level:>5} {target}: {message}\n"),
     }
@@ -180,15 +170,8 @@ struct QueueState {
 
 impl Queue {
     const fn new() -> Self {
-        let waiting = QueueState {
-            text: Vec::new(),
-            dropped: 0,
-            is_writing: false,
-        };
-        Self {
-            waiting: Mutex::new(waiting),
-            changed: Condvar::new(),
-        }
+        let waiting = QueueState { text: Vec::new(), dropped: 0, is_writing: false };
+        Self { waiting: Mutex::new(waiting), changed: Condvar::new() }
     }
 
     fn lock(&self) -> MutexGuard<'_, QueueState> {
@@ -220,21 +203,14 @@ impl Queue {
         waiting.is_writing = false;
         self.changed.notify_all();
         let is_idle = |waiting: &mut QueueState| waiting.text.is_empty() && waiting.dropped == 0;
-        let mut waiting = self
-            .changed
-            .wait_while(waiting, is_idle)
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.changed.wait_while(waiting, is_idle).unwrap_or_else(PoisonError::into_inner);
         waiting.is_writing = true;
         (std::mem::take(&mut waiting.text), std::mem::take(&mut waiting.dropped))
     }
 
     /// Writes queued lines to `out` in an endless loop.
     fn write_to(&self, out: impl Write) {
-        let mut output = LogOutput {
-            out,
-            lost: 0,
-            is_torn: false,
-        };
+        let mut output = LogOutput { out, lost: 0, is_torn: false };
         loop {
             let (text, dropped) = self.take();
             output.write(&text);
@@ -268,21 +244,15 @@ impl<W: Write> LogOutput<W> {
         self.report_lost();
         // If the message about previously dropped lines could not be written, do not try to write these lines, and
         // count them as dropped too.
-        self.lost += if self.lost > 0 {
-            count_lines(text)
-        } else {
-            self.write_part(text)
-        };
+        self.lost += if self.lost > 0 { count_lines(text) } else { self.write_part(text) };
     }
 
     fn report_lost(&mut self) {
         if self.lost == 0 {
             return;
         }
-        let message = format!(
-            "{} log lines were dropped because the log destination was too slow, closed or full",
-            self.lost
-        );
+        let message =
+            format!("{} log lines were dropped because the log destination was too slow, closed or full", self.lost);
         let end_of_torn = if self.is_torn { "\n" } else { "" };
         if self.write_part(format!("{end_of_torn}{}", entry("WARN", &message)).as_bytes()) == 0 {
             self.lost = 0;
@@ -327,17 +297,13 @@ pub fn from_environment() -> EnvFilter {
 
 /// Like [`from_environment`], but falls back to the `default` filter.
 pub fn from_environment_or(default: &str) -> EnvFilter {
-    let chosen = std::env::var(VARIABLE)
-        .ok()
-        .and_then(|directives| EnvFilter::try_new(translate(&directives)).ok());
+    let chosen = std::env::var(VARIABLE).ok().and_then(|directives| EnvFilter::try_new(translate(&directives)).ok());
     chosen.unwrap_or_else(|| EnvFilter::new(default))
 }
 
 /// Whether `CGS_LOG` enables the debug level or higher verbosity.
 pub fn is_detailed() -> bool {
-    from_environment()
-        .max_level_hint()
-        .is_some_and(|level| level >= LevelFilter::DEBUG)
+    from_environment().max_level_hint().is_some_and(|level| level >= LevelFilter::DEBUG)
 }
 
 /// Rewrites filter directives to use the current module paths. Anything that cannot be parsed is left unchanged.
@@ -358,17 +324,13 @@ fn translate(directives: &str) -> String {
 }
 
 fn current_path(target: &str) -> String {
-    let moved = moved()
-        .filter(|(earlier, _)| contains(earlier, target))
-        .max_by_key(|(earlier, _)| earlier.len());
+    let moved = moved().filter(|(earlier, _)| contains(earlier, target)).max_by_key(|(earlier, _)| earlier.len());
     moved.map_or_else(|| target.to_owned(), |(earlier, now)| target.replacen(earlier, now, 1))
 }
 
 /// Whether `other` is `module` or one of its descendants.
 fn contains(module: &str, other: &str) -> bool {
-    other
-        .strip_prefix(module)
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+    other.strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
 #[cfg(test)]
@@ -389,11 +351,7 @@ mod tests {
             let written = text.len().min(self.room);
             self.room -= written;
             self.text.extend_from_slice(&text[..written]);
-            if written == 0 {
-                Err(ErrorKind::StorageFull.into())
-            } else {
-                Ok(written)
-            }
+            if written == 0 { Err(ErrorKind::StorageFull.into()) } else { Ok(written) }
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -417,14 +375,7 @@ mod tests {
 
     #[test]
     fn lines_lost_to_full_disk_are_reported_after_recovery() {
-        let mut output = LogOutput {
-            out: Disk {
-                room: 6,
-                ..Disk::default()
-            },
-            lost: 0,
-            is_torn: false,
-        };
+        let mut output = LogOutput { out: Disk { room: 6, ..Disk::default() }, lost: 0, is_torn: false };
         output.write(b"one\ntwo\nthree\n");
         output.write(b"four\n");
         assert_eq!(output.out.text, b"one\ntw");
@@ -433,10 +384,7 @@ mod tests {
         let text = String::from_utf8(output.out.text).unwrap();
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!([lines[0], lines[1], lines[3]], ["one", "tw", "five"]);
-        assert!(
-            lines.len() == 4 && lines[2].contains(" 3 log lines were dropped"),
-            "{text}"
-        );
+        assert!(lines.len() == 4 && lines[2].contains(" 3 log lines were dropped"), "{text}");
     }
 
     #[test]
@@ -457,15 +405,10 @@ mod tests {
         while read.matches("x\n").count() + missing < added {
             let part = reader.recv_timeout(Duration::from_secs(10)).unwrap();
             read += &String::from_utf8(part).unwrap();
-            let gaps = read
-                .lines()
-                .filter_map(|line| line.split_once(" log lines were dropped")?.0.rsplit(' ').next());
+            let gaps = read.lines().filter_map(|line| line.split_once(" log lines were dropped")?.0.rsplit(' ').next());
             missing = gaps.map(|count| count.parse::<usize>().unwrap()).sum();
         }
-        assert!(
-            missing > 0 && read.matches("x\n").count() + missing == added,
-            "{missing} of {added}"
-        );
+        assert!(missing > 0 && read.matches("x\n").count() + missing == added, "{missing} of {added}");
         // The queue is empty, so this returns immediately.
         queue.flush(Duration::from_secs(60));
     }
@@ -474,11 +417,7 @@ mod tests {
     fn lines_are_dropped_after_reader_closes() {
         let (pipe, reader) = mpsc::sync_channel(0);
         drop(reader);
-        let mut output = LogOutput {
-            out: Pipe(pipe),
-            lost: 0,
-            is_torn: false,
-        };
+        let mut output = LogOutput { out: Pipe(pipe), lost: 0, is_torn: false };
         output.write(b"one\n");
         output.write(b"two\n");
         assert_eq!(output.lost, 2);

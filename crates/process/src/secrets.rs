@@ -9,9 +9,7 @@ const SECRET_OPTIONS: [&str; 4] = ["--passphrase", "--password", "--pin", "--sec
 pub(crate) fn typed_secrets(typed: &[OsString]) -> Vec<String> {
     let words: Vec<String> = typed.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let after = words.iter().zip(words.iter().skip(1));
-    let after = after
-        .filter(|(option, _)| SECRET_OPTIONS.contains(&option.as_str()))
-        .map(|(_, word)| word.clone());
+    let after = after.filter(|(option, _)| SECRET_OPTIONS.contains(&option.as_str())).map(|(_, word)| word.clone());
     let joined = words.iter().filter_map(|word| {
         let (option, value) = word.split_once('=')?;
         SECRET_OPTIONS.contains(&option).then(|| value.to_owned())
@@ -65,10 +63,7 @@ pub(crate) fn without_secrets(text: &str) -> String {
         while let Some(found) = shown.get(from..).and_then(|rest| rest.find(part)) {
             let start = from + found + part.len();
             let value = shown.get(start..).unwrap_or_default();
-            let end = start
-                + value
-                    .find(|c: char| is_end(c) || "&;?".contains(c))
-                    .unwrap_or(value.len());
+            let end = start + value.find(|c: char| is_end(c) || "&;?".contains(c)).unwrap_or(value.len());
             shown.replace_range(start..end, "…");
             from = start;
         }
@@ -83,19 +78,10 @@ mod tests {
     #[test]
     fn secrets_are_redacted_from_urls_and_key_references() {
         for (text, shown) in [
-            (
-                "https://ada:hunter2@a.example:1/x does not",
-                "https://…@a.example:1/x does not",
-            ),
+            ("https://ada:hunter2@a.example:1/x does not", "https://…@a.example:1/x does not"),
             ("'http://a:b@c@d' and https://e/@f", "'http://…@d' and https://e/@f"),
-            (
-                "pkcs11:object=a;pin-value=8642?module-path=/m",
-                "pkcs11:object=a;pin-value=…?module-path=/m",
-            ),
-            (
-                "pkcs11:pin-value=8642;a \"https://h/?x=1&sig=abc\"",
-                "pkcs11:pin-value=…;a \"https://h/?x=1&sig=…\"",
-            ),
+            ("pkcs11:object=a;pin-value=8642?module-path=/m", "pkcs11:object=a;pin-value=…?module-path=/m"),
+            ("pkcs11:pin-value=8642;a \"https://h/?x=1&sig=abc\"", "pkcs11:pin-value=…;a \"https://h/?x=1&sig=…\""),
             ("pkcs11:token=cgs;object=a", "pkcs11:token=cgs;object=a"),
             ("nothing to hide: a@b.example", "nothing to hide: a@b.example"),
         ] {

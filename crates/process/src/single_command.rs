@@ -50,9 +50,7 @@ pub fn parse<Cli: Parser>(supported: &str) -> Cli {
             _ => false,
         };
         if is_other_command {
-            print_error(&format!(
-                "the command must be {supported}. For other commands, use the full `cgs` binary"
-            ));
+            print_error(&format!("the command must be {supported}. For other commands, use the full `cgs` binary"));
             std::process::exit(Exit::Arguments as i32)
         }
         exit_with(&error, &typed)

@@ -124,11 +124,7 @@ mod tests {
             let mut state = state.clone();
             state.apply(TxId::new(2, 60), &writes);
             let mut tx = Tx::new(state);
-            assert_eq!(
-                first_missed(&mut tx).unwrap().remove(member),
-                expected,
-                "{member} {rows:?}"
-            );
+            assert_eq!(first_missed(&mut tx).unwrap().remove(member), expected, "{member} {rows:?}");
         }
     }
 }

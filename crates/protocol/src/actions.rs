@@ -75,10 +75,7 @@ pub struct Action {
 impl Action {
     #[must_use]
     pub fn new(name: &str, args: Value) -> Self {
-        Self {
-            name: name.to_owned(),
-            args: Some(args),
-        }
+        Self { name: name.to_owned(), args: Some(args) }
     }
 }
 

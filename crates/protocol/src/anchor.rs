@@ -69,10 +69,7 @@ impl Anchor {
     ) -> Result<Self, String> {
         let service_key = key_id(&certificate)?;
         let binding = binding_of(chain, &service_key).ok_or("the service key is not bound to a program in a TEE")?;
-        let epoch = chain
-            .entries()
-            .iter()
-            .rfind(|entry| matches!(entry.event, CustodyEvent::Epoch(_)));
+        let epoch = chain.entries().iter().rfind(|entry| matches!(entry.event, CustodyEvent::Epoch(_)));
         let contents = Contents {
             binding: binding.clone(),
             custody: epoch.ok_or("the service is not open")?.head,
@@ -106,16 +103,9 @@ impl Anchor {
         {
             return Err(format!("it needs between 1 and {MAX_SIGNERS} members as its signers"));
         }
-        let signers = contents
-            .signers
-            .iter()
-            .map(|(id, pem)| Ok((id.clone(), Certificate::from_pem(pem)?)));
+        let signers = contents.signers.iter().map(|(id, pem)| Ok((id.clone(), Certificate::from_pem(pem)?)));
         let signers = signers.collect::<crypto::Result<_>>().map_err(|why| why.to_string())?;
-        Ok(Self {
-            certificate,
-            contents,
-            signers,
-        })
+        Ok(Self { certificate, contents, signers })
     }
 
     /// Returns the service certificate, followed by the anchor's block.
@@ -135,11 +125,7 @@ impl Anchor {
     pub fn declaration(&self) -> String {
         anchor_pem::encode(&json(&Declaration {
             service_key: self.contents.service_key.clone(),
-            signers: self
-                .signers
-                .iter()
-                .map(|(id, certificate)| (id.clone(), certificate.id()))
-                .collect(),
+            signers: self.signers.iter().map(|(id, certificate)| (id.clone(), certificate.id())).collect(),
         }))
     }
 
@@ -151,20 +137,11 @@ impl Anchor {
         if binding_of(chain, &self.contents.service_key) != Some(self.binding()) {
             return Err("its key is not one of this service's keys");
         }
-        let earlier = chain
-            .up_to(&self.custody())
-            .ok_or("it belongs to another copy of the service")?;
+        let earlier = chain.up_to(&self.custody()).ok_or("it belongs to another copy of the service")?;
         // An epoch lists no voters while an operator can replace the constitution.
-        let votes = |id| {
-            earlier
-                .current_epoch()
-                .is_some_and(|epoch| epoch.voters.is_empty() || epoch.voters.contains(id))
-        };
-        self.signers
-            .keys()
-            .all(votes)
-            .then_some(())
-            .ok_or("it admits a disk from before one of its signers joined")
+        let votes =
+            |id| earlier.current_epoch().is_some_and(|epoch| epoch.voters.is_empty() || epoch.voters.contains(id));
+        self.signers.keys().all(votes).then_some(()).ok_or("it admits a disk from before one of its signers joined")
     }
 
     #[must_use]
@@ -208,12 +185,7 @@ pub fn retirement(previous: &Binding, next: &Origin) -> Option<&'static str> {
 }
 
 fn binding_of<'a>(chain: &'a CustodyChain, key: &str) -> Option<&'a Binding> {
-    chain
-        .origins()
-        .find(|(_, origin)| origin.service_key == key)?
-        .1
-        .binding
-        .as_ref()
+    chain.origins().find(|(_, origin)| origin.service_key == key)?.1.binding.as_ref()
 }
 
 fn key_id(certificate: &Certificate) -> Result<String, String> {
@@ -232,10 +204,7 @@ mod tests {
 
     fn binding(host_data: &str, minimum_svn: u64, model: &str, microcode: u8) -> Binding {
         Binding {
-            program: Program::Container {
-                host_data: host_data.into(),
-                minimum_svn,
-            },
+            program: Program::Container { host_data: host_data.into(), minimum_svn },
             minimum_tcb: [(model.into(), format!("{microcode:02x}17000000000000"))].into(),
         }
     }
@@ -260,11 +229,7 @@ mod tests {
                 };
                 retirement(&previous, &origin).is_some()
             };
-            assert_eq!(
-                (retires(None), retires(Some("root".into()))),
-                (by_handover, by_recovery),
-                "{next:?}"
-            );
+            assert_eq!((retires(None), retires(Some("root".into()))), (by_handover, by_recovery), "{next:?}");
         }
     }
 }

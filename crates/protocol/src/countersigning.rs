@@ -144,10 +144,7 @@ impl Position {
     /// Returns the next position. An `event` that occurs in two copies must have the same effect in both.
     #[must_use]
     pub fn extended(&self, event: &[u8]) -> Self {
-        Self {
-            count: self.count + 1,
-            digest: hex::encode(sha256_parts(&[self.digest.as_bytes(), event])),
-        }
+        Self { count: self.count + 1, digest: hex::encode(sha256_parts(&[self.digest.as_bytes(), event])) }
     }
 
     fn statement(&self, contract: &str) -> String {

@@ -97,10 +97,7 @@ impl CustodyHead {
     /// Returns the head after an entry whose stored record has the SHA-256 `digest`.
     #[must_use]
     pub fn extended(&self, digest: &crypto::Digest) -> Self {
-        Self {
-            length: self.length.saturating_add(1),
-            hash: crypto::sha256_parts(&[LINK_LABEL, &self.hash, digest]),
-        }
+        Self { length: self.length.saturating_add(1), hash: crypto::sha256_parts(&[LINK_LABEL, &self.hash, digest]) }
     }
 }
 

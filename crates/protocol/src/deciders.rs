@@ -23,10 +23,7 @@ pub struct ActionView<'a> {
 
 impl<'a> From<&'a Action> for ActionView<'a> {
     fn from(action: &'a Action) -> Self {
-        Self {
-            name: &action.name,
-            arguments: action.args.as_ref().unwrap_or(&Value::Null),
-        }
+        Self { name: &action.name, arguments: action.args.as_ref().unwrap_or(&Value::Null) }
     }
 }
 
@@ -60,10 +57,7 @@ impl<'a> ActionView<'a> {
 
     /// For an `extend_contract` action, returns the members that would replace existing parties.
     fn successors(&self) -> impl Iterator<Item = &'a str> {
-        let parties = self
-            .arguments
-            .get("parties")
-            .filter(|_| self.name == action_names::EXTEND_CONTRACT);
+        let parties = self.arguments.get("parties").filter(|_| self.name == action_names::EXTEND_CONTRACT);
         let parties = parties.and_then(Value::as_array).into_iter().flatten();
         parties.filter_map(|party| party.get("newId")?.as_str())
     }
@@ -93,13 +87,8 @@ impl<'a> Matter<'a> {
             .map(Into::into)
             .filter(|action| action.name != action_names::ASSERT_SERVICE_IDENTITY)
             .collect();
-        let new = actions
-            .iter()
-            .filter_map(|action| Some((action.contract()?, action.new_terms()?)));
-        Self {
-            new: new.collect(),
-            actions,
-        }
+        let new = actions.iter().filter_map(|action| Some((action.contract()?, action.new_terms()?)));
+        Self { new: new.collect(), actions }
     }
 
     /// Returns the accepted contracts whose current parties take part in the decision.
@@ -107,9 +96,7 @@ impl<'a> Matter<'a> {
     pub fn contracts(&self) -> BTreeSet<&'a str> {
         let changed = self.actions.iter().filter_map(ActionView::contract);
         let changed = changed.filter(|contract| !self.new.contains_key(contract));
-        changed
-            .chain(self.new.values().filter_map(|terms| replaced_contract(terms)))
-            .collect()
+        changed.chain(self.new.values().filter_map(|terms| replaced_contract(terms))).collect()
     }
 
     /// Returns the members that must approve the proposal. `in_force` maps each contract in [`Self::contracts`] to its
@@ -117,10 +104,7 @@ impl<'a> Matter<'a> {
     #[must_use]
     pub fn deciders(&self, in_force: &BTreeMap<String, Parties>) -> Deciders {
         let of_contract = |contract: &str| in_force.get(contract).cloned().flatten();
-        let mut deciders = Deciders {
-            consortium: self.actions.is_empty(),
-            parties: BTreeSet::new(),
-        };
+        let mut deciders = Deciders { consortium: self.actions.is_empty(), parties: BTreeSet::new() };
         for action in &self.actions {
             let parties = action.contract().and_then(|contract| match self.new.get(contract) {
                 Some(terms) => parties_for_new_contract(terms, &of_contract),
@@ -136,10 +120,7 @@ impl<'a> Matter<'a> {
         }
         // The parties of a replaced contract must approve its termination, even if the consortium decides on the new
         // contract.
-        let replaced = self
-            .new
-            .values()
-            .filter_map(|terms| of_contract(replaced_contract(terms)?));
+        let replaced = self.new.values().filter_map(|terms| of_contract(replaced_contract(terms)?));
         deciders.parties.extend(replaced.flatten());
         deciders
     }
@@ -165,10 +146,7 @@ impl Deciders {
     #[must_use]
     pub fn among<'m>(&self, consortium: impl IntoIterator<Item = &'m str>) -> BTreeSet<String> {
         let consortium = consortium.into_iter().filter(|_| self.consortium);
-        consortium
-            .map(str::to_owned)
-            .chain(self.parties.iter().cloned())
-            .collect()
+        consortium.map(str::to_owned).chain(self.parties.iter().cloned()).collect()
     }
 }
 
@@ -204,13 +182,7 @@ mod tests {
         }
         let deciders = matter.deciders(&in_force);
         let parties = deciders.parties.into_iter().collect::<Vec<_>>().join(" ");
-        if deciders.consortium {
-            format!("all {parties}")
-        } else {
-            parties
-        }
-        .trim()
-        .to_owned()
+        if deciders.consortium { format!("all {parties}") } else { parties }.trim().to_owned()
     }
 
     fn action(name: &str, args: Value) -> Value {
@@ -218,10 +190,7 @@ mod tests {
     }
 
     fn contract(id: &str, terms: Value) -> Value {
-        action(
-            "set_contract",
-            json!({"contractId": id, "contract": {"data": "", "terms": terms}}),
-        )
+        action("set_contract", json!({"contractId": id, "contract": {"data": "", "terms": terms}}))
     }
 
     #[test]
@@ -245,10 +214,7 @@ mod tests {
         assert_eq!(deciders(json!([open, new])), "all ada");
         assert_eq!(deciders(json!([confirmed, new])), "ada");
         assert_eq!(deciders(json!([contract("new", json!({"parties": null}))])), "all");
-        assert_eq!(
-            deciders(json!([action("of_tomorrow", json!({"contractId": "old"}))])),
-            "all"
-        );
+        assert_eq!(deciders(json!([action("of_tomorrow", json!({"contractId": "old"}))])), "all");
     }
 
     #[test]
@@ -256,10 +222,7 @@ mod tests {
         let new = |replaced: &str| contract("new", json!({"parties": ["cedar"], "replaces": replaced}));
         assert_eq!(deciders(json!([new("old")])), "ada birch cedar");
         assert_eq!(deciders(json!([new("open")])), "all");
-        assert_eq!(
-            deciders(json!([contract("new", json!({"replaces": "old"}))])),
-            "all ada birch"
-        );
+        assert_eq!(deciders(json!([contract("new", json!({"replaces": "old"}))])), "all ada birch");
     }
 
     #[test]
@@ -270,16 +233,10 @@ mod tests {
 
     #[test]
     fn deciders_list_each_member_once() {
-        let deciders = Deciders {
-            consortium: true,
-            parties: BTreeSet::from(["ada".to_owned()]),
-        };
+        let deciders = Deciders { consortium: true, parties: BTreeSet::from(["ada".to_owned()]) };
         assert!(deciders.includes("birch"));
         assert_eq!(deciders.among(["ada", "birch"]).len(), 2);
-        let deciders = Deciders {
-            consortium: false,
-            ..deciders
-        };
+        let deciders = Deciders { consortium: false, ..deciders };
         assert!(!deciders.includes("birch"));
         assert_eq!(deciders.among(["ada", "birch"]).len(), 1);
     }

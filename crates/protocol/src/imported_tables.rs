@@ -72,10 +72,7 @@ mod tests {
 
     #[test]
     fn column_name_cannot_add_a_line_to_a_grant() {
-        let columns = vec![SharedColumn {
-            name: "a\r\ncgs-key: {}".into(),
-            kind: "text".into(),
-        }];
+        let columns = vec![SharedColumn { name: "a\r\ncgs-key: {}".into(), kind: "text".into() }];
         let line = columns_line(&columns);
         assert_eq!(line.lines().count(), 1);
         assert_eq!(shared_columns(&format!("KEY\n{line}")), Some(columns));

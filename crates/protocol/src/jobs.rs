@@ -257,13 +257,7 @@ impl JobInput {
 
 impl Default for JobLimits {
     fn default() -> Self {
-        Self {
-            seconds: 600,
-            memory_mib: 2048,
-            processes: 64,
-            scratch_mib: 512,
-            output_kib: 128,
-        }
+        Self { seconds: 600, memory_mib: 2048, processes: 64, scratch_mib: 512, output_kib: 128 }
     }
 }
 
@@ -283,10 +277,7 @@ pub fn document_id(contract: &str, name: &str, version: u32) -> String {
 #[must_use]
 pub fn parse_document_id<'a>(contract: &str, id: &'a str) -> Option<(&'a str, u32)> {
     let (name, version) = id.strip_prefix(contract)?.strip_prefix('.')?.rsplit_once(".job-")?;
-    let version = version
-        .parse()
-        .ok()
-        .filter(|number| (1..=MAX_VERSIONS).contains(number))?;
+    let version = version.parse().ok().filter(|number| (1..=MAX_VERSIONS).contains(number))?;
     (is_job_name(name) && document_id(contract, name, version) == id).then_some((name, version))
 }
 

@@ -24,9 +24,7 @@ impl NodeStatus {
     /// Parses the `status` field of a record or response. That field alone never means [`Self::Left`].
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
-        [Self::Pending, Self::Trusted, Self::Retired]
-            .into_iter()
-            .find(|status| status.name() == name)
+        [Self::Pending, Self::Trusted, Self::Retired].into_iter().find(|status| status.name() == name)
     }
 
     /// Returns the value of the `status` field in records and responses.

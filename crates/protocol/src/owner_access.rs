@@ -134,11 +134,7 @@ pub fn is_reserved(subject: &str) -> bool {
 #[must_use]
 pub fn owner_subject(owner: &str, first_contract: &str, is_trusted_host: bool) -> String {
     let host = if is_trusted_host { "trusted-host:" } else { "" };
-    format!(
-        "{RESERVED_PREFIX}{host}owner:{}:{}",
-        escape(owner),
-        escape(first_contract)
-    )
+    format!("{RESERVED_PREFIX}{host}owner:{}:{}", escape(owner), escape(first_contract))
 }
 
 /// Returns the subject that a trusted host receives when it requests an ordinary token for `subject`.
@@ -203,16 +199,10 @@ mod tests {
     #[test]
     fn different_pairs_never_share_a_subject() {
         assert_eq!(owner_subject("ada", "trial", false), "urn:cgs:owner:ada:trial");
-        assert_eq!(
-            owner_subject("ada", "trial", true),
-            "urn:cgs:trusted-host:owner:ada:trial"
-        );
+        assert_eq!(owner_subject("ada", "trial", true), "urn:cgs:trusted-host:owner:ada:trial");
         assert_ne!(owner_subject("a:b", "c", false), owner_subject("a", "b:c", false));
         assert_ne!(owner_subject("a", "%3A", false), owner_subject("a", ":", false));
-        assert_eq!(
-            owner_subject("a", "*?${é}", false),
-            "urn:cgs:owner:a:%2A%3F%24%7B%C3%A9%7D"
-        );
+        assert_eq!(owner_subject("a", "*?${é}", false), "urn:cgs:owner:a:%2A%3F%24%7B%C3%A9%7D");
         assert_ne!(trusted_host_subject("owner:a:c"), owner_subject("a", "c", true));
     }
 

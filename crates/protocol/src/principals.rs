@@ -49,20 +49,14 @@ pub struct Principal {
 impl Principal {
     #[must_use]
     pub fn member(id: impl Into<String>) -> Self {
-        Self {
-            id: id.into(),
-            kind: PrincipalKind::Member,
-        }
+        Self { id: id.into(), kind: PrincipalKind::Member }
     }
 
     /// Reads a principal from the record fields whose names are given by `id` and `kind`. Returns `None` if either
     /// field is missing or invalid.
     #[must_use]
     pub fn from_record(record: &Value, id: &str, kind: &str) -> Option<Self> {
-        Some(Self {
-            kind: PrincipalKind::of_json(record.get(kind)?)?,
-            id: record.text(id)?.to_owned(),
-        })
+        Some(Self { kind: PrincipalKind::of_json(record.get(kind)?)?, id: record.text(id)?.to_owned() })
     }
 
     #[must_use]

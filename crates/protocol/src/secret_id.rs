@@ -34,8 +34,7 @@ impl<'a> SecretId<'a> {
     /// Returns whether `id` starts with the [prefix](Self::prefix) of `owner`.
     #[must_use]
     pub fn belongs_to(id: &str, owner: &str) -> bool {
-        id.strip_prefix(owner)
-            .is_some_and(|rest| rest.starts_with(Self::SEPARATOR))
+        id.strip_prefix(owner).is_some_and(|rest| rest.starts_with(Self::SEPARATOR))
     }
 
     /// Returns whether an ID that is built with this owner splits into the same owner again.

@@ -59,13 +59,7 @@ impl StaleKey {
     /// Creates a report without names.
     #[must_use]
     pub fn new(kind: StaleKeyKind, contract: Option<&str>, seqno: u64) -> Self {
-        Self {
-            kind,
-            contract: contract.map(str::to_owned),
-            related: Vec::new(),
-            names: Vec::new(),
-            seqno,
-        }
+        Self { kind, contract: contract.map(str::to_owned), related: Vec::new(), names: Vec::new(), seqno }
     }
 
     /// Returns whether the clean rooms that receive the deposits of `contract` can depend on the keys.

@@ -255,10 +255,7 @@ impl Budget {
     /// Reads a budget and ignores unknown fields. Returns `None` if a known field is missing or has the wrong type.
     fn from_json_lossy(json: &Value) -> Option<Self> {
         let most = json.number("most")?;
-        let exact = |text: String| ExactAmount {
-            amount: Amount::from_record(most, Some(&text)),
-            text,
-        };
+        let exact = |text: String| ExactAmount { amount: Amount::from_record(most, Some(&text)), text };
         let unit: Option<String> = optional(json, key::UNIT).ok()?;
         Some(Self {
             name: json.text("name")?.to_owned(),
@@ -274,15 +271,7 @@ impl Budget {
     /// Returns the budget as JSON, without the fields that are not set.
     #[must_use]
     pub fn to_json(&self) -> Value {
-        let Self {
-            name,
-            most,
-            exact_most,
-            unit,
-            warn_at,
-            owners,
-            only_approved,
-        } = self;
+        let Self { name, most, exact_most, unit, warn_at, owners, only_approved } = self;
         let mut json = Map::new();
         json.insert("name".into(), json!(name));
         json.insert("most".into(), json!(most));
@@ -413,17 +402,7 @@ impl Terms {
     /// Returns the terms that are set, as a JSON object. Drafts store the keys in this order.
     #[must_use]
     pub fn to_json(&self) -> Map<String, Value> {
-        let Self {
-            parties,
-            sealed,
-            valid_until,
-            limits,
-            budgets,
-            results,
-            replaces,
-            private_outputs,
-            spark,
-        } = self;
+        let Self { parties, sealed, valid_until, limits, budgets, results, replaces, private_outputs, spark } = self;
         let non_empty = |entries: Vec<Value>| Some(entries).filter(|entries| !entries.is_empty());
         let limits = limits.iter().map(Limit::to_json).collect();
         let budgets = budgets.iter().map(Budget::to_json).collect();
@@ -464,9 +443,7 @@ impl Terms {
     /// is one.
     #[must_use]
     pub fn has_party(&self, member: &str) -> Option<bool> {
-        self.parties
-            .as_ref()
-            .map(|parties| parties.iter().any(|party| party == member))
+        self.parties.as_ref().map(|parties| parties.iter().any(|party| party == member))
     }
 
     /// Returns whether every party of the `replaced` terms is a party of these terms. Only then do the approved results
@@ -517,12 +494,7 @@ impl Limit {
     /// Returns the limit as JSON, without the fields that are not set.
     #[must_use]
     pub fn to_json(&self) -> Value {
-        let Self {
-            kind,
-            item,
-            most,
-            per_seconds,
-        } = self;
+        let Self { kind, item, most, per_seconds } = self;
         let mut json = Map::new();
         json.insert("kind".into(), kind.name().into());
         add_some(&mut json, "item", item.clone());
@@ -535,12 +507,7 @@ impl Limit {
 /// Returns JSON pointers to every list in the terms that can refer to members. An entry of such a list is a member ID
 /// or a [`Principal`](crate::Principal).
 pub fn member_list_pointers(terms: &Value) -> impl Iterator<Item = String> + use<> {
-    let fixed = [
-        "/parties",
-        "/results/reviewers",
-        FIRST_REVIEWERS_POINTER,
-        "/results/recipients",
-    ];
+    let fixed = ["/parties", "/results/reviewers", FIRST_REVIEWERS_POINTER, "/results/recipients"];
     let owners = (0..terms.list(key::BUDGETS).len()).map(|index| format!("/budgets/{index}/owners"));
     fixed.into_iter().map(str::to_owned).chain(owners)
 }

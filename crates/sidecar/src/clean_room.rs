@@ -56,10 +56,7 @@ impl CleanRoom {
     /// # Errors
     /// Returns [`SidecarError::Input`] if the path is invalid.
     pub fn at(&self, prefix: &str) -> Result<Self> {
-        Ok(Self {
-            prefix: Some(path::prefix(prefix)?.into()),
-            ..self.clone()
-        })
+        Ok(Self { prefix: Some(path::prefix(prefix)?.into()), ..self.clone() })
     }
 
     /// Returns the connection to the service.
@@ -75,9 +72,7 @@ impl CleanRoom {
     /// Returns any error that the first request would have returned.
     pub async fn prepare(&self) -> Result<()> {
         self.credentials.proof().await?;
-        self.link
-            .send((Method::GET, "/node/network"), Body::Empty, None, Retry::Idempotent)
-            .await?;
+        self.link.send((Method::GET, "/node/network"), Body::Empty, None, Retry::Idempotent).await?;
         Ok(())
     }
 

@@ -56,10 +56,7 @@ impl Credentials {
     pub fn canned(file: &Path) -> Result<Self> {
         let canned = Canned::read(file)?;
         let key = CleanRoomKey::new(canned.public_key_pem().to_owned(), canned.private_key_pem().clone())?;
-        Ok(Self {
-            is_recorded: true,
-            ..Self::from_key_and_source(key, canned).without_hardware()
-        })
+        Ok(Self { is_recorded: true, ..Self::from_key_and_source(key, canned).without_hardware() })
     }
 
     /// Generates a new key, for which the operator of a trusted host vouches with the private key in `key_file`. No
@@ -74,20 +71,13 @@ impl Credentials {
     /// Marks a clean room without a TEE, whose grants can name loopback addresses. In a TEE, those would expose the
     /// clean room's own ports to a data owner.
     fn without_hardware(self) -> Self {
-        Self {
-            is_attested: false,
-            network: Network::for_clean_room(true),
-            ..self
-        }
+        Self { is_attested: false, network: Network::for_clean_room(true), ..self }
     }
 
     /// Sets the port of the `skr` container, which performs secure key release for grants that name Azure Key Vault.
     #[must_use]
     pub fn with_skr_port(self, port: u16) -> Self {
-        Self {
-            network: self.network.with_skr_port(port),
-            ..self
-        }
+        Self { network: self.network.with_skr_port(port), ..self }
     }
 
     /// Generates a new key, for which `source` will supply attestation evidence. `source` is not used until the first
@@ -128,19 +118,13 @@ impl Credentials {
     /// request, so a file can be replaced when it gains a new receipt.
     #[must_use]
     pub fn with_software_statements(self, files: Vec<PathBuf>) -> Self {
-        Self {
-            software_statements: files,
-            ..self
-        }
+        Self { software_statements: files, ..self }
     }
 
     /// Reads the software statements and returns them as a request body field, if there are any.
     fn software_statements_field(&self) -> Result<Option<(String, Value)>> {
         let read = |file: &PathBuf| {
-            let failed = |source| EvidenceError::File {
-                path: file.clone(),
-                source,
-            };
+            let failed = |source| EvidenceError::File { path: file.clone(), source };
             Ok(BASE64_STANDARD.encode(std::fs::read(file).map_err(failed)?))
         };
         let statements: Vec<String> = self.software_statements.iter().map(read).collect::<Result<_>>()?;
@@ -194,10 +178,7 @@ impl Credentials {
     /// Returns a request body with the evidence and the public key to which the response will be encrypted.
     pub(crate) async fn body_with_key(&self) -> Result<BodyFields> {
         let mut body = self.proof().await?;
-        body.insert(
-            "encrypt".into(),
-            json!({ "publicKey": BASE64_STANDARD.encode(self.key.public_pem()) }),
-        );
+        body.insert("encrypt".into(), json!({ "publicKey": BASE64_STANDARD.encode(self.key.public_pem()) }));
         Ok(body)
     }
 
@@ -210,10 +191,7 @@ impl Credentials {
         body.insert("data".into(), BASE64_STANDARD.encode(data).into());
         body.insert("timestamp".into(), now.to_string().into());
         let public = BASE64_STANDARD.encode(self.key.public_pem());
-        body.insert(
-            "sign".into(),
-            json!({ "signature": BASE64_STANDARD.encode(signature), "publicKey": public }),
-        );
+        body.insert("sign".into(), json!({ "signature": BASE64_STANDARD.encode(signature), "publicKey": public }));
         Ok(body)
     }
 
@@ -234,20 +212,12 @@ pub(crate) struct CleanRoomKey {
 impl CleanRoomKey {
     pub(crate) fn new(public_pem: String, private_pem: Zeroizing<String>) -> Result<Self> {
         let signing = RsaKey::from_pem(&private_pem)?;
-        Ok(Self {
-            public_pem,
-            private_pem,
-            signing,
-        })
+        Ok(Self { public_pem, private_pem, signing })
     }
 
     pub(crate) fn generate() -> Result<Self> {
         let signing = RsaKey::generate()?;
-        Ok(Self {
-            public_pem: signing.public_pem()?,
-            private_pem: signing.to_pem()?,
-            signing,
-        })
+        Ok(Self { public_pem: signing.public_pem()?, private_pem: signing.to_pem()?, signing })
     }
 
     pub(crate) fn public_pem(&self) -> &str {
@@ -263,12 +233,8 @@ impl CleanRoomKey {
             .get("value")
             .and_then(Value::as_str)
             .ok_or_else(|| SidecarError::invalid_response("the value is missing"))?;
-        let wrapped = BASE64_STANDARD
-            .decode(wrapped)
-            .map_err(SidecarError::invalid_response)?;
-        wrap::unwrap_with(&self.private_pem, &wrapped)
-            .map(Secret::from)
-            .map_err(SidecarError::invalid_response)
+        let wrapped = BASE64_STANDARD.decode(wrapped).map_err(SidecarError::invalid_response)?;
+        wrap::unwrap_with(&self.private_pem, &wrapped).map(Secret::from).map_err(SidecarError::invalid_response)
     }
 }
 
@@ -299,10 +265,7 @@ impl LocalIdp {
     /// # Errors
     /// Returns [`SidecarError::Evidence`] if the HTTP client cannot be created.
     pub fn at(url: &str) -> Result<Self> {
-        Ok(Self {
-            http: Http::beside(TIMEOUT)?,
-            url: url.to_owned(),
-        })
+        Ok(Self { http: Http::beside(TIMEOUT)?, url: url.to_owned() })
     }
 
     /// Requests a token. Tokens are not cached, because only the provider knows their lifetime.
@@ -310,16 +273,9 @@ impl LocalIdp {
     /// # Errors
     /// Returns [`SidecarError::Token`] if the provider does not return a token.
     pub async fn token(&self) -> Result<Secret> {
-        let failed = |why: String| SidecarError::Token {
-            url: self.url.clone(),
-            why,
-        };
-        let answer = self
-            .http
-            .post(&self.url, None)
-            .await
-            .map(Zeroizing::new)
-            .map_err(|why| failed(why.to_string()))?;
+        let failed = |why: String| SidecarError::Token { url: self.url.clone(), why };
+        let answer =
+            self.http.post(&self.url, None).await.map(Zeroizing::new).map_err(|why| failed(why.to_string()))?;
         // Discard the parser's error, which could quote the token.
         let answer: AccessTokenResponse<'_> = serde_json::from_slice(&answer)
             .map_err(|_| failed("the response is not a JSON object with an accessToken field".into()))?;
@@ -344,36 +300,24 @@ mod tests {
     #[tokio::test]
     async fn request_bodies_have_documented_fields() {
         for (folder, platform) in [("caci", "snp-caci"), ("simulated/cvm", "snp-cvm")] {
-            let credentials = Credentials::canned(&outside_samples::evidence(&format!(
-                "{folder}/encryption/attestation.json"
-            )))
-            .unwrap();
+            let credentials =
+                Credentials::canned(&outside_samples::evidence(&format!("{folder}/encryption/attestation.json")))
+                    .unwrap();
             let proof = credentials.proof().await.unwrap();
-            assert_eq!(
-                (names(&proof), &proof["platform"]),
-                (vec!["platform", "attestation"], &json!(platform))
-            );
-            assert_eq!(
-                names(&credentials.body_with_key().await.unwrap()),
-                ["platform", "attestation", "encrypt"]
-            );
+            assert_eq!((names(&proof), &proof["platform"]), (vec!["platform", "attestation"], &json!(platform)));
+            assert_eq!(names(&credentials.body_with_key().await.unwrap()), ["platform", "attestation", "encrypt"]);
             let said = credentials.signed_body(&json!({"a": [1, "é"]}), 5).await.unwrap();
             assert_eq!(names(&said)[3..], ["data", "timestamp", "sign"]);
             assert_eq!(said["timestamp"], "5");
-            assert_eq!(
-                BASE64_STANDARD.decode(said["data"].as_str().unwrap()).unwrap(),
-                r#"{"a":[1,"é"]}"#.as_bytes()
-            );
+            assert_eq!(BASE64_STANDARD.decode(said["data"].as_str().unwrap()).unwrap(), r#"{"a":[1,"é"]}"#.as_bytes());
             assert_eq!(said["sign"]["publicKey"], said["encrypt"]["publicKey"]);
         }
     }
 
     #[test]
     fn keys_that_do_not_support_wrapping_are_rejected() {
-        let error = Credentials::canned(&outside_samples::evidence("caci/signing/attestation.json"))
-            .err()
-            .unwrap()
-            .to_string();
+        let error =
+            Credentials::canned(&outside_samples::evidence("caci/signing/attestation.json")).err().unwrap().to_string();
         assert!(error.starts_with("clean room key error"), "{error}");
     }
 
@@ -387,9 +331,6 @@ mod tests {
         for (key, answer) in [(&other, &answer), (&key, &json!({})), (&key, &json!({"value": "?"}))] {
             assert!(matches!(key.unwrap(answer), Err(SidecarError::Answer(_))), "{answer}");
         }
-        assert_eq!(
-            format!("{key:?} {:?}", key.unwrap(&answer).unwrap()),
-            "Key(…) Secret(…)"
-        );
+        assert_eq!(format!("{key:?} {:?}", key.unwrap(&answer).unwrap()), "Key(…) Secret(…)");
     }
 }

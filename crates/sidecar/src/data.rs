@@ -92,10 +92,7 @@ fn parse_secret<T>(secret: &str, parse: impl Fn(&str) -> crypto::Result<T>) -> R
     if is_key_file(secret) {
         return parse(secret).map_err(|why| invalid(&why));
     }
-    let decoded = BASE64_STANDARD
-        .decode(secret.trim_end())
-        .map(Zeroizing::new)
-        .unwrap_or_default();
+    let decoded = BASE64_STANDARD.decode(secret.trim_end()).map(Zeroizing::new).unwrap_or_default();
     parse(std::str::from_utf8(&decoded).unwrap_or_default()).map_err(|why| invalid(&why))
 }
 
@@ -180,17 +177,12 @@ impl OpenData {
         match (opened.pop(), refused) {
             (Some(data), _) if opened.is_empty() => Ok(data),
             (Some(_), _) => {
-                let message = format!(
-                    "The key decrypts several files. Add ?file= to select one of {}.",
-                    names.join(", ")
-                );
+                let message =
+                    format!("The key decrypts several files. Add ?file= to select one of {}.", names.join(", "));
                 Err(SidecarError::input(NOT_FOUND, message))
             }
             (None, Some(SidecarError::Input { code: INVALID, .. })) if names.len() > 1 => {
-                let message = format!(
-                    "The granted key decrypts none of {}. {ASK_FOR_LATEST}",
-                    names.join(", ")
-                );
+                let message = format!("The granted key decrypts none of {}. {ASK_FOR_LATEST}", names.join(", "));
                 Err(SidecarError::input(INVALID, message))
             }
             (None, why) => Err(why.unwrap_or_else(|| SidecarError::input(NOT_FOUND, "No data file was found."))),
@@ -204,9 +196,7 @@ impl OpenData {
         let checked = CheckedFile::new(file.clone(), version.cloned());
         let content = checked.decrypt(&grant.keys, None).map_err(fault)?;
         granted::check(&grant.files, content.label(), &file)?;
-        let seekable = length
-            .filter(|_| file.can_seek())
-            .map(|length| checked.into_seekable(&content, length));
+        let seekable = length.filter(|_| file.can_seek()).map(|length| checked.into_seekable(&content, length));
         let seekable = seekable.transpose().map_err(fault)?;
         if matches!(grant.files, GrantedFiles::Parts(_)) {
             let index =
@@ -222,13 +212,7 @@ impl OpenData {
         }
         let length = length.and_then(|length| content.content_length(length));
         let content = content.expecting_length(length).map_err(|why| fault(why.into()))?;
-        Ok(Self {
-            length,
-            name: name.clone(),
-            content: Box::new(content),
-            version: version.cloned(),
-            opened,
-        })
+        Ok(Self { length, name: name.clone(), content: Box::new(content), version: version.cloned(), opened })
     }
 
     /// Returns the length of the decrypted data in bytes, if the length of the encrypted file is known.

@@ -88,22 +88,14 @@ impl Discovery {
     /// See [`Self::certificate`].
     pub async fn certificate_among(&self, host_data: &[String]) -> Result<Certificate> {
         let url = self.url.split('?').next().unwrap_or_default();
-        let failed = |why: String| SidecarError::Discovery {
-            url: url.to_owned(),
-            why,
-        };
-        let answer = Http::trusting_anybody(TIMEOUT)?
-            .get(url, &[])
-            .await
-            .map_err(|why| match why {
-                EvidenceError::Unreachable { url, why } => ClientError::Unreachable { url, why }.into(),
-                why @ EvidenceError::Slow { .. } => ClientError::Unreachable {
-                    url: url.to_owned(),
-                    why: why.to_string(),
-                }
-                .into(),
-                why => failed(why.to_string()),
-            })?;
+        let failed = |why: String| SidecarError::Discovery { url: url.to_owned(), why };
+        let answer = Http::trusting_anybody(TIMEOUT)?.get(url, &[]).await.map_err(|why| match why {
+            EvidenceError::Unreachable { url, why } => ClientError::Unreachable { url, why }.into(),
+            why @ EvidenceError::Slow { .. } => {
+                ClientError::Unreachable { url: url.to_owned(), why: why.to_string() }.into()
+            }
+            why => failed(why.to_string()),
+        })?;
         let certificate = self.check(&answer, host_data).map_err(failed)?;
         tracing::warn!(
             "certificate discovery cannot tell your service from another one that runs the same software, and accepts \
@@ -115,9 +107,8 @@ impl Discovery {
     fn check(&self, answer: &[u8], host_data: &[String]) -> Result<Certificate, String> {
         let answer: DiscoveryResponse =
             serde_json::from_slice(answer).map_err(|why| format!("invalid response: {why}"))?;
-        let payload = BASE64_STANDARD
-            .decode(&answer.report_data_payload)
-            .map_err(|why| format!("invalid payload: {why}"))?;
+        let payload =
+            BASE64_STANDARD.decode(&answer.report_data_payload).map_err(|why| format!("invalid payload: {why}"))?;
         match answer.report {
             Some(report) => check_report(report, &payload, host_data)?,
             None if matches!(host_data, [one] if ALLOW_ALL.contains(&one.as_str())) => {
@@ -139,9 +130,7 @@ impl Discovery {
 /// Checks that the attestation report comes from the expected software and binds `payload`.
 fn check_report(report: Value, payload: &[u8], host_data: &[String]) -> Result<(), String> {
     let document = Document::of_platform(Platform::SnpCaci, report).map_err(|why| why.to_string())?;
-    let proven = Verifier::new(1)
-        .verify(&document, &mut Trail::new())
-        .map_err(|why| why.to_string())?;
+    let proven = Verifier::new(1).verify(&document, &mut Trail::new()).map_err(|why| why.to_string())?;
     check_claims(&proven.claims, host_data)?;
     // The attestation report binds the payload in the same way as a public key: its report data holds the payload's
     // SHA-256 digest.
@@ -168,11 +157,7 @@ fn check_claims(claims: &Claims, host_data: &[String]) -> Result<(), String> {
 }
 
 fn compare(what: &str, wanted: &str, found: &str) -> Result<(), String> {
-    if wanted == found {
-        Ok(())
-    } else {
-        Err(format!("the {what} digest is {found:?}, expected {wanted:?}"))
-    }
+    if wanted == found { Ok(()) } else { Err(format!("the {what} digest is {found:?}, expected {wanted:?}")) }
 }
 
 #[cfg(test)]
@@ -187,11 +172,7 @@ mod tests {
     use super::*;
 
     fn discovery(host_data: &str) -> Discovery {
-        Discovery {
-            url: "https://node".into(),
-            host_data: host_data.into(),
-            digests: None,
-        }
+        Discovery { url: "https://node".into(), host_data: host_data.into(), digests: None }
     }
 
     /// Returns genuine evidence and the payload that it binds. The payload is a public key rather than a certificate,
@@ -199,10 +180,7 @@ mod tests {
     fn genuine_evidence() -> (Value, String) {
         let data = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation/caci/encryption");
         let canned: Value = serde_json::from_slice(&std::fs::read(data.join("attestation.json")).unwrap()).unwrap();
-        (
-            canned["report"]["snpCACI"].clone(),
-            canned["publicKey"].as_str().unwrap().to_owned(),
-        )
+        (canned["report"]["snpCACI"].clone(), canned["publicKey"].as_str().unwrap().to_owned())
     }
 
     fn response_body(report: &Value, payload: &str) -> Vec<u8> {
@@ -215,27 +193,15 @@ mod tests {
     fn discovery_requires_expected_host_data_and_bound_payload() {
         let (report, bound) = genuine_evidence();
         let refused = |host_data: &str, report: &Value, payload: &str| {
-            discovery(host_data)
-                .check(&response_body(report, payload), &[host_data.into()])
-                .unwrap_err()
+            discovery(host_data).check(&response_body(report, payload), &[host_data.into()]).unwrap_err()
         };
-        assert!(
-            refused(ALLOW_ALL[0], &report, &bound).starts_with("invalid payload: "),
-            "the report verifies"
-        );
+        assert!(refused(ALLOW_ALL[0], &report, &bound).starts_with("invalid payload: "), "the report verifies");
         assert!(refused(ALLOW_ALL[0], &report, "{}").contains("report_data value did not match"));
         assert!(refused(ALLOW_ALL[1], &report, &bound).contains("x-ms-sevsnpvm-hostdata is"));
         assert!(refused(&"0".repeat(64), &Value::Null, "{}").contains("did not present any evidence"));
         let several = ALLOW_ALL.map(String::from);
-        let of_several = |report| {
-            discovery("")
-                .check(&response_body(report, &bound), &several)
-                .unwrap_err()
-        };
-        assert!(
-            of_several(&report).starts_with("invalid payload: "),
-            "one of the host data is enough"
-        );
+        let of_several = |report| discovery("").check(&response_body(report, &bound), &several).unwrap_err();
+        assert!(of_several(&report).starts_with("invalid payload: "), "one of the host data is enough");
         assert!(
             of_several(&Value::Null).contains("did not present any evidence"),
             "evidence is optional for a single one only"
@@ -248,16 +214,7 @@ mod tests {
     #[test]
     fn discovery_checks_constitution_and_application_digests() {
         let key = SigningKey::generate(Curve::P384).unwrap();
-        let certificate = self_signed(
-            &key,
-            "service",
-            &[],
-            Validity {
-                from: 1_700_000_000,
-                days: 1,
-            },
-        )
-        .unwrap();
+        let certificate = self_signed(&key, "service", &[], Validity { from: 1_700_000_000, days: 1 }).unwrap();
         let payload = json!({
             "serviceCert": certificate.to_pem(), "constitutionDigest": "sha256:1", "jsappBundleDigest": "sha256:2",
         });
@@ -265,24 +222,13 @@ mod tests {
         let mut discovery = discovery(ALLOW_ALL[1]);
         assert_eq!(discovery.check(&answer, &[ALLOW_ALL[1].into()]).unwrap(), certificate);
         let digests = |constitution: &str, two: &str| {
-            Some(Digests {
-                constitution: constitution.into(),
-                application: two.into(),
-            })
+            Some(Digests { constitution: constitution.into(), application: two.into() })
         };
         discovery.digests = digests("sha256:1", "sha256:2");
         assert_eq!(discovery.check(&answer, &[ALLOW_ALL[1].into()]).unwrap(), certificate);
-        for (one, two, named) in [
-            ("sha256:2", "sha256:2", "constitution"),
-            ("sha256:1", "", "application"),
-        ] {
+        for (one, two, named) in [("sha256:2", "sha256:2", "constitution"), ("sha256:1", "", "application")] {
             discovery.digests = digests(one, two);
-            assert!(
-                discovery
-                    .check(&answer, &[ALLOW_ALL[1].into()])
-                    .unwrap_err()
-                    .contains(named)
-            );
+            assert!(discovery.check(&answer, &[ALLOW_ALL[1].into()]).unwrap_err().contains(named));
         }
     }
 }

@@ -126,10 +126,7 @@ fn service_error_message(error: &ClientError) -> String {
 
 impl SidecarError {
     pub(crate) fn input(code: &'static str, message: impl Into<String>) -> Self {
-        Self::Input {
-            code,
-            message: message.into(),
-        }
+        Self::Input { code, message: message.into() }
     }
 
     /// Returns whether the service refused the request with the given error code.

@@ -86,10 +86,7 @@ impl Link {
         if let Trust::Certificate(certificate) = &trust {
             Connection::new(url, certificate.clone(), None)?;
         }
-        let state = Mutex::new(SourceState {
-            pin,
-            ..SourceState::default()
-        });
+        let state = Mutex::new(SourceState { pin, ..SourceState::default() });
         let live = LiveService::new(PinnedSource {
             url: url.to_owned(),
             others: Vec::new(),
@@ -113,10 +110,7 @@ impl Link {
 
     /// Selects the rules for following a successor, which are stricter in a TEE.
     pub(crate) fn for_credentials(self, credentials: &Credentials) -> Self {
-        let live = LiveService::new(PinnedSource {
-            is_attested: credentials.is_attested,
-            ..self.live.into_source()
-        });
+        let live = LiveService::new(PinnedSource { is_attested: credentials.is_attested, ..self.live.into_source() });
         Self { live }
     }
 
@@ -152,11 +146,7 @@ impl Link {
         let connection = service.connection();
         let published = connection.published();
         let is_configured = |url: &String| connection.urls().next() == Some(url);
-        if published.iter().all(is_configured) {
-            Vec::new()
-        } else {
-            published
-        }
+        if published.iter().all(is_configured) { Vec::new() } else { published }
     }
 
     fn source(&self) -> &PinnedSource {
@@ -248,13 +238,7 @@ impl Link {
                 )) if !is_unprocessed && method != Method::GET => {
                     let request = "the check of its custody chain".into();
                     let look = None;
-                    return Err(ClientError::OutcomeUnknown {
-                        url,
-                        request,
-                        why,
-                        look,
-                    }
-                    .into());
+                    return Err(ClientError::OutcomeUnknown { url, request, why, look }.into());
                 }
                 checked => checked?,
             };
@@ -320,10 +304,7 @@ impl Link {
         let mut answer = self.live.send(retry == Retry::Idempotent, request).await?;
         // A temporary refusal can use up the request's nonce, so that the retry fails for that reason instead.
         if let Some(cause) = unavailable.lock().unwrap_or_else(PoisonError::into_inner).take()
-            && answer
-                .clone()
-                .success()
-                .is_err_and(|why| why.code() == Some(NONCE_UNKNOWN))
+            && answer.clone().success().is_err_and(|why| why.code() == Some(NONCE_UNKNOWN))
         {
             answer = cause;
         }
@@ -453,10 +434,7 @@ impl ServiceSource for PinnedSource {
         self.follow_profile(ProfileWatch::INTERVAL);
         let state = self.state();
         match &state.refusal {
-            Some(refusal) if refusal.is_in_effect() => Err(ClientError::Forked {
-                fork: refusal.fork().clone(),
-            }
-            .into()),
+            Some(refusal) if refusal.is_in_effect() => Err(ClientError::Forked { fork: refusal.fork().clone() }.into()),
             refusal => Ok(refusal.is_none() && !state.must_reopen),
         }
     }
@@ -490,11 +468,7 @@ impl PinnedSource {
         };
         // If requests are already blocked because of missing transactions, the nodes have had time to catch up, so do
         // not wait for lagging nodes again.
-        let max_lag = if self.state().refusal.is_some() {
-            Duration::ZERO
-        } else {
-            MAX_LAG
-        };
+        let max_lag = if self.state().refusal.is_some() { Duration::ZERO } else { MAX_LAG };
         let service = Service::without_pin(connection).with_max_lag(max_lag);
         let pin = self.state().pin.clone();
         let pin = pin.filter(|pin| !recovered.as_ref().is_some_and(|found| found.supersedes(pin)));
@@ -543,10 +517,7 @@ impl PinnedSource {
     }
 
     fn changed_meanwhile(&self) -> ClientError {
-        ClientError::Unreachable {
-            url: self.url.clone(),
-            why: "the trusted service changed during the request".into(),
-        }
+        ClientError::Unreachable { url: self.url.clone(), why: "the trusted service changed during the request".into() }
     }
 
     /// If `outcome` reports a fork, records it so that later requests fail with the same error.

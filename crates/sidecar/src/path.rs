@@ -25,10 +25,7 @@ pub(crate) fn prefix(text: &str) -> Result<String> {
 /// Percent-encodes a path segment. Empty and dot segments are rejected.
 pub(crate) fn segment(name: &'static str, text: &str) -> Result<String> {
     if ["", ".", ".."].contains(&text) {
-        return Err(SidecarError::input(
-            "InvalidInput",
-            format!("{text:?} is not a valid {name}."),
-        ));
+        return Err(SidecarError::input("InvalidInput", format!("{text:?} is not a valid {name}.")));
     }
     Ok(utf8_percent_encode(text, ESCAPED).to_string())
 }
@@ -60,17 +57,7 @@ mod tests {
     #[test]
     fn path_prefix_rejects_traversal_and_invalid_characters() {
         assert_eq!(prefix("/app/contracts/c-1.0/").unwrap(), "app/contracts/c-1.0");
-        for bad in [
-            "",
-            "/",
-            "a//b",
-            "app/../gov",
-            "a?b",
-            "a#b",
-            "a b",
-            "é",
-            &"x".repeat(513),
-        ] {
+        for bad in ["", "/", "a//b", "app/../gov", "a?b", "a#b", "a b", "é", &"x".repeat(513)] {
             assert!(prefix(bad).is_err(), "{bad}");
         }
     }
@@ -89,12 +76,7 @@ mod tests {
     #[test]
     fn query_value_cannot_inject_parameter() {
         for value in ["x&iss=https://other", "x=y"] {
-            assert!(
-                query(&[("sub", value)])
-                    .unwrap_err()
-                    .to_string()
-                    .starts_with("sub must not contain")
-            );
+            assert!(query(&[("sub", value)]).unwrap_err().to_string().starts_with("sub must not contain"));
         }
     }
 }

@@ -78,12 +78,7 @@ impl UnansweredRequests {
     ) -> PendingRequest<'a> {
         let earlier = self.lock().remove(item);
         let earlier = earlier.filter(|earlier| earlier.since.elapsed() < max_age);
-        let request = earlier.unwrap_or_else(|| CountedRequest {
-            id,
-            path,
-            since: Instant::now(),
-            may_be_done: false,
-        });
+        let request = earlier.unwrap_or_else(|| CountedRequest { id, path, since: Instant::now(), may_be_done: false });
         PendingRequest {
             requests: self,
             item,
@@ -125,13 +120,7 @@ impl PendingRequest<'_> {
         }
         match outcome {
             Err(SidecarError::Service(ClientError::Unreachable { url, why })) if self.request.may_be_done => {
-                Err(ClientError::OutcomeUnknown {
-                    url,
-                    request: "the repeated request".into(),
-                    why,
-                    look: None,
-                }
-                .into())
+                Err(ClientError::OutcomeUnknown { url, request: "the repeated request".into(), why, look: None }.into())
             }
             outcome => outcome,
         }
@@ -157,9 +146,7 @@ fn progress_after(why: &SidecarError) -> AttemptStatus {
     match why {
         SidecarError::Service(why) if why.is_outcome_unknown() || is_withheld(why) => AttemptStatus::Unknown,
         // Like a 4xx status, any other 503 response guarantees that the request had no effect.
-        SidecarError::Service(ClientError::Refused {
-            status: ..=499 | 503, ..
-        }) => AttemptStatus::Nothing,
+        SidecarError::Service(ClientError::Refused { status: ..=499 | 503, .. }) => AttemptStatus::Nothing,
         SidecarError::Service(
             ClientError::Refused { .. } | ClientError::Malformed { .. } | ClientError::TooLong { .. },
         )
@@ -173,11 +160,7 @@ mod tests {
     use super::*;
 
     fn unsent() -> Result<()> {
-        Err(ClientError::Unreachable {
-            url: "https://127.0.0.1".into(),
-            why: "refused".into(),
-        }
-        .into())
+        Err(ClientError::Unreachable { url: "https://127.0.0.1".into(), why: "refused".into() }.into())
     }
 
     fn lost() -> Result<()> {
@@ -191,12 +174,7 @@ mod tests {
     }
 
     fn refused(status: u16) -> Result<()> {
-        Err(ClientError::Refused {
-            status,
-            code: "X".into(),
-            message: String::new(),
-        }
-        .into())
+        Err(ClientError::Refused { status, code: "X".into(), message: String::new() }.into())
     }
 
     /// Simulates a request for `item` with the given outcome. Returns the request ID and the error that the workload
@@ -247,12 +225,7 @@ mod tests {
     #[test]
     fn cancelled_request_counts_as_unanswered() {
         let requests = UnansweredRequests::default();
-        let given_up = requests
-            .next("a", String::new(), DEDUPLICATION_WINDOW)
-            .unwrap()
-            .request
-            .id
-            .clone();
+        let given_up = requests.next("a", String::new(), DEDUPLICATION_WINDOW).unwrap().request.id.clone();
         assert_eq!(ask(&requests, "a", Ok(())).0, given_up);
     }
 

@@ -62,10 +62,7 @@ mod tests {
     #[test]
     fn questions_are_cached_until_invalidated() {
         let kept = QuestionCache::default();
-        let none = Committed {
-            value: Vec::new(),
-            transaction: None,
-        };
+        let none = Committed { value: Vec::new(), transaction: None };
         kept.insert("/trial".into(), none.clone(), CACHE_TTL);
         assert_eq!(kept.get("/trial?languages=sql"), None);
         kept.insert("/trial?languages=sql".into(), none.clone(), CACHE_TTL);

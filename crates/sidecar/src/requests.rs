@@ -73,8 +73,7 @@ impl CleanRoom {
     /// Fails if the service is unreachable or rejects the request. For this and every other method, a rejection
     /// identifies the requirement that was not met.
     pub async fn secret(&self, id: &str) -> Result<Committed<Secret>> {
-        self.fetch_wrapped(&format!("secrets/{}", segment("secret ID", id)?))
-            .await
+        self.fetch_wrapped(&format!("secrets/{}", segment("secret ID", id)?)).await
     }
 
     /// Stores a secret for the contract's clean rooms, and returns the secret's ID.
@@ -88,14 +87,8 @@ impl CleanRoom {
             secret_id: String,
         }
         let path = format!("secrets/{}", segment("secret name", name)?);
-        let answer = self
-            .send_signed(
-                Method::PUT,
-                &path,
-                &serde_json::json!({ "value": value }),
-                Retry::Idempotent,
-            )
-            .await?;
+        let answer =
+            self.send_signed(Method::PUT, &path, &serde_json::json!({ "value": value }), Retry::Idempotent).await?;
         Ok(parse::<StoreSecretResponse>(&answer)?.map(|stored| stored.secret_id))
     }
 
@@ -110,9 +103,7 @@ impl CleanRoom {
         let kind = segment("delegate type", kind)?;
         let id = segment("delegate ID", id)?;
         let path = format!("cleanroompolicy/delegates/{kind}/{id}");
-        Ok(without_value(
-            &self.send_signed(Method::PUT, &path, change, Retry::Idempotent).await?,
-        ))
+        Ok(without_value(&self.send_signed(Method::PUT, &path, change, Retry::Idempotent).await?))
     }
 
     /// Checks the parties' consent for a contract option: `execution`, `logging` or `telemetry`.
@@ -120,8 +111,7 @@ impl CleanRoom {
     /// # Errors
     /// See [`Self::secret`].
     pub async fn consent(&self, option: &str) -> Result<Committed<Consent>> {
-        self.fetch(&format!("runtimeoptions/{}/status", segment("option", option)?))
-            .await
+        self.fetch(&format!("runtimeoptions/{}/status", segment("option", option)?)).await
     }
 
     /// Returns whether the contract has a clean room policy, regardless of whether this clean room satisfies it.
@@ -143,8 +133,7 @@ impl CleanRoom {
     pub async fn document_consent(&self, document: &str, option: &str) -> Result<Committed<Consent>> {
         let document = segment("document ID", document)?;
         let option = segment("option", option)?;
-        self.fetch(&format!("userdocuments/{document}/runtimeoptions/{option}/status"))
-            .await
+        self.fetch(&format!("userdocuments/{document}/runtimeoptions/{option}/status")).await
     }
 
     /// Records an audit event. Events can later be filtered by `id` and `scope`.
@@ -180,18 +169,13 @@ impl CleanRoom {
         (id, scope): (Option<&str>, Option<&str>),
         request: Option<&str>,
     ) -> Result<Committed<()>> {
-        let given: Vec<(&str, &str)> = [("id", id), ("scope", scope)]
-            .into_iter()
-            .filter_map(|(name, value)| Some((name, value?)))
-            .collect();
+        let given: Vec<(&str, &str)> =
+            [("id", id), ("scope", scope)].into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
         let path = self.path(&format!("events{}", query(&given)?))?;
         let item = format!("{path} {}", hex::encode(crypto::sha256(data.to_string().as_bytes())));
         let body = self.credentials.signed_body(data, unix_time().as_millis()).await?;
         match self.send_once(&item, path.clone(), body.clone(), request).await {
-            Err(SidecarError::Service(ClientError::Refused {
-                status: METHOD_NOT_ALLOWED,
-                ..
-            })) => {
+            Err(SidecarError::Service(ClientError::Refused { status: METHOD_NOT_ALLOWED, .. })) => {
                 // Fall back to `PUT` for older services. They do not deduplicate events, so retry only if the request
                 // was definitely rejected.
                 let answer = self.send(Method::PUT, &path, body, Retry::IfRejected).await?;
@@ -220,9 +204,7 @@ impl CleanRoom {
     pub async fn certificate(&self, wanted: &Value) -> Result<Committed<Value>> {
         let path = self.path("ca/generateEndorsedCert")?;
         let body = self.credentials.signed_body(wanted, unix_time().as_millis()).await?;
-        let answer = self
-            .send_counted(&format!("{path} {wanted}"), path, body, DEDUPLICATION_WINDOW)
-            .await?;
+        let answer = self.send_counted(&format!("{path} {wanted}"), path, body, DEDUPLICATION_WINDOW).await?;
         self.unwrap(&answer)?.try_map(json)
     }
 
@@ -252,9 +234,7 @@ impl CleanRoom {
     /// # Errors
     /// See [`Self::secret`].
     pub async fn member_document(&self, id: &str) -> Result<Committed<Value>> {
-        self.fetch_wrapped(&format!("memberdocuments/accepted/{}", segment("document ID", id)?))
-            .await?
-            .try_map(json)
+        self.fetch_wrapped(&format!("memberdocuments/accepted/{}", segment("document ID", id)?)).await?.try_map(json)
     }
 
     /// Fetches an accepted user document.
@@ -262,9 +242,7 @@ impl CleanRoom {
     /// # Errors
     /// See [`Self::secret`].
     pub async fn user_document(&self, id: &str) -> Result<Committed<Value>> {
-        self.fetch_wrapped(&format!("userdocuments/accepted/{}", segment("document ID", id)?))
-            .await?
-            .try_map(json)
+        self.fetch_wrapped(&format!("userdocuments/accepted/{}", segment("document ID", id)?)).await?.try_map(json)
     }
 
     /// Fetches the contract's sealed text, as `{contractId, terms, data}`.
@@ -287,9 +265,7 @@ impl CleanRoom {
     /// See [`Self::secret`].
     pub async fn members(&self) -> Result<Committed<Value>> {
         let path = format!("/gov/service/members?{API_VERSION}");
-        let public = self
-            .link
-            .send((Method::GET, &path), Body::Empty, None, Retry::Idempotent);
+        let public = self.link.send((Method::GET, &path), Body::Empty, None, Retry::Idempotent);
         match public.await {
             Err(closed) if closed.has_code("SignInNeeded") => {
                 // The future is boxed because callers nest it deeply, and the compiler limits the depth of types.
@@ -310,24 +286,14 @@ impl CleanRoom {
     /// See [`Self::secret`].
     pub async fn user_status(&self, token: &Secret) -> Result<Committed<Value>> {
         let request = (Method::POST, "/app/users/identities/self/status");
-        parse(
-            &self
-                .link
-                .send(request, Body::Empty, Some(token), Retry::Idempotent)
-                .await?,
-        )
+        parse(&self.link.send(request, Body::Empty, Some(token), Retry::Idempotent).await?)
     }
 
     /// Sends a request with evidence and decrypts the response.
     async fn fetch_wrapped(&self, rest: &str) -> Result<Committed<Secret>> {
         let path = self.path(rest)?;
         let answer = self
-            .send_counted(
-                &path.clone(),
-                path,
-                self.credentials.body_with_key().await?,
-                DEDUPLICATION_WINDOW,
-            )
+            .send_counted(&path.clone(), path, self.credentials.body_with_key().await?, DEDUPLICATION_WINDOW)
             .await?;
         self.unwrap(&answer)
     }
@@ -359,9 +325,7 @@ impl CleanRoom {
 
     async fn send_pending(&self, pending: PendingRequest<'_>, mut body: BodyFields) -> Result<Answer> {
         body.insert("requestId".into(), pending.request.id.as_str().into());
-        let outcome = self
-            .send(Method::POST, &pending.request.path, body, Retry::Idempotent)
-            .await;
+        let outcome = self.send(Method::POST, &pending.request.path, body, Retry::Idempotent).await;
         pending.settle(outcome)
     }
 
@@ -405,14 +369,7 @@ impl CleanRoom {
     async fn send_with_nonce(&self, method: Method, path: &str, body: &mut BodyFields, retry: Retry) -> Result<Answer> {
         let token = self.credentials.token().await?;
         let send = async |body: &BodyFields| {
-            self.link
-                .send(
-                    (method.clone(), path),
-                    Body::Json(body.clone().into()),
-                    token.as_ref(),
-                    retry,
-                )
-                .await
+            self.link.send((method.clone(), path), Body::Json(body.clone().into()), token.as_ref(), retry).await
         };
         let mut lost = None;
         let attempts = async {
@@ -444,16 +401,11 @@ impl CleanRoom {
         struct NonceResponse {
             nonce: String,
         }
-        let answer = self
-            .link
-            .send((Method::GET, "/app/nonce"), Body::Empty, None, Retry::Idempotent)
-            .await?;
+        let answer = self.link.send((Method::GET, "/app/nonce"), Body::Empty, None, Retry::Idempotent).await?;
         let nonce = BASE64_STANDARD
             .decode(parse::<NonceResponse>(&answer)?.value.nonce)
             .map_err(SidecarError::invalid_response)?;
-        nonce
-            .try_into()
-            .map_err(|_| SidecarError::invalid_response("the nonce is not 32 bytes long"))
+        nonce.try_into().map_err(|_| SidecarError::invalid_response("the nonce is not 32 bytes long"))
     }
 
     fn unwrap(&self, answer: &Answer) -> Result<Committed<Secret>> {
@@ -466,10 +418,7 @@ fn unix_time() -> Duration {
 }
 
 fn without_value(answer: &Answer) -> Committed<()> {
-    Committed {
-        value: (),
-        transaction: answer.tx_id,
-    }
+    Committed { value: (), transaction: answer.tx_id }
 }
 
 /// Returns the transaction that recorded an event. For a repeated request, this is the transaction of the original
@@ -482,17 +431,11 @@ fn recorded_event(answer: &Answer) -> Result<Committed<()>> {
     }
     let recorded: RecordEventResponse = answer.json("the response")?;
     let earlier = recorded.transaction_id.and_then(|id| id.parse().ok());
-    Ok(Committed {
-        value: (),
-        transaction: earlier.or(answer.tx_id),
-    })
+    Ok(Committed { value: (), transaction: earlier.or(answer.tx_id) })
 }
 
 fn parse<T: DeserializeOwned>(answer: &Answer) -> Result<Committed<T>> {
-    Ok(Committed {
-        value: answer.json("the response")?,
-        transaction: answer.tx_id,
-    })
+    Ok(Committed { value: answer.json("the response")?, transaction: answer.tx_id })
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the shape that try_map wants")]
@@ -504,17 +447,11 @@ fn json(secret: Secret) -> Result<Value> {
 
 impl<T> Committed<T> {
     pub(crate) fn map<U>(self, change: impl FnOnce(T) -> U) -> Committed<U> {
-        Committed {
-            value: change(self.value),
-            transaction: self.transaction,
-        }
+        Committed { value: change(self.value), transaction: self.transaction }
     }
 
     fn try_map<U>(self, change: impl FnOnce(T) -> Result<U>) -> Result<Committed<U>> {
-        Ok(Committed {
-            value: change(self.value)?,
-            transaction: self.transaction,
-        })
+        Ok(Committed { value: change(self.value)?, transaction: self.transaction })
     }
 }
 
@@ -590,20 +527,11 @@ mod tests {
             })
         };
         // A member must not be able to impersonate another secret owner through its choice of name.
-        let members = [
-            member("a1", "ada"),
-            member("b2", "birch"),
-            member("b3", "birch"),
-            member("c4", "a1"),
-        ];
+        let members = [member("a1", "ada"), member("b2", "birch"), member("b3", "birch"), member("c4", "a1")];
         let members = json!({ "value": members });
         assert_eq!(resolve_member_id("ada", &members).unwrap(), "a1");
         assert_eq!(resolve_member_id("a1", &members).unwrap(), "a1");
-        for (unclear, count) in [
-            ("birch", "More than one"),
-            ("cedar", "No member"),
-            ("cedar", "has left"),
-        ] {
+        for (unclear, count) in [("birch", "More than one"), ("cedar", "No member"), ("cedar", "has left")] {
             let said = resolve_member_id(unclear, &members).unwrap_err().to_string();
             assert!(said.contains(count), "{said}");
         }

@@ -89,13 +89,7 @@ pub async fn serve_with_data(
     data_folder: Option<PathBuf>,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()> {
-    serve_data_from(
-        listener,
-        room,
-        data_folder.map(DataPlace::Folder).into_iter().collect(),
-        stop,
-    )
-    .await
+    serve_data_from(listener, room, data_folder.map(DataPlace::Folder).into_iter().collect(), stop).await
 }
 
 /// Like [`serve_with_data`], but reads encrypted files from several locations.
@@ -158,24 +152,14 @@ struct RequestGuard {
 
 impl Default for RequestGuard {
     fn default() -> Self {
-        Self {
-            limiter: Limiter::new(REQUESTS),
-            metrics: Metrics::default(),
-        }
+        Self { limiter: Limiter::new(REQUESTS), metrics: Metrics::default() }
     }
 }
 
 async fn guard(State(guard): State<Arc<RequestGuard>>, request: Request, next: Next) -> Response {
-    let route = request
-        .extensions()
-        .get::<MatchedPath>()
-        .map_or("unknown", MatchedPath::as_str)
-        .to_owned();
-    let timeout = if route.starts_with(output_routes::PREFIX) {
-        output_routes::OUTPUT_TIMEOUT
-    } else {
-        REQUEST_TIMEOUT
-    };
+    let route = request.extensions().get::<MatchedPath>().map_or("unknown", MatchedPath::as_str).to_owned();
+    let timeout =
+        if route.starts_with(output_routes::PREFIX) { output_routes::OUTPUT_TIMEOUT } else { REQUEST_TIMEOUT };
     let response = match guard.limiter.admit() {
         _ if request.headers().contains_key(data::STORAGE_REQUEST_HEADER) => {
             let message = "A data URL leads to the sidecar's own API. Set --data-url to the address of the storage.";
@@ -183,18 +167,14 @@ async fn guard(State(guard): State<Arc<RequestGuard>>, request: Request, next: N
         }
         Ok(_permit) => match tokio::time::timeout(timeout, next.run(request)).await {
             Ok(response) => response,
-            Err(_) => refuse(
-                StatusCode::GATEWAY_TIMEOUT,
-                "Timeout",
-                &format!("The request timed out after {timeout:?}."),
-            ),
+            Err(_) => {
+                refuse(StatusCode::GATEWAY_TIMEOUT, "Timeout", &format!("The request timed out after {timeout:?}."))
+            }
         },
         Err(exceeded) => {
             let message = format!("The request was not sent to the service: {exceeded}. Try again.");
             let mut response = refuse(StatusCode::SERVICE_UNAVAILABLE, "TooManyRequests", &message);
-            response
-                .headers_mut()
-                .insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
             response
         }
     };
@@ -220,9 +200,7 @@ impl Default for Metrics {
 
 impl Metrics {
     fn count(&self, route: String, status: StatusCode) {
-        self.requests
-            .get_or_create(&vec![("route", route), ("status", status.as_str().to_owned())])
-            .inc();
+        self.requests.get_or_create(&vec![("route", route), ("status", status.as_str().to_owned())]).inc();
     }
 
     fn render_page(&self) -> String {
@@ -266,13 +244,7 @@ struct SidecarErrorResponse {
 
 impl SidecarErrorResponse {
     fn new(status: StatusCode, code: impl Into<String>, message: impl Into<String>) -> Self {
-        Self {
-            status,
-            code: code.into(),
-            message: message.into(),
-            is_unsent: false,
-            step: None,
-        }
+        Self { status, code: code.into(), message: message.into(), is_unsent: false, step: None }
     }
 }
 
@@ -347,10 +319,7 @@ impl From<SidecarError> for SidecarErrorResponse {
                     Cause::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "OwnerServiceUnavailable"),
                     _ => (StatusCode::FORBIDDEN, "OwnerServiceRefused"),
                 };
-                return Self {
-                    step: Some(source.step),
-                    ..Self::new(status, code, why.to_string())
-                };
+                return Self { step: Some(source.step), ..Self::new(status, code, why.to_string()) };
             }
         };
         Self::new(status, code, why.to_string())
@@ -399,10 +368,7 @@ impl<T: serde::de::DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Par
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, SidecarError> {
         let invalid = |why: QueryRejection| SidecarError::input("InvalidInput", why.body_text());
-        Query::from_request_parts(parts, state)
-            .await
-            .map(|Query(params)| Self(params))
-            .map_err(invalid)
+        Query::from_request_parts(parts, state).await.map(|Query(params)| Self(params)).map_err(invalid)
     }
 }
 
@@ -417,9 +383,7 @@ impl<S: Send + Sync> FromRequest<S> for JsonBody {
             let message = "The request body is incomplete or larger than 1 MiB.";
             refuse(status, "RequestBodyTooLarge", message)
         };
-        let body = Bytes::from_request(request, state)
-            .await
-            .map_err(|why| too_large(why.status()))?;
+        let body = Bytes::from_request(request, state).await.map_err(|why| too_large(why.status()))?;
         if body.is_empty() {
             let message = "The request must have a JSON body.";
             return Err(SidecarError::input("InvalidInput", message).into_response());
@@ -437,9 +401,7 @@ fn parse(body: &[u8]) -> Result<Value, StorableJsonError> {
 
 /// Extracts the bearer token from a request's `Authorization` header.
 fn bearer(headers: &HeaderMap) -> Result<Secret, SidecarError> {
-    let token = headers
-        .get(header::AUTHORIZATION)
-        .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+    let token = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
     let token = token.ok_or_else(|| {
         let message = "Send the user's token in an Authorization: Bearer TOKEN header.";
         SidecarError::input("AuthorizationMissing", message)
@@ -459,10 +421,7 @@ mod tests {
 
     async fn get_root(address: std::net::SocketAddr) -> String {
         let mut client = TcpStream::connect(address).await.unwrap();
-        client
-            .write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
-            .await
-            .unwrap();
+        client.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").await.unwrap();
         let mut answer = String::new();
         client.read_to_string(&mut answer).await.unwrap();
         answer
@@ -471,19 +430,14 @@ mod tests {
     #[tokio::test]
     async fn requests_over_limit_are_rejected_immediately() {
         let watched = Arc::new(RequestGuard::default());
-        let app = Router::new()
-            .route("/", get(async || "served"))
-            .layer(from_fn_with_state(watched.clone(), guard));
+        let app = Router::new().route("/", get(async || "served")).layer(from_fn_with_state(watched.clone(), guard));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(async move { axum::serve(listener, app).await });
 
         let others = std::iter::from_fn(|| watched.limiter.admit().ok()).collect::<Vec<_>>();
         let refused = get_root(address).await;
-        assert!(
-            refused.starts_with("HTTP/1.1 503") && refused.contains("retry-after: 1"),
-            "{refused}"
-        );
+        assert!(refused.starts_with("HTTP/1.1 503") && refused.contains("retry-after: 1"), "{refused}");
         assert!(refused.contains("TooManyRequests"), "{refused}");
         drop(others);
         assert!(get_root(address).await.ends_with("served"));
@@ -507,11 +461,7 @@ mod tests {
     #[test]
     fn failed_replication_maps_to_unknown_outcome() {
         let refused = |code: &str| {
-            let why = ClientError::Refused {
-                status: 503,
-                code: code.into(),
-                message: String::new(),
-            };
+            let why = ClientError::Refused { status: 503, code: code.into(), message: String::new() };
             let refusal = SidecarErrorResponse::from(SidecarError::from(why));
             (refusal.status.as_u16(), refusal.code)
         };

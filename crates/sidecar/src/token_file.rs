@@ -148,9 +148,7 @@ impl TokenFile {
     /// Fetches and writes a new token, and returns its lifetime.
     async fn write(&mut self, room: &CleanRoom) -> Result<Duration> {
         let token = loop {
-            let options = TokenOptions::default()
-                .signed_with(TokenAlgorithm::Rs256)
-                .valid_for(self.lifetime);
+            let options = TokenOptions::default().signed_with(TokenAlgorithm::Rs256).valid_for(self.lifetime);
             match room.token_with(&self.request, &options).await {
                 Err(why) if is_too_long(&why) && self.lifetime > MIN_LIFETIME => self.shorten(),
                 token => break token?,
@@ -212,11 +210,7 @@ fn create(fresh: &Path, group: Option<u32>) -> io::Result<File> {
         Err(why) if why.kind() != io::ErrorKind::NotFound => return Err(why),
         _ => {}
     }
-    let file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(fresh)?;
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(fresh)?;
     if group.is_some() {
         let shared = fchown(&file, None, group).and_then(|()| file.set_permissions(Permissions::from_mode(0o640)));
         if let Err(why) = shared {
@@ -258,12 +252,7 @@ mod tests {
     }
 
     fn request() -> TokenRequest {
-        TokenRequest {
-            subject: "s".into(),
-            tenant_id: "t".into(),
-            audience: "a".into(),
-            issuer: None,
-        }
+        TokenRequest { subject: "s".into(), tenant_id: "t".into(), audience: "a".into(), issuer: None }
     }
 
     #[test]
@@ -280,11 +269,7 @@ mod tests {
         let file = TokenFile::new(&path, request()).unwrap().readable_by(group).unwrap();
         write(&path, &secret("shared"), file.group).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o640);
-        assert_eq!(
-            fs::read_dir(directory.path()).unwrap().count(),
-            1,
-            "nothing else is left"
-        );
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1, "nothing else is left");
     }
 
     #[test]
@@ -310,10 +295,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         for (path, says) in [
             (directory.path().to_path_buf(), "the path is a directory"),
-            (
-                directory.path().join("none/token"),
-                "the parent directory does not exist",
-            ),
+            (directory.path().join("none/token"), "the parent directory does not exist"),
             ("/".into(), "the path is a directory"),
         ] {
             let why = TokenFile::new(&path, request()).unwrap_err().to_string();
@@ -354,11 +336,7 @@ mod tests {
             "InvalidInput",
             "Value for exp '5' is invalid: a token is valid for …"
         )));
-        assert!(!is_too_long(&invalid_path(
-            400,
-            "InvalidInput",
-            "Value for alg 'x' is invalid"
-        )));
+        assert!(!is_too_long(&invalid_path(400, "InvalidInput", "Value for alg 'x' is invalid")));
         assert!(!is_too_long(&invalid_path(403, "SubjectNotAllowed", "Value for exp")));
     }
 }

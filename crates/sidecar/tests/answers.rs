@@ -60,15 +60,7 @@ async fn event_error_shows_whether_event_may_be_recorded() {
 
     becomes(NO_RESPONSE, "");
     assert_eq!(event(sidecar, "", "1").await, unknown);
-    assert!(
-        service
-            .take_requested_paths()
-            .iter()
-            .filter(|path| *path == EVENTS)
-            .count()
-            > 1,
-        "it is repeated"
-    );
+    assert!(service.take_requested_paths().iter().filter(|path| *path == EVENTS).count() > 1, "it is repeated");
     becomes("200 OK", r#"{"transactionId":"2.7"}"#);
     assert_eq!(event(sidecar, "?requestId=first", "1").await, (200, Value::Null));
 

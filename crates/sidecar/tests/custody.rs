@@ -23,9 +23,7 @@ fn copy(chain: &str, status: &'static str, body: &str) -> CannedResponses {
     let mut responses = CannedResponses::from([(MEMBERS.to_owned(), (status, header, body.to_owned()))]);
     for from in 0..=digests.len() {
         let entries = digests.iter().skip(from);
-        let entries: Vec<_> = entries
-            .map(|digest| json!({ "digest": hex::encode(digest), "seqno": 1 }))
-            .collect();
+        let entries: Vec<_> = entries.map(|digest| json!({ "digest": hex::encode(digest), "seqno": 1 })).collect();
         let page = json!({ "head": head, "entries": entries }).to_string();
         responses.insert(format!("/node/custody?from={from}"), ("200 OK", header, page));
     }
@@ -53,12 +51,7 @@ async fn response_from_other_copy_is_not_used() {
         let (server, room) = started(&keys).await;
         server.replace_node(&keys, serving(other));
         let refusal = room.members().await.unwrap_err();
-        let is_fork = matches!(
-            refusal,
-            SidecarError::Service(ClientError::Forked {
-                fork: Fork::OtherCopy { .. }
-            })
-        );
+        let is_fork = matches!(refusal, SidecarError::Service(ClientError::Forked { fork: Fork::OtherCopy { .. } }));
         assert!(is_fork, "{other}: {refusal}");
         server.replace_node(&keys, serving("abc"));
         tokio::time::sleep(Duration::from_millis(1200)).await;

@@ -1,10 +1,6 @@
 //! Tests that a clean room follows a recovered service and rechecks a service that it has blocked.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a panic is the failure report of a test")]
 
 use std::{path::Path, time::Duration};
 
@@ -58,25 +54,16 @@ async fn requests_resume_once_service_has_pinned_receipt() {
     assert!(matches!(refusal(&room).await, ClientError::Forked { .. }));
     server.take_requested_paths();
     assert!(matches!(refusal(&room).await, ClientError::Forked { .. }));
-    assert!(
-        server.take_requested_paths().is_empty(),
-        "no request is sent during the pause"
-    );
+    assert!(server.take_requested_paths().is_empty(), "no request is sent during the pause");
     server.replace_node(&keys, answers());
     tokio::time::sleep(PAUSE).await;
     room.members().await.unwrap();
 
     server.replace_node(&keys, consortium.responses(&keys.service, &receipt(&keys, 2)));
-    assert!(matches!(
-        room.pin().await.unwrap_err(),
-        SidecarError::Service(ClientError::Forked { .. })
-    ));
+    assert!(matches!(room.pin().await.unwrap_err(), SidecarError::Service(ClientError::Forked { .. })));
     server.replace_node(&keys, answers());
     tokio::time::sleep(PAUSE).await;
-    assert!(
-        matches!(refusal(&room).await, ClientError::Forked { .. }),
-        "another receipt proves a fork for good"
-    );
+    assert!(matches!(refusal(&room).await, ClientError::Forked { .. }), "another receipt proves a fork for good");
 }
 
 #[tokio::test]
@@ -97,25 +84,15 @@ async fn clean_room_follows_recovered_service() {
     after.extend([recoveries(&[recovery(1, &keys, &next, &opening.requests)])]);
     server.replace_node(&next, after);
     running.members().await.unwrap();
-    assert_eq!(
-        running.link().witnesses().as_ref(),
-        Some(&witnesses),
-        "those that the given certificate proves"
-    );
+    assert_eq!(running.link().witnesses().as_ref(), Some(&witnesses), "those that the given certificate proves");
 
     // The next clean room is configured with the old certificate, and receives the pinned receipt through the untrusted
     // host.
-    clean_room(link(&server.url, &keys, &pinned).with_witnesses(witnesses))
-        .members()
-        .await
-        .unwrap();
+    clean_room(link(&server.url, &keys, &pinned).with_witnesses(witnesses)).members().await.unwrap();
     let unsigned = clean_room(link(&server.url, &keys, &pinned));
     assert!(matches!(refusal(&unsigned).await, ClientError::ServiceChanged { .. }));
     let forged = link(&server.url, &keys, &pinned).with_witnesses(consortium.signed_witnesses(&next));
-    assert!(matches!(
-        refusal(&clean_room(forged)).await,
-        ClientError::ServiceChanged { .. }
-    ));
+    assert!(matches!(refusal(&clean_room(forged)).await, ClientError::ServiceChanged { .. }));
 }
 
 /// A clean room must not switch to a recovered copy while the original service is alive. At first, the original
@@ -152,28 +129,18 @@ async fn discovery_after_recovery_requires_member_endorsement() {
     let answers = |keys: &Keys, receipt: &Receipt, all: &[Value]| {
         let mut answers = consortium.responses(&keys.service, receipt);
         let payload = STANDARD.encode(json!({ "serviceCert": keys.service.to_pem() }).to_string());
-        answers.insert(
-            "/report".into(),
-            ("200 OK", "", json!({ "reportDataPayload": payload }).to_string()),
-        );
+        answers.insert("/report".into(), ("200 OK", "", json!({ "reportDataPayload": payload }).to_string()));
         answers.extend([recoveries(all)]);
         answers
     };
     let server = MockServer::start(&keys, answers(&keys, &pinned, &[])).await;
-    let discovery = Discovery {
-        url: format!("{}/report", server.url),
-        host_data: ANY_SOFTWARE.into(),
-        digests: None,
-    };
+    let discovery = Discovery { url: format!("{}/report", server.url), host_data: ANY_SOFTWARE.into(), digests: None };
     let room = clean_room(Link::new(&server.url, Trust::Discovery(discovery), None).unwrap());
     room.pin().await.unwrap();
     let endorsed = with_endorsements(&pinned, &[&keys], &next);
     server.replace_node(&next, answers(&next, &endorsed, &[]));
     assert!(matches!(refusal(&room).await, ClientError::ServiceChanged { .. }));
     let opening = OpenServiceProposal::new(&consortium.operator, &keys, &next);
-    server.replace_node(
-        &next,
-        answers(&next, &endorsed, &[recovery(1, &keys, &next, &opening.requests)]),
-    );
+    server.replace_node(&next, answers(&next, &endorsed, &[recovery(1, &keys, &next, &opening.requests)]));
     room.members().await.unwrap();
 }

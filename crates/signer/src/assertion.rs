@@ -29,8 +29,5 @@ pub(crate) fn sign(
     let encode = |value: &Value| BASE64_URL_SAFE_NO_PAD.encode(value.to_string());
     let text = format!("{}.{}", encode(header), encode(&claims.into()));
     let signature = sign(text.as_bytes()).map_err(failed)?;
-    Ok(Zeroizing::new(format!(
-        "{text}.{}",
-        BASE64_URL_SAFE_NO_PAD.encode(signature)
-    )))
+    Ok(Zeroizing::new(format!("{text}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature))))
 }

@@ -91,32 +91,21 @@ pub async fn azure_token_in_tenant(scope: &str, tenant: &str) -> Result<Zeroizin
 /// tenant that the machine is signed in to.
 pub(crate) async fn token(scope: &str, tenant: Option<&str>) -> Result<Zeroizing<String>> {
     let name = (scope.to_owned(), tenant.map(str::to_owned));
-    let known = TOKEN_CACHE
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .get(&name)
-        .cloned();
+    let known = TOKEN_CACHE.lock().unwrap_or_else(PoisonError::into_inner).get(&name).cloned();
     if let Some(known) = known.filter(|known| known.expires > now() + REFRESH_MARGIN.as_secs()) {
         return Ok(known.text);
     }
     let source = TokenSource::from(|name| env::var(name).ok().filter(|value| !value.is_empty()))?;
     let token = source.token(scope, tenant).await?;
     let text = token.text.clone();
-    TOKEN_CACHE
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .insert(name, token);
+    TOKEN_CACHE.lock().unwrap_or_else(PoisonError::into_inner).insert(name, token);
     Ok(text)
 }
 
 /// Evicts a rejected token from the cache. Returns the tenant that issued it, if known.
 pub(crate) fn forget(scope: &str, tenant: Option<&str>) -> Option<String> {
     let name = (scope.to_owned(), tenant.map(str::to_owned));
-    TOKEN_CACHE
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .remove(&name)?
-        .tenant
+    TOKEN_CACHE.lock().unwrap_or_else(PoisonError::into_inner).remove(&name)?.tenant
 }
 
 /// Extracts the tenant from the challenge that a vault sends when it rejects a token: `Bearer
@@ -135,24 +124,12 @@ pub(crate) fn tenant_from_challenge(challenge: &str) -> Option<&str> {
 #[derive(Debug, PartialEq, Eq)]
 enum TokenSource {
     /// Exchanges a token issued by the platform for an Azure token.
-    WorkloadIdentity {
-        authority: String,
-        tenant: String,
-        client: String,
-        assertion: PathBuf,
-    },
+    WorkloadIdentity { authority: String, tenant: String, client: String, assertion: PathBuf },
     /// The token endpoint that App Service, Azure Functions and Container Apps provide to a process.
-    ManagedIdentity {
-        endpoint: String,
-        secret: String,
-        client: Option<String>,
-    },
+    ManagedIdentity { endpoint: String, secret: String, client: Option<String> },
     /// Obtains tokens by running the Azure CLI (`az account get-access-token`). If the hosting platform offers a
     /// managed identity through an interface that this crate does not support, `unused` holds the platform's name.
-    CommandLine {
-        program: PathBuf,
-        unused: Option<&'static str>,
-    },
+    CommandLine { program: PathBuf, unused: Option<&'static str> },
 }
 
 impl TokenSource {
@@ -173,31 +150,19 @@ impl TokenSource {
         let unused = if endpoint.is_some() && variable("IDENTITY_SERVER_THUMBPRINT").is_some() {
             Some("Service Fabric")
         } else if let Some((endpoint, secret)) = endpoint.clone().zip(variable("IDENTITY_HEADER")) {
-            return Ok(Self::ManagedIdentity {
-                endpoint,
-                secret,
-                client: variable("AZURE_CLIENT_ID"),
-            });
+            return Ok(Self::ManagedIdentity { endpoint, secret, client: variable("AZURE_CLIENT_ID") });
         } else if endpoint.is_some() && variable("IMDS_ENDPOINT").is_some() {
             Some("Azure Arc")
         } else {
             None
         };
-        Ok(Self::CommandLine {
-            program: "az".into(),
-            unused,
-        })
+        Ok(Self::CommandLine { program: "az".into(), unused })
     }
 
     /// Requests a token. `tenant` is ignored for a managed identity, which belongs to a single tenant.
     async fn token(&self, scope: &str, tenant: Option<&str>) -> Result<Token> {
         match self {
-            Self::WorkloadIdentity {
-                authority,
-                tenant: own,
-                client,
-                assertion,
-            } => {
+            Self::WorkloadIdentity { authority, tenant: own, client, assertion } => {
                 let tenant = tenant.unwrap_or(own);
                 let file =
                     std::fs::File::open(assertion).and_then(|file| strict_input::text::read(file, MAX_ASSERTION_BYTES));
@@ -215,29 +180,16 @@ impl TokenSource {
                 };
                 application.exchange(&assertion, scope).await
             }
-            Self::ManagedIdentity {
-                endpoint,
-                secret,
-                client,
-            } => {
+            Self::ManagedIdentity { endpoint, secret, client } => {
                 let resource = scope.strip_suffix("/.default").unwrap_or(scope);
-                let client = client
-                    .as_ref()
-                    .map(|id| format!("&client_id={}", encode(id)))
-                    .unwrap_or_default();
+                let client = client.as_ref().map(|id| format!("&client_id={}", encode(id))).unwrap_or_default();
                 let separator = if endpoint.contains('?') { '&' } else { '?' };
                 let query = format!("api-version=2019-08-01&resource={}{client}", encode(resource));
                 let url = format!("{endpoint}{separator}{query}");
                 let request = |client: &reqwest::Client| {
-                    client
-                        .get(&url)
-                        .header("metadata", "true")
-                        .header("x-identity-header", secret)
+                    client.get(&url).header("metadata", "true").header("x-identity-header", secret)
                 };
-                token_from_response(
-                    SIGN_IN,
-                    &http::send(SIGN_IN, true, http::MAX_TOTAL_BACKOFF, request).await?,
-                )
+                token_from_response(SIGN_IN, &http::send(SIGN_IN, true, http::MAX_TOTAL_BACKOFF, request).await?)
             }
             Self::CommandLine { program, unused } => {
                 let program = program.clone();
@@ -291,11 +243,7 @@ impl FederatedApplication {
     /// Creates an application whose tenant signs in at the URL `authority`. The caller must have validated the URL.
     #[must_use]
     pub fn new(authority: &str, tenant: &str, client: &str) -> Self {
-        Self {
-            authority: authority.to_owned(),
-            tenant: tenant.to_owned(),
-            client: client.to_owned(),
-        }
+        Self { authority: authority.to_owned(), tenant: tenant.to_owned(), client: client.to_owned() }
     }
 
     /// Reads `AZURE_TENANT_ID`, `AZURE_CLIENT_ID` and `AZURE_AUTHORITY_HOST`, as the Azure SDKs do. If given, `client`
@@ -348,10 +296,7 @@ impl FederatedApplication {
         let request = |client: &reqwest::Client| self.build_request(client, proof, scope);
         let is_local = self.authority.starts_with("http://");
         let answer = http::send(SIGN_IN, is_local, http::MAX_TOTAL_BACKOFF, request).await?;
-        Ok(Token {
-            tenant: Some(self.tenant.clone()),
-            ..token_from_response(SIGN_IN, &answer)?
-        })
+        Ok(Token { tenant: Some(self.tenant.clone()), ..token_from_response(SIGN_IN, &answer)? })
     }
 
     fn build_request(&self, http: &reqwest::Client, proof: &str, scope: &str) -> reqwest::RequestBuilder {
@@ -360,9 +305,7 @@ impl FederatedApplication {
             encode(&self.client),
             encode(scope),
         );
-        http.post(self.token_url())
-            .header("content-type", "application/x-www-form-urlencoded")
-            .body(form)
+        http.post(self.token_url()).header("content-type", "application/x-www-form-urlencoded").body(form)
     }
 
     /// Returns the token endpoint URL. The URL is also the audience of client assertions, so tenant IDs and domains
@@ -403,10 +346,7 @@ pub(crate) fn encode(text: &str) -> impl std::fmt::Display {
 }
 
 fn refused(why: String) -> SignerError {
-    SignerError::Refused {
-        key: SIGN_IN.into(),
-        why,
-    }
+    SignerError::Refused { key: SIGN_IN.into(), why }
 }
 
 /// Adds a note to `error` that the platform's managed identity is unsupported, since the user may have expected it to
@@ -424,46 +364,29 @@ fn note_unsupported_identity(error: SignerError, platform: Option<&str>) -> Sign
 /// Parses a token from an HTTP response. `from` identifies the token source in errors.
 pub(crate) fn token_from_response(from: &str, answer: &http::BufferedResponse) -> Result<Token> {
     if !answer.status.is_success() {
-        return Err(SignerError::Refused {
-            key: from.into(),
-            why: answer.error(),
-        });
+        return Err(SignerError::Refused { key: from.into(), why: answer.error() });
     }
     token_from_json(from, &answer.json(from)?)
 }
 
 /// Parses a token from the JSON that any of the token sources returns.
 fn token_from_json(from: &str, answer: &Value) -> Result<Token> {
-    let text = answer
-        .get("access_token")
-        .or_else(|| answer.get("accessToken"))
-        .and_then(Value::as_str);
+    let text = answer.get("access_token").or_else(|| answer.get("accessToken")).and_then(Value::as_str);
     let text = text.filter(|text| !text.is_empty() && text.chars().all(|c| c.is_ascii_graphic()));
     let text = text.ok_or_else(|| SignerError::Refused {
         key: from.into(),
         why: "the response does not contain an access token".into(),
     })?;
     // Some token sources encode numbers as strings.
-    let number = |name| {
-        answer
-            .get(name)
-            .and_then(|value| value.as_u64().or_else(|| value.as_str()?.parse().ok()))
-    };
+    let number = |name| answer.get(name).and_then(|value| value.as_u64().or_else(|| value.as_str()?.parse().ok()));
     let expires = number("expires_on").or_else(|| Some(now().saturating_add(number("expires_in")?)));
     let expires = expires.unwrap_or_else(|| now() + (REFRESH_MARGIN + UNKNOWN_VALIDITY).as_secs());
     let tenant = answer.get("tenant").and_then(Value::as_str).map(str::to_owned);
-    Ok(Token {
-        text: Zeroizing::new(text.to_owned()),
-        expires,
-        tenant,
-    })
+    Ok(Token { text: Zeroizing::new(text.to_owned()), expires, tenant })
 }
 
 pub(crate) fn now() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_secs()
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
 // Obtains tokens from the Azure CLI.
@@ -475,11 +398,7 @@ fn token_from_cli(program: &Path, scope: &str, tenant: Option<&str>) -> Result<V
     if let Some(tenant) = tenant {
         command.args(["--tenant", tenant]);
     }
-    let child = command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn();
+    let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let mut child = child.map_err(|why| match why.kind() {
         ErrorKind::NotFound => SignerError::NotFound(
             "no Azure credentials were found. Install the Azure CLI and run `az login`. Inside Azure, set either \
@@ -494,10 +413,7 @@ fn token_from_cli(program: &Path, scope: &str, tenant: Option<&str>) -> Result<V
         if started.elapsed() > CLI_TIMEOUT {
             let _ = child.kill();
             let _ = child.wait();
-            return Err(refused(format!(
-                "az did not respond within {} seconds",
-                CLI_TIMEOUT.as_secs()
-            )));
+            return Err(refused(format!("az did not respond within {} seconds", CLI_TIMEOUT.as_secs())));
         }
         thread::sleep(Duration::from_millis(50));
     }
@@ -506,11 +422,7 @@ fn token_from_cli(program: &Path, scope: &str, tenant: Option<&str>) -> Result<V
     let stderr = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() {
         let advice = tenant.map(|tenant| format!(". Sign in to the vault's tenant with `az login --tenant {tenant}`"));
-        return Err(refused(format!(
-            "az reported: {}{}",
-            one_line(&stderr),
-            advice.unwrap_or_default()
-        )));
+        return Err(refused(format!("az reported: {}{}", one_line(&stderr), advice.unwrap_or_default())));
     }
     serde_json::from_slice(&stdout).map_err(|_| refused("the output of az is not valid JSON".into()))
 }
@@ -570,25 +482,17 @@ async fn redeem(token: &RefreshToken) -> Result<RenewedSignIn> {
         encode(&token.secret),
     ));
     let request = |client: &reqwest::Client| {
-        let post = client
-            .post(&url)
-            .header("content-type", "application/x-www-form-urlencoded");
+        let post = client.post(&url).header("content-type", "application/x-www-form-urlencoded");
         post.body(form.to_string())
     };
     let answer = http::send(SIGN_IN, url.starts_with("http://"), MAX_REFRESH_BACKOFF, request).await?;
     if answer.status.is_success() {
         return parse_refresh_response(&answer);
     }
-    let error = answer
-        .json(SIGN_IN)
-        .ok()
-        .and_then(|body| body.get("error")?.as_str().map(str::to_owned));
+    let error = answer.json(SIGN_IN).ok().and_then(|body| body.get("error")?.as_str().map(str::to_owned));
     let is_temporary = !answer.status.is_client_error() || error.as_deref() == Some("temporarily_unavailable");
     if is_temporary {
-        return Err(SignerError::Unreachable {
-            key: SIGN_IN.into(),
-            why: answer.error(),
-        });
+        return Err(SignerError::Unreachable { key: SIGN_IN.into(), why: answer.error() });
     }
     Err(refused(answer.error()))
 }
@@ -601,10 +505,7 @@ fn parse_refresh_response(answer: &http::BufferedResponse) -> Result<RenewedSign
         is_token.then(|| Zeroizing::new(text.to_owned()))
     };
     let id_token = token("id_token").ok_or_else(|| refused("the response does not contain an ID token".into()))?;
-    Ok(RenewedSignIn {
-        id_token,
-        refresh_token: token("refresh_token"),
-    })
+    Ok(RenewedSignIn { id_token, refresh_token: token("refresh_token") })
 }
 
 #[cfg(test)]

@@ -35,8 +35,7 @@ impl ServiceAccount {
         }
         let part = |name: &str| {
             let text = file.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
-            text.map(str::to_owned)
-                .ok_or_else(|| wrong(&format!("is missing {name}")))
+            text.map(str::to_owned).ok_or_else(|| wrong(&format!("is missing {name}")))
         };
         let token_url = part("token_uri")?;
         if !http::is_safe_for_secrets(&token_url) {
@@ -58,16 +57,8 @@ impl ServiceAccount {
     /// contain a token.
     pub async fn access_token(self, user: &str, scope: &str) -> Result<AccessToken> {
         let header = json!({ "alg": "RS256", "typ": "JWT", "kid": self.key_id });
-        let claims = [
-            ("iss", self.email.as_str()),
-            ("sub", user),
-            ("scope", scope),
-            ("aud", &self.token_url),
-        ];
-        let claims: Map<_, _> = claims
-            .into_iter()
-            .map(|(name, value)| (name.into(), value.into()))
-            .collect();
+        let claims = [("iss", self.email.as_str()), ("sub", user), ("scope", scope), ("aud", &self.token_url)];
+        let claims: Map<_, _> = claims.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
         let assertion = assertion::sign(SIGN_IN, &header, claims, |text| self.key.sign_pkcs1(text))?;
         let form = Zeroizing::new(format!(
             "grant_type={}&assertion={}",
@@ -77,9 +68,7 @@ impl ServiceAccount {
         let url = self.token_url;
         let token = http::run(async move {
             let request = |client: &reqwest::Client| {
-                let post = client
-                    .post(&url)
-                    .header("content-type", "application/x-www-form-urlencoded");
+                let post = client.post(&url).header("content-type", "application/x-www-form-urlencoded");
                 post.body(form.to_string())
             };
             let answer = http::send(SIGN_IN, url.starts_with("http://"), http::MAX_TOTAL_BACKOFF, request).await?;
@@ -90,10 +79,7 @@ impl ServiceAccount {
 }
 
 fn refused(why: String) -> SignerError {
-    SignerError::Refused {
-        key: SIGN_IN.into(),
-        why,
-    }
+    SignerError::Refused { key: SIGN_IN.into(), why }
 }
 
 #[cfg(test)]
@@ -108,10 +94,7 @@ mod tests {
         // Google responds with 401 `unauthorized_client` if the service account lacks domain-wide delegation.
         let server = Server::start(|request| match claims(&request.body)["sub"].as_str() {
             Some("cgs@ada.example") => (200, json!({ "access_token": "ya29.a", "expires_in": 3599 })),
-            _ => (
-                401,
-                json!({ "error": "unauthorized_client", "error_description": "Client is unauthorized" }),
-            ),
+            _ => (401, json!({ "error": "unauthorized_client", "error_description": "Client is unauthorized" })),
         });
         let key = RsaKey::generate().unwrap().to_pem().unwrap();
         let account = || {
@@ -132,10 +115,7 @@ mod tests {
         assert_eq!(asked["scope"], "https://mail.google.com/");
         assert_eq!(asked["aud"], format!("{}/token", server.url));
         let why = token("lea@ada.example").err().unwrap().to_string();
-        assert!(
-            why.starts_with("Google sign-in was refused: 401 unauthorized_client"),
-            "{why}"
-        );
+        assert!(why.starts_with("Google sign-in was refused: 401 unauthorized_client"), "{why}");
     }
 
     /// Returns the claims of the JWT assertion in a form body.

@@ -29,14 +29,8 @@ pub(crate) const MAX_TOTAL_BACKOFF: Duration = Duration::from_secs(15);
 const MAX_SHOWN_CHARS: usize = 300;
 
 /// Runtime on which all requests run, so that they share connections. `None` if its thread could not be spawned.
-static RUNTIME: LazyLock<Option<Runtime>> = LazyLock::new(|| {
-    Builder::new_multi_thread()
-        .worker_threads(1)
-        .thread_name("cgs-vault")
-        .enable_all()
-        .build()
-        .ok()
-});
+static RUNTIME: LazyLock<Option<Runtime>> =
+    LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).thread_name("cgs-vault").enable_all().build().ok());
 
 /// Two HTTP clients: one for remote servers, and one without a proxy for loopback URLs.
 static CLIENTS: LazyLock<Result<[Client; 2], String>> = LazyLock::new(|| {
@@ -48,15 +42,9 @@ static CLIENTS: LazyLock<Result<[Client; 2], String>> = LazyLock::new(|| {
             (ACCEPT, HeaderValue::from_static("application/json")),
             (ACCEPT_ENCODING, HeaderValue::from_static("identity")),
         ]);
-        let builder = net::proxy::client_builder()
-            .tls_backend_preconfigured(tls)
-            .default_headers(headers)
-            .timeout(TIMEOUT);
-        let builder = if uses_proxy {
-            builder.proxy(net::proxy::for_any_server())
-        } else {
-            builder.no_proxy()
-        };
+        let builder =
+            net::proxy::client_builder().tls_backend_preconfigured(tls).default_headers(headers).timeout(TIMEOUT);
+        let builder = if uses_proxy { builder.proxy(net::proxy::for_any_server()) } else { builder.no_proxy() };
         builder.build().map_err(|why| why.to_string())
     };
     Ok([client(true)?, client(false)?])
@@ -79,10 +67,7 @@ pub(crate) fn wait<T: Send + 'static>(work: impl Future<Output = Result<T>> + Se
 
 /// Runs `work` on this module's runtime. Can be awaited from any other runtime.
 pub(crate) async fn run<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
-    runtime()?
-        .spawn(work)
-        .await
-        .map_err(|_| internal("the request task panicked"))?
+    runtime()?.spawn(work).await.map_err(|_| internal("the request task panicked"))?
 }
 
 fn runtime() -> Result<&'static Runtime> {
@@ -90,10 +75,7 @@ fn runtime() -> Result<&'static Runtime> {
 }
 
 fn internal(why: &str) -> SignerError {
-    SignerError::Unreachable {
-        key: "the request".into(),
-        why: why.into(),
-    }
+    SignerError::Unreachable { key: "the request".into(), why: why.into() }
 }
 
 /// A buffered HTTP response, which can have any status code.
@@ -107,10 +89,7 @@ pub(crate) struct BufferedResponse {
 impl BufferedResponse {
     /// Parses the body of a successful response as JSON. `from` identifies the server in errors.
     pub(crate) fn json(&self, from: &str) -> Result<Value> {
-        let malformed = |_| SignerError::Refused {
-            key: from.into(),
-            why: "the response is not valid JSON".into(),
-        };
+        let malformed = |_| SignerError::Refused { key: from.into(), why: "the response is not valid JSON".into() };
         serde_json::from_slice(&self.body).map_err(malformed)
     }
 
@@ -134,9 +113,7 @@ impl BufferedResponse {
             (Some(one), None) | (None, Some(one)) => one.to_owned(),
             (None, None) => String::from_utf8_lossy(&self.body).into_owned(),
         };
-        format!("{} {}", self.status.as_u16(), one_line(&said))
-            .trim_end()
-            .to_owned()
+        format!("{} {}", self.status.as_u16(), one_line(&said)).trim_end().to_owned()
     }
 }
 
@@ -158,10 +135,7 @@ pub(crate) async fn send(
     patience: Duration,
     request: impl Fn(&Client) -> RequestBuilder + Send + Sync,
 ) -> Result<BufferedResponse> {
-    let unreachable = |why: String| SignerError::Unreachable {
-        key: to.to_owned(),
-        why,
-    };
+    let unreachable = |why: String| SignerError::Unreachable { key: to.to_owned(), why };
     let [remote, local] = CLIENTS.as_ref().map_err(|why| unreachable(why.clone()))?;
     let client = if is_local { local } else { remote };
     let mut left = patience;
@@ -172,11 +146,7 @@ pub(crate) async fn send(
         let challenge = response.headers().get(WWW_AUTHENTICATE);
         let challenge = challenge.and_then(|value| value.to_str().ok()).map(str::to_owned);
         let asked = net::proxy::retry_after(response.headers());
-        let answer = BufferedResponse {
-            status,
-            challenge,
-            body: read(response).await.map_err(unreachable)?,
-        };
+        let answer = BufferedResponse { status, challenge, body: read(response).await.map_err(unreachable)? };
         if ![StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE].contains(&status) {
             return Ok(answer);
         }

@@ -70,10 +70,7 @@ pub trait ExternalKey: Send + Sync + Debug {
     fn agree(&self, peer: &PublicKey) -> Result<Zeroizing<Vec<u8>>> {
         let _ = peer;
         let why = "its key store does not support key agreement, which is required for decryption".into();
-        Err(SignerError::Unsuitable {
-            key: "the key".into(),
-            why,
-        })
+        Err(SignerError::Unsuitable { key: "the key".into(), why })
     }
 }
 
@@ -148,9 +145,8 @@ pub fn resolve(reference: &KeyReference) -> Result<KeyReference> {
 pub fn versions(reference: &KeyReference) -> Result<Vec<KeyReference>> {
     match reference {
         KeyReference::Token(_) => Ok(Vec::new()),
-        KeyReference::Vault(reference) => Ok(vault::versions(reference)?
-            .into_iter()
-            .map(KeyReference::Vault)
-            .collect()),
+        KeyReference::Vault(reference) => {
+            Ok(vault::versions(reference)?.into_iter().map(KeyReference::Vault).collect())
+        }
     }
 }

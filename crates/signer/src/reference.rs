@@ -55,23 +55,12 @@ impl fmt::Display for KeyReference {
 
 /// Builds the error for a malformed reference, with secrets redacted.
 fn malformed(text: &str, why: impl Into<String>) -> SignerError {
-    SignerError::Reference {
-        reference: without_secrets(text),
-        why: why.into(),
-    }
+    SignerError::Reference { reference: without_secrets(text), why: why.into() }
 }
 
 /// PKCS#11 URI attributes that never contain a secret. Errors omit the values of all other attributes.
-const NON_SECRET_ATTRIBUTES: [&str; 8] = [
-    "token",
-    "manufacturer",
-    "model",
-    "serial",
-    "slot-id",
-    "object",
-    "id",
-    "type",
-];
+const NON_SECRET_ATTRIBUTES: [&str; 8] =
+    ["token", "manufacturer", "model", "serial", "slot-id", "object", "id", "type"];
 
 /// Redacts a reference for use in an error. Removes the query, any URL credentials and the values of unknown
 /// attributes, any of which could be a PIN.

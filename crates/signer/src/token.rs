@@ -79,40 +79,20 @@ pub(crate) fn open(reference: &TokenReference, pin: AskPin<'_>) -> Result<OpenKe
     let public = opened.public_key(reference, pin.as_ref())?;
     let certificate = objects::certificate_of(&opened.session, opened.key, &public).map_err(refused)?;
     let asks_always = opened.asks_always;
-    let session = SESSIONS
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .entry(reference.to_string())
-        .or_default()
-        .clone();
+    let session =
+        SESSIONS.lock().unwrap_or_else(PoisonError::into_inner).entry(reference.to_string()).or_default().clone();
     *session.lock().unwrap_or_else(PoisonError::into_inner) = Some(opened);
-    let key = Arc::new(TokenKey {
-        module,
-        reference: reference.clone(),
-        public,
-        pin,
-        asks_always,
-        session,
-    });
-    Ok(OpenKey {
-        key,
-        certificate,
-        reference: KeyReference::Token(reference.clone()),
-    })
+    let key = Arc::new(TokenKey { module, reference: reference.clone(), public, pin, asks_always, session });
+    Ok(OpenKey { key, certificate, reference: KeyReference::Token(reference.clone()) })
 }
 
 /// Generates a new key in the token.
 pub(crate) fn generate(reference: &TokenReference, pin: AskPin<'_>) -> Result<OpenKey> {
     let Some(label) = &reference.object else {
-        return Err(unsuitable(
-            reference,
-            "a new key needs a label. Add object=LABEL to the reference",
-        ));
+        return Err(unsuitable(reference, "a new key needs a label. Add object=LABEL to the reference"));
     };
     let module = module::load(&reference.module)?;
-    let (session, pin) = module::log_in(&module, reference, Access::Write, &|| {
-        module::obtain_pin(reference, pin)
-    })?;
+    let (session, pin) = module::log_in(&module, reference, Access::Write, &|| module::obtain_pin(reference, pin))?;
     let refused = |why| explain(reference, &why);
     // Reject a duplicate label or ID, which would no longer identify a single key.
     for (part, what) in reference.split_by_attribute() {
@@ -128,18 +108,12 @@ pub(crate) fn generate(reference: &TokenReference, pin: AskPin<'_>) -> Result<Op
     }
     let id = match reference.ids.first() {
         Some(id) => id.clone(),
-        None => crypto::random_bytes::<8>()
-            .map_err(|why| unsuitable(reference, &why.to_string()))?
-            .to_vec(),
+        None => crypto::random_bytes::<8>().map_err(|why| unsuitable(reference, &why.to_string()))?.to_vec(),
     };
     objects::generate(&session, label, &id).map_err(refused)?;
     drop(session);
     // Open the new key with the PIN that was entered to generate it, so that the user is not prompted twice.
-    let again = || {
-        pin.as_ref()
-            .map(|pin| pin.0.clone())
-            .ok_or_else(|| "the token now requires a PIN".to_owned())
-    };
+    let again = || pin.as_ref().map(|pin| pin.0.clone()).ok_or_else(|| "the token now requires a PIN".to_owned());
     open(&reference.with_id(id), &again)
 }
 
@@ -158,9 +132,7 @@ pub(crate) fn certificate(reference: &TokenReference) -> Result<Certificate> {
                 (_, []) => "add id=%01",
                 _ => "specify a certificate file instead",
             };
-            Err(SignerError::NotFound(format!(
-                "several certificates match {reference}. To select one, {advice}"
-            )))
+            Err(SignerError::NotFound(format!("several certificates match {reference}. To select one, {advice}")))
         }
         (None, _) => {
             let why = format!("token {:?} has no certificate that matches {reference}", info.label());
@@ -188,11 +160,7 @@ impl KeySession {
             }
         };
         let asks_always = objects::requires_pin_per_signature(&session, key).map_err(refused)?;
-        Ok(Self {
-            session,
-            key,
-            asks_always,
-        })
+        Ok(Self { session, key, asks_always })
     }
 
     /// Returns the public key for this private key. If several keys share an ID, a test signature determines which
@@ -249,8 +217,7 @@ impl KeySession {
     /// signature.
     fn sign_in_parts(&self, mechanism: &Mechanism<'_>, data: &[u8], pin: Option<&Pin>) -> Pkcs11Result<Vec<u8>> {
         self.session.sign_init(mechanism, self.key)?;
-        self.session
-            .login(UserType::ContextSpecific, pin.map(Pin::secret).as_ref())?;
+        self.session.login(UserType::ContextSpecific, pin.map(Pin::secret).as_ref())?;
         self.session.sign_update(data)?;
         self.session.sign_final()
     }
@@ -290,12 +257,7 @@ impl TokenKey {
                 // The login for this signature failed. Drop the session, because its unfinished signing operation would
                 // block the next signature.
                 Err(why @ Error::Pkcs11(_, Function::Login)) => {
-                    return Err(module::handle_pin_rejection(
-                        &self.module,
-                        &self.reference,
-                        self.pin.as_ref(),
-                        &why,
-                    ));
+                    return Err(module::handle_pin_rejection(&self.module, &self.reference, self.pin.as_ref(), &why));
                 }
                 done => {
                     *session = Some(open);
@@ -306,11 +268,7 @@ impl TokenKey {
     }
 
     fn open_session(&self) -> Result<KeySession> {
-        let pin = || {
-            self.pin
-                .clone()
-                .ok_or_else(|| pin_error("", "is now required. Restart this program to enter it"))
-        };
+        let pin = || self.pin.clone().ok_or_else(|| pin_error("", "is now required. Restart this program to enter it"));
         let (session, _) = module::log_in(&self.module, &self.reference, Access::Read, &pin)?;
         KeySession::find(session, &self.reference)
     }
@@ -336,10 +294,7 @@ impl ExternalKey for TokenKey {
     fn agree(&self, peer: &PublicKey) -> Result<Zeroizing<Vec<u8>>> {
         let secret = self.with_session(|session| session.agree(peer))?;
         secret.ok_or_else(|| {
-            unsuitable(
-                &self.reference,
-                "the token did not return the shared secret from the key agreement",
-            )
+            unsuitable(&self.reference, "the token did not return the shared secret from the key agreement")
         })
     }
 }
@@ -348,10 +303,7 @@ impl ExternalKey for TokenKey {
 fn is_unsupported(why: &Error) -> bool {
     matches!(
         why,
-        Error::Pkcs11(
-            RvError::MechanismInvalid | RvError::OperationNotInitialized | RvError::FunctionNotSupported,
-            _
-        )
+        Error::Pkcs11(RvError::MechanismInvalid | RvError::OperationNotInitialized | RvError::FunctionNotSupported, _)
     )
 }
 
@@ -372,17 +324,11 @@ fn is_session_lost(why: RvError) -> bool {
 }
 
 fn unsuitable(reference: &TokenReference, why: &str) -> SignerError {
-    SignerError::Unsuitable {
-        key: reference.to_string(),
-        why: why.into(),
-    }
+    SignerError::Unsuitable { key: reference.to_string(), why: why.into() }
 }
 
 fn pin_error(token: &str, why: impl Into<String>) -> SignerError {
-    SignerError::Pin {
-        token: token.into(),
-        why: why.into(),
-    }
+    SignerError::Pin { token: token.into(), why: why.into() }
 }
 
 fn explain(reference: &TokenReference, error: &Error) -> SignerError {
@@ -399,23 +345,16 @@ fn explain(reference: &TokenReference, error: &Error) -> SignerError {
             | RvError::KeySizeRange
             | RvError::FunctionNotSupported),
             function,
-        ) => SignerError::Unsuitable {
-            key,
-            why: format!("the token reported {why:?} in {function:?}"),
-        },
+        ) => SignerError::Unsuitable { key, why: format!("the token reported {why:?} in {function:?}") },
         Error::Pkcs11(RvError::OperationNotInitialized, Function::SignUpdate) => SignerError::Unsuitable {
             key,
             why: "the token requires the PIN for every signature with this key, using a method that cgs does not \
                  support. Use a key without CKA_ALWAYS_AUTHENTICATE"
                 .into(),
         },
-        Error::Pkcs11(why, function) => SignerError::Refused {
-            key,
-            why: format!("the token reported {why:?} in {function:?}"),
-        },
-        other => SignerError::Refused {
-            key,
-            why: other.to_string(),
-        },
+        Error::Pkcs11(why, function) => {
+            SignerError::Refused { key, why: format!("the token reported {why:?} in {function:?}") }
+        }
+        other => SignerError::Refused { key, why: other.to_string() },
     }
 }

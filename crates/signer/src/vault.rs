@@ -43,36 +43,22 @@ pub(crate) fn open(reference: &VaultReference) -> Result<OpenKey> {
     if !reference.is_certificate {
         let key = key_from_response(reference, &read(reference)?)?;
         let reference = KeyReference::Vault(key.reference.clone());
-        return Ok(OpenKey {
-            key: Arc::new(key),
-            certificate: None,
-            reference,
-        });
+        return Ok(OpenKey { key: Arc::new(key), certificate: None, reference });
     }
     let answer = read(reference)?;
     let certificate = certificate_from_response(reference, &answer)?;
-    let key = answer
-        .get("kid")
-        .and_then(Value::as_str)
-        .and_then(|kid| reference.key(kid));
+    let key = answer.get("kid").and_then(Value::as_str).and_then(|kid| reference.key(kid));
     let key = key.ok_or_else(|| unsuitable(reference, "the vault did not return the key for this certificate"))?;
     let public = certificate.public_key().map_err(|why| unsuitable(reference, why))?;
     let key = Arc::new(VaultKey { reference: key, public });
     let reference = KeyReference::Vault(version_from_response(reference, &answer)?);
-    Ok(OpenKey {
-        key,
-        certificate: Some(certificate),
-        reference,
-    })
+    Ok(OpenKey { key, certificate: Some(certificate), reference })
 }
 
 /// Fetches a certificate from the vault.
 pub(crate) fn certificate(reference: &VaultReference) -> Result<Certificate> {
     if !reference.is_certificate {
-        return Err(unsuitable(
-            reference,
-            "this key has no certificate in the vault. Specify a certificate file",
-        ));
+        return Err(unsuitable(reference, "this key has no certificate in the vault. Specify a certificate file"));
     }
     certificate_from_response(reference, &read(reference)?)
 }
@@ -88,18 +74,12 @@ pub(crate) fn resolve(reference: &VaultReference) -> Result<VaultReference> {
 /// Lists the versions of a key or certificate, newest first. The vault does not list versions chronologically, so all
 /// pages must be read.
 pub(crate) fn versions(reference: &VaultReference) -> Result<Vec<VaultReference>> {
-    let newest = VaultReference {
-        version: None,
-        ..reference.clone()
-    };
+    let newest = VaultReference { version: None, ..reference.clone() };
     let mut versions = Vec::new();
     let mut page = Some(String::new());
     for _ in 0..MAX_PAGES {
         let Some(parameters) = page else { break };
-        let request = VaultRequest {
-            parameters,
-            ..VaultRequest::get(&newest, "/versions")
-        };
+        let request = VaultRequest { parameters, ..VaultRequest::get(&newest, "/versions") };
         let answer = request.call()?;
         versions.extend(parse_versions_page(reference, &answer));
         page = next_page(&answer);
@@ -114,14 +94,8 @@ fn parse_versions_page(reference: &VaultReference, answer: &Value) -> Vec<(Optio
     let listed = answer.get("value").and_then(Value::as_array).into_iter().flatten();
     let versions = listed.filter_map(|item| {
         let created = item.pointer("/attributes/created").and_then(Value::as_i64);
-        let id = item
-            .get(if reference.is_certificate { "id" } else { "kid" })?
-            .as_str()?;
-        let version = if reference.is_certificate {
-            reference.certificate(id)
-        } else {
-            reference.key(id)
-        };
+        let id = item.get(if reference.is_certificate { "id" } else { "kid" })?.as_str()?;
+        let version = if reference.is_certificate { reference.certificate(id) } else { reference.key(id) };
         Some((created, version?))
     });
     versions.collect()
@@ -131,9 +105,7 @@ fn parse_versions_page(reference: &VaultReference, answer: &Value) -> Vec<(Optio
 /// vault must not control where the access token is sent.
 fn next_page(answer: &Value) -> Option<String> {
     let (_, query) = answer.get("nextLink")?.as_str()?.split_once('?')?;
-    let parameters = query
-        .split('&')
-        .filter(|parameter| !parameter.starts_with("api-version="));
+    let parameters = query.split('&').filter(|parameter| !parameter.starts_with("api-version="));
     let parameters: String = parameters.map(|parameter| format!("&{parameter}")).collect();
     // Treat a `nextLink` without paging parameters as the end of the list, because following it would fetch the first
     // page again.
@@ -163,11 +135,7 @@ pub(crate) fn generate(reference: &VaultReference) -> Result<OpenKey> {
     let answer = VaultRequest::post(reference, "/create", wanted).call()?;
     let key = key_from_response(reference, &answer)?;
     let reference = KeyReference::Vault(key.reference.clone());
-    Ok(OpenKey {
-        key: Arc::new(key),
-        certificate: None,
-        reference,
-    })
+    Ok(OpenKey { key: Arc::new(key), certificate: None, reference })
 }
 
 fn read(reference: &VaultReference) -> Result<Value> {
@@ -178,11 +146,7 @@ fn read(reference: &VaultReference) -> Result<Value> {
 fn version_from_response(reference: &VaultReference, answer: &Value) -> Result<VaultReference> {
     let pointer = if reference.is_certificate { "/id" } else { "/key/kid" };
     let id = answer.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
-    let version = if reference.is_certificate {
-        reference.certificate(id)
-    } else {
-        reference.key(id)
-    };
+    let version = if reference.is_certificate { reference.certificate(id) } else { reference.key(id) };
     version.ok_or_else(|| unsuitable(reference, "the vault did not return the key version"))
 }
 
@@ -200,36 +164,23 @@ fn key_from_response(reference: &VaultReference, answer: &Value) -> Result<Vault
     })?;
     let may = jwk.get("key_ops").and_then(Value::as_array);
     if may.is_some_and(|operations| !operations.iter().any(|operation| operation == "sign")) {
-        return Err(unsuitable(
-            reference,
-            "the key's permitted operations do not include sign",
-        ));
+        return Err(unsuitable(reference, "the key's permitted operations do not include sign"));
     }
     let length = curve.signature_length() / 2;
     let coordinate = |name| -> Option<Vec<u8>> {
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(text(name)?.trim_end_matches('=')).ok()?;
         Some([vec![0; length.checked_sub(bytes.len())?], bytes].concat())
     };
-    let public = coordinate("x")
-        .zip(coordinate("y"))
-        .and_then(|(x, y)| PublicKey::from_coordinates(curve, &x, &y).ok());
+    let public =
+        coordinate("x").zip(coordinate("y")).and_then(|(x, y)| PublicKey::from_coordinates(curve, &x, &y).ok());
     let public = public.ok_or_else(|| unsuitable(reference, "the vault did not return a valid public key"))?;
-    Ok(VaultKey {
-        reference: version_from_response(reference, answer)?,
-        public,
-    })
+    Ok(VaultKey { reference: version_from_response(reference, answer)?, public })
 }
 
 fn certificate_from_response(reference: &VaultReference, answer: &Value) -> Result<Certificate> {
-    let der = answer
-        .get("cer")
-        .and_then(Value::as_str)
-        .and_then(|text| BASE64_STANDARD.decode(text).ok());
+    let der = answer.get("cer").and_then(Value::as_str).and_then(|text| BASE64_STANDARD.decode(text).ok());
     let der = der.ok_or_else(|| {
-        unsuitable(
-            reference,
-            "the vault did not return a certificate. The certificate request may still be pending",
-        )
+        unsuitable(reference, "the vault did not return a certificate. The certificate request may still be pending")
     })?;
     Certificate::from_der(&der).map_err(|why| unsuitable(reference, why))
 }
@@ -251,16 +202,9 @@ impl ExternalKey for VaultKey {
             Curve::P521 => "ES512",
         };
         let body = json!({ "alg": algorithm, "value": BASE64_URL_SAFE_NO_PAD.encode(curve.hash(message)) });
-        let answer = VaultRequest::post(&self.reference, "/sign", body)
-            .within(limit)
-            .call()?;
-        let signature = answer
-            .get("value")
-            .and_then(Value::as_str)
-            .map(|text| text.trim_end_matches('='));
-        let signature = signature
-            .and_then(|text| BASE64_URL_SAFE_NO_PAD.decode(text).ok())
-            .unwrap_or_default();
+        let answer = VaultRequest::post(&self.reference, "/sign", body).within(limit).call()?;
+        let signature = answer.get("value").and_then(Value::as_str).map(|text| text.trim_end_matches('='));
+        let signature = signature.and_then(|text| BASE64_URL_SAFE_NO_PAD.decode(text).ok()).unwrap_or_default();
         let wrong = |_| unsuitable(&self.reference, "the signature does not match the public key");
         self.public.verify(message, &signature).map_err(wrong)?;
         Ok(signature)
@@ -268,10 +212,7 @@ impl ExternalKey for VaultKey {
 }
 
 fn unsuitable(reference: &VaultReference, why: impl ToString) -> SignerError {
-    SignerError::Unsuitable {
-        key: reference.to_string(),
-        why: why.to_string(),
-    }
+    SignerError::Unsuitable { key: reference.to_string(), why: why.to_string() }
 }
 
 // Vault requests: authentication and error reporting.
@@ -304,11 +245,7 @@ impl VaultRequest {
     }
 
     fn post(reference: &VaultReference, operation: &'static str, body: Value) -> Self {
-        Self {
-            method: Method::POST,
-            body: Some(body),
-            ..Self::get(reference, operation)
-        }
+        Self { method: Method::POST, body: Some(body), ..Self::get(reference, operation) }
     }
 
     /// Sends the request and returns the JSON response. Blocks until it completes.
@@ -334,19 +271,12 @@ impl VaultRequest {
 
     /// Limits the total time spent waiting for an overloaded vault.
     fn within(self, limit: Duration) -> Self {
-        Self {
-            patience: limit.min(client::MAX_TOTAL_BACKOFF),
-            ..self
-        }
+        Self { patience: limit.min(client::MAX_TOTAL_BACKOFF), ..self }
     }
 
     /// Returns the vault's tenant if it differs from the tenant of the current Azure login.
     fn tenant(&self) -> Option<String> {
-        TENANTS
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&self.reference.base)
-            .cloned()
+        TENANTS.lock().unwrap_or_else(PoisonError::into_inner).get(&self.reference.base).cloned()
     }
 
     async fn send(&self) -> Result<client::BufferedResponse> {
@@ -354,10 +284,7 @@ impl VaultRequest {
             Some(scope) => azure::token(scope, self.tenant().as_deref()).await?,
             None => Zeroizing::new(EMULATOR_TOKEN.to_owned()),
         };
-        let url = format!(
-            "{}{}?{API_VERSION_PARAMETER}{}",
-            self.reference, self.operation, self.parameters
-        );
+        let url = format!("{}{}?{API_VERSION_PARAMETER}{}", self.reference, self.operation, self.parameters);
         let request = |client: &reqwest::Client| {
             let request = client.request(self.method.clone(), &url).bearer_auth(token.as_str());
             match &self.body {
@@ -377,15 +304,9 @@ impl VaultRequest {
             StatusCode::UNAUTHORIZED => {
                 let tenant = answer.challenge.as_deref().and_then(azure::tenant_from_challenge);
                 let advice = tenant.map(|tenant| format!(" The vault only accepts sign-ins to tenant {tenant}"));
-                Err(SignerError::Refused {
-                    key,
-                    why: why + &advice.unwrap_or_default(),
-                })
+                Err(SignerError::Refused { key, why: why + &advice.unwrap_or_default() })
             }
-            StatusCode::FORBIDDEN => Err(SignerError::Refused {
-                key,
-                why: why + &self.remedy(answer),
-            }),
+            StatusCode::FORBIDDEN => Err(SignerError::Refused { key, why: why + &self.remedy(answer) }),
             status if status.is_server_error() => Err(SignerError::Unreachable { key, why }),
             _ => Err(SignerError::Refused { key, why }),
         }
@@ -399,14 +320,9 @@ impl VaultRequest {
         let is_about = |words: &str| message.contains(words);
         match cause.as_str() {
             "ForbiddenByFirewall" | "ForbiddenByConnection" => {
-                let address = message
-                    .lines()
-                    .find(|line| line.starts_with("Client address:"))
-                    .unwrap_or_default();
+                let address = message.lines().find(|line| line.starts_with("Client address:")).unwrap_or_default();
                 let address = client::one_line(address);
-                format!(" Allow this machine through the vault's firewall. {address}")
-                    .trim_end()
-                    .to_owned()
+                format!(" Allow this machine through the vault's firewall. {address}").trim_end().to_owned()
             }
             "KeyDisabled" | "KeyExpired" | "KeyNotYetValid" => {
                 " To change a key's state or validity dates, use `az keyvault key set-attributes`".into()

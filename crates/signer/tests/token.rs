@@ -1,10 +1,6 @@
 //! Tests for keys in PKCS#11 tokens, using SoftHSM2.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{
     env, fs,
@@ -40,23 +36,15 @@ fn run_isolated(name: &str, test: impl FnOnce(&Token)) {
     }
     let directory = tempfile::tempdir().unwrap();
     let configuration = directory.path().join(format!("{name}.conf"));
-    fs::write(
-        &configuration,
-        format!(
-            "directories.tokendir = {}\nlog.level = ERROR\n",
-            directory.path().display()
-        ),
-    )
-    .unwrap();
+    fs::write(&configuration, format!("directories.tokendir = {}\nlog.level = ERROR\n", directory.path().display()))
+        .unwrap();
     let mut again = Command::new(env::current_exe().unwrap());
     let output = again
         .args(["--exact", name, "--include-ignored", "--nocapture"])
         .env(CONFIGURATION, configuration)
         .output()
         .unwrap();
-    let said = [output.stdout, output.stderr]
-        .map(|text| String::from_utf8_lossy(&text).into_owned())
-        .concat();
+    let said = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
     assert!(output.status.success() && said.contains("1 passed"), "{said}");
 }
 
@@ -70,9 +58,7 @@ struct Token {
 impl Token {
     fn new(module: &Path) -> Self {
         let context = Pkcs11::new(module).unwrap();
-        context
-            .initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
-            .unwrap();
+        context.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)).unwrap();
         let slot = context.get_slots_with_token().unwrap()[0];
         context.init_token(slot, &"so-pin".into(), "cgs").unwrap();
         let slot = context.get_slots_with_initialized_token().unwrap()[0];
@@ -80,11 +66,7 @@ impl Token {
         session.login(UserType::So, Some(&"so-pin".into())).unwrap();
         session.init_pin(&PIN.into()).unwrap();
         drop(session);
-        Self {
-            module: module.into(),
-            context,
-            slot,
-        }
+        Self { module: module.into(), context, slot }
     }
 
     /// Returns this token behind a wrapper module that supports multi-part signing. Smart card modules support it, but
@@ -101,11 +83,7 @@ impl Token {
             .arg(format!("-DMODULE={:?}", self.module))
             .arg("-ldl");
         assert!(compiler.status().unwrap().success());
-        Self {
-            module,
-            context: self.context.clone(),
-            slot: self.slot,
-        }
+        Self { module, context: self.context.clone(), slot: self.slot }
     }
 
     fn session(&self) -> Session {
@@ -139,31 +117,19 @@ fn token_key_signs_and_decrypts() {
         let public = token.generate("ada");
         let opened = token.open("object=ada").unwrap();
         assert_eq!((opened.key.public(), opened.certificate.is_none()), (&public, true));
-        public
-            .verify(b"message", &opened.key.sign(b"message").unwrap())
-            .unwrap();
+        public.verify(b"message", &opened.key.sign(b"message").unwrap()).unwrap();
         let sealed = hpke::seal(&public, b"test", b"secret").unwrap();
         let plain = hpke::open_with(&public, b"test", &sealed, |peer| {
-            opened
-                .key
-                .agree(peer)
-                .map_err(|why| crypto::CryptoError::Certificate(why.to_string()))
+            opened.key.agree(peer).map_err(|why| crypto::CryptoError::Certificate(why.to_string()))
         });
         assert_eq!(plain.unwrap().as_slice(), b"secret");
-        let error = signer::generate(&token.reference("object=ada"), &pin)
-            .unwrap_err()
-            .to_string();
+        let error = signer::generate(&token.reference("object=ada"), &pin).unwrap_err().to_string();
         assert!(error.contains("existing keys are never replaced"), "{error}");
 
         // The private key cannot be exported, even by its owner.
         let session = token.session();
-        let key = session
-            .find_objects(&[Attribute::Class(ObjectClass::PRIVATE_KEY)])
-            .unwrap()[0];
-        let asked = [
-            cryptoki::object::AttributeType::Value,
-            cryptoki::object::AttributeType::Extractable,
-        ];
+        let key = session.find_objects(&[Attribute::Class(ObjectClass::PRIVATE_KEY)]).unwrap()[0];
+        let asked = [cryptoki::object::AttributeType::Value, cryptoki::object::AttributeType::Extractable];
         let got = session.get_attributes(key, &asked).unwrap();
         assert!(matches!(got.as_slice(), [Attribute::Extractable(false)]), "{got:?}");
     });
@@ -176,16 +142,9 @@ fn p256_key_from_other_tool_signs() {
         create_key(&token.session(), &[]);
         let opened = token.open("id=%01").unwrap();
         assert_eq!(opened.key.public().curve(), crypto::Curve::P256);
-        opened
-            .key
-            .public()
-            .verify(b"message", &opened.key.sign(b"message").unwrap())
-            .unwrap();
+        opened.key.public().verify(b"message", &opened.key.sign(b"message").unwrap()).unwrap();
         let peer = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
-        assert!(
-            opened.key.agree(peer.public()).is_err(),
-            "it was made for signatures only"
-        );
+        assert!(opened.key.agree(peer.public()).is_err(), "it was made for signatures only");
     });
 }
 
@@ -199,18 +158,10 @@ fn keys_sharing_id_are_distinguished_by_label_and_public_key() {
         // The three key pairs share one ID. The last public key also has a different label from its private key, as on
         // PIV smart cards.
         for (private, public) in [("a", "a"), ("b", "b"), ("c", "public key of c")] {
-            let common = |label: &str| {
-                [
-                    Attribute::Token(true),
-                    Attribute::Id(vec![1]),
-                    Attribute::Label(label.into()),
-                ]
-            };
+            let common = |label: &str| [Attribute::Token(true), Attribute::Id(vec![1]), Attribute::Label(label.into())];
             let public = [&common(public)[..], &[Attribute::EcParams(curve.clone())]].concat();
             let private = [&common(private)[..], &[Attribute::Private(true), Attribute::Sign(true)]].concat();
-            session
-                .generate_key_pair(&Mechanism::EccKeyPairGen, &public, &private)
-                .unwrap();
+            session.generate_key_pair(&Mechanism::EccKeyPairGen, &public, &private).unwrap();
         }
         let keys = ["a", "b", "c"].map(|label| token.open(&format!("object={label}")).unwrap().key);
         for key in &keys {
@@ -219,9 +170,7 @@ fn keys_sharing_id_are_distinguished_by_label_and_public_key() {
         assert!(keys[0].public() != keys[1].public() && keys[1].public() != keys[2].public());
         let error = token.open("id=%01").unwrap_err().to_string();
         assert!(error.contains("object=a;id=%01, object=b;id=%01"), "{error}");
-        let error = signer::generate(&token.reference("object=d;id=%01"), &pin)
-            .unwrap_err()
-            .to_string();
+        let error = signer::generate(&token.reference("object=d;id=%01"), &pin).unwrap_err().to_string();
         assert!(error.contains("already has a key with this id"), "{error}");
     });
 }
@@ -230,16 +179,10 @@ fn keys_sharing_id_are_distinguished_by_label_and_public_key() {
 fn create_key(session: &Session, further: &[Attribute]) {
     session.login(UserType::User, Some(&PIN.into())).unwrap();
     let curve = vec![0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];
-    let common = [
-        Attribute::Token(true),
-        Attribute::Id(vec![1]),
-        Attribute::Label("ada".into()),
-    ];
+    let common = [Attribute::Token(true), Attribute::Id(vec![1]), Attribute::Label("ada".into())];
     let public = [&common[..], &[Attribute::EcParams(curve)]].concat();
     let private = [&common[..], &[Attribute::Private(true), Attribute::Sign(true)], further].concat();
-    session
-        .generate_key_pair(&Mechanism::EccKeyPairGen, &public, &private)
-        .unwrap();
+    session.generate_key_pair(&Mechanism::EccKeyPairGen, &public, &private).unwrap();
 }
 
 #[test]
@@ -250,10 +193,7 @@ fn session_object_certificates_are_ignored() {
         create_key(&session, &[]);
         let key = token.open("id=%01").unwrap().key;
         let certify = |name: &str| {
-            let validity = Validity {
-                from: 1_700_000_000,
-                days: 1,
-            };
+            let validity = Validity { from: 1_700_000_000, days: 1 };
             self_signed_by(key.public(), name, validity, |message| key.sign(message).ok()).unwrap()
         };
         let show = |certificate: &Certificate, is_stored| {
@@ -278,10 +218,7 @@ fn session_object_certificates_are_ignored() {
         assert_eq!(signer::certificate(&token.reference("id=%01")).unwrap(), own);
         show(&certify("second"), true);
         let error = signer::certificate(&token.reference("id=%01")).unwrap_err().to_string();
-        assert!(
-            error.contains("several certificates match") && error.ends_with("add object=LABEL"),
-            "{error}"
-        );
+        assert!(error.contains("several certificates match") && error.ends_with("add object=LABEL"), "{error}");
     });
 }
 
@@ -312,12 +249,7 @@ fn always_authenticate_key_fails_without_multipart_signing() {
         create_key(&token.session(), &[Attribute::AlwaysAuthenticate(true)]);
         let error = token.open("object=ada").unwrap().key.sign(b"message").unwrap_err();
         assert!(matches!(error, SignerError::Unsuitable { .. }), "{error:?}");
-        assert!(
-            error
-                .to_string()
-                .contains("the token requires the PIN for every signature"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("the token requires the PIN for every signature"), "{error}");
     });
 }
 
@@ -327,15 +259,9 @@ fn key_id_accepts_hex_formats_of_other_tools() {
     run_isolated("key_id_accepts_hex_formats_of_other_tools", |token| {
         let new = signer::generate(&token.reference("object=ada;id=ca6e01"), &pin).unwrap();
         for id in ["ca6e01", "CA:6E:01", "%ca%6e%01"] {
-            assert_eq!(
-                token.open(&format!("object=ada;id={id}")).unwrap().key.public(),
-                new.key.public(),
-                "{id}"
-            );
+            assert_eq!(token.open(&format!("object=ada;id={id}")).unwrap().key.public(), new.key.public(), "{id}");
         }
-        let error = signer::generate(&token.reference("object=ada;id=02"), &pin)
-            .unwrap_err()
-            .to_string();
+        let error = signer::generate(&token.reference("object=ada;id=02"), &pin).unwrap_err().to_string();
         assert!(
             error.contains("already has a key with this label") && error.contains("object=ada;id=%ca%6e%01"),
             "{error}"
@@ -356,9 +282,7 @@ fn signing_continues_after_session_ends() {
             other.logout().unwrap();
             key.sign(b"message").unwrap();
         }
-        let object = other
-            .find_objects(&[Attribute::Class(ObjectClass::PRIVATE_KEY)])
-            .unwrap()[0];
+        let object = other.find_objects(&[Attribute::Class(ObjectClass::PRIVATE_KEY)]).unwrap()[0];
         other.destroy_object(object).unwrap();
         let error = key.sign(b"message").unwrap_err();
         assert!(matches!(error, SignerError::NotFound(_)), "{error:?}");
@@ -372,9 +296,7 @@ fn removed_token_is_reported_in_error() {
         token.generate("ada");
         let key = token.open("object=ada").unwrap().key;
         let configuration = PathBuf::from(env::var_os(CONFIGURATION).unwrap());
-        let mut tokens = fs::read_dir(configuration.parent().unwrap())
-            .unwrap()
-            .map(|entry| entry.unwrap().path());
+        let mut tokens = fs::read_dir(configuration.parent().unwrap()).unwrap().map(|entry| entry.unwrap().path());
         let directory = tokens.find(|path| path.is_dir()).unwrap();
         fs::rename(&directory, directory.with_extension("removed")).unwrap();
         // With the token removed, the first signing attempt fails and closes the session. The second attempt then
@@ -392,18 +314,12 @@ fn wrong_pin_is_tried_only_once() {
         token.generate("ada");
         let open = |pin: &'static str| signer::open(&token.reference("object=ada"), &|| Ok(Zeroizing::new(pin.into())));
         let error = open("1111").unwrap_err().to_string();
-        assert!(
-            error.starts_with("the PIN for token \"cgs\" is incorrect") && !error.contains("1111"),
-            "{error}"
-        );
+        assert!(error.starts_with("the PIN for token \"cgs\" is incorrect") && !error.contains("1111"), "{error}");
         let error = open("1111").unwrap_err().to_string();
         assert!(error.contains("was already rejected, and was not retried"), "{error}");
         let key = open(PIN).unwrap().key;
         let error = open("2222").unwrap_err().to_string();
-        assert!(
-            error.contains("is incorrect"),
-            "an open token does not make every PIN right: {error}"
-        );
+        assert!(error.contains("is incorrect"), "an open token does not make every PIN right: {error}");
         key.sign(b"message").unwrap();
         let error = open("").unwrap_err().to_string();
         assert!(error.contains("is empty"), "{error}");
@@ -419,16 +335,13 @@ fn pin_is_read_from_file() {
         fs::write(file.path(), format!("{PIN}\nnote\n")).unwrap();
         let open = |file: &Path| {
             let text = format!("{}&pin-source=file:{}", token.reference("object=ada"), file.display());
-            signer::open(&KeyReference::parse(Path::new(&text)).unwrap().unwrap(), &|| {
-                Err("nobody is asked".into())
-            })
+            signer::open(&KeyReference::parse(Path::new(&text)).unwrap().unwrap(), &|| Err("nobody is asked".into()))
         };
         open(file.path()).unwrap().key.sign(b"message").unwrap();
         let error = open(Path::new("/nothing/pin")).unwrap_err().to_string();
         assert!(error.contains("could not be read from /nothing/pin"), "{error}");
-        let error = signer::open(&token.reference("object=ada"), &|| Err("no terminal".into()))
-            .unwrap_err()
-            .to_string();
+        let error =
+            signer::open(&token.reference("object=ada"), &|| Err("no terminal".into())).unwrap_err().to_string();
         assert!(error.contains("is required: no terminal"), "{error}");
     });
 }
@@ -438,28 +351,16 @@ fn pin_is_read_from_file() {
 fn missing_token_or_key_error_lists_available_ones() {
     run_isolated("missing_token_or_key_error_lists_available_ones", |token| {
         let error = token.open("object=ada").unwrap_err().to_string();
-        assert!(
-            error.starts_with("the private key pkcs11:token=cgs;object=ada"),
-            "{error}"
-        );
+        assert!(error.starts_with("the private key pkcs11:token=cgs;object=ada"), "{error}");
         token.generate("ada");
         let error = token.open("object=bob").unwrap_err().to_string();
         assert!(error.ends_with("in the token, which contains \"ada\""), "{error}");
-        let other = token
-            .reference("object=ada")
-            .to_string()
-            .replace("token=cgs", "token=lost");
+        let other = token.reference("object=ada").to_string().replace("token=cgs", "token=lost");
         let other = KeyReference::parse(Path::new(&other)).unwrap().unwrap();
         let error = signer::open(&other, &pin).unwrap_err().to_string();
+        assert!(error.contains("no token matches") && error.ends_with(": \"cgs\""), "{error}");
         assert!(
-            error.contains("no token matches") && error.ends_with(": \"cgs\""),
-            "{error}"
-        );
-        assert!(
-            signer::certificate(&token.reference("object=ada"))
-                .unwrap_err()
-                .to_string()
-                .contains("no certificate")
+            signer::certificate(&token.reference("object=ada")).unwrap_err().to_string().contains("no certificate")
         );
     });
 }

@@ -33,26 +33,13 @@ fn vault_signs_without_exporting_key() {
         let version = vault.add_key("ada", curve);
         for path in ["keys/ada", &format!("keys/ada/{version}")] {
             let opened = open(&vault.url(path)).unwrap();
-            assert_eq!(
-                (opened.key.public(), opened.certificate),
-                (&vault.public_key("ada"), None)
-            );
-            vault
-                .public_key("ada")
-                .verify(b"message", &opened.key.sign(b"message").unwrap())
-                .unwrap();
+            assert_eq!((opened.key.public(), opened.certificate), (&vault.public_key("ada"), None));
+            vault.public_key("ada").verify(b"message", &opened.key.sign(b"message").unwrap()).unwrap();
             let requests = vault.requests();
             assert_eq!(requests.len(), 2);
             for request in requests {
-                assert!(
-                    !request.line.contains("secrets") && !request.line.contains("backup"),
-                    "{request:?}"
-                );
-                assert_eq!(
-                    request.header("authorization"),
-                    "Bearer emulator",
-                    "no token of Azure: {request:?}"
-                );
+                assert!(!request.line.contains("secrets") && !request.line.contains("backup"), "{request:?}");
+                assert_eq!(request.header("authorization"), "Bearer emulator", "no token of Azure: {request:?}");
             }
         }
     }
@@ -65,18 +52,10 @@ fn certificate_reference_opens_its_key() {
     for path in ["certificates/ada", &format!("certificates/ada/{version}")] {
         let opened = open(&vault.url(path)).unwrap();
         assert_eq!(opened.certificate, Some(vault.certificate("ada")));
-        vault
-            .public_key("ada")
-            .verify(b"message", &opened.key.sign(b"message").unwrap())
-            .unwrap();
-        assert_eq!(
-            signer::certificate(&reference(&vault.url(path))).unwrap(),
-            vault.certificate("ada")
-        );
+        vault.public_key("ada").verify(b"message", &opened.key.sign(b"message").unwrap()).unwrap();
+        assert_eq!(signer::certificate(&reference(&vault.url(path))).unwrap(), vault.certificate("ada"));
     }
-    let text = signer::certificate(&reference(&vault.url("keys/ada")))
-        .unwrap_err()
-        .to_string();
+    let text = signer::certificate(&reference(&vault.url("keys/ada"))).unwrap_err().to_string();
     assert!(text.contains("has no certificate in the vault"), "{text}");
 }
 
@@ -96,10 +75,7 @@ fn resolved_reference_survives_key_rotation() {
         assert_eq!(open(&vault.url(path)).unwrap().key.public(), &vault.public_key("ada"));
         let versions = signer::versions(&lasting).unwrap();
         assert_eq!(versions[0].to_string(), vault.url(&format!("{path}/{newer}")));
-        assert_eq!(
-            open(&versions.last().unwrap().to_string()).unwrap().key.public(),
-            &known
-        );
+        assert_eq!(open(&versions.last().unwrap().to_string()).unwrap().key.public(), &known);
     }
 }
 
@@ -141,24 +117,15 @@ fn error_advice_matches_cause_of_rejection() {
     let opened = open(&vault.url("keys/ada")).unwrap();
     vault.disable("ada");
     let text = opened.key.sign(b"message").unwrap_err().to_string();
-    assert!(
-        text.contains("not allowed on a disabled key. To change a key's state"),
-        "{text}"
-    );
+    assert!(text.contains("not allowed on a disabled key. To change a key's state"), "{text}");
     assert!(!text.contains("role"), "{text}");
     vault.forbid_signing("ada");
     let text = opened.key.sign(b"message").unwrap_err().to_string();
-    assert!(
-        text.contains("not permitted on this key. To change a key's permitted operations"),
-        "{text}"
-    );
+    assert!(text.contains("not permitted on this key. To change a key's permitted operations"), "{text}");
     let missing = open(&vault.url("keys/bob")).unwrap_err();
     assert!(matches!(missing, SignerError::NotFound(_)), "{missing:?}");
     let text = missing.to_string();
-    assert!(
-        text.contains("keys/bob does not exist: 404 KeyNotFound: A key with") && !text.contains('\n'),
-        "{text}"
-    );
+    assert!(text.contains("keys/bob does not exist: 404 KeyNotFound: A key with") && !text.contains('\n'), "{text}");
 }
 
 #[test]
@@ -207,10 +174,7 @@ fn throttled_request_is_retried_with_backoff() {
     vault.refuse_next([throttled(), throttled()]);
     open(&vault.url("keys/ada")).unwrap();
     let times: Vec<_> = vault.requests().into_iter().map(|request| request.time).collect();
-    let pauses: Vec<u64> = times
-        .windows(2)
-        .map(|pair| pair[1].duration_since(pair[0]).as_secs())
-        .collect();
+    let pauses: Vec<u64> = times.windows(2).map(|pair| pair[1].duration_since(pair[0]).as_secs()).collect();
     assert_eq!(pauses, [1, 2]);
 }
 
@@ -222,10 +186,7 @@ fn excessive_retry_after_is_reported_without_waiting() {
     vault.requests();
     vault.refuse_next([throttled().with_header("Retry-After", "16")]);
     let error = key.sign(b"message").unwrap_err();
-    assert!(
-        matches!(error, SignerError::Overloaded { seconds: 16, .. }),
-        "{error:?}"
-    );
+    assert!(matches!(error, SignerError::Overloaded { seconds: 16, .. }), "{error:?}");
     assert!(
         error.to_string().contains("is overloaded (429 Throttled")
             && error.to_string().ends_with("Try again in 16 seconds"),
@@ -244,10 +205,7 @@ fn generate_creates_vault_key_and_never_replaces_one() {
     let vault = Vault::start();
     let generate = |path| signer::generate(&reference(&vault.url(path)), &|| panic!("a vault has no PIN"));
     let new = generate("keys/new").unwrap();
-    assert_eq!(
-        (new.key.public(), new.key.public().curve()),
-        (&vault.public_key("new"), Curve::P384)
-    );
+    assert_eq!((new.key.public(), new.key.public().curve()), (&vault.public_key("new"), Curve::P384));
     assert!(!new.reference.follows_versions());
     let error = generate("keys/new").unwrap_err().to_string();
     assert!(error.contains("existing keys are never replaced"), "{error}");

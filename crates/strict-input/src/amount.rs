@@ -46,9 +46,7 @@ impl Amount {
     /// `exact` decimal string if more precision is needed. A valid `exact` takes precedence.
     #[must_use]
     pub fn from_record(thousandths: u64, exact: Option<&str>) -> Self {
-        exact
-            .and_then(Self::parse)
-            .unwrap_or(Self::from_thousandths(thousandths))
+        exact.and_then(Self::parse).unwrap_or(Self::from_thousandths(thousandths))
     }
 
     /// Returns the amount in thousandths, rounded down.
@@ -146,13 +144,7 @@ mod tests {
             ("1000000000000", "1000000000.000", "1000000000000"),
         ] {
             let amount: Amount = serde_json::from_str(json).unwrap();
-            assert_eq!(
-                (
-                    amount.to_string().as_str(),
-                    serde_json::to_string(&amount).unwrap().as_str()
-                ),
-                (shown, again)
-            );
+            assert_eq!((amount.to_string().as_str(), serde_json::to_string(&amount).unwrap().as_str()), (shown, again));
             assert_eq!(Amount::parse(shown), Some(amount));
         }
     }

@@ -111,9 +111,7 @@ impl<'de> Visitor<'de> for UniqueKeysVisitor {
     }
 
     fn visit_f64<E: de::Error>(self, value: f64) -> Result<Value, E> {
-        Number::from_f64(value)
-            .map(Value::Number)
-            .ok_or_else(|| E::custom("number is too large for a 64-bit float"))
+        Number::from_f64(value).map(Value::Number).ok_or_else(|| E::custom("number is too large for a 64-bit float"))
     }
 
     fn visit_str<E>(self, value: &str) -> Result<Value, E> {
@@ -156,23 +154,15 @@ mod tests {
             assert!(error.starts_with("duplicate member"), "{error}");
         }
         let long = "x".repeat(1 << 20);
-        let error = from_unique_json(format!(r#"{{"{long}":1,"{long}":2}}"#).as_bytes())
-            .unwrap_err()
-            .to_string();
+        let error = from_unique_json(format!(r#"{{"{long}":1,"{long}":2}}"#).as_bytes()).unwrap_err().to_string();
         assert!(error.len() < 200, "a long name is cut: {error:.300}");
     }
 
     #[test]
     fn storable_json_rejects_numbers_that_do_not_round_trip() {
-        assert_eq!(
-            from_storable_json(br#"{"a":[1.50,1e3]}"#).unwrap(),
-            serde_json::json!({"a": [1.5, 1000.0]})
-        );
+        assert_eq!(from_storable_json(br#"{"a":[1.50,1e3]}"#).unwrap(), serde_json::json!({"a": [1.5, 1000.0]}));
         for (text, says) in [
-            (
-                r#"{"a":[9007199254740993]}"#,
-                "a[0]: the number 9007199254740993 would be rounded to",
-            ),
+            (r#"{"a":[9007199254740993]}"#, "a[0]: the number 9007199254740993 would be rounded to"),
             (r#"{"a":{"b":1e400}}"#, "a.b: the number 1e400 is too large"),
             (r#"{"a":9007199254740993"#, "EOF while parsing an object at line 1"),
             (r#"{"a":1,"a":1}"#, "duplicate member"),
@@ -184,12 +174,7 @@ mod tests {
 
     #[test]
     fn other_json_parses_as_with_serde_json() {
-        for text in [
-            r#"{"a":[1,-2,0.5,1e300,true,null,"x\n"],"b":{"a":{}}}"#,
-            "[]",
-            "18446744073709551615",
-            "\"\"",
-        ] {
+        for text in [r#"{"a":[1,-2,0.5,1e300,true,null,"x\n"],"b":{"a":{}}}"#, "[]", "18446744073709551615", "\"\""] {
             let expected: Value = serde_json::from_str(text).unwrap();
             assert_eq!(from_unique_json(text.as_bytes()).unwrap(), expected);
         }

@@ -20,10 +20,7 @@ pub use replace::{Access, replace, sync_directory};
 
 /// Magic numbers of formats that are often mistaken for text.
 const DOCUMENTS: [(&[u8], &str); 5] = [
-    (
-        b"PK\x03\x04",
-        "a Word, Excel or LibreOffice document, or another ZIP archive",
-    ),
+    (b"PK\x03\x04", "a Word, Excel or LibreOffice document, or another ZIP archive"),
     (b"\xd0\xcf\x11\xe0", "a Word or Excel document"),
     (b"%PDF-", "a PDF document"),
     (b"{\\rtf", "a Rich Text Format document"),
@@ -58,10 +55,7 @@ impl fmt::Display for NotText {
         match self {
             Self::Document(kind) => write!(f, "the file is {kind}. Save its contents as plain text"),
             Self::Encoding { line, byte } => {
-                write!(
-                    f,
-                    "line {line} is not valid UTF-8 (byte 0x{byte:02x}). Save the file with UTF-8 encoding"
-                )
+                write!(f, "line {line} is not valid UTF-8 (byte 0x{byte:02x}). Save the file with UTF-8 encoding")
             }
             Self::Utf16 => f.write_str("the file contains invalid UTF-16. Save it with UTF-8 encoding"),
             Self::Binary => f.write_str("expected a text file, but the file is binary"),
@@ -80,10 +74,7 @@ pub fn read(file: impl Read, max_bytes: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
     file.take(max_bytes.saturating_add(1)).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max_bytes {
-        return Err(io::Error::new(
-            io::ErrorKind::FileTooLarge,
-            format!("the file is larger than {max_bytes} bytes"),
-        ));
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("the file is larger than {max_bytes} bytes")));
     }
     decode(bytes).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
 }
@@ -103,11 +94,7 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, NotText> {
         Some(text) => text?,
         None => utf8(bytes)?,
     };
-    if text.contains('\0') {
-        Err(NotText::Binary)
-    } else {
-        Ok(normalise_line_endings(text))
-    }
+    if text.contains('\0') { Err(NotText::Binary) } else { Ok(normalise_line_endings(text)) }
 }
 
 fn utf8(mut bytes: Vec<u8>) -> Result<String, NotText> {
@@ -121,10 +108,7 @@ fn utf8(mut bytes: Vec<u8>) -> Result<String, NotText> {
             return NotText::Binary;
         }
         let line = 1 + good.iter().filter(|byte| **byte == b'\n').count();
-        NotText::Encoding {
-            line,
-            byte: rest.first().copied().unwrap_or_default(),
-        }
+        NotText::Encoding { line, byte: rest.first().copied().unwrap_or_default() }
     })
 }
 
@@ -183,11 +167,7 @@ mod tests {
         for empty in [&b""[..], b"\xef\xbb\xbf", b"\xff\xfe"] {
             assert_eq!(decode(empty.to_vec()).as_deref(), Ok(""));
         }
-        assert_eq!(
-            decode(b"a\rb\r\nc".to_vec()).as_deref(),
-            Ok("a\rb\nc"),
-            "only line ends change"
-        );
+        assert_eq!(decode(b"a\rb\r\nc".to_vec()).as_deref(), Ok("a\rb\nc"), "only line ends change");
     }
 
     #[test]
@@ -201,11 +181,9 @@ mod tests {
         ] {
             assert_eq!(decode(bytes.to_vec()), Err(why));
         }
-        for (bytes, says) in [
-            (&b"PK\x03\x04\x14"[..], "Word"),
-            (b"%PDF-1.7\n", "PDF"),
-            (b"{\\rtf1\\ansi a}", "Rich Text Format"),
-        ] {
+        for (bytes, says) in
+            [(&b"PK\x03\x04\x14"[..], "Word"), (b"%PDF-1.7\n", "PDF"), (b"{\\rtf1\\ansi a}", "Rich Text Format")]
+        {
             let error = decode(bytes.to_vec()).unwrap_err().to_string();
             assert!(error.contains(says) && error.contains("plain text"), "{error}");
         }
@@ -213,16 +191,11 @@ mod tests {
 
     #[test]
     fn binary_files_without_zero_bytes_are_reported_as_binary() {
-        for bytes in [
-            &b"age-encryption.org/v1\n-> X25519 abc\ndef\n--- ghi\n\xf6\x9c"[..],
-            b"\x30\x81\x87\x02\x01\xf6",
-        ] {
+        for bytes in [&b"age-encryption.org/v1\n-> X25519 abc\ndef\n--- ghi\n\xf6\x9c"[..], b"\x30\x81\x87\x02\x01\xf6"]
+        {
             assert_eq!(decode(bytes.to_vec()), Err(NotText::Binary));
         }
-        assert_eq!(
-            NotText::Binary.to_string(),
-            "expected a text file, but the file is binary"
-        );
+        assert_eq!(NotText::Binary.to_string(), "expected a text file, but the file is binary");
     }
 
     #[test]

@@ -14,11 +14,7 @@ pub fn visible_in_json(json: &str) -> Cow<'_, str> {
 /// Escapes line breaks and tabs, so that a name chosen by another party cannot imitate this program's output.
 #[must_use]
 pub fn one_line(text: &str) -> Cow<'_, str> {
-    if text.contains(['\n', '\t']) {
-        text.replace('\n', "\\n").replace('\t', "\\t").into()
-    } else {
-        text.into()
-    }
+    if text.contains(['\n', '\t']) { text.replace('\n', "\\n").replace('\t', "\\t").into() } else { text.into() }
 }
 
 /// Maximum indentation, in spaces. The limit is needed because another member's text can determine both the indentation
@@ -63,11 +59,7 @@ fn escape_deceptive(text: &str, escape: impl Fn(char, &mut String)) -> Cow<'_, s
     }
     // Return the original text without keeping a copy if nothing was escaped. That is the usual case, because most
     // invisible characters are part of normal spelling.
-    if shown == text {
-        Cow::Borrowed(text)
-    } else {
-        Cow::Owned(shown)
-    }
+    if shown == text { Cow::Borrowed(text) } else { Cow::Owned(shown) }
 }
 
 fn is_deceptive(c: char) -> bool {
@@ -77,10 +69,7 @@ fn is_deceptive(c: char) -> bool {
         | '\u{fe00}'..='\u{fe0f}' | '\u{feff}' | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{e0000}'..='\u{e0fff}');
     // Do not treat non-ASCII spaces, such as the no-break space, as deceptive, since they are visible as spaces. Word
     // processors insert them, and Japanese text uses a full-width space.
-    let is_blank = matches!(
-        c,
-        '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}'
-    );
+    let is_blank = matches!(c, '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}');
     let is_odd_space = c.is_whitespace() && !c.is_ascii() && !is_blank;
     invisible || is_odd_space || (c.is_control() && !matches!(c, '\n' | '\t'))
 }
@@ -158,10 +147,7 @@ mod tests {
     fn control_characters_are_escaped() {
         assert!(matches!(visible("größe\n\tx"), Cow::Borrowed(_)));
         assert!(matches!(visible("§\u{a0}1: 1\u{202f}000\u{a0}€"), Cow::Borrowed(_)));
-        assert_eq!(
-            visible("a\u{1b}[2Kb\r\u{202e}c\u{9b}"),
-            "a\\u{1b}[2Kb\\u{d}\\u{202e}c\\u{9b}"
-        );
+        assert_eq!(visible("a\u{1b}[2Kb\r\u{202e}c\u{9b}"), "a\\u{1b}[2Kb\\u{d}\\u{202e}c\\u{9b}");
     }
 
     #[test]
@@ -208,10 +194,7 @@ mod tests {
 
     #[test]
     fn text_direction_follows_majority_of_letters() {
-        assert_eq!(
-            is_right_to_left("Ada Hospital تدفع 10,000 EUR إذا خالفت هذا البند من العقد"),
-            Some(true)
-        );
+        assert_eq!(is_right_to_left("Ada Hospital تدفع 10,000 EUR إذا خالفت هذا البند من العقد"), Some(true));
         assert_eq!(is_right_to_left("The hospital (مستشفى) pays."), Some(false));
         assert_eq!(is_right_to_left("10,000 – 20,000"), None);
     }
@@ -221,10 +204,7 @@ mod tests {
         let value = serde_json::json!({"a\u{202e}": "ö\u{1b}[2K\u{9b}\u{e0041}\n"});
         let text = serde_json::to_string_pretty(&value).unwrap();
         let shown = visible_in_json(&text);
-        assert!(
-            !shown.contains(['\u{202e}', '\u{1b}', '\u{9b}', '\u{e0041}']),
-            "{shown}"
-        );
+        assert!(!shown.contains(['\u{202e}', '\u{1b}', '\u{9b}', '\u{e0041}']), "{shown}");
         assert_eq!(serde_json::from_str::<serde_json::Value>(&shown).unwrap(), value);
         assert!(matches!(visible_in_json("{\"ö\": 1}"), Cow::Borrowed(_)));
     }

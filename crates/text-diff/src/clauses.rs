@@ -33,32 +33,18 @@ impl Clause<'_> {
 #[must_use]
 pub fn clauses(text: &str) -> Vec<Clause<'_>> {
     let starts = clause_offsets(text);
-    let has_numbers = starts
-        .iter()
-        .any(|start| text.get(*start..).is_some_and(|rest| first_number(rest).is_some()));
+    let has_numbers = starts.iter().any(|start| text.get(*start..).is_some_and(|rest| first_number(rest).is_some()));
     let ends = starts.iter().skip(1).copied().chain([text.len()]);
     let clause = |(at, (start, end)): (usize, (&usize, usize))| {
         let block = text.get(*start..end)?;
         let whole = block.trim_end();
         let (number, length) = match first_number(whole) {
             Some((number, length)) => (number.to_owned(), length),
-            None => (
-                if has_numbers {
-                    String::new()
-                } else {
-                    (at + 1).to_string()
-                },
-                0,
-            ),
+            None => (if has_numbers { String::new() } else { (at + 1).to_string() }, 0),
         };
         let (mark, text) = whole.split_at_checked(length)?;
         let gap = block.get(whole.len()..)?;
-        Some(Clause {
-            number,
-            text,
-            mark,
-            gap,
-        })
+        Some(Clause { number, text, mark, gap })
     };
     starts.iter().zip(ends).enumerate().filter_map(clause).collect()
 }
@@ -115,9 +101,7 @@ pub(crate) fn heading_number(line: &str) -> Option<&str> {
         return None;
     }
     let rest = rest.trim_start();
-    let length = rest
-        .find(|c: char| !(c.is_ascii_digit() || c == '.'))
-        .unwrap_or(rest.len());
+    let length = rest.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(rest.len());
     let number = rest.get(..length)?.trim_end_matches('.');
     let after = rest.get(number.len()..)?.trim_start();
     let is_number = !number.is_empty() && number.split('.').all(|part| (1..=3).contains(&part.len()));
@@ -134,13 +118,9 @@ fn leading_number(line: &str) -> Option<(&str, usize)> {
     }
     let blank = line.len() - line.trim_start().len();
     let rest = line.get(blank..)?;
-    let sign = rest
-        .strip_prefix('§')
-        .map_or(0, |after| rest.len() - after.trim_start().len());
+    let sign = rest.strip_prefix('§').map_or(0, |after| rest.len() - after.trim_start().len());
     let digits = rest.get(sign..)?;
-    let length = digits
-        .find(|c: char| !(c.is_ascii_digit() || c == '.'))
-        .unwrap_or(digits.len());
+    let length = digits.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(digits.len());
     let number = digits.get(..length)?;
     let after = digits.get(length..)?;
     let is_closed = number.ends_with('.') || after.starts_with(')') || sign > 0;
@@ -159,10 +139,7 @@ mod tests {
     use super::*;
 
     fn numbered(text: &str) -> Vec<String> {
-        clauses(text)
-            .into_iter()
-            .map(|clause| format!("{}|{}", clause.number, clause.text))
-            .collect()
+        clauses(text).into_iter().map(|clause| format!("{}|{}", clause.number, clause.text)).collect()
     }
 
     #[test]
@@ -172,13 +149,7 @@ mod tests {
             "Contract\n\n1. Purpose. We\n   train.\n2) Data\n§ 3 Ends 2027. 5 people\n4.2. Rest\n2027 is later\n";
         assert_eq!(
             numbered(text),
-            [
-                "|Contract",
-                "1|Purpose. We\n   train.",
-                "2|Data",
-                "§ 3|Ends 2027. 5 people",
-                "4.2|Rest\n2027 is later"
-            ]
+            ["|Contract", "1|Purpose. We\n   train.", "2|Data", "§ 3|Ends 2027. 5 people", "4.2|Rest\n2027 is later"]
         );
         assert!(clauses("\n \n").is_empty());
     }
@@ -207,10 +178,8 @@ mod tests {
     #[test]
     fn splitting_preserves_text_from_first_clause_on() {
         for text in ["a\n b\n\n\n§ 2 c\n\n", "x", "a\r\nb\n", "3. ä \n \n\u{a0}4) ö 1\n"] {
-            let whole: String = clauses(text)
-                .iter()
-                .map(|clause| [clause.mark, clause.text, clause.gap].concat())
-                .collect();
+            let whole: String =
+                clauses(text).iter().map(|clause| [clause.mark, clause.text, clause.gap].concat()).collect();
             assert_eq!(whole, text);
         }
     }

@@ -49,13 +49,11 @@ pub fn combine(
     theirs: &Value,
     decide: &mut dyn FnMut(&Conflict) -> Decision,
 ) -> Result<Value, String> {
-    let merged = Merge {
-        path: Vec::new(),
-        effort: MAX_EFFORT,
-        gap: "",
-        decide,
-    }
-    .merge_value([Some(base), Some(mine), Some(theirs)])?;
+    let merged = Merge { path: Vec::new(), effort: MAX_EFFORT, gap: "", decide }.merge_value([
+        Some(base),
+        Some(mine),
+        Some(theirs),
+    ])?;
     Ok(merged.unwrap_or_default())
 }
 
@@ -131,25 +129,18 @@ impl Merge<'_> {
         };
         let [_, my_value, their_value] = values;
         let [before, mine, theirs] = values.map(|value| value.map(shown));
-        let conflict = Conflict {
-            path: self.path.clone(),
-            clause: None,
-            before,
-            mine,
-            theirs,
-            gap: "",
-        };
+        let conflict = Conflict { path: self.path.clone(), clause: None, before, mine, theirs, gap: "" };
         match (self.decide)(&conflict) {
             Decision::Mine => Ok(my_value.cloned()),
             Decision::Theirs => Ok(their_value.cloned()),
             Decision::Text(text) if text.trim().is_empty() => Ok(None),
             Decision::Text(text) if are_texts => Ok(Some(text.into())),
-            Decision::Text(text) => strict_input::json::from_storable_json(text.as_bytes())
-                .map(Some)
-                .map_err(|why| match why {
+            Decision::Text(text) => {
+                strict_input::json::from_storable_json(text.as_bytes()).map(Some).map_err(|why| match why {
                     StorableJsonError::Json(why) => format!("the value is not valid JSON: {why}"),
                     StorableJsonError::Number(number) => number.to_string(),
-                }),
+                })
+            }
         }
     }
 
@@ -165,14 +156,8 @@ impl Merge<'_> {
             return Some(text);
         }
         let [before, mine, theirs] = texts;
-        let conflict = Conflict {
-            path: self.path.clone(),
-            clause: Some(number.to_owned()),
-            before,
-            mine,
-            theirs,
-            gap: self.gap,
-        };
+        let conflict =
+            Conflict { path: self.path.clone(), clause: Some(number.to_owned()), before, mine, theirs, gap: self.gap };
         match (self.decide)(&conflict) {
             Decision::Mine => conflict.mine,
             Decision::Theirs => conflict.theirs,
@@ -232,11 +217,7 @@ pub fn merge(base: &Value, mine: &Value, theirs: &Value, other: &str) -> MergeOu
 /// Returns whether `text` contains a conflict marker of the given length.
 #[must_use]
 pub fn has_markers(text: &str, length: usize) -> bool {
-    text.lines().any(|line| {
-        ['<', '>']
-            .iter()
-            .any(|mark| line.starts_with(&mark.to_string().repeat(length)))
-    })
+    text.lines().any(|line| ['<', '>'].iter().any(|mark| line.starts_with(&mark.to_string().repeat(length))))
 }
 
 /// Merges JSON values field by field, and returns `None` if the changes conflict. The inner `None` represents an absent
@@ -277,13 +258,8 @@ fn merge_lines([base, mine, theirs]: [&str; 3], effort: &mut usize) -> Option<(R
         length += MIN_MARKER_LENGTH;
     }
     let mut options = MergeOptions::new();
-    options
-        .set_conflict_style(ConflictStyle::Merge)
-        .set_incomplete_hunk_style(IncompleteHunkStyle::Git);
-    Some((
-        options.set_conflict_marker_length(length).merge(base, mine, theirs),
-        length,
-    ))
+    options.set_conflict_style(ConflictStyle::Merge).set_incomplete_hunk_style(IncompleteHunkStyle::Git);
+    Some((options.set_conflict_marker_length(length).merge(base, mine, theirs), length))
 }
 
 /// Returns the total number of lines in both strings, excluding their common prefix and suffix.

@@ -15,11 +15,7 @@ pub fn texts(old_name: &str, new_name: &str, old: &str, new: &str) -> String {
         return String::new();
     }
     with_changed_words(
-        &diff(DIFF_TIMEOUT, old, new)
-            .unified_diff()
-            .context_radius(3)
-            .header(old_name, new_name)
-            .to_string(),
+        &diff(DIFF_TIMEOUT, old, new).unified_diff().context_radius(3).header(old_name, new_name).to_string(),
     )
 }
 
@@ -33,12 +29,7 @@ pub fn changes(before: Option<&Value>, after: Option<&Value>) -> String {
 #[must_use]
 pub fn changes_within(timeout: Duration, before: Option<&Value>, after: Option<&Value>) -> String {
     let [before, after] = render_both(before, after);
-    with_changed_words(
-        &diff(timeout, &before, &after)
-            .unified_diff()
-            .context_radius(3)
-            .to_string(),
-    )
+    with_changed_words(&diff(timeout, &before, &after).unified_diff().context_radius(3).to_string())
 }
 
 fn diff<'a>(timeout: Duration, old: &'a str, new: &'a str) -> TextDiff<'a, 'a, 'a, str> {
@@ -184,9 +175,7 @@ fn write_value(out: &mut String, value: &Value, indent: usize) {
 }
 
 fn is_multiline(value: &Value) -> bool {
-    value
-        .as_str()
-        .is_some_and(|text| text.trim_end_matches('\n').contains('\n'))
+    value.as_str().is_some_and(|text| text.trim_end_matches('\n').contains('\n'))
 }
 
 fn write_list<'a>(
@@ -259,11 +248,7 @@ mod tests {
 
     #[test]
     fn diff_of_unrelated_texts_finishes_in_bounded_time() {
-        let text = |step: u64| {
-            (0..120_000)
-                .map(|n: u64| format!("{}\n", n * step % 120_011))
-                .collect::<String>()
-        };
+        let text = |step: u64| (0..120_000).map(|n: u64| format!("{}\n", n * step % 120_011)).collect::<String>();
         let old = text(7);
         let new = text(48_611);
         let started = std::time::Instant::now();
@@ -282,24 +267,15 @@ mod tests {
 
     #[test]
     fn changed_line_in_string_diffs_as_one_line() {
-        let text = |number: u32| {
-            (1..300)
-                .map(|at| format!("§ {at}  {}\n", if at == 10 { number } else { at }))
-                .collect()
-        };
+        let text =
+            |number: u32| (1..300).map(|at| format!("§ {at}  {}\n", if at == 10 { number } else { at })).collect();
         let old: String = text(70);
         let new: String = text(7000);
         let plain = documents("service", "file", &json!(old), &json!(new));
-        let nested = documents(
-            "service",
-            "file",
-            &json!({"text": old, "x": 1}),
-            &json!({"text": new, "x": 1}),
-        );
-        for (difference, change) in [
-            (&plain, "\n-§ 10  70\n+§ 10  7000\n"),
-            (&nested, "\n-    | § 10  70\n+    | § 10  7000\n"),
-        ] {
+        let nested = documents("service", "file", &json!({"text": old, "x": 1}), &json!({"text": new, "x": 1}));
+        for (difference, change) in
+            [(&plain, "\n-§ 10  70\n+§ 10  7000\n"), (&nested, "\n-    | § 10  70\n+    | § 10  7000\n")]
+        {
             assert!(difference.contains(change), "{difference}");
             assert_eq!(difference.lines().count(), 11, "{difference}");
         }
@@ -307,11 +283,7 @@ mod tests {
 
     #[test]
     fn string_differs_from_lookalike_json() {
-        for (text, value) in [
-            ("5", json!(5)),
-            ("{\n  \"a\": 1\n}", json!({"a": 1})),
-            ("{}", json!({})),
-        ] {
+        for (text, value) in [("5", json!(5)), ("{\n  \"a\": 1\n}", json!({"a": 1})), ("{}", json!({}))] {
             assert!(documents("a", "b", &json!(text), &value).contains("\n-"), "{text}");
         }
         assert!(documents("a", "b", &json!("x"), &json!("x\n")).contains("\n-x\n"));
@@ -328,10 +300,7 @@ mod tests {
 
     fn paragraph(most: u32) -> String {
         let clause = |at: u32| {
-            format!(
-                "§ {at} The hospital sends group {at}, at most {} people. ",
-                if at == 9 { most } else { 7 }
-            )
+            format!("§ {at} The hospital sends group {at}, at most {} people. ", if at == 9 { most } else { 7 })
         };
         (1..20).map(clause).collect()
     }

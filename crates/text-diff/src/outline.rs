@@ -159,10 +159,7 @@ pub fn mark(line: &str) -> Option<Mark> {
             _ => return None,
         }
     };
-    Some(Mark {
-        length: line.len() - words.len(),
-        level,
-    })
+    Some(Mark { length: line.len() - words.len(), level })
 }
 
 /// Returns whether `sign` is a section number such as `1.1`, `4.2.1.` or `1.01(a)`.
@@ -195,10 +192,8 @@ mod tests {
             assert_eq!(title(text), expected, "{text}");
         }
         // The first line of a hard-wrapped paragraph is not a title.
-        let wrapped = format!(
-            "The parties agree that {} stay in\nZurich for good.\n\nMore.",
-            "all of these data ".repeat(3)
-        );
+        let wrapped =
+            format!("The parties agree that {} stay in\nZurich for good.\n\nMore.", "all of these data ".repeat(3));
         assert_eq!(title(&wrapped), None);
     }
 
@@ -215,14 +210,8 @@ mod tests {
     fn headings_require_following_text() {
         let text = "Lease\n\n1. Definitions\n\n1.1 Data\n\nThe data of Ada.\n\n1.2 \"Room\" means a clean room.\n\n2. Law\nSwiss law.\n\n\
                     ANNEX\n\n(a) Prices\n\n(b) Fields\n\nAda Hospital";
-        assert_eq!(
-            headings(text),
-            [(1, "Definitions"), (2, "1.1 Data"), (1, "Law"), (0, "ANNEX")]
-        );
-        assert_eq!(
-            headings("Article 1 – Purpose\n\nWe train.\n"),
-            [(1, "Article 1 – Purpose")]
-        );
+        assert_eq!(headings(text), [(1, "Definitions"), (2, "1.1 Data"), (1, "Law"), (0, "ANNEX")]);
+        assert_eq!(headings("Article 1 – Purpose\n\nWe train.\n"), [(1, "Article 1 – Purpose")]);
         assert_eq!(headings("Lease\n\nPurpose\n\nWe train.\n"), [(0, "Purpose")]);
         // Neither list items nor clauses that are full sentences count as headings.
         assert!(headings("1. Apples\n2. Pears").is_empty() && headings("1. Purpose.\n\n2. Data.\n").is_empty());

@@ -40,9 +40,7 @@ impl GenuineChain {
 pub fn samples(origin: Origin) -> Vec<Vec<u8>> {
     let genuine = GenuineChain::all(origin);
     let chains = genuine.iter().map(|chain| chain.pem.clone().into_bytes());
-    chains
-        .chain(genuine.iter().map(|chain| chain.ders[0].clone()))
-        .collect()
+    chains.chain(genuine.iter().map(|chain| chain.ders[0].clone())).collect()
 }
 
 /// Verifies the input as a PEM chain, and also substitutes it for each certificate of a genuine chain. The input's
@@ -61,9 +59,7 @@ pub fn run(origin: Origin, data: &[u8]) {
     let genuine = &chains[data.len() % chains.len()].ders;
     for which in 0..3 {
         let pem = |at: usize| Certificate::from_der(&genuine[at]).expect("it is genuine").to_pem();
-        let chain: String = (0..3)
-            .map(|at| if at == which { certificate.to_pem() } else { pem(at) })
-            .collect();
+        let chain: String = (0..3).map(|at| if at == which { certificate.to_pem() } else { pem(at) }).collect();
         verify(&chain, chains);
     }
 }
@@ -72,10 +68,7 @@ fn verify(chain: &str, genuine: &[GenuineChain]) {
     match Chain::verify(chain, &mut Trail::new()) {
         Ok(verified) => {
             let found = ders(chain);
-            assert!(
-                genuine.iter().any(|chain| chain.ders == found),
-                "AMD did not sign this chain"
-            );
+            assert!(genuine.iter().any(|chain| chain.ders == found), "AMD did not sign this chain");
             assert_eq!(verified.chip().der(), found[0]);
             assert!(!verified.product().is_empty());
         }
@@ -84,9 +77,5 @@ fn verify(chain: &str, genuine: &[GenuineChain]) {
 }
 
 fn ders(pem: &str) -> Vec<Vec<u8>> {
-    certificates_from_pem(pem)
-        .expect("certificates")
-        .iter()
-        .map(|certificate| certificate.der().to_vec())
-        .collect()
+    certificates_from_pem(pem).expect("certificates").iter().map(|certificate| certificate.der().to_vec()).collect()
 }

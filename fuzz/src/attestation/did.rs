@@ -13,10 +13,7 @@ static CHAIN: LazyLock<Vec<Certificate>> = LazyLock::new(|| {
     let message =
         Sign1::from_bytes(container_evidence().uvm_endorsements.as_deref().expect("it has one")).expect("a message");
     let chain = message.x5chain().expect("certificates");
-    chain
-        .into_iter()
-        .map(|der| Certificate::from_der(der).expect("a certificate"))
-        .collect()
+    chain.into_iter().map(|der| Certificate::from_der(der).expect("a certificate")).collect()
 });
 
 /// The did:x509 policies that the leaf certificate of the genuine UVM endorsement satisfies.
@@ -38,13 +35,9 @@ pub fn run(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     if is_resolved(text) {
         let (authority, policies) = text.split_once("::").expect("it has policies");
-        let authorities = CHAIN[1..]
-            .iter()
-            .map(|certificate| URL_SAFE_NO_PAD.encode(sha256(certificate.der())));
+        let authorities = CHAIN[1..].iter().map(|certificate| URL_SAFE_NO_PAD.encode(sha256(certificate.der())));
         assert!(
-            authorities
-                .into_iter()
-                .any(|fingerprint| authority == format!("did:x509:0:sha256:{fingerprint}")),
+            authorities.into_iter().any(|fingerprint| authority == format!("did:x509:0:sha256:{fingerprint}")),
             "{text:?}"
         );
         check_policies(policies);

@@ -18,17 +18,10 @@ pub fn run(data: &[u8]) {
     let claims = without_signature(claims);
     // Ignore UVM endorsement claims that the fuzzed document lacks, because genuine evidence is also valid without its
     // UVM endorsement.
-    let genuine = [
-        Document::Caci(container_evidence().clone()),
-        Document::Cvm(cvm_evidence().clone()),
-    ];
-    let is_genuine = genuine
-        .iter()
-        .filter_map(verify)
-        .map(without_signature)
-        .any(|mut genuine| {
-            genuine.retain(|name, _| !name.starts_with("uvm_endorsements-") || claims.contains_key(name));
-            genuine == claims
-        });
+    let genuine = [Document::Caci(container_evidence().clone()), Document::Cvm(cvm_evidence().clone())];
+    let is_genuine = genuine.iter().filter_map(verify).map(without_signature).any(|mut genuine| {
+        genuine.retain(|name, _| !name.starts_with("uvm_endorsements-") || claims.contains_key(name));
+        genuine == claims
+    });
     assert!(is_genuine, "these claims are not signed");
 }

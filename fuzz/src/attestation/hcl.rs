@@ -28,10 +28,7 @@ pub fn run(data: &[u8]) {
     if !also_verifies_signature(data) {
         return;
     }
-    let changed = Document::Cvm(Cvm {
-        hcl_report: data.to_vec(),
-        ..cvm_evidence().clone()
-    });
+    let changed = Document::Cvm(Cvm { hcl_report: data.to_vec(), ..cvm_evidence().clone() });
     if let Some(claims) = verify(&changed) {
         assert_eq!(Some(claims), verify(&Document::Cvm(cvm_evidence().clone())));
         assert_eq!(parts(data, None), parts(&cvm_evidence().hcl_report, None));
@@ -43,10 +40,7 @@ fn claims(data: &[u8]) {
         Ok(claims) => {
             let again = serde_json::to_vec(claims.json()).expect("JSON");
             assert_eq!(RuntimeClaims::parse(&again).as_ref(), Ok(&claims));
-            assert!(
-                claims.attestation_key().spki_der().len() > 256,
-                "a key of less than 2048 bits"
-            );
+            assert!(claims.attestation_key().spki_der().len() > 256, "a key of less than 2048 bits");
             assert!(claims.user_data().is_none_or(|text| text.len() <= data.len()));
         }
         Err(rejection) => check(&rejection),

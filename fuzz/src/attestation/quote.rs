@@ -10,10 +10,7 @@ use super::{check, cvm_evidence};
 /// Key that signed the genuine quote.
 static KEY: LazyLock<PeerPublicKey> = LazyLock::new(|| {
     let (_, claims) = parts(&cvm_evidence().hcl_report, None).expect("it is genuine");
-    RuntimeClaims::parse(claims)
-        .expect("they are genuine")
-        .attestation_key()
-        .clone()
+    RuntimeClaims::parse(claims).expect("they are genuine").attestation_key().clone()
 });
 
 /// Verifies the input as a TPM quote.
@@ -28,11 +25,8 @@ pub fn run(data: &[u8]) {
     };
     assert!(quote.attest().len() + 8 < data.len() && data[2..].starts_with(quote.attest()));
     let numbers = machine.pcrs.keys().copied();
-    let checks = [
-        quote.check_nonce(&machine.nonce),
-        quote.check_selection(numbers),
-        quote.check_digest(machine.pcrs.values()),
-    ];
+    let checks =
+        [quote.check_nonce(&machine.nonce), quote.check_selection(numbers), quote.check_digest(machine.pcrs.values())];
     checks.iter().filter_map(|result| result.as_ref().err()).for_each(check);
     let genuine = Quote::parse(&machine.quote).expect("it is genuine");
     match quote.check_signature(&KEY) {

@@ -19,10 +19,7 @@ pub fn run(data: &[u8]) {
     if !also_verifies_signature(data) {
         return;
     }
-    let changed = Document::Caci(Caci {
-        report: data.to_vec(),
-        ..bare_report_evidence().clone()
-    });
+    let changed = Document::Caci(Caci { report: data.to_vec(), ..bare_report_evidence().clone() });
     if let Some(claims) = verify(&changed) {
         let genuine = verify(&Document::Caci(bare_report_evidence().clone())).expect("it is genuine");
         assert_eq!(without_signature(claims), without_signature(genuine));
@@ -32,10 +29,7 @@ pub fn run(data: &[u8]) {
 fn check_fields(report: &Report, data: &[u8]) {
     assert_eq!(data.len(), SIZE);
     assert!(report.version() >= 2 && report.signing_key() < 8);
-    assert_eq!(
-        (report.version() >= 3, &data[0x50..0x90]),
-        (report.cpuid().is_some(), &report.report_data()[..])
-    );
+    assert_eq!((report.version() >= 3, &data[0x50..0x90]), (report.cpuid().is_some(), &report.report_data()[..]));
     assert_eq!(&data[0x90..0xc0], report.measurement());
     assert_eq!(&data[0x1a0..0x1e0], report.chip_id());
     for family in Family::ALL {

@@ -37,11 +37,7 @@ pub fn run(data: &[u8]) {
     // Signing is this target's slowest step, so try the fuzzed header with a dummy signature first, and sign it only if
     // verification reaches the signature check.
     let unsigned = message(data, &[0; 96]);
-    if let Err(Rejection {
-        check: Check::UvmSignature,
-        ..
-    }) = verify(&unsigned, &mut Trail::new())
-    {
+    if let Err(Rejection { check: Check::UvmSignature, .. }) = verify(&unsigned, &mut Trail::new()) {
         assert_eq!(read(&message(data, &sign(data))), None, "an unknown key signed this");
     } else {
         assert_eq!(read(&unsigned), None, "the message is not signed");

@@ -35,22 +35,14 @@ pub(super) fn run(data: &[u8]) -> Reach {
     let statement = records.statement().to_string().into_bytes();
     let Ok(verified) = verify(&statement, &ROOT.certificate) else {
         let is_json = |text: &&String| serde_json::from_str::<Value>(text).is_ok();
-        let parts = [
-            &records.document,
-            &records.question,
-            &records.description,
-            &records.approval,
-        ];
+        let parts = [&records.document, &records.question, &records.description, &records.approval];
         return Reach::of_rejected(parts.iter().all(is_json));
     };
     assert!(is_statement(&statement));
     assert_eq!(verified.job.digest, digest(&records.document));
     assert_eq!(verified.job.script_sha256, digest(&verified.job.script));
     let (output, file) = (&verified.output, &records.file);
-    assert_eq!(
-        (&output.name, output.size, &output.sha256),
-        (&file.name, file.size, &file.sha256)
-    );
+    assert_eq!((&output.name, output.size, &output.sha256), (&file.name, file.size, &file.sha256));
     for member in verified.approvals.iter().chain(&verified.reviews) {
         assert!(!member.signed || member.member_id == LEAF.certificate.id());
     }
@@ -80,11 +72,7 @@ impl Records {
         let mut next = |values: &[(&str, &str)]| {
             let line = lines.next()?.replace("$MEMBER", &LEAF.certificate.id());
             let line = line.replace("$DIGEST", &digest(""));
-            Some(
-                values
-                    .iter()
-                    .fold(line, |line, (name, value)| line.replace(name, value)),
-            )
+            Some(values.iter().fold(line, |line, (name, value)| line.replace(name, value)))
         };
         let document = next(&[])?;
         let job = ("$DOCUMENT", &*digest(&document));
@@ -122,14 +110,7 @@ impl Records {
 }
 
 fn signed(message_type: &str, payload: &str) -> Value {
-    let message = cose::sign_governance(
-        &LEAF.key,
-        &LEAF.certificate.id(),
-        message_type,
-        1,
-        None,
-        payload.as_bytes(),
-    );
+    let message = cose::sign_governance(&LEAF.key, &LEAF.certificate.id(), message_type, 1, None, payload.as_bytes());
     json!({"certificate": LEAF.certificate.to_pem(), "message": BASE64_STANDARD.encode(message.expect("a message"))})
 }
 

@@ -10,10 +10,7 @@ use crypto::{
 /// A time at which the certificates are valid, in Unix seconds.
 pub(super) const NOW: i64 = 1_800_000_000;
 
-const VALIDITY: Validity = Validity {
-    from: NOW - 3600,
-    days: 1,
-};
+const VALIDITY: Validity = Validity { from: NOW - 3600, days: 1 };
 
 /// A certificate authority, which acts as the service and as a publisher's root.
 pub(super) static ROOT: LazyLock<Signer> = LazyLock::new(|| {
@@ -26,10 +23,7 @@ pub(super) static ROOT: LazyLock<Signer> = LazyLock::new(|| {
 pub(super) static LEAF: LazyLock<Signer> = LazyLock::new(|| {
     let key = SigningKey::generate(Curve::P256).expect("a key");
     let certificate = issue::node_certificate(key.public(), "leaf", &[], VALIDITY, &ROOT.key, &ROOT.certificate);
-    Signer {
-        key,
-        certificate: certificate.expect("a certificate"),
-    }
+    Signer { key, certificate: certificate.expect("a certificate") }
 });
 
 pub(super) struct Signer {

@@ -89,12 +89,7 @@ fn fingerprint() -> String {
 /// Builds a COSE_Sign1 message from parts that need not be valid (RFC 9052 section 4.4).
 fn sign(protected: &Value, unprotected: Value, payload: &Value) -> Vec<u8> {
     let protected = Value::Bytes(encode(protected));
-    let signed = vec![
-        "Signature1".into(),
-        protected.clone(),
-        Value::Bytes(Vec::new()),
-        payload.clone(),
-    ];
+    let signed = vec!["Signature1".into(), protected.clone(), Value::Bytes(Vec::new()), payload.clone()];
     let signature = LEAF.key.sign(&encode(&Value::Array(signed))).expect("a signature");
     let message = Value::Array(vec![protected, unprotected, payload.clone(), Value::Bytes(signature)]);
     encode(&Value::Tag(COSE_SIGN1_TAG, Box::new(message)))

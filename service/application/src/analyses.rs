@@ -95,10 +95,7 @@ impl Analysis {
     fn from_stored_data(tx: &mut Tx, data: &Value) -> Result<Option<Self>> {
         let analysis = Self::from_document_data(data)?;
         if analysis.as_ref().is_some_and(|analysis| analysis.job.is_none()) && jobs::is_script_job(tx, data) {
-            return Err(invalid(format!(
-                "the language {} needs the field job",
-                job_format::LANGUAGE
-            )));
+            return Err(invalid(format!("the language {} needs the field job", job_format::LANGUAGE)));
         }
         Ok(analysis)
     }
@@ -114,16 +111,10 @@ impl Analysis {
         }
         // Older nodes and runners refuse these fields even if they are null.
         if job.environment.is_none() && ["environment", "main"].iter().any(|field| json.get(field).is_some()) {
-            return Err(format!(
-                "a job in the language {} cannot have environment or main",
-                job_format::LANGUAGE
-            ));
+            return Err(format!("a job in the language {} cannot have environment or main", job_format::LANGUAGE));
         }
         if !job.kind.is_spark() && json.get("workers").is_some() {
-            return Err(format!(
-                "only a job in the language {} can have workers",
-                job_format::SPARK_LANGUAGE
-            ));
+            return Err(format!("only a job in the language {} can have workers", job_format::SPARK_LANGUAGE));
         }
         if !self.amounts.is_empty() || !self.tables.is_empty() || self.smallest_group.is_some() {
             return Err("a job reads raw rows, so it cannot have amounts, tables or smallestGroup".into());
@@ -142,9 +133,7 @@ impl Analysis {
             return Err("text must not be empty".into());
         }
         if !self.title.as_deref().is_none_or(is_title) {
-            return Err(format!(
-                "title must be a single line of 1 to {MAX_TITLE_CHARS} characters"
-            ));
+            return Err(format!("title must be a single line of 1 to {MAX_TITLE_CHARS} characters"));
         }
         let is_pin = |(name, digest): (&String, &String)| is_identifier(name) && is_digest(digest);
         if self.tables.len() > MAX_ENTRIES || !self.tables.iter().all(is_pin) {
@@ -156,9 +145,7 @@ impl Analysis {
             return Err("smallestGroup must be at least 1".into());
         }
         if self.parameters.len() > MAX_ENTRIES || self.amounts.len() > MAX_ENTRIES {
-            return Err(format!(
-                "parameters and amounts must have at most {MAX_ENTRIES} entries"
-            ));
+            return Err(format!("parameters and amounts must have at most {MAX_ENTRIES} entries"));
         }
         for (name, parameter) in &self.parameters {
             if !is_identifier(name) {
@@ -187,11 +174,7 @@ impl Analysis {
     pub(crate) fn check_parameters(&self, given: &Map<String, Value>) -> Result<Map<String, Value>> {
         if let Some(unknown) = given.keys().find(|name| !self.parameters.contains_key(*name)) {
             let known: Vec<&str> = self.parameters.keys().map(String::as_str).collect();
-            let known = if known.is_empty() {
-                "none".to_owned()
-            } else {
-                known.join(", ")
-            };
+            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             let unknown: String = unknown.chars().take(MAX_SHOWN_CHARS).collect();
             return Err(not_approved(format!(
                 "The analysis has no parameter named {unknown:?}. Available parameters: {known}."
@@ -204,15 +187,9 @@ impl Analysis {
             let value = given.get(name).unwrap_or(&Value::Null);
             if !parameter.admits(value) {
                 let found: String = value.to_string().chars().take(MAX_SHOWN_CHARS).collect();
-                let found = if value.is_null() {
-                    "it is missing".into()
-                } else {
-                    format!("it is {found}")
-                };
+                let found = if value.is_null() { "it is missing".into() } else { format!("it is {found}") };
                 let range = parameter.describe_range();
-                return Err(not_approved(format!(
-                    "Parameter '{name}' must be {range}, but {found}."
-                )));
+                return Err(not_approved(format!("Parameter '{name}' must be {range}, but {found}.")));
             }
             checked.insert(name.clone(), value.clone());
         }
@@ -316,10 +293,7 @@ fn invalid(why: impl Into<String>) -> ApiError {
 /// Converts an error about an analysis's budget amounts, which would make every run fail, into a 400 `InvalidAnalysis`
 /// error for its draft.
 fn invalid_draft(why: &ApiError) -> ApiError {
-    ApiError::bad_request(
-        codes::INVALID_ANALYSIS,
-        format!("data.analysis.amounts: {}", why.message),
-    )
+    ApiError::bad_request(codes::INVALID_ANALYSIS, format!("data.analysis.amounts: {}", why.message))
 }
 
 /// Builds a 403 `ParameterNotApproved` error.
@@ -349,12 +323,7 @@ pub(crate) fn check_new_document(tx: &mut Tx, caller: &Caller, document: &NewDoc
 /// 400 `InvalidAnalysis`, identifying the field, the budget or the missing approvers; 400 `BudgetUnitMismatch` or
 /// `UpgradeIncomplete`.
 fn check_document(tx: &mut Tx, analysis: &Analysis, document: &NewDocument<'_>) -> Result {
-    let NewDocument {
-        contract,
-        data,
-        approvers,
-        ..
-    } = *document;
+    let NewDocument { contract, data, approvers, .. } = *document;
     // An older node rejects these fields even if they are null or empty.
     for field in ["title", "tables", "job"] {
         if data.get("analysis").is_some_and(|fields| fields.get(field).is_some()) {
@@ -385,9 +354,7 @@ fn check_document(tx: &mut Tx, analysis: &Analysis, document: &NewDocument<'_>) 
         return Ok(());
     }
     let terms = terms::read_terms(tx, contract)?;
-    analysis
-        .check_units(tx, &terms)
-        .map_err(|why| ApiError::bad_request(codes::BUDGET_UNIT_MISMATCH, why.message))?;
+    analysis.check_units(tx, &terms).map_err(|why| ApiError::bad_request(codes::BUDGET_UNIT_MISMATCH, why.message))?;
     let members: BTreeSet<String> = approvers
         .iter()
         .filter(|approver| approver.kind == PrincipalKind::Member)
@@ -405,9 +372,7 @@ fn check_document(tx: &mut Tx, analysis: &Analysis, document: &NewDocument<'_>) 
     let parties = terms::effective_parties(tx, &terms)?;
     if let Some(other) = analysis.askers.iter().flatten().find(|asker| !parties.contains(asker)) {
         let other: String = other.chars().take(MAX_SHOWN_CHARS).collect();
-        return Err(invalid(format!(
-            "askers: {other:?} is not a party to contract {contract:?}"
-        )));
+        return Err(invalid(format!("askers: {other:?} is not a party to contract {contract:?}")));
     }
     if approvers.is_empty() || analysis.job.is_some() {
         return Ok(());
@@ -429,10 +394,7 @@ fn check_owners(tx: &mut Tx, terms: &Terms, amounts: &Amounts, approvers: &BTree
     if amounts.is_empty() {
         owners.extend(terms::effective_parties(tx, terms)?);
     }
-    let missing: Vec<String> = owners
-        .difference(approvers)
-        .map(|owner| format!("m[{owner}]"))
-        .collect();
+    let missing: Vec<String> = owners.difference(approvers).map(|owner| format!("m[{owner}]")).collect();
     if missing.is_empty() {
         return Ok(());
     }
@@ -530,10 +492,8 @@ impl ApprovedAnalysis {
             return Ok(());
         }
         let askers: Vec<String> = askers.iter().map(|asker| format!("m[{asker}]")).collect();
-        let message = format!(
-            "Member m[{member}] is not allowed to run this analysis. Allowed members: {}.",
-            askers.join(", ")
-        );
+        let message =
+            format!("Member m[{member}] is not allowed to run this analysis. Allowed members: {}.", askers.join(", "));
         Err(ApiError::forbidden(codes::NOT_ASKER, message))
     }
 }

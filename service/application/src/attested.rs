@@ -138,10 +138,7 @@ impl AttestedContext {
     /// Sets the uptime of the node's machine, which is used to determine when rate limit windows expire.
     #[must_use]
     pub fn with_uptime(self, uptime: Uptime) -> Self {
-        Self {
-            uptime: Some(uptime),
-            ..self
-        }
+        Self { uptime: Some(uptime), ..self }
     }
 
     /// Sets how long this node has been serving clean rooms since the last election or restart.
@@ -155,10 +152,7 @@ impl AttestedContext {
 
     /// Returns the request's point in time, combining the effective `date` with the machine's uptime.
     pub(crate) fn instant(&self, date: Moment) -> Instant {
-        Instant {
-            date,
-            uptime: self.uptime.clone(),
-        }
+        Instant { date, uptime: self.uptime.clone() }
     }
 
     /// Returns the node's clock, in milliseconds since the Unix epoch, and its machine's uptime.
@@ -290,16 +284,9 @@ impl AttestedContext {
         }
         // Bypass the evidence cache if the request has a nonce, because the node consumes a nonce only when it is asked
         // to verify the evidence.
-        let cached = if nonce.is_none() {
-            self.caches.evidence.get(&key.digest)
-        } else {
-            None
-        };
+        let cached = if nonce.is_none() { self.caches.evidence.get(&key.digest) } else { None };
         match cached {
-            Some(proven) => Ok(VerifiedEvidence {
-                outcome: Ok(proven),
-                nonce: None,
-            }),
+            Some(proven) => Ok(VerifiedEvidence { outcome: Ok(proven), nonce: None }),
             None => Err(HandlerError::Needs(Dependency::Evidence(parse()?, nonce))),
         }
     }
@@ -335,20 +322,14 @@ mod tests {
         let context = AttestedContext::new(5, [1; 32], Arc::default());
         assert_eq!(context.random("a"), context.random("a"));
         assert_ne!(context.random("a"), context.random("b"));
-        assert_ne!(
-            context.random("a"),
-            AttestedContext::new(5, [2; 32], Arc::default()).random("a")
-        );
+        assert_ne!(context.random("a"), AttestedContext::new(5, [2; 32], Arc::default()).random("a"));
         assert!(!format!("{context:?}").contains("[1, 1"), "{context:?}");
     }
 
     #[test]
     fn missing_keys_are_requested_as_dependencies() {
         let context = AttestedContext::new(5, [1; 32], Arc::default());
-        assert!(matches!(
-            context.rsa_key(),
-            Err(HandlerError::Needs(Dependency::RsaKey))
-        ));
+        assert!(matches!(context.rsa_key(), Err(HandlerError::Needs(Dependency::RsaKey))));
         assert!(matches!(context.ec_key(), Err(HandlerError::Needs(Dependency::EcKey))));
     }
 }

@@ -83,10 +83,7 @@ fn authorise_token(tx: &mut Tx, caller: &Caller) -> Result {
         let message = format!("User {} is not authorized to invoke this endpoint.", caller.id);
         return Err(ApiError::forbidden(codes::CALLER_NOT_AUTHORIZED, message));
     };
-    let expected = identity
-        .get("data")
-        .and_then(|data| data.get("tenantId"))
-        .map(claim_to_string);
+    let expected = identity.get("data").and_then(|data| data.get("tenantId")).map(claim_to_string);
     let tenant = caller.tenant().as_ref().map(claim_to_string);
     if tenant == expected {
         return Ok(());
@@ -134,10 +131,7 @@ mod tests {
         let error = require_active_member(&mut tx, &member("accepted")).unwrap_err();
         assert_eq!((error.status, error.code), (403, "CallerNotAuthorized"));
         assert!(error.message.contains("status Accepted"), "{error}");
-        assert_eq!(
-            require_active_member(&mut tx, &member("removed")).unwrap_err().status,
-            403
-        );
+        assert_eq!(require_active_member(&mut tx, &member("removed")).unwrap_err().status, 403);
         let user = Caller::identified(CallerPolicy::UserCert, "active");
         assert_eq!(require_active_member(&mut tx, &user).unwrap_err().status, 403);
         assert_eq!(authorise(&mut tx, &user), Ok(()));
@@ -149,28 +143,12 @@ mod tests {
     #[test]
     fn token_user_must_be_registered_with_token_tenant() {
         let mut tx = Tx::new(State::default());
-        tx.put(
-            USER_IDENTITIES,
-            "u1",
-            r#"{"accountType":"microsoft","data":{"tenantId":"t1"}}"#,
-        );
+        tx.put(USER_IDENTITIES, "u1", r#"{"accountType":"microsoft","data":{"tenantId":"t1"}}"#);
         assert_eq!(authorise(&mut tx, &token(&json!({"oid": "u1", "tid": "t1"}))), Ok(()));
         for (claims, status, message) in [
-            (
-                json!({"oid": 1}),
-                400,
-                "OID claim is not present in the JWT token. Cannot get caller ID.",
-            ),
-            (
-                json!({}),
-                400,
-                "OID claim is not present in the JWT token. Cannot get caller ID.",
-            ),
-            (
-                json!({"oid": "u2"}),
-                403,
-                "User u2 is not authorized to invoke this endpoint.",
-            ),
+            (json!({"oid": 1}), 400, "OID claim is not present in the JWT token. Cannot get caller ID."),
+            (json!({}), 400, "OID claim is not present in the JWT token. Cannot get caller ID."),
+            (json!({"oid": "u2"}), 403, "User u2 is not authorized to invoke this endpoint."),
             (
                 json!({"oid": "u1", "tid": "t2"}),
                 403,
@@ -191,48 +169,22 @@ mod tests {
     fn users_of_issuers_without_oid_are_identified_by_sub() {
         let mut tx = Tx::new(State::default());
         let github = "https://token.actions.githubusercontent.com";
-        tx.put(
-            USER_IDENTITIES,
-            "repo:a/b:ref:refs/heads/main",
-            json!({"data": {"tenantId": github}}).to_string(),
-        );
+        tx.put(USER_IDENTITIES, "repo:a/b:ref:refs/heads/main", json!({"data": {"tenantId": github}}).to_string());
         tx.put(USER_IDENTITIES, "u1", r#"{"data":{"tenantId":"t1"}}"#);
         let of = |key_issuer: &str, claims: Value| {
             let payload = claims.as_object().cloned().unwrap();
             let key_issuer = key_issuer.into();
-            Caller::with_token(Token {
-                key_issuer,
-                of_entra: false,
-                header: serde_json::Map::new(),
-                payload,
-            })
+            Caller::with_token(Token { key_issuer, of_entra: false, header: serde_json::Map::new(), payload })
         };
         let run = json!({"sub": "repo:a/b:ref:refs/heads/main", "iss": github});
         assert_eq!(authorise(&mut tx, &of(github, run.clone())), Ok(()));
         let refused = |tx: &mut Tx, caller: &Caller| authorise(tx, caller).unwrap_err().code;
         let elsewhere = of("https://other.example", run);
-        assert_eq!(
-            refused(&mut tx, &elsewhere),
-            "CallerTenantNotAuthorized",
-            "a subject belongs to its issuer"
-        );
+        assert_eq!(refused(&mut tx, &elsewhere), "CallerTenantNotAuthorized", "a subject belongs to its issuer");
         let forged = of(github, json!({"sub": "u1", "tid": "t1"}));
-        assert_eq!(
-            refused(&mut tx, &forged),
-            "CallerTenantNotAuthorized",
-            "the tenant is not the token's to choose"
-        );
-        for nobody in [
-            json!({}),
-            json!({"sub": ""}),
-            json!({"sub": 5}),
-            json!({"sub": "u1", "oid": ""}),
-        ] {
-            assert_eq!(
-                refused(&mut tx, &of(github, nobody.clone())),
-                "OidClaimMissing",
-                "{nobody}"
-            );
+        assert_eq!(refused(&mut tx, &forged), "CallerTenantNotAuthorized", "the tenant is not the token's to choose");
+        for nobody in [json!({}), json!({"sub": ""}), json!({"sub": 5}), json!({"sub": "u1", "oid": ""})] {
+            assert_eq!(refused(&mut tx, &of(github, nobody.clone())), "OidClaimMissing", "{nobody}");
         }
     }
 

@@ -66,9 +66,7 @@ pub fn generate_key(
         let message = "CA support has not been enabled for this contract.";
         return Err(ApiError::new(405, codes::CA_NOT_ENABLED, message).into());
     };
-    let response = Output::from_body(&AuthorityKey {
-        request_id: request.clone(),
-    })?;
+    let response = Output::from_body(&AuthorityKey { request_id: request.clone() })?;
     let replaced = Authority::read(tx, contract)?;
     if replaced.as_ref().is_some_and(|authority| authority.request == request) {
         return Ok(response.into());
@@ -127,12 +125,7 @@ fn read_status(tx: &mut Tx, input: &Input) -> Result<Output<AuthorityStatus>> {
     let contract = input.param("contractId");
     let enabled = voted_request(tx, contract)?.is_some();
     let proposal_ids = proposals_for(tx, action_names::ENABLE_CA, contract)?;
-    let mut status = AuthorityStatus {
-        enabled,
-        proposal_ids,
-        ca_cert: None,
-        public_key: None,
-    };
+    let mut status = AuthorityStatus { enabled, proposal_ids, ca_cert: None, public_key: None };
     if let Some(authority) = Authority::read(tx, contract)?.filter(|_| enabled) {
         status.ca_cert = Some(authority.bundle(to_seconds(input.now)));
         status.public_key = Some(authority.public_pem);
@@ -156,57 +149,32 @@ pub fn endorse(
     let request = AttestedRequest::read(caller, &input)?;
     request.require_encryption_key()?;
     let contract = input.param("contractId");
-    let delegate = DelegateName {
-        kind: "ca",
-        id: "endorsed-cert",
-    };
+    let delegate = DelegateName { kind: "ca", id: "endorsed-cert" };
     let verified = request.verify(tx, context, contract, Some(delegate))?;
-    require_hardware(
-        &verified,
-        "obtain a certificate from the contract's certificate authority",
-    )?;
+    require_hardware(&verified, "obtain a certificate from the contract's certificate authority")?;
     let data = request.signed_data()?;
     let Some(mut authority) = Authority::read(tx, contract)? else {
         let message = "Cannot generate endorsed certificate as there is no CA signing key for this contract.";
         return Err(ApiError::not_found(codes::NO_CA_SIGNING_KEY, message).into());
     };
-    let LeafRequest {
-        subject,
-        names,
-        leaf,
-        days,
-    } = LeafRequest::parse(&data)?;
+    let LeafRequest { subject, names, leaf, days } = LeafRequest::parse(&data)?;
     let issuer = authority.certificate()?;
     let period = leaf_period(context, days, &issuer)?;
     authority.record_issued_until(tx, contract, period.until)?;
     let bundle = authority.bundle(seconds(context));
     let statements = [("subject", subject), ("names", &names)];
-    let statements = if names.is_empty() {
-        &statements[..1]
-    } else {
-        &statements
-    };
+    let statements = if names.is_empty() { &statements[..1] } else { &statements };
     let content = to_js_text(&data);
-    let item = ReleasedItem {
-        kind: release::CERTIFICATE,
-        id: "",
-        statements,
-        content: &content,
-    };
+    let item = ReleasedItem { kind: release::CERTIFICATE, id: "", statements, content: &content };
     let mut serial = serial_from(&context.random("serial of a leaf"));
     if let Some(recorded) = Hold::recorded_item(tx, &verified, &item.identity())? {
         hex::decode_to_slice(recorded, &mut serial).map_err(ApiError::internal)?;
     }
-    let item = ReleasedItem {
-        id: &hex::encode(serial),
-        ..item
-    };
+    let item = ReleasedItem { id: &hex::encode(serial), ..item };
     release(tx, context, &verified, item, move || {
         let certificate = leaf.endorse(period, &serial, &authority.key()?, &issuer);
         let certificate = certificate.map_err(ApiError::internal)?;
-        Ok(Zeroizing::new(
-            to_js_text(&json!({ "cert": certificate.to_pem(), "caCert": bundle })).into_bytes(),
-        ))
+        Ok(Zeroizing::new(to_js_text(&json!({ "cert": certificate.to_pem(), "caCert": bundle })).into_bytes()))
     })
 }
 
@@ -222,17 +190,12 @@ fn voted_request(tx: &mut Tx, contract: &str) -> Result<Option<String>> {
         return Ok(None);
     };
     let text = |name: &str| record.text(name);
-    Ok(text("requestId")
-        .filter(|_| text("enabled") == Some("true"))
-        .map(str::to_owned))
+    Ok(text("requestId").filter(|_| text("enabled") == Some("true")).map(str::to_owned))
 }
 
 fn new_certificate(key: &SigningKey, context: &AttestedContext) -> crypto::Result<Certificate> {
     let from = seconds(context) - DAY;
-    let period = Period {
-        from,
-        until: from + (AUTHORITY_DAYS + 1) * DAY - 1,
-    };
+    let period = Period { from, until: from + (AUTHORITY_DAYS + 1) * DAY - 1 };
     let serial = serial_from(&context.random("serial of an authority"));
     issue::authority(key, CA_COMMON_NAME, period, &serial)
 }
@@ -248,9 +211,7 @@ struct LeafRequest<'a> {
 impl<'a> LeafRequest<'a> {
     fn parse(data: &'a Value) -> Result<Self> {
         let text = |name: &str| {
-            let value = data
-                .get(name)
-                .ok_or_else(|| invalid(format!("data is missing the field {name}.")))?;
+            let value = data.get(name).ok_or_else(|| invalid(format!("data is missing the field {name}.")))?;
             records::text(value, name)
         };
         let names = match data.get("subjectAlternateNames") {
@@ -260,9 +221,7 @@ impl<'a> LeafRequest<'a> {
                 .and_then(|names| names.iter().map(|name| name.as_str().map(str::to_owned)).collect())
                 .filter(|names: &Vec<String>| names.len() <= MAX_NAMES)
                 .ok_or_else(|| {
-                    invalid(format!(
-                        "subjectAlternateNames must be a list of at most {MAX_NAMES} strings."
-                    ))
+                    invalid(format!("subjectAlternateNames must be a list of at most {MAX_NAMES} strings."))
                 })?,
         };
         let days = match data.get("validityPeriodDays") {
@@ -272,11 +231,8 @@ impl<'a> LeafRequest<'a> {
                 days.and_then(|days| i64::try_from(days).ok())
             }
         };
-        let days = days.ok_or_else(|| {
-            invalid(format!(
-                "validityPeriodDays must be a number from 1 to {MAX_LEAF_DAYS}."
-            ))
-        })?;
+        let days =
+            days.ok_or_else(|| invalid(format!("validityPeriodDays must be a number from 1 to {MAX_LEAF_DAYS}.")))?;
         let subject = text("subjectName")?;
         let leaf = Leaf::new(text("publicKey")?, subject, &names);
         let leaf = leaf.map_err(|why| {
@@ -284,12 +240,7 @@ impl<'a> LeafRequest<'a> {
                 "Cannot issue a certificate for this publicKey, subjectName and subjectAlternateNames: {why}."
             ))
         })?;
-        Ok(Self {
-            subject,
-            names: names.join(", "),
-            leaf,
-            days,
-        })
+        Ok(Self { subject, names: names.join(", "), leaf, days })
     }
 }
 
@@ -302,10 +253,7 @@ fn leaf_period(context: &AttestedContext, days: i64, authority: &Certificate) ->
     }
     let from = now - DAY;
     let until = from.saturating_add((days + 1) * DAY - 1).min(authority.not_after());
-    Ok(Period {
-        from: from.max(authority.not_before()),
-        until,
-    })
+    Ok(Period { from: from.max(authority.not_before()), until })
 }
 
 fn seconds(context: &AttestedContext) -> i64 {

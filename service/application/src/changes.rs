@@ -97,10 +97,7 @@ pub fn list_changes(
     let filter = |name: &str| Some(format!("&{name}={}", encode_url_component(query(name)?)));
     let filters: String = ["contract", "ids"].into_iter().filter_map(filter).collect();
     let body = Changes {
-        value: changes
-            .into_iter()
-            .map(|change| with_time_and_author(change, &authors, ledger))
-            .collect(),
+        value: changes.into_iter().map(|change| with_time_and_author(change, &authors, ledger)).collect(),
         next_link: next.map(|next| format!("/app/changes?kind={kind}{filters}&to_seqno={next}")),
     };
     Ok(Output::from_body(&body)?)
@@ -122,9 +119,7 @@ impl ChangeSource {
     fn new(kind: &str, contract: Option<&str>) -> Result<Self> {
         let of_contract = |prefix: &str| {
             let missing = || invalid_query_value(&format!("contract is required when kind is {kind}"));
-            contract
-                .map(|contract| format!("{prefix}{contract}"))
-                .ok_or_else(missing)
+            contract.map(|contract| format!("{prefix}{contract}")).ok_or_else(missing)
         };
         let tables: &[&str] = match kind {
             "contracts" => &[CONTRACT.drafts],
@@ -186,9 +181,7 @@ impl ChangeSource {
     /// this page.
     fn newest(&self, state: &State, ids: Option<&BTreeSet<String>>, to: u64) -> (Vec<Change>, Option<u64>) {
         let mut seqnos = Vec::new();
-        self.visit(state, ids, |_, written| {
-            seqnos.extend(Some(written.seqno).filter(|seqno| *seqno <= to))
-        });
+        self.visit(state, ids, |_, written| seqnos.extend(Some(written.seqno).filter(|seqno| *seqno <= to)));
         let first = if seqnos.len() > MAX_PER_PAGE {
             let (_, last_of_page, _) = seqnos.select_nth_unstable_by_key(MAX_PER_PAGE - 1, |seqno| Reverse(*seqno));
             *last_of_page
@@ -198,10 +191,7 @@ impl ChangeSource {
         let mut changes = Vec::new();
         self.visit(state, ids, |key, written| {
             if (first..=to).contains(&written.seqno) {
-                changes.push(Change {
-                    id: records::lossy(key),
-                    written,
-                });
+                changes.push(Change { id: records::lossy(key), written });
             }
         });
         changes.sort_by(|change, other| (other.written.seqno, &change.id).cmp(&(change.written.seqno, &other.id)));
@@ -227,17 +217,13 @@ fn authors(tx: &mut Tx, kind: &str, changes: &[Change], ledger: &dyn LedgerHisto
             for Change { id, .. } in changes {
                 let record = records::get(tx, PROPOSALS_INFO, id.as_bytes())?.unwrap_or_default();
                 let proposer = ProposalRecord::new(&record).proposer_id;
-                authors
-                    .by_id
-                    .extend(proposer.map(|proposer| (id.clone(), proposer.to_owned())));
+                authors.by_id.extend(proposer.map(|proposer| (id.clone(), proposer.to_owned())));
             }
         }
         // A secret's ID starts with its owner's ID. Secrets stored by clean rooms have no author.
         "secrets" => {
             let owner = |id: &str| SecretId::parse(id).map(|id| id.owner.to_owned());
-            let owners = changes
-                .iter()
-                .filter_map(|Change { id, .. }| Some((id.clone(), owner(id)?)));
+            let owners = changes.iter().filter_map(|Change { id, .. }| Some((id.clone(), owner(id)?)));
             authors.by_id.extend(owners.filter(|(_, owner)| owner != "cleanroom"));
         }
         "releases" => {}
@@ -258,12 +244,7 @@ fn authors(tx: &mut Tx, kind: &str, changes: &[Change], ledger: &dyn LedgerHisto
 
 fn with_time_and_author(Change { id, written }: Change, authors: &Authors, ledger: &dyn LedgerHistory) -> DatedChange {
     let author = authors.by_id.get(&id).or_else(|| authors.by_seqno.get(&written.seqno));
-    DatedChange {
-        by: author.cloned(),
-        id,
-        transaction_id: written.to_string(),
-        time: ledger.time(written.seqno),
-    }
+    DatedChange { by: author.cloned(), id, transaction_id: written.to_string(), time: ledger.time(written.seqno) }
 }
 
 #[cfg(test)]

@@ -55,11 +55,7 @@ pub fn charge_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut
     let (request, data) = verify_signed_request(tx, caller, input, context)?;
     check_may_spend(tx, &request, context)?;
     let wanted = ChargeRequest::read(&data)?;
-    let charge = Charge {
-        amounts: wanted.amounts,
-        purpose: wanted.purpose,
-        run: None,
-    };
+    let charge = Charge { amounts: wanted.amounts, purpose: wanted.purpose, run: None };
     charge.apply_once_countersigned(tx, &request, context, Map::new())
 }
 
@@ -170,25 +166,18 @@ struct ChargeRequest {
 
 impl ChargeRequest {
     fn read(data: &Value) -> Result<Self> {
-        let wrong = |why: serde_json::Error| {
-            invalid(format!(
-                "The request must contain amounts, keyed by budget name: {why}."
-            ))
-        };
+        let wrong =
+            |why: serde_json::Error| invalid(format!("The request must contain amounts, keyed by budget name: {why}."));
         let wanted = Self::deserialize(data).map_err(wrong)?;
         if wanted.amounts.is_empty() {
-            return Err(invalid(
-                "amounts is empty. Specify at least one budget and the amount to charge.",
-            ));
+            return Err(invalid("amounts is empty. Specify at least one budget and the amount to charge."));
         }
         if let Some((name, _)) = wanted.amounts.iter().find(|(_, amount)| !analyses::is_amount(**amount)) {
             return Err(invalid(format!("The amount for {name:?} must be greater than zero.")));
         }
         let is_long = |purpose: &String| purpose.chars().count() > MAX_PURPOSE_CHARS;
         if wanted.purpose.as_ref().is_some_and(is_long) {
-            return Err(invalid(format!(
-                "purpose must not exceed {MAX_PURPOSE_CHARS} characters."
-            )));
+            return Err(invalid(format!("purpose must not exceed {MAX_PURPOSE_CHARS} characters.")));
         }
         Ok(wanted)
     }
@@ -233,20 +222,12 @@ impl AnalysisRun {
     fn for_analysis(tx: &mut Tx, contract: &str, document: &str, given: &Map<String, Value>) -> Result<Self> {
         let approved = ApprovedAnalysis::read(tx, contract, document)?;
         let parameters = approved.analysis.check_parameters(given)?;
-        Ok(Self {
-            document: document.to_owned(),
-            approved,
-            parameters,
-            question: None,
-        })
+        Ok(Self { document: document.to_owned(), approved, parameters, question: None })
     }
 
     fn for_question(tx: &mut Tx, contract: &str, asked: QuestionRun<'_>) -> Result<Self> {
         let run = Self::for_analysis(tx, contract, asked.document, asked.parameters)?;
-        Ok(Self {
-            question: Some(asked.question.to_owned()),
-            ..run
-        })
+        Ok(Self { question: Some(asked.question.to_owned()), ..run })
     }
 
     /// Returns the response fields that the workload needs to run the analysis.
@@ -262,11 +243,7 @@ impl AnalysisRun {
     }
 
     fn charge(self) -> Charge {
-        Charge {
-            amounts: self.approved.analysis.amounts().clone(),
-            purpose: None,
-            run: Some(self),
-        }
+        Charge { amounts: self.approved.analysis.amounts().clone(), purpose: None, run: Some(self) }
     }
 }
 
@@ -308,21 +285,13 @@ impl Charge {
         {
             let mut budgets = spending::status(tx, &lineage)?;
             budgets.retain(|budget| self.amounts.contains_key(&budget.name));
-            return Ok(ChargeOutcome {
-                budgets,
-                earlier: Some(earlier.to_string()),
-                time,
-            });
+            return Ok(ChargeOutcome { budgets, earlier: Some(earlier.to_string()), time });
         }
         let budgets = spending::spend(tx, &lineage, &self.amounts)?;
         if let Some(request) = request {
             idempotency::remember(tx, Effect::Charge, contract, request, &now);
         }
-        Ok(ChargeOutcome {
-            budgets,
-            earlier: None,
-            time,
-        })
+        Ok(ChargeOutcome { budgets, earlier: None, time })
     }
 
     /// Like [`Self::apply_and_respond`], but withholds the response until the contract's countersigners have signed.
@@ -336,13 +305,7 @@ impl Charge {
         let contract = request.contract();
         let fields = to_js_text(&self.record_fields().into());
         let digest = charge_digest(request, &fields);
-        match Hold::take(
-            tx,
-            context,
-            request,
-            &json!(["charge", digest, fields]),
-            Validity::Fixed,
-        )? {
+        match Hold::take(tx, context, request, &json!(["charge", digest, fields]), Validity::Fixed)? {
             Hold::Free => self.apply_and_respond(tx, request, context, answer),
             Hold::New(hold) => {
                 let charged = self.apply_and_respond(tx, request, context, answer)?;
@@ -397,13 +360,7 @@ impl Charge {
             context.instant(charged.time).add_uptime_to(&mut record);
         }
         add_some(&mut record, "request", digest);
-        Ok(record_charge(
-            tx,
-            context,
-            request,
-            record,
-            Output::json(&answer.into()),
-        )?)
+        Ok(record_charge(tx, context, request, record, Output::json(&answer.into()))?)
     }
 
     /// Returns the fields that describe the charge in its ledger record.
@@ -416,12 +373,7 @@ impl Charge {
             add_some(&mut statements, "question", run.question.as_deref());
         }
         add_some(&mut statements, "purpose", self.purpose.as_deref());
-        put_amounts(
-            &mut statements,
-            ["amounts", "exactAmounts"],
-            &self.amounts,
-            Amount::thousandths_up,
-        );
+        put_amounts(&mut statements, ["amounts", "exactAmounts"], &self.amounts, Amount::thousandths_up);
         statements
     }
 }
@@ -431,9 +383,7 @@ impl Charge {
 fn put_amounts(into: &mut Map<String, Value>, [name, exact]: [&str; 2], amounts: &Amounts, round: fn(Amount) -> u64) {
     let rounded: BTreeMap<&String, u64> = amounts.iter().map(|(name, amount)| (name, round(*amount))).collect();
     into.insert(name.into(), json!(rounded));
-    let finer = amounts
-        .iter()
-        .filter_map(|(name, amount)| Some((name, amount.finer()?)));
+    let finer = amounts.iter().filter_map(|(name, amount)| Some((name, amount.finer()?)));
     let finer: BTreeMap<&String, Amount> = finer.collect();
     if !finer.is_empty() {
         into.insert(exact.into(), json!(finer));
@@ -479,9 +429,7 @@ fn requires_result_review(tx: &mut Tx, contract: &str) -> Result<bool> {
 #[must_use]
 pub fn exact_amounts(record: &Value) -> Option<BTreeMap<String, Amount>> {
     let are_objects = record.get("amounts")?.is_object() && record.get("exactAmounts").is_none_or(Value::is_object);
-    serde_json::from_value(amounts_in(record, ["amounts", "exactAmounts"]))
-        .ok()
-        .filter(|_| are_objects)
+    serde_json::from_value(amounts_in(record, ["amounts", "exactAmounts"])).ok().filter(|_| are_objects)
 }
 
 /// Formats the amounts in a charge record as a comma-separated list of `AMOUNT of BUDGET`, such as `0.5 of privacy`,
@@ -490,15 +438,9 @@ pub fn format_amounts(record: &Value) -> String {
     let Some(amounts) = exact_amounts(record) else {
         return "an unreadable amount".into();
     };
-    let amounts: Vec<String> = amounts
-        .iter()
-        .map(|(name, amount)| format!("{} of {name}", format_amount(*amount)))
-        .collect();
-    if amounts.is_empty() {
-        "nothing".into()
-    } else {
-        amounts.join(", ")
-    }
+    let amounts: Vec<String> =
+        amounts.iter().map(|(name, amount)| format!("{} of {name}", format_amount(*amount))).collect();
+    if amounts.is_empty() { "nothing".into() } else { amounts.join(", ") }
 }
 
 // Listing charges.
@@ -521,18 +463,9 @@ pub fn list_charges(
     let limit = page_size(input, DEFAULT_PER_PAGE, MAX_PER_PAGE)?;
     let contracts: BTreeSet<Vec<u8>> = terms::lineage(tx, contract)?.into_iter().map(Into::into).collect();
     let keys = |table: &str| {
-        if table == CHARGES {
-            Keys::Only(&contracts)
-        } else {
-            Keys::None
-        }
+        if table == CHARGES { Keys::Only(&contracts) } else { Keys::None }
     };
-    let (transactions, next) = ledger.search(&Search {
-        to,
-        since: None,
-        at_most: limit,
-        keys: &keys,
-    })?;
+    let (transactions, next) = ledger.search(&Search { to, since: None, at_most: limit, keys: &keys })?;
     let mut charges = Vec::new();
     for transaction in &transactions {
         let written = contracts.iter().find_map(|charged| {
@@ -553,12 +486,8 @@ pub fn list_charges(
     }
     let mut body = Map::new();
     body.insert("value".into(), charges.into());
-    let link = |next| {
-        format!(
-            "/app/contracts/{}/charges?to_seqno={next}&limit={limit}",
-            encode_url_component(contract)
-        )
-    };
+    let link =
+        |next| format!("/app/contracts/{}/charges?to_seqno={next}&limit={limit}", encode_url_component(contract));
     add_some(&mut body, "nextLink", next.map(link));
     Ok(Output::json(&body.into()))
 }
@@ -587,19 +516,14 @@ pub fn budget_totals(tx: &mut Tx, contract: &str) -> Result<Vec<(RemainingBudget
 pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Option<String>> {
     let (time, clock) = terms::recorded_time(record);
     if time != Some(terms::time(tx, contract, clock)?) {
-        return Ok(Some(
-            "the record has no timestamp, or is dated before the latest signed request".into(),
-        ));
+        return Ok(Some("the record has no timestamp, or is dated before the latest signed request".into()));
     }
     let charge = match charge_from_record(tx, contract, record) {
         Ok(charge) => charge,
         Err(why) => return Ok(Some(why.message)),
     };
     let stated = charge.record_fields();
-    if let Some((name, expected)) = stated
-        .iter()
-        .find(|(name, expected)| record.get(*name) != Some(*expected))
-    {
+    if let Some((name, expected)) = stated.iter().find(|(name, expected)| record.get(*name) != Some(*expected)) {
         return Ok(Some(format!(
             "{name} is {}, but the approved analysis specifies {expected}",
             record.get(name).unwrap_or(&Value::Null)
@@ -616,14 +540,9 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
     }
     let mut expected = Map::new();
     put_remaining(&mut expected, &charged.budgets);
-    if let Some((name, expected)) = expected
-        .iter()
-        .find(|(name, expected)| record.get(*name) != Some(*expected))
-    {
+    if let Some((name, expected)) = expected.iter().find(|(name, expected)| record.get(*name) != Some(*expected)) {
         let found = record.get(name).unwrap_or(&Value::Null);
-        return Ok(Some(format!(
-            "the charges leave {expected}, but the record shows {found}"
-        )));
+        return Ok(Some(format!("the charges leave {expected}, but the record shows {found}")));
     }
     policy_difference(tx, contract, record, clock)
 }
@@ -640,11 +559,7 @@ fn charge_from_record(tx: &mut Tx, contract: &str, record: &Value) -> Result<Cha
     let amounts = amounts_in(record, ["amounts", "exactAmounts"]);
     let purpose = stored.purpose;
     let ChargeRequest { amounts, purpose } = ChargeRequest::read(&json!({ "amounts": amounts, "purpose": purpose }))?;
-    Ok(Charge {
-        amounts,
-        purpose,
-        run: None,
-    })
+    Ok(Charge { amounts, purpose, run: None })
 }
 
 #[cfg(test)]

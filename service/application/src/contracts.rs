@@ -32,10 +32,7 @@ pub use policy::{ContractPolicy, ExplainedEvidence, check_proposal, explain_poli
 const VOTED: VotedKind<ContractContent> = VotedKind {
     kind: CONTRACT,
     action: proposals::CONTRACT,
-    content: |record| ContractContent {
-        data: record.stored("data"),
-        terms: record.stored("terms"),
-    },
+    content: |record| ContractContent { data: record.stored("data"), terms: record.stored("terms") },
 };
 
 /// A contract.
@@ -67,10 +64,7 @@ pub fn put_contract(tx: &mut Tx, caller: &Caller, request: Request<'_, ContractD
     CONTRACT.check_changeable(tx, id)?;
     let ContractDraft { data, terms, version } = request.read()?;
     let Some(text) = data.truthy() else {
-        return Err(ApiError::bad_request(
-            codes::DATA_MISSING,
-            "data key must be present in contract payload.",
-        ));
+        return Err(ApiError::bad_request(codes::DATA_MISSING, "data key must be present in contract payload."));
     };
     let terms = terms::non_empty_terms(terms.as_deref());
     terms::check_author(tx, caller, id, terms)?;
@@ -104,11 +98,7 @@ pub fn list_contracts(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
             let accepted = drafts::ids(tx, ACCEPTED_CONTRACTS);
             let proposed = proposed(tx, proposals::CONTRACT)?;
             let wanted = state == "Proposed";
-            drafts
-                .difference(&accepted)
-                .filter(|id| proposed.contains_key(*id) == wanted)
-                .cloned()
-                .collect()
+            drafts.difference(&accepted).filter(|id| proposed.contains_key(*id) == wanted).cloned().collect()
         }
         Some(_) => {
             let message = "The state query parameter must be either 'Draft', 'Accepted' or 'Proposed'.";
@@ -174,10 +164,7 @@ pub fn get_terms(
     let mut status = TermsInForce {
         time: now,
         live: obstacle.is_none(),
-        reason: obstacle.map(|why| Reason {
-            code: why.code.to_owned(),
-            message: why.message,
-        }),
+        reason: obstacle.map(|why| Reason { code: why.code.to_owned(), message: why.message }),
         terms: None,
         unanimous: None,
         replaced_by: None,

@@ -59,10 +59,7 @@ pub(crate) fn nominate(
         public_key: nominated_key(tx, &caller.id, chain.contract(), request)?,
         request: records::text(request, "countersigner")?.to_owned(),
     };
-    match chain
-        .signer_id(tx, &caller.id)?
-        .and_then(|id| chain.countersigners().get(&id))
-    {
+    match chain.signer_id(tx, &caller.id)?.and_then(|id| chain.countersigners().get(&id)) {
         Some(known) if known.public_key == countersigner.public_key => {}
         Some(_) => {
             let message = format!(
@@ -121,18 +118,11 @@ pub(crate) fn note_withdrawal(tx: &mut Tx, caller: &Caller, contract: &str) -> R
     let Some(signer) = chain.signer_id(tx, &caller.id)? else {
         return Ok(None);
     };
-    let link = Link {
-        withdrawn_by: Some(caller.id.clone()),
-        ..Link::default()
-    };
+    let link = Link { withdrawn_by: Some(caller.id.clone()), ..Link::default() };
     // An old copy must not be able to repeat a link that the caller has countersigned for an earlier withdrawal.
     let event = crypto::random_bytes::<32>().map_err(ApiError::internal)?;
     let position = chain.append(tx, &event, link)?;
-    tx.put(
-        LAST_WITHDRAWALS,
-        format!("{signer}.{}", chain.contract()),
-        json!(position).to_string(),
-    );
+    tx.put(LAST_WITHDRAWALS, format!("{signer}.{}", chain.contract()), json!(position).to_string());
     Ok(Some(position))
 }
 

@@ -73,10 +73,8 @@ pub fn list_delegates(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
     authorise(tx, caller)?;
     let contract = input.param("contractId");
     let voted = matching::policy_in_force(tx, contract, input.now)?;
-    let mut delegates = Delegates {
-        value: Vec::new(),
-        inactive: (input.query.get("inactive") == Some("true")).then(Vec::new),
-    };
+    let mut delegates =
+        Delegates { value: Vec::new(), inactive: (input.query.get("inactive") == Some("true")).then(Vec::new) };
     for stored in delegation::list(tx, contract, input.now)? {
         if let Some(inactive) = &mut delegates.inactive {
             let obstacles = stored.policy.obstacles(&voted).into_iter();
@@ -88,10 +86,7 @@ pub fn list_delegates(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
             }));
         }
         if stored.policy.standing != DelegatorStatus::Lapsed {
-            delegates.value.push(DelegateId {
-                delegate_type: stored.kind,
-                delegate_id: stored.id,
-            });
+            delegates.value.push(DelegateId { delegate_type: stored.kind, delegate_id: stored.id });
         }
     }
     Output::from_body(&delegates)
@@ -105,9 +100,7 @@ pub fn list_delegates(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
 pub fn get_delegate(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<DelegateClaims>> {
     authorise(tx, caller)?;
     let delegate = delegation::find(tx, input.param("contractId"), delegate_from_path(input), input.now)?;
-    Output::from_body(&DelegateClaims {
-        claims: StoredJson::from(&Value::from(delegate.claims)),
-    })
+    Output::from_body(&DelegateClaims { claims: StoredJson::from(&Value::from(delegate.claims)) })
 }
 
 /// `PUT /app/contracts/{contractId}/cleanroompolicy/delegates/{delegateType}/{delegateId}`: lets a clean room that
@@ -163,14 +156,8 @@ pub fn put_delegate(
 /// Returns the delegate identified by the request path. The deprecated routes (D29) imply the delegate's kind.
 fn delegate_from_path(input: &Input) -> DelegateName<'_> {
     let deprecated = [("secrets", "secretId"), (oidc::FEDERATION, "subjectName")];
-    let mut deprecated = deprecated.into_iter().map(|(kind, param)| DelegateName {
-        kind,
-        id: input.param(param),
-    });
-    let current = DelegateName {
-        kind: input.param("delegateType"),
-        id: input.param("delegateId"),
-    };
+    let mut deprecated = deprecated.into_iter().map(|(kind, param)| DelegateName { kind, id: input.param(param) });
+    let current = DelegateName { kind: input.param("delegateType"), id: input.param("delegateId") };
     deprecated.find(|delegate| !delegate.id.is_empty()).unwrap_or(current)
 }
 
@@ -183,19 +170,14 @@ fn parse_change(data: &Value) -> Result<(PolicyChange, &'static EvidenceKind, &M
     let name = text("policyType")?.unwrap_or(EvidenceKind::of_unnamed().name);
     let kind = EvidenceKind::of_clean_rooms().find(|kind| kind.name == name);
     let kind = kind.ok_or_else(|| {
-        let names: Vec<String> = EvidenceKind::of_clean_rooms()
-            .map(|kind| format!("'{}'", kind.name))
-            .collect();
+        let names: Vec<String> = EvidenceKind::of_clean_rooms().map(|kind| format!("'{}'", kind.name)).collect();
         records::invalid(format!("policyType must be {}.", names.join(" or ")))
     })?;
     let claims = data.get("claims").and_then(Value::as_object);
     let claims = claims.ok_or_else(|| records::invalid("claims must be an object."))?;
     match claims.keys().find(|name| !kind.has(name)) {
         None => Ok((change, kind, claims)),
-        Some(name) => Err(records::invalid(format!(
-            "The claim '{name}' is not an allowed {} claim",
-            kind.name
-        ))),
+        Some(name) => Err(records::invalid(format!("The claim '{name}' is not an allowed {} claim", kind.name))),
     }
 }
 
@@ -244,9 +226,7 @@ impl PolicyChange {
 /// string, number or boolean.
 fn parse_values(name: &str, values: &Value) -> Result<Vec<Value>> {
     let values = values.as_array().cloned().unwrap_or_else(|| vec![values.clone()]);
-    let plain = values
-        .iter()
-        .all(|value| value.is_string() || value.is_number() || value.is_boolean());
+    let plain = values.iter().all(|value| value.is_string() || value.is_number() || value.is_boolean());
     if plain && !values.is_empty() {
         return Ok(values);
     }
@@ -265,9 +245,7 @@ fn add(claims: &mut Map<String, Value>, name: &str, values: Vec<Value>) -> Resul
         }
     }
     if all.len() > MAX_VALUES {
-        return Err(invalid(format!(
-            "The claim '{name}' would have more than {MAX_VALUES} values."
-        )));
+        return Err(invalid(format!("The claim '{name}' would have more than {MAX_VALUES} values.")));
     }
     claims.insert(name.to_owned(), all.into());
     Ok(())
@@ -299,11 +277,7 @@ fn remove(claims: &mut Map<String, Value>, name: &str, values: &[Value], policy_
 fn missing_value_message(value: &Value, stored: &[Value]) -> String {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let all: Vec<String> = stored.iter().map(text).collect();
-    format!(
-        "Trying to remove value '{}' from {} and it does not exist",
-        text(value),
-        all.join(",")
-    )
+    format!("Trying to remove value '{}' from {} and it does not exist", text(value), all.join(","))
 }
 
 #[cfg(test)]

@@ -43,12 +43,7 @@ pub(crate) struct DepositRequest {
 impl DepositRequest {
     /// Wraps a body that cannot have conditions.
     pub(crate) fn unconditional(body: Value) -> Self {
-        Self {
-            body,
-            conditions: DepositConditions::default(),
-            countersigner: None,
-            request: None,
-        }
+        Self { body, conditions: DepositConditions::default(), countersigner: None, request: None }
     }
 
     /// Parses a request's body. `value_fields` are the fields that can hold the deposit in the ordinary body.
@@ -85,12 +80,7 @@ impl DepositRequest {
                 "deposit must be an object, and only conditions, request and countersigner can accompany it.",
             ));
         }
-        Ok(Self {
-            body: deposit,
-            conditions: conditions.unwrap_or_default(),
-            countersigner,
-            request: Some(request),
-        })
+        Ok(Self { body: deposit, conditions: conditions.unwrap_or_default(), countersigner, request: Some(request) })
     }
 
     /// Verifies the request's signature, if it has one.

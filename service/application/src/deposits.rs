@@ -47,10 +47,7 @@ pub(crate) fn stored_by(tx: &mut Tx, owner: &str, clock: u64) -> Result<Vec<Depo
             withheld: None,
         };
         let current = history::current_fingerprints(tx, &contract, &id)?;
-        let stored = current
-            .iter()
-            .filter_map(|fingerprint| values.remove(fingerprint))
-            .min();
+        let stored = current.iter().filter_map(|fingerprint| values.remove(fingerprint)).min();
         if let Some(seqno) = stored {
             let tied = tie::tied_in(tx, &contract, &id).is_some();
             deposits.push(Deposit {
@@ -69,10 +66,7 @@ pub(crate) fn stored_by(tx: &mut Tx, owner: &str, clock: u64) -> Result<Vec<Depo
 /// cannot be read releases nothing, so its error is the reason, and does not hide the other deposits.
 fn withheld(tx: &mut Tx, holder: &str, id: &str, clock: u64) -> Option<Reason> {
     let why = obstacle(tx, holder, id, clock).unwrap_or_else(Some)?;
-    Some(Reason {
-        code: why.code.to_owned(),
-        message: why.message,
-    })
+    Some(Reason { code: why.code.to_owned(), message: why.message })
 }
 
 fn obstacle(tx: &mut Tx, holder: &str, id: &str, clock: u64) -> Result<Option<handler::ApiError>> {
@@ -80,13 +74,7 @@ fn obstacle(tx: &mut Tx, holder: &str, id: &str, clock: u64) -> Result<Option<ha
     if secrets::locate(tx, contract, id)?.is_none_or(|(found, _)| found != holder) {
         return Ok(None);
     }
-    let release = TiedRelease {
-        id,
-        holder,
-        contract,
-        is_delegated: false,
-        clock,
-    };
+    let release = TiedRelease { id, holder, contract, is_delegated: false, clock };
     tie::obstacle(tx, release)
 }
 

@@ -40,10 +40,7 @@ const MAX_PAGE_LABEL_BYTES: usize = 1 << 20;
 const VOTED: VotedKind<MemberDocument> = VotedKind {
     kind: MEMBER_DOCUMENT,
     action: proposals::MEMBER_DOCUMENT,
-    content: |record| MemberDocument {
-        contract_id: record.stored("contractId"),
-        data: record.stored("data"),
-    },
+    content: |record| MemberDocument { contract_id: record.stored("contractId"), data: record.stored("data") },
 };
 
 /// A member document.
@@ -113,13 +110,9 @@ pub fn get_accepted_member_document(
     input: &Input,
     context: &mut AttestedContext,
 ) -> AttestedResult {
-    accepted_document(
-        tx,
-        (caller, input, context),
-        MEMBER_DOCUMENT.unknown.0,
-        "document",
-        |tx, id| VOTED.accepted(tx, id),
-    )
+    accepted_document(tx, (caller, input, context), MEMBER_DOCUMENT.unknown.0, "document", |tx, id| {
+        VOTED.accepted(tx, id)
+    })
 }
 
 /// `GET /app/contracts/{contractId}/memberdocuments?limit=&after=&ids=`: lists the IDs of the member documents, across
@@ -279,17 +272,10 @@ pub fn put_user_document(tx: &mut Tx, caller: &Caller, request: Request<'_, User
         Some(list) if !list.is_null() => approvers(list)?,
         _ => Vec::new(),
     };
-    let new = NewDocument {
-        id,
-        contract,
-        data: &body.data,
-        approvers: &named,
-    };
+    let new = NewDocument { id, contract, data: &body.data, approvers: &named };
     analyses::check_new_document(tx, caller, &new)?;
-    let mut draft = Map::from_iter([
-        ("contractId".to_owned(), contract.into()),
-        ("data".to_owned(), body.data.into_value()),
-    ]);
+    let mut draft =
+        Map::from_iter([("contractId".to_owned(), contract.into()), ("data".to_owned(), body.data.into_value())]);
     if let Some(labels) = body.labels {
         check_labels(&labels)?;
         draft.insert("labels".into(), labels.into_value());
@@ -357,10 +343,7 @@ pub fn list_user_documents(tx: &mut Tx, caller: &Caller, input: &Input) -> Resul
             .find_map(|table| Some((*table, tx.get(table, id.as_bytes())?)));
         let Some((table, record)) = record else { continue };
         let record = RawObject::read(table, &record)?;
-        if selector
-            .as_ref()
-            .is_some_and(|selector| !selector.matches(record.get("labels").as_ref()))
-        {
+        if selector.as_ref().is_some_and(|selector| !selector.matches(record.get("labels").as_ref())) {
             continue;
         }
         let position = Position::of_id(id.as_bytes());
@@ -413,9 +396,7 @@ fn read_proposed_user_document(tx: &mut Tx, id: &str) -> Result<Option<ProposedU
         labels: document.stored("labels"),
         version: document.stored("version"),
         approvers: UserAction::new(&proposal.action).approvers.map(StoredJson::from),
-        proposer_id: UserProposalRecord::new(&proposal.info)
-            .proposer_id
-            .map(StoredJson::from),
+        proposer_id: UserProposalRecord::new(&proposal.info).proposer_id.map(StoredJson::from),
         proposal_id: proposal.id,
     }))
 }
@@ -448,9 +429,7 @@ fn read_user_document_draft(tx: &mut Tx, id: &str) -> Result<Option<DraftedUserD
 fn select_documents(tx: &mut Tx, input: &Input, kind: &DraftKind) -> Result<(Paging, Selection)> {
     let paging = Paging::parse(input)?;
     if paging.order != ListOrder::Id {
-        return Err(invalid_query_value(
-            "order must be id, because documents are listed by ID",
-        ));
+        return Err(invalid_query_value("order must be id, because documents are listed by ID"));
     }
     let selection = paging.select_by_id(tx, &[kind.drafts, kind.accepted]);
     Ok((paging, selection))
@@ -538,9 +517,7 @@ fn check_labels(labels: &Value) -> Result {
     };
     let plain = |value: &Value| value.is_string() || value.is_number() || value.is_boolean();
     match labels.iter().find(|(_, value)| !plain(value)) {
-        Some((name, _)) => Err(invalid(format!(
-            "The label {name} must be a string, a number or a boolean."
-        ))),
+        Some((name, _)) => Err(invalid(format!("The label {name} must be a string, a number or a boolean."))),
         None => Ok(()),
     }
 }

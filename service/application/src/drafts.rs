@@ -51,14 +51,8 @@ pub(crate) const CONTRACT: DraftKind = DraftKind {
     accepted: ACCEPTED_CONTRACTS,
     authors: "public:cgs.authors.contracts",
     exists: codes::CONTRACT_ALREADY_EXISTS,
-    is_accepted: (
-        codes::CONTRACT_ALREADY_ACCEPTED,
-        "An accepted contract cannot be changed.",
-    ),
-    unknown: (
-        codes::CONTRACT_NOT_FOUND,
-        "A contract with the specified id was not found.",
-    ),
+    is_accepted: (codes::CONTRACT_ALREADY_ACCEPTED, "An accepted contract cannot be changed."),
+    unknown: (codes::CONTRACT_NOT_FOUND, "A contract with the specified id was not found."),
 };
 
 pub(crate) const MEMBER_DOCUMENT: DraftKind = DraftKind {
@@ -67,14 +61,8 @@ pub(crate) const MEMBER_DOCUMENT: DraftKind = DraftKind {
     accepted: ACCEPTED_MEMBER_DOCUMENTS,
     authors: "public:cgs.authors.documents",
     exists: codes::DOCUMENT_ALREADY_EXISTS,
-    is_accepted: (
-        codes::DOCUMENT_ALREADY_ACCEPTED,
-        "An accepted document cannot be changed.",
-    ),
-    unknown: (
-        codes::DOCUMENT_NOT_FOUND,
-        "A document with the specified id was not found.",
-    ),
+    is_accepted: (codes::DOCUMENT_ALREADY_ACCEPTED, "An accepted document cannot be changed."),
+    unknown: (codes::DOCUMENT_NOT_FOUND, "A document with the specified id was not found."),
 };
 
 pub(crate) const USER_DOCUMENT: DraftKind = DraftKind {
@@ -83,14 +71,8 @@ pub(crate) const USER_DOCUMENT: DraftKind = DraftKind {
     accepted: ACCEPTED_USER_DOCUMENTS,
     authors: "public:cgs.authors.user_documents",
     exists: codes::USER_DOCUMENT_ALREADY_EXISTS,
-    is_accepted: (
-        codes::USER_DOCUMENT_ALREADY_ACCEPTED,
-        "The specified document has already been accepted.",
-    ),
-    unknown: (
-        codes::USER_DOCUMENT_NOT_FOUND,
-        "A document with the specified id was not found.",
-    ),
+    is_accepted: (codes::USER_DOCUMENT_ALREADY_ACCEPTED, "The specified document has already been accepted."),
+    unknown: (codes::USER_DOCUMENT_NOT_FOUND, "A document with the specified id was not found."),
 };
 
 impl DraftKind {
@@ -100,11 +82,7 @@ impl DraftKind {
     /// 405 with this resource kind's error code.
     pub(crate) fn check_changeable(&self, tx: &mut Tx, id: &str) -> Result {
         let (code, message) = self.is_accepted;
-        if tx.has(self.accepted, id.as_bytes()) {
-            Err(ApiError::new(405, code, message))
-        } else {
-            Ok(())
-        }
+        if tx.has(self.accepted, id.as_bytes()) { Err(ApiError::new(405, code, message)) } else { Ok(()) }
     }
 
     /// Writes a draft and records its author. If a draft already exists, `read` must be its current version.
@@ -333,11 +311,7 @@ pub(crate) fn check_version(read: &Value, current: &str) -> Result {
         Value::Number(read) => read.to_string() == current,
         _ => false,
     };
-    if matches {
-        Ok(())
-    } else {
-        Err(ApiError::new(412, codes::PRECONDITION_FAILED, PRECONDITION_FAILED))
-    }
+    if matches { Ok(()) } else { Err(ApiError::new(412, codes::PRECONDITION_FAILED, PRECONDITION_FAILED)) }
 }
 
 /// Returns a table's keys as strings.
@@ -350,11 +324,5 @@ fn final_votes(record: &RawObject<'_>) -> Vec<FinalVote> {
     let votes = record.get("finalVotes").unwrap_or_default();
     let mut votes: Vec<(&String, &Value)> = votes.as_object().into_iter().flatten().collect();
     votes.sort_by_key(|(member, _)| *member);
-    votes
-        .into_iter()
-        .map(|(member, vote)| FinalVote {
-            member_id: member.clone(),
-            vote: vote.into(),
-        })
-        .collect()
+    votes.into_iter().map(|(member, vote)| FinalVote { member_id: member.clone(), vote: vote.into() }).collect()
 }

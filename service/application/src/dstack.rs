@@ -90,9 +90,7 @@ pub fn authorise_key_service(tx: &mut Tx, _: &Caller, input: &Input, context: &m
 /// 500 if the policy is invalid.
 pub fn get_metadata(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output> {
     let policy = BootTarget::Application.policy(tx, input.param("contractId"), input.now)?;
-    let gateway = first_allowed_value(&policy, GATEWAY_CLAIM)
-        .and_then(Value::as_str)
-        .unwrap_or_default();
+    let gateway = first_allowed_value(&policy, GATEWAY_CLAIM).and_then(Value::as_str).unwrap_or_default();
     Ok(Output::json(&json!({
         "status": "ok", "kmsContractAddr": "", "gatewayAppId": gateway, "chainId": 0, "appImplementation": "",
     })))
@@ -176,18 +174,11 @@ fn authorise_under_contract(
     let refused = |why: String| ApiError::forbidden(codes::POLICY_DENY, why);
     if policy.is_empty() {
         let wanted = booting.required_policy_hint(info);
-        return Err(refused(format!(
-            "Contract '{contract}' has no policy for {}. {wanted}",
-            booting.kind()?.holders
-        )));
+        return Err(refused(format!("Contract '{contract}' has no policy for {}. {wanted}", booting.kind()?.holders)));
     }
     info.check(booting, &policy).map_err(refused)?;
     let claims = info.claims(booting, &policy);
-    let gateway = claims
-        .get(GATEWAY_CLAIM)
-        .and_then(Value::as_str)
-        .unwrap_or_default()
-        .to_owned();
+    let gateway = claims.get(GATEWAY_CLAIM).and_then(Value::as_str).unwrap_or_default().to_owned();
     let proof = SessionProof {
         kind: booting.kind()?,
         evidence: sha256(json!(claims).to_string().as_bytes()),
@@ -204,10 +195,7 @@ fn authorise_under_contract(
                 }
                 _ => String::new(),
             };
-            return Err(refused(format!(
-                "Contract '{contract}': {}{differing}",
-                why.message(false)
-            )));
+            return Err(refused(format!("Contract '{contract}': {}{differing}", why.message(false))));
         }
     };
     require_consent(tx, contract, context.now())?;
@@ -217,17 +205,8 @@ fn authorise_under_contract(
     };
     // Record the booting component's ID only if the policy constrains it. Otherwise the ID is arbitrary input from an
     // unauthenticated caller, who could fill the ledger by varying it.
-    let id = if policy.contains_key(claim) {
-        normalise_hex(id)
-    } else {
-        booting.name().to_owned()
-    };
-    let item = ReleasedItem {
-        kind: "boot",
-        id: &id,
-        statements: &[],
-        content: "",
-    };
+    let id = if policy.contains_key(claim) { normalise_hex(id) } else { booting.name().to_owned() };
+    let item = ReleasedItem { kind: "boot", id: &id, statements: &[], content: "" };
     let last_change = last_consent_change(tx, contract, EXECUTION);
     let output = Output::json(&json!({ "isAllowed": true, "gatewayAppId": gateway, "reason": "" }));
     report_consent(tx, context, &verified, item, last_change, output)
@@ -298,9 +277,7 @@ impl BootTarget {
         if is_named || policy.is_empty() {
             return Ok(());
         }
-        Err(format!(
-            "The policy does not specify which software can receive the keys. It must include {needed}."
-        ))
+        Err(format!("The policy does not specify which software can receive the keys. It must include {needed}."))
     }
 }
 
@@ -351,9 +328,7 @@ impl BootInfo {
                 continue;
             };
             let is_same = |allowed: &&Value| {
-                allowed
-                    .as_str()
-                    .is_some_and(|candidate| normalise_hex(candidate) == normalise_hex(value))
+                allowed.as_str().is_some_and(|candidate| normalise_hex(candidate) == normalise_hex(value))
             };
             let spelled = accepted.iter().find(is_same).cloned();
             claims.insert(name, spelled.unwrap_or_else(|| normalise_hex(value).into()));
@@ -377,11 +352,8 @@ fn first_allowed_value<'a>(policy: &'a Map<String, Value>, claim: &str) -> Optio
 
 /// Sanitises a request value for use in a message, truncating it to the length of a digest.
 fn sanitise_for_message(digits: &str) -> String {
-    let shown: String = normalise_hex(digits)
-        .chars()
-        .filter(char::is_ascii_alphanumeric)
-        .take(MAX_SHOWN_CHARS)
-        .collect();
+    let shown: String =
+        normalise_hex(digits).chars().filter(char::is_ascii_alphanumeric).take(MAX_SHOWN_CHARS).collect();
     if shown.is_empty() { "(none)".to_owned() } else { shown }
 }
 

@@ -35,19 +35,12 @@ pub(crate) use encrypted::{keys_in_use, replace_stale_keys};
 const MAX_TIMESTAMP: u64 = 9_999_999_999_999;
 
 /// The delegate whose policy grants permission to write events.
-const WRITER: DelegateName<'_> = DelegateName {
-    kind: "events",
-    id: "writer",
-};
+const WRITER: DelegateName<'_> = DelegateName { kind: "events", id: "writer" };
 
 /// `GET /app/contracts/{contractId}/events?id=&scope=[&from_seqno=][&to_seqno=][&max_seqno_per_page=]`: returns the
 /// latest event with the given ID or, if a range is given, all of its events in that range, oldest first.
-pub const HISTORY: HistoryEndpoint = HistoryEndpoint {
-    location,
-    respond,
-    entry,
-    body: HistoryPage::<Event<'static>>::schema,
-};
+pub const HISTORY: HistoryEndpoint =
+    HistoryEndpoint { location, respond, entry, body: HistoryPage::<Event<'static>>::schema };
 
 /// An audit event written by a clean room.
 #[derive(Serialize, JsonSchema)]
@@ -167,15 +160,10 @@ fn record_event(
     context: &AttestedContext,
 ) -> Result<Option<TxId>, HandlerError> {
     let by_token = caller.policy == CallerPolicy::Jwt;
-    let request = if by_token {
-        AttestedRequest::read_without_evidence(input)?
-    } else {
-        AttestedRequest::read(caller, input)?
-    };
+    let request =
+        if by_token { AttestedRequest::read_without_evidence(input)? } else { AttestedRequest::read(caller, input)? };
     let missing = |code, message| ApiError::bad_request(code, message);
-    request
-        .field("sign")
-        .ok_or_else(|| missing(codes::SIGNATURE_MISSING, "Signature payload must be supplied."))?;
+    request.field("sign").ok_or_else(|| missing(codes::SIGNATURE_MISSING, "Signature payload must be supplied."))?;
     let timestamp = request.field("timestamp");
     let timestamp = timestamp.ok_or_else(|| missing(codes::TIMESTAMP_MISSING, "Timestamp must be supplied."))?;
     let timestamp = parse_timestamp(timestamp)?;
@@ -210,11 +198,7 @@ fn record_event(
         Some(keys) => (SEALED, seal(context, contract, &keys, &data)?),
         None => ("data", data),
     };
-    tx.put(
-        &table,
-        key,
-        to_js_text(&json!({ "timestamp": format!("{timestamp:013}"), field: data })),
-    );
+    tx.put(&table, key, to_js_text(&json!({ "timestamp": format!("{timestamp:013}"), field: data })));
     Ok(None)
 }
 
@@ -244,10 +228,7 @@ fn location_in_scope(input: &Input, scope: &str) -> (String, Vec<u8>) {
     if scope.is_empty() {
         (format!("public:events-{contract}"), id.into())
     } else {
-        (
-            format!("public:scoped_events-{contract}"),
-            records::composite_key(scope, id),
-        )
+        (format!("public:scoped_events-{contract}"), records::composite_key(scope, id))
     }
 }
 
@@ -260,20 +241,10 @@ fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistor
     let reader = EventReader::new(tx, caller, input)?;
     let given = |name: &str| input.query.get(name).is_some_and(|value| !value.is_empty());
     if !given("from_seqno") && !given("to_seqno") {
-        return reader.respond(HistoryPage {
-            value: latest(tx, input).into_iter().collect(),
-            next_link: None,
-        });
+        return reader.respond(HistoryPage { value: latest(tx, input).into_iter().collect(), next_link: None });
     }
-    let path = format!(
-        "/app/contracts/{}/events",
-        encode_url_component(input.param("contractId"))
-    );
-    let id = input
-        .query
-        .get("id")
-        .map(|id| format!("&id={}", encode_url_component(id)))
-        .unwrap_or_default();
+    let path = format!("/app/contracts/{}/events", encode_url_component(input.param("contractId")));
+    let id = input.query.get("id").map(|id| format!("&id={}", encode_url_component(id))).unwrap_or_default();
     let more = format!("{id}&scope={}", encode_url_component(scope(input)));
     reader.respond(read_page(input, writes, &path, &more)?)
 }
@@ -282,12 +253,7 @@ fn latest(tx: &mut Tx, input: &Input) -> Option<Write> {
     let (table, key) = location(input);
     let value = tx.get(&table, &key)?;
     let written = tx.written(&table, &key)?;
-    Some(Write {
-        view: written.view,
-        seqno: written.seqno,
-        value,
-        ..Write::default()
-    })
+    Some(Write { view: written.view, seqno: written.seqno, value, ..Write::default() })
 }
 
 fn entry(tx: &mut Tx, caller: &Caller, input: &Input, write: &Write) -> Result<Value> {

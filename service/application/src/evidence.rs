@@ -98,15 +98,8 @@ pub(crate) fn keep(tx: &mut Tx, contract: &str, queue: EvidenceQueue, digest: &D
         return Ok(());
     };
     let Evidence { kind, mut attestation } = Arc::unwrap_or_clone(evidence);
-    let parts = attestation
-        .as_object_mut()
-        .map(|members| store_parts(tx, contract, members))
-        .unwrap_or_default();
-    let record = to_js_text(&json!(EvidenceRecord {
-        kind,
-        attestation,
-        parts
-    }));
+    let parts = attestation.as_object_mut().map(|members| store_parts(tx, contract, members)).unwrap_or_default();
+    let record = to_js_text(&json!(EvidenceRecord { kind, attestation, parts }));
     enqueue_and_evict(tx, contract, queue, digest, record.len())?;
     tx.put(&table, digest.to_vec(), record);
     Ok(())
@@ -149,11 +142,7 @@ fn enqueue_and_evict(tx: &mut Tx, contract: &str, queue: EvidenceQueue, digest: 
         tx.remove(&order, key);
     }
     let digest = hex::encode(digest);
-    tx.put(
-        &order,
-        next.to_be_bytes().to_vec(),
-        to_js_text(&json!(EvictionEntry { digest, bytes })),
-    );
+    tx.put(&order, next.to_be_bytes().to_vec(), to_js_text(&json!(EvictionEntry { digest, bytes })));
     let summary = QueueSummary { next: next + 1, total };
     tx.put(&queue.summary_table(), contract.to_owned(), to_js_text(&json!(summary)));
     Ok(())
@@ -180,14 +169,9 @@ impl QueueSummary {
         }
         let mut summary = Self::default();
         for (key, place) in tx.entries(&order) {
-            let key = key
-                .as_ref()
-                .try_into()
-                .map_err(|why| records::invalid_record(&order, why))?;
+            let key = key.as_ref().try_into().map_err(|why| records::invalid_record(&order, why))?;
             summary.next = u64::from_be_bytes(key) + 1;
-            summary.total = summary
-                .total
-                .saturating_add(EvictionEntry::parse(&order, &place)?.bytes);
+            summary.total = summary.total.saturating_add(EvictionEntry::parse(&order, &place)?.bytes);
         }
         Ok(summary)
     }
@@ -201,13 +185,9 @@ impl QueueSummary {
 pub fn list_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<EvidenceDigest>>> {
     let contract = input.param("contractId");
     require_party(tx, caller, contract)?;
-    let stored = EvidenceQueue::ALL
-        .into_iter()
-        .flat_map(|queue| tx.entries(&queue.table(contract)));
+    let stored = EvidenceQueue::ALL.into_iter().flat_map(|queue| tx.entries(&queue.table(contract)));
     let digests: BTreeSet<String> = stored.map(|(key, _)| hex::encode(key)).collect();
-    Output::from_body(&List {
-        value: digests.into_iter().map(|digest| EvidenceDigest { digest }).collect(),
-    })
+    Output::from_body(&List { value: digests.into_iter().map(|digest| EvidenceDigest { digest }).collect() })
 }
 
 /// `GET /app/contracts/{contractId}/evidence/{digest}`: returns a clean room's evidence. Only the contract's parties
@@ -222,19 +202,12 @@ pub fn get_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     let key = hex::decode(digest).unwrap_or_default();
     let tables = EvidenceQueue::ALL.map(|queue| queue.table(contract));
     let Some((table, record)) = tables.iter().find_map(|table| Some((table, tx.get(table, &key)?))) else {
-        let message = format!(
-            "Contract '{contract}' has no evidence with digest '{}'.",
-            lossy(digest.as_bytes())
-        );
+        let message = format!("Contract '{contract}' has no evidence with digest '{}'.", lossy(digest.as_bytes()));
         return Err(ApiError::not_found(codes::EVIDENCE_NOT_FOUND, message));
     };
     let invalid = |why: serde_json::Error| records::invalid_record(table, why);
     let record: EvidenceRecord = serde_json::from_slice(&record).map_err(invalid)?;
-    let EvidenceRecord {
-        kind,
-        mut attestation,
-        parts,
-    } = record;
+    let EvidenceRecord { kind, mut attestation, parts } = record;
     for (name, digest) in parts {
         let part = tx.get(&parts_table(contract), &hex::decode(digest).unwrap_or_default());
         let part = serde_json::from_slice(&part.unwrap_or_default()).map_err(invalid)?;

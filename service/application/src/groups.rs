@@ -126,9 +126,7 @@ impl Group {
     /// group removes groups of runs that have ended.
     pub(crate) fn all(tx: &mut Tx, contract: &str) -> Result<Vec<(String, Self)>> {
         let stored = tx.entries(&groups_table(contract)).into_iter();
-        stored
-            .map(|(id, group)| Ok((String::from_utf8_lossy(&id).into_owned(), parse(GROUPS, &group)?)))
-            .collect()
+        stored.map(|(id, group)| Ok((String::from_utf8_lossy(&id).into_owned(), parse(GROUPS, &group)?))).collect()
     }
 
     /// Returns the contract's group that is waiting for runners like `runner`, with its run ID.
@@ -171,11 +169,7 @@ impl Group {
         let lease = tx.get(&format!("{LEASES}{contract}"), id.as_bytes());
         let lease: LeaseView = parse(LEASES, &lease.unwrap_or_default())?;
         let run = records::get(tx, &format!("{QUESTIONS}{contract}"), id.as_bytes())?.unwrap_or_default();
-        let seconds = if lease.has_begun {
-            SECONDS_TO_CONTINUE
-        } else {
-            SECONDS_TO_WAIT
-        };
+        let seconds = if lease.has_begun { SECONDS_TO_CONTINUE } else { SECONDS_TO_WAIT };
         Ok(matches!(run.text("state"), Some("Asked" | "Begun"))
             && lease.attempt == self.attempt
             && lease.step != "released"
@@ -213,9 +207,7 @@ impl Group {
         let unique = [SeatLookup::Holder(&seat.holder), SeatLookup::Certificate(certificate)];
         for lookup in unique {
             if lookup.find(tx, run)?.is_some() {
-                return Err(invalid(
-                    "Each member of a group needs its own runner ID and certificate.",
-                ));
+                return Err(invalid("Each member of a group needs its own runner ID and certificate."));
             }
         }
         for lookup in unique.into_iter().chain([SeatLookup::Key(&seat.key)]) {
@@ -225,12 +217,7 @@ impl Group {
         }
         write(tx, run, &format!("seat/{}", self.joined), seat);
         let previous = hex::decode(&self.digest).map_err(|why| records::invalid_record(GROUPS, why))?;
-        self.digest = hex::encode(sha256_parts(&[
-            &previous,
-            address.as_bytes(),
-            b"\n",
-            certificate.as_bytes(),
-        ]));
+        self.digest = hex::encode(sha256_parts(&[&previous, address.as_bytes(), b"\n", certificate.as_bytes()]));
         self.joined += 1;
         self.assurance.fresh &= seat.assurance.fresh;
         self.assurance.simulated |= seat.assurance.simulated;
@@ -308,11 +295,7 @@ fn read<T: DeserializeOwned>(tx: &mut Tx, (contract, id): RunId<'_>, name: &str)
 }
 
 fn write(tx: &mut Tx, (contract, id): RunId<'_>, name: &str, value: &impl Serialize) {
-    tx.put(
-        &seats_table(contract),
-        format!("{id}/{name}"),
-        to_js_text(&json!(value)),
-    );
+    tx.put(&seats_table(contract), format!("{id}/{name}"), to_js_text(&json!(value)));
 }
 
 fn parse<T: DeserializeOwned>(table: &str, bytes: &[u8]) -> Result<T> {

@@ -192,10 +192,7 @@ pub(crate) fn read_page(
     let range = SeqnoRange::parse(&input.query, writes.last(committed)?, committed)?;
     let Page { mut writes, next } = read(writes, &range)?;
     writes.retain(|write| !write.value.is_empty());
-    Ok(HistoryPage {
-        value: writes,
-        next_link: next.map(|next| format!("{path}?{}{more}", range.next_query(next))),
-    })
+    Ok(HistoryPage { value: writes, next_link: next.map(|next| format!("{path}?{}{more}", range.next_query(next))) })
 }
 
 /// Converts a write to a page entry: the record's fields, plus the sequence number and ID of the transaction that wrote
@@ -217,19 +214,13 @@ fn read(writes: &dyn WriteHistory, range: &SeqnoRange) -> Result<Page, HistoryEr
     };
     let end = range.page_end(if range.per_page.is_some() { range.from } else { first });
     if end < first {
-        return Ok(Page {
-            writes: Vec::new(),
-            next: Some(first),
-        });
+        return Ok(Page { writes: Vec::new(), next: Some(first) });
     }
     let page = writes.page(first, end, MAX_PER_PAGE)?;
     if page.next.is_some() || end == range.to {
         return Ok(page);
     }
-    Ok(Page {
-        next: writes.first(end.saturating_add(1), range.to)?,
-        ..page
-    })
+    Ok(Page { next: writes.first(end.saturating_add(1), range.to)?, ..page })
 }
 
 /// Percent-encodes all but the unreserved characters of a URL component. `%` is left as it is, because path parameters
@@ -299,10 +290,7 @@ impl SeqnoRange {
 
     /// Returns the query string for the page that starts at `from`, keeping this request's other range parameters.
     fn next_query(&self, from: u64) -> String {
-        let per_page = self
-            .per_page
-            .map(|count| format!("&max_seqno_per_page={count}"))
-            .unwrap_or_default();
+        let per_page = self.per_page.map(|count| format!("&max_seqno_per_page={count}")).unwrap_or_default();
         format!("from_seqno={from}&to_seqno={}{per_page}", self.to)
     }
 }
@@ -314,10 +302,7 @@ pub(crate) fn invalid_query_value(message: &str) -> ApiError {
 /// Parses a numeric query parameter. Returns `None` if it is absent or empty.
 pub(crate) fn query_number<T: FromStr>(input: &Input, name: &str) -> Result<Option<T>> {
     let text = input.query.get(name).filter(|text| !text.is_empty());
-    let parsed = text.map(|text| {
-        text.parse()
-            .map_err(|_| invalid_query_value(&format!("{name} is not an integer")))
-    });
+    let parsed = text.map(|text| text.parse().map_err(|_| invalid_query_value(&format!("{name} is not an integer"))));
     parsed.transpose()
 }
 
@@ -336,14 +321,8 @@ fn parse_js_int_parameter(query: &Query, name: &str) -> Result<Option<u64>> {
     let Some(text) = query.get(name).map(str::trim_start).filter(|text| !text.is_empty()) else {
         return Ok(None);
     };
-    let digits: &str = text
-        .split(|digit: char| !digit.is_ascii_digit())
-        .next()
-        .unwrap_or_default();
-    digits
-        .parse()
-        .map(Some)
-        .map_err(|_| invalid_query_value(&format!("{name} is not an integer")))
+    let digits: &str = text.split(|digit: char| !digit.is_ascii_digit()).next().unwrap_or_default();
+    digits.parse().map(Some).map_err(|_| invalid_query_value(&format!("{name} is not an integer")))
 }
 
 #[cfg(test)]

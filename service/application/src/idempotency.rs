@@ -82,25 +82,16 @@ pub(crate) fn find_earlier(
         return Ok(None);
     }
     // Without its time, the earlier attempt would look too old, and the request would take effect twice.
-    let since = stored
-        .since
-        .ok_or_else(|| records::invalid_record(table, "since is missing"))?;
+    let since = stored.since.ok_or_else(|| records::invalid_record(table, "since is missing"))?;
     let passed = now.seconds_since(&Instant::from_record(Moment(since), &record));
     let is_recent = passed.is_some_and(|passed| passed < RETRY_WINDOW_SECONDS);
-    if is_recent {
-        Ok(tx.written(table, &slot))
-    } else {
-        Ok(None)
-    }
+    if is_recent { Ok(tx.written(table, &slot)) } else { Ok(None) }
 }
 
 /// Records that a request takes effect in this transaction, so that a retry can be recognised.
 pub(crate) fn remember(tx: &mut Tx, effect: Effect, contract: &str, request: &str, now: &Instant) {
     let (table, slot) = effect.slot(contract, request);
-    let mut record = Map::from_iter([
-        ("request".to_owned(), request.into()),
-        ("since".to_owned(), now.date.0.into()),
-    ]);
+    let mut record = Map::from_iter([("request".to_owned(), request.into()), ("since".to_owned(), now.date.0.into())]);
     now.add_uptime_to(&mut record);
     tx.put(table, slot, to_js_text(&record.into()));
 }
@@ -112,10 +103,7 @@ mod tests {
 
     #[test]
     fn retry_fails_if_earlier_attempt_has_no_time() {
-        let now = Instant {
-            date: Moment(1_800_000_000),
-            uptime: None,
-        };
+        let now = Instant { date: Moment(1_800_000_000), uptime: None };
         let find = |tx: &mut Tx, request: &str| find_earlier(tx, Effect::Charge, "c", request, &now);
         let mut tx = world();
         remember(&mut tx, Effect::Charge, "c", "abc1", &now);
@@ -124,10 +112,6 @@ mod tests {
         let (table, slot) = Effect::Charge.slot("c", "abc1");
         tx.put(table, slot, r#"{"request":"abc1"}"#);
         assert_eq!(refused(find(&mut tx, "abc1")), (500, "InternalError"));
-        assert_eq!(
-            find(&mut tx, "abc2").unwrap(),
-            None,
-            "another request can reuse the slot"
-        );
+        assert_eq!(find(&mut tx, "abc2").unwrap(), None, "another request can reuse the slot");
     }
 }

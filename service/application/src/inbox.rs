@@ -117,11 +117,7 @@ pub struct InboxAction {
 pub fn get_inbox(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Inbox>> {
     authorise(tx, caller)?;
     let me = caller.principal();
-    let mut items = if me.kind == PrincipalKind::Member {
-        member_items(tx, &me.id, input.now)?
-    } else {
-        Vec::new()
-    };
+    let mut items = if me.kind == PrincipalKind::Member { member_items(tx, &me.id, input.now)? } else { Vec::new() };
     items.extend(user_proposals::awaiting(tx, &me)?);
     items.extend(results::awaiting(tx, &me, input)?);
     for item in items.iter_mut().filter_map(Value::as_object_mut) {
@@ -151,42 +147,32 @@ fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     items.extend(upkeep::member_items(tx, me, clock)?);
     // One signature confirms a recovery for all of a member's contracts, so omit the per-contract recovery items if the
     // inbox already has a service-wide recovery or rollback item.
-    let is_absent = items.iter().any(|item| {
-        item.get("kind")
-            .is_some_and(|kind| kind == "recovery" || kind == "rollback")
-    });
+    let is_absent =
+        items.iter().any(|item| item.get("kind").is_some_and(|kind| kind == "recovery" || kind == "rollback"));
     let unconfirmed = terms::awaiting_confirmation(tx, me)?.into_iter().filter(|_| !is_absent);
     items.extend(unconfirmed.map(|contract| json!({ "kind": "recovery", "id": contract, "contractId": contract })));
-    let has_own_task = items
-        .iter()
-        .any(|item| matches!(item.text("kind"), Some("recovery" | "rollback" | "resume" | "date")));
+    let has_own_task =
+        items.iter().any(|item| matches!(item.text("kind"), Some("recovery" | "rollback" | "resume" | "date")));
     items.extend(user_proposals::rejections::inbox_items(tx, me, clock)?);
     items.extend(blocked::member_items(tx, me, clock, has_own_task));
     items.extend(terms::low_budgets(tx, me, clock)?.into_iter().map(|(contract, budget)| {
         json!({ "kind": "budget", "id": budget.name, "contractId": contract, "share": budget.warn_at })
     }));
     items.extend(terms::low_limits(tx, me, clock)?.into_iter().map(low_limit_item));
-    items.extend(
-        software::recently_used_versions(tx, me, clock)?
-            .into_iter()
-            .map(|(contract, release)| {
-                json!({
-                    "kind": "software",
-                    "id": release.feed(),
-                    "contractId": contract,
-                    "version": release.svn(),
-                    "digest": release.digest(),
-                })
-            }),
-    );
+    items.extend(software::recently_used_versions(tx, me, clock)?.into_iter().map(|(contract, release)| {
+        json!({
+            "kind": "software",
+            "id": release.feed(),
+            "contractId": contract,
+            "version": release.svn(),
+            "digest": release.digest(),
+        })
+    }));
     for proposal in proposals::open_without_ballot(tx, me)? {
         if !needs_vote(tx, me, &proposal.actions)? {
             continue;
         }
-        let contract = proposal
-            .actions
-            .iter()
-            .find_map(|action| ActionView::of_json(action).contract());
+        let contract = proposal.actions.iter().find_map(|action| ActionView::of_json(action).contract());
         items.push(json!({
             "kind": "proposal",
             "id": proposal.id,
@@ -262,9 +248,7 @@ fn needs_vote(tx: &mut Tx, me: &str, actions: &[Value]) -> Result<bool> {
     let mut in_force = BTreeMap::new();
     for contract in matter.contracts() {
         let record = records::get(tx, CONTRACT_TERMS, contract.as_bytes())?;
-        let parties = record
-            .as_ref()
-            .and_then(|record| parties_in(TermsRecord::new(record).terms?));
+        let parties = record.as_ref().and_then(|record| parties_in(TermsRecord::new(record).terms?));
         in_force.insert(contract.to_owned(), parties);
     }
     Ok(matter.deciders(&in_force).includes(me))
@@ -277,14 +261,9 @@ fn action_name(action: &Value) -> &str {
 /// Returns a copy of an action with only the arguments that identify its subject.
 fn summarise_action(action: &Value) -> Value {
     let args = |name: &str| ActionView::of_json(action).text(name);
-    let mut named: Map<String, Value> = SUBJECT_ARGS
-        .into_iter()
-        .filter_map(|name| Some((name.to_owned(), args(name)?.into())))
-        .collect();
-    if let Some(identifier) = action
-        .pointer("/args/member_data/identifier")
-        .filter(|name| name.is_string())
-    {
+    let mut named: Map<String, Value> =
+        SUBJECT_ARGS.into_iter().filter_map(|name| Some((name.to_owned(), args(name)?.into()))).collect();
+    if let Some(identifier) = action.pointer("/args/member_data/identifier").filter(|name| name.is_string()) {
         named.insert("member_data".into(), json!({ "identifier": identifier }));
     }
     json!({ "name": action_name(action), "args": named })
@@ -308,12 +287,7 @@ mod tests {
     fn inbox(tx: &mut Tx, caller: &Caller) -> Vec<(String, String)> {
         let answer = body(&get_inbox(tx, caller, &input("", "", "", b"")).unwrap());
         let text = |item: &Value, name: &str| item[name].as_str().unwrap().to_owned();
-        answer["value"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|item| (text(item, "kind"), text(item, "id")))
-            .collect()
+        answer["value"].as_array().unwrap().iter().map(|item| (text(item, "kind"), text(item, "id"))).collect()
     }
 
     fn item(kind: &str, id: &str) -> (String, String) {
@@ -334,15 +308,7 @@ mod tests {
         let operator = r#"{"status":"Active","member_data":{"isOperator":true}}"#;
         tx.put(MEMBERS_INFO, "operator", operator);
         assert!(inbox(&mut tx, &member("operator")).is_empty());
-        assert_eq!(
-            refused(get_inbox(
-                &mut tx,
-                &token(&json!({"oid": "x"})),
-                &input("", "", "", b"")
-            ))
-            .0,
-            403
-        );
+        assert_eq!(refused(get_inbox(&mut tx, &token(&json!({"oid": "x"})), &input("", "", "", b""))).0, 403);
     }
 
     #[test]
@@ -366,22 +332,10 @@ mod tests {
         let voted = json!({"ballots": {"active": "…"}, "proposer_id": "x", "state": "Open"});
         tx.put("public:ccf.gov.proposals_info", "p", voted.to_string());
         for (wait, shown) in [
-            (
-                json!({"members": ["active"], "since": 1, "until": 2}),
-                vec![item("ownRemoval", "p")],
-            ),
-            (
-                json!({"members": ["other"], "since": 1, "until": 2}),
-                vec![item("removal", "p")],
-            ),
-            (
-                json!({"members": ["active"], "since": 1, "until": 2, "endedBy": "active"}),
-                Vec::new(),
-            ),
-            (
-                json!({"members": ["active"], "since": 1, "until": 2, "over": 3}),
-                Vec::new(),
-            ),
+            (json!({"members": ["active"], "since": 1, "until": 2}), vec![item("ownRemoval", "p")]),
+            (json!({"members": ["other"], "since": 1, "until": 2}), vec![item("removal", "p")]),
+            (json!({"members": ["active"], "since": 1, "until": 2, "endedBy": "active"}), Vec::new()),
+            (json!({"members": ["active"], "since": 1, "until": 2, "over": 3}), Vec::new()),
         ] {
             tx.put(WAITING_DECISIONS, "p", wait.to_string());
             assert_eq!(inbox(&mut tx, &member("active")), shown, "{wait}");
@@ -425,20 +379,14 @@ mod tests {
         let count = |tx: &mut Tx, limit: &Value, total: u64| {
             let identity = json!([limit["kind"], limit["item"], limit["perSeconds"]]).to_string();
             let spent = json!({"total": total, "since": 0, "window": 0, "inWindow": total});
-            tx.put(
-                crate::records::BUDGETS,
-                records::composite_key("c", &identity),
-                spent.to_string(),
-            );
+            tx.put(crate::records::BUDGETS, records::composite_key("c", &identity), spent.to_string());
         };
         tx.put(CONTRACT_TERMS, "c", json!({ "terms": terms }).to_string());
         tx.put(RELEASES, "c", r#"{"kind":"secret","time":"1970-01-01T00:00:00Z"}"#);
         count(&mut tx, &tokens, 1);
-        for (used, shown) in [
-            (7, vec![]),
-            (8, vec![item("limit", "active_key")]),
-            (10, vec![item("limit", "active_key")]),
-        ] {
+        for (used, shown) in
+            [(7, vec![]), (8, vec![item("limit", "active_key")]), (10, vec![item("limit", "active_key")])]
+        {
             count(&mut tx, &secret, used);
             assert_eq!(inbox(&mut tx, &member("active")), shown, "{used} of 10");
         }
@@ -448,10 +396,7 @@ mod tests {
         });
         assert_eq!(answer["value"][0], expected);
         tx.put(RELEASES, "c", r#"{"kind":"secret"}"#);
-        assert!(
-            inbox(&mut tx, &member("active")).is_empty(),
-            "nothing was released for long"
-        );
+        assert!(inbox(&mut tx, &member("active")).is_empty(), "nothing was released for long");
     }
 
     #[test]
@@ -461,11 +406,7 @@ mod tests {
         let terms = json!({"terms": {"moon": "full", "budgets": budgets, "results": {}}});
         tx.put(CONTRACT_TERMS, "broken", terms.to_string());
         tx.put(software::CURRENT, "broken", "[]");
-        tx.put(
-            terms::RECOVERIES,
-            "1",
-            r#"{"createTransactionId":"4.90","lastTransactionId":"2.80"}"#,
-        );
+        tx.put(terms::RECOVERIES, "1", r#"{"createTransactionId":"4.90","lastTransactionId":"2.80"}"#);
         let open = r#"{"actions":[{"name":"transition_service_to_open","args":{}}]}"#;
         propose(&mut tx, "p", "Open", open);
         assert_eq!(inbox(&mut tx, &member("active")), [item("proposal", "p")]);
@@ -483,25 +424,13 @@ mod tests {
             |terms: Value| json!({"name": "set_contract", "args": {"contractId": "c", "contract": {"terms": terms}}});
         let policy = json!({"name": "set_clean_room_policy", "args": {"contractId": "c"}});
         let others = new(json!({"parties": ["other"]}));
-        assert!(ask(
-            "mine",
-            json!([new(json!({"parties": ["active", "other"]})), policy])
-        ));
-        assert!(
-            !ask("theirs", json!([others, policy])),
-            "the policy is voted with its contract"
-        );
+        assert!(ask("mine", json!([new(json!({"parties": ["active", "other"]})), policy])));
+        assert!(!ask("theirs", json!([others, policy])), "the policy is voted with its contract");
         assert!(ask("no terms", json!([new(Value::Null)])));
-        assert!(ask(
-            "more",
-            json!([others, {"name": "set_constitution", "args": {"contractId": "c"}}])
-        ));
+        assert!(ask("more", json!([others, {"name": "set_constitution", "args": {"contractId": "c"}}])));
         let extension = |id: &str| json!([{"name": "extend_contract", "args": {"contractId": "live", "parties": [{"id": "other", "newId": id}]}}]);
         assert!(ask("successor", extension("active")) && !ask("another successor", extension("new")));
-        assert!(ask(
-            "renewal",
-            json!([new(json!({"parties": ["other"], "replaces": "of all"}))])
-        ));
+        assert!(ask("renewal", json!([new(json!({"parties": ["other"], "replaces": "of all"}))])));
     }
 
     #[test]
@@ -515,10 +444,7 @@ mod tests {
             (&item["actionCount"], &item["contractId"], &item["by"]),
             (&json!(9), &json!("c"), &json!("active"))
         );
-        assert_eq!(
-            item["actions"],
-            json!(vec![json!({"name": "set_contract", "args": {"contractId": "c"}}); 4])
-        );
+        assert_eq!(item["actions"], json!(vec![json!({"name": "set_contract", "args": {"contractId": "c"}}); 4]));
     }
 
     /// Sets up a restarted service in which the member `active` has not confirmed the restart and all other members
@@ -529,17 +455,8 @@ mod tests {
         for owner in ["active", "other"] {
             tx.put("secrets-c", format!("{owner}_s"), r#"{"value":"hidden"}"#);
         }
-        propose(
-            &mut tx,
-            "p",
-            "Open",
-            r#"{"actions":[{"name":"remove_member","args":{"member_id":"active"}}]}"#,
-        );
-        tx.put(
-            WAITING_DECISIONS,
-            "p",
-            json!({ "members": ["active"], "since": 1, "until": 2 }).to_string(),
-        );
+        propose(&mut tx, "p", "Open", r#"{"actions":[{"name":"remove_member","args":{"member_id":"active"}}]}"#);
+        tx.put(WAITING_DECISIONS, "p", json!({ "members": ["active"], "since": 1, "until": 2 }).to_string());
         tx.put(RESUME_WITNESSES, "other", r#"{"counter":1,"request":"AA=="}"#);
         tx.put(RESUME_WITNESSES, "active", r#"{"counter":1}"#);
         commit(tx)
@@ -548,13 +465,8 @@ mod tests {
     fn release(tx: &mut Tx, secret: &str) -> Result<(), (u16, &'static str)> {
         let body = container().request().to_string();
         let params = vec![("contractId", "c".to_owned()), ("secretName", secret.to_owned())];
-        let request = handler::Input {
-            params,
-            ..input("", "", "", body.as_bytes())
-        };
-        let released = run_attested(tx, |tx, context| {
-            get_secret(tx, &Caller::anonymous(), &request, context)
-        });
+        let request = handler::Input { params, ..input("", "", "", body.as_bytes()) };
+        let released = run_attested(tx, |tx, context| get_secret(tx, &Caller::anonymous(), &request, context));
         released.map(drop).map_err(|error| refused::<()>(Err(error)))
     }
 
@@ -562,20 +474,12 @@ mod tests {
     fn d43_leaving_member_data_is_withheld_until_it_confirms_restart() {
         let resuming = Err((503, "ServiceResuming"));
         let mut tx = restarted_with_pending_removal();
-        assert_eq!(
-            release(&mut tx, "other_s"),
-            resuming,
-            "a contract of all is also that of the leaving member"
-        );
+        assert_eq!(release(&mut tx, "other_s"), resuming, "a contract of all is also that of the leaving member");
         tx.put(CONTRACT_TERMS, "c", r#"{"terms":{"parties":["active","other"]}}"#);
         assert_eq!(release(&mut tx, "other_s"), resuming);
         tx.put(CONTRACT_TERMS, "c", r#"{"terms":{"parties":["other"]}}"#);
         assert_eq!(release(&mut tx, "other_s"), Ok(()), "the contract of others goes on");
-        assert_eq!(
-            release(&mut tx, "active_s"),
-            resuming,
-            "the member could have deleted its secret"
-        );
+        assert_eq!(release(&mut tx, "active_s"), resuming, "the member could have deleted its secret");
         tx.put(RESUME_WITNESSES, "active", r#"{"counter":1,"request":"AA=="}"#);
         tx = commit(tx);
         assert_eq!(release(&mut tx, "active_s"), Ok(()));

@@ -103,10 +103,7 @@ pub fn accept_invitation(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<
         return Err(ApiError::new(409, codes::INVITATION_NOT_OPEN, message));
     }
     if caller.id.is_empty() {
-        return Err(ApiError::bad_request(
-            codes::OID_CLAIM_MISSING,
-            "Incoming token must have oid claim.",
-        ));
+        return Err(ApiError::bad_request(codes::OID_CLAIM_MISSING, "Incoming token must have oid claim."));
     }
     check_token(caller, &invitation)?;
     let mut data = Map::new();
@@ -126,10 +123,7 @@ fn authorisation_refusal(tx: &mut Tx, caller: &Caller) -> Result<Option<ApiError
 }
 
 fn not_found(id: &str) -> ApiError {
-    ApiError::not_found(
-        codes::INVITATION_NOT_FOUND,
-        format!("Invitation with ID {id} not found."),
-    )
+    ApiError::not_found(codes::INVITATION_NOT_FOUND, format!("Invitation with ID {id} not found."))
 }
 
 json_record! {
@@ -150,43 +144,23 @@ impl Invitation {
         for (name, values) in tx.entries(&table) {
             let name = records::lossy(&name);
             let values = records::parse(&table, &values)?;
-            let values = personal_data::reveal(
-                tx,
-                &Field {
-                    kind: PersonalRecord::Invitation,
-                    id,
-                    name: &name,
-                },
-                values,
-            )?;
+            let values =
+                personal_data::reveal(tx, &Field { kind: PersonalRecord::Invitation, id, name: &name }, values)?;
             claims.insert(name, values.unwrap_or_else(|| json!([])));
         }
         let account_type = record.get("accountType").cloned().unwrap_or_default();
         let acceptance = records::get(tx, ACCEPTANCES, id.as_bytes())?;
         let finalized = tx.has(FINALIZED, id.as_bytes());
-        Ok(Some(Self {
-            id: id.to_owned(),
-            account_type,
-            claims,
-            acceptance,
-            finalized,
-        }))
+        Ok(Some(Self { id: id.to_owned(), account_type, claims, acceptance, finalized }))
     }
 
     fn status(&self) -> &str {
         let accepted = || AcceptanceRecord::new(self.acceptance.as_ref()?).status;
-        if self.finalized {
-            "Finalized"
-        } else {
-            accepted().unwrap_or("Open")
-        }
+        if self.finalized { "Finalized" } else { accepted().unwrap_or("Open") }
     }
 
     fn summary(&self) -> InvitationStatus {
-        let user = self
-            .acceptance
-            .as_ref()
-            .and_then(|acceptance| AcceptanceRecord::new(acceptance).user_info);
+        let user = self.acceptance.as_ref().and_then(|acceptance| AcceptanceRecord::new(acceptance).user_info);
         InvitationStatus {
             invitation_id: self.id.clone(),
             account_type: StoredJson::from(&self.account_type),
@@ -213,10 +187,7 @@ fn check_token(caller: &Caller, invitation: &Invitation) -> Result {
         return Err(claim_missing("iss"));
     };
     check_account(token, &invitation.account_type)?;
-    invitation
-        .claims
-        .iter()
-        .try_for_each(|(name, values)| check_claim(token, name, values))
+    invitation.claims.iter().try_for_each(|(name, values)| check_claim(token, name, values))
 }
 
 /// Checks the account type, which is determined by the token's issuer. Both the `iss` claim and the token's signing key
@@ -232,22 +203,14 @@ fn check_claim(token: &Token, name: &str, values: &Value) -> Result {
     let name = name_in_token(token, name);
     let claim = token.payload.get(name).ok_or_else(|| claim_missing(name))?;
     let values = values.as_array().map_or(&[][..], Vec::as_slice);
-    if values.iter().any(|value| is_strictly_equal(value, claim)) {
-        Ok(())
-    } else {
-        Err(claim_mismatch(name, claim))
-    }
+    if values.iter().any(|value| is_strictly_equal(value, claim)) { Ok(()) } else { Err(claim_mismatch(name, claim)) }
 }
 
 /// Maps a claim name to the name used in the token. Microsoft Entra v1.0 tokens use `upn` instead of
 /// `preferred_username`.
 fn name_in_token<'a>(token: &Token, name: &'a str) -> &'a str {
     let first_version = token.payload.get("ver").is_some_and(|version| version == "1.0");
-    if name == "preferred_username" && token.of_entra && first_version {
-        "upn"
-    } else {
-        name
-    }
+    if name == "preferred_username" && token.of_entra && first_version { "upn" } else { name }
 }
 
 /// Compares values like JavaScript's `===`: 1 equals 1.0, and arrays and objects never compare equal.
@@ -260,10 +223,7 @@ fn is_strictly_equal(value: &Value, claim: &Value) -> bool {
 }
 
 fn claim_missing(name: &str) -> ApiError {
-    ApiError::forbidden(
-        codes::TOKEN_CLAIM_MISSING,
-        format!("Missing claim in incoming token: {name}"),
-    )
+    ApiError::forbidden(codes::TOKEN_CLAIM_MISSING, format!("Missing claim in incoming token: {name}"))
 }
 
 fn claim_mismatch(name: &str, claim: &Value) -> ApiError {
@@ -322,12 +282,8 @@ pub fn list_identities(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output
 pub fn get_identity(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Identity>> {
     authorise(tx, caller)?;
     let id = input.param("identityId");
-    let unknown = || {
-        ApiError::not_found(
-            codes::USER_IDENTITY_NOT_FOUND,
-            format!("User identity with ID {id} not found."),
-        )
-    };
+    let unknown =
+        || ApiError::not_found(codes::USER_IDENTITY_NOT_FOUND, format!("User identity with ID {id} not found."));
     let record = tx.get(USER_IDENTITIES, id.as_bytes()).ok_or_else(unknown)?;
     Output::from_body(&identity(tx, id, &record)?)
 }
@@ -360,11 +316,7 @@ fn identity(tx: &mut Tx, id: &str, record: &[u8]) -> Result<Identity> {
 fn reveal_data(tx: &mut Tx, id: &str, data: Map<String, Value>) -> Result<Value> {
     let mut revealed = Map::new();
     for (name, content) in data {
-        let field = Field {
-            kind: PersonalRecord::Identity,
-            id,
-            name: &name,
-        };
+        let field = Field { kind: PersonalRecord::Identity, id, name: &name };
         let content = reveal(tx, &field, content)?;
         revealed.extend(content.map(|content| (name, content)));
     }

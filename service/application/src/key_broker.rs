@@ -65,9 +65,7 @@ pub fn begin_session(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attes
     let keys = SessionKeys::get_or_create(tx, context)?;
     let challenge = keys.challenge(tee, context);
     let body = json!({ "nonce": challenge.nonce(), "extra-params": "" });
-    Ok(Output::json(&body)
-        .with_header("set-cookie", cookie(&keys, &challenge))
-        .into())
+    Ok(Output::json(&body).with_header("set-cookie", cookie(&keys, &challenge)).into())
 }
 
 /// `POST /kbs/v0/attest`: verifies evidence that binds the session's nonce and a key, and returns a token that
@@ -92,9 +90,7 @@ pub fn attest(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedCont
     let attested = AttestationPayload {
         nonce,
         key,
-        evidence: request
-            .pointer("/tee-evidence/primary_evidence")
-            .unwrap_or(&Value::Null),
+        evidence: request.pointer("/tee-evidence/primary_evidence").unwrap_or(&Value::Null),
         further: text(&request, "/tee-evidence/additional_evidence")?,
     };
     let (claims, evidence) = challenge.tee.verify(tx, context, &attested)?;
@@ -142,12 +138,7 @@ pub fn get_resource(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attest
         }
     };
     let found = located.read(tx, &verified)?;
-    let item = ReleasedItem {
-        kind: found.kind,
-        id: &found.id,
-        statements: &[],
-        content: &found.content,
-    };
+    let item = ReleasedItem { kind: found.kind, id: &found.id, statements: &[], content: &found.content };
     release(tx, context, &verified, item, move || Ok(found.bytes))
 }
 
@@ -218,18 +209,11 @@ pub(crate) fn describe_mismatched_claims(
             None => format!("{claim} is missing"),
         })
         .collect();
-    Ok(format!(
-        " Claims from the {who} that do not match: {}.",
-        differing.join(", ")
-    ))
+    Ok(format!(" Claims from the {who} that do not match: {}.", differing.join(", ")))
 }
 
 fn cookie(keys: &SessionKeys, challenge: &Challenge) -> String {
-    format!(
-        "{SESSION_COOKIE}={}; Expires={}",
-        keys.session(challenge),
-        challenge.expiry()
-    )
+    format!("{SESSION_COOKIE}={}; Expires={}", keys.session(challenge), challenge.expiry())
 }
 
 fn session_id(input: &Input) -> Option<&str> {
@@ -245,12 +229,7 @@ fn parse_body(input: &Input) -> Result<Value> {
 
 fn text<'a>(request: &'a Value, pointer: &str) -> Result<&'a str> {
     let text = request.pointer(pointer).and_then(Value::as_str);
-    text.ok_or_else(|| {
-        attestation_error(format!(
-            "{} is missing or is not a string",
-            pointer.trim_start_matches('/')
-        ))
-    })
+    text.ok_or_else(|| attestation_error(format!("{} is missing or is not a string", pointer.trim_start_matches('/'))))
 }
 
 #[cfg(test)]

@@ -17,13 +17,8 @@ pub(crate) const PEOPLE_3: &str = "people_3";
 
 /// The languages whose questions go only to clean rooms that ask for them. A clean room that predates a language would
 /// fail every such question, even if another clean room could answer it.
-const OPT_IN: [&str; 5] = [
-    PEOPLE_2,
-    PEOPLE_3,
-    protocol::jobs::LANGUAGE,
-    protocol::jobs::PROJECT_LANGUAGE,
-    protocol::jobs::SPARK_LANGUAGE,
-];
+const OPT_IN: [&str; 5] =
+    [PEOPLE_2, PEOPLE_3, protocol::jobs::LANGUAGE, protocol::jobs::PROJECT_LANGUAGE, protocol::jobs::SPARK_LANGUAGE];
 
 pub(crate) fn is_opt_in(language: &str) -> bool {
     OPT_IN.contains(&language)
@@ -31,11 +26,7 @@ pub(crate) fn is_opt_in(language: &str) -> bool {
 
 /// Returns whether a clean room that specifies the languages `understood` receives questions in `language`.
 pub(crate) fn is_offered(language: &str, understood: &[&str]) -> bool {
-    if understood.is_empty() {
-        !is_opt_in(language)
-    } else {
-        understood.contains(&language)
-    }
+    if understood.is_empty() { !is_opt_in(language) } else { understood.contains(&language) }
 }
 
 /// Rejects a charge whose unit differs from the budget's. A budget without a unit may be measured in epsilon, so

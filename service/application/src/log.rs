@@ -116,12 +116,7 @@ pub fn list_entries(
     let to = query_number::<u64>(input, "to_seqno")?.unwrap_or(input.committed.seqno);
     let selection = LogFilter::new(tx, contract, proposal);
     let keys = |table: &str| selection.keys(table);
-    let (transactions, next) = ledger.search(&Search {
-        to,
-        since,
-        at_most: limit,
-        keys: &keys,
-    })?;
+    let (transactions, next) = ledger.search(&Search { to, since, at_most: limit, keys: &keys })?;
     let mut proposals = ProposalSummaryCache::default();
     let mut entries = Vec::new();
     for transaction in &transactions {
@@ -131,19 +126,12 @@ pub fn list_entries(
     let next_link = next.map(|next| {
         let mut link = format!("/app/log?to_seqno={next}&limit={limit}");
         let since = since.map(|since| since.to_string());
-        for (name, value) in [
-            ("contract", contract),
-            ("proposal", proposal),
-            ("since", since.as_deref()),
-        ] {
+        for (name, value) in [("contract", contract), ("proposal", proposal), ("since", since.as_deref())] {
             link.extend(value.map(|value| format!("&{name}={}", encode_url_component(value))));
         }
         link
     });
-    let log = Log {
-        value: entries,
-        next_link,
-    };
+    let log = Log { value: entries, next_link };
     Ok(Output::from_body(&log)?)
 }
 
@@ -167,8 +155,7 @@ impl ProposalSummaryCache {
     fn get(&mut self, tx: &Tx, id: &str) -> &ProposalSummary {
         self.0.entry(id.to_owned()).or_insert_with(|| {
             let text = tx.base().get(PROPOSALS, id.as_bytes());
-            text.map(|text| summarise_proposal(&parse_or_null(&text.value)))
-                .unwrap_or_default()
+            text.map(|text| summarise_proposal(&parse_or_null(&text.value))).unwrap_or_default()
         })
     }
 }
@@ -176,10 +163,7 @@ impl ProposalSummaryCache {
 fn summarise_proposal(proposal: &Value) -> ProposalSummary {
     let names: BTreeSet<String> = actions(proposal).filter_map(action_label).collect();
     let actions = names.into_iter().collect::<Vec<_>>().join(", ");
-    ProposalSummary {
-        actions,
-        contract: contracts_of_proposal(proposal).next().map(str::to_owned),
-    }
+    ProposalSummary { actions, contract: contracts_of_proposal(proposal).next().map(str::to_owned) }
 }
 
 /// Returns an action's name followed by the document, member or option that it applies to, such as `set_member birch`.
@@ -204,27 +188,13 @@ fn actions(proposal: &Value) -> impl Iterator<Item = &Value> {
 // Filtering the log.
 
 /// Tables keyed by contract ID.
-const BY_CONTRACT: [&str; 6] = [
-    CONTRACT.drafts,
-    CHARGES,
-    DELETED_SECRETS,
-    EXECUTION_STATUS.table,
-    RELEASES,
-    RESULT_STEPS,
-];
+const BY_CONTRACT: [&str; 6] =
+    [CONTRACT.drafts, CHARGES, DELETED_SECRETS, EXECUTION_STATUS.table, RELEASES, RESULT_STEPS];
 
 /// Tables whose writes appear in the activity log, apart from those keyed by contract ID or document ID and those that
 /// exist once per contract.
-const OTHER_TABLES: [&str; 8] = [
-    MEMBERS_INFO,
-    MEMBER_KEYS,
-    SERVICE_INFO,
-    RESTARTS,
-    RECOVERY_REHEARSALS,
-    ACCEPTANCES,
-    DOCUMENT_CONSENT,
-    STATEMENTS,
-];
+const OTHER_TABLES: [&str; 8] =
+    [MEMBERS_INFO, MEMBER_KEYS, SERVICE_INFO, RESTARTS, RECOVERY_REHEARSALS, ACCEPTANCES, DOCUMENT_CONSENT, STATEMENTS];
 
 /// Name prefixes of the tables that exist once per contract.
 const CONTRACT_TABLE_PREFIXES: [&str; 4] = [EVENTS[0], EVENTS[1], DELEGATES, QUESTIONS];
@@ -253,10 +223,7 @@ impl LogFilter {
     /// accepted documents are kept, so the current state contains all of them.
     fn new(tx: &Tx, contract: Option<&str>, proposal: Option<&str>) -> Self {
         if let Some(id) = proposal {
-            return Self::Proposal {
-                id: id.to_owned(),
-                proposal: Set::from([id.into()]),
-            };
+            return Self::Proposal { id: id.to_owned(), proposal: Set::from([id.into()]) };
         }
         let Some(id) = contract else { return Self::All };
         let state = tx.base();
@@ -266,12 +233,8 @@ impl LogFilter {
             documents.extend(keys_mentioning(state, kind.drafts, id, belongs));
             documents.extend(keys_mentioning(state, kind.accepted, id, belongs));
         }
-        let document = |key: &[u8]| {
-            key.iter()
-                .rposition(|byte| *byte == b'_')
-                .and_then(|at| key.get(..at))
-                .map(<[u8]>::to_vec)
-        };
+        let document =
+            |key: &[u8]| key.iter().rposition(|byte| *byte == b'_').and_then(|at| key.get(..at)).map(<[u8]>::to_vec);
         let consent = state.iter(DOCUMENT_CONSENT).map(|(key, _)| key.to_vec());
         Self::Contract {
             id: id.to_owned(),
@@ -279,9 +242,7 @@ impl LogFilter {
             proposals: keys_mentioning(state, PROPOSALS, id, |text| {
                 contracts_of_proposal(text).any(|named| named == id)
             }),
-            document_consent: consent
-                .filter(|key| document(key).is_some_and(|id| documents.contains(&id)))
-                .collect(),
+            document_consent: consent.filter(|key| document(key).is_some_and(|id| documents.contains(&id))).collect(),
             user_proposals: keys_mentioning(state, user_proposals::PROPOSALS, id, |proposal| {
                 proposal.pointer("/actions/0/args/document").is_some_and(belongs)
             }),
@@ -298,28 +259,13 @@ impl LogFilter {
         match self {
             Self::All => {
                 let has_prefix = CONTRACT_TABLE_PREFIXES.iter().any(|prefix| table.starts_with(prefix));
-                let exact = [
-                    &BY_CONTRACT[..],
-                    &BY_DOCUMENT,
-                    &OTHER_TABLES,
-                    &[PROPOSALS_INFO, user_proposals::PROPOSALS_INFO],
-                ];
-                if has_prefix || exact.iter().any(|tables| tables.contains(&table)) {
-                    Keys::All
-                } else {
-                    Keys::None
-                }
+                let exact =
+                    [&BY_CONTRACT[..], &BY_DOCUMENT, &OTHER_TABLES, &[PROPOSALS_INFO, user_proposals::PROPOSALS_INFO]];
+                if has_prefix || exact.iter().any(|tables| tables.contains(&table)) { Keys::All } else { Keys::None }
             }
             Self::Proposal { proposal, .. } if table == PROPOSALS_INFO => Keys::Only(proposal),
             Self::Proposal { .. } => Keys::None,
-            Self::Contract {
-                id,
-                contract,
-                proposals,
-                documents,
-                document_consent,
-                user_proposals,
-            } => match table {
+            Self::Contract { id, contract, proposals, documents, document_consent, user_proposals } => match table {
                 // A signed statement about a decision is keyed by its proposal ID, so filter statements like proposals.
                 // Third-party statements have other keys and never match a contract's filter.
                 PROPOSALS_INFO | STATEMENTS => Keys::Only(proposals),
@@ -341,10 +287,7 @@ impl LogFilter {
             Self::Proposal { id, .. } => entry.proposal.as_ref() == Some(id),
             Self::Contract { id, proposals, .. } => {
                 entry.contract.as_ref() == Some(id)
-                    || entry
-                        .proposal
-                        .as_ref()
-                        .is_some_and(|proposal| proposals.contains(proposal.as_bytes()))
+                    || entry.proposal.as_ref().is_some_and(|proposal| proposals.contains(proposal.as_bytes()))
             }
         }
     }
@@ -360,18 +303,12 @@ fn keys_mentioning(state: &State, table: &str, name: &str, condition: impl Fn(&V
         text.is_ok_and(|text| text.contains(name) || text.contains("\\u"))
     };
     let records = state.iter(table).filter(|(_, record)| contains(&record.value));
-    records
-        .filter(|(_, record)| condition(&parse_or_null(&record.value)))
-        .map(|(key, _)| key.to_vec())
-        .collect()
+    records.filter(|(_, record)| condition(&parse_or_null(&record.value))).map(|(key, _)| key.to_vec()).collect()
 }
 
 /// Extracts the contract ID from the name of a per-contract table.
 fn contract_from_table_name(table: &str) -> Option<String> {
-    CONTRACT_TABLE_PREFIXES
-        .iter()
-        .find_map(|prefix| table.strip_prefix(prefix))
-        .map(|id| lossy(id.as_bytes()))
+    CONTRACT_TABLE_PREFIXES.iter().find_map(|prefix| table.strip_prefix(prefix)).map(|id| lossy(id.as_bytes()))
 }
 
 #[cfg(test)]

@@ -109,13 +109,7 @@ pub fn get_keys(tx: &mut Tx, _: &Caller, _: &Input, context: &mut AttestedContex
 fn jwk(kid: &str, public_pem: &str) -> Result<RsaJwk> {
     let (n, e) = crypto::rsa_numbers(public_pem).map_err(|why| records::invalid_record("a signing key table", why))?;
     let text = |number: Vec<u8>| URL_SAFE_NO_PAD.encode(number);
-    Ok(RsaJwk {
-        purpose: "sig",
-        kty: "RSA",
-        kid: kid.to_owned(),
-        e: text(e),
-        n: text(n),
-    })
+    Ok(RsaJwk { purpose: "sig", kty: "RSA", kid: kid.to_owned(), e: text(e), n: text(n) })
 }
 
 // Issuer URLs.
@@ -166,10 +160,7 @@ pub fn set_issuer_url(tx: &mut Tx, caller: &Caller, request: Request<'_, Uncheck
     authorise_write(tx, caller)?;
     let body = request.read()?;
     // Older API specifications call this field `issuerUrl` (D29).
-    let url = body
-        .get("url")
-        .or_else(|| body.get("issuerUrl"))
-        .and_then(Value::as_str);
+    let url = body.get("url").or_else(|| body.get("issuerUrl")).and_then(Value::as_str);
     let url = url.ok_or_else(|| invalid("url is required and must be a string."))?;
     check_url(url)?;
     let message = "Cannot set issuer as tenantId information was not found in registered identity.";
@@ -211,11 +202,7 @@ fn seconds_setting(tx: &mut Tx, name: &[u8]) -> Option<StoredJson<u64>> {
 }
 
 fn issuer_table(caller: &Caller) -> &'static str {
-    if caller.policy == CallerPolicy::MemberCert {
-        MEMBER_ISSUERS
-    } else {
-        USER_ISSUERS
-    }
+    if caller.policy == CallerPolicy::MemberCert { MEMBER_ISSUERS } else { USER_ISSUERS }
 }
 
 /// Returns the caller's tenant. For a certificate, this is the registered tenant. For a token, it is the token's
@@ -230,30 +217,19 @@ fn tenant(tx: &mut Tx, caller: &Caller) -> Result<Option<String>> {
         CallerPolicy::UserCert => registered(tx, USERS_INFO, "user_data")?,
         _ => caller.tenant(),
     };
-    Ok(tenant
-        .and_then(|tenant| tenant.as_str().map(str::to_owned))
-        .filter(|tenant| !tenant.is_empty()))
+    Ok(tenant.and_then(|tenant| tenant.as_str().map(str::to_owned)).filter(|tenant| !tenant.is_empty()))
 }
 
 fn check_url(url: &str) -> Result {
     let scheme = url.split_once(':').map(|(scheme, _)| scheme);
     let Some(scheme @ ("http" | "https")) = scheme else {
         let scheme = scheme.unwrap_or("undefined");
-        return Err(invalid(format!(
-            "Url should have http or https as its scheme but scheme is {scheme}."
-        )));
+        return Err(invalid(format!("Url should have http or https as its scheme but scheme is {scheme}.")));
     };
-    let after_scheme = url
-        .get(scheme.len()..)
-        .and_then(|rest| rest.strip_prefix("://"))
-        .unwrap_or_default();
+    let after_scheme = url.get(scheme.len()..).and_then(|rest| rest.strip_prefix("://")).unwrap_or_default();
     let host = after_scheme.split(['/', '?', '#']).next().unwrap_or_default();
     let plain = url.bytes().all(|byte| byte.is_ascii_graphic()) && url.len() <= MAX_URL_BYTES;
-    if plain && !host.is_empty() {
-        Ok(())
-    } else {
-        Err(invalid(format!("{} is not a valid URL.", truncate_url(url))))
-    }
+    if plain && !host.is_empty() { Ok(()) } else { Err(invalid(format!("{} is not a valid URL.", truncate_url(url)))) }
 }
 
 fn truncate_url(url: &str) -> String {
@@ -268,10 +244,7 @@ fn invalid(message: impl Into<String>) -> ApiError {
 const KEY: ServiceKey = ServiceKey {
     settings: "public:ccf.gov.oidc_issuer",
     table: "oidc_issuer.signing_keys",
-    not_enabled: (
-        codes::OIDC_ISSUER_NOT_ENABLED,
-        "Oidc issuer support has not been enabled.",
-    ),
+    not_enabled: (codes::OIDC_ISSUER_NOT_ENABLED, "Oidc issuer support has not been enabled."),
     not_generated: "Propose enable_oidc_issuer and generate signing key before attempting to fetch it. Run `cgs oidc \
          enable`, then `cgs oidc generate-key`.",
 };

@@ -26,10 +26,8 @@ const DISABLED: &str = "disabled";
 pub(crate) const EXECUTION: &str = "execution";
 
 /// Error code and message for a contract that has not been accepted.
-pub(crate) const NOT_ACCEPTED: (&str, &str) = (
-    codes::CONTRACT_NOT_ACCEPTED,
-    "Contract does not exist or has not been accepted.",
-);
+pub(crate) const NOT_ACCEPTED: (&str, &str) =
+    (codes::CONTRACT_NOT_ACCEPTED, "Contract does not exist or has not been accepted.");
 
 /// Where status maps are stored: a table, and the record field that holds the map as a JSON-encoded string.
 pub(crate) struct StatusTable {
@@ -55,9 +53,7 @@ impl StatusMap {
         let list = record.get(at.field).and_then(Value::as_str);
         let list = list.and_then(|list| serde_json::from_str::<Vec<Value>>(list).ok());
         let entries = list.and_then(|list| list.iter().map(parse_entry).collect());
-        entries
-            .map(Self)
-            .ok_or_else(|| records::invalid_record(at.table, "the list of IDs and states is missing"))
+        entries.map(Self).ok_or_else(|| records::invalid_record(at.table, "the list of IDs and states is missing"))
     }
 
     pub(crate) fn set(&mut self, principal: Principal, enabled: bool) {
@@ -69,10 +65,7 @@ impl StatusMap {
 
     /// Copies statuses from an older map for the principals that have no status in this map.
     fn inherit_from(&mut self, earlier: Self) {
-        let new = earlier
-            .0
-            .into_iter()
-            .filter(|(principal, _)| self.0.iter().all(|(known, _)| known != principal));
+        let new = earlier.0.into_iter().filter(|(principal, _)| self.0.iter().all(|(known, _)| known != principal));
         let new: Vec<_> = new.collect();
         self.0.extend(new);
     }
@@ -82,17 +75,8 @@ impl StatusMap {
     pub(crate) fn transfer_to_successors(&mut self, successors: &BTreeMap<String, String>) {
         let mut moved = Vec::new();
         for (principal, status) in std::mem::take(&mut self.0) {
-            match successors
-                .get(&principal.id)
-                .filter(|_| principal.kind == PrincipalKind::Member)
-            {
-                Some(id) => moved.push((
-                    Principal {
-                        id: id.clone(),
-                        ..principal
-                    },
-                    status,
-                )),
+            match successors.get(&principal.id).filter(|_| principal.kind == PrincipalKind::Member) {
+                Some(id) => moved.push((Principal { id: id.clone(), ..principal }, status)),
                 None => self.0.push((principal, status)),
             }
         }
@@ -102,19 +86,12 @@ impl StatusMap {
     /// Stores the status map under `key`.
     pub(crate) fn write(&self, tx: &mut Tx, at: &StatusTable, key: &str) {
         let list: Value = self.0.iter().map(entry).collect();
-        tx.put(
-            at.table,
-            key.to_owned(),
-            to_js_text(&json!({ at.field: to_js_text(&list) })),
-        );
+        tx.put(at.table, key.to_owned(), to_js_text(&json!({ at.field: to_js_text(&list) })));
     }
 
     /// Returns the principals who have disabled the option.
     pub(crate) fn disabled(self) -> impl Iterator<Item = Principal> {
-        self.0
-            .into_iter()
-            .filter(|(_, enabled)| !enabled)
-            .map(|(principal, _)| principal)
+        self.0.into_iter().filter(|(_, enabled)| !enabled).map(|(principal, _)| principal)
     }
 }
 
@@ -129,13 +106,7 @@ fn parse_entry(item: &Value) -> Option<(Principal, bool)> {
         DISABLED => false,
         _ => return None,
     };
-    Some((
-        Principal {
-            kind,
-            id: text(0)?.to_owned(),
-        },
-        enabled,
-    ))
+    Some((Principal { kind, id: text(0)?.to_owned() }, enabled))
 }
 
 fn entry((principal, enabled): &(Principal, bool)) -> Value {
@@ -170,10 +141,7 @@ impl OptionStatus {
         Self {
             status: DISABLED.into(),
             proposal_ids: None,
-            reason: Some(Reason {
-                code: code.to_owned(),
-                message: message.to_owned(),
-            }),
+            reason: Some(Reason { code: code.to_owned(), message: message.to_owned() }),
             disabled_by: None,
         }
     }
@@ -183,9 +151,7 @@ impl OptionStatus {
     /// confirm a recovery needs to see it (D57).
     pub(crate) fn overruled_by(self, obstacle: &ApiError) -> Self {
         Self {
-            disabled_by: self
-                .disabled_by
-                .filter(|_| obstacle.code == codes::RECOVERY_NOT_CONFIRMED),
+            disabled_by: self.disabled_by.filter(|_| obstacle.code == codes::RECOVERY_NOT_CONFIRMED),
             ..Self::disabled(obstacle.code, &obstacle.message)
         }
     }
@@ -198,20 +164,12 @@ impl OptionStatus {
             return Self::voted(ENABLED.into(), None);
         }
         let message = format!("{text}: m[{}].", ids.join(","));
-        Self {
-            disabled_by: Some(ids),
-            ..Self::disabled(code, &message)
-        }
+        Self { disabled_by: Some(ids), ..Self::disabled(code, &message) }
     }
 
     /// Creates the status of an option that is set by vote.
     pub(crate) fn voted(status: String, proposal_ids: Option<Vec<String>>) -> Self {
-        Self {
-            status,
-            proposal_ids,
-            reason: None,
-            disabled_by: None,
-        }
+        Self { status, proposal_ids, reason: None, disabled_by: None }
     }
 
     pub(crate) fn is_enabled(&self) -> bool {
@@ -261,10 +219,8 @@ pub(crate) fn voted(tx: &mut Tx, table: &str, key: &str) -> Result<String> {
 // Execution of an accepted contract is enabled by default. A member withdraws consent by disabling it, and restores
 // consent by enabling it again. Logging and telemetry are set by vote.
 
-pub(crate) const EXECUTION_STATUS: StatusTable = StatusTable {
-    table: EXECUTION_CONSENT,
-    field: "serializedMemberToStatusMap",
-};
+pub(crate) const EXECUTION_STATUS: StatusTable =
+    StatusTable { table: EXECUTION_CONSENT, field: "serializedMemberToStatusMap" };
 
 /// Requires that there is consent to execute the contract and that its terms allow key releases, and returns those
 /// terms. Throughout this module, `clock` is the node's clock in milliseconds since the Unix epoch.
@@ -432,10 +388,7 @@ mod tests {
 
     use super::*;
 
-    const TABLE: StatusTable = StatusTable {
-        table: "public:t",
-        field: "serialized",
-    };
+    const TABLE: StatusTable = StatusTable { table: "public:t", field: "serialized" };
 
     fn principal(kind: PrincipalKind) -> Principal {
         Principal { kind, id: "a".into() }
@@ -467,11 +420,7 @@ mod tests {
         ] {
             let mut tx = Tx::new(State::default());
             tx.put("public:t", "k", text);
-            assert_eq!(
-                StatusMap::read(&mut tx, &TABLE, "k").err().unwrap().status,
-                500,
-                "{text}"
-            );
+            assert_eq!(StatusMap::read(&mut tx, &TABLE, "k").err().unwrap().status, 500, "{text}");
         }
     }
 }

@@ -70,11 +70,7 @@ pub fn list_permissions(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Outpu
 
 impl Permission {
     fn new(contract: &str, kind: &str, name: &str) -> Self {
-        Self {
-            contract_id: contract.to_owned(),
-            kind: kind.to_owned(),
-            name: name.to_owned(),
-        }
+        Self { contract_id: contract.to_owned(), kind: kind.to_owned(), name: name.to_owned() }
     }
 }
 
@@ -84,9 +80,7 @@ fn contract_consents(tx: &mut Tx, member: &str) -> BTreeSet<Permission> {
         // Read only the parties from the contract's terms, without validating the rest. A contract whose consent status
         // cannot be read is listed, and that must not include contracts between other members.
         let record = records::get(tx, CONTRACT_TERMS, contract.as_bytes()).ok().flatten();
-        let parties = record
-            .as_ref()
-            .and_then(|record| parties_in(TermsRecord::new(record).terms?));
+        let parties = record.as_ref().and_then(|record| parties_in(TermsRecord::new(record).terms?));
         let is_party = parties.is_none_or(|parties| parties.iter().any(|party| party == member));
         if is_party && option_status::member_consents(tx, &contract, member).unwrap_or(true) {
             permissions.insert(Permission::new(&contract, "contract", &contract));
@@ -142,11 +136,7 @@ mod tests {
     }
 
     fn listed(tx: Tx) -> Vec<String> {
-        let line = |item: &Value| {
-            ["contractId", "kind", "name"]
-                .map(|field| item.text(field).unwrap())
-                .join(" ")
-        };
+        let line = |item: &Value| ["contractId", "kind", "name"].map(|field| item.text(field).unwrap()).join(" ");
         response(tx).list("value").iter().map(line).collect()
     }
 

@@ -62,17 +62,12 @@ impl SaltedValue {
             return Ok(None);
         };
         // Discard the parser's error message, which could quote personal data from the record.
-        serde_json::from_slice(&record)
-            .map(Some)
-            .map_err(|_| records::invalid_record(PEOPLE, "malformed JSON"))
+        serde_json::from_slice(&record).map(Some).map_err(|_| records::invalid_record(PEOPLE, "malformed JSON"))
     }
 
     fn put(&self, tx: &mut Tx, digest: &str) {
         let mut record = json!(self).to_string();
-        record.extend(std::iter::repeat_n(
-            ' ',
-            record.len().next_multiple_of(PADDING_BLOCK_BYTES) - record.len(),
-        ));
+        record.extend(std::iter::repeat_n(' ', record.len().next_multiple_of(PADDING_BLOCK_BYTES) - record.len()));
         tx.put(PEOPLE, digest.to_owned(), record);
     }
 
@@ -136,9 +131,7 @@ pub fn get_proposal_personal_data(tx: &mut Tx, _: &Caller, input: &Input) -> Res
             values.insert(digest.clone(), PersonalValue { digest, salt, value });
         }
     }
-    Output::from_body(&List {
-        value: values.into_values().collect(),
-    })
+    Output::from_body(&List { value: values.into_values().collect() })
 }
 
 // Digests that stand in for personal values.
@@ -179,8 +172,7 @@ pub(crate) fn has_digest(record: &[u8]) -> bool {
 
 fn is_digest(text: &str) -> bool {
     let is_digit = |digit: u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
-    text.strip_prefix(DIGEST_PREFIX)
-        .is_some_and(|digits| digits.len() == 64 && digits.bytes().all(is_digit))
+    text.strip_prefix(DIGEST_PREFIX).is_some_and(|digits| digits.len() == 64 && digits.bytes().all(is_digit))
 }
 
 /// Finds the personal data digests in UTF-8 text, regardless of its format.
@@ -266,16 +258,12 @@ fn digests_in_use(tx: &mut Tx) -> Result<BTreeSet<String>> {
     for (id, _) in tx.entries(INVITATIONS) {
         let id = records::lossy(&id);
         let accepted = records::get(tx, ACCEPTANCES, id.as_bytes())?;
-        let accepted_by = accepted
-            .as_ref()
-            .and_then(|accepted| accepted.pointer("/userInfo/userId")?.as_str());
+        let accepted_by = accepted.as_ref().and_then(|accepted| accepted.pointer("/userInfo/userId")?.as_str());
         let has_user = answered.contains(&id) || accepted_by.is_some_and(|user| users.contains(user));
         // If the user who accepted an invitation has been removed, the invitation remains only to record that it was
         // finalised. Its personal values then no longer count as in use.
         if has_user || !tx.has(FINALIZED, id.as_bytes()) {
-            tx.entries(&invitation_claims(&id))
-                .iter()
-                .for_each(|(_, values)| add(values));
+            tx.entries(&invitation_claims(&id)).iter().for_each(|(_, values)| add(values));
         }
     }
     Ok(used)
@@ -310,9 +298,8 @@ impl PersonalData {
                 "proposal is missing. It must contain the signed proposal as a base64-encoded COSE_Sign1 message.";
             return Err(ApiError::new(401, codes::INVALID_AUTHENTICATION_INFO, message));
         };
-        let message = STANDARD
-            .decode(message)
-            .map_err(|why| invalid(format!("proposal is not valid base64: {why}.")))?;
+        let message =
+            STANDARD.decode(message).map_err(|why| invalid(format!("proposal is not valid base64: {why}.")))?;
         let mut values = BTreeMap::new();
         let sent = match body.get("personalData") {
             None => &[][..],
@@ -325,10 +312,7 @@ impl PersonalData {
                 text.ok_or_else(|| invalid(format!("personalData[{at}].{name} must be a string.")))
             };
             let digest = text("digest")?;
-            let opening = SaltedValue {
-                salt: text("salt")?,
-                value: text("value")?,
-            };
+            let opening = SaltedValue { salt: text("salt")?, value: text("value")? };
             if opening.value.len() > MAX_VALUE_BYTES {
                 let length = opening.value.len();
                 let message = format!(
@@ -337,9 +321,7 @@ impl PersonalData {
                 return Err(invalid(message));
             }
             if values.insert(digest, opening).is_some() {
-                return Err(invalid(format!(
-                    "personalData[{at}].digest duplicates the digest of an earlier entry."
-                )));
+                return Err(invalid(format!("personalData[{at}].digest duplicates the digest of an earlier entry.")));
             }
         }
         Ok((message, Self { values }))
@@ -363,10 +345,7 @@ pub fn check_proposal(tx: &mut Tx, payload: &[u8], proposal: &Value, sent: &Pers
     let literal: BTreeSet<&str> = find_digests(payload).collect();
     let fields = personal_fields(proposal);
     if fields.len() > MAX_VALUES {
-        let message = format!(
-            "The proposal contains {} digests, but the limit is {MAX_VALUES}.",
-            fields.len()
-        );
+        let message = format!("The proposal contains {} digests, but the limit is {MAX_VALUES}.", fields.len());
         return Err(invalid(message));
     }
     let mut unused: BTreeSet<&str> = sent.values.keys().map(String::as_str).collect();
@@ -382,9 +361,7 @@ pub fn check_proposal(tx: &mut Tx, payload: &[u8], proposal: &Value, sent: &Pers
         // The digest must appear in the proposal without JSON escapes. The cleanup of unused personal values scans the
         // raw text for digests, and would otherwise miss this one and delete its value.
         if !literal.contains(digest) {
-            return Err(invalid(format!(
-                "The digest in {name} of {id:?} must not contain escape sequences."
-            )));
+            return Err(invalid(format!("The digest in {name} of {id:?} must not contain escape sequences.")));
         }
         let opening = match sent.values.get(digest) {
             Some(opening) => Some(opening.clone()),

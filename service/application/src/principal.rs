@@ -28,9 +28,7 @@ pub(crate) fn approvers(list: &Value) -> Result<Vec<Principal>> {
     let approver = |(at, entry): (usize, &Value)| {
         let approver = Principal::from_record(entry, "approverId", "approverIdType");
         approver.filter(|approver| !approver.id.is_empty()).ok_or_else(|| {
-            invalid(format!(
-                "approvers[{at}] must have an approverId and an approverIdType of 'member' or 'user'."
-            ))
+            invalid(format!("approvers[{at}] must have an approverId and an approverIdType of 'member' or 'user'."))
         })
     };
     list.iter().enumerate().map(approver).collect()

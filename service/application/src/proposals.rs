@@ -25,17 +25,11 @@ pub(crate) struct AcceptAction {
     content: &'static str,
 }
 
-pub(crate) const CONTRACT: AcceptAction = AcceptAction {
-    action: action_names::SET_CONTRACT,
-    id: "contractId",
-    content: "contract",
-};
+pub(crate) const CONTRACT: AcceptAction =
+    AcceptAction { action: action_names::SET_CONTRACT, id: "contractId", content: "contract" };
 
-pub(crate) const MEMBER_DOCUMENT: AcceptAction = AcceptAction {
-    action: action_names::SET_MEMBER_DOCUMENT,
-    id: "documentId",
-    content: "document",
-};
+pub(crate) const MEMBER_DOCUMENT: AcceptAction =
+    AcceptAction { action: action_names::SET_MEMBER_DOCUMENT, id: "documentId", content: "document" };
 
 pub(crate) struct ProposedContent {
     pub(crate) proposal_id: String,
@@ -63,10 +57,8 @@ pub(crate) fn proposed(tx: &mut Tx, accept: AcceptAction) -> Result<BTreeMap<Str
 /// 500 if a record is invalid.
 pub(crate) fn proposals_for(tx: &mut Tx, action: &str, contract: &str) -> Result<Vec<String>> {
     let actions = open_actions(tx, action)?.into_iter();
-    let mut ids: Vec<String> = actions
-        .filter(|(_, args)| text(args, CONTRACT.id).as_deref() == Some(contract))
-        .map(|(id, _)| id)
-        .collect();
+    let mut ids: Vec<String> =
+        actions.filter(|(_, args)| text(args, CONTRACT.id).as_deref() == Some(contract)).map(|(id, _)| id).collect();
     ids.dedup();
     Ok(ids)
 }
@@ -99,11 +91,7 @@ pub(crate) fn open_without_ballot(tx: &mut Tx, member: &str) -> Result<Vec<OpenP
             _ => Vec::new(),
         };
         let proposer = info.proposer_id.unwrap_or_default().to_owned();
-        found.push(OpenProposal {
-            id: records::lossy(&id),
-            proposer,
-            actions,
-        });
+        found.push(OpenProposal { id: records::lossy(&id), proposer, actions });
     }
     Ok(found)
 }
@@ -201,10 +189,7 @@ fn location(input: &Input) -> (String, Vec<u8>) {
 /// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter (D4); a ledger error.
 fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistory) -> Result<Output, HistoryError> {
     authorise(tx, caller)?;
-    let path = format!(
-        "/app/proposals/{}/historical",
-        encode_url_component(input.param("proposalId"))
-    );
+    let path = format!("/app/proposals/{}/historical", encode_url_component(input.param("proposalId")));
     respond_page(input, writes, |write| entry(input, write), &path, "")
 }
 

@@ -83,11 +83,7 @@ pub(crate) fn is_open_to(
         // A table can have several approvers, of which only one stores the key.
         let mut choices = Vec::new();
         for owner in &table.owners {
-            choices.extend(secrets::allows_trusted_host(
-                tx,
-                request.contract(),
-                &table.secret_id(owner),
-            )?);
+            choices.extend(secrets::allows_trusted_host(tx, request.contract(), &table.secret_id(owner))?);
         }
         if choices.is_empty() || choices.contains(&false) {
             return Ok(false);
@@ -194,11 +190,7 @@ fn possible_table_names<'a>(language: &str, text: &'a str) -> BTreeSet<&'a str> 
     // every character that cannot occur in `TABLE.COLUMN`.
     let is_separator = |c: char| !is_name_char(c) && c != '.';
     text.lines()
-        .flat_map(|line| {
-            line.split(is_separator)
-                .filter(|term| !term.is_empty())
-                .skip(leading_keywords)
-        })
+        .flat_map(|line| line.split(is_separator).filter(|term| !term.is_empty()).skip(leading_keywords))
         .filter_map(|term| words(term).next())
         .collect()
 }
@@ -229,11 +221,7 @@ mod tests {
         let text = "readmitted is stays with stays.kind emergency\npeople in patients and not claims\n\
              by days from first readmitted.day to deaths.day each 30";
         let names = possible_table_names(PEOPLE_2, text);
-        assert!(
-            ["stays", "patients", "claims", "deaths"]
-                .iter()
-                .all(|table| names.contains(table))
-        );
+        assert!(["stays", "patients", "claims", "deaths"].iter().all(|table| names.contains(table)));
         assert!(!names.contains("kind") && !names.contains("day"), "{names:?}");
     }
 
@@ -250,11 +238,7 @@ mod tests {
             let text = "people in patients\nby claims.kind by visits.ward\n$keyword sales.day";
             let text = text.replace(' ', &space.to_string());
             let names = possible_table_names(PEOPLE_1, &text);
-            assert_eq!(
-                Vec::from_iter(names),
-                ["by", "claims", "in", "patients", "sales", "visits"],
-                "{space:?}"
-            );
+            assert_eq!(Vec::from_iter(names), ["by", "claims", "in", "patients", "sales", "visits"], "{space:?}");
         }
     }
 }

@@ -149,11 +149,7 @@ impl QuestionRecord {
 
     /// Returns a copy of the record, marked as started at `time`.
     pub(crate) fn to_begun(&self, time: Moment) -> Self {
-        Self {
-            state: QuestionState::Begun,
-            begun: Some(time),
-            ..self.clone()
-        }
+        Self { state: QuestionState::Begun, begun: Some(time), ..self.clone() }
     }
 
     /// Returns whether both records describe the same question from the same member, ignoring the signature.
@@ -212,11 +208,7 @@ impl QuestionRecord {
     }
 
     pub(crate) fn run<'a>(&'a self, id: &'a str) -> QuestionRun<'a> {
-        QuestionRun {
-            question: id,
-            document: &self.analysis,
-            parameters: &self.parameters,
-        }
+        QuestionRun { question: id, document: &self.analysis, parameters: &self.parameters }
     }
 
     pub(crate) fn parse(table: &str, bytes: &[u8]) -> Result<Self> {
@@ -229,9 +221,7 @@ impl QuestionRecord {
     /// 500 if the record is invalid.
     pub(crate) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<Self>> {
         let table = table(contract);
-        tx.get(&table, id.as_bytes())
-            .map(|bytes| Self::parse(&table, &bytes))
-            .transpose()
+        tx.get(&table, id.as_bytes()).map(|bytes| Self::parse(&table, &bytes)).transpose()
     }
 
     /// Reads a question that must exist.

@@ -218,19 +218,12 @@ fn count_waiting(tx: &mut Tx, contract: &str, of_jobs: bool, now: &Instant) -> R
     let mut open = QuestionRecord::open(tx, contract, now)?;
     open.retain(|(_, question)| question.is_job == of_jobs);
     if open.len() >= MAX_OPEN {
-        let what = if of_jobs {
-            "unfinished runs"
-        } else {
-            "unanswered queries"
-        };
+        let what = if of_jobs { "unfinished runs" } else { "unanswered queries" };
         let message = format!("Contract {contract} already has {MAX_OPEN} {what}, which is the limit.");
         return Err(ApiError::forbidden(codes::QUESTION_LIMIT_REACHED, message));
     }
     let mut asked: BTreeMap<String, usize> = BTreeMap::new();
-    for (_, question) in open
-        .into_iter()
-        .filter(|(_, question)| question.state == QuestionState::Asked)
-    {
+    for (_, question) in open.into_iter().filter(|(_, question)| question.state == QuestionState::Asked) {
         *asked.entry(question.analysis).or_default() += 1;
     }
     Ok(asked)
@@ -281,11 +274,7 @@ pub fn list_open(
     let clock = LeaseClock::new(&now, context.time_as_primary());
     let runs_jobs = understood.iter().copied().any(protocol::jobs::is_job_language);
     let runs_spark = understood.contains(&SPARK_LANGUAGE);
-    let forming = if runs_spark {
-        offers::FormingRun::find(tx, &request, holder.as_deref(), &now)?
-    } else {
-        None
-    };
+    let forming = if runs_spark { offers::FormingRun::find(tx, &request, holder.as_deref(), &now)? } else { None };
     let mut availability = BTreeMap::new();
     let mut offered = Vec::new();
     for (id, question) in QuestionRecord::open(tx, contract, &now)? {
@@ -293,10 +282,7 @@ pub fn list_open(
         if question.is_job && !runs_jobs {
             continue;
         }
-        let invitation = forming
-            .as_ref()
-            .filter(|run| run.id == id)
-            .and_then(|run| run.invitation);
+        let invitation = forming.as_ref().filter(|run| run.id == id).and_then(|run| run.invitation);
         if question.is_job
             && invitation.is_none()
             && !Lease::read(tx, contract, &id)?.is_available_to(holder.as_deref(), &question, clock)
@@ -316,11 +302,7 @@ pub fn list_open(
         if is_offered && !is_left_to_hardware(tx, &request, &question, context)? {
             let mut status = question.status(&id, &now);
             status.forming = invitation;
-            let turn = if is_spark {
-                offers::last_turn(tx, (contract, &id))?
-            } else {
-                None
-            };
+            let turn = if is_spark { offers::last_turn(tx, (contract, &id))? } else { None };
             // Spark runners take the runs in the listed order. Other clean rooms get them in the order of their IDs.
             offered.push(((turn, runs_spark.then_some(question.time)), status));
         }
@@ -381,19 +363,11 @@ pub fn begin(
     let id = input.param("questionId");
     // Starting a question twice charges it once, so every attempt can run all the checks.
     let begun = start(tx, &request, id, &data, context)?;
-    Ok(
-        match Hold::take(
-            tx,
-            context,
-            &request,
-            &serde_json::json!(["begin", id, data]),
-            Validity::Fixed,
-        )? {
-            Hold::Free | Hold::Signed { .. } => begun,
-            Hold::New(hold) => begun.withheld(hold.withhold(tx, context, id)?),
-            Hold::Renewed(why) => begun.withheld(why),
-        },
-    )
+    Ok(match Hold::take(tx, context, &request, &serde_json::json!(["begin", id, data]), Validity::Fixed)? {
+        Hold::Free | Hold::Signed { .. } => begun,
+        Hold::New(hold) => begun.withheld(hold.withhold(tx, context, id)?),
+        Hold::Renewed(why) => begun.withheld(why),
+    })
 }
 
 fn start(
@@ -474,11 +448,7 @@ pub fn fail(
     }
     let clock = LeaseClock::new(&now, context.time_as_primary());
     leases::fence(tx, (&request, id), &question, &data, clock)?;
-    let failed = QuestionRecord {
-        state: QuestionState::Failed,
-        failure: Some(failure),
-        ..question
-    };
+    let failed = QuestionRecord { state: QuestionState::Failed, failure: Some(failure), ..question };
     settle(tx, context, &request, id, failed, &now)
 }
 
@@ -492,13 +462,7 @@ fn settle(
     now: &Instant,
 ) -> AttestedResult<QuestionStatus> {
     let question = QuestionRecord {
-        room: Some(record_attestation(
-            tx,
-            context,
-            request,
-            now.date,
-            Some(EvidenceQueue::Releases),
-        )?),
+        room: Some(record_attestation(tx, context, request, now.date, Some(EvidenceQueue::Releases))?),
         ..question
     };
     let mut output = Output::from_body(&question.status(id, now))?;
@@ -514,9 +478,7 @@ fn require_run(tx: &mut Tx, contract: &str, id: &str, feature: &str) -> Result<Q
     require_level_5(tx, feature)?;
     let question = QuestionRecord::require(tx, contract, id)?;
     if !question.is_job {
-        return Err(invalid(format!(
-            "Query {id} is not a job's run, so it does not support {feature}."
-        )));
+        return Err(invalid(format!("Query {id} is not a job's run, so it does not support {feature}.")));
     }
     Ok(question)
 }
@@ -552,10 +514,7 @@ fn question_closed_error(id: &str, state: QuestionState) -> ApiError {
         QuestionState::Answered => (codes::QUESTION_ANSWERED, "has already been answered"),
         QuestionState::Failed => (codes::QUESTION_FAILED, "has already failed"),
         QuestionState::Cancelled => (codes::QUESTION_CANCELLED, "was cancelled"),
-        _ => (
-            codes::QUESTION_EXPIRED,
-            "has expired. The member who asked it can ask again with a new ID",
-        ),
+        _ => (codes::QUESTION_EXPIRED, "has expired. The member who asked it can ask again with a new ID"),
     };
     ApiError::new(409, code, format!("Query {id} {what}."))
 }

@@ -221,9 +221,7 @@ pub(crate) fn truthy_field<'a>(body: &'a Value, name: &str) -> Option<&'a Value>
 /// # Errors
 /// 400 `InvalidInput`, identifying the field, if the value is not a string.
 pub(crate) fn text<'a>(value: &'a Value, name: &str) -> Result<&'a str> {
-    value
-        .as_str()
-        .ok_or_else(|| invalid(format!("{name} must be a string.")))
+    value.as_str().ok_or_else(|| invalid(format!("{name} must be a string.")))
 }
 
 /// Builds the 400 `InvalidInput` error for malformed input (D4).

@@ -41,9 +41,7 @@ pub(crate) fn is_due(tx: &mut Tx, member: &str, now: i64) -> Result<bool> {
         return Ok(now > last.saturating_add(REMIND_AFTER));
     }
     let service = records::get(tx, tables::SERVICE_INFO, &UNIT_KEY)?;
-    let certificate = service
-        .as_ref()
-        .and_then(|service| ServiceRecord::new(service).certificate);
+    let certificate = service.as_ref().and_then(|service| ServiceRecord::new(service).certificate);
     let began = certificate.and_then(|pem| Some(Certificate::from_pem(pem).ok()?.not_before()));
     Ok(began.is_some_and(|began| now > began.saturating_add(FIRST_REMINDER_AFTER)))
 }

@@ -35,10 +35,7 @@ pub(crate) fn read(tx: &mut Tx, contract: &str, clock: u64) -> Result<ReleasePol
         delegate_id: stored.id,
         claims: stored.policy.claims,
     });
-    Ok(ReleasePolicy {
-        delegates: delegates.collect(),
-        ..without_delegates(tx, contract, clock)?
-    })
+    Ok(ReleasePolicy { delegates: delegates.collect(), ..without_delegates(tx, contract, clock)? })
 }
 
 /// Like [`read`], but omits the delegates.
@@ -48,10 +45,8 @@ pub(crate) fn read(tx: &mut Tx, contract: &str, clock: u64) -> Result<ReleasePol
 pub(crate) fn without_delegates(tx: &mut Tx, contract: &str, clock: u64) -> Result<ReleasePolicy> {
     Ok(ReleasePolicy {
         claims: matching::policy_in_force(tx, contract, clock)?,
-        scheduled: matching::next(tx, contract, clock)?.map(|next| ScheduledClaims {
-            from: next.from,
-            claims: next.claims,
-        }),
+        scheduled: matching::next(tx, contract, clock)?
+            .map(|next| ScheduledClaims { from: next.from, claims: next.claims }),
         ..ReleasePolicy::load_voted(tx, contract).map_err(ApiError::internal)?
     })
 }

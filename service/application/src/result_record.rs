@@ -68,11 +68,7 @@ pub(crate) struct ResultRecord {
 
 impl ResultRecord {
     pub(crate) fn new(commitment: String) -> Self {
-        Self {
-            state: ResultState::Pending,
-            commitment,
-            decisions: Vec::new(),
-        }
+        Self { state: ResultState::Pending, commitment, decisions: Vec::new() }
     }
 
     /// Reads a result's record, or returns `None` if it does not exist.
@@ -81,9 +77,7 @@ impl ResultRecord {
     /// 500 if the record is invalid.
     pub(crate) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<Self>> {
         let table = table(contract);
-        tx.get(&table, id.as_bytes())
-            .map(|bytes| Self::parse(&table, &bytes))
-            .transpose()
+        tx.get(&table, id.as_bytes()).map(|bytes| Self::parse(&table, &bytes)).transpose()
     }
 
     /// Reads the record of a result that must exist.
@@ -92,10 +86,7 @@ impl ResultRecord {
     /// 404 `ResultNotFound`; 500 if the record is invalid.
     pub(crate) fn require(tx: &mut Tx, contract: &str, id: &str) -> Result<Self> {
         let missing = || {
-            ApiError::not_found(
-                codes::RESULT_NOT_FOUND,
-                format!("Contract {contract} has no result with ID '{id}'."),
-            )
+            ApiError::not_found(codes::RESULT_NOT_FOUND, format!("Contract {contract} has no result with ID '{id}'."))
         };
         Self::find(tx, contract, id)?.ok_or_else(missing)
     }
@@ -132,13 +123,7 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    const ALL: [Self; 5] = [
-        Self::Announced,
-        Self::Reviewed,
-        Self::Approved,
-        Self::Rejected,
-        Self::Opened,
-    ];
+    const ALL: [Self; 5] = [Self::Announced, Self::Reviewed, Self::Approved, Self::Rejected, Self::Opened];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -183,10 +168,7 @@ impl RecordedStep {
             step.insert("commitment".into(), record.commitment.as_str().into());
             step.insert("time".into(), time.to_string().into());
         }
-        Self {
-            contract: contract.to_owned(),
-            text: to_js_text(&step),
-        }
+        Self { contract: contract.to_owned(), text: to_js_text(&step) }
     }
 
     /// Stores the step record and returns its SHA-256.

@@ -65,13 +65,7 @@ impl ResultRecord {
         self.decisions.push(decision);
         self.state = if self.decisions.iter().any(|entry| entry.decision == Verdict::Reject) {
             ResultState::Rejected
-        } else if terms
-            .reviewers
-            .iter()
-            .filter(|id| self.approvals().any(|by| by == *id))
-            .count()
-            >= terms.needed()
-        {
+        } else if terms.reviewers.iter().filter(|id| self.approvals().any(|by| by == *id)).count() >= terms.needed() {
             ResultState::Approved
         } else {
             ResultState::Pending
@@ -226,10 +220,7 @@ fn location(input: &Input) -> (String, Vec<u8>) {
 /// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter; a ledger error.
 fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistory) -> Result<Output, HistoryError> {
     authorise(tx, caller)?;
-    let path = format!(
-        "/app/contracts/{}/resultsteps",
-        encode_url_component(input.param("contractId"))
-    );
+    let path = format!("/app/contracts/{}/resultsteps", encode_url_component(input.param("contractId")));
     respond_page(input, writes, |write| to_page_entry(RESULT_STEPS, write), &path, "")
 }
 

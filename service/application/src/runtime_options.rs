@@ -54,12 +54,7 @@ pub fn get_contract_option(
         return Ok(output.into());
     };
     let last_change = option_status::last_consent_change(tx, contract, option);
-    let item = ReleasedItem {
-        kind: "consent",
-        id: option,
-        statements: &[],
-        content: "",
-    };
+    let item = ReleasedItem { kind: "consent", id: option, statements: &[], content: "" };
     Ok(report_consent(tx, context, &request, item, last_change, output)?)
 }
 
@@ -113,11 +108,7 @@ fn set_contract_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
         signed_consent::record_withdrawal(tx, caller, input, ConsentItem::Execution, ConsentAction::Disable);
     }
     option_status::set_execution_consent(tx, contract, caller.principal(), enabled)?;
-    let link = if enabled {
-        None
-    } else {
-        countersigning::note_withdrawal(tx, caller, contract)?
-    };
+    let link = if enabled { None } else { countersigning::note_withdrawal(tx, caller, contract)? };
     Ok(countersigning::consent_response(link))
 }
 
@@ -201,10 +192,7 @@ pub fn get_service_option(tx: &mut Tx, caller: &Caller, input: &Input) -> Result
     authorise(tx, caller)?;
     let option = input.param("option");
     if !OPTIONS.contains(&option) {
-        return Err(ApiError::bad_request(
-            codes::INVALID_OPTION,
-            format!("Option '{option}' is not a valid value."),
-        ));
+        return Err(ApiError::bad_request(codes::INVALID_OPTION, format!("Option '{option}' is not a valid value.")));
     }
     let status = option_status::voted(tx, SERVICE_OPTIONS, option)?;
     Output::from_body(&OptionStatus::voted(status, None))
@@ -212,10 +200,7 @@ pub fn get_service_option(tx: &mut Tx, caller: &Caller, input: &Input) -> Result
 
 // User document options, which any of the document's approvers can disable.
 
-const OPTION_STATUS: StatusTable = StatusTable {
-    table: DOCUMENT_CONSENT,
-    field: "serializedApproverToStatusMap",
-};
+const OPTION_STATUS: StatusTable = StatusTable { table: DOCUMENT_CONSENT, field: "serializedApproverToStatusMap" };
 
 /// `POST /app/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/status`: returns a document
 /// option's status to a clean room, member or user. Reporting consent to a clean room is recorded in the ledger (D33).
@@ -240,12 +225,7 @@ pub fn get_document_option(
     };
     let last_change = tx.written(OPTION_STATUS.table, document_key(document, option).as_bytes());
     let id = format!("{document}/{option}");
-    let item = ReleasedItem {
-        kind: "document-consent",
-        id: &id,
-        statements: &[],
-        content: "",
-    };
+    let item = ReleasedItem { kind: "document-consent", id: &id, statements: &[], content: "" };
     Ok(report_consent(tx, context, &request, item, last_change, output)?)
 }
 
@@ -267,10 +247,7 @@ fn contract_of(accepted: &Value) -> &str {
 
 fn document_status(tx: &mut Tx, input: &Input, document: &str, option: &str) -> Result<OptionStatus> {
     let Some(accepted) = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())? else {
-        return Ok(OptionStatus::disabled(
-            codes::USER_DOCUMENT_NOT_ACCEPTED,
-            &not_accepted(document),
-        ));
+        return Ok(OptionStatus::disabled(codes::USER_DOCUMENT_NOT_ACCEPTED, &not_accepted(document)));
     };
     check_option(option)?;
     check_contract(input.param("contractId"), &accepted)?;
@@ -289,10 +266,7 @@ fn document_status(tx: &mut Tx, input: &Input, document: &str, option: &str) -> 
 /// `ServiceResuming`.
 pub(crate) fn require_document_consent(tx: &mut Tx, contract: &str, document: &str) -> Result<Value> {
     let Some(accepted) = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())? else {
-        return Err(ApiError::forbidden(
-            codes::USER_DOCUMENT_NOT_ACCEPTED,
-            not_accepted(document),
-        ));
+        return Err(ApiError::forbidden(codes::USER_DOCUMENT_NOT_ACCEPTED, not_accepted(document)));
     };
     check_contract(contract, &accepted)?;
     let successors = EffectiveTerms::read(tx, contract_of(&accepted))?.former_parties;
@@ -347,21 +321,14 @@ fn approvers_consent(tx: &mut Tx, document: &str, option: &str, successors: &Suc
     let text = format!(
         "UserDocument runtime option '{option}' for document {document} has been disabled by the following approver(s)"
     );
-    Ok(OptionStatus::unless_disabled(
-        disabled_by,
-        codes::USER_DOCUMENT_RUNTIME_OPTION_DISABLED,
-        &text,
-    ))
+    Ok(OptionStatus::unless_disabled(disabled_by, codes::USER_DOCUMENT_RUNTIME_OPTION_DISABLED, &text))
 }
 
 /// Returns an accepted document's approvers under their current IDs. A party whose ID has changed is an approver under
 /// its new ID, so the documents that it approved stay usable and it can still withdraw consent.
 fn current_approvers(accepted: &Value, successors: &Successors) -> Result<Vec<Principal>> {
     let mut approvers = stored_approvers(accepted)?;
-    for approver in approvers
-        .iter_mut()
-        .filter(|principal| principal.kind == PrincipalKind::Member)
-    {
+    for approver in approvers.iter_mut().filter(|principal| principal.kind == PrincipalKind::Member) {
         if let Some(id) = successors.get(&approver.id) {
             approver.id.clone_from(id);
         }
@@ -394,10 +361,7 @@ fn set_document_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
     let document = input.param("documentId");
     let option = input.param("option");
     let Some(accepted) = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())? else {
-        return Err(ApiError::bad_request(
-            codes::USER_DOCUMENT_NOT_ACCEPTED,
-            not_accepted(document),
-        ));
+        return Err(ApiError::bad_request(codes::USER_DOCUMENT_NOT_ACCEPTED, not_accepted(document)));
     };
     let successors = EffectiveTerms::read(tx, contract_of(&accepted))?.former_parties;
     let approvers = current_approvers(&accepted, &successors)?;
@@ -413,15 +377,8 @@ fn set_document_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
     check_option(option)?;
     let by = &principal;
     let grant = Grant::Document { document, option, by };
-    let item = ConsentItem::Document {
-        document_id: document.to_owned(),
-        option: option.to_owned(),
-    };
-    let link = if enabled {
-        None
-    } else {
-        countersigning::note_withdrawal(tx, caller, contract_of(&accepted))?
-    };
+    let item = ConsentItem::Document { document_id: document.to_owned(), option: option.to_owned() };
+    let link = if enabled { None } else { countersigning::note_withdrawal(tx, caller, contract_of(&accepted))? };
     if enabled {
         let what = format!("You withdrew your consent to document {document}");
         if !admit_consent(tx, caller, input, item, [(grant, what)])? {
@@ -453,10 +410,7 @@ fn check_option(option: &str) -> Result {
         return Ok(());
     }
     let message = "UserDocument runtime option must be either 'execution' or 'telemetry'.";
-    Err(ApiError::bad_request(
-        codes::INVALID_USER_DOCUMENT_RUNTIME_OPTION,
-        message,
-    ))
+    Err(ApiError::bad_request(codes::INVALID_USER_DOCUMENT_RUNTIME_OPTION, message))
 }
 
 /// Rejects a request whose path specifies a contract other than the document's contract. Deprecated routes have no

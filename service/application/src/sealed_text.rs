@@ -90,10 +90,7 @@ pub fn put_text(
     let draft = json!({ "data": { "sealed": commitment }, "terms": sealing });
     CONTRACT.put(tx, caller, id, DocumentRecord::new(&body).version, &draft)?;
     let mut record = to_js_text(&json!({ "document": document, "salt": hex::encode(*salt) }));
-    record.extend(std::iter::repeat_n(
-        ' ',
-        record.len().next_multiple_of(PADDING_BLOCK_BYTES) - record.len(),
-    ));
+    record.extend(std::iter::repeat_n(' ', record.len().next_multiple_of(PADDING_BLOCK_BYTES) - record.len()));
     tx.put(TEXTS, id.to_owned(), record);
     Ok(Output::from_body(&Commitment { commitment })?.into())
 }
@@ -113,12 +110,7 @@ pub fn get_text(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut Attes
         let verified = request.verify(tx, context, id, None)?;
         require_hardware(&verified, "read the contract's sealed text")?;
         let text = Zeroizing::new(to_js_text(&read_sealed_text(tx, id)?).into_bytes());
-        let item = ReleasedItem {
-            kind: "text",
-            id,
-            statements: &[],
-            content: "",
-        };
+        let item = ReleasedItem { kind: "text", id, statements: &[], content: "" };
         return release(tx, context, &verified, item, move || Ok(text));
     }
     authorise(tx, caller)?;
@@ -187,9 +179,8 @@ fn is_sealed(terms: &Value) -> bool {
 /// Reads a contract's sealed text as `{document, salt}`.
 fn read_sealed_text(tx: &mut Tx, id: &str) -> Result<Value> {
     let message = || format!("Contract '{id}' has no sealed text. To read the contract, use POST /app/contracts/{id}.");
-    let record = tx
-        .get(TEXTS, id.as_bytes())
-        .ok_or_else(|| ApiError::not_found(codes::CONTRACT_NOT_SEALED, message()))?;
+    let record =
+        tx.get(TEXTS, id.as_bytes()).ok_or_else(|| ApiError::not_found(codes::CONTRACT_NOT_SEALED, message()))?;
     // Discard the parser's error message, which could quote the sealed text.
     let record: Map<String, Value> =
         serde_json::from_slice(&record).map_err(|_| records::invalid_record(TEXTS, "malformed JSON"))?;

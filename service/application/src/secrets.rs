@@ -77,11 +77,7 @@ impl SecretReference {
     }
 
     fn with_permission(secret_id: String, allows_trusted_host: bool) -> Self {
-        Self {
-            secret_id,
-            allow_trusted_host: allows_trusted_host.then_some(true),
-            link: None,
-        }
+        Self { secret_id, allow_trusted_host: allows_trusted_host.then_some(true), link: None }
     }
 }
 
@@ -149,10 +145,7 @@ pub fn put_secret(
         (owner, DepositRequest::unconditional(request.signed_data()?))
     } else {
         authorise_write(tx, caller)?;
-        (
-            owner(caller)?,
-            DepositRequest::read(tx, &input, &["value", "valueIfAbsent"])?,
-        )
+        (owner(caller)?, DepositRequest::read(tx, &input, &["value", "valueIfAbsent"])?)
     };
     let name = input.param("secretName");
     let signed = deposit.signature(tx, caller, &input, ConsentItem::Secret { name: name.to_owned() })?;
@@ -164,9 +157,7 @@ pub fn put_secret(
     let if_absent = body.get("valueIfAbsent");
     let value = value(if_absent.or(body.get("value")))?;
     let requested = Attributes {
-        is_encoded: SecretRecord::new(&body)
-            .encoding
-            .is_some_and(|encoding| encoding == BASE64),
+        is_encoded: SecretRecord::new(&body).encoding.is_some_and(|encoding| encoding == BASE64),
         allows_trusted_host: requested_permission(tx, &body)? || owner == TRUSTED_HOST,
     };
     let id = SecretId::new(owner, name).to_string();
@@ -175,24 +166,15 @@ pub fn put_secret(
         None => None,
     };
     // Repeating a value without its encoding must not change the bytes that pods receive.
-    let wanted = Attributes {
-        is_encoded: requested.is_encoded || stored.is_some_and(|stored| stored.is_encoded),
-        ..requested
-    };
-    let request = SecretWrite {
-        conditions,
-        signed,
-        clock: context.now(),
-    };
+    let wanted =
+        Attributes { is_encoded: requested.is_encoded || stored.is_some_and(|stored| stored.is_encoded), ..requested };
+    let request = SecretWrite { conditions, signed, clock: context.now() };
     if stored != Some(wanted) || request.renews(tx, contract, &id) {
         request.apply(tx, &input, &id, &wanted.record(value)?)?;
     } else {
         check_custody(tx, &request.conditions)?;
     }
-    let reference = SecretReference {
-        link,
-        ..SecretReference::with_permission(id, wanted.allows_trusted_host)
-    };
+    let reference = SecretReference { link, ..SecretReference::with_permission(id, wanted.allows_trusted_host) };
     Ok(Output::from_body(&reference)?.into())
 }
 
@@ -217,11 +199,7 @@ impl Attributes {
         }
         let mut record = Map::from_iter([("value".to_owned(), value.into())]);
         add_some(&mut record, "encoding", self.is_encoded.then_some(BASE64));
-        add_some(
-            &mut record,
-            ALLOW_TRUSTED_HOST,
-            self.allows_trusted_host.then_some(true),
-        );
+        add_some(&mut record, ALLOW_TRUSTED_HOST, self.allows_trusted_host.then_some(true));
         Ok(record.into())
     }
 }
@@ -329,9 +307,7 @@ impl SecretWrite {
 /// 500 if a record is invalid.
 pub(crate) fn is_deleted(tx: &mut Tx, contract: &str, id: &str) -> Result<bool> {
     let lineage = terms::lineage(tx, contract)?;
-    let was_deleted = lineage
-        .iter()
-        .any(|contract| Grant::Secret { contract, id }.last_withdrawal(tx).is_some());
+    let was_deleted = lineage.iter().any(|contract| Grant::Secret { contract, id }.last_withdrawal(tx).is_some());
     Ok(was_deleted && !lineage.iter().any(|contract| tx.has(&table(contract), id.as_bytes())))
 }
 
@@ -377,12 +353,7 @@ pub fn get_secret(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut Att
     let value = stored_value(&table, &record)?;
     grants::require_plain_secret(id, value)?;
     let value = Zeroizing::new(value.as_bytes().to_vec());
-    let item = ReleasedItem {
-        kind: "secret",
-        id,
-        statements: &[],
-        content: &version_of(tx, &table, id),
-    };
+    let item = ReleasedItem { kind: "secret", id, statements: &[], content: &version_of(tx, &table, id) };
     release(tx, context, &verified, item, move || Ok(value))
 }
 
@@ -494,9 +465,7 @@ pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
             }
         }
     }
-    Output::from_body(&List {
-        value: listed.into_values().collect(),
-    })
+    Output::from_body(&List { value: listed.into_values().collect() })
 }
 
 /// `POST /app/contracts/{contractId}/secrets/{secretName}/delete`: deletes one of the caller's secrets. The secret is
@@ -536,10 +505,7 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     let by = caller.principal();
     let record = json!({ "secretId": id, "id": by.id, "idType": by.kind.name() });
     tx.put(DELETED_SECRETS, contract.to_owned(), to_js_text(&record));
-    Output::from_body(&SecretReference {
-        link,
-        ..SecretReference::new(id)
-    })
+    Output::from_body(&SecretReference { link, ..SecretReference::new(id) })
 }
 
 /// Returns the IDs of a contract's own secrets, excluding secrets inherited from replaced contracts.
@@ -555,10 +521,7 @@ pub(crate) fn contracts(tx: &Tx) -> Vec<String> {
 }
 
 fn not_found(id: &str) -> ApiError {
-    ApiError::not_found(
-        codes::SECRET_NOT_FOUND,
-        format!("A secret with the specified id '{id}' was not found."),
-    )
+    ApiError::not_found(codes::SECRET_NOT_FOUND, format!("A secret with the specified id '{id}' was not found."))
 }
 
 /// Returns the name of the private table for a contract's secrets. The suffix is the full contract ID and the key is
@@ -585,20 +548,14 @@ pub(crate) fn owner(caller: &Caller) -> Result<&str> {
 fn check_base64(value: &str) -> Result {
     let decoded = STANDARD.decode(value).map(drop);
     decoded.map_err(|why| {
-        records::invalid(format!(
-            "The encoding is set to base64, but the value is not valid base64: {why}."
-        ))
+        records::invalid(format!("The encoding is set to base64, but the value is not valid base64: {why}."))
     })
 }
 
 fn value(value: Option<&Value>) -> Result<&str> {
     let missing = |message: &str| ApiError::bad_request(codes::VALUE_MISSING, message);
-    let given = value
-        .filter(|value| is_truthy(value))
-        .ok_or_else(|| missing("Value must be supplied."))?;
-    let text = given
-        .as_str()
-        .ok_or_else(|| missing("Value must be supplied as a string in the 'value' field."))?;
+    let given = value.filter(|value| is_truthy(value)).ok_or_else(|| missing("Value must be supplied."))?;
+    let text = given.as_str().ok_or_else(|| missing("Value must be supplied as a string in the 'value' field."))?;
     let units = text.encode_utf16().count();
     if units <= MAX_UTF16_UNITS {
         return Ok(text);

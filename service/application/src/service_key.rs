@@ -220,18 +220,11 @@ impl ServiceKey {
 impl KeyPair {
     /// Returns the key's request ID and key ID for an API response.
     pub(crate) fn summary(&self) -> GeneratedKey {
-        GeneratedKey {
-            req_id: self.request.clone(),
-            kid: self.kid.clone(),
-            signs_from: None,
-        }
+        GeneratedKey { req_id: self.request.clone(), kid: self.kid.clone(), signs_from: None }
     }
 
     pub(crate) fn in_use(&self) -> KeyInUse {
-        KeyInUse {
-            name: Some(self.kid.clone()),
-            written: self.written,
-        }
+        KeyInUse { name: Some(self.kid.clone()), written: self.written }
     }
 
     /// Returns the key pair's storage record, including the private key.
@@ -251,8 +244,6 @@ impl KeyPair {
     /// # Errors
     /// 500 if the stored key is invalid.
     pub(crate) fn private_key(&self, cache: &SigningKeyCache) -> Result<Arc<RsaKey>> {
-        cache
-            .get(self.table, &self.private_pem)
-            .map_err(|why| records::invalid_record("a signing key table", why))
+        cache.get(self.table, &self.private_pem).map_err(|why| records::invalid_record("a signing key table", why))
     }
 }

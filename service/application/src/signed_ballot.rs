@@ -18,8 +18,5 @@ pub(crate) fn verify(message: &[u8], expected: &DocumentBallot, member: &str, ce
     if signed.map_err(|why| format!("is malformed: {why}"))? == *expected && is_plain {
         return Ok(());
     }
-    Err(format!(
-        "does not match the vote, for which the payload must be {}",
-        serde_json::json!(expected)
-    ))
+    Err(format!("does not match the vote, for which the payload must be {}", serde_json::json!(expected)))
 }

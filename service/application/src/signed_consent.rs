@@ -90,23 +90,13 @@ impl SignedConsent {
         let request = signed_message::decode(request, MAX_REQUEST_BYTES)?;
         let invalid = |why: String| ApiError::bad_request(code::CONSENT_INVALID, format!("The signed consent {why}."));
         let message = verify(tx, &caller.id, &request).map_err(invalid)?;
-        let expected = ConsentMessage {
-            contract_id: input.param("contractId").to_owned(),
-            item,
-            action,
-            ..message.clone()
-        };
+        let expected =
+            ConsentMessage { contract_id: input.param("contractId").to_owned(), item, action, ..message.clone() };
         if message != expected {
             let expected = json!(expected);
-            return Err(invalid(format!(
-                "does not match the request, for which the payload must be {expected}"
-            )));
+            return Err(invalid(format!("does not match the request, for which the payload must be {expected}")));
         }
-        Ok(Some(Self {
-            member: caller.id.clone(),
-            message,
-            request,
-        }))
+        Ok(Some(Self { member: caller.id.clone(), message, request }))
     }
 
     /// Returns the transaction that the member had read when it signed.
@@ -160,9 +150,7 @@ fn verify(tx: &mut Tx, member: &str, request: &[u8]) -> Result<ConsentMessage, S
 
 fn service_key(tx: &mut Tx) -> Option<String> {
     let service = records::get(tx, SERVICE_INFO, &UNIT_KEY).ok()??;
-    Some(service_key_digest(
-        &Certificate::from_pem(ServiceRecord::new(&service).certificate?).ok()?,
-    ))
+    Some(service_key_digest(&Certificate::from_pem(ServiceRecord::new(&service).certificate?).ok()?))
 }
 
 #[cfg(test)]

@@ -29,10 +29,7 @@ pub(crate) fn decode(request: &Value, most: usize) -> Result<Vec<u8>> {
     let request = STANDARD.decode(records::text(request, "request")?);
     let request = request.map_err(|why| invalid(format!("request is not valid base64: {why}.")))?;
     if request.len() > most {
-        return Err(invalid(format!(
-            "request is {} bytes long, but the limit is {most} bytes.",
-            request.len()
-        )));
+        return Err(invalid(format!("request is {} bytes long, but the limit is {most} bytes.", request.len())));
     }
     Ok(request)
 }
@@ -54,10 +51,7 @@ pub(crate) fn verify(message: &[u8], kind: &str, member: &str, certificate: &str
     // fingerprint.
     let certificate = Certificate::from_pem(certificate);
     let fingerprint = certificate.as_ref().map(Certificate::id).unwrap_or_default();
-    if ![member, &fingerprint]
-        .into_iter()
-        .any(|id| message.kid() == Some(id.as_bytes()))
-    {
+    if ![member, &fingerprint].into_iter().any(|id| message.kid() == Some(id.as_bytes())) {
         return Err(format!("does not identify member {member} as its signer"));
     }
     if message.text_header("ccf.gov.msg.type") != Some(kind) {

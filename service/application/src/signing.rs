@@ -75,10 +75,7 @@ pub fn get_info(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Signat
     authorise(tx, caller)?;
     let public_key_pem = KEY.current(tx)?.map(|pair| pair.public_pem).unwrap_or_default();
     let enabled = KEY.is_enabled(tx);
-    Output::from_body(&SignatureKey {
-        enabled,
-        public_key_pem,
-    })
+    Output::from_body(&SignatureKey { enabled, public_key_pem })
 }
 
 /// A payload that a clean room asks the service to sign.
@@ -106,22 +103,14 @@ pub fn sign(
     let request = AttestedRequest::read(caller, &input)?;
     request.require_encryption_key()?;
     let payload = payload(&request)?;
-    let delegate = DelegateName {
-        kind: "podpolicies",
-        id: "admin",
-    };
+    let delegate = DelegateName { kind: "podpolicies", id: "admin" };
     let verified = request.verify(tx, context, input.param("contractId"), Some(delegate))?;
     require_hardware(&verified, "have payloads signed with the service's key")?;
     terms::require_unanimous(tx, verified.contract(), "The service's signing key")?;
     let pair = KEY.require_current(tx)?;
     let digest = hex::encode(sha256(&payload));
     let caches = context.caches().clone();
-    let item = ReleasedItem {
-        kind: "signature",
-        id: &digest,
-        statements: &[],
-        content: &digest,
-    };
+    let item = ReleasedItem { kind: "signature", id: &digest, statements: &[], content: &digest };
     release(tx, context, &verified, item, move || {
         let signature = pair.private_key(&caches.signing_keys)?.sign_pss(&payload);
         let signature = signature.map_err(ApiError::internal)?;
@@ -147,9 +136,7 @@ mod tests {
 
     fn signature(tx: &mut Tx, body: &Value) -> Result<crate::AttestedOutput> {
         let input = input("contractId", "c", "", body.to_string().as_bytes());
-        run_attested(tx, |tx, context| {
-            sign(tx, &Caller::anonymous(), (&input).into(), context)
-        })
+        run_attested(tx, |tx, context| sign(tx, &Caller::anonymous(), (&input).into(), context))
     }
 
     fn generate(tx: &mut Tx, by: &str) -> Result<Value> {
@@ -170,32 +157,21 @@ mod tests {
         asked["payload"] = STANDARD.encode("hello").into();
         assert_eq!(info(&mut tx), json!({"enabled": false, "publicKeyPem": ""}));
         assert_eq!(refused(generate(&mut tx, "active")), (405, "SigningNotEnabled"));
-        for (name, value) in [
-            ("enabled", "true"),
-            ("generateSigningKeyRequestId", "1"),
-            ("generateSigningKeyKid", "k"),
-        ] {
+        for (name, value) in [("enabled", "true"), ("generateSigningKeyRequestId", "1"), ("generateSigningKeyKid", "k")]
+        {
             tx.put(KEY.settings, name, value);
         }
         assert_eq!(refused(signature(&mut tx, &asked)), (405, "SigningKeyNotAvailable"));
         assert_eq!(refused(generate(&mut tx, "accepted")), (403, "CallerNotAuthorized"));
-        assert_eq!(
-            generate(&mut tx, "active").unwrap(),
-            json!({"reqId": "1", "kid": "k-1"})
-        );
+        assert_eq!(generate(&mut tx, "active").unwrap(), json!({"reqId": "1", "kid": "k-1"}));
         let first = info(&mut tx);
         assert_eq!(generate(&mut tx, "active").unwrap()["kid"], "k-1");
         assert_eq!(info(&mut tx), first);
-        let signature = STANDARD
-            .decode(clean_room.unwrap_response(signature(&mut tx, &asked).unwrap()))
-            .unwrap();
+        let signature = STANDARD.decode(clean_room.unwrap_response(signature(&mut tx, &asked).unwrap())).unwrap();
         let key = PeerPublicKey::from_pem(first["publicKeyPem"].as_str().unwrap()).unwrap();
         key.verify(Scheme::RsaPss(Hash::Sha256), b"hello", &signature).unwrap();
         let record: Value = serde_json::from_slice(&tx.get("public:cgs.releases", b"c").unwrap()).unwrap();
-        assert_eq!(
-            (&record["kind"], &record["item"]),
-            (&json!("signature"), &hex::encode(sha256(b"hello")).into())
-        );
+        assert_eq!((&record["kind"], &record["item"]), (&json!("signature"), &hex::encode(sha256(b"hello")).into()));
         tx.put(KEY.settings, "generateSigningKeyRequestId", "2");
         assert_eq!(generate(&mut tx, "active").unwrap()["kid"], "k-2");
         assert_ne!(info(&mut tx), first);

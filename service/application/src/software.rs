@@ -149,11 +149,7 @@ pub fn get_status(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<
     for release in &mut value {
         release.withdrawn = rules.has_withdrawn(&ProvenSoftware::from(release.clone()));
     }
-    Output::from_body(&SoftwareStatus {
-        value,
-        withdrawn: rules.withdrawn,
-        held_by: rules.held_by,
-    })
+    Output::from_body(&SoftwareStatus { value, withdrawn: rules.withdrawn, held_by: rules.held_by })
 }
 
 /// `GET /app/ledgers`: lists the ledgers whose receipts are trusted, with their keys.
@@ -189,20 +185,13 @@ pub(crate) fn check_admissible(
     let Some(software) = ProvenSoftware::from_claims(kind, claims) else {
         let names = kind.software_claims();
         let is_in_doubt = !names.is_empty() && rules.is_some_and(|rules| !rules.withdrawn.is_empty());
-        return Ok(if is_in_doubt {
-            Err(PolicyMismatch::NotIdentified(names))
-        } else {
-            Ok(None)
-        });
+        return Ok(if is_in_doubt { Err(PolicyMismatch::NotIdentified(names)) } else { Ok(None) });
     };
     if rules.as_ref().is_some_and(|rules| rules.has_withdrawn(&software)) {
         return Ok(Err(PolicyMismatch::Withdrawn));
     }
     if !requires_signed_release(policy, kind) {
-        return Ok(Ok(rules.map(|_| ProvenSoftware {
-            release: None,
-            ..software
-        })));
+        return Ok(Ok(rules.map(|_| ProvenSoftware { release: None, ..software })));
     }
     if rules.is_some_and(|rules| rules.held_by.is_some()) && !was_current(tx, contract, &software)? {
         return Ok(Err(PolicyMismatch::Held));
@@ -213,8 +202,7 @@ pub(crate) fn check_admissible(
 /// Returns whether a policy specifies the software's publisher, so that a clean room must present the publisher's
 /// signed statement.
 pub(crate) fn requires_signed_release(policy: &Map<String, Value>, kind: &EvidenceKind) -> bool {
-    kind.release_claim("issuer")
-        .is_some_and(|claim| policy.contains_key(&claim))
+    kind.release_claim("issuer").is_some_and(|claim| policy.contains_key(&claim))
 }
 
 /// Returns whether a policy written before transaction `seqno` admits software by its publisher's signature. If so,
@@ -223,15 +211,10 @@ pub(crate) fn requires_signed_release(policy: &Map<String, Value>, kind: &Eviden
 /// # Errors
 /// 500 if a record is invalid.
 pub(crate) fn admitted_by_publisher_before(tx: &mut Tx, contract: &str, seqno: u64) -> Result<bool> {
-    let makers: Vec<String> = EvidenceKind::of_policies()
-        .filter_map(|kind| kind.release_claim("issuer"))
-        .collect();
+    let makers: Vec<String> = EvidenceKind::of_policies().filter_map(|kind| kind.release_claim("issuer")).collect();
     let is_older = |written: Option<TxId>| written.is_some_and(|written| written.seqno < seqno);
     let table = matching::policy_table(contract);
-    if makers
-        .iter()
-        .any(|claim| is_older(tx.written(&table, claim.as_bytes())))
-    {
+    if makers.iter().any(|claim| is_older(tx.written(&table, claim.as_bytes()))) {
         return Ok(true);
     }
     if !is_older(tx.written(matching::NEXT_POLICIES, contract.as_bytes())) {
@@ -269,10 +252,7 @@ pub(crate) fn record_first_use(
     }
     let since = terms::moment_from_clock(clock).0;
     let mut noted = recorded_versions(tx, contract)?;
-    noted.push(SignedRelease {
-        since: Some(since),
-        ..release
-    });
+    noted.push(SignedRelease { since: Some(since), ..release });
     let forgotten = noted.len().saturating_sub(MAX_KNOWN_VERSIONS);
     noted.drain(..forgotten);
     tx.put(CURRENT, contract.to_owned(), to_js_text(&json!(noted)));
@@ -296,10 +276,7 @@ pub(crate) fn recently_used_versions(tx: &mut Tx, member: &str, clock: u64) -> R
         let Ok(in_force) = EffectiveTerms::read(tx, &contract) else {
             continue;
         };
-        if !terms::effective_parties(tx, &in_force.terms)?
-            .iter()
-            .any(|id| id == member)
-        {
+        if !terms::effective_parties(tx, &in_force.terms)?.iter().any(|id| id == member) {
             continue;
         }
         let rules = SoftwareRules::read(tx, &contract)?.unwrap_or_default();
@@ -330,22 +307,13 @@ pub(crate) fn blocking_withdrawals(
     let rules = SoftwareRules::read(tx, contract)?.unwrap_or_default();
     let is_quiet = tx.written(RULES, contract.as_bytes()) > Some(last_active);
     let last_run = last_run.and_then(ProvenSoftware::from_json);
-    let earlier = rules
-        .known
-        .iter()
-        .filter(|_| is_quiet)
-        .cloned()
-        .map(ProvenSoftware::from);
+    let earlier = rules.known.iter().filter(|_| is_quiet).cloned().map(ProvenSoftware::from);
     let running: Vec<ProvenSoftware> = last_run.iter().cloned().chain(earlier).collect();
     let blocking = rules.withdrawn.iter().filter(|withdrawal| {
         (is_quiet && last_run.is_none()) || running.iter().any(|software| rules.applies_to(withdrawal, software))
     });
     let describe = |withdrawal: &Withdrawal| BlockingWithdrawal {
-        subject: withdrawal
-            .feed
-            .clone()
-            .or(withdrawal.digest.clone())
-            .unwrap_or_default(),
+        subject: withdrawal.feed.clone().or(withdrawal.digest.clone()).unwrap_or_default(),
         version: withdrawal.svn,
         by: withdrawal.proposer.clone(),
     };
@@ -368,10 +336,7 @@ pub(crate) fn difference(
     if kind.software_claims().is_empty() || (rules.is_none() && !needs_release) {
         return Ok(None);
     }
-    let Some(software) = RecordedRelease::new(record)
-        .software
-        .and_then(ProvenSoftware::from_json)
-    else {
+    let Some(software) = RecordedRelease::new(record).software.and_then(ProvenSoftware::from_json) else {
         // Not all evidence identifies its software. That is acceptable unless the policy requires a signed statement or
         // a party has withdrawn something.
         let is_in_doubt = needs_release || rules.is_some_and(|rules| !rules.withdrawn.is_empty());
@@ -413,16 +378,12 @@ fn known_versions(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
 fn recorded_versions(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
     let record = records::get(tx, CURRENT, contract.as_bytes())?;
     let list = record.map(Vec::deserialize).transpose();
-    list.map(Option::unwrap_or_default)
-        .map_err(|why| invalid_record(CURRENT, why))
+    list.map(Option::unwrap_or_default).map_err(|why| invalid_record(CURRENT, why))
 }
 
 fn was_current(tx: &mut Tx, contract: &str, software: &ProvenSoftware) -> Result<bool> {
     let known = known_versions(tx, contract)?;
-    Ok(software
-        .release
-        .as_ref()
-        .is_some_and(|release| known.iter().any(|existing| existing.is_same_version(release))))
+    Ok(software.release.as_ref().is_some_and(|release| known.iter().any(|existing| existing.is_same_version(release))))
 }
 
 impl SignedRelease {
@@ -468,10 +429,7 @@ impl ProvenSoftware {
                 withdrawn: false,
             })
         };
-        Some(Self {
-            release: release(),
-            digest,
-        })
+        Some(Self { release: release(), digest })
     }
 
     /// Returns whether the software comes with a publisher's signed statement that the policy requires.
@@ -488,10 +446,7 @@ impl ProvenSoftware {
     }
 
     fn from_json(json: &Value) -> Option<Self> {
-        Some(Self {
-            digest: json.text("digest")?.to_owned(),
-            release: SignedRelease::deserialize(json).ok(),
-        })
+        Some(Self { digest: json.text("digest")?.to_owned(), release: SignedRelease::deserialize(json).ok() })
     }
 
     /// Returns the claims derived from the publisher's signed statement.
@@ -504,10 +459,7 @@ impl ProvenSoftware {
 
 impl From<SignedRelease> for ProvenSoftware {
     fn from(release: SignedRelease) -> Self {
-        Self {
-            digest: release.digest.clone(),
-            release: Some(release),
-        }
+        Self { digest: release.digest.clone(), release: Some(release) }
     }
 }
 
@@ -539,9 +491,7 @@ impl SoftwareRules {
     /// Returns whether a party has withdrawn the software, either by its digest or by withdrawing a publisher-signed
     /// version that has the same digest.
     fn has_withdrawn(&self, software: &ProvenSoftware) -> bool {
-        self.withdrawn
-            .iter()
-            .any(|withdrawal| self.applies_to(withdrawal, software))
+        self.withdrawn.iter().any(|withdrawal| self.applies_to(withdrawal, software))
     }
 
     fn applies_to(&self, withdrawal: &Withdrawal, software: &ProvenSoftware) -> bool {
@@ -557,10 +507,7 @@ impl Withdrawal {
         let is_earlier = |svn: u64| self.and_earlier == Some(true) && release.svn < svn;
         self.svn.is_some_and(|svn| release.svn == svn || is_earlier(svn))
             && self.feed.as_ref() == Some(&release.feed)
-            && self
-                .issuer
-                .as_deref()
-                .is_some_and(|issuer| did::canonical(issuer) == release.issuer)
+            && self.issuer.as_deref().is_some_and(|issuer| did::canonical(issuer) == release.issuer)
     }
 }
 

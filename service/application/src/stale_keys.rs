@@ -30,9 +30,7 @@ use crate::{
 /// Any error from [`authorise`].
 pub fn list_stale_keys(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<StaleKey>>> {
     authorise(tx, caller)?;
-    Output::from_body(&List {
-        value: list(tx, input.now)?,
-    })
+    Output::from_body(&List { value: list(tx, input.now)? })
 }
 
 /// Returns the stale keys that are still used or trusted at `now`, in milliseconds since the Unix epoch.
@@ -100,10 +98,7 @@ fn clean_room_secrets(tx: &mut Tx, lineage: &[String]) -> Result<Vec<KeyInUse>> 
             ages.insert(id, written);
         }
     }
-    let keys = ages.into_iter().map(|(id, written)| KeyInUse {
-        name: Some(id),
-        written,
-    });
+    let keys = ages.into_iter().map(|(id, written)| KeyInUse { name: Some(id), written });
     Ok(keys.collect())
 }
 

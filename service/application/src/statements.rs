@@ -90,9 +90,7 @@ pub fn register(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Registrat
     let bytes = registered_bytes(&input.body)?;
     let statement = Statement::from_bytes(&bytes).map_err(invalid)?;
     if statement.feed().is_none_or(str::is_empty) {
-        return Err(invalid(
-            "It has no subject (CWT claim sub), which is required to look it up",
-        ));
+        return Err(invalid("It has no subject (CWT claim sub), which is required to look it up"));
     }
     // Authorise first, because signature verification is too expensive to perform for an unauthenticated caller.
     let publisher = authorise_issuer(tx, caller, &statement)?;
@@ -108,10 +106,7 @@ pub fn register(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Registrat
         return Ok(Registration::Known(known));
     }
     put(tx, key, describe(&statement, &digest), caller, bytes);
-    Ok(Registration::New {
-        claims: digest,
-        publisher,
-    })
+    Ok(Registration::New { claims: digest, publisher })
 }
 
 /// The subject and payload of the statement that the service signs about an accepted proposal.
@@ -144,10 +139,7 @@ pub fn register_decision(
     let bytes = registered_bytes(&message)?;
     let digest = sha256(&bytes);
     put(tx, proposal.to_owned(), describe(&statement, &digest), caller, bytes);
-    Ok(Registration::New {
-        claims: digest,
-        publisher: None,
-    })
+    Ok(Registration::New { claims: digest, publisher: None })
 }
 
 /// Returns whether a third-party statement is registered in this ledger.
@@ -187,12 +179,7 @@ pub fn check_record(statement: &[u8], record: &Value) -> Result<(), String> {
 /// # Errors
 /// See [`register_decision`].
 pub fn compose_decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
-    let missing = || {
-        ApiError::not_found(
-            codes::PROPOSAL_NOT_FOUND,
-            format!("Could not find proposal {proposal}."),
-        )
-    };
+    let missing = || ApiError::not_found(codes::PROPOSAL_NOT_FOUND, format!("Could not find proposal {proposal}."));
     let info = records::get(tx, PROPOSALS_INFO, proposal.as_bytes())?.ok_or_else(missing)?;
     let info = ProposalRecord::new(&info);
     let state = info.state.as_str().unwrap_or_default();
@@ -219,10 +206,7 @@ pub fn compose_decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
         actions: actions.map(Into::into),
     };
     let payload = serde_json::to_vec(&stated).map_err(ApiError::internal)?;
-    Ok(Decision {
-        subject: subject(&signed, proposal),
-        payload,
-    })
+    Ok(Decision { subject: subject(&signed, proposal), payload })
 }
 
 #[derive(Serialize)]
@@ -253,16 +237,8 @@ fn votes(tx: &mut Tx, info: &ProposalRecord<'_>) -> Result<BTreeMap<String, Vote
     let mut votes = BTreeMap::new();
     for (member, vote) in info.final_votes.into_iter().flatten() {
         let record = records::get(tx, MEMBERS_INFO, member.as_bytes())?.unwrap_or_default();
-        let name = |field: &str| {
-            record
-                .pointer(&format!("/member_data/{field}"))?
-                .as_str()
-                .map(str::to_owned)
-        };
-        let vote = Vote {
-            name: name("identifier").or_else(|| name("name")),
-            accepts: *vote == Value::Bool(true),
-        };
+        let name = |field: &str| record.pointer(&format!("/member_data/{field}"))?.as_str().map(str::to_owned);
+        let vote = Vote { name: name("identifier").or_else(|| name("name")), accepts: *vote == Value::Bool(true) };
         votes.insert(member.clone(), vote);
     }
     Ok(votes)
@@ -291,11 +267,7 @@ pub fn service_keys(tx: &mut Tx) -> Result<Vec<PublicKey>> {
     let service = records::get(tx, SERVICE_INFO, &UNIT_KEY)?.unwrap_or_default();
     let mut keys = vec![of(SERVICE_INFO, &service, "cert")?];
     for (_, value) in tx.entries(RECOVERIES).into_iter().rev() {
-        let key = of(
-            RECOVERIES,
-            &records::parse(RECOVERIES, &value)?,
-            "previousServiceIdentity",
-        )?;
+        let key = of(RECOVERIES, &records::parse(RECOVERIES, &value)?, "previousServiceIdentity")?;
         if !keys.contains(&key) {
             keys.push(key);
         }
@@ -434,9 +406,7 @@ fn authorise_issuer(tx: &mut Tx, caller: &Caller, statement: &Statement) -> Resu
 }
 
 fn registered_bytes(message: &[u8]) -> Result<Vec<u8>> {
-    Sign1::from_bytes(message)
-        .and_then(|message| message.registered())
-        .map_err(invalid)
+    Sign1::from_bytes(message).and_then(|message| message.registered()).map_err(invalid)
 }
 
 fn describe(statement: &Statement, digest: &Digest) -> Map<String, Value> {

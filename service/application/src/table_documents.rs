@@ -53,12 +53,7 @@ pub(crate) fn check(tx: &mut Tx, caller: &Caller, document: &NewDocument<'_>) ->
         }
         if document.data.get("table").is_some() {
             let author = caller.principal();
-            if let Some(outsider) = document
-                .approvers
-                .iter()
-                .chain([&author])
-                .find(|someone| !is_party(someone))
-            {
+            if let Some(outsider) = document.approvers.iter().chain([&author]).find(|someone| !is_party(someone)) {
                 return Err(terms::not_party(&outsider.id, contract, "publish a table"));
             }
         } else if !document.approvers.is_empty() && !document.approvers.iter().any(is_party) {
@@ -80,10 +75,7 @@ pub(crate) fn current_terms(tx: &mut Tx, contract: &str) -> Result<Terms> {
         return terms::read_terms(tx, contract);
     }
     let draft = records::get(tx, CONTRACT.drafts, contract.as_bytes())?.unwrap_or_default();
-    Ok(DocumentRecord::new(&draft)
-        .terms
-        .map(Terms::from_json_lossy)
-        .unwrap_or_default())
+    Ok(DocumentRecord::new(&draft).terms.map(Terms::from_json_lossy).unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -113,30 +105,14 @@ mod tests {
             (&cedar, "next.claims", "next", &table, Some(&cedar), Some("NotParty")),
             (&ada, "study.claims", "study", &table, Some(&cedar), Some("NotParty")),
             (&namesake, "study.claims", "study", &table, None, Some("NotParty")),
-            (
-                &cedar,
-                "study.claims",
-                "study",
-                &text,
-                Some(&cedar),
-                Some("DocumentIdReserved"),
-            ),
+            (&cedar, "study.claims", "study", &text, Some(&cedar), Some("DocumentIdReserved")),
             (&cedar, "study.claims", "azure", &text, None, Some("DocumentIdReserved")),
             (&cedar, "study.wards", "study", &text, Some(&ada), None),
             (&cedar, "notes", "study", &table, Some(&cedar), None),
             (&namesake, "azure.claims", "azure", &table, Some(&namesake), None),
         ] {
             let approvers = &Vec::from_iter(approver.map(Caller::principal));
-            let checked = check(
-                &mut tx,
-                caller,
-                &NewDocument {
-                    id,
-                    contract,
-                    data,
-                    approvers,
-                },
-            );
+            let checked = check(&mut tx, caller, &NewDocument { id, contract, data, approvers });
             assert_eq!(checked.err().map(|why| why.code), refusal, "{} writes {id}", caller.id);
         }
     }

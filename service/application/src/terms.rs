@@ -87,12 +87,7 @@ impl EffectiveTerms {
             terms: terms.unwrap_or_default(),
             is_unanimous: record.unanimous.is_none_or(|unanimous| *unanimous == Value::Bool(true)),
             replaced_by: record.replaced_by.and_then(Value::as_str).map(str::to_owned),
-            former_parties: record
-                .former_parties
-                .into_iter()
-                .flatten()
-                .filter_map(successor)
-                .collect(),
+            former_parties: record.former_parties.into_iter().flatten().filter_map(successor).collect(),
         })
     }
 
@@ -128,11 +123,7 @@ impl Lineage {
     /// 500 if a record is invalid.
     pub(crate) fn read(tx: &mut Tx, contract: &str) -> Result<Self> {
         let in_force = EffectiveTerms::read(tx, contract)?;
-        Ok(Self {
-            contract: contract.to_owned(),
-            replaced: replaced_contracts(tx, &in_force.terms)?,
-            in_force,
-        })
+        Ok(Self { contract: contract.to_owned(), replaced: replaced_contracts(tx, &in_force.terms)?, in_force })
     }
 
     /// Returns the contract and the contracts that it replaced, each with its terms, most recent first.
@@ -286,9 +277,7 @@ pub(crate) fn check_owner(tx: &mut Tx, contract: &str, table: &str, secret: &str
     if in_force.is_unanimous || parties.chain(in_force.former_parties.keys()).any(is_of) {
         return Ok(());
     }
-    let accepted = tx
-        .written(ACCEPTED_CONTRACTS, contract.as_bytes())
-        .map(|written| written.seqno);
+    let accepted = tx.written(ACCEPTED_CONTRACTS, contract.as_bytes()).map(|written| written.seqno);
     if tx.written(table, secret.as_bytes()).map(|written| written.seqno) > accepted {
         return Ok(());
     }

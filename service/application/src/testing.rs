@@ -21,11 +21,7 @@ use crate::attested::{
 pub(crate) fn world() -> Tx {
     let mut writes = WriteSet::default();
     for (id, status) in [("active", "Active"), ("accepted", "Accepted")] {
-        writes.put(
-            "public:ccf.gov.members.info",
-            id,
-            json!({ "status": status }).to_string(),
-        );
+        writes.put("public:ccf.gov.members.info", id, json!({ "status": status }).to_string());
     }
     let mut state = State::default();
     state.apply(TxId::new(2, 1), &writes);
@@ -52,12 +48,7 @@ pub(crate) fn user(id: &str) -> Caller {
 pub(crate) fn token(claims: &Value) -> Caller {
     let payload = claims.as_object().cloned().unwrap_or_default();
     let key_issuer = "https://login.microsoftonline.com/common/v2.0".into();
-    Caller::with_token(Token {
-        key_issuer,
-        of_entra: true,
-        header: Map::new(),
-        payload,
-    })
+    Caller::with_token(Token { key_issuer, of_entra: true, header: Map::new(), payload })
 }
 
 /// Unwraps an error and returns its HTTP status and error code.
@@ -103,9 +94,7 @@ pub(crate) fn input(name: &'static str, value: &str, query: &str, body: &[u8]) -
 }
 
 pub(crate) fn text<T>(output: &Output<T>) -> &str {
-    let Body::Json(text) = &output.body else {
-        panic!("not JSON: {:?}", output.body)
-    };
+    let Body::Json(text) = &output.body else { panic!("not JSON: {:?}", output.body) };
     text
 }
 
@@ -128,12 +117,7 @@ fn recording(name: &str) -> Value {
 
 fn recorded_room(platform: &'static str, recording: &Value, attestation: Value) -> CleanRoom {
     let key = |name: &str| recording[name].as_str().unwrap().to_owned();
-    CleanRoom {
-        platform,
-        attestation,
-        public: key("publicKey"),
-        private: key("privateKey"),
-    }
+    CleanRoom { platform, attestation, public: key("publicKey"), private: key("privateKey") }
 }
 
 pub(crate) fn container() -> CleanRoom {
@@ -159,18 +143,10 @@ const NONCE: [u8; 32] = [9; 32];
 pub(crate) fn trusted_host(tx: &mut Tx) -> CleanRoom {
     let key = SigningKey::generate(Curve::P256).unwrap();
     let operators = json!([TrustedOperator::new(key.public(), "Elm").to_policy_value()]);
-    tx.put(
-        "public:ccf.gov.policies.cleanroom-c",
-        TrustedOperator::CLAIM,
-        operators.to_string(),
-    );
+    tx.put("public:ccf.gov.policies.cleanroom-c", TrustedOperator::CLAIM, operators.to_string());
     let room = container();
     let evidence = TrustedHost::sign(&key, &report_data_of(room.public.as_bytes(), Some(&NONCE)), 1).unwrap();
-    CleanRoom {
-        platform: "trusted-host",
-        attestation: evidence.to_json(),
-        ..room
-    }
+    CleanRoom { platform: "trusted-host", attestation: evidence.to_json(), ..room }
 }
 
 /// Removes the test container and the test VM from the policy of contract `c`.
@@ -198,10 +174,7 @@ impl CleanRoom {
 
     /// Builds the body of a request that carries `data`, signed with the clean room's key.
     pub(crate) fn signed_request(&self, data: &str) -> Value {
-        let signature = RsaKey::from_pem(&self.private)
-            .unwrap()
-            .sign_pss(data.as_bytes())
-            .unwrap();
+        let signature = RsaKey::from_pem(&self.private).unwrap().sign_pss(data.as_bytes()).unwrap();
         let mut body = self.request();
         body["sign"] = json!({
             "publicKey": STANDARD.encode(&self.public), "signature": STANDARD.encode(signature),
@@ -230,9 +203,7 @@ impl CleanRoom {
 pub(crate) fn bound_to(nonce: [u8; 32]) -> Proven {
     let document = Document::of_platform(Platform::SnpCaci, container().attestation).unwrap();
     let mut proven = Verifier::new(1).verify(&document, &mut Trail::default()).unwrap();
-    let Bound::ReportData(data) = &proven.bound else {
-        panic!("a container binds report data")
-    };
+    let Bound::ReportData(data) = &proven.bound else { panic!("a container binds report data") };
     proven.bound = Bound::ReportData(format!("{}{}", &data[..64], hex::encode(nonce)));
     proven
 }
@@ -272,9 +243,7 @@ pub(crate) fn run_attested_at<T>(
         };
         context.supply(match dependency {
             Dependency::Evidence(document, nonce) => {
-                let outcome = document
-                    .verify(&mut Verifier::new(4), &mut Trail::default())
-                    .map(Arc::new);
+                let outcome = document.verify(&mut Verifier::new(4), &mut Trail::default()).map(Arc::new);
                 ResolvedDependency::Evidence(Ok(VerifiedEvidence { outcome, nonce }))
             }
             Dependency::Statement(statement) => ResolvedDependency::Statement(statement.verify()),
@@ -291,10 +260,7 @@ pub(crate) fn with_policy() -> Tx {
     let mut tx = with_contract();
     tx.put("public:ccf.gov.accepted_contracts", "c", r#"{"data":1}"#);
     for (name, value) in [
-        (
-            "x-ms-sevsnpvm-hostdata",
-            json!(["73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20"]),
-        ),
+        ("x-ms-sevsnpvm-hostdata", json!(["73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20"])),
         ("pcr4", json!([machine().register(4)])),
     ] {
         tx.put("public:ccf.gov.policies.cleanroom-c", name, value.to_string());

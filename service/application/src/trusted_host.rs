@@ -30,11 +30,7 @@ pub(crate) fn token_claims(request: &AdmittedRequest) -> Map<String, Value> {
     let Some(operator) = request.trusted_host_operator() else {
         return Map::new();
     };
-    let claims = [
-        (claim::PLATFORM, request.kind().name),
-        (claim::OPERATOR, operator),
-        PROTECTION_CLAIM,
-    ];
+    let claims = [(claim::PLATFORM, request.kind().name), (claim::OPERATOR, operator), PROTECTION_CLAIM];
     Map::from_iter(claims.map(|(name, value)| (name.to_owned(), value.into())))
 }
 

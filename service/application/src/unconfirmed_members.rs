@@ -133,10 +133,7 @@ mod tests {
         }
         let mut recovered = Tx::new(state.clone());
         recovered.put(UNCONFIRMED_RECOVERY, "absent", r#"{"recovery":1}"#);
-        assert_eq!(
-            ["before", "between"].map(|id| check_contract_identity(&mut recovered, id).is_ok()),
-            [true, false]
-        );
+        assert_eq!(["before", "between"].map(|id| check_contract_identity(&mut recovered, id).is_ok()), [true, false]);
         for (row, expected) in [
             (r#"{"counter":2}"#, [true, true]),
             (r#"{"counter":2,"since":1}"#, [true, false]),
@@ -144,11 +141,7 @@ mod tests {
         ] {
             let mut tx = Tx::new(state.clone());
             tx.put(RESUME_WITNESSES, "absent", row);
-            assert_eq!(
-                ["before", "between"].map(|id| check_contract_identity(&mut tx, id).is_ok()),
-                expected,
-                "{row}"
-            );
+            assert_eq!(["before", "between"].map(|id| check_contract_identity(&mut tx, id).is_ok()), expected, "{row}");
         }
     }
 }

@@ -24,10 +24,7 @@ pub struct Uptime {
 impl Uptime {
     fn parse(text: &str) -> Option<Self> {
         let (start, seconds) = text.split_once(' ')?;
-        Some(Self {
-            start: start.to_owned(),
-            seconds: seconds.parse().ok()?,
-        })
+        Some(Self { start: start.to_owned(), seconds: seconds.parse().ok()? })
     }
 }
 
@@ -86,10 +83,7 @@ mod tests {
 
     #[test]
     fn elapsed_time_uses_uptime_within_same_boot() {
-        let at = |date: i64, uptime: &str| Instant {
-            date: Moment(date),
-            uptime: Uptime::parse(uptime),
-        };
+        let at = |date: i64, uptime: &str| Instant { date: Moment(date), uptime: Uptime::parse(uptime) };
         for (now, then, expected) in [
             (at(9_000_000, "ab 160"), at(100, "ab 100"), Some(60)),
             (at(50, "ab 160"), at(100, "ab 100"), Some(60)),

@@ -151,9 +151,7 @@ pub fn put_proposal(
     tx.put(PROPOSALS, id.to_owned(), to_js_text(&json!({ "actions": [action] })));
     tx.put(PROPOSALS_INFO, id.to_owned(), to_js_text(&info));
     tx.put(OPEN_PROPOSALS, document_id, id.to_owned());
-    Output::from_body(&UserProposalId {
-        proposal_id: id.to_owned(),
-    })
+    Output::from_body(&UserProposalId { proposal_id: id.to_owned() })
 }
 
 /// `POST /app/users/proposals/{proposalId}`: returns a proposal as it was submitted.
@@ -226,10 +224,7 @@ fn parse_approvers(action: &Value) -> Result<Vec<Principal>> {
         return Err(ApiError::bad_request(codes::APPROVERS_MISSING, message));
     };
     if list.as_array().is_some_and(Vec::is_empty) {
-        return Err(ApiError::bad_request(
-            codes::EMPTY_APPROVERS,
-            "The approvers field cannot be empty.",
-        ));
+        return Err(ApiError::bad_request(codes::EMPTY_APPROVERS, "The approvers field cannot be empty."));
     }
     approvers(list)
 }
@@ -240,20 +235,14 @@ fn check_type(action: &Value) -> Result {
         return Ok(());
     }
     let name = name.as_str().map_or_else(|| name.to_string(), str::to_owned);
-    Err(ApiError::bad_request(
-        codes::INVALID_PROPOSAL_TYPE,
-        format!("A proposal of type '{name}' is not supported."),
-    ))
+    Err(ApiError::bad_request(codes::INVALID_PROPOSAL_TYPE, format!("A proposal of type '{name}' is not supported.")))
 }
 
 fn check_not_proposed(tx: &mut Tx, document_id: &str) -> Result {
     let Some(other) = open_proposal_for(tx, document_id)? else {
         return Ok(());
     };
-    let message = format!(
-        "Proposal {} for the specified documentId already exists.",
-        json!([other.id])
-    );
+    let message = format!("Proposal {} for the specified documentId already exists.", json!([other.id]));
     Err(ApiError::new(409, codes::USER_DOCUMENT_ALREADY_PROPOSED, message))
 }
 
@@ -262,10 +251,7 @@ fn check_matches_draft(tx: &mut Tx, caller: &Caller, id: &str, document: &Value,
     let Some(draft) = records::get(tx, USER_DOCUMENT.drafts, id.as_bytes())? else {
         return Err(USER_DOCUMENT.not_found());
     };
-    let Some(read) = DocumentRecord::new(document)
-        .version
-        .filter(|version| is_truthy(version))
-    else {
+    let Some(read) = DocumentRecord::new(document).version.filter(|version| is_truthy(version)) else {
         let message = "args.document.version must be the version of the draft being proposed.";
         return Err(ApiError::bad_request(codes::VERSION_MISSING, message));
     };
@@ -280,16 +266,7 @@ fn check_matches_draft(tx: &mut Tx, caller: &Caller, id: &str, document: &Value,
     check_approvers(named, stored_approvers(&draft)?)?;
     let DocumentRecord { contract_id, data, .. } = DocumentRecord::new(&draft);
     let contract = contract_id.unwrap_or_default();
-    analyses::check_new_document(
-        tx,
-        caller,
-        &NewDocument {
-            id,
-            contract,
-            data,
-            approvers: named,
-        },
-    )
+    analyses::check_new_document(tx, caller, &NewDocument { id, contract, data, approvers: named })
 }
 
 /// Returns a field normalised to the form in which it would be stored. Null counts as absent.
@@ -450,11 +427,7 @@ fn find_proposal(tx: &mut Tx, id: &str) -> Result<Option<Proposal>> {
         return Ok(None);
     };
     let action = proposal.pointer_mut("/actions/0").map(Value::take).unwrap_or_default();
-    Ok(Some(Proposal {
-        id: id.to_owned(),
-        action,
-        info,
-    }))
+    Ok(Some(Proposal { id: id.to_owned(), action, info }))
 }
 
 #[cfg(test)]

@@ -27,11 +27,7 @@ pub(crate) enum Grant<'a> {
     /// Consent to execute a contract.
     Contract { contract: &'a str, by: &'a Principal },
     /// Consent to a runtime option of a user document.
-    Document {
-        document: &'a str,
-        option: &'a str,
-        by: &'a Principal,
-    },
+    Document { document: &'a str, option: &'a str, by: &'a Principal },
     /// A stored secret, whose ID includes its owner.
     Secret { contract: &'a str, id: &'a str },
 }

@@ -44,10 +44,7 @@ pub fn script_hosts() -> sandbox::PoolOptions {
 pub fn run_if_script_host() -> Option<ExitCode> {
     // A node starts a script host process for each ballot that has a custom script, so startup must be fast. Inspect
     // the arguments directly, because building the CLI's argument parser takes longer than running most scripts.
-    std::env::args_os()
-        .skip(1)
-        .eq([SCRIPT_HOST])
-        .then(sandbox::script_host_main)
+    std::env::args_os().skip(1).eq([SCRIPT_HOST]).then(sandbox::script_host_main)
 }
 
 /// Options for running a node.
@@ -99,16 +96,10 @@ pub fn run(args: &RunArgs) -> Result {
         .config
         .as_deref()
         .ok_or_else(|| CommandError::Node("no configuration file was given. Pass --config FILE".into()))?;
-    let confined = args
-        .untrusted_config
-        .then(|| confine_to_directory_of(file))
-        .transpose()?;
+    let confined = args.untrusted_config.then(|| confine_to_directory_of(file)).transpose()?;
     logging::detach();
     let loaded = confined.map_or_else(|| Config::load(file), load_from_host);
-    let config = Config {
-        new_service: args.new_service,
-        ..loaded.map_err(|error| load_error(file, error))?
-    };
+    let config = Config { new_service: args.new_service, ..loaded.map_err(|error| load_error(file, error))? };
     let format = match config.log_format {
         LogFormat::Text => logging::LogFormat::Text,
         LogFormat::Json => logging::LogFormat::Json,
@@ -176,33 +167,16 @@ pub fn check(args: &CheckArgs, output: Printer) -> Result {
     } else {
         Config::load(&args.config)
     };
-    let config = Config {
-        new_service: args.new_service,
-        ..loaded.map_err(|error| load_error(&args.config, error))?
-    };
-    let warnings: Vec<String> = config
-        .warnings
-        .iter()
-        .cloned()
-        .chain(config.unverifiable_addresses())
-        .collect();
+    let config = Config { new_service: args.new_service, ..loaded.map_err(|error| load_error(&args.config, error))? };
+    let warnings: Vec<String> = config.warnings.iter().cloned().chain(config.unverifiable_addresses()).collect();
     let effect = node::check(config, THIS_PROGRAM.into())
         .map_err(|why| CommandError::Node(format!("{file}: the node would refuse to start: {why}")))?;
     let (name, effect) = match effect {
         StartEffect::Create => ("create", "create a new service"),
-        StartEffect::Resume => (
-            "resume",
-            "resume the service in these directories (their contents were not checked)",
-        ),
-        StartEffect::Recover => (
-            "recover",
-            "recover the service from its ledger (the ledger was not checked)",
-        ),
+        StartEffect::Resume => ("resume", "resume the service in these directories (their contents were not checked)"),
+        StartEffect::Recover => ("recover", "recover the service from its ledger (the ledger was not checked)"),
         StartEffect::Join => ("join", "join the service (the service was not contacted)"),
-        StartEffect::Return => (
-            "return",
-            "rejoin the other nodes of its service (they were not contacted)",
-        ),
+        StartEffect::Return => ("return", "rejoin the other nodes of its service (they were not contacted)"),
         _ => ("other", "start"),
     };
     let value = json!({ "config": args.config, "start": name, "warnings": warnings });

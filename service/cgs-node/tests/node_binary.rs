@@ -11,13 +11,9 @@ fn run(line: &str) -> Output {
 
 #[test]
 fn other_commands_are_refused_with_a_pointer_to_the_full_binary() {
-    for line in [
-        "sidecar",
-        "node init service",
-        "node list",
-        "--profile ada status",
-        "demo --node node.json --accept-root 00",
-    ] {
+    for line in
+        ["sidecar", "node init service", "node list", "--profile ada status", "demo --node node.json --accept-root 00"]
+    {
         let output = run(line);
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{line}: {stderr}");

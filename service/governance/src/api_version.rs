@@ -3,10 +3,7 @@
 use handler::{ApiError, Query};
 use protocol::codes;
 
-const NAMES: [(&str, ApiVersion); 2] = [
-    ("2023-06-01-preview", ApiVersion::Preview),
-    ("2024-07-01", ApiVersion::V1),
-];
+const NAMES: [(&str, ApiVersion); 2] = [("2023-06-01-preview", ApiVersion::Preview), ("2024-07-01", ApiVersion::V1)];
 /// Alias for the newest API version, which is also the default when a request specifies no version.
 pub const LATEST: &str = "latest";
 
@@ -22,10 +19,7 @@ pub enum ApiVersion {
 impl ApiVersion {
     /// Returns the names of this version and all later versions.
     pub fn and_later(self) -> impl Iterator<Item = &'static str> {
-        NAMES
-            .into_iter()
-            .filter(move |(_, version)| *version >= self)
-            .map(|(name, _)| name)
+        NAMES.into_iter().filter(move |(_, version)| *version >= self).map(|(name, _)| name)
     }
 }
 
@@ -39,15 +33,11 @@ pub fn check(query: &Query, oldest: ApiVersion) -> Result<ApiVersion, ApiError> 
     if asked == LATEST {
         return Ok(ApiVersion::V1);
     }
-    let found = NAMES
-        .into_iter()
-        .find(|(name, version)| *name == asked && *version >= oldest);
+    let found = NAMES.into_iter().find(|(name, version)| *name == asked && *version >= oldest);
     found.map(|(_, version)| version).ok_or_else(|| {
         let names: Vec<&str> = oldest.and_later().collect();
-        let message = format!(
-            "Unsupported api-version '{asked}'. The supported api-versions are: {}",
-            names.join(", ")
-        );
+        let message =
+            format!("Unsupported api-version '{asked}'. The supported api-versions are: {}", names.join(", "));
         ApiError::bad_request(codes::UNSUPPORTED_API_VERSION_VALUE, message)
     })
 }
@@ -63,10 +53,7 @@ mod tests {
     #[test]
     fn known_api_versions_are_accepted() {
         assert_eq!(ask("api-version=2024-07-01", ApiVersion::Preview), Ok(ApiVersion::V1));
-        assert_eq!(
-            ask("api-version=2023-06-01-preview", ApiVersion::Preview),
-            Ok(ApiVersion::Preview)
-        );
+        assert_eq!(ask("api-version=2023-06-01-preview", ApiVersion::Preview), Ok(ApiVersion::Preview));
         let error = ask("api-version=2023-06-01-preview", ApiVersion::V1).unwrap_err();
         assert!(error.message.ends_with("are: 2024-07-01"), "{error}");
     }

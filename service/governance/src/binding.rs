@@ -24,8 +24,7 @@ const DECIDED_SERVICE_FIELDS: [&str; 2] = ["cert", "service_data"];
 /// Returns the ID of the key in a PEM service certificate.
 pub(crate) fn key_id(certificate: &str) -> Result<String> {
     let key = Certificate::from_pem(certificate).and_then(|certificate| certificate.public_key());
-    key.map(|key| key.id())
-        .map_err(|why| GovernanceError::stored(tables::SERVICE_INFO, why))
+    key.map(|key| key.id()).map_err(|why| GovernanceError::stored(tables::SERVICE_INFO, why))
 }
 
 /// Returns the ID of the current service key.
@@ -64,10 +63,9 @@ pub(crate) fn check_writes(tx: &mut Tx, writes: &[TableWrite]) -> Result {
     }
     for TableWrite { table, key, value } in writes {
         let (decided, refusal) = match table.as_str() {
-            tables::NODES_INFO if value.is_some() => (
-                &DECIDED_NODE_FIELDS[..],
-                "add a node or change its keys, addresses or evidence",
-            ),
+            tables::NODES_INFO if value.is_some() => {
+                (&DECIDED_NODE_FIELDS[..], "add a node or change its keys, addresses or evidence")
+            }
             tables::SERVICE_INFO => (&DECIDED_SERVICE_FIELDS[..], HISTORY),
             tables::SERVICE_PREVIOUS_SERVICE_IDENTITY => return Err(GovernanceError::BoundKey(HISTORY)),
             _ => continue,

@@ -78,20 +78,11 @@ impl PlaceholderIssuer {
 
 impl Issuer for PlaceholderIssuer {
     fn endorse(&self, request: &str, validity: Validity, service: &Certificate) -> crypto::Result<Certificate> {
-        issue::endorse_request(
-            request,
-            validity,
-            &self.0,
-            &issue::successor_certificate(&self.0, service, validity)?,
-        )
+        issue::endorse_request(request, validity, &self.0, &issue::successor_certificate(&self.0, service, validity)?)
     }
 
     fn renew(&self, service: &Certificate, validity: Validity) -> crypto::Result<Certificate> {
-        issue::endorse_earlier_service(
-            service,
-            &self.0,
-            &issue::successor_certificate(&self.0, service, validity)?,
-        )
+        issue::endorse_earlier_service(service, &self.0, &issue::successor_certificate(&self.0, service, validity)?)
     }
 }
 
@@ -102,11 +93,7 @@ pub(crate) fn issue_certificate(tx: &mut Tx, wanted: &CertificateRequest, issuer
     let service = Certificate::from_pem(&service).map_err(certificate_error)?;
     let limits = service::configuration(tx)?;
     let made = match wanted {
-        CertificateRequest::Endorsed {
-            request,
-            valid_from,
-            days,
-        } => {
+        CertificateRequest::Endorsed { request, valid_from, days } => {
             binding::check_certificate_request(tx, request)?;
             let most = limits.maximum_node_certificate_validity_days;
             issuer.endorse(request, validity("a node", valid_from, *days, most)?, &service)

@@ -108,23 +108,14 @@ pub(crate) fn record_origin(tx: &mut Tx, origin: &AttestedOrigin, baseline: Opti
     if !start_if_upgraded(tx, &nonce)? {
         return Ok(());
     }
-    let record = CustodyRecord {
-        event: CustodyEvent::Origin(Box::new(origin.clone())),
-        nonce: hex::encode(nonce),
-    };
+    let record = CustodyRecord { event: CustodyEvent::Origin(Box::new(origin.clone())), nonce: hex::encode(nonce) };
     let baseline = origin.origin.binding.as_ref().and(baseline.cloned());
     Ok(custody::append_origin(tx, &StoredRecord { record, baseline })?)
 }
 
 /// Records a handover's final transaction. `successor` is the ID of the next service key.
 pub(crate) fn record_handover(tx: &mut Tx, successor: &str) -> Result {
-    record(
-        tx,
-        CustodyEvent::Handover {
-            successor: successor.to_owned(),
-        },
-        &sha256(successor.as_bytes()),
-    )
+    record(tx, CustodyEvent::Handover { successor: successor.to_owned() }, &sha256(successor.as_bytes()))
 }
 
 /// Notes that a rekey is due if a recovery has issued shares to keys other than the latest epoch's. The transaction that
@@ -141,10 +132,7 @@ pub(crate) fn start_new_service(tx: &mut Tx, strict: bool, service_certificate: 
     if !custody::has_level(tx) {
         return Ok(());
     }
-    let start = CustodyEvent::Start {
-        strict,
-        upgraded: false,
-    };
+    let start = CustodyEvent::Start { strict, upgraded: false };
     start_chain(tx, start, &sha256(service_certificate.as_bytes()))?;
     check_distinct_keys(tx)
 }
@@ -198,10 +186,7 @@ fn start_if_upgraded(tx: &mut Tx, nonce: &Digest) -> Result<bool> {
         return Ok(false);
     }
     if custody::tip(tx)?.head.length == 0 {
-        let start = CustodyEvent::Start {
-            strict: false,
-            upgraded: true,
-        };
+        let start = CustodyEvent::Start { strict: false, upgraded: true };
         start_chain(tx, start, nonce)?;
     }
     Ok(true)

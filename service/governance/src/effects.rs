@@ -55,10 +55,7 @@ fn open_service(
         return Err(GovernanceError::PreviousIdentity);
     }
     if !recovery::is_same_certificate(next, &info.cert) {
-        return Err(GovernanceError::NextIdentity {
-            next: next.into(),
-            current: info.cert,
-        });
+        return Err(GovernanceError::NextIdentity { next: next.into(), current: info.cert });
     }
     recovery_shares::issue(tx, context)?;
     write_opening(tx, info, context);
@@ -69,22 +66,11 @@ fn write_opening(tx: &mut Tx, info: ServiceInfo, context: &ServiceContext<'_>) {
     // Start the chain of ledger secrets only if it does not exist. It already exists if the service restarted before it
     // opened (D31d).
     if !tx.has(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY) {
-        tx.put(
-            tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET,
-            UNIT_KEY.to_vec(),
-            r#"{"next_version":1}"#,
-        );
+        tx.put(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, UNIT_KEY.to_vec(), r#"{"next_version":1}"#);
     }
     let endorsement = context.identity_endorsement.to_vec();
-    tx.put(
-        tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT,
-        UNIT_KEY.to_vec(),
-        endorsement,
-    );
-    let opened = ServiceInfo {
-        status: ServiceStatus::Open,
-        ..info
-    };
+    tx.put(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, UNIT_KEY.to_vec(), endorsement);
+    let opened = ServiceInfo { status: ServiceStatus::Open, ..info };
     put_single(tx, tables::SERVICE_INFO, &opened);
 }
 
@@ -102,19 +88,11 @@ fn refresh_shares(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
 
 /// Deletes all secrets that a member has stored, across all contracts.
 fn delete_secrets(tx: &mut Tx, member_id: &str) {
-    let of_contracts = tx
-        .base()
-        .maps()
-        .map(|(table, _)| table)
-        .filter(|table| table.starts_with(SECRETS_TABLE_PREFIX));
+    let of_contracts = tx.base().maps().map(|(table, _)| table).filter(|table| table.starts_with(SECRETS_TABLE_PREFIX));
     let of_contracts: Vec<String> = of_contracts.map(str::to_owned).collect();
     let own = SecretId::prefix(member_id);
     for table in of_contracts {
-        for (id, _) in tx
-            .entries(&table)
-            .into_iter()
-            .filter(|(id, _)| id.starts_with(own.as_bytes()))
-        {
+        for (id, _) in tx.entries(&table).into_iter().filter(|(id, _)| id.starts_with(own.as_bytes())) {
             tx.remove(&table, id);
         }
     }

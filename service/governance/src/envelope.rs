@@ -48,11 +48,7 @@ impl Policy {
     /// Returns the policy name reported in error responses.
     #[must_use]
     pub fn name(self) -> &'static str {
-        if self.active_only {
-            "active_member_cose_sign1"
-        } else {
-            "member_cose_sign1"
-        }
+        if self.active_only { "active_member_cose_sign1" } else { "member_cose_sign1" }
     }
 }
 
@@ -113,12 +109,7 @@ impl VerifiedEnvelope {
             signature: message.signature().to_vec(),
             raw: body.clone(),
         };
-        Ok(Self {
-            signed,
-            policy,
-            kid: header.kid,
-            keys,
-        })
+        Ok(Self { signed, policy, kid: header.kid, keys })
     }
 
     /// Returns the request as authenticated against the state passed to [`Self::verify`].
@@ -135,13 +126,7 @@ impl VerifiedEnvelope {
     /// Returns 401 if the signer is not a member, has the wrong status, or has a certificate that does not match the
     /// signature. Returns 500 if one of the member's records is corrupt.
     pub fn authenticate(&self, tx: &mut Tx) -> Result<&SignedRequest> {
-        let SignedRequest {
-            member_id,
-            raw,
-            msg_type,
-            signed_by,
-            ..
-        } = &self.signed;
+        let SignedRequest { member_id, raw, msg_type, signed_by, .. } = &self.signed;
         let named = member_keys::resolve_member_id(tx, &self.kid);
         let keys = signer_keys(tx, &named, self.policy, *msg_type)?;
         if keys == self.keys && named == *member_id {
@@ -181,13 +166,9 @@ pub fn unauthenticated(policy: Policy, message: String) -> ApiError {
         code: codes::INVALID_AUTHENTICATION_INFO.into(),
         message,
     };
-    ApiError::new(
-        401,
-        codes::INVALID_AUTHENTICATION_INFO,
-        "Invalid authentication credentials.",
-    )
-    .with_detail(detail)
-    .with_header("www-authenticate", "COSE-SIGN1 realm=\"Signed request access\"")
+    ApiError::new(401, codes::INVALID_AUTHENTICATION_INFO, "Invalid authentication credentials.")
+        .with_detail(detail)
+        .with_header("www-authenticate", "COSE-SIGN1 realm=\"Signed request access\"")
 }
 
 fn check_content_type(content_type: Option<&str>) -> Result<(), &'static str> {
@@ -202,12 +183,10 @@ fn check_type(found: Option<&str>, expected: MessageType) -> Result<(), String> 
     let expected = expected.as_str();
     match found {
         Some(found) if found == expected => Ok(()),
-        Some(found) => Err(format!(
-            "Found ccf.gov.msg.type set to {found}, expected ccf.gov.msg.type to be {expected}"
-        )),
-        None => Err(format!(
-            "Missing ccf.gov.msg.type, expected ccf.gov.msg.type to be {expected}"
-        )),
+        Some(found) => {
+            Err(format!("Found ccf.gov.msg.type set to {found}, expected ccf.gov.msg.type to be {expected}"))
+        }
+        None => Err(format!("Missing ccf.gov.msg.type, expected ccf.gov.msg.type to be {expected}")),
     }
 }
 
@@ -217,10 +196,7 @@ fn check_payload(payload: &[u8], expected: MessageType) -> Result {
     if bytes <= most {
         return Ok(());
     }
-    let message = format!(
-        "The signed {} is {bytes} bytes long, but the limit is {most} bytes",
-        expected.as_str()
-    );
+    let message = format!("The signed {} is {bytes} bytes long, but the limit is {most} bytes", expected.as_str());
     Err(ApiError::bad_request(codes::INVALID_INPUT, message))
 }
 
@@ -234,11 +210,7 @@ fn signer_keys(tx: &mut Tx, member_id: &str, policy: Policy, msg_type: MessageTy
     if policy.active_only && !active {
         return Err(unauthenticated(policy, "Signer is not an ACTIVE member".into()));
     }
-    let spare = if msg_type.allows_spare_key() {
-        member_keys::spare_key(tx, member_id)?
-    } else {
-        None
-    };
+    let spare = if msg_type.allows_spare_key() { member_keys::spare_key(tx, member_id)? } else { None };
     Ok(SignerKeys { certificate, spare })
 }
 
@@ -256,10 +228,7 @@ fn verify_signature<'a>(
     let signed_by = if is_by(certificate.public_key()) {
         Some(SigningRole::Certificate)
     } else {
-        keys.spare
-            .as_ref()
-            .filter(|spare| is_by(PublicKey::from_pem(spare)))
-            .map(|_| SigningRole::Spare)
+        keys.spare.as_ref().filter(|spare| is_by(PublicKey::from_pem(spare))).map(|_| SigningRole::Spare)
     };
     signed_by
         .and_then(|signed_by| Some((message.payload()?, signed_by)))
@@ -294,26 +263,17 @@ pub fn check_critical(message: &[u8]) -> Result {
     let labels = labels.ok_or_else(|| malformed("crit must be a non-empty list of labels"))?;
     for label in labels {
         if !UNDERSTOOD.iter().any(|name| is_label_for(label, name)) {
-            return Err(malformed(&format!(
-                "the critical header parameter {} is not supported",
-                format_label(label)
-            )));
+            return Err(malformed(&format!("the critical header parameter {} is not supported", format_label(label))));
         }
         if !protected.iter().any(|(present, _)| present == label) {
-            return Err(malformed(&format!(
-                "the critical header parameter {} is missing",
-                format_label(label)
-            )));
+            return Err(malformed(&format!("the critical header parameter {} is missing", format_label(label))));
         }
     }
     Ok(())
 }
 
 fn find_crit(fields: &[(Value, Value)]) -> Option<&Value> {
-    fields
-        .iter()
-        .find(|(label, _)| *label == Value::from(CRIT))
-        .map(|(_, value)| value)
+    fields.iter().find(|(label, _)| *label == Value::from(CRIT)).map(|(_, value)| value)
 }
 
 #[cfg(test)]

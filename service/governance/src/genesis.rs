@@ -155,19 +155,12 @@ fn put_member(writes: &mut WriteSet, seen: &mut BTreeSet<String>, index: usize, 
     if let Some(key) = &member.encryption_public_key {
         crypto::wrap::check_encryption_key(key).map_err(|why| wrong(format!("recovery key: {why}")))?;
         writes.put(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, id.clone(), key.clone());
-    } else if member
-        .recovery_role
-        .is_some_and(|role| role != RecoveryRole::NonParticipant)
-    {
+    } else if member.recovery_role.is_some_and(|role| role != RecoveryRole::NonParticipant) {
         return Err(wrong("recovery_role requires a recovery key".into()));
     }
     let mut info = Map::new();
     info.extend(member.data.clone().map(|data| ("member_data".to_owned(), data)));
-    info.extend(
-        member
-            .recovery_role
-            .map(|role| ("recovery_role".to_owned(), json!(role))),
-    );
+    info.extend(member.recovery_role.map(|role| ("recovery_role".to_owned(), json!(role))));
     info.insert("status".into(), json!(Status::Accepted));
     writes.put(tables::MEMBERS_INFO, id.clone(), sorted_text(&Value::Object(info)));
     writes.put(tables::MEMBERS_CERTS, id.clone(), member.certificate.clone());
@@ -177,11 +170,7 @@ fn put_member(writes: &mut WriteSet, seen: &mut BTreeSet<String>, index: usize, 
 
 fn put_node(writes: &mut WriteSet, node: &GenesisNode) {
     writes.put(tables::NODES_INFO, node.id.clone(), sorted_text(&node.info));
-    writes.put(
-        tables::NODES_ENDORSED_CERTIFICATES,
-        node.id.clone(),
-        node.endorsed_certificate.clone(),
-    );
+    writes.put(tables::NODES_ENDORSED_CERTIFICATES, node.id.clone(), node.endorsed_certificate.clone());
     for (table, key, value) in &node.join_policy {
         writes.put(table, key.clone(), value.clone());
     }
@@ -302,10 +291,7 @@ mod tests {
         input.members[1].encryption_public_key = input.members[0].encryption_public_key.clone();
         input.configuration.recovery_threshold = 0;
         let writes = genesis(&input).unwrap();
-        assert_eq!(
-            *writes.get(tables::SERVICE_CONFIG, &UNIT_KEY).unwrap().unwrap(),
-            r#"{"recovery_threshold":2}"#
-        );
+        assert_eq!(*writes.get(tables::SERVICE_CONFIG, &UNIT_KEY).unwrap().unwrap(), r#"{"recovery_threshold":2}"#);
         assert_eq!(*writes.get(THRESHOLD_FOLLOWS, &UNIT_KEY).unwrap().unwrap(), "true");
     }
 }

@@ -47,9 +47,7 @@ pub fn approve(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<O
     }
     // A copy that has since had an election of its own must not be able to use the approval.
     if approval.key.custody != Some(custody::tip(tx).map_err(ApiError::internal)?.head) {
-        return Err(refused(
-            "it has restarted, or its primary or members have changed. Approve the successor again",
-        ));
+        return Err(refused("it has restarted, or its primary or members have changed. Approve the successor again"));
     }
     // Members that approve with terms each run their drill at the same time, so `obstacle` counts the drills afterwards.
     if approval.terms.is_none() && !has_rehearsed(tx, signed.created_at)? {
@@ -73,11 +71,7 @@ pub fn obstacle(tx: &mut Tx, successor: &Origin) -> Result<Option<String>> {
     }
     let Tally { given, awaited } = tally(tx, successor)?;
     // The earliest date counts, so that one member's wrong clock cannot make the drills look old.
-    let first = given
-        .iter()
-        .map(|approval| approval.created_at)
-        .min()
-        .unwrap_or_default();
+    let first = given.iter().map(|approval| approval.created_at).min().unwrap_or_default();
     let is_due = awaited.is_empty() && given.iter().any(|approval| approval.terms.is_some());
     Ok((is_due && !has_rehearsed(tx, first)?).then(|| NOT_REHEARSED.into()))
 }
@@ -105,10 +99,7 @@ fn approval_obstacle(tx: &mut Tx, successor: &Origin) -> Result<Option<String>> 
         // Another program may have held the key, and may have forged the ballots.
         let open = tx.entries(OPEN_PROPOSALS);
         let ids: Vec<String> = open.iter().take(MAX_LISTED).map(|(id, _)| stored::lossy(id)).collect();
-        format!(
-            "proposals are still open. Decide or withdraw them first: {}",
-            ids.join(", ")
-        )
+        format!("proposals are still open. Decide or withdraw them first: {}", ids.join(", "))
     } else {
         return Ok(None);
     };
@@ -150,9 +141,7 @@ pub fn approved(tx: &mut Tx) -> Result<Option<Origin>> {
     let Some((_, Some(approval))) = approvals(tx)?.pop() else {
         return Ok(None);
     };
-    Ok(awaited(tx, &approval.key.origin)?
-        .is_empty()
-        .then_some(approval.key.origin))
+    Ok(awaited(tx, &approval.key.origin)?.is_empty().then_some(approval.key.origin))
 }
 
 /// Writes the service's final transaction. The caller must have verified the offer's evidence, and must close the ledger
@@ -185,11 +174,7 @@ pub fn accepted_offer(tx: &mut Tx) -> Result<Option<Offer>> {
 /// Returns the 409 `HandoverRefused` error for a reason.
 #[must_use]
 pub fn refused(why: &str) -> ApiError {
-    ApiError::new(
-        409,
-        codes::HANDOVER_REFUSED,
-        format!("The service cannot hand over, because {why}."),
-    )
+    ApiError::new(409, codes::HANDOVER_REFUSED, format!("The service cannot hand over, because {why}."))
 }
 
 /// The voting members' valid approvals of one successor, and the IDs of the other voting members.

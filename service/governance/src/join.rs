@@ -80,21 +80,12 @@ pub fn join(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Res
         let text = "The service is being recovered. Nodes can join after the members have reopened it.";
         return Err(ApiError::new(503, codes::SERVICE_RECOVERING, text).with_header("retry-after", "10"));
     }
-    request
-        .claims
-        .check(tx)
-        .map_err(|why| ApiError::new(401, codes::INVALID_QUOTE, why))?;
+    request.claims.check(tx).map_err(|why| ApiError::new(401, codes::INVALID_QUOTE, why))?;
     let signing_request = check_signing_request(&request.info, &request.key)?;
     let is_trusted = needs_no_vote(tx, &id, &request.claims)?;
-    let status = if is_trusted {
-        NodeStatus::Trusted
-    } else {
-        NodeStatus::Pending
-    };
+    let status = if is_trusted { NodeStatus::Trusted } else { NodeStatus::Pending };
     let mut info = request.info.clone();
-    let members = info
-        .as_object_mut()
-        .ok_or_else(|| ApiError::internal("the node record is not a JSON object"))?;
+    let members = info.as_object_mut().ok_or_else(|| ApiError::internal("the node record is not a JSON object"))?;
     members.insert("status".into(), json!(status.name()));
     if is_trusted {
         if tx.has(HANDOVER_NODES, id.as_bytes()) {
@@ -102,10 +93,7 @@ pub fn join(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Res
         }
         members.insert("ledger_secret_seqno".into(), host.secret_version.into());
         let service = Certificate::from_pem(&service.cert).map_err(ApiError::internal)?;
-        let certificate = host
-            .issuer
-            .endorse(signing_request, host.validity, &service)
-            .map_err(ApiError::internal)?;
+        let certificate = host.issuer.endorse(signing_request, host.validity, &service).map_err(ApiError::internal)?;
         tx.put(tables::NODES_ENDORSED_CERTIFICATES, id.clone(), certificate.to_pem());
     } else {
         replace_pending(tx, &info)?;
@@ -134,10 +122,7 @@ pub fn needs_no_vote(tx: &mut Tx, node_id: &str, claims: &Claims) -> Result<bool
 /// members decided on are preserved.
 fn renew(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Result {
     let id = request.key.id();
-    request
-        .claims
-        .check(tx)
-        .map_err(|why| ApiError::new(401, codes::INVALID_QUOTE, why))?;
+    request.claims.check(tx).map_err(|why| ApiError::new(401, codes::INVALID_QUOTE, why))?;
     let signing_request = check_signing_request(&request.info, &request.key)?;
     let stored: Option<Value> = stored::json(tx, tables::NODES_INFO, id.as_bytes())?;
     let (Some(Value::Object(stored)), Value::Object(renewed)) = (stored, &request.info) else {
@@ -159,10 +144,7 @@ fn renew(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Result
     }
     if has_moved || is_renamed {
         let service = Certificate::from_pem(&service::record(tx)?.cert).map_err(ApiError::internal)?;
-        let certificate = host
-            .issuer
-            .endorse(signing_request, host.validity, &service)
-            .map_err(ApiError::internal)?;
+        let certificate = host.issuer.endorse(signing_request, host.validity, &service).map_err(ApiError::internal)?;
         tx.put(tables::NODES_ENDORSED_CERTIFICATES, id.clone(), certificate.to_pem());
     }
     tx.put(tables::NODES_INFO, id.clone(), Value::Object(info).to_string());
@@ -191,12 +173,7 @@ fn replace_pending(tx: &mut Tx, info: &Value) -> Result {
 pub fn status(tx: &mut Tx, node_id: &str) -> Result<Option<NodeStatus>> {
     let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
     let Some(info) = info else { return Ok(None) };
-    let invalid = || {
-        ApiError::internal(format!(
-            "invalid record in {}: status of node {node_id}",
-            tables::NODES_INFO
-        ))
-    };
+    let invalid = || ApiError::internal(format!("invalid record in {}: status of node {node_id}", tables::NODES_INFO));
     NodeRecord::new(&info).status().map(Some).ok_or_else(invalid)
 }
 
@@ -212,20 +189,13 @@ pub fn retired(node_id: &str) -> ApiError {
 /// Returns the certificate signing request from a node record, after checking that the request is for the node's `key`.
 fn check_signing_request<'a>(info: &'a Value, key: &PublicKey) -> Result<&'a str> {
     let refused = |why: String| {
-        ApiError::bad_request(
-            codes::CSR_PUBLIC_KEY_INVALID,
-            format!("certificate_signing_request: {why}."),
-        )
+        ApiError::bad_request(codes::CSR_PUBLIC_KEY_INVALID, format!("certificate_signing_request: {why}."))
     };
     let request = NodeRecord::new(info).signing_request;
     let request = request.ok_or_else(|| refused("the field is missing".into()))?;
     match issue::requested_key(request) {
         Ok(found) if found == *key => Ok(request),
-        Ok(found) => Err(refused(format!(
-            "the request is for key {}, but the node's key is {}",
-            found.id(),
-            key.id()
-        ))),
+        Ok(found) => Err(refused(format!("the request is for key {}, but the node's key is {}", found.id(), key.id()))),
         Err(why) => Err(refused(why.to_string())),
     }
 }
@@ -250,11 +220,7 @@ fn record_encryption_key(tx: &mut Tx, host: &JoinResponder<'_>) -> Result {
         return Ok(());
     };
     own.insert("encryption_pub_key".into(), host.encryption_key.into());
-    tx.put(
-        tables::NODES_INFO,
-        host.node_id.to_owned(),
-        Value::Object(own).to_string(),
-    );
+    tx.put(tables::NODES_INFO, host.node_id.to_owned(), Value::Object(own).to_string());
     Ok(())
 }
 

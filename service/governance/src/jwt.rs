@@ -55,10 +55,8 @@ pub fn set_keys(tx: &mut Tx, issuer: &str, jwks: &Value) -> Result {
 /// Replaces an issuer's keys. For keys fetched from the issuer, `discovered` is the `issuer` field of its discovery
 /// document.
 fn set_keys_from(tx: &mut Tx, issuer: &str, jwks: &Value, discovered: Option<&str>) -> Result {
-    let keys = jwk::read_set(issuer, jwks, discovered).map_err(|why| GovernanceError::Jwks {
-        issuer: issuer.to_owned(),
-        why,
-    })?;
+    let keys = jwk::read_set(issuer, jwks, discovered)
+        .map_err(|why| GovernanceError::Jwks { issuer: issuer.to_owned(), why })?;
     replace(tx, issuer, keys)
 }
 
@@ -126,9 +124,7 @@ impl IssuerCaBundle {
         let bundle = bundle.ok_or_else(|| missing(format!("issuer {name} has no ca_cert_bundle_name")))?;
         let text = ca_cert_bundle(tx, &bundle)?;
         let text = text.ok_or_else(|| {
-            missing(format!(
-                "issuer {name} refers to the CA bundle {bundle:?}, which does not exist"
-            ))
+            missing(format!("issuer {name} refers to the CA bundle {bundle:?}, which does not exist"))
         })?;
         Ok(Some(Self { name: bundle, text }))
     }
@@ -141,10 +137,7 @@ fn replace(tx: &mut Tx, issuer: &str, mut keys: BTreeMap<String, KeyRecord>) -> 
         let mut own = keys.remove(&stored::lossy(&kid));
         // Keep the issuer's key at its position in the list for this key ID, so that an unchanged key set causes no
         // write.
-        let kept = before
-            .iter()
-            .cloned()
-            .filter_map(|key| if key.issuer == issuer { own.take() } else { Some(key) });
+        let kept = before.iter().cloned().filter_map(|key| if key.issuer == issuer { own.take() } else { Some(key) });
         let mut after: Vec<_> = kept.collect();
         after.extend(own);
         if after != before {
@@ -232,22 +225,11 @@ pub fn ca_cert_bundle(tx: &mut Tx, name: &str) -> Result<Option<String>> {
 /// [`GovernanceError::Stored`]
 pub fn key_records(value: &[u8]) -> Result<Vec<KeyRecord>> {
     let list: Vec<StoredKeyRecord> = serde_json::from_slice(value).map_err(|why| GovernanceError::stored(KEYS, why))?;
-    let read = |StoredKeyRecord {
-                    constraint,
-                    discovered_issuer,
-                    issuer,
-                    public_key,
-                }| match BASE64_STANDARD.decode(public_key) {
-        Ok(public_key) => Ok(KeyRecord {
-            public_key,
-            issuer,
-            constraint,
-            discovered_issuer,
-        }),
-        Err(why) => Err(GovernanceError::stored(
-            KEYS,
-            format!("public_key is not base64: {why}"),
-        )),
+    let read = |StoredKeyRecord { constraint, discovered_issuer, issuer, public_key }| match BASE64_STANDARD
+        .decode(public_key)
+    {
+        Ok(public_key) => Ok(KeyRecord { public_key, issuer, constraint, discovered_issuer }),
+        Err(why) => Err(GovernanceError::stored(KEYS, format!("public_key is not base64: {why}"))),
     };
     list.into_iter().map(read).collect()
 }
@@ -342,10 +324,7 @@ fn describe_keys(stored: Value) -> Value {
 /// Converts a base64 SubjectPublicKeyInfo to PEM.
 fn pem(base64: &str) -> Option<String> {
     let block = pem::Pem::new("PUBLIC KEY", BASE64_STANDARD.decode(base64).ok()?);
-    Some(pem::encode_config(
-        &block,
-        pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF),
-    ))
+    Some(pem::encode_config(&block, pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF)))
 }
 
 #[cfg(test)]

@@ -33,38 +33,24 @@ pub(crate) fn signed(tx: &mut Tx, recovery: u64) -> BTreeMap<String, String> {
     let records = tx.entries(KEY_APPROVALS).into_iter();
     records
         .filter_map(|(key, message)| {
-            Some((
-                stored::lossy(&key).strip_prefix(&prefix)?.to_owned(),
-                stored::lossy(&message),
-            ))
+            Some((stored::lossy(&key).strip_prefix(&prefix)?.to_owned(), stored::lossy(&message)))
         })
         .collect()
 }
 
 /// Returns each voting member's ID with its approval for a recovery or handover, if it has signed one.
 pub(crate) fn of_voters(tx: &mut Tx, recovery: u64) -> Result<Vec<(String, Option<Approval>)>> {
-    let voters = members::all(tx)?
-        .into_iter()
-        .filter(|(_, info)| info.is_voting_member());
-    voters
-        .map(|(id, _)| read(tx, recovery, &id).map(|found| (id, found)))
-        .collect()
+    let voters = members::all(tx)?.into_iter().filter(|(_, info)| info.is_voting_member());
+    voters.map(|(id, _)| read(tx, recovery, &id).map(|found| (id, found))).collect()
 }
 
 /// Parses a voting member's approval.
 pub(crate) fn parse(tx: &mut Tx, signed: &SignedRequest) -> Result<Approval, ApiError> {
     if !members::info(tx, &signed.member_id)?.is_some_and(|info| info.is_voting_member()) {
-        return Err(ApiError::forbidden(
-            codes::AUTHORIZATION_FAILED,
-            "Only voting members approve a service key.",
-        ));
+        return Err(ApiError::forbidden(codes::AUTHORIZATION_FAILED, "Only voting members approve a service key."));
     }
-    let invalid = |why| {
-        ApiError::bad_request(
-            codes::INVALID_INPUT,
-            format!("The approval of a service key is invalid: {why}."),
-        )
-    };
+    let invalid =
+        |why| ApiError::bad_request(codes::INVALID_INPUT, format!("The approval of a service key is invalid: {why}."));
     let terms = match Sign1::from_bytes(&signed.raw) {
         Ok(message) if takes_terms(tx)? => UpgradeTerms::of_message(&message).map_err(invalid)?,
         _ => None,
@@ -92,11 +78,7 @@ pub(crate) fn store(
                 "The member has since approved another service key.",
             ));
         }
-        _ => tx.put(
-            KEY_APPROVALS,
-            key(recovery, &signed.member_id),
-            BASE64_STANDARD.encode(&signed.raw),
-        ),
+        _ => tx.put(KEY_APPROVALS, key(recovery, &signed.member_id), BASE64_STANDARD.encode(&signed.raw)),
     }
     Ok(Output::no_content())
 }
@@ -108,10 +90,7 @@ fn read(tx: &mut Tx, recovery: u64, member: &str) -> Result<Option<Approval>> {
         Some(Approval {
             key: serde_json::from_value(stored::signed_json(message.payload()?).ok()?).ok()?,
             // A released node can have stored any header.
-            terms: UpgradeTerms::of_message(&message)
-                .ok()
-                .flatten()
-                .filter(|_| takes_terms),
+            terms: UpgradeTerms::of_message(&message).ok().flatten().filter(|_| takes_terms),
             created_at: message.int_header("ccf.gov.msg.created_at")?,
         })
     };

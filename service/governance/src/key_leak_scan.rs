@@ -46,9 +46,7 @@ pub fn private_keys(state: &State) -> Output<ExposedKeys> {
             form: exposed.form,
         })
     });
-    json_response(&ExposedKeys {
-        value: found.take(MAX_RECORDS).collect(),
-    })
+    json_response(&ExposedKeys { value: found.take(MAX_RECORDS).collect() })
 }
 
 /// Removes private keys from stored PEM data, keeping its certificates and public keys.
@@ -60,9 +58,7 @@ pub(crate) fn without_private_keys(stored: String) -> String {
         let label = block.split("-----").next().unwrap_or_default();
         !label.contains("PRIVATE KEY")
     });
-    blocks
-        .map(|block| format!("-----BEGIN {}\n", block.trim_end()))
-        .collect()
+    blocks.map(|block| format!("-----BEGIN {}\n", block.trim_end())).collect()
 }
 
 #[cfg(test)]

@@ -123,11 +123,7 @@ pub fn renew(
 
     renewals::record(tx, signed, &fingerprint);
     for fingerprint in [member_id, &fingerprint] {
-        tx.put(
-            MEMBER_CERTIFICATES,
-            fingerprint.to_owned(),
-            Value::from(member_id).to_string(),
-        );
+        tx.put(MEMBER_CERTIFICATES, fingerprint.to_owned(), Value::from(member_id).to_string());
     }
     tx.put(tables::MEMBERS_CERTS, member_id.to_owned(), new.certificate);
     let record = KeyChange {
@@ -186,10 +182,7 @@ pub fn set_spare_key(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Re
     let certificate = Certificate::from_pem(&certificate)
         .map_err(|why| ApiError::internal(format!("invalid certificate for member m[{member_id}]: {why}")))?;
     if certificate.spki_der() == key.spki_der() {
-        return Err(invalid(
-            "spareKey",
-            "the spare key must be different from the member's signing key",
-        ));
+        return Err(invalid("spareKey", "the spare key must be different from the member's signing key"));
     }
     if signed.signed_by == SigningRole::Spare {
         retire_key(tx)?;
@@ -198,13 +191,7 @@ pub fn set_spare_key(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Re
         Some(present) => {
             let since = signed.created_at.max(signed_times::latest(tx)?);
             let from = since.saturating_add(SPARE_KEY_WAIT_DAYS * DAY);
-            (
-                present,
-                Some(NextSpareKey {
-                    from,
-                    spare_key: new.spare_key,
-                }),
-            )
+            (present, Some(NextSpareKey { from, spare_key: new.spare_key }))
         }
         None => (new.spare_key, None),
     };
@@ -284,10 +271,7 @@ pub fn get(tx: &mut Tx, member_id: &str) -> Result<Output<MemberKeys>> {
     stored::check("member", member_id)?;
     let id = resolve_member_id(tx, member_id);
     if members::info(tx, &id)?.is_none() {
-        return Err(ApiError::not_found(
-            codes::RESOURCE_NOT_FOUND,
-            format!("Member m[{member_id}] does not exist."),
-        ));
+        return Err(ApiError::not_found(codes::RESOURCE_NOT_FOUND, format!("Member m[{member_id}] does not exist.")));
     }
     Ok(json_response(&read_one(tx, &id)?))
 }
@@ -312,11 +296,7 @@ pub fn certifies_spare_key(tx: &mut Tx, certificate: &[u8]) -> Result<bool> {
 fn read_one(tx: &mut Tx, member_id: &str) -> Result<MemberKeys, GovernanceError> {
     let last = last_change(tx, member_id)?;
     let SpareKeys { present, next } = spare_keys(tx, member_id)?;
-    let last = last.map(|last| KeyChange {
-        spare_key: present,
-        next_spare_key: next,
-        ..last
-    });
+    let last = last.map(|last| KeyChange { spare_key: present, next_spare_key: next, ..last });
     let written = tx.written(MEMBER_KEYS, member_id.as_bytes());
     Ok(MemberKeys {
         transaction_id: written.map(|written| written.to_string()),
@@ -403,11 +383,8 @@ fn replace_encryption_key(tx: &mut Tx, member_id: &str, key: Option<&str>) -> Re
 /// Rejects a certificate that is or was used by a member or user.
 fn check_unused(tx: &mut Tx, fingerprint: &str) -> Result {
     let key = fingerprint.as_bytes();
-    let owners = [
-        (tables::MEMBERS_CERTS, "a member"),
-        (tables::USERS_CERTS, "a user"),
-        (MEMBER_CERTIFICATES, "a member"),
-    ];
+    let owners =
+        [(tables::MEMBERS_CERTS, "a member"), (tables::USERS_CERTS, "a user"), (MEMBER_CERTIFICATES, "a member")];
     let Some((_, owner)) = owners.into_iter().find(|(table, _)| tx.has(table, key)) else {
         return Ok(());
     };
@@ -443,9 +420,7 @@ fn check_subject(tx: &mut Tx, message: &Sign1, signed: &SignedRequest, key: &Pub
 fn service_id(tx: &mut Tx) -> Result<String> {
     let certificate = Certificate::from_pem(&service::record(tx)?.cert);
     let key = certificate.and_then(|certificate| certificate.public_key());
-    Ok(key
-        .map_err(|why| ApiError::internal(format!("certificate of the service: {why}")))?
-        .id())
+    Ok(key.map_err(|why| ApiError::internal(format!("certificate of the service: {why}")))?.id())
 }
 
 fn next_change(tx: &mut Tx, member_id: &str) -> Result<u64, GovernanceError> {
@@ -454,12 +429,8 @@ fn next_change(tx: &mut Tx, member_id: &str) -> Result<u64, GovernanceError> {
 
 /// Parses the inner COSE_Sign1 message, which the new key signs.
 fn parse_inner_message(payload: &[u8]) -> Result<Sign1> {
-    Sign1::from_bytes(payload).map_err(|why| {
-        invalid(
-            "payload",
-            format!("expected a COSE_Sign1 message signed by the new key ({why})"),
-        )
-    })
+    Sign1::from_bytes(payload)
+        .map_err(|why| invalid("payload", format!("expected a COSE_Sign1 message signed by the new key ({why})")))
 }
 
 fn read<T: DeserializeOwned>(message: &Sign1) -> Result<T> {

@@ -82,10 +82,7 @@ struct Removal {
 pub fn list(tx: &mut Tx) -> Result<Output<Members>> {
     let members = all(tx)?;
     let waits = proposals::running_waits(tx)?;
-    let value = members
-        .iter()
-        .map(|(id, info)| describe(tx, id, info, &waits))
-        .collect();
+    let value = members.iter().map(|(id, info)| describe(tx, id, info, &waits)).collect();
     Ok(json_response(&Members { value }))
 }
 
@@ -93,11 +90,7 @@ pub fn list(tx: &mut Tx) -> Result<Output<Members>> {
 fn removal(member_id: &str, waits: &[(String, Wait)]) -> Option<Removal> {
     let is_leaving = |(_, wait): &&(String, Wait)| wait.members.iter().any(|member| member == member_id);
     let (proposal, wait) = waits.iter().filter(is_leaving).min_by_key(|(_, wait)| wait.until)?;
-    Some(Removal {
-        proposal_id: proposal.clone(),
-        since: wait.since,
-        until: wait.until,
-    })
+    Some(Removal { proposal_id: proposal.clone(), since: wait.since, until: wait.until })
 }
 
 /// Handles `GET /gov/service/members/{memberId}[?contracts=true]`. With `with_contracts`, which is not part of CCF, the
@@ -109,10 +102,7 @@ pub fn read(tx: &mut Tx, member_id: &str, with_contracts: bool) -> Result<Output
     stored::check("member", member_id)?;
     let member_id = &member_keys::resolve_member_id(tx, member_id);
     let Some(info) = info(tx, member_id)? else {
-        return Err(ApiError::not_found(
-            codes::RESOURCE_NOT_FOUND,
-            format!("Member m[{member_id}] does not exist."),
-        ));
+        return Err(ApiError::not_found(codes::RESOURCE_NOT_FOUND, format!("Member m[{member_id}] does not exist.")));
     };
     let waits = proposals::running_waits(tx)?;
     let mut member = describe(tx, member_id, &info, &waits);
@@ -167,19 +157,11 @@ mod tests {
         let list = body(&list(&mut consortium.tx()).unwrap());
         let members = list["value"].as_array().unwrap();
         assert_eq!(members.len(), 2);
-        let first = members
-            .iter()
-            .find(|member| member["memberId"] == consortium.member(0).id.as_str())
-            .unwrap();
+        let first = members.iter().find(|member| member["memberId"] == consortium.member(0).id.as_str()).unwrap();
         assert_eq!(first["recoveryRole"], "Participant");
         assert_eq!(first["status"], "Accepted");
         assert_eq!(first["memberData"], json!({"identifier": "member0"}));
-        assert!(
-            first["publicEncryptionKey"]
-                .as_str()
-                .unwrap()
-                .starts_with("-----BEGIN PUBLIC KEY-----")
-        );
+        assert!(first["publicEncryptionKey"].as_str().unwrap().starts_with("-----BEGIN PUBLIC KEY-----"));
         let second = body(&read(&mut consortium.tx(), &consortium.member(1).id, false).unwrap());
         assert_eq!(second["recoveryRole"], "NonParticipant");
         assert_eq!(second.get("publicEncryptionKey"), None);
@@ -192,19 +174,13 @@ mod tests {
         let error = read(&mut consortium.tx(), &"0".repeat(64), false).unwrap_err();
         assert_eq!((error.status, error.code), (404, "ResourceNotFound"));
         assert_eq!(error.message, format!("Member m[{}] does not exist.", "0".repeat(64)));
-        assert_eq!(
-            read(&mut consortium.tx(), "abc", false).unwrap_err().code,
-            "InvalidResourceName"
-        );
+        assert_eq!(read(&mut consortium.tx(), "abc", false).unwrap_err().code, "InvalidResourceName");
     }
 
     #[test]
     fn member_response_uses_ccf_field_order() {
         let consortium = Consortium::accepted(1);
-        let Body::Json(text) = read(&mut consortium.tx(), &consortium.member(0).id, false)
-            .unwrap()
-            .body
-        else {
+        let Body::Json(text) = read(&mut consortium.tx(), &consortium.member(0).id, false).unwrap().body else {
             panic!()
         };
         assert!(text.starts_with(r#"{"certificate":"-----BEGIN"#), "{text}");

@@ -70,10 +70,7 @@ pub fn read(tx: &mut Tx, node_id: &str) -> Result<Output<Node>, ApiError> {
     stored::check("node", node_id)?;
     let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
     let Some(info) = info else {
-        return Err(ApiError::not_found(
-            codes::RESOURCE_NOT_FOUND,
-            format!("Node n[{node_id}] does not exist."),
-        ));
+        return Err(ApiError::not_found(codes::RESOURCE_NOT_FOUND, format!("Node n[{node_id}] does not exist.")));
     };
     Ok(json_response(&describe(tx, node_id, &info)))
 }
@@ -87,10 +84,7 @@ pub fn remove(tx: &mut Tx, node_id: &str) -> Result<Output<bool>, ApiError> {
     let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
     let info = info.ok_or_else(|| ApiError::not_found(codes::RESOURCE_NOT_FOUND, "No such node"))?;
     if NodeRecord::new(&info).status() != Some(NodeStatus::Left) {
-        return Err(ApiError::bad_request(
-            codes::NODE_NOT_RETIRED_COMMITTED,
-            "Node is not completely retired",
-        ));
+        return Err(ApiError::bad_request(codes::NODE_NOT_RETIRED_COMMITTED, "Node is not completely retired"));
     }
     tx.remove(tables::NODES_INFO, node_id.to_owned());
     tx.remove(tables::NODES_ENDORSED_CERTIFICATES, node_id.to_owned());
@@ -136,9 +130,7 @@ pub fn check(tx: &mut Tx) -> Result {
     if trusted.is_empty() {
         return Err(GovernanceError::NoTrustedNode);
     }
-    trusted
-        .iter()
-        .try_for_each(|(id, info)| check_certificate(tx, id, info))
+    trusted.iter().try_for_each(|(id, info)| check_certificate(tx, id, info))
 }
 
 fn check_certificate(tx: &mut Tx, id: &str, info: &Value) -> Result {
@@ -198,9 +190,7 @@ fn describe_quote(stored: &Value) -> Value {
 
 fn describe_virtual(raw: &Value) -> Value {
     let quote = raw.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());
-    let quote: Value = quote
-        .and_then(|quote| serde_json::from_slice(&quote).ok())
-        .unwrap_or_default();
+    let quote: Value = quote.and_then(|quote| serde_json::from_slice(&quote).ok()).unwrap_or_default();
     let field = |name: &str| quote.get(name).cloned().unwrap_or_default();
     json!({
         "details": {
@@ -219,10 +209,7 @@ fn describe_interfaces(stored: &Value) -> Map<String, Value> {
         if let Some(protocol) = interface.get("app_protocol").filter(|protocol| !protocol.is_null()) {
             shown.insert("protocol".into(), protocol.clone());
         }
-        shown.insert(
-            "publishedAddress".into(),
-            interface.get("published_address").cloned().unwrap_or_default(),
-        );
+        shown.insert("publishedAddress".into(), interface.get("published_address").cloned().unwrap_or_default());
         (name.clone(), Value::Object(shown))
     };
     stored.as_object().into_iter().flatten().map(describe).collect()
@@ -277,9 +264,7 @@ struct VirtualPolicy {
 pub fn join_policy(tx: &mut Tx) -> Result<Output<JoinPolicy>, ApiError> {
     let plain = |record: Value| record;
     Ok(json_response(&JoinPolicy {
-        sgx: SgxPolicy {
-            measurements: allowed_to_join(tx, tables::NODES_CODE_IDS),
-        },
+        sgx: SgxPolicy { measurements: allowed_to_join(tx, tables::NODES_CODE_IDS) },
         snp: SnpPolicy {
             host_data: stored::object(tx, tables::NODES_SNP_HOST_DATA, &plain)?,
             join_program: join::join_program(tx)?,
@@ -326,11 +311,7 @@ fn keys(tx: &mut Tx, table: &'static str) -> Vec<String> {
 /// Returns the keys in `table` whose value is `AllowedToJoin`.
 fn allowed_to_join(tx: &mut Tx, table: &'static str) -> Vec<String> {
     let entries = tx.entries(table);
-    entries
-        .iter()
-        .filter(|(_, value)| **value == *br#""AllowedToJoin""#)
-        .map(|(key, _)| stored::lossy(key))
-        .collect()
+    entries.iter().filter(|(_, value)| **value == *br#""AllowedToJoin""#).map(|(key, _)| stored::lossy(key)).collect()
 }
 
 #[cfg(test)]
@@ -349,10 +330,7 @@ mod tests {
             node["quoteInfo"]["details"],
             json!({"hostData": "aa", "measurement": "Insecure hard-coded virtual measurement v1", "reportData": "cmQ="})
         );
-        assert_eq!(
-            node["rpcInterfaces"],
-            json!({"primary_rpc_interface": {"publishedAddress": "127.0.0.1:8080"}})
-        );
+        assert_eq!(node["rpcInterfaces"], json!({"primary_rpc_interface": {"publishedAddress": "127.0.0.1:8080"}}));
         let id = node["nodeId"].as_str().unwrap();
         assert_eq!(body(&read(&mut consortium.tx(), id).unwrap()), node);
         assert_eq!(read(&mut consortium.tx(), &"0".repeat(64)).unwrap_err().status, 404);
@@ -380,16 +358,11 @@ mod tests {
         let mut tx = consortium.tx();
         let id = "ef".repeat(32);
         let error = remove(&mut tx, &id).unwrap_err();
-        assert_eq!(
-            (error.status, error.code, &*error.message),
-            (404, "ResourceNotFound", "No such node")
-        );
+        assert_eq!((error.status, error.code, &*error.message), (404, "ResourceNotFound", "No such node"));
         tx.put(tables::NODES_INFO, id.clone(), r#"{"status":"Trusted"}"#);
         tx.put(tables::NODES_ENDORSED_CERTIFICATES, id.clone(), "PEM");
         for (status, committed) in [("Trusted", true), ("Retired", false)] {
-            change(&mut tx, &id, |info| {
-                *info = json!({"status": status, "retired_committed": committed})
-            });
+            change(&mut tx, &id, |info| *info = json!({"status": status, "retired_committed": committed}));
             let error = remove(&mut tx, &id).unwrap_err();
             assert_eq!((error.status, error.code), (400, "NodeNotRetiredCommitted"));
             assert_eq!(error.message, "Node is not completely retired");
@@ -397,11 +370,7 @@ mod tests {
         let other = "cd".repeat(32);
         let unknown = "12".repeat(32);
         record_retired(&mut tx, &BTreeSet::from([id.clone(), other.clone(), unknown.clone()])).unwrap();
-        assert_eq!(
-            body(&read(&mut tx, &other).unwrap())["retiredCommitted"],
-            false,
-            "it is trusted"
-        );
+        assert_eq!(body(&read(&mut tx, &other).unwrap())["retiredCommitted"], false, "it is trusted");
         assert!(!tx.has(tables::NODES_INFO, unknown.as_bytes()));
         assert_eq!(body(&read(&mut tx, &id).unwrap())["retiredCommitted"], true);
         assert_eq!(body(&remove(&mut tx, &id).unwrap()), true);
@@ -444,18 +413,12 @@ mod tests {
         tx.put(tables::NODES_SNP_UVM_ENDORSEMENTS, "did:x", r#"{"feed":{"svn":"100"}}"#);
         tx.put(tables::NODES_SNP_MEASUREMENTS, "cd", r#""Retired""#);
         let policy = body(&join_policy(&mut tx).unwrap());
-        assert_eq!(
-            policy["virtual"]["measurements"],
-            json!(["Insecure hard-coded virtual measurement v1"])
-        );
+        assert_eq!(policy["virtual"]["measurements"], json!(["Insecure hard-coded virtual measurement v1"]));
         assert_eq!(policy["virtual"]["hostData"], json!(["aa"]));
         assert_eq!(policy["sgx"], json!({"measurements": []}));
         assert_eq!(policy["snp"]["hostData"], json!({"ab": "package policy"}));
         assert_eq!(policy["snp"]["measurements"], json!([]));
-        assert_eq!(
-            policy["snp"]["uvmEndorsements"],
-            json!({"did:x": {"feed": {"svn": "100"}}})
-        );
+        assert_eq!(policy["snp"]["uvmEndorsements"], json!({"did:x": {"feed": {"svn": "100"}}}));
     }
 
     #[test]
@@ -471,9 +434,6 @@ mod tests {
         tx.put(CLAIMS, waiting.clone(), claims("bb").to_string());
         tx.put(tables::NODES_INFO, waiting, r#"{"status":"Pending"}"#);
         let shown = body(&join_policy(&mut tx).unwrap())["snp"].clone();
-        assert_eq!(
-            (&shown["joinProgram"], &shown["signedHostData"]),
-            (&json!("the program"), &json!(["aa"]))
-        );
+        assert_eq!((&shown["joinProgram"], &shown["signedHostData"]), (&json!("the program"), &json!(["aa"])));
     }
 }

@@ -63,10 +63,7 @@ fn check_signed_id(signed: &SignedRequest, proposal_id: &str) -> Result {
     if signed.proposal_id.as_deref() == Some(proposal_id) {
         return Ok(());
     }
-    Err(ApiError::bad_request(
-        codes::INVALID_RESOURCE_NAME,
-        "Authenticated proposal id does not match URL",
-    ))
+    Err(ApiError::bad_request(codes::INVALID_RESOURCE_NAME, "Authenticated proposal id does not match URL"))
 }
 
 /// Returns whether the proposal that a signed request refers to is open.
@@ -183,9 +180,7 @@ pub fn get(tx: &mut Tx, proposal_id: &str) -> Result<Output<Proposal>> {
 /// 400 `InvalidResourceName`, 404 `ProposalNotFound`.
 pub fn actions(tx: &mut Tx, proposal_id: &str) -> Result<Output> {
     stored::check("proposal", proposal_id)?;
-    let text = tx
-        .get(tables::PROPOSALS, proposal_id.as_bytes())
-        .ok_or_else(|| not_found(proposal_id))?;
+    let text = tx.get(tables::PROPOSALS, proposal_id.as_bytes()).ok_or_else(|| not_found(proposal_id))?;
     Ok(Output::new(200, Body::Raw(text)))
 }
 
@@ -197,10 +192,7 @@ pub fn ballot(tx: &mut Tx, proposal_id: &str, member_id: &str) -> Result<Output>
     stored::check("proposal", proposal_id)?;
     stored::check("member", member_id)?;
     let Some(info) = ProposalInfo::read(tx, proposal_id)? else {
-        return Err(ApiError::not_found(
-            codes::PROPOSAL_NOT_FOUND,
-            format!("Proposal {proposal_id} does not exist."),
-        ));
+        return Err(ApiError::not_found(codes::PROPOSAL_NOT_FOUND, format!("Proposal {proposal_id} does not exist.")));
     };
     let Some(ballot) = info.ballots.get(&member_keys::resolve_member_id(tx, member_id)) else {
         let message = format!("Member m[{member_id}] has not voted for proposal {proposal_id}.");

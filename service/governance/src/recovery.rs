@@ -85,10 +85,7 @@ pub fn encrypted_share(tx: &mut Tx, member_id: &str) -> Result<Output<EncryptedS
         let message = format!("Recovery share not found for member m[{member_id}].");
         return Err(ApiError::not_found(codes::RESOURCE_NOT_FOUND, message));
     };
-    Ok(json_response(&EncryptedShare {
-        encrypted_share: share.clone(),
-        member_id: member_id.clone(),
-    }))
+    Ok(json_response(&EncryptedShare { encrypted_share: share.clone(), member_id: member_id.clone() }))
 }
 
 /// Inputs for the first transaction of a recovered service.
@@ -120,10 +117,7 @@ pub fn begin(tx: &mut Tx, input: &BeginInput) -> Result {
     check(tx, &earlier, input)?;
     let root = last_signed_root(tx)?;
     new_key::check(tx, input, &root)?;
-    let is_handover = input
-        .origin
-        .as_ref()
-        .is_some_and(|attested| attested.origin.is_handover());
+    let is_handover = input.origin.as_ref().is_some_and(|attested| attested.origin.is_handover());
     let recovery = earlier.recovery_count + 1;
     let mut record = json!({
         "createTransactionId": input.tx_id.to_string(),
@@ -210,12 +204,8 @@ fn check_shares(tx: &mut Tx, earlier: &ServiceInfo) -> Result {
 pub fn last_signed_root(tx: &mut Tx) -> Result<String> {
     let last = tx.base().tx_id();
     let signature: Option<Value> = stored::single(tx, tables::SIGNATURES)?;
-    let is_last = tx
-        .written(tables::SIGNATURES, &UNIT_KEY)
-        .is_some_and(|written| written.seqno == last.seqno);
-    let root = signature
-        .filter(|_| is_last)
-        .and_then(|signature| signature.text("root").map(str::to_owned));
+    let is_last = tx.written(tables::SIGNATURES, &UNIT_KEY).is_some_and(|written| written.seqno == last.seqno);
+    let root = signature.filter(|_| is_last).and_then(|signature| signature.text("root").map(str::to_owned));
     root.ok_or_else(|| GovernanceError::Recovery(format!("the last transaction in the ledger, {last}, is not signed")))
 }
 
@@ -226,11 +216,7 @@ fn replace_nodes(tx: &mut Tx, node: &GenesisNode) {
         }
     }
     tx.put(tables::NODES_INFO, node.id.clone(), sorted_text(&node.info));
-    tx.put(
-        tables::NODES_ENDORSED_CERTIFICATES,
-        node.id.clone(),
-        node.endorsed_certificate.clone(),
-    );
+    tx.put(tables::NODES_ENDORSED_CERTIFICATES, node.id.clone(), node.endorsed_certificate.clone());
 }
 
 /// Adds a recovering node's claim to the join policy. An existing entry is kept, so that the policy that the members voted
@@ -278,24 +264,14 @@ pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
         acknowledgements::record_participation(tx, &member);
     }
     submit::clear(tx);
-    let iv = hmac_sha256(input.share_seed, IV_LABEL)
-        .first_chunk()
-        .copied()
-        .unwrap_or_default();
+    let iv = hmac_sha256(input.share_seed, IV_LABEL).first_chunk().copied().unwrap_or_default();
     let sealed = PreviousSecret::seal((earlier.version(), earlier.key()), latest.key(), iv, last_rekey(tx))?;
-    let chain = HistoricalSecret {
-        next_version: Some(latest.version()),
-        previous_ledger_secret: Some(sealed),
-    };
+    let chain = HistoricalSecret { next_version: Some(latest.version()), previous_ledger_secret: Some(sealed) };
     tx.put(HISTORICAL, UNIT_KEY.to_vec(), chain.to_json()?);
     recovery_shares::issue_for(tx, latest.key(), input.share_seed)?;
     custody::note_completed_recovery(tx)?;
     let endorsement = endorsement::endorse_previous_identity(tx, created, input)?;
-    tx.put(
-        tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT,
-        UNIT_KEY.to_vec(),
-        endorsement,
-    );
+    tx.put(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, UNIT_KEY.to_vec(), endorsement);
     let opened = ServiceInfo {
         status: ServiceStatus::Open,
         previous_service_identity_version: service::record_seqno(tx),
@@ -310,10 +286,7 @@ pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
 /// # Errors
 /// [`GovernanceError::Stored`]
 pub fn creation_tx_id(info: &ServiceInfo) -> Result<TxId> {
-    let created = info
-        .current_service_create_txid
-        .as_deref()
-        .and_then(|id| id.parse().ok());
+    let created = info.current_service_create_txid.as_deref().and_then(|id| id.parse().ok());
     created
         .ok_or_else(|| GovernanceError::stored(tables::SERVICE_INFO, "current_service_create_txid is not VIEW.SEQNO"))
 }
@@ -336,16 +309,10 @@ pub(crate) fn accept_shares(tx: &mut Tx, info: ServiceInfo, previous: Option<&st
         return Err(GovernanceError::BothIdentities);
     };
     if !is_same_certificate(&earlier, previous) {
-        return Err(GovernanceError::EarlierIdentity {
-            earlier,
-            proposed: previous.into(),
-        });
+        return Err(GovernanceError::EarlierIdentity { earlier, proposed: previous.into() });
     }
     if !is_same_certificate(next, &info.cert) {
-        return Err(GovernanceError::NextIdentity {
-            next: next.into(),
-            current: info.cert,
-        });
+        return Err(GovernanceError::NextIdentity { next: next.into(), current: info.cert });
     }
     submit::clear(tx);
     rollback::keep_unconfirmed(tx, info.recovery_count);
@@ -391,12 +358,7 @@ pub fn status(tx: &mut Tx) -> Result<Value> {
     for (number, record) in &mut recoveries {
         record.insert("recovery".into(), (*number).into());
         record.insert("requests".into(), submit::requests_for_recovery(tx, *number)?.into());
-        let key = binding::key_id(
-            record
-                .get("serviceIdentity")
-                .and_then(Value::as_str)
-                .unwrap_or_default(),
-        )?;
+        let key = binding::key_id(record.get("serviceIdentity").and_then(Value::as_str).unwrap_or_default())?;
         if let Some(origin) = origin_of(tx, &key)? {
             record.insert("key".into(), json!(origin));
             record.insert("approvals".into(), json!(key_approvals::signed(tx, *number)));

@@ -95,11 +95,7 @@ pub(crate) fn expected_proofs(tx: &mut Tx) -> Result<Option<BTreeMap<String, Str
 fn issued_with_shares(tx: &mut Tx, table: &'static str) -> Result<Option<BTreeMap<String, String>>> {
     let issued = tx.written(tables::RECOVERY_SHARES, &UNIT_KEY);
     let is_current = issued.is_some() && tx.written(table, &UNIT_KEY) == issued;
-    if is_current {
-        stored::single(tx, table)
-    } else {
-        Ok(None)
-    }
+    if is_current { stored::single(tx, table) } else { Ok(None) }
 }
 
 /// Checks that the service can issue recovery shares, which requires enough active recovery members with usable keys to
@@ -116,11 +112,7 @@ pub(crate) fn check(tx: &mut Tx) -> Result {
     let threshold = holders.threshold(service::recovery_threshold(tx)?);
     // Split a dummy secret and encrypt to each holder's key, to find out whether issuing real shares would succeed.
     ledger::shares::split(&[0; 32], threshold, holders.participants.len())?;
-    holders
-        .participants
-        .iter()
-        .chain(&holders.owners)
-        .try_for_each(|(id, key)| encrypt(id, key, &[]).map(drop))
+    holders.participants.iter().chain(&holders.owners).try_for_each(|(id, key)| encrypt(id, key, &[]).map(drop))
 }
 
 /// Returns the threshold and the holders for which [`issue`] would issue shares.
@@ -176,11 +168,7 @@ impl ShareHolders {
     /// Returns the number of shares needed for a recovery. If there are no participants, this is 1, because each owner
     /// holds the whole secret.
     fn threshold(&self, configured: u64) -> usize {
-        if self.participants.is_empty() {
-            1
-        } else {
-            usize::try_from(configured).unwrap_or(usize::MAX)
-        }
+        if self.participants.is_empty() { 1 } else { usize::try_from(configured).unwrap_or(usize::MAX) }
     }
 }
 

@@ -63,10 +63,7 @@ fn write_chain_record(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
     let next = context.next_secret;
     let stored = last_rekey(tx);
     let sealed = PreviousSecret::seal((previous.version(), previous.key()), next, iv(context), stored)?;
-    let record = HistoricalSecret {
-        next_version: None,
-        previous_ledger_secret: Some(sealed),
-    };
+    let record = HistoricalSecret { next_version: None, previous_ledger_secret: Some(sealed) };
     tx.put(HISTORICAL, UNIT_KEY.to_vec(), record.to_json()?);
     send_to_nodes(tx, next)
 }
@@ -91,10 +88,7 @@ pub fn send_to_nodes(tx: &mut Tx, secret: &AesKey) -> Result {
         };
         let encrypted = crypto::wrap::rsa_oaep_encrypt(key, secret.as_bytes())
             .map_err(|why| GovernanceError::Shares(format!("encryption key of node n[{id}]: {why}")))?;
-        sent.insert(
-            id,
-            json!([{ "encrypted_secret": BASE64_STANDARD.encode(encrypted), "version": null }]),
-        );
+        sent.insert(id, json!([{ "encrypted_secret": BASE64_STANDARD.encode(encrypted), "version": null }]));
     }
     if !sent.is_empty() {
         stored::put_single(tx, tables::ENCRYPTED_LEDGER_SECRETS, &sent);

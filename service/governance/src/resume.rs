@@ -99,22 +99,11 @@ pub fn begin(tx: &mut Tx, counter: u64) -> Result<usize> {
         continuity::has_level(tx) && (row.request.is_none() || tx.has(ACCEPTED_ROLLBACKS, id.as_bytes()))
     });
     clear(tx);
-    let members: Vec<_> = members::all(tx)?
-        .into_iter()
-        .filter(|(_, info)| info.is_voting_member())
-        .collect();
+    let members: Vec<_> = members::all(tx)?.into_iter().filter(|(_, info)| info.is_voting_member()).collect();
     for (id, _) in &members {
         let earlier = missed.iter().find(|(member, _)| member == id);
         let since = earlier.map(|(_, row)| row.since.unwrap_or(row.counter));
-        put(
-            tx,
-            id,
-            &Witness {
-                counter,
-                request: None,
-                since,
-            },
-        );
+        put(tx, id, &Witness { counter, request: None, since });
     }
     Ok(members.len())
 }
@@ -138,25 +127,12 @@ pub fn witness(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<W
     check_statement(&statement(tx, row.counter)?, &signed.payload)?;
     let was_waiting = !awaited(tx)?.is_empty();
     if is_missing {
-        put(
-            tx,
-            member_id,
-            &Witness {
-                request: Some(BASE64_STANDARD.encode(&signed.raw)),
-                ..row
-            },
-        );
+        put(tx, member_id, &Witness { request: Some(BASE64_STANDARD.encode(&signed.raw)), ..row });
         note_request(tx, signed)?;
     }
     let completed = was_waiting && awaited(tx)?.is_empty();
-    let confirmations = Confirmations {
-        awaited: missing(tx)?,
-        signed: signers(tx)?,
-    };
-    Ok(WitnessOutcome {
-        output: json_response(&confirmations).untyped(),
-        completed,
-    })
+    let confirmations = Confirmations { awaited: missing(tx)?, signed: signers(tx)? };
+    Ok(WitnessOutcome { output: json_response(&confirmations).untyped(), completed })
 }
 
 /// Returns whether a restart confirmation would have no effect, because it is about another restart, is a duplicate, or
@@ -277,11 +253,7 @@ pub fn check_caller(tx: &mut Tx, caller: &str) -> Result<bool, ApiError> {
 /// [`GovernanceError::Stored`]
 pub fn unconfirmed_nonce(tx: &mut Tx, caller: &str) -> Result<Option<String>> {
     let is_caller = |member: &String| member == caller;
-    let outstanding = if signers(tx)?.iter().any(is_caller) {
-        awaited(tx)?
-    } else {
-        expected(tx)?
-    };
+    let outstanding = if signers(tx)?.iter().any(is_caller) { awaited(tx)? } else { expected(tx)? };
     if outstanding.is_empty() && !missing(tx)?.iter().any(is_caller) {
         return Ok(None);
     }
@@ -303,13 +275,7 @@ pub fn encrypt_carried_secret(tx: &mut Tx, previous: &Secret, next: &AesKey) -> 
     if trusted.iter().all(keeps_key) || crate::binding::is_bound(tx)? {
         return Ok(None);
     }
-    let seal = || {
-        previous.key().seal_blob(
-            crypto::random_bytes()?,
-            CARRIED_SECRET_FIELD.as_bytes(),
-            next.as_bytes(),
-        )
-    };
+    let seal = || previous.key().seal_blob(crypto::random_bytes()?, CARRIED_SECRET_FIELD.as_bytes(), next.as_bytes());
     let blob = seal().map_err(LedgerError::from)?;
     Ok(Some(BASE64_STANDARD.encode(blob)))
 }
@@ -320,28 +286,18 @@ pub fn encrypt_carried_secret(tx: &mut Tx, previous: &Secret, next: &AesKey) -> 
 /// # Errors
 /// Fails if the record is corrupt or the previous secret is unknown.
 pub fn decrypt_carried_secret(writes: &WriteSet, known: &LedgerSecrets) -> Result<Option<AesKey>, LedgerError> {
-    let malformed = |why: &str| LedgerError::Malformed {
-        field: RESUMES,
-        reason: why.to_owned(),
-    };
-    let record = writes
-        .map(RESUMES)
-        .and_then(|records| records.iter().find_map(|(_, record)| record.clone()));
+    let malformed = |why: &str| LedgerError::Malformed { field: RESUMES, reason: why.to_owned() };
+    let record = writes.map(RESUMES).and_then(|records| records.iter().find_map(|(_, record)| record.clone()));
     let Some(record) = record else { return Ok(None) };
     let record: Value = serde_json::from_slice(&record).map_err(|_| malformed("the record is not valid JSON"))?;
     let Some(carried) = record.text(CARRIED_SECRET_FIELD) else {
         return Ok(None);
     };
-    let blob = BASE64_STANDARD
-        .decode(carried)
-        .map_err(|_| malformed("the secret is not valid base64"))?;
+    let blob = BASE64_STANDARD.decode(carried).map_err(|_| malformed("the secret is not valid base64"))?;
     let open = |secret: &Secret| secret.key().open_blob(CARRIED_SECRET_FIELD.as_bytes(), &blob).ok();
     let plain = known.iter().collect::<Vec<_>>().into_iter().rev().find_map(open);
     let plain = plain.ok_or_else(|| malformed("the next ledger secret cannot be decrypted with any known secret"))?;
-    let bytes = plain
-        .as_slice()
-        .try_into()
-        .map_err(|_| malformed("a ledger secret must be 32 bytes long"))?;
+    let bytes = plain.as_slice().try_into().map_err(|_| malformed("a ledger secret must be 32 bytes long"))?;
     Ok(Some(AesKey::from_bytes(bytes)?))
 }
 
@@ -356,11 +312,7 @@ pub fn confirmation(tx: &mut Tx) -> Result<Option<Confirmation>> {
     let statement = statement(tx, counter)?;
     let missing = missing(tx)?;
     let expected = expected(tx)?;
-    let leaving = missing
-        .iter()
-        .filter(|member| !expected.contains(member))
-        .cloned()
-        .collect();
+    let leaving = missing.iter().filter(|member| !expected.contains(member)).cloned().collect();
     Ok(Some(Confirmation {
         counter,
         statement,
@@ -380,10 +332,7 @@ pub fn statement(tx: &mut Tx, counter: u64) -> Result<Value> {
     let key = counter.to_string();
     let record: Option<Value> = stored::json(tx, RESUMES, key.as_bytes())?;
     let (Some(record), Some(written)) = (record, tx.written(RESUMES, key.as_bytes())) else {
-        return Err(GovernanceError::stored(
-            RESUMES,
-            format!("there is no restart {counter}"),
-        ));
+        return Err(GovernanceError::stored(RESUMES, format!("there is no restart {counter}")));
     };
     let field = |name: &str| record.get(name).cloned().unwrap_or_default();
     Ok(json!({
@@ -423,11 +372,7 @@ fn check_statement(expected: &Value, payload: &[u8]) -> Result<(), ApiError> {
 }
 
 fn signers(tx: &mut Tx) -> Result<Vec<String>> {
-    Ok(rows(tx)?
-        .into_iter()
-        .filter(|(_, row)| row.request.is_some())
-        .map(|(id, _)| id)
-        .collect())
+    Ok(rows(tx)?.into_iter().filter(|(_, row)| row.request.is_some()).map(|(id, _)| id).collect())
 }
 
 fn rows(tx: &mut Tx) -> Result<Vec<(String, Witness)>> {

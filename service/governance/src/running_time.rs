@@ -58,11 +58,7 @@ mod tests {
         for (id, ended_by) in [("runs", None), ("ended", Some("m"))] {
             tx.put(WAITS, id, wait(ended_by).to_string());
             tx.put(OPEN_PROPOSALS, id, vec![0; 8]);
-            tx.put(
-                ledger::tables::PROPOSALS_INFO,
-                id,
-                r#"{"state":"Open","proposer_id":"m","ballots":{}}"#,
-            );
+            tx.put(ledger::tables::PROPOSALS_INFO, id, r#"{"state":"Open","proposer_id":"m","ballots":{}}"#);
             begin(&mut tx, id);
         }
         let mut ran = |seconds: i64| {

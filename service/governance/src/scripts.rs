@@ -97,10 +97,7 @@ impl Scripts<'_> {
         share: Duration,
     ) -> Result<ScriptOutcome, ScriptFault> {
         let given = share.min(self.budget.remaining());
-        let mut scripts = Scripts {
-            engine: self.engine,
-            budget: Budget::new(given),
-        };
+        let mut scripts = Scripts { engine: self.engine, budget: Budget::new(given) };
         let (name, text) = module;
         let outcome = scripts.run(tx, request, (name, text.into()), "vote", arguments, None);
         self.budget.spend(given.saturating_sub(scripts.budget.remaining()));
@@ -119,11 +116,7 @@ impl Scripts<'_> {
         statements: Value,
         now: i64,
     ) -> Result<Result<Value, String>> {
-        let request = ScriptRequest {
-            member_id: JOIN_PROGRAM_MODULE,
-            created_at: now,
-            seed: [0; 32],
-        };
+        let request = ScriptRequest { member_id: JOIN_PROGRAM_MODULE, created_at: now, seed: [0; 32] };
         let module = (JOIN_PROGRAM_MODULE.to_owned(), program.into());
         match self.run(tx, request, module, "apply", vec![statements], None) {
             Ok(outcome) => Ok(Ok(outcome.value)),
@@ -145,18 +138,12 @@ impl Scripts<'_> {
             module_text,
             function: function.into(),
             arguments,
-            context: if issuer.is_some() {
-                Context::Apply
-            } else {
-                Context::ReadOnly
-            },
+            context: if issuer.is_some() { Context::Apply } else { Context::ReadOnly },
             created_at_ms: request.created_at.saturating_mul(1000),
             seed: request.seed,
             limits: limits(tx),
         };
-        let outcome = self
-            .engine
-            .run(request.member_id, &call, &mut TxTables { tx, issuer }, &mut self.budget);
+        let outcome = self.engine.run(request.member_id, &call, &mut TxTables { tx, issuer }, &mut self.budget);
         outcome.map_err(ScriptFault::from)
     }
 }
@@ -165,9 +152,8 @@ impl Scripts<'_> {
 fn constitution_module(tx: &mut Tx) -> Result<(String, Arc<str>), ScriptFault> {
     let record = tx.get(tables::CONSTITUTION, &UNIT_KEY);
     let mut last = LAST_CONSTITUTION.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_parsed = last
-        .as_ref()
-        .is_some_and(|(parsed, _)| record.as_ref().is_some_and(|record| stored::is_same(record, parsed)));
+    let is_parsed =
+        last.as_ref().is_some_and(|(parsed, _)| record.as_ref().is_some_and(|record| stored::is_same(record, parsed)));
     if !is_parsed {
         let text = service::constitution_text(tx).map_err(|why| ScriptFault::Service(why.into()))?;
         *last = record.map(|record| (record, text.into()));
@@ -198,10 +184,7 @@ impl ScriptFault {
     pub(crate) fn into_failure(self, module: &str) -> Result<ScriptFailure> {
         match self {
             Self::Script(failure) | Self::Limit(failure) => Ok(failure),
-            Self::Unusable(why) => Ok(ScriptFailure {
-                reason: format!("{module} {why}"),
-                trace: None,
-            }),
+            Self::Unusable(why) => Ok(ScriptFailure { reason: format!("{module} {why}"), trace: None }),
             Self::Service(error) => Err(error),
         }
     }
@@ -214,10 +197,7 @@ impl From<ScriptError> for ScriptFault {
             ScriptError::Compile { reason } => Self::Unusable(format!("does not compile: {reason}")),
             ScriptError::MissingExport { name } => Self::Unusable(format!("does not export a function '{name}'")),
             ScriptError::Busy { .. } | ScriptError::Starved => Self::Service(busy(&error)),
-            limit if limit.is_limit() => Self::Limit(ScriptFailure {
-                reason: limit.to_string(),
-                trace: None,
-            }),
+            limit if limit.is_limit() => Self::Limit(ScriptFailure { reason: limit.to_string(), trace: None }),
             other => Self::Service(ApiError::internal(other.to_string())),
         }
     }
@@ -272,35 +252,20 @@ impl Tables for TxTables<'_> {
         if table == OPEN_SUBJECTS {
             return self.open_proposals_about(key);
         }
-        is_readable(table)
-            .then(|| self.tx.get(table, key))
-            .flatten()
-            .map(|value| value.to_vec())
+        is_readable(table).then(|| self.tx.get(table, key)).flatten().map(|value| value.to_vec())
     }
 
     fn entries(&mut self, table: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
-        let entries = if is_readable(table) {
-            self.tx.entries(table)
-        } else {
-            Vec::new()
-        };
-        entries
-            .into_iter()
-            .map(|(key, value)| (key.to_vec(), value.to_vec()))
-            .collect()
+        let entries = if is_readable(table) { self.tx.entries(table) } else { Vec::new() };
+        entries.into_iter().map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
     }
 
     fn written(&mut self, table: &str, key: &[u8]) -> Option<u64> {
-        is_readable(table)
-            .then(|| self.tx.written(table, key))
-            .flatten()
-            .map(|written| written.seqno)
+        is_readable(table).then(|| self.tx.written(table, key)).flatten().map(|written| written.seqno)
     }
 
     fn certificate(&mut self, wanted: &CertificateRequest) -> Result<String, String> {
-        let issuer = self
-            .issuer
-            .ok_or_else(|| "certificates are made in apply only".to_owned())?;
+        let issuer = self.issuer.ok_or_else(|| "certificates are made in apply only".to_owned())?;
         issue_certificate(self.tx, wanted, issuer).map_err(|why| why.to_string())
     }
 }
@@ -311,28 +276,15 @@ impl Tables for TxTables<'_> {
 /// record yields the defaults, so that members can always vote to replace the record.
 pub(crate) fn limits(tx: &mut Tx) -> RuntimeLimits {
     let record: Option<Value> = stored::single(tx, tables::JS_RUNTIME_OPTIONS).ok().flatten();
-    let option = |name: &str| {
-        record
-            .as_ref()
-            .and_then(|record| record.number(name))
-            .unwrap_or_default()
-    };
-    RuntimeLimits::clamped(
-        option("max_heap_bytes"),
-        option("max_stack_bytes"),
-        option("max_execution_time_ms"),
-    )
+    let option = |name: &str| record.as_ref().and_then(|record| record.number(name)).unwrap_or_default();
+    RuntimeLimits::clamped(option("max_heap_bytes"), option("max_stack_bytes"), option("max_execution_time_ms"))
 }
 
 /// Returns the time budget for all scripts in one request (D41). This is `base`, unless the members have voted for a
 /// higher limit.
 pub fn script_budget(tx: &mut Tx, base: Duration) -> Budget {
     let raised = limits(tx).time();
-    Budget::new(if raised > RuntimeLimits::BASE.time() {
-        base.max(raised)
-    } else {
-        base
-    })
+    Budget::new(if raised > RuntimeLimits::BASE.time() { base.max(raised) } else { base })
 }
 
 /// Calls the constitution's `features()`, which lists its capabilities beyond the functions that every constitution
@@ -343,18 +295,13 @@ pub fn script_budget(tx: &mut Tx, base: Duration) -> Budget {
 /// # Errors
 /// Returns 500 if the function fails, or 503 if no script host is available.
 pub fn features(tx: &mut Tx, signed: &SignedRequest, scripts: &mut Scripts<'_>) -> Result<Option<Value>> {
-    let request = ScriptRequest {
-        member_id: &signed.member_id,
-        created_at: signed.created_at,
-        seed: [0; 32],
-    };
+    let request = ScriptRequest { member_id: &signed.member_id, created_at: signed.created_at, seed: [0; 32] };
     match scripts.constitution(tx, request, "features", Vec::new()) {
         Ok(outcome) => Ok(Some(outcome.value)),
         Err(ScriptFault::Unusable(_)) => Ok(None),
-        Err(ScriptFault::Script(failure) | ScriptFault::Limit(failure)) => Err(ApiError::internal(format!(
-            "Failed to execute features(): {}",
-            failure.reason
-        ))),
+        Err(ScriptFault::Script(failure) | ScriptFault::Limit(failure)) => {
+            Err(ApiError::internal(format!("Failed to execute features(): {}", failure.reason)))
+        }
         Err(ScriptFault::Service(error)) => Err(error),
     }
 }
@@ -371,28 +318,16 @@ mod tests {
     #[test]
     fn scripts_see_governance_and_internal_tables_only() {
         let mut writes = WriteSet::default();
-        for table in [
-            "public:ccf.gov.a",
-            "public:ccf.internal.a",
-            "public:app",
-            "public:cgs.a",
-            "secrets",
-        ] {
+        for table in ["public:ccf.gov.a", "public:ccf.internal.a", "public:app", "public:cgs.a", "secrets"] {
             writes.put(table, "k", "v");
         }
         let mut state = State::default();
         state.apply(TxId::new(2, 7), &writes);
         let mut tx = Tx::new(state);
-        let mut tables = TxTables {
-            tx: &mut tx,
-            issuer: None,
-        };
-        for (table, seen) in [
-            ("public:ccf.gov.a", true),
-            ("public:ccf.internal.a", true),
-            ("public:app", false),
-            ("secrets", false),
-        ] {
+        let mut tables = TxTables { tx: &mut tx, issuer: None };
+        for (table, seen) in
+            [("public:ccf.gov.a", true), ("public:ccf.internal.a", true), ("public:app", false), ("secrets", false)]
+        {
             assert_eq!(tables.get(table, b"k").is_some(), seen, "{table}");
             assert_eq!(tables.entries(table).len(), usize::from(seen), "{table}");
             assert_eq!(tables.written(table, b"k"), seen.then_some(7), "{table}");
@@ -403,22 +338,13 @@ mod tests {
     fn scripts_write_governance_and_application_tables_only() {
         let write = |table: &str| {
             let mut tx = Tx::new(State::default());
-            let write = TableWrite {
-                table: table.into(),
-                key: b"k".to_vec(),
-                value: Some(b"v".to_vec()),
-            };
+            let write = TableWrite { table: table.into(), key: b"k".to_vec(), value: Some(b"v".to_vec()) };
             put_writes(&mut tx, vec![write]).is_ok() && tx.has(table, b"k")
         };
         assert!(write("public:ccf.gov.members.info") && write("public:contracts"));
-        for table in [
-            OPEN_PROPOSALS,
-            tables::RECOVERY_SHARES,
-            RESUME_MODE,
-            "public:cgs.resumes",
-            "secrets",
-            "public:ccf.other",
-        ] {
+        for table in
+            [OPEN_PROPOSALS, tables::RECOVERY_SHARES, RESUME_MODE, "public:cgs.resumes", "secrets", "public:ccf.other"]
+        {
             assert!(!write(table), "{table}");
         }
     }
@@ -442,30 +368,13 @@ mod tests {
         assert_eq!(budget(r#"{"max_execution_time_ms":1}"#), base);
         assert_eq!(budget(r#"{"max_execution_time_ms":1000000}"#), Duration::from_secs(5));
         let longer = Duration::from_secs(3);
-        assert_eq!(
-            script_budget(&mut tx_with_options(&options.to_string()), longer).remaining(),
-            longer
-        );
-        assert_eq!(
-            script_budget(&mut Tx::new(State::default()), Duration::from_millis(9))
-                .remaining()
-                .as_millis(),
-            9
-        );
+        assert_eq!(script_budget(&mut tx_with_options(&options.to_string()), longer).remaining(), longer);
+        assert_eq!(script_budget(&mut Tx::new(State::default()), Duration::from_millis(9)).remaining().as_millis(), 9);
     }
 
     #[test]
     fn invalid_runtime_options_are_ignored() {
-        for options in [
-            "",
-            "null",
-            "[]",
-            "{}",
-            "7",
-            r#"{"max_heap_bytes":-1}"#,
-            r#"{"max_heap_bytes":"x"}"#,
-            "\u{1}",
-        ] {
+        for options in ["", "null", "[]", "{}", "7", r#"{"max_heap_bytes":-1}"#, r#"{"max_heap_bytes":"x"}"#, "\u{1}"] {
             assert_eq!(limits(&mut tx_with_options(options)), RuntimeLimits::BASE, "{options}");
         }
     }

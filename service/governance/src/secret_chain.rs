@@ -17,11 +17,7 @@ pub(crate) const HISTORICAL: &str = tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET;
 /// any concurrent rekey.
 pub(crate) fn latest<'a>(tx: &mut Tx, context: &ServiceContext<'a>) -> &'a AesKey {
     last_rekey(tx);
-    if is_rekeyed(tx) {
-        context.next_secret
-    } else {
-        context.ledger_secret.key()
-    }
+    if is_rekeyed(tx) { context.next_secret } else { context.ledger_secret.key() }
 }
 
 /// Returns the seqno of the last record in the chain of ledger secrets before this transaction.

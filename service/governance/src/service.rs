@@ -126,11 +126,7 @@ pub(crate) fn raise_threshold_to(tx: &mut Tx, shares: usize) -> Result {
     }
     let mut record: Map<String, Value> = stored::single(tx, tables::SERVICE_CONFIG)?.unwrap_or_default();
     record.insert("recovery_threshold".into(), shares.into());
-    tx.put(
-        tables::SERVICE_CONFIG,
-        UNIT_KEY.to_vec(),
-        Value::Object(record).to_string(),
-    );
+    tx.put(tables::SERVICE_CONFIG, UNIT_KEY.to_vec(), Value::Object(record).to_string());
     Ok(())
 }
 
@@ -277,10 +273,7 @@ pub fn javascript_modules() -> Output<Map<String, Value>> {
 /// # Errors
 /// Always returns 404 `ResourceNotFound` (D2).
 pub fn javascript_module(name: &str) -> Result<Output, ApiError> {
-    Err(ApiError::not_found(
-        codes::RESOURCE_NOT_FOUND,
-        format!("Module {name} does not exist."),
-    ))
+    Err(ApiError::not_found(codes::RESOURCE_NOT_FOUND, format!("Module {name} does not exist.")))
 }
 
 /// A transaction.
@@ -305,19 +298,13 @@ pub fn transaction(text: &str, status: &dyn Fn(TxId) -> &'static str) -> Result<
         );
         return Err(ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, message));
     };
-    Ok(json_response(&GovernedTransaction {
-        status: status(id),
-        transaction_id: id.to_string(),
-    }))
+    Ok(json_response(&GovernedTransaction { status: status(id), transaction_id: id.to_string() }))
 }
 
 /// Handles `GET /gov/service/transactions/commit`.
 #[must_use]
 pub fn transaction_commit(committed: TxId) -> Output<GovernedTransaction> {
-    json_response(&GovernedTransaction {
-        status: "Committed",
-        transaction_id: committed.to_string(),
-    })
+    json_response(&GovernedTransaction { status: "Committed", transaction_id: committed.to_string() })
 }
 
 #[cfg(test)]
@@ -332,22 +319,12 @@ mod tests {
         let names: Vec<&str> = info.as_object().unwrap().keys().map(String::as_str).collect();
         assert_eq!(
             names,
-            [
-                "certificate",
-                "configuration",
-                "creationTransactionId",
-                "recoveryCount",
-                "serviceData",
-                "status"
-            ]
+            ["certificate", "configuration", "creationTransactionId", "recoveryCount", "serviceData", "status"]
         );
         assert_eq!(info["configuration"]["recentCoseProposalsWindowSize"], 100);
         assert_eq!(info["configuration"]["maximumNodeCertificateValidityDays"], 365);
         assert_eq!(info["configuration"]["recoveryThreshold"], 1);
-        assert_eq!(
-            (&info["status"], &info["serviceData"]),
-            (&json!("Opening"), &Value::Null)
-        );
+        assert_eq!((&info["status"], &info["serviceData"]), (&json!("Opening"), &Value::Null));
         assert_eq!(info["creationTransactionId"], "2.1");
     }
 
@@ -362,28 +339,16 @@ mod tests {
 
     #[test]
     fn d02_javascript_app_endpoints_are_empty() {
-        assert_eq!(
-            body(&javascript_app(&Query::parse("case=original")).unwrap()),
-            json!({"endpoints": {}})
-        );
-        assert_eq!(
-            javascript_app(&Query::parse("case=x")).unwrap_err().code,
-            "InvalidQueryParameterValue"
-        );
+        assert_eq!(body(&javascript_app(&Query::parse("case=original")).unwrap()), json!({"endpoints": {}}));
+        assert_eq!(javascript_app(&Query::parse("case=x")).unwrap_err().code, "InvalidQueryParameterValue");
         assert_eq!(body(&javascript_modules()), json!({"value": []}));
-        assert_eq!(
-            javascript_module("nope.js").unwrap_err().message,
-            "Module nope.js does not exist."
-        );
+        assert_eq!(javascript_module("nope.js").unwrap_err().message, "Module nope.js does not exist.");
     }
 
     #[test]
     fn transaction_status_is_reported() {
         let known = |id: TxId| if id == TxId::new(2, 5) { "Committed" } else { "Unknown" };
-        assert_eq!(
-            body(&transaction("2.5", &known).unwrap()),
-            json!({"status": "Committed", "transactionId": "2.5"})
-        );
+        assert_eq!(body(&transaction("2.5", &known).unwrap()), json!({"status": "Committed", "transactionId": "2.5"}));
         assert_eq!(body(&transaction("2.999999", &known).unwrap())["status"], "Unknown");
         let error = transaction("abc", &known).unwrap_err();
         assert_eq!(
@@ -401,10 +366,7 @@ mod tests {
             let mut state = kv::State::default();
             state.apply(kv::TxId::new(2, 1), &writes);
             assert!(crate::is_for_members_only(&state), "{record}");
-            assert!(
-                has_option(&mut Tx::new(state), crate::MEMBERS_ONLY).is_err(),
-                "{record}"
-            );
+            assert!(has_option(&mut Tx::new(state), crate::MEMBERS_ONLY).is_err(), "{record}");
         }
     }
 }

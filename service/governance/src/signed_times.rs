@@ -52,11 +52,7 @@ pub(crate) fn last_of_member(tx: &mut Tx, member_id: &str) -> Result<i64> {
     let mut latest = None;
     for (table, message) in [(tables::COSE_HISTORY, decided), (tables::MEMBERS_ACKS, acknowledged)] {
         let unreadable = || GovernanceError::stored(table, "not a dated COSE message");
-        latest = latest.max(
-            message
-                .map(|message| time_of(&message).ok_or_else(unreadable))
-                .transpose()?,
-        );
+        latest = latest.max(message.map(|message| time_of(&message).ok_or_else(unreadable)).transpose()?);
     }
     Ok(latest.unwrap_or(0))
 }
@@ -105,9 +101,6 @@ mod tests {
         let mut tx = Tx::new(kv::State::default());
         assert_eq!(last_of_member(&mut tx, "ada").unwrap(), 0);
         put_history(&mut tx, "ada", "AAAA".into());
-        assert!(matches!(
-            last_of_member(&mut tx, "ada"),
-            Err(GovernanceError::Stored { .. })
-        ));
+        assert!(matches!(last_of_member(&mut tx, "ada"), Err(GovernanceError::Stored { .. })));
     }
 }

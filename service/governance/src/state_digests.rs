@@ -93,11 +93,7 @@ pub fn acknowledge(
         .ok_or_else(|| ApiError::forbidden(codes::AUTHORIZATION_FAILED, no_record(member_id)))?;
     let statement = check_digest(&ack.state_digest, &signed.payload)?;
     if is_repeated(tx, &ack, signed)? {
-        return Ok(AckOutcome {
-            output: Output::no_content(),
-            activated: false,
-            effects: Vec::new(),
-        });
+        return Ok(AckOutcome { output: Output::no_content(), activated: false, effects: Vec::new() });
     }
     let holder = is_share_holder(tx, member_id)?;
     let status = service::status(tx)?;
@@ -119,11 +115,7 @@ pub fn acknowledge(
         why => why.into(),
     })?;
     note_request(tx, signed)?;
-    Ok(AckOutcome {
-        output: Output::no_content(),
-        activated,
-        effects,
-    })
+    Ok(AckOutcome { output: Output::no_content(), activated, effects })
 }
 
 /// Activates a member. Returns `false` if the member was already active.
@@ -173,10 +165,8 @@ pub fn is_known(tx: &mut Tx, signed: &SignedRequest) -> Result<bool> {
 /// Returns whether an active member has already sent this acknowledgement. Anyone who can read the ledger can replay an
 /// acknowledgement with unsigned headers of any size, and must not be able to grow the ledger that way.
 fn is_repeated(tx: &mut Tx, ack: &Ack, signed: &SignedRequest) -> Result<bool> {
-    let stored = ack
-        .cose_sign1_req
-        .as_ref()
-        .and_then(|stored| Sign1::from_bytes(&BASE64_STANDARD.decode(stored).ok()?).ok());
+    let stored =
+        ack.cose_sign1_req.as_ref().and_then(|stored| Sign1::from_bytes(&BASE64_STANDARD.decode(stored).ok()?).ok());
     let same = stored.is_some_and(|stored| stored.payload() == Some(signed.payload.as_ref()));
     Ok(same && members::info(tx, &signed.member_id)?.is_some_and(|info| info.status == Status::Active))
 }
@@ -205,31 +195,18 @@ fn check_recovery(tx: &mut Tx, member_id: &str, holder: bool, status: ServiceSta
 fn last_signed_root(tx: &Tx) -> Result<String> {
     let signature = tx.base().get(tables::SIGNATURES, &UNIT_KEY);
     let parsed = signature.and_then(|signature| serde_json::from_slice::<Value>(&signature.value).ok());
-    parsed
-        .and_then(|signature| signature.text("root").map(str::to_owned))
-        .ok_or_else(|| {
-            ApiError::new(
-                503,
-                codes::INTERNAL_ERROR,
-                "Service has no signatures to ack yet - try again soon.",
-            )
+    parsed.and_then(|signature| signature.text("root").map(str::to_owned)).ok_or_else(|| {
+        ApiError::new(503, codes::INTERNAL_ERROR, "Service has no signatures to ack yet - try again soon.")
             .with_header("retry-after", "1")
-        })
+    })
 }
 
 fn put(tx: &mut Tx, member_id: &str, ack: &Ack) {
-    tx.put(
-        tables::MEMBERS_ACKS,
-        member_id.as_bytes().to_vec(),
-        sorted_text(&json!(ack)),
-    );
+    tx.put(tables::MEMBERS_ACKS, member_id.as_bytes().to_vec(), sorted_text(&json!(ack)));
 }
 
 fn response(member_id: &str, ack: &Ack) -> Output<StateDigest> {
-    json_response(&StateDigest {
-        member_id: member_id.to_owned(),
-        state_digest: ack.state_digest.clone(),
-    })
+    json_response(&StateDigest { member_id: member_id.to_owned(), state_digest: ack.state_digest.clone() })
 }
 
 fn no_record(member_id: &str) -> String {

@@ -32,10 +32,7 @@ pub(crate) fn put_single(tx: &mut Tx, table: &str, record: &impl Serialize) {
 /// Parses a signed request's payload as JSON.
 pub(crate) fn signed_json(payload: &[u8]) -> Result<Value, ApiError> {
     from_unique_json(payload).map_err(|why| {
-        ApiError::bad_request(
-            codes::INVALID_INPUT,
-            format!("Signed request body is not valid JSON: {why}"),
-        )
+        ApiError::bad_request(codes::INVALID_INPUT, format!("Signed request body is not valid JSON: {why}"))
     })
 }
 
@@ -92,12 +89,7 @@ fn sorted(value: &Value) -> Value {
         Value::Object(members) => {
             let mut names: Vec<(&String, &Value)> = members.iter().collect();
             names.sort_by_key(|(name, _)| *name);
-            Value::Object(
-                names
-                    .into_iter()
-                    .map(|(name, item)| (name.clone(), sorted(item)))
-                    .collect::<Map<_, _>>(),
-            )
+            Value::Object(names.into_iter().map(|(name, item)| (name.clone(), sorted(item))).collect::<Map<_, _>>())
         }
         other => other.clone(),
     }

@@ -28,10 +28,7 @@ use crate::{
 
 pub(crate) const CONSTITUTION: &str = "// \"closures\"\n";
 pub(crate) const ROOT: &str = "560e72c2db78020d6322854e59dbc69ed34f718e93ba377031d32e0247c3f65e";
-const VALIDITY: issue::Validity = issue::Validity {
-    from: 1_700_000_000,
-    days: 365,
-};
+const VALIDITY: issue::Validity = issue::Validity { from: 1_700_000_000, days: 365 };
 
 pub(crate) struct Member {
     pub(crate) id: String,
@@ -51,11 +48,7 @@ impl Consortium {
         let mut state = State::default();
         state.apply(TxId::new(2, 1), &genesis(&input).unwrap());
         let mut writes = WriteSet::default();
-        writes.put(
-            tables::SIGNATURES,
-            UNIT_KEY.to_vec(),
-            json!({ "root": ROOT }).to_string(),
-        );
+        writes.put(tables::SIGNATURES, UNIT_KEY.to_vec(), json!({ "root": ROOT }).to_string());
         state.apply(TxId::new(2, 2), &writes);
         Self { state, members }
     }
@@ -101,20 +94,13 @@ impl Consortium {
         payload: impl Into<Bytes>,
     ) -> SignedRequest {
         let proposal_id = proposal_id.map(str::to_owned);
-        SignedRequest {
-            msg_type,
-            proposal_id,
-            payload: payload.into(),
-            ..signed(&self.member(index).id)
-        }
+        SignedRequest { msg_type, proposal_id, payload: payload.into(), ..signed(&self.member(index).id) }
     }
 
     /// Returns an encoded COSE_Sign1 request signed by the member at `index`.
     pub(crate) fn message(&self, index: usize, kind: &str, created_at: i64, payload: &[u8]) -> Bytes {
         let member = self.member(index);
-        crypto::cose::sign_governance(&member.key, &member.id, kind, created_at, None, payload)
-            .unwrap()
-            .into()
+        crypto::cose::sign_governance(&member.key, &member.id, kind, created_at, None, payload).unwrap().into()
     }
 }
 
@@ -133,9 +119,7 @@ pub(crate) fn signed(member_id: &str) -> SignedRequest {
 
 pub(crate) fn body<T>(output: &Output<T>) -> Value {
     assert_eq!(output.status, 200);
-    let Body::Json(text) = &output.body else {
-        panic!("not JSON: {:?}", output.body)
-    };
+    let Body::Json(text) = &output.body else { panic!("not JSON: {:?}", output.body) };
     serde_json::from_str(text).unwrap()
 }
 
@@ -177,11 +161,7 @@ pub(crate) fn service_key() -> &'static SigningKey {
 
 pub(crate) fn service_certificate() -> &'static str {
     static PEM: OnceLock<String> = OnceLock::new();
-    PEM.get_or_init(|| {
-        issue::service_certificate(service_key(), "CCF Service", VALIDITY)
-            .unwrap()
-            .to_pem()
-    })
+    PEM.get_or_init(|| issue::service_certificate(service_key(), "CCF Service", VALIDITY).unwrap().to_pem())
 }
 
 /// Issues certificates with the test service key.
@@ -202,10 +182,7 @@ fn node_keys() -> &'static (String, String) {
     static KEYS: OnceLock<(String, String)> = OnceLock::new();
     KEYS.get_or_init(|| {
         let key = SigningKey::generate(Curve::P384).unwrap();
-        (
-            key.public().to_pem(),
-            issue::self_signed(&key, "CCF Node", &[], VALIDITY).unwrap().to_pem(),
-        )
+        (key.public().to_pem(), issue::self_signed(&key, "CCF Node", &[], VALIDITY).unwrap().to_pem())
     })
 }
 
@@ -240,10 +217,7 @@ pub(crate) fn genesis_input(count: usize) -> (GenesisInput, Vec<Member>) {
             join_policy,
             baseline: None,
         },
-        configuration: ServiceConfiguration {
-            recovery_threshold: 1,
-            ..ServiceConfiguration::default()
-        },
+        configuration: ServiceConfiguration { recovery_threshold: 1, ..ServiceConfiguration::default() },
         service_certificate: service_certificate().into(),
         tx_id: TxId::new(2, 1),
         service_data: None,
@@ -269,14 +243,7 @@ fn member(index: usize) -> (Member, GenesisMember) {
         data: Some(json!({ "identifier": format!("member{index}") })),
         recovery_role: None,
     };
-    (
-        Member {
-            id: certificate.id(),
-            key,
-            certificate: certificate.to_pem(),
-        },
-        given,
-    )
+    (Member { id: certificate.id(), key, certificate: certificate.to_pem() }, given)
 }
 
 type Script = Box<dyn Fn(&Call, &mut dyn Tables) -> Result<ScriptOutcome, ScriptError> + Send + Sync>;
@@ -291,25 +258,18 @@ pub(crate) struct ClosureEngine {
 impl ClosureEngine {
     /// Returns a mock constitution that accepts a proposal once all active members have voted yes.
     pub(crate) fn unanimous() -> Self {
-        Self {
-            scripts: BTreeMap::new(),
-            calls: Mutex::default(),
-        }
-        .with("validate", |_, _| value(json!({"valid": true, "description": ""})))
-        .with("resolve", |call, tables| value(json!(unanimous(call, tables))))
-        .with("apply", |_, _| value(Value::Null))
-        .with("yes", |_, _| value(json!(true)))
-        .with("no", |_, _| value(json!(false)))
-        .with("truthy", |_, _| value(json!("yes")))
-        .with("throws", |_, _| Err(threw("Error: no")))
-        .with("loops", |_, _| Err(ScriptError::TimeLimit))
-        .with("broken", |_, _| {
-            Err(ScriptError::Compile {
-                reason: "SyntaxError".into(),
-            })
-        })
-        .with("empty", |_, _| Err(ScriptError::MissingExport { name: "vote".into() }))
-        .with("busy", |_, _| Err(ScriptError::Busy { limit: 1 }))
+        Self { scripts: BTreeMap::new(), calls: Mutex::default() }
+            .with("validate", |_, _| value(json!({"valid": true, "description": ""})))
+            .with("resolve", |call, tables| value(json!(unanimous(call, tables))))
+            .with("apply", |_, _| value(Value::Null))
+            .with("yes", |_, _| value(json!(true)))
+            .with("no", |_, _| value(json!(false)))
+            .with("truthy", |_, _| value(json!("yes")))
+            .with("throws", |_, _| Err(threw("Error: no")))
+            .with("loops", |_, _| Err(ScriptError::TimeLimit))
+            .with("broken", |_, _| Err(ScriptError::Compile { reason: "SyntaxError".into() }))
+            .with("empty", |_, _| Err(ScriptError::MissingExport { name: "vote".into() }))
+            .with("busy", |_, _| Err(ScriptError::Busy { limit: 1 }))
     }
 
     pub(crate) fn with<F>(mut self, name: &'static str, script: F) -> Self
@@ -323,11 +283,7 @@ impl ClosureEngine {
     /// Returns the names of the scripts that have run since this method was last called.
     pub(crate) fn take_executed_scripts(&self) -> Vec<String> {
         let name = |call: Call| {
-            if call.function == "vote" {
-                call.module_text.to_string()
-            } else {
-                call.function
-            }
+            if call.function == "vote" { call.module_text.to_string() } else { call.function }
         };
         self.calls.lock().unwrap().drain(..).map(name).collect()
     }
@@ -337,10 +293,7 @@ fn unanimous(call: &Call, tables: &mut dyn Tables) -> &'static str {
     let votes = call.arguments[2].as_array().unwrap();
     let yes = votes.iter().filter(|vote| vote["vote"] == true).count();
     let members = tables.entries(tables::MEMBERS_INFO);
-    let active = members
-        .iter()
-        .filter(|(_, value)| String::from_utf8_lossy(value).contains("Active"))
-        .count();
+    let active = members.iter().filter(|(_, value)| String::from_utf8_lossy(value).contains("Active")).count();
     if votes.iter().any(|vote| vote["vote"] == false) {
         "Rejected"
     } else if yes == active && active > 0 {
@@ -351,18 +304,11 @@ fn unanimous(call: &Call, tables: &mut dyn Tables) -> &'static str {
 }
 
 pub(crate) fn value(value: Value) -> Result<ScriptOutcome, ScriptError> {
-    Ok(ScriptOutcome {
-        value,
-        writes: Vec::new(),
-        effects: Vec::new(),
-    })
+    Ok(ScriptOutcome { value, writes: Vec::new(), effects: Vec::new() })
 }
 
 pub(crate) fn threw(reason: &str) -> ScriptError {
-    ScriptError::Threw {
-        reason: reason.into(),
-        trace: Some("    at here".into()),
-    }
+    ScriptError::Threw { reason: reason.into(), trace: Some("    at here".into()) }
 }
 
 impl Engine for ClosureEngine {
@@ -374,17 +320,9 @@ impl Engine for ClosureEngine {
         budget: &mut Budget,
     ) -> Result<ScriptOutcome, ScriptError> {
         self.calls.lock().unwrap().push(call.clone());
-        let name: &str = if call.function == "vote" {
-            &call.module_text
-        } else {
-            &call.function
-        };
+        let name: &str = if call.function == "vote" { &call.module_text } else { &call.function };
         let outcome = self.scripts[name](call, tables);
-        let used = if outcome == Err(ScriptError::TimeLimit) {
-            budget.remaining()
-        } else {
-            Duration::from_millis(1)
-        };
+        let used = if outcome == Err(ScriptError::TimeLimit) { budget.remaining() } else { Duration::from_millis(1) };
         budget.spend(used);
         outcome
     }
@@ -392,8 +330,5 @@ impl Engine for ClosureEngine {
 
 /// Calls `run` with a script runner that has a fresh time budget.
 pub(crate) fn with_scripts<T>(engine: &ClosureEngine, run: impl FnOnce(&mut Scripts<'_>) -> T) -> T {
-    run(&mut Scripts {
-        engine,
-        budget: Budget::default(),
-    })
+    run(&mut Scripts { engine, budget: Budget::default() })
 }

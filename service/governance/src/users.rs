@@ -50,21 +50,14 @@ pub fn list_users(tx: &mut Tx) -> Result<Output<Users>> {
 pub fn read_user(tx: &mut Tx, user_id: &str) -> Result<Output<User>> {
     stored::check("user", user_id)?;
     let Some(certificate) = stored::text(tx, tables::USERS_CERTS, user_id.as_bytes()) else {
-        return Err(ApiError::not_found(
-            codes::RESOURCE_NOT_FOUND,
-            format!("User u[{user_id}] does not exist."),
-        ));
+        return Err(ApiError::not_found(codes::RESOURCE_NOT_FOUND, format!("User u[{user_id}] does not exist.")));
     };
     Ok(json_response(&describe_user(tx, user_id.to_owned(), certificate)?))
 }
 
 fn describe_user(tx: &mut Tx, user_id: String, certificate: String) -> Result<User> {
     let data: Option<Value> = stored::json(tx, tables::USERS_INFO, user_id.as_bytes())?;
-    Ok(User {
-        certificate: without_private_keys(certificate),
-        user_data: data.unwrap_or_default(),
-        user_id,
-    })
+    Ok(User { certificate: without_private_keys(certificate), user_data: data.unwrap_or_default(), user_id })
 }
 
 #[cfg(test)]
@@ -84,14 +77,8 @@ mod tests {
             json!({"certificate": "PEM", "userData": null, "userId": id})
         );
         tx.put(tables::USERS_INFO, id.clone(), r#"{"user_data":{"a":1}}"#);
-        assert_eq!(
-            body(&list_users(&mut tx).unwrap())["value"][0]["userData"],
-            json!({"user_data": {"a": 1}})
-        );
+        assert_eq!(body(&list_users(&mut tx).unwrap())["value"][0]["userData"], json!({"user_data": {"a": 1}}));
         assert_eq!(read_user(&mut tx, &"0".repeat(64)).unwrap_err().status, 404);
-        assert_eq!(
-            read_user(&mut tx, "x").unwrap_err().message,
-            "'x' is not a valid hex-encoded user ID"
-        );
+        assert_eq!(read_user(&mut tx, "x").unwrap_err().message, "'x' is not a valid hex-encoded user ID");
     }
 }

@@ -26,104 +26,38 @@ fn main() -> ExitCode {
         return sandbox::script_host_main();
     }
     let tests: [(&str, fn()); 30] = [
-        (
-            "three_members_open_service_and_accept_contract",
-            three_members_open_service_and_accept_contract,
-        ),
+        ("three_members_open_service_and_accept_contract", three_members_open_service_and_accept_contract),
         ("contract_is_decided_only_once", contract_is_decided_only_once),
-        (
-            "single_rejection_rejects_contract_proposal",
-            single_rejection_rejects_contract_proposal,
-        ),
-        (
-            "d02_applications_are_not_installed_by_vote",
-            scripts::d02_applications_are_not_installed_by_vote,
-        ),
-        (
-            "d03_unusable_constitutions_are_refused",
-            scripts::d03_unusable_constitutions_are_refused,
-        ),
-        (
-            "d04_errors_identify_proposal_defect",
-            d04_errors_identify_proposal_defect,
-        ),
-        (
-            "d05_new_constitution_drops_open_proposals",
-            scripts::d05_new_constitution_drops_open_proposals,
-        ),
+        ("single_rejection_rejects_contract_proposal", single_rejection_rejects_contract_proposal),
+        ("d02_applications_are_not_installed_by_vote", scripts::d02_applications_are_not_installed_by_vote),
+        ("d03_unusable_constitutions_are_refused", scripts::d03_unusable_constitutions_are_refused),
+        ("d04_errors_identify_proposal_defect", d04_errors_identify_proposal_defect),
+        ("d05_new_constitution_drops_open_proposals", scripts::d05_new_constitution_drops_open_proposals),
         ("d06_empty_actions_are_refused", d06_empty_actions_are_refused),
-        (
-            "apply_can_request_certificates_and_set_keys",
-            scripts::apply_can_request_certificates_and_set_keys,
-        ),
-        (
-            "script_limits_can_be_raised_by_vote",
-            scripts::script_limits_can_be_raised_by_vote,
-        ),
-        (
-            "d18_removed_member_ballot_is_ignored",
-            d18_removed_member_ballot_is_ignored,
-        ),
+        ("apply_can_request_certificates_and_set_keys", scripts::apply_can_request_certificates_and_set_keys),
+        ("script_limits_can_be_raised_by_vote", scripts::script_limits_can_be_raised_by_vote),
+        ("d18_removed_member_ballot_is_ignored", d18_removed_member_ballot_is_ignored),
         ("d19_failed_apply_is_recorded", d19_failed_apply_is_recorded),
-        (
-            "d20_acknowledgement_resolves_waiting_proposals",
-            d20_acknowledgement_resolves_waiting_proposals,
-        ),
-        (
-            "proposals_do_not_wait_for_removed_members",
-            proposals_do_not_wait_for_removed_members,
-        ),
-        (
-            "contracts_do_not_wait_for_withdrawn_invitations",
-            contracts_do_not_wait_for_withdrawn_invitations,
-        ),
+        ("d20_acknowledgement_resolves_waiting_proposals", d20_acknowledgement_resolves_waiting_proposals),
+        ("proposals_do_not_wait_for_removed_members", proposals_do_not_wait_for_removed_members),
+        ("contracts_do_not_wait_for_withdrawn_invitations", contracts_do_not_wait_for_withdrawn_invitations),
         ("delegation_resolves_open_proposals", delegation_resolves_open_proposals),
-        (
-            "d39_scripts_see_request_signing_time",
-            scripts::d39_scripts_see_request_signing_time,
-        ),
-        (
-            "policy_replacement_takes_effect_on_scheduled_date",
-            policy_replacement_takes_effect_on_scheduled_date,
-        ),
-        (
-            "replacing_policy_clears_claims_of_all_evidence_kinds",
-            replacing_policy_clears_claims_of_all_evidence_kinds,
-        ),
+        ("d39_scripts_see_request_signing_time", scripts::d39_scripts_see_request_signing_time),
+        ("policy_replacement_takes_effect_on_scheduled_date", policy_replacement_takes_effect_on_scheduled_date),
+        ("replacing_policy_clears_claims_of_all_evidence_kinds", replacing_policy_clears_claims_of_all_evidence_kinds),
         ("party_continues_under_new_id", party_continues_under_new_id),
-        (
-            "contract_waits_seven_days_for_invited_member",
-            contract_waits_seven_days_for_invited_member,
-        ),
-        (
-            "d43_all_others_remove_a_member",
-            removals::all_other_members_remove_member_after_30_days,
-        ),
-        (
-            "d47_no_date_shortens_the_thirty_days",
-            removals::clock_changes_cannot_shorten_waiting_period,
-        ),
-        (
-            "d43_backdated_requests",
-            removals::waiting_period_starts_no_earlier_than_members_last_request,
-        ),
-        (
-            "d43_a_signed_request_ends_the_removal",
-            removals::any_signed_request_by_member_cancels_its_removal,
-        ),
+        ("contract_waits_seven_days_for_invited_member", contract_waits_seven_days_for_invited_member),
+        ("d43_all_others_remove_a_member", removals::all_other_members_remove_member_after_30_days),
+        ("d47_no_date_shortens_the_thirty_days", removals::clock_changes_cannot_shorten_waiting_period),
+        ("d43_backdated_requests", removals::waiting_period_starts_no_earlier_than_members_last_request),
+        ("d43_a_signed_request_ends_the_removal", removals::any_signed_request_by_member_cancels_its_removal),
         (
             "d43_the_data_leave_with_the_member",
             removals::forced_removal_deletes_members_secrets_and_stops_its_contracts,
         ),
         ("d43_two_lost_keys", removals::minority_cannot_start_removal_wait),
-        (
-            "d43_the_last_share",
-            removals::all_other_members_jointly_replace_last_share_holder,
-        ),
-        (
-            "d43_the_last_share_but_one",
-            removals::removal_cannot_let_one_member_recover_alone,
-        ),
+        ("d43_the_last_share", removals::all_other_members_jointly_replace_last_share_holder),
+        ("d43_the_last_share_but_one", removals::removal_cannot_let_one_member_recover_alone),
         (
             "d41_endless_ballot_is_recorded_and_counts_as_failed",
             scripts::d41_endless_ballot_is_recorded_and_counts_as_failed,
@@ -133,10 +67,7 @@ fn main() -> ExitCode {
 }
 
 fn set_contract(id: &str, contract: &Value) -> Value {
-    json!([action(
-        "set_contract",
-        json!({ "contractId": id, "contract": contract })
-    )])
+    json!([action("set_contract", json!({ "contractId": id, "contract": contract }))])
 }
 
 fn set_option_action() -> Value {
@@ -158,10 +89,7 @@ fn three_members_open_service_and_accept_contract() {
         assert_eq!(world.vote(index, &id, ACCEPT).unwrap()["proposalState"], state);
     }
     let accepted = world.contract("1234");
-    assert_eq!(
-        (&accepted["state"], &accepted["proposalId"]),
-        (&json!("Accepted"), &json!(id))
-    );
+    assert_eq!((&accepted["state"], &accepted["proposalId"]), (&json!("Accepted"), &json!(id)));
     assert_eq!(accepted["data"], json!({ "hello": "world" }));
     assert_eq!(accepted["finalVotes"].as_array().unwrap().len(), 3);
 }
@@ -169,14 +97,8 @@ fn three_members_open_service_and_accept_contract() {
 fn contract_is_decided_only_once() {
     let mut world = World::opened();
     let contract = json!({ "data": 1 });
-    assert_eq!(
-        world.propose(0, &set_contract("c", &contract)).unwrap()["proposalState"],
-        "Open"
-    );
-    assert_eq!(
-        world.propose(1, &set_contract("c", &contract)).unwrap()["proposalState"],
-        "Rejected"
-    );
+    assert_eq!(world.propose(0, &set_contract("c", &contract)).unwrap()["proposalState"], "Open");
+    assert_eq!(world.propose(1, &set_contract("c", &contract)).unwrap()["proposalState"], "Rejected");
 }
 
 fn single_rejection_rejects_contract_proposal() {
@@ -189,23 +111,15 @@ fn single_rejection_rejects_contract_proposal() {
 
 fn d04_errors_identify_proposal_defect() {
     let mut world = World::opened();
-    for (payload, word) in [
-        ("nope{", "JSON"),
-        ("{}", "actions"),
-        (r#"{"actions":{}}"#, "actions"),
-        (r#""x""#, "actions"),
-    ] {
+    for (payload, word) in
+        [("nope{", "JSON"), ("{}", "actions"), (r#"{"actions":{}}"#, "actions"), (r#""x""#, "actions")]
+    {
         let error = world.propose_raw(0, payload).unwrap_err();
         assert_eq!((error.status, error.code), (400, "ProposalFailedToValidate"));
         assert!(error.message.contains(word), "{error}");
     }
-    let error = world
-        .propose(0, &json!([action("no_such_action", json!({}))]))
-        .unwrap_err();
-    assert_eq!(
-        error.message,
-        "Proposal failed to validate: no_such_action: no such action"
-    );
+    let error = world.propose(0, &json!([action("no_such_action", json!({}))])).unwrap_err();
+    assert_eq!(error.message, "Proposal failed to validate: no_such_action: no such action");
 }
 
 fn d06_empty_actions_are_refused() {
@@ -227,18 +141,12 @@ fn d18_removed_member_ballot_is_ignored() {
 
 fn d19_failed_apply_is_recorded() {
     let mut world = World::opened();
-    let unknown = json!([action(
-        "set_member_data",
-        json!({ "member_id": "0".repeat(64), "member_data": {} })
-    )]);
+    let unknown = json!([action("set_member_data", json!({ "member_id": "0".repeat(64), "member_data": {} }))]);
     let id = world.propose_open(0, &unknown);
     world.vote(0, &id, ACCEPT).unwrap();
     world.vote(1, &id, ACCEPT).unwrap();
     let failed = world.vote(2, &id, ACCEPT).unwrap();
-    assert_eq!(
-        (&failed["proposalState"], &failed["ballotCount"]),
-        (&json!("Failed"), &json!(3))
-    );
+    assert_eq!((&failed["proposalState"], &failed["ballotCount"]), (&json!("Failed"), &json!(3)));
     let reason = failed["failure"]["reason"].as_str().unwrap();
     assert!(
         reason.starts_with("Failed to apply(): Error: Member 000") && reason.ends_with(" does not exist"),
@@ -249,10 +157,7 @@ fn d19_failed_apply_is_recorded() {
 /// An invited member may never respond, and must not block the other members forever.
 fn contract_waits_seven_days_for_invited_member() {
     let mut world = World::opened();
-    let again = json!([action(
-        "set_member",
-        json!({ "cert": world.certificate(2), "member_data": {} })
-    )]);
+    let again = json!([action("set_member", json!({ "cert": world.certificate(2), "member_data": {} }))]);
     world.pass(0, &again, 3);
     let contract = world.propose_open(0, &set_contract("c", &json!({ "data": 1 })));
     world.vote(0, &contract, ACCEPT).unwrap();
@@ -260,10 +165,7 @@ fn contract_waits_seven_days_for_invited_member() {
     for (days, expected) in [(6, "Open"), (1, "Accepted")] {
         world.run(days * 86_400);
         let settled = world.resolve_open(0);
-        assert!(
-            settled.iter().any(|(id, state)| *id == contract && state == expected),
-            "{settled:?}"
-        );
+        assert!(settled.iter().any(|(id, state)| *id == contract && state == expected), "{settled:?}");
     }
 }
 
@@ -273,10 +175,7 @@ fn d20_acknowledgement_resolves_waiting_proposals() {
     world.vote(2, &contract, ACCEPT).unwrap();
     // A `set_member` action for an existing member resets its status to Accepted (invited but not active). A contract
     // needs the votes of Accepted members too.
-    let again = json!([action(
-        "set_member",
-        json!({ "cert": world.certificate(2), "member_data": {} })
-    )]);
+    let again = json!([action("set_member", json!({ "cert": world.certificate(2), "member_data": {} }))]);
     world.pass(0, &again, 3);
     world.vote(0, &contract, ACCEPT).unwrap();
     assert_eq!(world.vote(1, &contract, ACCEPT).unwrap()["proposalState"], "Open");
@@ -295,12 +194,8 @@ fn proposals_do_not_wait_for_removed_members() {
     let changes: [(&str, Change<'_>); 4] = [
         ("removed", &|world| about_third("remove_member", world, json!({}))),
         ("operator", &|world| roles(world, json!({ "isOperator": true }))),
-        ("recovery operator", &|world| {
-            roles(world, json!({ "isRecoveryOperator": true }))
-        }),
-        ("contract operator", &|world| {
-            roles(world, json!({ "cgsRoles": { "contractOperator": "true" } }))
-        }),
+        ("recovery operator", &|world| roles(world, json!({ "isRecoveryOperator": true }))),
+        ("contract operator", &|world| roles(world, json!({ "cgsRoles": { "contractOperator": "true" } }))),
     ];
     for (name, change) in changes {
         let mut world = World::opened();
@@ -311,10 +206,7 @@ fn proposals_do_not_wait_for_removed_members() {
                 "set_member_document",
                 json!({ "documentId": "d", "document": { "contractId": "old", "data": 1 } })
             )]),
-            json!([action(
-                "set_deployment_spec",
-                json!({ "contractId": "old", "spec": { "data": {} } })
-            )]),
+            json!([action("set_deployment_spec", json!({ "contractId": "old", "spec": { "data": {} } }))]),
             json!([action(
                 "set_clean_room_policy",
                 json!({ "contractId": "old", "type": "add", "claims": { "x-ms-sevsnpvm-hostdata": ["ab"] } })
@@ -330,11 +222,7 @@ fn proposals_do_not_wait_for_removed_members() {
         });
         let change = change(&world);
         world.pass(0, &change, 3);
-        assert_eq!(
-            world.resolve_open(2),
-            open.map(|id| (id, "Accepted".to_owned())),
-            "{name}"
-        );
+        assert_eq!(world.resolve_open(2), open.map(|id| (id, "Accepted".to_owned())), "{name}");
         assert_eq!(world.contract("new")["state"], "Accepted", "{name}");
     }
 }
@@ -342,21 +230,14 @@ fn proposals_do_not_wait_for_removed_members() {
 fn contracts_do_not_wait_for_withdrawn_invitations() {
     let mut world = World::opened();
     // A `set_member` action for an existing member resets its status to Accepted, the status of a newly invited member.
-    let invited = json!([action(
-        "set_member",
-        json!({ "cert": world.certificate(2), "member_data": {} })
-    )]);
+    let invited = json!([action("set_member", json!({ "cert": world.certificate(2), "member_data": {} }))]);
     world.pass(0, &invited, 3);
     let contract = world.propose_open(0, &set_contract("c", &json!({ "data": 1 })));
     for member in 0..2 {
         world.vote(member, &contract, ACCEPT).unwrap();
     }
     assert_eq!(world.resolve_open(1), [(contract.clone(), "Open".to_owned())]);
-    world.pass(
-        0,
-        &json!([action("remove_member", json!({ "member_id": world.member_id(2) }))]),
-        2,
-    );
+    world.pass(0, &json!([action("remove_member", json!({ "member_id": world.member_id(2) }))]), 2);
     assert_eq!(world.resolve_open(1), [(contract, "Accepted".to_owned())]);
 }
 
@@ -366,10 +247,7 @@ fn delegation_resolves_open_proposals() {
     let operator = json!({ "cgsRoles": { "contractOperator": "true" } });
     let roles = json!({ "member_id": world.member_id(2), "member_data": operator });
     world.pass(0, &json!([action("set_member_data", roles)]), 3);
-    let spec = json!([action(
-        "set_deployment_spec",
-        json!({ "contractId": "old", "spec": { "data": {} } })
-    )]);
+    let spec = json!([action("set_deployment_spec", json!({ "contractId": "old", "spec": { "data": {} } }))]);
     let open = world.propose_open(2, &spec);
     let option = json!({ "option": "autoapprove-deploymentspec-proposal", "status": "enabled" });
     world.pass(0, &json!([action("set_cgs_runtime_options", option)]), 2);
@@ -387,11 +265,7 @@ fn policy_replacement_takes_effect_on_scheduled_date() {
         args.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         json!([action("set_clean_room_policy", args)])
     };
-    let claim = |world: &World| {
-        world
-            .raw("public:ccf.gov.policies.cleanroom-c", "x-ms-sevsnpvm-hostdata")
-            .unwrap()
-    };
+    let claim = |world: &World| world.raw("public:ccf.gov.policies.cleanroom-c", "x-ms-sevsnpvm-hostdata").unwrap();
     let next = |world: &World| world.raw("public:ccf.gov.next_policies", "c");
     let keep = json!([action("keep_clean_room_policy", json!({ "contractId": "c" }))]);
     world.pass(0, &policy(json!({ "type": "add" }), "aa"), 3);
@@ -415,19 +289,12 @@ fn policy_replacement_takes_effect_on_scheduled_date() {
     world.pass(0, &later, 3);
     world.set_time(july);
     let refused = world.propose(2, &keep).unwrap_err();
-    assert!(
-        refused.message.contains("was replaced at 2026-07-01T00:00:00Z"),
-        "{refused}"
-    );
+    assert!(refused.message.contains("was replaced at 2026-07-01T00:00:00Z"), "{refused}");
     world.pass(0, &policy(json!({ "type": "add" }), "cc"), 3);
     assert_eq!((claim(&world).as_str(), next(&world)), (r#"["bb","cc"]"#, None));
 
     // An immediate replacement supersedes a scheduled replacement.
-    world.pass(
-        0,
-        &policy(json!({ "type": "replace", "from": "2026-08-01T00:00:00Z" }), "dd"),
-        3,
-    );
+    world.pass(0, &policy(json!({ "type": "replace", "from": "2026-08-01T00:00:00Z" }), "dd"), 3);
     world.pass(0, &policy(json!({ "type": "replace" }), "ee"), 3);
     assert_eq!((claim(&world).as_str(), next(&world)), (r#"["ee"]"#, None));
 }
@@ -437,11 +304,7 @@ fn policy_replacement_takes_effect_on_scheduled_date() {
 fn replacing_policy_clears_claims_of_all_evidence_kinds() {
     let mut world = World::opened();
     world.pass(0, &set_contract("c", &json!({ "data": 1 })), 3);
-    let claims = [
-        ("snp-caci", "x-ms-sevsnpvm-hostdata"),
-        ("jwt", "oid"),
-        ("snp-cvm", "pcr4"),
-    ];
+    let claims = [("snp-caci", "x-ms-sevsnpvm-hostdata"), ("jwt", "oid"), ("snp-cvm", "pcr4")];
     for (at, (kind, claim)) in claims.into_iter().enumerate() {
         let change = if at == 2 { "replace" } else { "add" };
         let args = json!({ "contractId": "c", "type": change, "policyType": kind, "claims": { claim: "aa" } });
@@ -460,10 +323,7 @@ fn party_continues_under_new_id() {
     let contract = json!({ "data": 1, "terms": { "parties": [first, second], "results": results } });
     world.pass(0, &set_contract("c", &contract), 2);
     let extend = |id: &str, new: &str| {
-        json!([action(
-            "extend_contract",
-            json!({ "contractId": "c", "parties": [{ "id": id, "newId": new }] })
-        )])
+        json!([action("extend_contract", json!({ "contractId": "c", "parties": [{ "id": id, "newId": new }] }))])
     };
     let terms = |world: &World| world.record("public:ccf.gov.contract_terms", "c");
     let proposal = world.propose_open(0, &extend(&second, &third));
@@ -484,9 +344,5 @@ fn party_continues_under_new_id() {
     );
     assert_eq!(extended["formerParties"], json!({ second.clone(): third }));
     world.pass(0, &extend(&first, &second), 3);
-    assert_eq!(
-        terms(&world)["formerParties"],
-        json!({ first.clone(): second }),
-        "an id in use is no former one"
-    );
+    assert_eq!(terms(&world)["formerParties"], json!({ first.clone(): second }), "an id in use is no former one");
 }

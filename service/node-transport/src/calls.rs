@@ -41,15 +41,8 @@ impl Peers {
     /// # Panics
     /// Panics if called outside a Tokio runtime.
     pub fn new(key: &SigningKey, certificate: &Certificate, directory: Arc<dyn Directory>) -> Result<Self, SetupError> {
-        let dialer = Dialer {
-            credentials: Credentials::new(key, certificate)?,
-            directory,
-            runtime: Handle::current(),
-        };
-        Ok(Self {
-            dialer: Arc::new(dialer),
-            links: Arc::default(),
-        })
+        let dialer = Dialer { credentials: Credentials::new(key, certificate)?, directory, runtime: Handle::current() };
+        Ok(Self { dialer: Arc::new(dialer), links: Arc::default() })
     }
 
     /// Calls a node and returns its response. The timeout `limit` includes the time to connect. After a connection
@@ -69,11 +62,7 @@ impl Peers {
             self.forget(node_id);
             return Err(PeerError::Unknown { node: node_id.into() });
         };
-        let unreachable = |why: String| PeerError::Unreachable {
-            node: node_id.into(),
-            address: address.clone(),
-            why,
-        };
+        let unreachable = |why: String| PeerError::Unreachable { node: node_id.into(), address: address.clone(), why };
         let link = self.link(node_id);
         for _ in 0..MAX_ATTEMPTS {
             let connection = timeout_at(deadline, link.connection(&self.dialer)).await;
@@ -102,10 +91,7 @@ impl Peers {
         // Before adding a link, drop the links to nodes for which the directory no longer has an address, such as
         // replaced nodes.
         links.retain(|node, _| !self.dialer.directory.addresses(node).is_empty());
-        links
-            .entry(node.to_owned())
-            .or_insert_with(|| PeerLink::new(node.to_owned()))
-            .clone()
+        links.entry(node.to_owned()).or_insert_with(|| PeerLink::new(node.to_owned())).clone()
     }
 
     /// Returns the number of connections opened to a node so far.
@@ -130,10 +116,7 @@ async fn exchange(
     let request = match Request::post(format!("https://node/{kind}")).body(Full::new(body)) {
         Ok(request) => request,
         Err(why) => {
-            return Some(Err(PeerError::Refused {
-                node: node.into(),
-                why: why.to_string(),
-            }));
+            return Some(Err(PeerError::Refused { node: node.into(), why: why.to_string() }));
         }
     };
     let response = match connection.requests.clone().try_send_request(request).await {
@@ -142,17 +125,10 @@ async fn exchange(
         Err(error) => return Some(Err(unanswered(error.into_error().to_string()))),
     };
     let status = response.status();
-    let limit = if status == StatusCode::OK {
-        MAX_RESPONSE_BYTES
-    } else {
-        MAX_REASON_BYTES
-    };
+    let limit = if status == StatusCode::OK { MAX_RESPONSE_BYTES } else { MAX_REASON_BYTES };
     Some(match receive(response.into_body(), limit).await {
         Ok(answer) if status == StatusCode::OK => Ok(answer),
-        Ok(reason) => Err(PeerError::Refused {
-            node: node.into(),
-            why: String::from_utf8_lossy(&reason).into_owned(),
-        }),
+        Ok(reason) => Err(PeerError::Refused { node: node.into(), why: String::from_utf8_lossy(&reason).into_owned() }),
         Err(why) => Err(unanswered(why)),
     })
 }
@@ -161,9 +137,7 @@ async fn exchange(
 pub(crate) async fn receive(mut body: Incoming, limit: usize) -> Result<Bytes, String> {
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     if announced > limit {
-        return Err(format!(
-            "the message size of {announced} bytes exceeds the limit of {limit} bytes"
-        ));
+        return Err(format!("the message size of {announced} bytes exceeds the limit of {limit} bytes"));
     }
     let mut whole = BytesMut::with_capacity(announced);
     while let Some(frame) = body.frame().await {

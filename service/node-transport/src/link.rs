@@ -94,12 +94,7 @@ pub(crate) struct Dialer {
 impl PeerLink {
     pub(crate) fn new(node: String) -> Arc<Self> {
         let (status, _) = watch::channel(Status::Closed);
-        Arc::new(Self {
-            node,
-            status,
-            opened: AtomicU64::new(0),
-            failures: AtomicU32::new(0),
-        })
+        Arc::new(Self { node, status, opened: AtomicU64::new(0), failures: AtomicU32::new(0) })
     }
 
     /// Returns the open connection, or opens a new one. Concurrent callers share a single attempt and its error.
@@ -158,9 +153,7 @@ impl PeerLink {
         let addresses = dialer.directory.addresses(&self.node);
         let earlier = usize::try_from(self.failures.load(Relaxed)).unwrap_or_default();
         let outcome = match addresses.get(earlier % addresses.len().max(1)) {
-            None => Err(PeerError::Unknown {
-                node: self.node.clone(),
-            }),
+            None => Err(PeerError::Unknown { node: self.node.clone() }),
             Some(address) => {
                 let late = || io::Error::other(format!("connection timed out after {} s", CONNECT_TIMEOUT.as_secs()));
                 let opened = timeout(CONNECT_TIMEOUT, connect(dialer, &self.node, address)).await;
@@ -175,19 +168,13 @@ impl PeerLink {
         let status = match outcome {
             Ok(requests) => {
                 self.failures.store(0, Relaxed);
-                Status::Open(Connection {
-                    id: self.opened.fetch_add(1, Relaxed),
-                    requests,
-                })
+                Status::Open(Connection { id: self.opened.fetch_add(1, Relaxed), requests })
             }
             Err(error) => {
                 let failures = self.failures.fetch_add(1, Relaxed);
                 let pause = INITIAL_BACKOFF.saturating_mul(1 << failures.min(8)).min(MAX_BACKOFF);
                 tracing::debug!(%error, "failed to connect");
-                Status::Failed {
-                    until: Instant::now() + pause,
-                    error,
-                }
+                Status::Failed { until: Instant::now() + pause, error }
             }
         };
         self.status.send_replace(status);
@@ -195,28 +182,22 @@ impl PeerLink {
 }
 
 async fn connect(dialer: &Dialer, node: &str, address: &str) -> io::Result<SendRequest<Full<Bytes>>> {
-    let service = dialer
-        .directory
-        .service()
-        .ok_or_else(|| io::Error::other("this node is not part of a service yet"))?;
+    let service =
+        dialer.directory.service().ok_or_else(|| io::Error::other("this node is not part of a service yet"))?;
     let tls = dialer.credentials.client_config(node).map_err(io::Error::other)?;
     let stream = net::dial::connect(address).await?;
     // Disable Nagle's algorithm, which could delay a small message until the previous one is acknowledged.
     stream.set_nodelay(true)?;
     // This server name is a placeholder and is never sent, because peers are identified by key.
     let name = ServerName::try_from("node").map_err(io::Error::other)?;
-    let mut stream = TlsConnector::from(tls)
-        .connect(name, stream)
-        .await
-        .map_err(|why| explain_tls_rejection(&why, node))?;
+    let mut stream =
+        TlsConnector::from(tls).connect(name, stream).await.map_err(|why| explain_tls_rejection(&why, node))?;
     if !speaks_protocol(stream.get_ref().1.alpn_protocol()) {
         return Err(io::Error::other("the peer does not support the node-to-node protocol"));
     }
     // In TLS 1.3, the server verifies the client certificate after the client has finished its handshake. If the peer
     // rejects this node's certificate, the error therefore surfaces only during the exchange of greetings.
-    exchange_greetings(&mut stream, service, &VERSIONS)
-        .await
-        .map_err(|why| explain_tls_rejection(&why, node))?;
+    exchange_greetings(&mut stream, service, &VERSIONS).await.map_err(|why| explain_tls_rejection(&why, node))?;
     let (requests, connection) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .initial_stream_window_size(STREAM_WINDOW)
@@ -280,10 +261,7 @@ pub(crate) async fn exchange_greetings<S: AsyncRead + AsyncWrite + Unpin>(
     service: ServiceId,
     versions: &RangeInclusive<u16>,
 ) -> io::Result<u16> {
-    let own = PeerGreeting {
-        service,
-        versions: (*versions.start(), *versions.end()),
-    };
+    let own = PeerGreeting { service, versions: (*versions.start(), *versions.end()) };
     let text = serde_json::to_vec(&own)?;
     let length = u16::try_from(text.len()).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_be_bytes()[..], &text].concat()).await?;
@@ -328,10 +306,7 @@ mod tests {
     use crate::link::*;
 
     fn service(key: &str, created: &str) -> ServiceId {
-        ServiceId {
-            key: key.into(),
-            created: (!created.is_empty()).then(|| created.into()),
-        }
+        ServiceId { key: key.into(), created: (!created.is_empty()).then(|| created.into()) }
     }
 
     async fn greet(
@@ -339,20 +314,15 @@ mod tests {
         other: (ServiceId, RangeInclusive<u16>),
     ) -> [Result<u16, String>; 2] {
         let (mut a, mut b) = tokio::io::duplex(4096);
-        let (a, b) = tokio::join!(
-            exchange_greetings(&mut a, one.0, &one.1),
-            exchange_greetings(&mut b, other.0, &other.1)
-        );
+        let (a, b) =
+            tokio::join!(exchange_greetings(&mut a, one.0, &one.1), exchange_greetings(&mut b, other.0, &other.1));
         [a, b].map(|outcome| outcome.map_err(|why| why.to_string()))
     }
 
     #[tokio::test]
     async fn greeting_negotiates_highest_common_version() {
         let service = service("aa", "2.1");
-        assert_eq!(
-            greet((service.clone(), 1..=3), (service.clone(), 2..=7)).await,
-            [Ok(3), Ok(3)]
-        );
+        assert_eq!(greet((service.clone(), 1..=3), (service.clone(), 2..=7)).await, [Ok(3), Ok(3)]);
         let refused = greet((service.clone(), 1..=1), (service, 2..=3)).await;
         for outcome in refused {
             let why = outcome.unwrap_err();
@@ -363,22 +333,11 @@ mod tests {
     #[tokio::test]
     async fn greeting_rejects_node_of_another_service() {
         let refused = greet((service("aa", "2.1"), VERSIONS), (service("bb", "2.1"), VERSIONS)).await;
-        assert_eq!(
-            refused,
-            ["the peer belongs to a different service"; 2].map(|why| Err(why.to_owned()))
-        );
+        assert_eq!(refused, ["the peer belongs to a different service"; 2].map(|why| Err(why.to_owned())));
         let refused = greet((service("aa", "2.1"), VERSIONS), (service("aa", "4.90"), VERSIONS)).await;
-        assert!(
-            refused
-                .iter()
-                .all(|outcome| outcome.as_ref().is_err_and(|why| why.contains("4.90"))),
-            "{refused:?}"
-        );
+        assert!(refused.iter().all(|outcome| outcome.as_ref().is_err_and(|why| why.contains("4.90"))), "{refused:?}");
         // A joining node does not yet know which transaction created the service.
-        assert_eq!(
-            greet((service("aa", ""), VERSIONS), (service("aa", "4.90"), VERSIONS)).await,
-            [Ok(1), Ok(1)]
-        );
+        assert_eq!(greet((service("aa", ""), VERSIONS), (service("aa", "4.90"), VERSIONS)).await, [Ok(1), Ok(1)]);
     }
 
     #[tokio::test]
@@ -390,9 +349,7 @@ mod tests {
         ] {
             let (mut a, mut b) = tokio::io::duplex(4096);
             b.write_all(bytes).await.unwrap();
-            let why = exchange_greetings(&mut a, service("aa", "2.1"), &VERSIONS)
-                .await
-                .unwrap_err();
+            let why = exchange_greetings(&mut a, service("aa", "2.1"), &VERSIONS).await.unwrap_err();
             assert_eq!(why.to_string(), expected);
         }
     }

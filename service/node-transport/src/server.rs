@@ -66,17 +66,9 @@ impl Peers {
         stopping: watch::Receiver<bool>,
     ) -> Result<impl Future<Output = ()> + Send + use<L>, SetupError> {
         let directory = self.dialer.directory.clone();
-        let tls: Arc<ServerConfig> = self
-            .dialer
-            .credentials
-            .server_config(directory.clone())
-            .map_err(SetupError::new)?;
-        let server = Server {
-            acceptor: tls.into(),
-            directory,
-            service,
-            connections: Limiter::new(CONNECTIONS),
-        };
+        let tls: Arc<ServerConfig> =
+            self.dialer.credentials.server_config(directory.clone()).map_err(SetupError::new)?;
+        let server = Server { acceptor: tls.into(), directory, service, connections: Limiter::new(CONNECTIONS) };
         let server = Arc::new(server);
         Ok(async move {
             let listener = listener.await;
@@ -166,10 +158,8 @@ struct CallingNode {
 }
 
 async fn authenticate_peer(stream: TcpStream, server: &Server) -> io::Result<(TlsStream<TcpStream>, Arc<CallingNode>)> {
-    let service = server
-        .directory
-        .service()
-        .ok_or_else(|| io::Error::other("this node is not part of a service yet"))?;
+    let service =
+        server.directory.service().ok_or_else(|| io::Error::other("this node is not part of a service yet"))?;
     stream.set_nodelay(true)?;
     let mut stream = server.acceptor.accept(stream).await?;
     let session = stream.get_ref().1;
@@ -177,10 +167,8 @@ async fn authenticate_peer(stream: TcpStream, server: &Server) -> io::Result<(Tl
         return Err(io::Error::other("the peer does not support the node-to-node protocol"));
     }
     let certificate = session.peer_certificates().and_then(<[_]>::first);
-    let certificate = certificate
-        .ok_or_else(|| io::Error::other("the peer did not present a certificate"))?
-        .clone()
-        .into_owned();
+    let certificate =
+        certificate.ok_or_else(|| io::Error::other("the peer did not present a certificate"))?.clone().into_owned();
     let node = node_id(&certificate).map_err(io::Error::other)?;
     link::exchange_greetings(&mut stream, service, &VERSIONS).await?;
     Ok((stream, Arc::new(CallingNode { node, certificate })))
@@ -210,24 +198,12 @@ async fn execute_call(
         return Err((StatusCode::FORBIDDEN, "the calling node is no longer trusted".into()));
     }
     let kind = request.uri().path().trim_start_matches('/').to_owned();
-    let limits = server
-        .service
-        .limits(&kind)
-        .filter(|_| request.method() == Method::POST);
+    let limits = server.service.limits(&kind).filter(|_| request.method() == Method::POST);
     let limits = limits.ok_or_else(|| (StatusCode::NOT_FOUND, format!("unknown call type: {kind}")))?;
     let body = request.into_body();
     let memory = limits.memory.admit_bytes(body.size_hint().lower());
     let _memory = memory.map_err(|exceeded| (StatusCode::SERVICE_UNAVAILABLE, exceeded.to_string()))?;
-    let body = receive(body, limits.body)
-        .await
-        .map_err(|why| (StatusCode::PAYLOAD_TOO_LARGE, why))?;
-    let answer = server
-        .service
-        .answer(Call {
-            from: caller.node.clone(),
-            kind,
-            body,
-        })
-        .await;
+    let body = receive(body, limits.body).await.map_err(|why| (StatusCode::PAYLOAD_TOO_LARGE, why))?;
+    let answer = server.service.answer(Call { from: caller.node.clone(), kind, body }).await;
     answer.map_err(|refusal| (StatusCode::CONFLICT, refusal.to_string()))
 }

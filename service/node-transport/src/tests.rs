@@ -29,30 +29,17 @@ struct MockDirectory {
 
 impl Directory for MockDirectory {
     fn service(&self) -> Option<ServiceId> {
-        Some(ServiceId {
-            key: "aa".into(),
-            created: Some("2.1".into()),
-        })
+        Some(ServiceId { key: "aa".into(), created: Some("2.1".into()) })
     }
 
     fn addresses(&self, node_id: &str) -> Vec<String> {
         let known = self.addresses.lock().unwrap();
-        let addresses = known
-            .get(node_id)
-            .into_iter()
-            .flat_map(|addresses| addresses.split(' '));
+        let addresses = known.get(node_id).into_iter().flat_map(|addresses| addresses.split(' '));
         addresses.map(str::to_owned).collect()
     }
 
     fn admits(&self, node_id: &str, certificate: &[u8]) -> bool {
-        assert_eq!(
-            crypto::Certificate::from_der(certificate)
-                .unwrap()
-                .public_key()
-                .unwrap()
-                .id(),
-            node_id
-        );
+        assert_eq!(crypto::Certificate::from_der(certificate).unwrap().public_key().unwrap().id(), node_id);
         self.admitted.lock().unwrap().contains(node_id)
     }
 }
@@ -65,10 +52,7 @@ struct Echo {
 
 impl Service for Echo {
     fn limits(&self, kind: &str) -> Option<CallLimits> {
-        ["echo", "wait", "refuse"].contains(&kind).then(|| CallLimits {
-            body: 8 << 20,
-            memory: self.memory.clone(),
-        })
+        ["echo", "wait", "refuse"].contains(&kind).then(|| CallLimits { body: 8 << 20, memory: self.memory.clone() })
     }
 
     fn answer(&self, call: Call) -> PendingResponse<'_> {
@@ -98,34 +82,19 @@ impl Node {
         let known = Arc::new(MockDirectory::default());
         let peers = Peers::new(&key, &certificate, known.clone()).unwrap();
         let memory = Limiter::new(Limit::bytes("calls", 16 << 20));
-        Self {
-            id: key.public().id(),
-            known,
-            peers,
-            service: Arc::new(Echo {
-                answered: AtomicUsize::new(0),
-                memory,
-            }),
-        }
+        Self { id: key.public().id(), known, peers, service: Arc::new(Echo { answered: AtomicUsize::new(0), memory }) }
     }
 
     async fn serve(&self, address: &str) -> (String, watch::Sender<bool>, JoinHandle<()>) {
         let listener = TcpListener::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let (stop, stopping) = watch::channel(false);
-        let serving = self
-            .peers
-            .serve(async { listener }, self.service.clone(), stopping)
-            .unwrap();
+        let serving = self.peers.serve(async { listener }, self.service.clone(), stopping).unwrap();
         (address, stop, tokio::spawn(serving))
     }
 
     fn set_peer_address(&self, other: &Self, address: &str) {
-        self.known
-            .addresses
-            .lock()
-            .unwrap()
-            .insert(other.id.clone(), address.into());
+        self.known.addresses.lock().unwrap().insert(other.id.clone(), address.into());
     }
 
     fn admits(&self, other: &Self) {
@@ -197,18 +166,10 @@ async fn handshake_rejects_untrusted_nodes() {
     let stranger = Node::new();
     stranger.set_peer_address(&two, &address);
     let error = stranger.call(&two, "echo", "hello").await.unwrap_err();
-    assert!(
-        error.is_undelivered() && error.to_string().contains("the peer does not trust this node"),
-        "{error}"
-    );
+    assert!(error.is_undelivered() && error.to_string().contains("the peer does not trust this node"), "{error}");
     assert_eq!(two.service.answered.load(Relaxed), 0);
     let error = one.call(&stranger, "echo", "hello").await.unwrap_err();
-    assert_eq!(
-        error,
-        PeerError::Unknown {
-            node: stranger.id.clone()
-        }
-    );
+    assert_eq!(error, PeerError::Unknown { node: stranger.id.clone() });
     // Once the node is trusted, it can connect as soon as its backoff has expired.
     two.admits(&stranger);
     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -221,10 +182,7 @@ async fn node_with_unexpected_key_is_not_called() {
     let expected = Node::new();
     one.set_peer_address(&expected, &address);
     let error = one.call(&expected, "echo", "secret").await.unwrap_err();
-    assert!(
-        error.to_string().contains("a different node responded at that address"),
-        "{error}"
-    );
+    assert!(error.to_string().contains("a different node responded at that address"), "{error}");
     assert_eq!(two.service.answered.load(Relaxed), 0);
 }
 
@@ -235,13 +193,7 @@ async fn retired_node_loses_access_on_open_connection() {
     two.known.admitted.lock().unwrap().clear();
     let error = one.call(&two, "echo", "hello").await.unwrap_err();
     let why = "the calling node is no longer trusted".to_owned();
-    assert_eq!(
-        error,
-        PeerError::Refused {
-            node: two.id.clone(),
-            why
-        }
-    );
+    assert_eq!(error, PeerError::Refused { node: two.id.clone(), why });
     assert_eq!(two.service.answered.load(Relaxed), 1);
 }
 
@@ -250,37 +202,18 @@ async fn calls_over_limit_are_rejected_without_effect() {
     let (one, two, _, _stop, _serving) = pair().await;
     for (kind, body, expected) in [
         ("other", vec![1], "unknown call type: other"),
-        (
-            "echo",
-            vec![1; (8 << 20) + 1],
-            "the message size of 8388609 bytes exceeds the limit of 8388608 bytes",
-        ),
+        ("echo", vec![1; (8 << 20) + 1], "the message size of 8388609 bytes exceeds the limit of 8388608 bytes"),
     ] {
         let error = one.call(&two, kind, body).await.unwrap_err();
-        assert_eq!(
-            error,
-            PeerError::Refused {
-                node: two.id.clone(),
-                why: expected.into()
-            }
-        );
+        assert_eq!(error, PeerError::Refused { node: two.id.clone(), why: expected.into() });
     }
     let held = two.service.memory.admit_bytes(16 << 20).unwrap();
     let error = one.call(&two, "echo", vec![1; 100]).await.unwrap_err();
-    assert!(
-        error.is_undelivered() && error.to_string().contains("16 MiB for calls"),
-        "{error}"
-    );
+    assert!(error.is_undelivered() && error.to_string().contains("16 MiB for calls"), "{error}");
     assert_eq!(two.service.answered.load(Relaxed), 0);
     drop(held);
     let error = one.call(&two, "refuse", vec![1; 100]).await.unwrap_err();
-    assert_eq!(
-        error,
-        PeerError::Refused {
-            node: two.id.clone(),
-            why: "not today".into()
-        }
-    );
+    assert_eq!(error, PeerError::Refused { node: two.id.clone(), why: "not today".into() });
     one.call(&two, "echo", vec![1; 100]).await.unwrap();
 }
 
@@ -288,15 +221,8 @@ async fn calls_over_limit_are_rejected_without_effect() {
 async fn unanswered_call_is_not_reported_as_undelivered() {
     let (one, two, _, stop, serving) = pair().await;
     one.call(&two, "echo", "").await.unwrap();
-    let error = one
-        .peers
-        .call(&two.id, "wait", "x".into(), Duration::from_millis(200))
-        .await
-        .unwrap_err();
-    assert!(
-        !error.is_undelivered() && error.to_string().contains("no response within 200ms"),
-        "{error}"
-    );
+    let error = one.peers.call(&two.id, "wait", "x".into(), Duration::from_millis(200)).await.unwrap_err();
+    assert!(!error.is_undelivered() && error.to_string().contains("no response within 200ms"), "{error}");
     let waiting = one.call(&two, "wait", "x");
     let end = async {
         while two.service.answered.load(Relaxed) < 3 {

@@ -86,9 +86,5 @@ pub(crate) fn node_id(certificate: &CertificateDer<'_>) -> Result<String, Error>
 
 /// If `is_accepted` is false, returns the error that rejects the peer with an `access_denied` alert.
 fn require_accepted(is_accepted: bool) -> Result<(), Error> {
-    if is_accepted {
-        Ok(())
-    } else {
-        Err(CertificateError::ApplicationVerificationFailure.into())
-    }
+    if is_accepted { Ok(()) } else { Err(CertificateError::ApplicationVerificationFailure.into()) }
 }

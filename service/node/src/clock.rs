@@ -43,10 +43,7 @@ pub(crate) fn now_millis() -> u64 {
 
 /// Returns the time since this machine booted, measured by a clock that cannot be set.
 pub(crate) fn uptime() -> Uptime {
-    Uptime {
-        start: BOOT_ID_DIGEST.clone(),
-        seconds: seconds_since_boot(),
-    }
+    Uptime { start: BOOT_ID_DIGEST.clone(), seconds: seconds_since_boot() }
 }
 
 fn seconds_since_boot() -> i64 {

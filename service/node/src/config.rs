@@ -79,10 +79,7 @@ pub enum ConfigError {
 
 impl ConfigError {
     pub(crate) fn invalid_setting(field: &str, why: &str) -> Self {
-        Self::Field {
-            field: field.to_owned(),
-            why: why.to_owned(),
-        }
+        Self::Field { field: field.to_owned(), why: why.to_owned() }
     }
 }
 
@@ -203,11 +200,7 @@ pub struct EndorsementsServer {
 impl Default for EndorsementsServer {
     /// Returns the same defaults as CCF.
     fn default() -> Self {
-        Self {
-            kind: "Azure".into(),
-            url: None,
-            retries: 10,
-        }
+        Self { kind: "Azure".into(), url: None, retries: 10 }
     }
 }
 
@@ -224,13 +217,7 @@ pub struct Ledger {
 
 impl Default for Ledger {
     fn default() -> Self {
-        Self {
-            directory: "ledger".into(),
-            chunk_size: Size {
-                bytes: 5 << 20,
-                text: "5MB".into(),
-            },
-        }
+        Self { directory: "ledger".into(), chunk_size: Size { bytes: 5 << 20, text: "5MB".into() } }
     }
 }
 
@@ -283,14 +270,8 @@ impl Config {
 
     fn load_with(file: &Path, parse: fn(&str) -> Result<Self, ConfigError>) -> Result<Self, ConfigError> {
         // Read the file only once, because the host can change it at any time.
-        let text = read_text(file).map_err(|why| ConfigError::Read {
-            file: file.to_owned(),
-            why,
-        })?;
-        Ok(Self {
-            file: Some(file.to_owned()),
-            ..parse(&text)?
-        })
+        let text = read_text(file).map_err(|why| ConfigError::Read { file: file.to_owned(), why })?;
+        Ok(Self { file: Some(file.to_owned()), ..parse(&text)? })
     }
 
     /// Parses and validates a configuration from a JSON string.
@@ -390,9 +371,7 @@ struct Jwt {
 
 impl Default for Jwt {
     fn default() -> Self {
-        Self {
-            key_refresh_interval: Duration::from_secs(1800),
-        }
+        Self { key_refresh_interval: Duration::from_secs(1800) }
     }
 }
 
@@ -405,9 +384,7 @@ struct CleanRooms {
 
 impl Default for CleanRooms {
     fn default() -> Self {
-        Self {
-            releases_per_second: 100,
-        }
+        Self { releases_per_second: 100 }
     }
 }
 
@@ -466,11 +443,7 @@ impl ConfigFile {
 
 /// Returns whether `path` is `directory` or is inside it.
 fn is_within(path: &Path, directory: &Path) -> bool {
-    let plain = |path: &Path| {
-        path.components()
-            .filter(|part| *part != Component::CurDir)
-            .collect::<PathBuf>()
-    };
+    let plain = |path: &Path| path.components().filter(|part| *part != Component::CurDir).collect::<PathBuf>();
     plain(path).starts_with(plain(directory))
 }
 
@@ -499,9 +472,7 @@ impl TryFrom<String> for AlternativeName {
 
     fn try_from(name: String) -> Result<Self, String> {
         let is_valid = name.strip_prefix("dNSName:").is_some_and(|name| !name.is_empty())
-            || name
-                .strip_prefix("iPAddress:")
-                .is_some_and(|ip| ip.parse::<std::net::IpAddr>().is_ok());
+            || name.strip_prefix("iPAddress:").is_some_and(|ip| ip.parse::<std::net::IpAddr>().is_ok());
         let why = || format!("is {name:?}, but must have the form iPAddress:127.0.0.1 or dNSName:localhost");
         if is_valid { Ok(Self(name)) } else { Err(why()) }
     }
@@ -520,6 +491,5 @@ pub(crate) fn read_text(file: &Path) -> io::Result<String> {
 /// Returns a note that states the working directory, to append to error messages about a relative path.
 pub(crate) fn working_directory_hint() -> String {
     let here = std::env::current_dir().map(|here| here.display().to_string());
-    here.map(|here| format!(" (relative paths are resolved against the working directory, {here})"))
-        .unwrap_or_default()
+    here.map(|here| format!(" (relative paths are resolved against the working directory, {here})")).unwrap_or_default()
 }

@@ -83,11 +83,7 @@ pub enum NodeError {
          directories. To create a new service instead, move the old snapshots elsewhere or choose a different \
          `snapshots.directory`"
     )]
-    OldSnapshot {
-        file: PathBuf,
-        ledger: PathBuf,
-        state: PathBuf,
-    },
+    OldSnapshot { file: PathBuf, ledger: PathBuf, state: PathBuf },
     #[error(
         "cannot use --new-service because {state} contains the keys of an existing service. Nothing was changed. To \
          restart that service, start the node without this option"
@@ -188,11 +184,7 @@ pub enum NodeError {
          service over stored keys. If the service exists, restore both directories from the same backup. If its first \
          start was interrupted, delete both directories and {certificate}, and start the node again"
     )]
-    KeysWithoutLedger {
-        state: PathBuf,
-        ledger: PathBuf,
-        certificate: PathBuf,
-    },
+    KeysWithoutLedger { state: PathBuf, ledger: PathBuf, certificate: PathBuf },
     /// The ledger ends partway through a disaster recovery.
     #[error(
         "the node stopped during a recovery, before the service was reopened. Nothing was changed. Set \
@@ -395,9 +387,5 @@ impl From<CertificateError> for NodeError {
 /// Otherwise returns an empty string.
 fn missing_file_hint(file: &Path, why: &str) -> String {
     let is_missing = file.is_relative() && why.contains("No such file");
-    if is_missing {
-        working_directory_hint()
-    } else {
-        String::new()
-    }
+    if is_missing { working_directory_hint() } else { String::new() }
 }

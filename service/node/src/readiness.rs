@@ -35,11 +35,7 @@ pub(crate) fn announce_stop() {
 /// Returns the most recently announced status.
 pub(crate) fn status() -> String {
     let status = STATUS.lock();
-    if status.is_empty() {
-        "starting up".to_owned()
-    } else {
-        status.clone()
-    }
+    if status.is_empty() { "starting up".to_owned() } else { status.clone() }
 }
 
 fn notify(state: &str, status: &str) {

@@ -96,13 +96,8 @@ async fn run_async(mut config: Config, program: PathBuf) -> Result {
             return Ok(());
         }
     };
-    let Sockets {
-        clients: listeners,
-        nodes,
-    } = opened;
-    let links = nodes
-        .map(|socket| Links::from_socket(socket, stopping.clone()))
-        .unwrap_or_default();
+    let Sockets { clients: listeners, nodes } = opened;
+    let links = nodes.map(|socket| Links::from_socket(socket, stopping.clone())).unwrap_or_default();
     let config = Arc::new(config);
     // A joining node may wait for days, so it disconnects waiting clients and stops immediately on a signal. Any other
     // node leaves clients waiting to be served, unless it has to wait for other nodes, and gets a grace period to
@@ -117,12 +112,8 @@ async fn run_async(mut config: Config, program: PathBuf) -> Result {
         }
     };
     let service = &ready.service;
-    let interfaces: Vec<_> = config
-        .network
-        .rpc_interfaces
-        .iter()
-        .map(|interface| Arc::new(HttpInterface::new(interface)))
-        .collect();
+    let interfaces: Vec<_> =
+        config.network.rpc_interfaces.iter().map(|interface| Arc::new(HttpInterface::new(interface))).collect();
     let metrics = Metrics::new(service.clone(), service.counters(), interfaces.clone(), clock::now);
     overview.store(Overview::for_service(service.clone(), metrics));
     serve(&mut serving, &config, &ready, &links, &interfaces, listeners, &stopping)?;
@@ -168,11 +159,7 @@ async fn run_async(mut config: Config, program: PathBuf) -> Result {
         tracing::warn!("closing sessions that did not finish in time");
     }
     let stopped = ended.and(replica.stop().await);
-    if is_retired {
-        Ok(())
-    } else {
-        stopped.map_err(NodeError::Stopped)
-    }
+    if is_retired { Ok(()) } else { stopped.map_err(NodeError::Stopped) }
 }
 
 /// Closes incoming client connections while startup is waiting for other nodes. Never returns.
@@ -202,10 +189,8 @@ async fn open_sockets(
             let overview = overview.clone();
             let stopping = stopping.clone();
             serving.spawn(async move {
-                supervisor::restart_on_panic("admin listener", || {
-                    admin::serve(&listener, &overview, stopping.clone())
-                })
-                .await;
+                supervisor::restart_on_panic("admin listener", || admin::serve(&listener, &overview, stopping.clone()))
+                    .await;
             });
         }
         Ok(None) => {}
@@ -215,10 +200,7 @@ async fn open_sockets(
     // Report a failure to bind the admin listener only after binding the client addresses. If this same node is already
     // running, both fail, and the error for the client address is more informative.
     refused.map_or(Ok(()), Err)?;
-    Ok(Sockets {
-        clients,
-        nodes: listeners::for_nodes(config).await?,
-    })
+    Ok(Sockets { clients, nodes: listeners::for_nodes(config).await? })
 }
 
 /// Interval at which the primary checks for proposals whose waiting period has ended.
@@ -262,10 +244,8 @@ fn start_background_work(
     let followed = service.clone();
     let stops = stopping.clone();
     tokio::spawn(async move {
-        supervisor::restart_on_panic("membership of the group", || {
-            membership::run(followed.clone(), stops.clone())
-        })
-        .await
+        supervisor::restart_on_panic("membership of the group", || membership::run(followed.clone(), stops.clone()))
+            .await
     })
 }
 
@@ -389,10 +369,8 @@ fn serve(
     });
     let stopping = stopping.clone();
     serving.spawn(async move {
-        supervisor::restart_on_panic("renewal of certificates", || {
-            renewer.clone().run(stopping.clone(), clock::now)
-        })
-        .await;
+        supervisor::restart_on_panic("renewal of certificates", || renewer.clone().run(stopping.clone(), clock::now))
+            .await;
     });
     Ok(())
 }
@@ -419,22 +397,14 @@ fn write_addresses(config: &Config) -> Result {
         return Ok(());
     };
     let interfaces = config.network.rpc_interfaces.iter();
-    let addresses: BTreeMap<_, _> = interfaces
-        .map(|interface| (&interface.name, &interface.address.bind))
-        .collect();
-    files::write(
-        "output_files.rpc_addresses_file",
-        file,
-        serde_json::json!(addresses).to_string(),
-    )
+    let addresses: BTreeMap<_, _> = interfaces.map(|interface| (&interface.name, &interface.address.bind)).collect();
+    files::write("output_files.rpc_addresses_file", file, serde_json::json!(addresses).to_string())
 }
 
 impl ForwardedRequestHandler for Dispatcher {
     fn answer(&self, request: Bytes) -> PendingResponse<'_> {
         let interface = self.forwarded_interface().clone();
-        Box::pin(forward::serve_forwarded(request, interface, |request| {
-            self.handle_forwarded(request)
-        }))
+        Box::pin(forward::serve_forwarded(request, interface, |request| self.handle_forwarded(request)))
     }
 
     fn fetch_keys(&self, issuers: Bytes) -> PendingResponse<'_> {

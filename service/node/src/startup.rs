@@ -104,25 +104,14 @@ async fn create_or_restart(
         if command.strict
             && let attester @ Some(_) = plan.attester()
         {
-            let key = NewKey::generate()?
-                .with_origin(attester, plan.node_key()?.public(), None)
-                .await?;
+            let key = NewKey::generate()?.with_origin(attester, plan.node_key()?.public(), None).await?;
             plan.founding_key = Some(key);
         }
     }
-    let StoredKeys {
-        keystore,
-        identity,
-        genesis,
-        lock,
-    } = open_keystore(&plan, command, &disk, is_new)?;
+    let StoredKeys { keystore, identity, genesis, lock } = open_keystore(&plan, command, &disk, is_new)?;
     let ledger = open_ledger(&plan, machine, &keystore, &identity)?;
     if ledger.last() != TxId::default() {
-        let intact = IntactServiceState {
-            keystore,
-            identity,
-            ledger,
-        };
+        let intact = IntactServiceState { keystore, identity, ledger };
         return restart::start(plan, intact, command.cose_signatures.clone(), lock, build_digest).await;
     }
     if genesis.is_none() && plan.guest.is_some() {
@@ -138,15 +127,7 @@ async fn create_or_restart(
     let build_digest = build_digest.await.unwrap_or_default();
     let prepared = create::prepare(&plan, command, identity, genesis, build_digest)?;
     files::write_outputs(plan.config, &prepared.identity)?;
-    write(
-        &plan,
-        prepared,
-        ReadLedger::Opened(Box::new(ledger)),
-        secrets,
-        keystore,
-        lock,
-    )
-    .await
+    write(&plan, prepared, ReadLedger::Opened(Box::new(ledger)), secrets, keystore, lock).await
 }
 
 /// The keys loaded from, or newly created in, the state directory.
@@ -164,11 +145,7 @@ fn open_keystore(plan: &Plan<'_>, command: &Start, disk: &Arc<dyn Disk>, is_new:
     let config = plan.config;
     let state = &plan.config.state_directory;
     existing::refuse_leftovers(&**disk, config)?;
-    let new = if is_new {
-        Some(create::new_service(plan, command)?)
-    } else {
-        None
-    };
+    let new = if is_new { Some(create::new_service(plan, command)?) } else { None };
     directories::create_private(&**disk, state)?;
     let lock = disk.lock(&state.join("lock"))?;
     // Check again for a previous service's files, because another process may have held the directory lock until now.
@@ -179,23 +156,13 @@ fn open_keystore(plan: &Plan<'_>, command: &Start, disk: &Arc<dyn Disk>, is_new:
         directories::create_parents(&**disk, &config.ledger.directory)?;
         directories::create_parents(&**disk, &config.snapshots.directory)?;
         keystore.store_identity(&identity)?;
-        return Ok(StoredKeys {
-            keystore,
-            identity,
-            genesis: Some(genesis),
-            lock,
-        });
+        return Ok(StoredKeys { keystore, identity, genesis: Some(genesis), lock });
     }
     let keystore = plan.open_keystore(disk).map_err(|why| match why {
         KeystoreError::NoKey { .. } if plan.guest.is_some() => NodeError::ProtectedResume { state: state.clone() },
         why => why.into(),
     })?;
-    Ok(StoredKeys {
-        identity: keystore.identity()?,
-        keystore,
-        genesis: None,
-        lock,
-    })
+    Ok(StoredKeys { identity: keystore.identity()?, keystore, genesis: None, lock })
 }
 
 /// Opens the ledger with the stored ledger secrets.
@@ -231,10 +198,9 @@ fn explain_ledger_error(why: ReplicationError, keystore: &Keystore, config: &Con
     }
     match why {
         ReplicationError::RecoveryUnfinished { .. } => NodeError::UnfinishedRecovery,
-        source @ (ReplicationError::Ledger { .. } | ReplicationError::Diverged { .. }) => NodeError::Damaged {
-            ledger: absolute(&config.ledger.directory),
-            source: Box::new(source),
-        },
+        source @ (ReplicationError::Ledger { .. } | ReplicationError::Diverged { .. }) => {
+            NodeError::Damaged { ledger: absolute(&config.ledger.directory), source: Box::new(source) }
+        }
         ReplicationError::Log(LogError::Disk(why)) => why.into(),
         why @ (ReplicationError::Log(_) | ReplicationError::Checkpoint { .. } | ReplicationError::Missing { .. }) => {
             NodeError::LostLog(Box::new(why))
@@ -270,13 +236,7 @@ async fn write(
     mut keystore: Keystore,
     lock: disk::Lock,
 ) -> Result<StartedNode> {
-    let PreparedStartup {
-        identity,
-        is_stored,
-        node,
-        claims,
-        transaction,
-    } = prepared;
+    let PreparedStartup { identity, is_stored, node, claims, transaction } = prepared;
     let signer = plan::signer(&identity, claims)?;
     plan.reseal_keystore(&mut keystore)?;
     if !is_stored {
@@ -284,15 +244,7 @@ async fn write(
     }
     let stored = StoredSecrets::store(keystore, &node.encryption_key, &secrets)?;
     let transport = plan.links.open(&identity)?;
-    let ready = ReadyNode {
-        identity,
-        node,
-        signer,
-        stored,
-        ledger,
-        secrets,
-        lock,
-    };
+    let ready = ReadyNode { identity, node, signer, stored, ledger, secrets, lock };
     let started = ready.enter_group(plan, transport, Participation::Leads).await?;
     let replica = &started.replica;
     replica.submit(transaction(replica.view())?).await?;

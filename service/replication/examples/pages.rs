@@ -99,11 +99,7 @@ async fn measure_history(directory: &Path, states: u64) -> Result<(f64, RestartT
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     let indexed = began.elapsed();
-    println!(
-        "started in {:.1} ms, indexed in another {:.1} ms",
-        milliseconds(started),
-        milliseconds(indexed)
-    );
+    println!("started in {:.1} ms, indexed in another {:.1} ms", milliseconds(started), milliseconds(indexed));
     let after = median_page_time(&replica, states)?;
     println!("a page of {PAGE_SIZE} out of {states} after the restart: {after:.3} ms");
     replica.stop().await?;
@@ -140,18 +136,8 @@ fn median_page_time(replica: &Replica, states: u64) -> Result<f64> {
     for number in 0..PAGE_COUNT {
         let at = last * number / PAGE_COUNT + 1;
         for range in [
-            HistoryRange {
-                from: at,
-                to: last,
-                limit: PAGE_SIZE,
-                order: ScanOrder::OldestFirst,
-            },
-            HistoryRange {
-                from: 1,
-                to: last - at + 1,
-                limit: PAGE_SIZE,
-                order: ScanOrder::NewestFirst,
-            },
+            HistoryRange { from: at, to: last, limit: PAGE_SIZE, order: ScanOrder::OldestFirst },
+            HistoryRange { from: 1, to: last - at + 1, limit: PAGE_SIZE, order: ScanOrder::NewestFirst },
         ] {
             let began = Instant::now();
             let page = replica.writes_to(tables::PROPOSALS_INFO, b"proposal", &range)?;
@@ -168,15 +154,9 @@ fn median_page_time(replica: &Replica, states: u64) -> Result<f64> {
 async fn snapshot(replica: &Replica) -> Result<()> {
     let mut tx = Tx::new(replica.committed().state.clone());
     tx.put("public:test", "snapshot", "asked for");
-    replica
-        .submit(PendingTransaction::new(tx, [0; 32]).with_snapshot())
-        .await?;
+    replica.submit(PendingTransaction::new(tx, [0; 32]).with_snapshot()).await?;
     let status = replica.wait_for_snapshots().await;
-    println!(
-        "a snapshot of {} bytes in {:.1} ms",
-        status.bytes,
-        status.took.map_or(0.0, milliseconds)
-    );
+    println!("a snapshot of {} bytes in {:.1} ms", status.bytes, status.took.map_or(0.0, milliseconds));
     Ok(())
 }
 
@@ -196,10 +176,7 @@ struct Service {
 
 impl Service {
     fn new(directory: PathBuf) -> Result<Self> {
-        let validity = Validity {
-            from: 1_700_000_000,
-            days: 1000,
-        };
+        let validity = Validity { from: 1_700_000_000, days: 1000 };
         let service_key = SigningKey::generate(Curve::P384)?;
         let node_key = SigningKey::generate(Curve::P384)?;
         let certificate = issue::service_certificate(&service_key, "CCF Service", validity)?;
@@ -207,14 +184,7 @@ impl Service {
             issue::node_certificate(node_key.public(), "CCF Node", &[], validity, &service_key, &certificate)?;
         let node_certificate = endorsed.to_pem();
         let secrets = LedgerSecrets::new();
-        Ok(Self {
-            directory,
-            service_key,
-            node_key,
-            certificate,
-            node_certificate,
-            secrets,
-        })
+        Ok(Self { directory, service_key, node_key, certificate, node_certificate, secrets })
     }
 
     fn open(&self) -> Result<OpenedLedger> {
@@ -251,20 +221,13 @@ impl Service {
                 UNIT_KEY.to_vec(),
                 format!(r#"{{"cert":{:?},"status":"Open"}}"#, self.certificate.to_pem()),
             );
-            tx.put(
-                tables::NODES_ENDORSED_CERTIFICATES,
-                self.node_key.public().id(),
-                self.node_certificate.clone(),
-            );
+            tx.put(tables::NODES_ENDORSED_CERTIFICATES, self.node_key.public().id(), self.node_certificate.clone());
         } else if let Some((previous, fresh)) = previous.latest().zip(self.secrets.latest()) {
             let table = tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET;
             let stored = tx.written(table, &UNIT_KEY).map(|written| written.seqno);
             let from = (previous.version(), previous.key());
             let sealed = PreviousSecret::seal(from, fresh.key(), crypto::random_bytes()?, stored)?;
-            let record = HistoricalSecret {
-                next_version: Some(next),
-                previous_ledger_secret: Some(sealed),
-            };
+            let record = HistoricalSecret { next_version: Some(next), previous_ledger_secret: Some(sealed) };
             tx.put(table, UNIT_KEY.to_vec(), record.to_json()?);
         }
         replica.submit(PendingTransaction::new(tx, [0; 32])).await?;

@@ -34,11 +34,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let service = Service::new(&directory)?;
     let replica = service.start("0", Participation::Leads).await?;
     let mut tx = Tx::new(replica.committed().state.clone());
-    tx.put(
-        tables::NODES_ENDORSED_CERTIFICATES,
-        service.node_key.public().id(),
-        service.node_certificate.clone(),
-    );
+    tx.put(tables::NODES_ENDORSED_CERTIFICATES, service.node_key.public().id(), service.node_certificate.clone());
     replica.submit(PendingTransaction::new(tx, [0; 32])).await?;
     let names: BTreeSet<String> = (0..nodes).map(|node| node.to_string()).collect();
     for name in names.iter().skip(1) {
@@ -50,11 +46,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         measure(&replica, writers, seconds).await;
     }
     for node in lock(&service.nodes).values() {
-        println!(
-            "node {}: {} transactions",
-            node.group().node_id,
-            node.committed().state.tx_id().seqno
-        );
+        println!("node {}: {} transactions", node.group().node_id, node.committed().state.tx_id().seqno);
     }
     Ok(replica.stop().await?)
 }
@@ -90,10 +82,7 @@ struct Service {
 impl Service {
     fn new(directory: &Path) -> Result<Self, Box<dyn std::error::Error>> {
         std::fs::create_dir(directory)?;
-        let validity = Validity {
-            from: 1_700_000_000,
-            days: 1000,
-        };
+        let validity = Validity { from: 1_700_000_000, days: 1000 };
         let service_key = SigningKey::generate(Curve::P384)?;
         let node_key = SigningKey::generate(Curve::P384)?;
         let service = issue::service_certificate(&service_key, "CCF Service", validity)?;
@@ -102,14 +91,7 @@ impl Service {
         let nodes = Nodes::default();
         let directory = directory.to_owned();
         let node_certificate = endorsed.to_pem();
-        Ok(Self {
-            directory,
-            service_key,
-            node_key,
-            node_certificate,
-            secret,
-            nodes,
-        })
+        Ok(Self { directory, service_key, node_key, node_certificate, secret, nodes })
     }
 
     async fn start(&self, name: &str, participation: Participation) -> Result<Replica, Box<dyn std::error::Error>> {

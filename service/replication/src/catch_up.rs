@@ -54,13 +54,7 @@ impl CatchUp {
         transport: Arc<dyn Transport>,
         required_signer: Option<Certificate>,
     ) -> Self {
-        Self {
-            machine,
-            shared,
-            transport,
-            required_signer,
-            running: Mutex::default(),
-        }
+        Self { machine, shared, transport, required_signer, running: Mutex::default() }
     }
 
     pub(crate) fn last_applied(&self) -> TxId {
@@ -80,29 +74,21 @@ impl CatchUp {
     ) -> Result<(), StillFetching> {
         // If the snapshot cannot be parsed, there is nothing to fetch. openraft reports the error when it installs the
         // snapshot.
-        let Ok(SnapshotContent {
-            seqno: wanted, node, ..
-        }) = SnapshotContent::from_bytes(snapshot)
-        else {
+        let Ok(SnapshotContent { seqno: wanted, node, .. }) = SnapshotContent::from_bytes(snapshot) else {
             return Ok(());
         };
         let mut committed = self.shared.watch_committed();
         if *committed.borrow() >= wanted || self.machine.lock().await.has_failed() {
             return Ok(());
         }
-        let others = members
-            .filter(|member| *member != node && !member.is_empty())
-            .collect::<Vec<_>>();
+        let others = members.filter(|member| *member != node && !member.is_empty()).collect::<Vec<_>>();
         self.start([vec![node], others].concat(), wanted);
         let reached = timeout(MAX_WAIT, committed.wait_for(|last| *last >= wanted)).await;
         let is_reached = reached.is_ok_and(|reached| reached.is_ok());
         if is_reached || failpoints::active(Failpoint::InstalledSnapshotTruncated) {
             return Ok(());
         }
-        Err(StillFetching {
-            have: *self.shared.watch_committed().borrow(),
-            wanted,
-        })
+        Err(StillFetching { have: *self.shared.watch_committed().borrow(), wanted })
     }
 
     /// Starts a chunk file transfer unless a transfer is already running.
@@ -115,10 +101,7 @@ impl CatchUp {
         let signer = self.required_signer.clone();
         let mut source = FileSource::new(self.transport.clone(), nodes);
         *running = Some(tokio::spawn(async move {
-            tracing::info!(
-                wanted,
-                "this node has fallen behind; fetching chunk files from another node"
-            );
+            tracing::info!(wanted, "this node has fallen behind; fetching chunk files from another node");
             for _ in 0..source.len() {
                 let Err(why) = fetch(&machine, &mut source, wanted, signer.as_ref()).await else {
                     return tracing::info!(wanted, "finished fetching chunk files");
@@ -137,10 +120,7 @@ impl CatchUp {
 
 impl Drop for CatchUp {
     fn drop(&mut self) {
-        lock(&self.running)
-            .take()
-            .into_iter()
-            .for_each(|running| running.abort());
+        lock(&self.running).take().into_iter().for_each(|running| running.abort());
     }
 }
 

@@ -38,20 +38,12 @@ pub(crate) struct Checkpoint {
 
 impl Checkpoint {
     pub(crate) fn new(end: ChunkEnd, log_id: Option<LogId<u64>>, membership: StoredMembership<u64, BasicNode>) -> Self {
-        Self {
-            seqno: end.seqno,
-            log_id,
-            membership,
-            root: end.root,
-        }
+        Self { seqno: end.seqno, log_id, membership, root: end.root }
     }
 
     /// Returns the checkpoint's ledger position.
     pub(crate) fn end(&self) -> ChunkEnd {
-        ChunkEnd {
-            seqno: self.seqno,
-            root: self.root,
-        }
+        ChunkEnd { seqno: self.seqno, root: self.root }
     }
 }
 
@@ -79,17 +71,8 @@ pub(crate) struct CheckpointFile {
 impl CheckpointFile {
     /// Loads the checkpoint from `path`, if the file exists.
     pub(crate) fn open(disk: Arc<dyn Disk>, path: PathBuf, mac_key: [u8; 32]) -> Result<Self> {
-        let current = if disk.exists(&path)? {
-            Some(read(&path, &disk.read(&path)?, &mac_key)?)
-        } else {
-            None
-        };
-        Ok(Self {
-            disk,
-            path,
-            mac_key,
-            current: Mutex::new(current),
-        })
+        let current = if disk.exists(&path)? { Some(read(&path, &disk.read(&path)?, &mac_key)?) } else { None };
+        Ok(Self { disk, path, mac_key, current: Mutex::new(current) })
     }
 
     pub(crate) fn get(&self) -> Option<Checkpoint> {
@@ -119,10 +102,7 @@ impl CheckpointFile {
 
     /// Checks that the checkpoint lies within the Raft log, which is purged up to `purged` and ends at `last`.
     pub(crate) fn check(&self, purged: Option<LogId<u64>>, last: Option<LogId<u64>>) -> Result {
-        let reaches = self
-            .get()
-            .and_then(|checkpoint| checkpoint.log_id)
-            .map(|reaches| reaches.index);
+        let reaches = self.get().and_then(|checkpoint| checkpoint.log_id).map(|reaches| reaches.index);
         if purged.is_some_and(|purged| reaches.is_none_or(|reaches| reaches < purged.index)) {
             return Err(self.invalid("the checkpoint is older than the Raft log"));
         }
@@ -133,10 +113,7 @@ impl CheckpointFile {
     }
 
     fn invalid(&self, why: impl ToString) -> ReplicationError {
-        ReplicationError::Checkpoint {
-            file: self.path.clone(),
-            why: why.to_string(),
-        }
+        ReplicationError::Checkpoint { file: self.path.clone(), why: why.to_string() }
     }
 }
 
@@ -148,29 +125,16 @@ pub(crate) fn read_unauthenticated(disk: &dyn Disk, path: &Path) -> Result<Optio
     } else {
         return Ok(None);
     };
-    let json = bytes
-        .iter()
-        .position(|byte| *byte == b'\n')
-        .and_then(|end| bytes.get(end..))
-        .unwrap_or_default();
-    Ok(serde_json::from_slice::<Checkpoint>(json)
-        .ok()
-        .map(|checkpoint| checkpoint.seqno))
+    let json = bytes.iter().position(|byte| *byte == b'\n').and_then(|end| bytes.get(end..)).unwrap_or_default();
+    Ok(serde_json::from_slice::<Checkpoint>(json).ok().map(|checkpoint| checkpoint.seqno))
 }
 
 fn read(path: &Path, bytes: &[u8], mac_key: &[u8; 32]) -> Result<Checkpoint> {
-    let invalid = |why: String| ReplicationError::Checkpoint {
-        file: path.to_owned(),
-        why,
-    };
-    let (mac, json) = bytes
-        .split_at_checked(65)
-        .ok_or_else(|| invalid("the file is truncated".into()))?;
+    let invalid = |why: String| ReplicationError::Checkpoint { file: path.to_owned(), why };
+    let (mac, json) = bytes.split_at_checked(65).ok_or_else(|| invalid("the file is truncated".into()))?;
     let expected = hex::encode(crypto::hmac_sha256(mac_key, json));
     if mac.strip_suffix(b"\n") != Some(expected.as_bytes()) {
-        return Err(invalid(
-            "MAC verification failed, so the file was modified or belongs to another node".into(),
-        ));
+        return Err(invalid("MAC verification failed, so the file was modified or belongs to another node".into()));
     }
     serde_json::from_slice(json).map_err(|why| invalid(why.to_string()))
 }
@@ -186,21 +150,9 @@ pub(crate) fn check_open_chunk(start: u64, left: &[u8], entries: &[u8], complete
     let table = CHUNK_HEADER_LEN + entries.len() as u64;
     let header = if complete { table.to_le_bytes() } else { [0; 8] };
     let positions = entry_offsets(entries);
-    let table: Vec<u8> = if complete {
-        positions.iter().flat_map(|at| at.to_le_bytes()).collect()
-    } else {
-        Vec::new()
-    };
-    let expected = header
-        .iter()
-        .chain(entries)
-        .chain(&table)
-        .copied()
-        .chain(std::iter::repeat(0));
-    let wrong = left
-        .iter()
-        .zip(expected)
-        .position(|(found, expected)| *found != expected && *found != 0);
+    let table: Vec<u8> = if complete { positions.iter().flat_map(|at| at.to_le_bytes()).collect() } else { Vec::new() };
+    let expected = header.iter().chain(entries).chain(&table).copied().chain(std::iter::repeat(0));
+    let wrong = left.iter().zip(expected).position(|(found, expected)| *found != expected && *found != 0);
     match wrong {
         None => Ok(()),
         Some(at) => {
@@ -232,11 +184,7 @@ mod tests {
 
     /// Returns two ledger entries, each with a 4-byte body.
     fn entries() -> Vec<u8> {
-        [
-            [1u8, 0, 4, 0, 0, 0, 0, 0, 9, 9, 9, 9],
-            [1, 1, 4, 0, 0, 0, 0, 0, 8, 8, 8, 8],
-        ]
-        .concat()
+        [[1u8, 0, 4, 0, 0, 0, 0, 0, 9, 9, 9, 9], [1, 1, 4, 0, 0, 0, 0, 0, 8, 8, 8, 8]].concat()
     }
 
     fn file(header: u64) -> Vec<u8> {
@@ -271,11 +219,7 @@ mod tests {
         let mut changed = file(0);
         changed[30] ^= 1;
         assert_eq!(diverged_seqno(&changed, false), Some(6));
-        assert_eq!(
-            diverged_seqno(&[file(0), vec![1]].concat(), false),
-            Some(7),
-            "more than the log has"
-        );
+        assert_eq!(diverged_seqno(&[file(0), vec![1]].concat(), false), Some(7), "more than the log has");
     }
 
     #[test]

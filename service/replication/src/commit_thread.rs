@@ -117,25 +117,11 @@ pub(crate) async fn start(components: Components) -> Result<Replica> {
     let (snapshots, snapshot_thread) = snapshots.map(start_snapshots).transpose()?.unzip();
     let copies = snapshots.as_ref().map(SnapshotSchedule::copies);
     let position = (last_applied, membership);
-    let machine = StateMachine::new(
-        shared.clone(),
-        store,
-        checkpoint.clone(),
-        position,
-        links.clone(),
-        copies,
-    );
+    let machine = StateMachine::new(shared.clone(), store, checkpoint.clone(), position, links.clone(), copies);
     let catch_up = CatchUp::new(machine.clone(), shared.clone(), links.transport(), required_signer);
-    let cleanup = Cleanup {
-        shared: shared.clone(),
-        snapshot_thread: snapshot_thread.flatten(),
-    };
+    let cleanup = Cleanup { shared: shared.clone(), snapshot_thread: snapshot_thread.flatten() };
     let own_links = links.clone();
-    let restart = Restart {
-        links: links.clone(),
-        recorder: restart_recorder,
-        term_opener,
-    };
+    let restart = Restart { links: links.clone(), recorder: restart_recorder, term_opener };
     let commit = async move {
         let leadership = |raft: Raft<TypeConfig>| Leadership {
             retention: LogRetention::new(raft.clone(), checkpoint, cleanup.shared.clone(), max_log_bytes),
@@ -176,9 +162,8 @@ fn spawn(commit: impl Future<Output = ()> + Send + 'static, runtime: Option<Hand
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.map_err(ReplicationError::Thread)?;
-    let thread = std::thread::Builder::new()
-        .name("commit".into())
-        .spawn(failpoints::inherit(move || runtime.block_on(commit)));
+    let thread =
+        std::thread::Builder::new().name("commit".into()).spawn(failpoints::inherit(move || runtime.block_on(commit)));
     thread.map(Some).map_err(ReplicationError::Thread)
 }
 
@@ -191,10 +176,7 @@ fn start_index(
     shared: &Arc<ReplicaState>,
 ) -> Result<EntryTables> {
     let snapshot = shared.history().unindexed_prefix().map_or(0, |(last, _)| last);
-    let prefix = store
-        .complete_chunks()
-        .filter(|name| name.end.is_some_and(|end| end <= snapshot))
-        .collect();
+    let prefix = store.complete_chunks().filter(|name| name.end.is_some_and(|end| end <= snapshot)).collect();
     let indexer = Indexer::new(options, reader.clone(), prefix)?;
     let tables = indexer.tables();
     let index = IndexWorker::start(indexer, options.background, shared)?;
@@ -230,9 +212,7 @@ async fn commit(
     let is_new = log.last_log_id().is_none();
     let log = clear_committed_vote(log).await?;
     let config = Arc::new(group::raft_config(links.timing())?);
-    let raft = Raft::new(links.id(), config, links.clone(), log, machine)
-        .await
-        .map_err(|why| why.to_string())?;
+    let raft = Raft::new(links.id(), config, links.clone(), log, machine).await.map_err(|why| why.to_string())?;
     let (first_term, first_term_started) = oneshot::channel();
     if bootstraps {
         start_election(&raft, links.id(), is_new).await?;
@@ -254,10 +234,7 @@ async fn commit(
 /// the same term.
 async fn clear_committed_vote(mut log: SegmentLog) -> Result<SegmentLog, String> {
     if let Some(vote) = log.vote().filter(|vote| vote.committed) {
-        let vote = Vote {
-            committed: false,
-            ..vote
-        };
+        let vote = Vote { committed: false, ..vote };
         log.save_vote(&vote).await.map_err(|why| why.to_string())?;
     }
     Ok(log)

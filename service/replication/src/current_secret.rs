@@ -32,10 +32,7 @@ pub fn current_secret<'a>(state: &State, secrets: &'a LedgerSecrets) -> Result<&
         (version, previous) = (start, None);
     }
     let fits = |secret: &&Secret| previous.is_none_or(|previous| previous.open(secret.key()).is_ok());
-    secrets
-        .of_version(version)
-        .filter(fits)
-        .ok_or(LedgerError::UnknownSecret { version })
+    secrets.of_version(version).filter(fits).ok_or(LedgerError::UnknownSecret { version })
 }
 
 /// Checks a state that was read from chunk files, which the host may have written with an earlier ledger secret.
@@ -70,16 +67,9 @@ mod tests {
         let list =
             |keys: &[(u64, u8)]| LedgerSecrets::from_keys(keys.iter().map(|(at, byte)| (*at, key(*byte)))).unwrap();
         let previous_ledger_secret = Some(PreviousSecret::seal((1, &key(1)), &key(2), [0; 12], None).unwrap());
-        let record = HistoricalSecret {
-            next_version: None,
-            previous_ledger_secret,
-        };
+        let record = HistoricalSecret { next_version: None, previous_ledger_secret };
         let mut rekey = WriteSet::default();
-        rekey.put(
-            tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET,
-            UNIT_KEY.as_slice(),
-            record.to_json().unwrap(),
-        );
+        rekey.put(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, UNIT_KEY.as_slice(), record.to_json().unwrap());
         let mut state = State::default();
         state.apply(TxId::new(2, 4), &rekey);
         state.apply(TxId::new(2, 7), &WriteSet::default());

@@ -196,17 +196,9 @@ impl ReplicationError {
         match source.into() {
             LedgerError::Disk(why) => Self::Disk(why),
             LedgerError::Io { file, source } if source.kind() != ErrorKind::UnexpectedEof => {
-                Self::Disk(DiskError::Io {
-                    action: "read",
-                    path: file.into(),
-                    source,
-                })
+                Self::Disk(DiskError::Io { action: "read", path: file.into(), source })
             }
-            source => Self::Ledger {
-                file: file.to_string(),
-                seqno,
-                source,
-            },
+            source => Self::Ledger { file: file.to_string(), seqno, source },
         }
     }
 }
@@ -287,18 +279,11 @@ mod tests {
         };
         let text = ReplicationError::ledger("ledger_1", 7, LedgerError::Disk(full)).to_string();
         assert_eq!(text, "cannot write to ledger_1: no storage space");
-        let unreadable = |kind: ErrorKind| LedgerError::Io {
-            file: "ledger_1".into(),
-            source: kind.into(),
-        };
+        let unreadable = |kind: ErrorKind| LedgerError::Io { file: "ledger_1".into(), source: kind.into() };
         let text = ReplicationError::ledger("ledger_1", 7, unreadable(ErrorKind::PermissionDenied)).to_string();
         assert_eq!(text, "cannot read ledger_1: permission denied");
         for damaged in [unreadable(ErrorKind::UnexpectedEof), LedgerError::NoSecret { seqno: 7 }] {
-            assert!(
-                ReplicationError::ledger("ledger_1", 7, damaged)
-                    .to_string()
-                    .contains("restore both the ledger")
-            );
+            assert!(ReplicationError::ledger("ledger_1", 7, damaged).to_string().contains("restore both the ledger"));
         }
     }
 }

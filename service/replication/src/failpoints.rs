@@ -6,10 +6,7 @@
 /// A deliberate bug, named after its effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-#[cfg_attr(
-    not(feature = "failpoints"),
-    expect(unreachable_pub, reason = "public for tests only")
-)]
+#[cfg_attr(not(feature = "failpoints"), expect(unreachable_pub, reason = "public for tests only"))]
 pub enum Failpoint {
     /// Clients receive their response when the batch is sealed, before it is durable.
     AcknowledgedBeforeDurable,

@@ -47,9 +47,9 @@ pub const FORMAT_LEVEL: u64 = protocol::jobs::ERRORS_LEVEL;
 /// instead of dropping the rules of later levels.
 #[must_use]
 pub fn format_level(state: &State) -> u64 {
-    state.get(FORMAT, &UNIT_KEY).map_or_else(first, |stored| {
-        String::from_utf8_lossy(&stored.value).parse().unwrap_or(u64::MAX)
-    })
+    state
+        .get(FORMAT, &UNIT_KEY)
+        .map_or_else(first, |stored| String::from_utf8_lossy(&stored.value).parse().unwrap_or(u64::MAX))
 }
 
 /// Raises the format level to the highest level that all trusted nodes support, including this node. Returns whether
@@ -84,11 +84,7 @@ fn level_limit(record: &[u8]) -> Option<u64> {
 pub(crate) fn check_format(state: &State) -> Result {
     let level = format_level(state);
     let supported = supported_level();
-    if level <= supported {
-        Ok(())
-    } else {
-        Err(ReplicationError::NewerFormat { level, supported })
-    }
+    if level <= supported { Ok(()) } else { Err(ReplicationError::NewerFormat { level, supported }) }
 }
 
 fn first() -> u64 {
@@ -139,10 +135,7 @@ mod tests {
         let mut tx = Tx::new(state.clone());
         tx.put(FORMAT, UNIT_KEY.to_vec(), "3.1");
         state.apply(TxId::new(2, 1), tx.writes());
-        assert!(matches!(
-            check_format(&state),
-            Err(ReplicationError::NewerFormat { .. })
-        ));
+        assert!(matches!(check_format(&state), Err(ReplicationError::NewerFormat { .. })));
         assert!(!raise_format(&mut Tx::new(state)));
     }
 }

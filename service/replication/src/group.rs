@@ -68,15 +68,7 @@ impl GroupNode {
         let id = self.id(membership)?;
         let bootstraps = self.participation == Participation::Leads;
         let links = GroupLinks::new(id, &self, bootstraps && membership.nodes().count() <= 1);
-        let Self {
-            runtime,
-            secret_opener,
-            required_signer,
-            restart_recorder,
-            term_opener,
-            max_log_bytes,
-            ..
-        } = self;
+        let Self { runtime, secret_opener, required_signer, restart_recorder, term_opener, max_log_bytes, .. } = self;
         Ok(Member {
             links,
             bootstraps,
@@ -143,12 +135,8 @@ impl Group {
             let keep = || SeatKeeper::new(seated.clone(), linked.clone()).run();
             supervisor::restart_on_panic("return to the group", keep).await;
         });
-        let watchdog = Watchdog {
-            raft: raft.clone(),
-            disk,
-            interval: links.timing().patience,
-            stall: links.stall_sender(),
-        };
+        let watchdog =
+            Watchdog { raft: raft.clone(), disk, interval: links.timing().patience, stall: links.stall_sender() };
         links.runtime().spawn(async move {
             supervisor::restart_on_panic("disk watchdog", || watchdog.run()).await;
         });

@@ -16,12 +16,8 @@ pub(crate) use encoding::encode;
 
 /// Name prefixes of additional watched maps that exist once per contract. They hold clean room events, questions sent
 /// to clean rooms, and policies set by clean rooms.
-const WATCHED_PREFIXES: [&str; 4] = [
-    "public:cgs.questions-",
-    "public:events-",
-    "public:policies.cleanroom-delegates-",
-    "public:scoped_events-",
-];
+const WATCHED_PREFIXES: [&str; 4] =
+    ["public:cgs.questions-", "public:events-", "public:policies.cleanroom-delegates-", "public:scoped_events-"];
 
 /// Index of entry locations, Merkle leaves, signatures and writes to watched keys. The index is always derived from the
 /// ledger files, never the reverse.
@@ -82,18 +78,8 @@ impl HistoryIndex {
         let last = tree.size() - 1;
         tree.forget(last);
         let why = NotIndexed::Indexing(IndexProgress { done: 0, total: last });
-        let unindexed = (last > 0).then(|| UnindexedPrefix {
-            last,
-            root: tree.root(),
-            why,
-        });
-        Self {
-            tree,
-            views,
-            last_signature: last,
-            unindexed,
-            ..Self::default()
-        }
+        let unindexed = (last > 0).then(|| UnindexedPrefix { last, root: tree.root(), why });
+        Self { tree, views, last_signature: last, unindexed, ..Self::default() }
     }
 
     /// Returns the last seqno and Merkle root of the unindexed prefix, if any.
@@ -104,10 +90,7 @@ impl HistoryIndex {
     /// Records how many transactions of the unindexed prefix have been read.
     pub(crate) fn set_progress(&mut self, done: u64) {
         if let Some(prefix) = &mut self.unindexed {
-            prefix.why = NotIndexed::Indexing(IndexProgress {
-                done,
-                total: prefix.last,
-            });
+            prefix.why = NotIndexed::Indexing(IndexProgress { done, total: prefix.last });
         }
     }
 
@@ -132,15 +115,8 @@ impl HistoryIndex {
             NotIndexed::Indexing(progress) => progress.total.saturating_sub(progress.done),
             NotIndexed::Unreadable(_) => prefix.last,
         });
-        let unreadable = self
-            .unindexed
-            .as_ref()
-            .is_some_and(|prefix| matches!(prefix.why, NotIndexed::Unreadable(_)));
-        IndexStatus {
-            indexed: self.last_seqno() - missing,
-            missing,
-            unreadable,
-        }
+        let unreadable = self.unindexed.as_ref().is_some_and(|prefix| matches!(prefix.why, NotIndexed::Unreadable(_)));
+        IndexStatus { indexed: self.last_seqno() - missing, missing, unreadable }
     }
 
     /// Returns the first complete chunk that starts after `seqno`.
@@ -153,11 +129,7 @@ impl HistoryIndex {
     /// roots.
     pub(crate) fn set_stored(&mut self, stored: CompleteChunk, blocks: Vec<Digest>) {
         let at = self.complete.partition_point(|chunk| chunk.start() < stored.start());
-        if let Some(chunk) = self
-            .complete
-            .get_mut(at)
-            .filter(|chunk| chunk.start() == stored.start())
-        {
+        if let Some(chunk) = self.complete.get_mut(at).filter(|chunk| chunk.start() == stored.start()) {
             *chunk = stored;
         }
         self.blocks.extend(blocks);
@@ -180,9 +152,7 @@ impl HistoryIndex {
         if self.views.last().is_none_or(|last| last.view != view) {
             self.views.push(TxId::new(view, seqno));
         }
-        self.open
-            .get_or_insert_with(|| ChunkIndex::new(seqno))
-            .append(offset, leaf);
+        self.open.get_or_insert_with(|| ChunkIndex::new(seqno)).append(offset, leaf);
         self.tree.append(leaf);
     }
 
@@ -195,9 +165,7 @@ impl HistoryIndex {
 
     /// Records a write to a watched key in the open chunk.
     pub(crate) fn record_write(&mut self, map: &str, key: &[u8], seqno: u64) {
-        self.open
-            .iter_mut()
-            .for_each(|index| index.record_write(map, key, seqno));
+        self.open.iter_mut().for_each(|index| index.record_write(map, key, seqno));
     }
 
     pub(crate) fn last_seqno(&self) -> u64 {
@@ -221,38 +189,22 @@ impl HistoryIndex {
         let at = self.complete.partition_point(|chunk| chunk.last < seqno);
         let complete = self.complete.get(at).map(ContainingChunk::Complete);
         let open = || self.open.as_ref().map(|index| ContainingChunk::Open(&index.entries));
-        Ok(complete
-            .or_else(open)
-            .filter(|_| seqno > 0 && seqno <= self.last_seqno()))
+        Ok(complete.or_else(open).filter(|_| seqno > 0 && seqno <= self.last_seqno()))
     }
 
     /// Returns the Unix time, in seconds, of the signature that covers transaction `seqno`, or `None` if the time is
     /// unknown.
     pub(crate) fn time_of(&self, seqno: u64) -> Result<Option<i64>, NotIndexed> {
         self.check_indexed(seqno)?;
-        Ok(self
-            .writes_from(seqno)
-            .find_map(|writes| writes.time_of(seqno))
-            .and_then(SigningTime::seconds))
+        Ok(self.writes_from(seqno).find_map(|writes| writes.time_of(seqno)).and_then(SigningTime::seconds))
     }
 
     /// Starts a search for the transactions that match `query`. Returns the matching seqnos in the ledger chunk that is
     /// still being written, newest first, and the complete chunks that remain to be searched, in ledger order.
     pub(crate) fn begin_search(&self, query: &TransactionQuery<'_>) -> (Vec<u64>, Vec<Arc<ChunkWrites>>) {
-        let found = self
-            .open
-            .as_ref()
-            .map(|index| index.writes.select(query))
-            .unwrap_or_default();
+        let found = self.open.as_ref().map(|index| index.writes.select(query)).unwrap_or_default();
         let end = self.complete.partition_point(|chunk| chunk.start() <= query.to);
-        (
-            found,
-            self.complete
-                .iter()
-                .take(end)
-                .map(|chunk| chunk.writes.clone())
-                .collect(),
-        )
+        (found, self.complete.iter().take(end).map(|chunk| chunk.writes.clone()).collect())
     }
 
     /// Returns the view in which transaction `seqno` was ordered.
@@ -260,10 +212,7 @@ impl HistoryIndex {
         if seqno == 0 || seqno > self.last_seqno() {
             return None;
         }
-        let at = self
-            .views
-            .partition_point(|first| first.seqno <= seqno)
-            .checked_sub(1)?;
+        let at = self.views.partition_point(|first| first.seqno <= seqno).checked_sub(1)?;
         self.views.get(at).map(|first| first.view)
     }
 
@@ -290,17 +239,11 @@ impl HistoryIndex {
             ScanOrder::OldestFirst => {
                 self.check_indexed(from)?;
                 let reaches = self.writes_from(from).take_while(|writes| writes.start() <= to);
-                reaches
-                    .flat_map(|writes| writes.writes_to(map, key, bounds))
-                    .take(limit)
-                    .collect()
+                reaches.flat_map(|writes| writes.writes_to(map, key, bounds)).take(limit).collect()
             }
             ScanOrder::NewestFirst => {
                 let newest_first = self.writes_back(from, to);
-                newest_first
-                    .flat_map(|writes| writes.writes_to(map, key, bounds).rev())
-                    .take(limit)
-                    .collect()
+                newest_first.flat_map(|writes| writes.writes_to(map, key, bounds).rev()).take(limit).collect()
             }
         };
         if found.len() < limit && from <= to {
@@ -321,10 +264,7 @@ impl HistoryIndex {
     fn writes_from(&self, seqno: u64) -> impl Iterator<Item = &ChunkWrites> {
         let at = self.complete.partition_point(|chunk| chunk.last < seqno);
         let complete = self.complete.get(at..).unwrap_or_default();
-        complete
-            .iter()
-            .map(|chunk| &*chunk.writes)
-            .chain(self.open.as_ref().map(|index| &index.writes))
+        complete.iter().map(|chunk| &*chunk.writes).chain(self.open.as_ref().map(|index| &index.writes))
     }
 
     /// Iterates backwards over each chunk's writes, from the chunk that contains `to` to the chunk that contains
@@ -334,9 +274,7 @@ impl HistoryIndex {
         let first = self.complete.partition_point(|chunk| chunk.last < from);
         let complete = self.complete.get(first..end).unwrap_or_default();
         let open = self.open.as_ref().filter(|index| index.writes.start() <= to);
-        open.map(|index| &index.writes)
-            .into_iter()
-            .chain(complete.iter().rev().map(|chunk| &*chunk.writes))
+        open.map(|index| &index.writes).into_iter().chain(complete.iter().rev().map(|chunk| &*chunk.writes))
     }
 }
 
@@ -441,11 +379,7 @@ pub fn is_watched(map: &str) -> bool {
 
 /// Returns a digest of the set of watched maps. Index files written for a different set are invalid.
 pub(crate) fn watched_maps_digest() -> Digest {
-    crypto::sha256(
-        [WATCHED.join("\0"), WATCHED_PREFIXES.join("\0")]
-            .join("\0\0")
-            .as_bytes(),
-    )
+    crypto::sha256([WATCHED.join("\0"), WATCHED_PREFIXES.join("\0")].join("\0\0").as_bytes())
 }
 
 #[cfg(test)]

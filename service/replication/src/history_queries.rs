@@ -134,12 +134,7 @@ struct LastChunk {
 
 impl HistoryReader {
     pub(crate) fn new(shared: Arc<ReplicaState>, reader: EntryReader, tables: EntryTables) -> Self {
-        Self {
-            shared,
-            reader,
-            tables,
-            unreadable: Mutex::default(),
-        }
+        Self { shared, reader, tables, unreadable: Mutex::default() }
     }
 
     /// Returns whether any transaction that previously failed to read is still unreadable. Blocks on file I/O if there
@@ -156,10 +151,7 @@ impl HistoryReader {
     fn note_unreadable(&self, chunk: u64, seqno: u64, why: &dyn fmt::Display) {
         let mut unreadable = lock(&self.unreadable);
         if unreadable.is_empty() {
-            let file = self
-                .reader
-                .name(chunk)
-                .map_or_else(String::new, |name| name.to_string());
+            let file = self.reader.name(chunk).map_or_else(String::new, |name| name.to_string());
             tracing::error!(file, seqno, error = %why, "a ledger file is damaged; restore it from a copy");
         }
         if unreadable.len() < MAX_UNREADABLE {
@@ -188,13 +180,7 @@ impl HistoryReader {
         }
         let tree = Tree::parse(value(&signing, tables::TREE))?;
         let components = self.components(id, &mut chunk)?;
-        Ok(Receipt::of_transaction(
-            id.seqno,
-            &components,
-            &tree,
-            &signature,
-            Vec::new(),
-        )?)
+        Ok(Receipt::of_transaction(id.seqno, &components, &tree, &signature, Vec::new())?)
     }
 
     /// Returns a receipt as a COSE message, which combines the service's signature with the Merkle path. For a
@@ -217,17 +203,9 @@ impl HistoryReader {
         let mut chunk = LastChunk::default();
         let (covering, entry) = self.covering_signature(id, &mut chunk)?;
         let last = self.shared.history().last_signature();
-        let signing = if last == covering {
-            entry.clone()
-        } else {
-            self.read(last, &mut chunk)?
-        };
+        let signing = if last == covering { entry.clone() } else { self.read(last, &mut chunk)? };
         let signature = NodeSignature::from_json(value(&entry::decode(&signing)?, tables::SIGNATURES))?;
-        let proof = if last == covering {
-            Vec::new()
-        } else {
-            self.proof(covering, last)?
-        };
+        let proof = if last == covering { Vec::new() } else { self.proof(covering, last)? };
         Ok(Continuity::new(&entry, &proof, &signature)?)
     }
 
@@ -245,9 +223,7 @@ impl HistoryReader {
 
     /// Returns the seqno and ledger entry of the signature transaction that covers `id`, which may be `id` itself.
     fn covering_signature(&self, id: TxId, chunk: &mut LastChunk) -> Result<(u64, Bytes), QueryError> {
-        let signed = self
-            .signature_covering(id.seqno)?
-            .ok_or(QueryError::NotCommitted(Status::Pending))?;
+        let signed = self.signature_covering(id.seqno)?.ok_or(QueryError::NotCommitted(Status::Pending))?;
         Ok((signed, self.read(signed, chunk)?))
     }
 
@@ -259,15 +235,9 @@ impl HistoryReader {
         let mut chunk = LastChunk::default();
         for (seqno, time) in seqnos.into_iter().zip(times) {
             if writes.len() >= range.limit || chunk.loaded > MAX_PAGE_BYTES {
-                return Ok(HistoryPage {
-                    writes,
-                    next: Some(seqno),
-                });
+                return Ok(HistoryPage { writes, next: Some(seqno) });
             }
-            writes.push(HistoricalWrite {
-                time,
-                ..self.read_write(map, key, seqno, &mut chunk)?
-            });
+            writes.push(HistoricalWrite { time, ..self.read_write(map, key, seqno, &mut chunk)? });
         }
         Ok(HistoryPage { writes, next: None })
     }
@@ -299,12 +269,7 @@ impl HistoryReader {
             let tx_id = entry.tx_id;
             Ok((entry, (tx_id, value)))
         })?;
-        Ok(HistoricalWrite {
-            tx_id,
-            time: None,
-            value,
-            entry: bytes,
-        })
+        Ok(HistoricalWrite { tx_id, time: None, value, entry: bytes })
     }
 
     /// Reads committed transactions in the given order until the page is full. The first transaction is always
@@ -327,11 +292,7 @@ impl HistoryReader {
     /// Returns a page of the transactions that match `query`, newest first.
     pub(crate) fn search(&self, query: &TransactionQuery<'_>) -> Result<TransactionPage, QueryError> {
         let committed = self.shared.committed().state.tx_id().seqno;
-        let query = TransactionQuery {
-            to: query.to.min(committed),
-            limit: query.limit.max(1),
-            ..*query
-        };
+        let query = TransactionQuery { to: query.to.min(committed), limit: query.limit.max(1), ..*query };
         // Search complete chunks without holding the index lock, which the commit thread needs for every batch.
         let (mut found, chunks) = self.shared.history().begin_search(&query);
         for writes in chunks.iter().rev() {
@@ -365,11 +326,7 @@ impl HistoryReader {
     /// seqnos, so that the caller can tell whether more exist.
     pub(crate) fn write_seqnos(&self, map: &str, key: &[u8], range: &HistoryRange) -> Result<Vec<u64>, NotIndexed> {
         let committed = self.shared.committed().state.tx_id().seqno;
-        let range = HistoryRange {
-            to: range.to.min(committed),
-            limit: range.limit.max(1),
-            ..*range
-        };
+        let range = HistoryRange { to: range.to.min(committed), limit: range.limit.max(1), ..*range };
         self.shared.history().writes_to(map, key, &range)
     }
 
@@ -397,10 +354,8 @@ impl HistoryReader {
             Some(ContainingChunk::Complete(chunk)) => chunk.clone(),
         };
         drop(history);
-        let entries = self
-            .tables
-            .get(&complete)
-            .inspect_err(|why| self.note_unreadable(complete.start(), seqno, why))?;
+        let entries =
+            self.tables.get(&complete).inspect_err(|why| self.note_unreadable(complete.start(), seqno, why))?;
         Ok(Some(find(last.insert(entries))))
     }
 
@@ -412,11 +367,7 @@ impl HistoryReader {
     fn locate_cached(&self, last: &mut Option<Arc<ChunkEntries>>, seqno: u64) -> Result<EntryLocation, QueryError> {
         let found = self.look_up_cached(last, seqno, |entries| entries.locate(seqno))?;
         let Some(location) = found.flatten() else {
-            let missing = LedgerError::NoLeaf {
-                index: seqno,
-                first: 0,
-                size: seqno,
-            };
+            let missing = LedgerError::NoLeaf { index: seqno, first: 0, size: seqno };
             return Err(missing.into());
         };
         Ok(location)
@@ -449,11 +400,7 @@ impl HistoryReader {
             && from < range.end
         {
             let found = self.look_up(from, |entries| entries.leaves(from..range.end).to_vec())?;
-            let missing = LedgerError::NoLeaf {
-                index: from,
-                first: 0,
-                size: from,
-            };
+            let missing = LedgerError::NoLeaf { index: from, first: 0, size: from };
             leaves.extend(found.filter(|found| !found.is_empty()).ok_or(missing)?);
         }
         Ok(leaves)
@@ -462,9 +409,8 @@ impl HistoryReader {
     /// Reads a ledger entry and verifies it against its Merkle leaf.
     fn read(&self, seqno: u64, chunk: &mut LastChunk) -> Result<Bytes, QueryError> {
         // Do not collect the entry's writes. Callers that need them decode the verified bytes afterwards.
-        let (bytes, ()) = self.read_with(seqno, chunk, |bytes| {
-            Ok((entry::visit(bytes, &mut |_, _, _| Ok(()))?, ()))
-        })?;
+        let (bytes, ()) =
+            self.read_with(seqno, chunk, |bytes| Ok((entry::visit(bytes, &mut |_, _, _| Ok(()))?, ())))?;
         Ok(bytes)
     }
 
@@ -517,19 +463,11 @@ fn verify_leaf(entry: &Entry<'_>, location: EntryLocation, seqno: u64) -> Result
     if got == location.leaf {
         return Ok(());
     }
-    Err(LedgerError::Changed {
-        seqno,
-        expected: hex::encode(location.leaf),
-        got: hex::encode(got),
-    })
+    Err(LedgerError::Changed { seqno, expected: hex::encode(location.leaf), got: hex::encode(got) })
 }
 
 /// Returns the value that `entry` writes to a public single-value table, or an empty slice if it does not write to the
 /// table.
 fn value<'a>(entry: &'a Entry<'_>, table: &str) -> &'a [u8] {
-    entry
-        .public
-        .get(table, &UNIT_KEY)
-        .flatten()
-        .map_or(&[], |value| value.as_ref())
+    entry.public.get(table, &UNIT_KEY).flatten().map_or(&[], |value| value.as_ref())
 }

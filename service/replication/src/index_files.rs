@@ -50,11 +50,7 @@ pub(crate) struct IndexOptions {
 
 pub(crate) enum IndexWorker {
     /// Runs the indexer on a dedicated thread, which is notified of new work through `wake`.
-    Thread {
-        wake: Mutex<Option<SyncSender<()>>>,
-        stops: Arc<AtomicBool>,
-        thread: Mutex<Option<JoinHandle<()>>>,
-    },
+    Thread { wake: Mutex<Option<SyncSender<()>>>, stops: Arc<AtomicBool>, thread: Mutex<Option<JoinHandle<()>>> },
     /// Runs the indexer on whichever thread calls [`IndexWorker::wake`].
     Inline(Mutex<Indexer>),
 }
@@ -84,11 +80,7 @@ impl IndexWorker {
                     tracing::error!("ledger indexing is suspended until this node restarts");
                     return;
                 }
-                let delay = if indexer.has_unread_prefix() {
-                    RETRY_DELAY
-                } else {
-                    Duration::MAX
-                };
+                let delay = if indexer.has_unread_prefix() { RETRY_DELAY } else { Duration::MAX };
                 if woken.recv_timeout(delay) == Err(RecvTimeoutError::Disconnected) {
                     return;
                 }
@@ -191,14 +183,7 @@ impl IndexFiles {
             disk: options.disk.clone(),
             directory: options.directory.clone(),
             key: key.map_err(|why| ReplicationError::ledger(options.directory.display(), 0, why))?,
-            present: Mutex::new(
-                options
-                    .disk
-                    .list(&options.directory)
-                    .unwrap_or_default()
-                    .into_iter()
-                    .collect(),
-            ),
+            present: Mutex::new(options.disk.list(&options.directory).unwrap_or_default().into_iter().collect()),
         })
     }
 
@@ -268,13 +253,7 @@ fn file_name(start: u64, last: u64) -> String {
 
 /// Returns the additional authenticated data for an index file.
 fn additional_data(start: u64, last: u64) -> Vec<u8> {
-    [
-        &[FILE_VERSION][..],
-        &start.to_le_bytes(),
-        &last.to_le_bytes(),
-        &watched_maps_digest(),
-    ]
-    .concat()
+    [&[FILE_VERSION][..], &start.to_le_bytes(), &last.to_le_bytes(), &watched_maps_digest()].concat()
 }
 
 #[cfg(test)]

@@ -23,27 +23,11 @@ pub enum MessageKind {
 #[must_use]
 pub fn kind_of(message: &Bytes) -> MessageKind {
     match message::decode::<NodeRequest>(message) {
-        Ok((
-            NodeRequest {
-                message: Message::Raft(RaftMessage::Append { .. }),
-                ..
-            },
-            body,
-        )) => MessageKind::Append(log::decode_entries(&body).map_or(0, |entries| entries.len())),
-        Ok((
-            NodeRequest {
-                message: Message::Raft(RaftMessage::Snapshot { .. }),
-                ..
-            },
-            _,
-        )) => MessageKind::Snapshot,
-        Ok((
-            NodeRequest {
-                message: Message::File(_),
-                ..
-            },
-            _,
-        )) => MessageKind::File,
+        Ok((NodeRequest { message: Message::Raft(RaftMessage::Append { .. }), .. }, body)) => {
+            MessageKind::Append(log::decode_entries(&body).map_or(0, |entries| entries.len()))
+        }
+        Ok((NodeRequest { message: Message::Raft(RaftMessage::Snapshot { .. }), .. }, _)) => MessageKind::Snapshot,
+        Ok((NodeRequest { message: Message::File(_), .. }, _)) => MessageKind::File,
         _ => MessageKind::Other,
     }
 }
@@ -51,13 +35,7 @@ pub fn kind_of(message: &Bytes) -> MessageKind {
 /// Returns the transaction batches in an append message. Multi-part messages yield no batches.
 #[must_use]
 pub fn batches_in(message: &Bytes) -> Vec<Batch> {
-    let Ok((
-        NodeRequest {
-            message: Message::Raft(RaftMessage::Append { .. }),
-            ..
-        },
-        body,
-    )) = message::decode(message)
+    let Ok((NodeRequest { message: Message::Raft(RaftMessage::Append { .. }), .. }, body)) = message::decode(message)
     else {
         return Vec::new();
     };
@@ -65,9 +43,5 @@ pub fn batches_in(message: &Bytes) -> Vec<Batch> {
         EntryPayload::Normal(batch) => Some(batch),
         _ => None,
     };
-    log::decode_entries(&body)
-        .into_iter()
-        .flatten()
-        .filter_map(batch)
-        .collect()
+    log::decode_entries(&body).into_iter().flatten().filter_map(batch).collect()
 }

@@ -135,11 +135,7 @@ impl Leadership {
     /// Creates a sequencer that starts from the committed state.
     fn start_sequencer(&mut self, view: u64) -> Sequencer<'_> {
         let head = self.shared.committed().state.clone();
-        let view = if failpoints::active(Failpoint::ViewReused) {
-            view.min(head.tx_id().view.max(2))
-        } else {
-            view
-        };
+        let view = if failpoints::active(Failpoint::ViewReused) { view.min(head.tx_id().view.max(2)) } else { view };
         self.shared.set_view(view);
         let history = self.shared.history();
         let tree = history.tree().clone();
@@ -157,9 +153,7 @@ impl Leadership {
             self.restart.links.clone(),
             &self.retention,
         );
-        self.snapshots
-            .iter_mut()
-            .for_each(SnapshotSchedule::continue_after_copies);
+        self.snapshots.iter_mut().for_each(SnapshotSchedule::continue_after_copies);
         sequencer.with_snapshots(self.snapshots.as_mut())
     }
 
@@ -259,9 +253,7 @@ impl LeadershipCheck {
         if failpoints::active(Failpoint::ReadWithoutQuorum) {
             return Ok(group.raft().server_metrics().borrow().vote.leader_id.term);
         }
-        self.join(|| group.confirm_leadership())
-            .await
-            .ok_or(SubmitError::NotLeader)
+        self.join(|| group.confirm_leadership()).await.ok_or(SubmitError::NotLeader)
     }
 
     /// Returns the result of the first confirmation round that starts after this call.
@@ -323,11 +315,7 @@ mod tests {
         }
         let results = callers.join_all().await;
         assert_eq!(rounds.load(SeqCst), 2);
-        assert!(
-            results
-                .into_iter()
-                .all(|(caller, round)| round == Some(u64::from(caller > 0)))
-        );
+        assert!(results.into_iter().all(|(caller, round)| round == Some(u64::from(caller > 0))));
     }
 
     #[tokio::test(start_paused = true)]

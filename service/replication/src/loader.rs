@@ -64,15 +64,7 @@ impl LedgerLoader {
                 (replay.map_err(|why| base.invalid(why))?, Some(base))
             }
         };
-        Ok(Self {
-            store,
-            replay,
-            base,
-            bytes: 0,
-            checkpoint: (0, None),
-            compared: None,
-            unmarked_end: None,
-        })
+        Ok(Self { store, replay, base, bytes: 0, checkpoint: (0, None), compared: None, unmarked_end: None })
     }
 
     /// Makes the loader capture the Merkle root when replay reaches the checkpoint.
@@ -84,10 +76,7 @@ impl LedgerLoader {
 
     /// Makes the loader use `opener` to obtain the secrets of later rekeys.
     pub(crate) fn with_opener(self, opener: Option<Arc<dyn SecretOpener>>) -> Self {
-        Self {
-            replay: self.replay.with_opener(opener),
-            ..self
-        }
+        Self { replay: self.replay.with_opener(opener), ..self }
     }
 
     fn note_checkpoint(&mut self) {
@@ -110,10 +99,7 @@ impl LedgerLoader {
             self.replay.history.start_chunk();
             let file = name.to_string();
             let failed = |seqno, why: LedgerError| ReplicationError::ledger(&file, seqno, why);
-            while let Some(found) = reader
-                .next_entry()
-                .map_err(|why| failed(self.replay.last().seqno + 1, why))?
-            {
+            while let Some(found) = reader.next_entry().map_err(|why| failed(self.replay.last().seqno + 1, why))? {
                 let flags = self.load_entry(&file, found.offset, &found.bytes)?;
                 let ends_chunk = name.end == Some(found.seqno);
                 check_flags(flags, found.seqno == name.start, ends_chunk).map_err(|why| failed(found.seqno, why))?;
@@ -232,11 +218,7 @@ impl LedgerLoader {
         self.note_checkpoint();
         let flags = match &mut self.base {
             None => replayed,
-            Some(base) => base.check(
-                (self.replay.last(), self.replay.history.last_signature()),
-                bytes,
-                replayed,
-            ),
+            Some(base) => base.check((self.replay.last(), self.replay.history.last_signature()), bytes, replayed),
         }?;
         self.check_unmarked_end(flags)?;
         Ok(flags)
@@ -246,11 +228,9 @@ impl LedgerLoader {
     /// are the next entry's flags.
     fn check_unmarked_end(&mut self, flags: u8) -> Result {
         match self.unmarked_end.take() {
-            Some((file, seqno)) if flags & entry::FLAG_CHUNK_BEFORE == 0 => Err(ReplicationError::ledger(
-                file,
-                seqno,
-                unexpected_flags(entry::FLAG_CHUNK_AFTER, 0),
-            )),
+            Some((file, seqno)) if flags & entry::FLAG_CHUNK_BEFORE == 0 => {
+                Err(ReplicationError::ledger(file, seqno, unexpected_flags(entry::FLAG_CHUNK_AFTER, 0)))
+            }
             _ => Ok(()),
         }
     }
@@ -260,10 +240,7 @@ impl LedgerLoader {
         let first = content.first.seqno;
         if !self.compared.as_ref().is_some_and(|chunk| chunk.holds(first)) {
             let name = self.store.complete_chunks().find(|name| holds(*name, first));
-            let missing = || ReplicationError::Diverged {
-                file: "the last complete chunk file".into(),
-                seqno: first,
-            };
+            let missing = || ReplicationError::Diverged { file: "the last complete chunk file".into(), seqno: first };
             self.compared = Some(WholeChunk::read(&self.store, name.ok_or_else(missing)?)?);
         }
         self.compared.as_ref().map_or(Ok(()), |chunk| chunk.compare(content))
@@ -278,27 +255,17 @@ fn check_flags(flags: u8, starts_chunk: bool, ends_chunk: bool) -> Result<(), Le
     if flags == 0 || starts_recovery || (ends_chunk && flags == entry::FLAG_CHUNK_AFTER) {
         return Ok(());
     }
-    Err(unexpected_flags(
-        if ends_chunk { entry::FLAG_CHUNK_AFTER } else { 0 },
-        flags,
-    ))
+    Err(unexpected_flags(if ends_chunk { entry::FLAG_CHUNK_AFTER } else { 0 }, flags))
 }
 
 fn unexpected_flags(expected: u8, got: u8) -> LedgerError {
-    LedgerError::Differs {
-        field: "entry flags",
-        expected: expected.to_string(),
-        got: got.to_string(),
-    }
+    LedgerError::Differs { field: "entry flags", expected: expected.to_string(), got: got.to_string() }
 }
 
 /// Checks that the chunk files start at the first transaction, and that a chunk ends exactly at the snapshot, because
 /// loading continues from there.
 fn check_chunks(store: &LedgerStore, base: &BaseSnapshot) -> Result {
-    let missing = |missing| ReplicationError::Missing {
-        place: store.directory().to_owned(),
-        missing,
-    };
+    let missing = |missing| ReplicationError::Missing { place: store.directory().to_owned(), missing };
     if store.complete_chunks().next().is_none_or(|first| first.start != 1) {
         return Err(missing("no chunk file begins at seqno 1".to_owned()));
     }
@@ -306,10 +273,7 @@ fn check_chunks(store: &LedgerStore, base: &BaseSnapshot) -> Result {
     if store.complete_chunks().any(|name| name.end == Some(seqno)) {
         return Ok(());
     }
-    Err(missing(format!(
-        "no complete chunk file ends at seqno {seqno}, where {} was taken",
-        base.name
-    )))
+    Err(missing(format!("no complete chunk file ends at seqno {seqno}, where {} was taken", base.name)))
 }
 
 fn holds(name: ChunkName, seqno: u64) -> bool {
@@ -343,10 +307,7 @@ impl WholeChunk {
             let (seqno, bytes) = found?;
             let index = usize::try_from(seqno - self.name.start).unwrap_or(usize::MAX);
             if self.entries.get(index).is_none_or(|stored| stored != bytes) {
-                return Err(ReplicationError::Diverged {
-                    file: self.name.to_string(),
-                    seqno,
-                });
+                return Err(ReplicationError::Diverged { file: self.name.to_string(), seqno });
             }
         }
         Ok(())

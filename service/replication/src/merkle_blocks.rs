@@ -22,10 +22,7 @@ pub(crate) struct BlockRoots {
 impl Default for BlockRoots {
     /// Starts with leaf 0, a placeholder that corresponds to no transaction.
     fn default() -> Self {
-        Self {
-            rest: vec![[0; 32]],
-            next: 1,
-        }
+        Self { rest: vec![[0; 32]], next: 1 }
     }
 }
 
@@ -70,13 +67,7 @@ fn prove(mut nodes: Vec<Digest>, index: u64) -> (Digest, Vec<Step>) {
     while nodes.len() > 1 {
         // If a level has an odd number of nodes, the last node has no sibling and moves up unchanged.
         let sibling = nodes.get(at ^ 1).copied();
-        steps.extend(sibling.map(|sibling| {
-            if at % 2 == 1 {
-                Step::Left(sibling)
-            } else {
-                Step::Right(sibling)
-            }
-        }));
+        steps.extend(sibling.map(|sibling| if at % 2 == 1 { Step::Left(sibling) } else { Step::Right(sibling) }));
         let join = |pair: &[Digest]| match pair {
             [left, right] => sha256_parts(&[left, right]),
             other => other.first().copied().unwrap_or_default(),
@@ -121,15 +112,8 @@ mod tests {
             ] {
                 for index in [0, 1, size / 3, size / 2, size - 2, size - 1] {
                     let proof = proof(blocks.clone(), leaves, (index, size)).unwrap();
-                    assert_eq!(
-                        proof,
-                        tree.proof(index, size).unwrap(),
-                        "{index} of {size}, {known} known"
-                    );
-                    assert_eq!(
-                        root_from_proof(*tree.leaf(index).unwrap(), &proof),
-                        tree.root_at(size).unwrap()
-                    );
+                    assert_eq!(proof, tree.proof(index, size).unwrap(), "{index} of {size}, {known} known");
+                    assert_eq!(root_from_proof(*tree.leaf(index).unwrap(), &proof), tree.root_at(size).unwrap());
                 }
             }
         }

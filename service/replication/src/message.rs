@@ -207,13 +207,10 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<(T, Bytes), M
     if *version != VERSION {
         return Err(invalid(format!("unknown version {version}")));
     }
-    let (length, rest) = rest
-        .split_first_chunk::<4>()
-        .ok_or_else(|| invalid("the message is truncated"))?;
+    let (length, rest) = rest.split_first_chunk::<4>().ok_or_else(|| invalid("the message is truncated"))?;
     let length = usize::try_from(u32::from_le_bytes(*length)).unwrap_or(usize::MAX);
-    let (head, body) = rest
-        .split_at_checked(length.min(MAX_HEAD + 1))
-        .ok_or_else(|| invalid("the message is truncated"))?;
+    let (head, body) =
+        rest.split_at_checked(length.min(MAX_HEAD + 1)).ok_or_else(|| invalid("the message is truncated"))?;
     if length > MAX_HEAD {
         return Err(invalid("the header is too long"));
     }
@@ -248,9 +245,7 @@ pub struct Unreachable {
 
 impl Unreachable {
     pub fn new(reason: impl ToString) -> Self {
-        Self {
-            reason: reason.to_string(),
-        }
+        Self { reason: reason.to_string() }
     }
 }
 
@@ -297,10 +292,7 @@ mod tests {
         let bytes = encode(&head, b"body").unwrap();
         let (read, body) = decode::<NodeRequest>(&bytes).unwrap();
         assert_eq!((read.from, read.leads, &body[..]), (u64::MAX, Some(7), &b"body"[..]));
-        assert!(matches!(
-            read.message,
-            Message::Election(ElectionMessage::Ping { term: 7 })
-        ));
+        assert!(matches!(read.message, Message::Election(ElectionMessage::Ping { term: 7 })));
     }
 
     #[test]

@@ -55,11 +55,7 @@ pub struct OpenedLedger {
 pub fn open(options: Options, secrets: &LedgerSecrets, candidates: &[AesKey]) -> Result<OpenedLedger> {
     let checkpoint = options.open_checkpoint()?;
     let store = options.open_store(secrets)?;
-    if let Some(first) = secrets
-        .iter()
-        .next()
-        .filter(|first| first.version() > 1 && !store.is_empty())
-    {
+    if let Some(first) = secrets.iter().next().filter(|first| first.version() > 1 && !store.is_empty()) {
         return Err(ReplicationError::RecoveryUnfinished { since: first.version() });
     }
     let newest = |snapshots| snapshots::load_newest(&*options.disk, snapshots, secrets, candidates);
@@ -80,9 +76,7 @@ pub fn open(options: Options, secrets: &LedgerSecrets, candidates: &[AesKey]) ->
     check_format(&loader.replay.state)?;
     checkpoint.set_root(loader.checkpoint_root());
     let position = (last_applied, membership);
-    Ok(OpenedLedger::with_whole_log(
-        options, log, checkpoint, loader, position, false,
-    ))
+    Ok(OpenedLedger::with_whole_log(options, log, checkpoint, loader, position, false))
 }
 
 /// Loads and verifies the complete chunk files of a node whose group has other voters. The Raft log may end with
@@ -102,17 +96,11 @@ pub fn open_member(
         let loader = LedgerLoader::new(options.open_store(secrets)?, snapshot, secrets, candidates)?;
         let mut loader = loader.with_checkpoint(&checkpoint).with_opener(opener.clone());
         loader.load_complete_chunks()?;
-        loader
-            .check_checkpoint(&checkpoint, &options.ledger_directory)
-            .map(|()| loader)
+        loader.check_checkpoint(&checkpoint, &options.ledger_directory).map(|()| loader)
     };
     let mut loader = load(readable_snapshot(&options, secrets, candidates)?)?;
     let log = read_log(&options, false)?;
-    if let Some(base) = loader
-        .base
-        .as_ref()
-        .filter(|base| !base.is_proven(loader.replay.last().seqno, &log))
-    {
+    if let Some(base) = loader.base.as_ref().filter(|base| !base.is_proven(loader.replay.last().seqno, &log)) {
         tracing::warn!(snapshot = %base.name, "ignoring a snapshot for which the ledger has no evidence");
         drop(loader);
         loader = load(None)?;
@@ -195,9 +183,7 @@ pub fn open_fetched(
     let checkpoint = options.open_checkpoint()?;
     let log = options.read_log()?;
     if checkpoint.get().is_some() || log.is_some_and(|log| log.last_log_id().is_some()) {
-        return Err(ReplicationError::Occupied {
-            directory: options.state_directory,
-        });
+        return Err(ReplicationError::Occupied { directory: options.state_directory });
     }
     // The Raft log has no entries, as checked above, so any existing log files are left over from a startup that
     // stopped before this node became a group member. Remove them.
@@ -211,9 +197,7 @@ pub fn open_fetched(
     check_format(&loader.replay.state)?;
     let log = read_log(&options, true)?;
     let position = loader.load_log(&log, &checkpoint)?;
-    Ok(OpenedLedger::with_whole_log(
-        options, log, checkpoint, loader, position, true,
-    ))
+    Ok(OpenedLedger::with_whole_log(options, log, checkpoint, loader, position, true))
 }
 
 /// Loads the latest snapshot. Returns `None` if the snapshot was written after a rekey whose secret this node can only
@@ -225,10 +209,7 @@ fn readable_snapshot(
 ) -> Result<Option<LoadedSnapshot>> {
     let newest = |snapshots| snapshots::load_newest(&*options.disk, snapshots, secrets, candidates);
     match options.snapshots.as_ref().map(newest).transpose() {
-        Err(ReplicationError::Ledger {
-            source: LedgerError::UnknownSecret { .. },
-            ..
-        }) => Ok(None),
+        Err(ReplicationError::Ledger { source: LedgerError::UnknownSecret { .. }, .. }) => Ok(None),
         found => Ok(found?.flatten()),
     }
 }
@@ -312,11 +293,7 @@ impl OpenedLedger {
     /// transactions.
     #[must_use]
     pub fn secrets(&self) -> LedgerSecrets {
-        if self.is_fetched {
-            self.loader.replay.all_secrets()
-        } else {
-            self.loader.replay.secrets()
-        }
+        if self.is_fetched { self.loader.replay.all_secrets() } else { self.loader.replay.secrets() }
     }
 
     /// Returns the snapshot from which the ledger was loaded, if any.
@@ -338,10 +315,7 @@ impl OpenedLedger {
     /// # Errors
     /// Returns [`ReplicationError::OtherVoters`] if the node may not resume.
     pub fn check_may_resume(&self, node_id: &str) -> Result {
-        let node = GroupNode {
-            node_id: node_id.to_owned(),
-            ..GroupNode::alone()
-        };
+        let node = GroupNode { node_id: node_id.to_owned(), ..GroupNode::alone() };
         node.id(&self.membership)?;
         // The Raft log does not record the ID of the node that created the service until other nodes join, and a newly
         // joined node's log may not extend past that point. Only the creating node has signed the ledger by then, so
@@ -388,27 +362,12 @@ impl OpenedLedger {
             check_genuine(self.state(), signer, &self.secrets())?;
         }
         let member = node.member(&self.effective)?;
-        let Self {
-            options,
-            log,
-            checkpoint,
-            loader,
-            last_applied,
-            membership,
-            candidates,
-            ..
-        } = self;
+        let Self { options, log, checkpoint, loader, last_applied, membership, candidates, .. } = self;
         // The running replica relies on the files in the ledger and state directories, so make their directory entries
         // durable first.
         ensure_directories(&options)?;
         let (log, _) = log.resume()?;
-        let LedgerLoader {
-            mut store,
-            replay,
-            base,
-            bytes,
-            ..
-        } = loader;
+        let LedgerLoader { mut store, replay, base, bytes, .. } = loader;
         if let Some(snapshots) = &options.snapshots {
             snapshots::prepare_directory(&*options.disk, snapshots)?;
             snapshots::remove_old(&*options.disk, &snapshots.directory, snapshots.max_files);

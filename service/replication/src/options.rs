@@ -38,10 +38,7 @@ impl Options {
     }
 
     pub(crate) fn log_options(&self) -> LogOptions {
-        LogOptions {
-            segment_bytes: self.segment_bytes,
-            ..LogOptions::new(self.mac_key)
-        }
+        LogOptions { segment_bytes: self.segment_bytes, ..LogOptions::new(self.mac_key) }
     }
 
     /// Reads the Raft log, or returns `None` if it does not exist.

@@ -49,12 +49,7 @@ pub(crate) struct Pipeline {
 
 impl Pipeline {
     pub(crate) fn new(raft: Raft<TypeConfig>, shared: Arc<ReplicaState>) -> Self {
-        Self {
-            raft,
-            committed: shared.watch_committed(),
-            shared,
-            unconfirmed: VecDeque::new(),
-        }
+        Self { raft, committed: shared.watch_committed(), shared, unconfirmed: VecDeque::new() }
     }
 
     /// Returns whether a batch with this many transactions should be proposed now.
@@ -99,9 +94,7 @@ impl Pipeline {
         };
         let (signature, transactions) = (oldest.signature, oldest.transactions);
         self.unconfirmed.pop_front();
-        confirmation
-            .map_err(|why| raft_error(&self.raft, why))?
-            .map_err(|_| TermEnd::LeadershipLost)?;
+        confirmation.map_err(|why| raft_error(&self.raft, why))?.map_err(|_| TermEnd::LeadershipLost)?;
         if self.shared.committed().state.tx_id() < signature {
             return Err(format!("the batch ending at {signature} was skipped because it is stale").into());
         }

@@ -34,9 +34,5 @@ impl PrivateTables {
 pub(crate) fn join(earlier: &LedgerSecrets, current: &LedgerSecrets) -> Result<LedgerSecrets, LedgerError> {
     let first = current.iter().next().map_or(u64::MAX, Secret::version);
     let earlier = earlier.iter().filter(|secret| secret.version() < first);
-    LedgerSecrets::from_keys(
-        earlier
-            .chain(current.iter())
-            .map(|secret| (secret.version(), secret.key().clone())),
-    )
+    LedgerSecrets::from_keys(earlier.chain(current.iter()).map(|secret| (secret.version(), secret.key().clone())))
 }

@@ -84,25 +84,14 @@ pub fn recover(options: Options, previous: Option<&Certificate>) -> Result<Recov
     if let Some(snapshots) = &options.snapshots {
         snapshots::check_not_after(&*options.disk, snapshots, last)?;
     }
-    Ok(RecoveredLedger {
-        options,
-        replay,
-        chunks,
-        last_view,
-        discarded,
-    })
+    Ok(RecoveredLedger { options, replay, chunks, last_view, discarded })
 }
 
 /// Checks that the ledger belongs to the service with the `expected` certificate.
 fn check_service(replay: &Replay, expected: &Certificate) -> Result<Result, ledger::LedgerError> {
-    let service = ServiceInfo::from_state(&replay.state)?
-        .map(|service| service.certificate())
-        .transpose()?;
+    let service = ServiceInfo::from_state(&replay.state)?.map(|service| service.certificate()).transpose()?;
     // Compare keys, because a renewed certificate keeps the same key.
-    if service
-        .as_ref()
-        .is_some_and(|service| service.spki_der() == expected.spki_der())
-    {
+    if service.as_ref().is_some_and(|service| service.spki_der() == expected.spki_der()) {
         return Ok(Ok(()));
     }
     Ok(Err(ReplicationError::OtherService {
@@ -151,13 +140,7 @@ impl RecoveredLedger {
     /// # Errors
     /// Fails in the same cases as [`Self::start`].
     pub async fn start_in_group(self, node: GroupNode, secrets: LedgerSecrets, signer: Signer) -> Result<Replica> {
-        let Self {
-            options,
-            mut replay,
-            chunks,
-            last_view,
-            ..
-        } = self;
+        let Self { options, mut replay, chunks, last_view, .. } = self;
         let last = replay.last();
         let next = last.seqno + 1;
         if secrets.latest().is_none_or(|latest| latest.version() != next) {
@@ -172,12 +155,7 @@ impl RecoveredLedger {
         }
         files::remove_log(&*options.disk, &options.state_directory)?;
         let end = (last, replay.committed().root);
-        let files::NewLog {
-            log,
-            checkpoint,
-            last_applied,
-            membership,
-        } = files::create_log(&options, end, last_view)?;
+        let files::NewLog { log, checkpoint, last_applied, membership } = files::create_log(&options, end, last_view)?;
         let mut store = options.open_store(&secrets)?;
         store.start_recovery();
         let records = std::mem::take(&mut replay.secret_records);

@@ -35,15 +35,8 @@ impl Replay {
     /// Creates a replay positioned before the first entry. `secrets` are the ledger secrets in use. `candidates` are
     /// secrets prepared for a rekey that may not have been committed.
     pub(crate) fn new(secrets: &LedgerSecrets, candidates: &[AesKey]) -> Self {
-        let keys = EntryKeys {
-            secrets: secrets.clone(),
-            candidates: candidates.to_vec(),
-            opener: None,
-        };
-        Self {
-            keys,
-            ..Self::default()
-        }
+        let keys = EntryKeys { secrets: secrets.clone(), candidates: candidates.to_vec(), opener: None };
+        Self { keys, ..Self::default() }
     }
 
     /// Makes the replay use `opener` to obtain the secrets of later rekeys.
@@ -65,21 +58,12 @@ impl Replay {
         views: Vec<TxId>,
         tree: Tree,
     ) -> Result<Self, LedgerError> {
-        let stored = state
-            .get(tables::SIGNATURES, &UNIT_KEY)
-            .map_or(&[][..], |stored| &stored.value);
+        let stored = state.get(tables::SIGNATURES, &UNIT_KEY).map_or(&[][..], |stored| &stored.value);
         let signature = NodeSignature::from_json(stored)?;
         let seqno = state.tx_id().seqno;
-        for (field, got) in [
-            ("seqno of the signature", signature.seqno),
-            ("number of leaves", tree.size() - 1),
-        ] {
+        for (field, got) in [("seqno of the signature", signature.seqno), ("number of leaves", tree.size() - 1)] {
             if got != seqno {
-                return Err(LedgerError::Differs {
-                    field,
-                    expected: seqno.to_string(),
-                    got: got.to_string(),
-                });
+                return Err(LedgerError::Differs { field, expected: seqno.to_string(), got: got.to_string() });
             }
         }
         check_root(&tree.root_at(seqno)?, &signature)?;
@@ -113,18 +97,14 @@ impl Replay {
 
     /// Returns the state replayed so far, with its Merkle root.
     pub(crate) fn committed(&self) -> CommittedState {
-        CommittedState {
-            state: self.state.clone(),
-            root: self.history.tree().root(),
-        }
+        CommittedState { state: self.state.clone(), root: self.history.tree().root() }
     }
 
     /// Replays the next entry, which starts at byte `offset` in its chunk, and returns the entry's flags. `file` is
     /// only used in error messages.
     pub(crate) fn entry(&mut self, file: &str, offset: u64, bytes: &[u8]) -> Result<u8> {
         let seqno = self.last().seqno + 1;
-        self.take(seqno, offset, bytes)
-            .map_err(|why| ReplicationError::ledger(file, seqno, why))
+        self.take(seqno, offset, bytes).map_err(|why| ReplicationError::ledger(file, seqno, why))
     }
 
     fn take(&mut self, seqno: u64, offset: u64, bytes: &[u8]) -> Result<u8, LedgerError> {
@@ -142,21 +122,12 @@ impl Replay {
     }
 
     fn append(&mut self, seqno: u64, offset: u64, entry: DecodedEntry) -> u8 {
-        let DecodedEntry {
-            tx_id,
-            writes,
-            leaf,
-            flags,
-            signature,
-        } = entry;
+        let DecodedEntry { tx_id, writes, leaf, flags, signature } = entry;
         self.history.append(tx_id.view, offset, leaf);
         for (map, key) in history_index::watched_keys(&writes) {
             self.history.record_write(map, key, seqno);
         }
-        let time = writes
-            .get(tables::COSE_SIGNATURES, &UNIT_KEY)
-            .flatten()
-            .map(|json| SigningTime::read(Some(json)));
+        let time = writes.get(tables::COSE_SIGNATURES, &UNIT_KEY).flatten().map(|json| SigningTime::read(Some(json)));
         self.state.apply_decoded(tx_id, writes);
         if signature.is_some() {
             self.history.mark_signature(time.unwrap_or_default());
@@ -232,22 +203,14 @@ impl DecodedEntry {
         {
             return Err(unsigned_write(table));
         }
-        Ok(Self {
-            tx_id,
-            writes,
-            leaf,
-            flags,
-            signature,
-        })
+        Ok(Self { tx_id, writes, leaf, flags, signature })
     }
 
     /// Checks that the entry directly follows `last`. A signature entry must also sign the root of `tree`, which covers
     /// all transactions up to `last`.
     pub(crate) fn check(&self, last: TxId, tree: &Tree) -> Result<(), LedgerError> {
         check_order(last, self.tx_id)?;
-        self.signature
-            .as_ref()
-            .map_or(Ok(()), |signature| check_root(&tree.root(), signature))
+        self.signature.as_ref().map_or(Ok(()), |signature| check_root(&tree.root(), signature))
     }
 }
 
@@ -309,11 +272,7 @@ impl EntryKeys {
         let writes = self.decrypt(entry)?;
         if let Some(record) = rekey {
             let received = self.receive(record.introduces(entry.tx_id.seqno), &record, &writes)?;
-            let candidates = if received.is_some() {
-                received.as_slice()
-            } else {
-                &self.candidates
-            };
+            let candidates = if received.is_some() { received.as_slice() } else { &self.candidates };
             self.secrets.apply_record(entry.tx_id.seqno, &record, candidates)?;
         }
         Ok(writes)
@@ -328,10 +287,7 @@ impl EntryKeys {
             result => return result,
         };
         let mut secrets = self.secrets.clone();
-        while let Some(wrong) = secrets
-            .for_seqno(entry.tx_id.seqno)
-            .map(Secret::version)
-            .filter(|version| *version > 1)
+        while let Some(wrong) = secrets.for_seqno(entry.tx_id.seqno).map(Secret::version).filter(|version| *version > 1)
         {
             let kept = secrets.iter().filter(|secret| secret.version() != wrong);
             secrets = LedgerSecrets::from_keys(kept.map(|secret| (secret.version(), secret.key().clone())))?;
@@ -354,11 +310,7 @@ impl EntryKeys {
         let (Some(opener), Some(previous)) = (&self.opener, &record.previous_ledger_secret) else {
             return Ok(None);
         };
-        if self
-            .secrets
-            .of_version(version)
-            .is_some_and(|known| previous.open(known.key()).is_ok())
-        {
+        if self.secrets.of_version(version).is_some_and(|known| previous.open(known.key()).is_ok()) {
             return Ok(None);
         }
         let received = opener.open(version, writes)?;
@@ -379,9 +331,5 @@ pub(crate) fn check_root(expected: &Digest, signature: &NodeSignature) -> Result
     if *expected == got {
         return Ok(());
     }
-    Err(LedgerError::Differs {
-        field: SIGNATURE_ROOT_FIELD,
-        expected: hex::encode(expected),
-        got: hex::encode(got),
-    })
+    Err(LedgerError::Differs { field: SIGNATURE_ROOT_FIELD, expected: hex::encode(expected), got: hex::encode(got) })
 }

@@ -211,8 +211,7 @@ impl Replica {
         self.inner.group.links().check_accepts()?;
         let (submission, answer) = Submission::new(transaction)?;
         let permit = self.inner.pending.admit(&submission.transaction)?;
-        self.send(SequencerRequest::Submit(Box::new(submission.with_permit(permit))))
-            .await?;
+        self.send(SequencerRequest::Submit(Box::new(submission.with_permit(permit)))).await?;
         let links = self.inner.group.links();
         if links.is_alone() {
             return self.unless_stopped(answer).await?;
@@ -252,9 +251,7 @@ impl Replica {
     /// Returns [`SubmitError::Stopping`] if the node is shutting down.
     pub async fn wait_for_commit(&self, seqno: u64) -> Result<(), SubmitError> {
         let mut publications = self.inner.shared.watch_committed();
-        self.unless_stopped(publications.wait_for(|last| *last >= seqno))
-            .await
-            .map(|_| ())
+        self.unless_stopped(publications.wait_for(|last| *last >= seqno)).await.map(|_| ())
     }
 
     /// Subscribes to the last committed seqno.
@@ -277,10 +274,7 @@ impl Replica {
     /// Waits until no snapshot is pending, or the ledger has stopped.
     pub async fn wait_for_snapshots(&self) -> SnapshotStatus {
         let mut status = self.inner.shared.snapshots.watch();
-        let settled = status
-            .wait_for(|status| !status.writing)
-            .await
-            .map(|status| status.clone());
+        let settled = status.wait_for(|status| !status.writing).await.map(|status| status.clone());
         settled.unwrap_or_else(|_| self.snapshot_status())
     }
 
@@ -297,11 +291,7 @@ impl Replica {
 
     /// Queues a request. The channel has capacity for all requests that [`PendingLimits`] admits.
     async fn send(&self, request: SequencerRequest) -> Result<(), SubmitError> {
-        self.inner
-            .requests
-            .send(request)
-            .await
-            .map_err(|_| SubmitError::Stopping)
+        self.inner.requests.send(request).await.map_err(|_| SubmitError::Stopping)
     }
 
     #[must_use]
@@ -393,8 +383,7 @@ impl Replica {
     /// Returns [`SubmitError::Stopping`] or [`SubmitError::NotLeader`].
     pub async fn adopt_private(&self, private: PrivateTables) -> Result<(), SubmitError> {
         let (sender, answer) = oneshot::channel();
-        self.send(SequencerRequest::AdoptPrivate(Box::new(private), sender))
-            .await?;
+        self.send(SequencerRequest::AdoptPrivate(Box::new(private), sender)).await?;
         self.unless_stopped(answer).await?
     }
 
@@ -415,10 +404,7 @@ impl Replica {
     #[must_use]
     pub fn index_status(&self) -> IndexStatus {
         let status = self.inner.shared.history().status();
-        IndexStatus {
-            unreadable: status.unreadable || self.inner.history.is_damaged(),
-            ..status
-        }
+        IndexStatus { unreadable: status.unreadable || self.inner.history.is_damaged(), ..status }
     }
 
     /// Returns the seqno of the first committed write to a watched key, scanning in `range.order`. Does not read any
@@ -427,12 +413,7 @@ impl Replica {
     /// # Errors
     /// See [`QueryError`].
     pub fn first_write_to(&self, map: &str, key: &[u8], range: &HistoryRange) -> Result<Option<u64>, QueryError> {
-        Ok(self
-            .inner
-            .history
-            .write_seqnos(map, key, &HistoryRange { limit: 1, ..*range })?
-            .first()
-            .copied())
+        Ok(self.inner.history.write_seqnos(map, key, &HistoryRange { limit: 1, ..*range })?.first().copied())
     }
 
     /// Returns a page of committed writes to a watched key. The page has at most `range.limit` writes, or fewer if the

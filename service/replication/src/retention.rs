@@ -38,22 +38,12 @@ impl LogRetention {
         shared: Arc<ReplicaState>,
         max_bytes: u64,
     ) -> Self {
-        Self {
-            raft,
-            checkpoint,
-            shared,
-            max_bytes,
-            keeps: AtomicBool::new(false),
-        }
+        Self { raft, checkpoint, shared, max_bytes, keeps: AtomicBool::new(false) }
     }
 
     /// Repeats the last purge if it had to retain entries for another member.
     pub(crate) async fn retry_purge(&self) -> Result<(), String> {
-        if self.keeps.load(Relaxed) {
-            self.purge().await
-        } else {
-            Ok(())
-        }
+        if self.keeps.load(Relaxed) { self.purge().await } else { Ok(()) }
     }
 
     /// Purges log entries that are in complete chunk files, unless another member may still need them.
@@ -62,10 +52,7 @@ impl LogRetention {
         let (is_purged, is_needed) = {
             let metrics = self.raft.metrics();
             let now = metrics.borrow();
-            (
-                reached <= now.snapshot,
-                is_needed(&now, reached, self.shared.log_bytes(), self.max_bytes),
-            )
+            (reached <= now.snapshot, is_needed(&now, reached, self.shared.log_bytes(), self.max_bytes))
         };
         self.keeps.store(is_needed && !is_purged, Relaxed);
         if is_purged || is_needed {
@@ -74,23 +61,14 @@ impl LogRetention {
         self.shared.reset_log_bytes();
         // Trigger a Raft snapshot to purge the log. openraft purges the entries that its snapshot covers, and here the
         // snapshot is the checkpoint at the end of the last complete chunk.
-        self.raft
-            .trigger()
-            .snapshot()
-            .await
-            .map_err(|why| raft_error(&self.raft, why))
+        self.raft.trigger().snapshot().await.map_err(|why| raft_error(&self.raft, why))
     }
 }
 
 /// Returns whether to retain the Raft log entries up to `reached`, because another group member may need them to catch
 /// up. The retained entries occupy `bytes` bytes, and the log should not exceed `max_bytes`.
 fn is_needed(now: &RaftMetrics<u64, BasicNode>, reached: Option<LogId>, bytes: u64, max_bytes: u64) -> bool {
-    let mut others = now
-        .membership_config
-        .nodes()
-        .map(|(id, _)| *id)
-        .filter(|id| *id != now.id)
-        .peekable();
+    let mut others = now.membership_config.nodes().map(|(id, _)| *id).filter(|id| *id != now.id).peekable();
     if others.peek().is_none() {
         return false;
     }
@@ -110,22 +88,15 @@ mod tests {
     use super::*;
 
     fn at(index: u64) -> Option<LogId> {
-        Some(LogId {
-            leader_id: CommittedLeaderId::new(1, 0),
-            index,
-        })
+        Some(LogId { leader_id: CommittedLeaderId::new(1, 0), index })
     }
 
     /// Builds Raft metrics for node 1. `others` lists each other member's ID and the index up to which it has
     /// replicated.
     fn metrics(state: ServerState, others: &[(u64, u64)]) -> RaftMetrics<u64, BasicNode> {
         let mut now = RaftMetrics::new_initial(1);
-        let nodes: BTreeMap<_, _> = others
-            .iter()
-            .map(|(id, _)| *id)
-            .chain([1])
-            .map(|id| (id, BasicNode::default()))
-            .collect();
+        let nodes: BTreeMap<_, _> =
+            others.iter().map(|(id, _)| *id).chain([1]).map(|id| (id, BasicNode::default())).collect();
         let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
         now.membership_config = Arc::new(StoredMembership::new(None, membership));
         now.replication = Some(others.iter().map(|(id, index)| (*id, at(*index))).collect());

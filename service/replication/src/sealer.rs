@@ -68,15 +68,7 @@ pub(crate) struct Sealer {
 impl Sealer {
     pub(crate) fn new(signer: Arc<Signer>, tree: Tree, last_signature: u64, chunk_size: u64, chunk_bytes: u64) -> Self {
         let node = NodeSigner::start(signer.clone());
-        Self {
-            signer,
-            node,
-            tree,
-            chunk_size,
-            chunk_bytes,
-            last_signature,
-            recovery_start: None,
-        }
+        Self { signer, node, tree, chunk_size, chunk_bytes, last_signature, recovery_start: None }
     }
 
     /// Sets the seqno whose entry is flagged as the first entry of a recovery.
@@ -100,17 +92,8 @@ impl Sealer {
         let mut bytes = BatchContent::start(first, capacity);
         let mut entries = Vec::with_capacity(ordered.len() + 1);
         let mut next = first;
-        for OrderedTransaction {
-            tx_id,
-            domains,
-            claims_digest,
-        } in ordered
-        {
-            let flags = if self.recovery_start == Some(tx_id.seqno) {
-                FLAG_CHUNK_BEFORE
-            } else {
-                0
-            };
+        for OrderedTransaction { tx_id, domains, claims_digest } in ordered {
+            let flags = if self.recovery_start == Some(tx_id.seqno) { FLAG_CHUNK_BEFORE } else { 0 };
             let sealed = domains.seal(tx_id, flags, &claims_digest, secrets.require(tx_id.seqno)?)?;
             self.push(&mut bytes, &mut entries, &sealed);
             next.seqno = tx_id.seqno + 1;
@@ -141,9 +124,7 @@ impl Sealer {
 
     fn signature(&self, tx_id: TxId, now: i64) -> Result<WriteSet, LedgerError> {
         let root = self.tree.root();
-        let (node, service) = self
-            .node
-            .sign_while(tx_id, root, || self.signer.sign_as_service(tx_id, &root, now));
+        let (node, service) = self.node.sign_while(tx_id, root, || self.signer.sign_as_service(tx_id, &root, now));
         signature::write_set(&node?, &service?, &self.tree, self.last_signature)
     }
 
@@ -219,14 +200,10 @@ pub(crate) fn split(first: u64, entries: &[u8]) -> impl Iterator<Item = Result<(
         } else {
             entry::split_first(std::mem::take(&mut rest))
         };
-        Some(
-            found
-                .map_err(|why| ReplicationError::ledger("Raft log", at, why))
-                .map(|(bytes, remaining)| {
-                    rest = remaining;
-                    (at, bytes)
-                }),
-        )
+        Some(found.map_err(|why| ReplicationError::ledger("Raft log", at, why)).map(|(bytes, remaining)| {
+            rest = remaining;
+            (at, bytes)
+        }))
     })
 }
 
@@ -283,11 +260,7 @@ impl NodeSigner {
 
     /// Signs `root` with the node key for transaction `tx_id`, concurrently with running `work`.
     fn sign_while<T>(&self, tx_id: TxId, root: Digest, work: impl FnOnce() -> T) -> (SignatureResult, T) {
-        let job = Arc::new(SigningJob {
-            tx_id,
-            root,
-            is_claimed: AtomicBool::new(false),
-        });
+        let job = Arc::new(SigningJob { tx_id, root, is_claimed: AtomicBool::new(false) });
         // Ignore a failure to queue the job. If the signing thread is not running, this thread claims the job and signs
         // below.
         let _ = self.jobs.send(job.clone());
@@ -320,14 +293,7 @@ impl Signer {
 
     fn sign_as_service(&self, tx_id: TxId, root: &Digest, now: i64) -> Result<Vec<u8>, LedgerError> {
         let txid = tx_id.to_string();
-        Ok(cose::sign_ledger_root(
-            &self.service_key,
-            root,
-            &txid,
-            now,
-            &self.issuer,
-            &self.subject,
-        )?)
+        Ok(cose::sign_ledger_root(&self.service_key, root, &txid, now, &self.issuer, &self.subject)?)
     }
 }
 
@@ -365,10 +331,7 @@ pub(crate) mod tests {
         assert_eq!((read.first, &read.entries[..]), (TxId::new(2, 7), &b"abc"[..]));
         assert!(read.follows(TxId::new(1, 6), 1) && read.follows(TxId::new(2, 6), 1));
         assert!(!read.follows(TxId::new(3, 6), 1) && !read.follows(TxId::new(2, 7), 1));
-        assert!(
-            !read.follows(TxId::new(2, 6), 2),
-            "logged in a later term than it was sealed in"
-        );
+        assert!(!read.follows(TxId::new(2, 6), 2), "logged in a later term than it was sealed in");
         assert!(BatchContent::read(&Batch(Bytes::from_static(b"\x01short"))).is_none());
         assert!(BatchContent::read(&Batch(Bytes::from_static(&[2; 32]))).is_none());
     }
@@ -395,13 +358,7 @@ pub(crate) mod tests {
     /// Returns a signer whose keys are shared by all tests in the process.
     pub(crate) fn signer() -> Signer {
         static KEYS: OnceLock<[Vec<u8>; 2]> = OnceLock::new();
-        let generate = || {
-            SigningKey::generate(Curve::P256)
-                .unwrap()
-                .to_pkcs8_der()
-                .unwrap()
-                .to_vec()
-        };
+        let generate = || SigningKey::generate(Curve::P256).unwrap().to_pkcs8_der().unwrap().to_vec();
         let [service, node] = KEYS.get_or_init(|| [generate(), generate()]);
         Signer {
             service_key: SigningKey::from_pkcs8_der(service).unwrap(),

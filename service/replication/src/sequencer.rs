@@ -185,11 +185,7 @@ impl<'a> Sequencer<'a> {
     }
 
     fn order(&mut self, submission: Submission) {
-        let Submission {
-            transaction,
-            answer,
-            permit: _permit,
-        } = submission;
+        let Submission { transaction, answer, permit: _permit } = submission;
         if answer.is_closed() {
             // The client has disconnected or timed out, so the transaction can be dropped.
             return;
@@ -201,10 +197,7 @@ impl<'a> Sequencer<'a> {
         if let Err(why) = transaction.reads.check(&self.head) {
             self.shared.stats.record_conflict();
             // Ignore a failure to report the conflict, because the client may have disconnected.
-            let _ = answer.send(Err(SubmitError::Conflict {
-                why,
-                head: Box::new(self.head.clone()),
-            }));
+            let _ = answer.send(Err(SubmitError::Conflict { why, head: Box::new(self.head.clone()) }));
             return;
         }
         if self.shared.is_private_missing() && transaction.uses_private() {
@@ -222,18 +215,9 @@ impl<'a> Sequencer<'a> {
         self.open.snapshot |= transaction.snapshot;
         self.open.is_ordinary |= !transaction.is_evidence;
         self.open.rekeys |= transaction.next_secret.is_some();
-        let PendingTransaction {
-            domains,
-            claims_digest,
-            writes,
-            ..
-        } = transaction;
+        let PendingTransaction { domains, claims_digest, writes, .. } = transaction;
         self.shared.record_pending_writes(tx_id.seqno, &writes);
-        self.open.ordered.push(OrderedTransaction {
-            tx_id,
-            domains,
-            claims_digest,
-        });
+        self.open.ordered.push(OrderedTransaction { tx_id, domains, claims_digest });
         self.open.answers.push((tx_id, answer));
     }
 
@@ -279,15 +263,7 @@ impl<'a> Sequencer<'a> {
         if self.shared.committed().state.tx_id().view > self.view {
             return Err(TermEnd::LeadershipLost);
         }
-        let OpenBatch {
-            ordered,
-            answers,
-            chunk_after,
-            snapshot,
-            is_ordinary,
-            rekeys,
-            ..
-        } = mem::take(&mut self.open);
+        let OpenBatch { ordered, answers, chunk_after, snapshot, is_ordinary, rekeys, .. } = mem::take(&mut self.open);
         let Some(first) = ordered.first().map(|transaction| transaction.tx_id) else {
             return Ok(());
         };
@@ -296,22 +272,14 @@ impl<'a> Sequencer<'a> {
         let is_due =
             |snapshots: &&mut SnapshotSchedule| snapshots.is_due(first.seqno + size as u64, snapshot, !is_ordinary);
         let snapshot = self.snapshots.as_ref().is_some_and(is_due) && !self.shared.is_private_missing();
-        let sealed = self
-            .sealer
-            .seal(first, ordered, chunk_after || snapshot, &mut self.head, &secrets);
+        let sealed = self.sealer.seal(first, ordered, chunk_after || snapshot, &mut self.head, &secrets);
         let sealed = sealed.map_err(|why| why.to_string())?;
-        let committed = Arc::new(CommittedState {
-            state: self.head.clone(),
-            root: sealed.root,
-        });
+        let committed = Arc::new(CommittedState { state: self.head.clone(), root: sealed.root });
         let ends_chunk = sealed.ends_chunk;
         let bytes = sealed.batch.0.len();
         let leaf = sealed.entries.last().map(|last| last.1);
-        let answers = if failpoints::active(Failpoint::AcknowledgedBeforeDurable) {
-            acknowledge(answers)
-        } else {
-            answers
-        };
+        let answers =
+            if failpoints::active(Failpoint::AcknowledgedBeforeDurable) { acknowledge(answers) } else { answers };
         if snapshot {
             self.shared.snapshots.announce();
         }
@@ -381,9 +349,7 @@ impl<'a> Sequencer<'a> {
                     self.order(submission);
                     self.write().await?;
                     let evidence = answer.await.unwrap_or(Err(SubmitError::Stopping));
-                    evidence
-                        .map_err(Into::into)
-                        .and_then(|evidence| writer.finish(written, evidence))
+                    evidence.map_err(Into::into).and_then(|evidence| writer.finish(written, evidence))
                 }
                 Err(why) => Err(why),
             };
@@ -403,10 +369,7 @@ impl<'a> Sequencer<'a> {
         // Set the ledger secrets before publishing the state, so that any reader of the new state also sees its
         // secrets.
         self.shared.set_secrets(secrets);
-        drop(self.shared.publish(Arc::new(CommittedState {
-            state: self.head.clone(),
-            root,
-        })));
+        drop(self.shared.publish(Arc::new(CommittedState { state: self.head.clone(), root })));
         self.shared.notify_watchers();
         self.shared.set_missing_private(None);
         Ok(())
@@ -415,11 +378,7 @@ impl<'a> Sequencer<'a> {
     /// Grants an exclusive slot, and waits until its transaction arrives or the slot expires.
     async fn grant_slot(&mut self, request: SlotRequest) -> Result<(), TermEnd> {
         let (submit, submission) = oneshot::channel();
-        if request
-            .grant
-            .send(Ok(ExclusiveSlot::new(self.shared.committed(), submit)))
-            .is_err()
-        {
+        if request.grant.send(Ok(ExclusiveSlot::new(self.shared.committed(), submit))).is_err() {
             return Ok(());
         }
         if let Ok(Ok(submission)) = timeout(request.limit, submission).await {

@@ -25,10 +25,7 @@ pub(crate) struct ServiceInfo {
 impl ServiceInfo {
     /// Reads the service record from `state`, if it exists.
     pub(crate) fn from_state(state: &State) -> Result<Option<Self>, LedgerError> {
-        state
-            .get(tables::SERVICE_INFO, &UNIT_KEY)
-            .map(|stored| Self::from_json(&stored.value))
-            .transpose()
+        state.get(tables::SERVICE_INFO, &UNIT_KEY).map(|stored| Self::from_json(&stored.value)).transpose()
     }
 
     /// Returns the service record in a transaction's writes, if there is one.
@@ -63,9 +60,7 @@ pub(crate) fn recovery_start_seqno(state: &State) -> Result<Option<u64>, LedgerE
     if !service.is_recovering() {
         return Ok(None);
     }
-    let created = service
-        .current_service_create_txid
-        .and_then(|created| created.parse::<TxId>().ok());
+    let created = service.current_service_create_txid.and_then(|created| created.parse::<TxId>().ok());
     Ok(Some(created.unwrap_or(stored.written).seqno))
 }
 
@@ -77,12 +72,7 @@ pub(crate) fn check_identity(state: &State, expected: &Certificate) -> Result {
     let Some(found) = ServiceInfo::from_state(state).map_err(failed)? else {
         return Ok(());
     };
-    let id = |certificate: &Certificate| {
-        certificate
-            .public_key()
-            .map(|key| key.id())
-            .map_err(|why| failed(why.into()))
-    };
+    let id = |certificate: &Certificate| certificate.public_key().map(|key| key.id()).map_err(|why| failed(why.into()));
     let expected = id(expected)?;
     let found = id(&found.certificate().map_err(failed)?)?;
     if expected != found {
@@ -107,10 +97,7 @@ pub(crate) fn check_signed_by(state: &State, expected: &Certificate) -> Result {
 pub(crate) fn check_signatures(state: &State, signed: TxId) -> Result<(), LedgerError> {
     let written = |table: &'static str| match state.get(table, &UNIT_KEY) {
         Some(stored) if stored.written == signed => Ok(&stored.value),
-        _ => Err(malformed(
-            table,
-            format_args!("transaction {signed} is not a signature"),
-        )),
+        _ => Err(malformed(table, format_args!("transaction {signed} is not a signature"))),
     };
     let signature = NodeSignature::from_json(written(tables::SIGNATURES)?)?;
     if signature.tx_id() != signed {
@@ -131,11 +118,7 @@ pub(crate) fn check_signatures(state: &State, signed: TxId) -> Result<(), Ledger
 pub(crate) fn last_signer(state: &State) -> Option<String> {
     let stored = state.get(tables::SIGNATURES, &UNIT_KEY)?;
     // Parsing cannot fail, because the ledger has been verified. The empty fallback ID matches no node.
-    Some(
-        NodeSignature::from_json(&stored.value)
-            .map(|signature| signature.node)
-            .unwrap_or_default(),
-    )
+    Some(NodeSignature::from_json(&stored.value).map(|signature| signature.node).unwrap_or_default())
 }
 
 /// Returns whether `state` has a record for the node but no longer trusts it. Such a node receives no further ledger
@@ -151,14 +134,9 @@ pub(crate) fn is_removed(state: &State, node_id: &str) -> bool {
 pub(crate) fn node_certificate(state: &State, signature: &NodeSignature) -> Result<Certificate, LedgerError> {
     let stored = state.get(tables::NODES_ENDORSED_CERTIFICATES, signature.node.as_bytes());
     let missing = || malformed("node of the signature", "the ledger has no certificate for that node");
-    Ok(Certificate::from_pem(&String::from_utf8_lossy(
-        &stored.ok_or_else(missing)?.value,
-    ))?)
+    Ok(Certificate::from_pem(&String::from_utf8_lossy(&stored.ok_or_else(missing)?.value))?)
 }
 
 fn malformed(field: &'static str, reason: impl std::fmt::Display) -> LedgerError {
-    LedgerError::Malformed {
-        field,
-        reason: reason.to_string(),
-    }
+    LedgerError::Malformed { field, reason: reason.to_string() }
 }

@@ -204,9 +204,7 @@ impl ReplicaState {
     pub(crate) fn record_pending_writes(&self, seqno: u64, writes: &WriteSet) {
         let mut pending_writes = None;
         for (map, key) in history_index::watched_keys(writes) {
-            pending_writes
-                .get_or_insert_with(|| lock(&self.pending_writes))
-                .push((seqno, map.to_owned(), key.clone()));
+            pending_writes.get_or_insert_with(|| lock(&self.pending_writes)).push((seqno, map.to_owned(), key.clone()));
         }
     }
 
@@ -217,11 +215,7 @@ impl ReplicaState {
     /// Removes and returns the in-flight batch that starts at `first`, if this node sealed that batch.
     pub(crate) fn pop_in_flight(&self, first: TxId) -> Option<InFlightBatch> {
         let mut in_flight = lock(&self.in_flight);
-        if in_flight.front()?.first == first {
-            in_flight.pop_front()
-        } else {
-            None
-        }
+        if in_flight.front()?.first == first { in_flight.pop_front() } else { None }
     }
 
     /// Subscribes to the last committed seqno.
@@ -263,11 +257,7 @@ impl ReplicaState {
         let given = lock(&self.given_secrets);
         let next = self.committed().state.tx_id().seqno + 1;
         let mut kept = self.secrets().up_to(next);
-        for later in given
-            .iter()
-            .flat_map(LedgerSecrets::iter)
-            .filter(|secret| secret.version() > next)
-        {
+        for later in given.iter().flat_map(LedgerSecrets::iter).filter(|secret| secret.version() > next) {
             // Adding the secret cannot fail, because the secrets' versions are ascending.
             let _ = kept.push(later.version(), later.key().clone());
         }
@@ -360,9 +350,6 @@ mod tests {
         stats.record_conflict();
         let counted = stats.read();
         assert_eq!(counted.batches, [2, 2, 1, 0, 0, 0, 2]);
-        assert_eq!(
-            (counted.transactions, counted.conflicts),
-            (1 + 1 + 2 + 4 + 5 + 4096 + 5000, 1)
-        );
+        assert_eq!((counted.transactions, counted.conflicts), (1 + 1 + 2 + 4 + 5 + 4096 + 5000, 1));
     }
 }

@@ -110,11 +110,7 @@ impl SnapshotSetup {
     /// Returns the initial snapshot status, based on the snapshot loaded at startup.
     pub(crate) fn status(&self) -> SnapshotStatus {
         let (last, bytes) = self.base.as_ref().map(|base| (base.name, base.bytes)).unzip();
-        SnapshotStatus {
-            last,
-            bytes: bytes.unwrap_or_default(),
-            ..SnapshotStatus::default()
-        }
+        SnapshotStatus { last, bytes: bytes.unwrap_or_default(), ..SnapshotStatus::default() }
     }
 
     /// Starts the snapshot writer. Returns the schedule, and the writer's thread if it runs on a dedicated thread.
@@ -124,13 +120,7 @@ impl SnapshotSetup {
         history: Arc<HistoryReader>,
         requests: WeakSender<SequencerRequest>,
     ) -> Result<(SnapshotSchedule, Option<JoinHandle<()>>), ReplicationError> {
-        let Self {
-            disk,
-            options,
-            background,
-            base,
-            bytes_since,
-        } = self;
+        let Self { disk, options, background, base, bytes_since } = self;
         let last = base.map_or(0, |base| base.name.seqno);
         let writer = SnapshotWriter {
             disk,
@@ -169,20 +159,11 @@ impl SnapshotSchedule {
     /// Creates a schedule whose last snapshot was at seqno `last` (0 if none). The ledger has since grown by
     /// `bytes_since` bytes.
     pub(crate) fn new(queue: Arc<SnapshotQueue>, tx_count: u64, last: u64, bytes_since: u64) -> Self {
-        Self {
-            queue,
-            tx_count,
-            last,
-            bytes_since,
-            inline_writer: None,
-        }
+        Self { queue, tx_count, last, bytes_since, inline_writer: None }
     }
 
     fn with_inline_writer(self, inline_writer: SnapshotWriter) -> Self {
-        Self {
-            inline_writer: Some(Arc::new(inline_writer)),
-            ..self
-        }
+        Self { inline_writer: Some(Arc::new(inline_writer)), ..self }
     }
 
     /// Returns whether a snapshot is due after the batch that ends at `seqno`. An explicitly requested snapshot is
@@ -246,11 +227,7 @@ pub(crate) struct SnapshotCopies {
 
 impl SnapshotCopies {
     pub(crate) fn new(queue: Arc<SnapshotQueue>, inline_writer: Option<Arc<SnapshotWriter>>) -> Self {
-        Self {
-            queue,
-            inline_writer,
-            kept: Mutex::default(),
-        }
+        Self { queue, inline_writer, kept: Mutex::default() }
     }
 
     /// Retains the state at a chunk boundary, in case the leader commits snapshot evidence for it.
@@ -284,10 +261,7 @@ impl SnapshotCopies {
             return;
         };
         drop(kept);
-        self.queue.push(SnapshotJob {
-            evidence: Some(SnapshotEvidence { tx_id, digest }),
-            ..job
-        });
+        self.queue.push(SnapshotJob { evidence: Some(SnapshotEvidence { tx_id, digest }), ..job });
         if let Some(writer) = &self.inline_writer {
             writer.write_copies();
         }
@@ -301,10 +275,7 @@ mod tests {
 
     fn schedule(bytes: u64) -> SnapshotSchedule {
         SnapshotSchedule::new(
-            Arc::new(SnapshotQueue::new(SnapshotStatus {
-                bytes,
-                ..SnapshotStatus::default()
-            })),
+            Arc::new(SnapshotQueue::new(SnapshotStatus { bytes, ..SnapshotStatus::default() })),
             10,
             0,
             0,
@@ -315,19 +286,13 @@ mod tests {
     fn d34_ledger_must_grow_by_size_of_last_snapshot() {
         let mut schedule = schedule(500);
         schedule.record_batch(499);
-        assert!(
-            !schedule.is_due(1000, false, false),
-            "enough transactions, too few bytes"
-        );
+        assert!(!schedule.is_due(1000, false, false), "enough transactions, too few bytes");
         schedule.record_batch(1);
         assert!(!schedule.is_due(9, false, false), "enough bytes, too few transactions");
         assert!(schedule.is_due(10, false, false));
         assert!(schedule.is_due(3, true, false), "an explicit request is always due");
         schedule.reset(10);
-        assert!(
-            !schedule.is_due(1000, false, false),
-            "both count from the last snapshot"
-        );
+        assert!(!schedule.is_due(1000, false, false), "both count from the last snapshot");
         schedule.record_batch(500);
         assert!(!schedule.is_due(19, false, false) && schedule.is_due(20, false, false));
     }

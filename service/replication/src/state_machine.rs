@@ -49,11 +49,7 @@ impl StateMachine {
         copies: Option<SnapshotCopies>,
     ) -> Self {
         let applier = Applier::new(shared, store, checkpoint.clone(), position, copies);
-        Self {
-            applier: Arc::new(Mutex::new(applier)),
-            checkpoint,
-            links,
-        }
+        Self { applier: Arc::new(Mutex::new(applier)), checkpoint, links }
     }
 
     /// Waits for the exclusive right to append to the ledger.
@@ -126,10 +122,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             return Ok(None);
         };
         let content = SnapshotContent::new(checkpoint.end(), self.links.name()).to_bytes();
-        let found = snapshot(checkpoint).map(|found| Snapshot {
-            snapshot: Box::new(Cursor::new(content)),
-            ..found
-        });
+        let found = snapshot(checkpoint).map(|found| Snapshot { snapshot: Box::new(Cursor::new(content)), ..found });
         Ok(found)
     }
 }
@@ -152,10 +145,7 @@ fn snapshot(checkpoint: Checkpoint) -> Option<Snapshot<TypeConfig>> {
         last_membership: checkpoint.membership,
         snapshot_id: format!("chunks up to {}", checkpoint.seqno),
     };
-    Some(Snapshot {
-        meta,
-        snapshot: Box::default(),
-    })
+    Some(Snapshot { meta, snapshot: Box::default() })
 }
 
 /// The payload of a Raft snapshot sent to another node.
@@ -171,18 +161,11 @@ pub(crate) struct SnapshotContent {
 
 impl SnapshotContent {
     fn new(end: ChunkEnd, node: &str) -> Self {
-        Self {
-            seqno: end.seqno,
-            root: end.root,
-            node: node.to_owned(),
-        }
+        Self { seqno: end.seqno, root: end.root, node: node.to_owned() }
     }
 
     fn end(&self) -> ChunkEnd {
-        ChunkEnd {
-            seqno: self.seqno,
-            root: self.root,
-        }
+        ChunkEnd { seqno: self.seqno, root: self.root }
     }
 
     fn to_bytes(&self) -> Vec<u8> {

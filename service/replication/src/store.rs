@@ -59,15 +59,9 @@ impl LedgerStore {
     /// Opens the ledger directory, which need not exist yet. Files that are not part of a ledger are ignored.
     /// `.recovery` files are included only if `secrets` contains the ledger secret with which that recovery started.
     pub(crate) fn open(disk: Arc<dyn Disk>, directory: PathBuf, secrets: &LedgerSecrets) -> Result<Self> {
-        let names = if disk.exists(&directory)? {
-            disk.list(&directory)?
-        } else {
-            Vec::new()
-        };
+        let names = if disk.exists(&directory)? { disk.list(&directory)? } else { Vec::new() };
         let in_recovery: Vec<_> = recovery_chunks(&names);
-        let is_ours = in_recovery
-            .first()
-            .is_some_and(|first| secrets.of_version(first.start).is_some());
+        let is_ours = in_recovery.first().is_some_and(|first| secrets.of_version(first.start).is_some());
         let sequence = sequence(&directory, &names, is_ours)?;
         let abandoned = if is_ours { Vec::new() } else { in_recovery };
         let known = sequence.iter().map(|name| (name.start, *name)).collect();
@@ -75,10 +69,7 @@ impl LedgerStore {
         let mut leftovers = BTreeMap::new();
         for name in open {
             if name.end.is_some() {
-                return Err(ReplicationError::Files {
-                    directory,
-                    source: unexpected_end(name),
-                });
+                return Err(ReplicationError::Files { directory, source: unexpected_end(name) });
             }
             leftovers.insert(name.start, disk.read(&directory.join(name.to_string()))?);
         }
@@ -113,10 +104,7 @@ impl LedgerStore {
         let mut names = self.reader.names.write().unwrap_or_else(PoisonError::into_inner);
         let mut is_changed = false;
         for name in names.values_mut().filter(|name| name.recovery) {
-            let plain = ChunkName {
-                recovery: false,
-                ..*name
-            };
+            let plain = ChunkName { recovery: false, ..*name };
             match self.writer.as_mut().filter(|writer| writer.start() == name.start) {
                 Some(writer) => {
                     let renamed = writer.end_recovery(&*self.disk);
@@ -128,8 +116,7 @@ impl LedgerStore {
             is_changed = true;
         }
         if is_changed {
-            self.disk
-                .sync_dir(&self.directory, "names of the chunks of a complete recovery")?;
+            self.disk.sync_dir(&self.directory, "names of the chunks of a complete recovery")?;
         }
         self.complete.iter_mut().for_each(|name| name.recovery = false);
         Ok(())
@@ -164,10 +151,7 @@ impl LedgerStore {
 
     /// Returns the chunk file position at which the next transaction, `seqno`, will start.
     pub(crate) fn next_position(&self, seqno: u64) -> ChunkPosition {
-        let open = self.writer.as_ref().map(|writer| ChunkPosition {
-            start: writer.start(),
-            offset: writer.len(),
-        });
+        let open = self.writer.as_ref().map(|writer| ChunkPosition { start: writer.start(), offset: writer.len() });
         open.unwrap_or(ChunkPosition::start_of(seqno))
     }
 
@@ -204,10 +188,7 @@ impl LedgerStore {
         let start = writer.start();
         let mut names = self.reader.names.write().unwrap_or_else(PoisonError::into_inner);
         let done = writer.complete(&*self.disk);
-        names.insert(
-            start,
-            done.map_err(|why| ReplicationError::ledger(ChunkName::open(start), last, why))?,
-        );
+        names.insert(start, done.map_err(|why| ReplicationError::ledger(ChunkName::open(start), last, why))?);
         Ok(())
     }
 
@@ -232,12 +213,7 @@ impl LedgerStore {
         self.is_loading = false;
         self.end_recovery()?;
         mark_ignored(&*self.disk, &self.directory, &std::mem::take(&mut self.abandoned))?;
-        for RebuiltChunk {
-            start,
-            mut entries,
-            end,
-        } in std::mem::take(&mut self.rebuilt).0
-        {
+        for RebuiltChunk { start, mut entries, end } in std::mem::take(&mut self.rebuilt).0 {
             let failed = |why| ReplicationError::ledger(ChunkName::open(start), start, why);
             let mut writer = match self.leftovers.remove(&start) {
                 Some(leftovers)
@@ -260,18 +236,13 @@ impl LedgerStore {
             }
         }
         for start in std::mem::take(&mut self.leftovers).into_keys() {
-            self.disk
-                .remove(&self.directory.join(ChunkName::open(start).to_string()))?;
+            self.disk.remove(&self.directory.join(ChunkName::open(start).to_string()))?;
         }
         Ok(())
     }
 
     fn create(&mut self, start: u64) -> Result<ChunkWriter, LedgerError> {
-        let create = if self.is_recovering {
-            ChunkWriter::create_in_recovery
-        } else {
-            ChunkWriter::create
-        };
+        let create = if self.is_recovering { ChunkWriter::create_in_recovery } else { ChunkWriter::create };
         let writer = create(&*self.disk, &self.directory, start)?;
         self.reader.set_name(writer.name());
         Ok(writer)
@@ -290,10 +261,7 @@ pub(crate) struct ChunkPosition {
 impl ChunkPosition {
     /// Returns the position of the first entry in the chunk that starts at seqno `start`.
     pub(crate) fn start_of(start: u64) -> Self {
-        Self {
-            start,
-            offset: CHUNK_HEADER_LEN,
-        }
+        Self { start, offset: CHUNK_HEADER_LEN }
     }
 }
 
@@ -318,11 +286,7 @@ impl RebuiltChunks {
                 offset
             }
             None => {
-                self.0.push(RebuiltChunk {
-                    start: seqno,
-                    entries: entries.to_vec(),
-                    end: None,
-                });
+                self.0.push(RebuiltChunk { start: seqno, entries: entries.to_vec(), end: None });
                 CHUNK_HEADER_LEN
             }
         }
@@ -330,11 +294,7 @@ impl RebuiltChunks {
 
     /// Marks the open chunk, if any, as complete with last seqno `last`.
     pub(crate) fn complete(&mut self, last: u64) {
-        self.0
-            .last_mut()
-            .filter(|chunk| chunk.end.is_none())
-            .into_iter()
-            .for_each(|chunk| chunk.end = Some(last));
+        self.0.last_mut().filter(|chunk| chunk.end.is_none()).into_iter().for_each(|chunk| chunk.end = Some(last));
     }
 }
 
@@ -344,17 +304,8 @@ pub(crate) fn sequence(directory: &Path, names: &[String], recovery: bool) -> Re
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let strays = chunk::strays(&names);
     let names = names.into_iter().filter(|name| !strays.contains(name));
-    let sequence = chunk::sequence(
-        names,
-        Selection {
-            recovery,
-            ..Selection::default()
-        },
-    );
-    sequence.map_err(|source| ReplicationError::Files {
-        directory: directory.to_owned(),
-        source,
-    })
+    let sequence = chunk::sequence(names, Selection { recovery, ..Selection::default() });
+    sequence.map_err(|source| ReplicationError::Files { directory: directory.to_owned(), source })
 }
 
 /// Returns the chunk files with the suffix `.recovery`, in order.

@@ -73,10 +73,7 @@ impl PreparedSecret {
 
 impl From<AesKey> for PreparedSecret {
     fn from(key: AesKey) -> Self {
-        Self {
-            key,
-            is_spent: Arc::default(),
-        }
+        Self { key, is_spent: Arc::default() }
     }
 }
 
@@ -105,10 +102,7 @@ impl PendingTransaction {
 
     /// Creates the evidence transaction for the snapshot with the given digest.
     pub(crate) fn evidence(writes: WriteSet, digest: Digest) -> Self {
-        Self {
-            is_evidence: true,
-            ..Self::from_parts(ReadSet::default(), writes, digest)
-        }
+        Self { is_evidence: true, ..Self::from_parts(ReadSet::default(), writes, digest) }
     }
 
     fn from_parts(reads: ReadSet, writes: WriteSet, claims_digest: Digest) -> Self {
@@ -207,11 +201,8 @@ impl PendingLimits {
     pub(crate) fn admit(&self, transaction: &PendingTransaction) -> Result<Permit, SubmitError> {
         let bytes = u64::try_from(transaction.estimated_memory()).unwrap_or(u64::MAX);
         let permit = self.ordinary.admit_bytes(bytes);
-        let permit = if transaction.precedence {
-            permit.or_else(|_| self.governance.admit_bytes(bytes))
-        } else {
-            permit
-        };
+        let permit =
+            if transaction.precedence { permit.or_else(|_| self.governance.admit_bytes(bytes)) } else { permit };
         permit.map_err(|exceeded| self.busy(exceeded))
     }
 
@@ -229,9 +220,7 @@ impl PendingLimits {
     }
 
     fn busy(&self, _: LimitExceeded) -> SubmitError {
-        SubmitError::Busy {
-            waiting: self.ordinary.in_use(),
-        }
+        SubmitError::Busy { waiting: self.ordinary.in_use() }
     }
 }
 
@@ -263,14 +252,7 @@ impl Submission {
             return Err(SubmitError::TooLarge { bytes, limit });
         }
         let (answer, receiver) = oneshot::channel();
-        Ok((
-            Self {
-                transaction,
-                answer,
-                permit: None,
-            },
-            receiver,
-        ))
+        Ok((Self { transaction, answer, permit: None }, receiver))
     }
 
     pub(crate) fn with_permit(mut self, permit: Permit) -> Self {
@@ -342,10 +324,7 @@ impl ExclusiveSlot {
         match self.submit.send(submission) {
             Ok(()) => answer.await.map_err(|_| SubmitError::Stopping)?,
             Err(_) => Err(SubmitError::Conflict {
-                why: kv::ReadConflict::StaleBase {
-                    expected: self.committed.state.tx_id(),
-                    actual: TxId::default(),
-                },
+                why: kv::ReadConflict::StaleBase { expected: self.committed.state.tx_id(), actual: TxId::default() },
                 head: Box::new(self.committed.state.clone()),
             }),
         }
@@ -380,14 +359,9 @@ mod tests {
     #[test]
     fn governance_transactions_have_reserved_slots() {
         let limits = PendingLimits::new();
-        let mut permits: Vec<Permit> = (0..PENDING.slots)
-            .map(|_| limits.admit(&transaction(10)).unwrap())
-            .collect();
+        let mut permits: Vec<Permit> = (0..PENDING.slots).map(|_| limits.admit(&transaction(10)).unwrap()).collect();
         let refused = limits.admit(&transaction(10)).err();
-        assert!(
-            matches!(refused, Some(SubmitError::Busy { waiting }) if waiting == PENDING.slots),
-            "{refused:?}"
-        );
+        assert!(matches!(refused, Some(SubmitError::Busy { waiting }) if waiting == PENDING.slots), "{refused:?}");
         let urgent = transaction(10).with_precedence();
         permits.extend((0..PENDING_GOVERNANCE.slots).map(|number| match number % 2 {
             0 => limits.admit(&urgent).unwrap(),

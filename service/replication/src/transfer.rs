@@ -50,11 +50,7 @@ impl EntryBuffer {
         let value = self.bytes.len() as u64;
         let max = MAX_BATCH as u64;
         if value > max {
-            return Err(LedgerError::TooLarge {
-                field: "entries without a signature",
-                value,
-                max,
-            });
+            return Err(LedgerError::TooLarge { field: "entries without a signature", value, max });
         }
         self.bytes.extend_from_slice(piece);
         Ok(())
@@ -106,11 +102,7 @@ impl SignedBatches {
 }
 
 fn is_signature(bytes: &[u8]) -> Result<bool, LedgerError> {
-    Ok(entry::decode(bytes)?
-        .public
-        .get(tables::SIGNATURES, &UNIT_KEY)
-        .flatten()
-        .is_some())
+    Ok(entry::decode(bytes)?.public.get(tables::SIGNATURES, &UNIT_KEY).flatten().is_some())
 }
 
 /// A response header and the file data for its body.
@@ -129,11 +121,7 @@ pub(crate) struct FileServer {
 
 impl FileServer {
     pub(crate) fn new(chunks: EntryReader, snapshots: Option<&SnapshotSetup>, background: Background) -> Self {
-        Self {
-            chunks,
-            snapshots: snapshots.map(|setup| (setup.disk.clone(), setup.options.clone())),
-            background,
-        }
+        Self { chunks, snapshots: snapshots.map(|setup| (setup.disk.clone(), setup.options.clone())), background }
     }
 
     pub(crate) async fn handle_request(&self, request: FileRequest) -> FileReply {
@@ -147,9 +135,7 @@ impl FileServer {
 
     fn read(&self, request: &FileRequest) -> FileReply {
         let read = match request {
-            FileRequest::Overview => self
-                .overview()
-                .map(|found| (FileResponse::Overview(found), Bytes::new())),
+            FileRequest::Overview => self.overview().map(|found| (FileResponse::Overview(found), Bytes::new())),
             FileRequest::Chunk(position) => self.chunk(*position),
             FileRequest::Snapshot { name, offset } => self.snapshot(name, *offset),
         };
@@ -160,18 +146,10 @@ impl FileServer {
     }
 
     fn overview(&self) -> Result<Overview> {
-        let last = self
-            .chunks
-            .complete_chunks(u64::MAX)
-            .last()
-            .and_then(|name| name.end)
-            .unwrap_or_default();
+        let last = self.chunks.complete_chunks(u64::MAX).last().and_then(|name| name.end).unwrap_or_default();
         let newest = |(disk, options): &(Arc<dyn Disk>, _)| newest_before(&**disk, options, last);
         let snapshot = self.snapshots.as_ref().map(newest).transpose()?.flatten();
-        Ok(Overview {
-            last,
-            snapshot: snapshot.map(|name| name.to_string()),
-        })
+        Ok(Overview { last, snapshot: snapshot.map(|name| name.to_string()) })
     }
 
     fn chunk(&self, ChunkPosition { start, offset }: ChunkPosition) -> Result<FileReply> {
@@ -214,19 +192,12 @@ mod tests {
         let mut writes = WriteSet::default();
         writes.put(map, UNIT_KEY.as_slice(), vec![7; 50]);
         let secret = Secret::new(1, AesKey::from_bytes([1; 32]).unwrap());
-        Domains::from_writes(&writes)
-            .seal(TxId::new(2, seqno), 0, &[0; 32], &secret)
-            .unwrap()
-            .bytes
+        Domains::from_writes(&writes).seal(TxId::new(2, seqno), 0, &[0; 32], &secret).unwrap().bytes
     }
 
     #[test]
     fn batches_end_at_signature_for_any_part_size() {
-        let entries = [
-            entry(1, "public:a"),
-            entry(2, tables::SIGNATURES),
-            entry(3, tables::SIGNATURES),
-        ];
+        let entries = [entry(1, "public:a"), entry(2, tables::SIGNATURES), entry(3, tables::SIGNATURES)];
         let expected = [entries[..2].concat(), entries[2].clone()];
         let all = [entries.concat(), entry(4, "public:a")].concat();
         for size in [1, 7, 100, all.len()] {

@@ -16,18 +16,10 @@ struct OneMember(BTreeMap<Vec<u8>, Vec<u8>>);
 
 impl Tables for OneMember {
     fn get(&mut self, table: &str, key: &[u8]) -> Option<Vec<u8>> {
-        if table == "public:ccf.gov.members.info" {
-            self.0.get(key).cloned()
-        } else {
-            None
-        }
+        if table == "public:ccf.gov.members.info" { self.0.get(key).cloned() } else { None }
     }
     fn entries(&mut self, table: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
-        if table == "public:ccf.gov.members.info" {
-            self.0.clone().into_iter().collect()
-        } else {
-            Vec::new()
-        }
+        if table == "public:ccf.gov.members.info" { self.0.clone().into_iter().collect() } else { Vec::new() }
     }
     fn written(&mut self, _: &str, _: &[u8]) -> Option<u64> {
         None
@@ -66,44 +58,24 @@ fn main() {
     };
 
     let trivial = call("export function f() { return true }", "f", Vec::new());
-    time("trivial script, same module", 500, |_| {
-        assert!(run(&trivial, 1000).is_ok())
+    time("trivial script, same module", 500, |_| assert!(run(&trivial, 1000).is_ok()));
+    time("trivial script, another module each time (new process)", 100, |number| {
+        let other = call(&format!("export function f() {{ return {number} }}"), "f", Vec::new());
+        assert!(run(&other, 1000).is_ok());
     });
-    time(
-        "trivial script, another module each time (new process)",
-        100,
-        |number| {
-            let other = call(&format!("export function f() {{ return {number} }}"), "f", Vec::new());
-            assert!(run(&other, 1000).is_ok());
-        },
-    );
     let proposal = json!({"actions": [{"name": "set_contract", "args": {"contractId": "c", "contract": {"data": 1}}}]})
         .to_string();
     let votes = json!([{"member_id": "a", "vote": true}]);
-    let resolve = call(
-        DEFAULT_CONSTITUTION,
-        "resolve",
-        vec![json!(proposal), json!("a"), votes, json!("P")],
-    );
+    let resolve = call(DEFAULT_CONSTITUTION, "resolve", vec![json!(proposal), json!("a"), votes, json!("P")]);
     time("resolve of the shipped constitution", 300, |_| {
         assert_eq!(run(&resolve, 1000).unwrap().value, json!("Accepted"))
     });
     let validate = call(DEFAULT_CONSTITUTION, "validate", vec![json!(proposal)]);
-    time("validate of the shipped constitution", 300, |_| {
-        assert!(run(&validate, 1000).is_ok())
-    });
+    time("validate of the shipped constitution", 300, |_| assert!(run(&validate, 1000).is_ok()));
     time("start of a pool with one host", 50, |_| drop(start()));
-    let endless = call(
-        "export function f() { return [].reverse.call({length: 1e10}) }",
-        "f",
-        Vec::new(),
-    );
-    time(
-        "a kill after 50 ms inside a builtin, and a call on a new process after it",
-        20,
-        |_| {
-            assert!(run(&endless, 50).is_err());
-            assert!(run(&trivial, 1000).is_ok());
-        },
-    );
+    let endless = call("export function f() { return [].reverse.call({length: 1e10}) }", "f", Vec::new());
+    time("a kill after 50 ms inside a builtin, and a call on a new process after it", 20, |_| {
+        assert!(run(&endless, 50).is_err());
+        assert!(run(&trivial, 1000).is_ok());
+    });
 }

@@ -88,9 +88,7 @@ impl CertificateRequest {
     /// Returns the size of the script-supplied data, in bytes.
     pub(crate) fn size(&self) -> usize {
         match self {
-            Self::Endorsed {
-                request, valid_from, ..
-            } => request.len() + valid_from.len(),
+            Self::Endorsed { request, valid_from, .. } => request.len() + valid_from.len(),
             Self::Network { valid_from, .. } => valid_from.len(),
         }
     }

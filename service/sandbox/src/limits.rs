@@ -15,17 +15,9 @@ pub struct RuntimeLimits {
 impl RuntimeLimits {
     /// The default and minimum limits: 100 MiB of heap and 1 MiB of stack, as in CCF, and 1 second for all scripts of
     /// one request.
-    pub const BASE: Self = Self {
-        heap_bytes: 100 << 20,
-        stack_bytes: 1 << 20,
-        time_ms: 1000,
-    };
+    pub const BASE: Self = Self { heap_bytes: 100 << 20, stack_bytes: 1 << 20, time_ms: 1000 };
     /// The maximum limits: 256 MiB of heap, 4 MiB of stack, and 5 seconds for all scripts of one request.
-    pub const MAX: Self = Self {
-        heap_bytes: 256 << 20,
-        stack_bytes: 4 << 20,
-        time_ms: 5000,
-    };
+    pub const MAX: Self = Self { heap_bytes: 256 << 20, stack_bytes: 4 << 20, time_ms: 5000 };
 
     /// Creates limits from the values that members voted for, clamped between [`Self::BASE`] and [`Self::MAX`].
     #[must_use]

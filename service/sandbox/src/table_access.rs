@@ -43,9 +43,7 @@ impl Access {
 /// Returns the reserved prefix that `table` starts with, if any. Returns `None` for internal and governance tables.
 pub(crate) fn reserved_prefix(table: &str) -> Option<&'static str> {
     let known = table.starts_with(INTERNAL_PREFIX) || table.starts_with(GOVERNANCE_PREFIX);
-    RESERVED_PREFIXES
-        .into_iter()
-        .find(|prefix| !known && table.starts_with(prefix))
+    RESERVED_PREFIXES.into_iter().find(|prefix| !known && table.starts_with(prefix))
 }
 
 /// Returns the access that a script has to `table` in `context`.

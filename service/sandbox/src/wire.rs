@@ -53,11 +53,7 @@ impl ToHost {
 /// A borrowed form of [`ToHost::Run`], which lets the service serialise a call without cloning it.
 #[derive(Serialize)]
 pub(crate) enum CallToHost<'a> {
-    Run {
-        call: &'a Call,
-        time_ms: u64,
-        known: &'a [(&'a HostRequest, ToHost)],
-    },
+    Run { call: &'a Call, time_ms: u64, known: &'a [(&'a HostRequest, ToHost)] },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -96,10 +92,7 @@ pub(crate) enum Failure {
 
 impl Failure {
     pub(crate) fn threw(reason: impl Into<String>) -> Self {
-        Self::Threw {
-            reason: reason.into(),
-            trace: None,
-        }
+        Self::Threw { reason: reason.into(), trace: None }
     }
 }
 
@@ -116,10 +109,7 @@ impl Serialize for Blob {
 impl<'de> Deserialize<'de> for Blob {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = <std::borrow::Cow<'_, str>>::deserialize(deserializer)?;
-        BASE64_STANDARD
-            .decode(text.as_bytes())
-            .map(Self)
-            .map_err(serde::de::Error::custom)
+        BASE64_STANDARD.decode(text.as_bytes()).map(Self).map_err(serde::de::Error::custom)
     }
 }
 
@@ -156,10 +146,7 @@ pub(crate) fn receive<T: DeserializeOwned>(pipe: &mut impl Read) -> io::Result<T
 
 fn too_long(length: usize) -> io::Error {
     let limit = limits::MAX_FRAME_BYTES;
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!("a frame of {length} bytes exceeds the limit of {limit} bytes"),
-    )
+    io::Error::new(io::ErrorKind::InvalidData, format!("a frame of {length} bytes exceeds the limit of {limit} bytes"))
 }
 
 #[cfg(test)]
@@ -191,9 +178,6 @@ mod tests {
     #[test]
     fn oversized_frame_is_rejected_before_reading() {
         let error = receive::<FromHost>(&mut [0xff; 8].as_slice()).err().unwrap();
-        assert_eq!(
-            error.to_string(),
-            "a frame of 4294967295 bytes exceeds the limit of 25165824 bytes"
-        );
+        assert_eq!(error.to_string(), "a frame of 4294967295 bytes exceeds the limit of 25165824 bytes");
     }
 }

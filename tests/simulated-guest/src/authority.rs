@@ -29,10 +29,7 @@ impl Authority {
         } else {
             Certificate::from_der(params.self_signed(&key)?.der())?
         };
-        Ok(Self {
-            certificate,
-            issuer: Issuer::new(params, key),
-        })
+        Ok(Self { certificate, issuer: Issuer::new(params, key) })
     }
 
     /// Returns the intermediate that certifies keys of this kind. As with AMD's, its key is the same for all chips.
@@ -43,10 +40,7 @@ impl Authority {
         };
         let key = key_from_seed(name.as_bytes())?;
         let params = ca_params(&name);
-        Ok(Self {
-            certificate: self.issue(&params, &key)?,
-            issuer: Issuer::new(params, to_key_pair(&key)?),
-        })
+        Ok(Self { certificate: self.issue(&params, &key)?, issuer: Issuer::new(params, to_key_pair(&key)?) })
     }
 
     pub(crate) fn issue(&self, params: &CertificateParams, key: &SigningKey) -> Result<Certificate> {
@@ -82,8 +76,5 @@ fn ca_params(name: &str) -> CertificateParams {
 
 fn to_key_pair(key: &SigningKey) -> Result<KeyPair> {
     let der = key.to_pkcs8_der()?;
-    Ok(KeyPair::from_pkcs8_der_and_sign_algo(
-        &der.as_slice().into(),
-        &rcgen::PKCS_ECDSA_P384_SHA384,
-    )?)
+    Ok(KeyPair::from_pkcs8_der_and_sign_algo(&der.as_slice().into(), &rcgen::PKCS_ECDSA_P384_SHA384)?)
 }

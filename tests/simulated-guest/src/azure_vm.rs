@@ -66,16 +66,7 @@ fn runtime_claims(attestation_key: &RsaKey, user_data: &[u8]) -> Result<String> 
 fn hcl_report(report: &[u8], claims: &[u8]) -> Vec<u8> {
     let size = |headers: usize| (headers + claims.len()) as u32;
     // The signature, version, size and request type, followed by the status and reserved words.
-    let header = [
-        u32::from_le_bytes(*b"HCLA"),
-        1,
-        size(32 + snp::SIZE + 20),
-        2,
-        0,
-        0,
-        0,
-        0,
-    ];
+    let header = [u32::from_le_bytes(*b"HCLA"), 1, size(32 + snp::SIZE + 20), 2, 0, 0, 0, 0];
     // The size, version, report type (SEV-SNP), hash type (SHA-256) and length of the claims.
     let claims_header = [size(20), 1, 2, 1, size(0)];
     let mut bytes = header.map(u32::to_le_bytes).concat();
@@ -94,15 +85,9 @@ fn quote(attestation_key: &RsaKey, nonce: &[u8], pcrs: &BTreeMap<u8, [u8; 32]>) 
     const SELECTION: &[u8] = &[0, 0, 0, 1, 0, 0x0b, 3, 0xff, 0xff, 0xff];
     const RSASSA_SHA256: &[u8] = &[0, 0x14, 0, 0x0b];
     let values: Vec<u8> = pcrs.values().flatten().copied().collect();
-    let attest = [
-        MAGIC_AND_TYPE,
-        &sized(SIGNER_NAME),
-        &sized(nonce),
-        CLOCK_AND_FIRMWARE,
-        SELECTION,
-        &sized(&sha256(&values)),
-    ]
-    .concat();
+    let attest =
+        [MAGIC_AND_TYPE, &sized(SIGNER_NAME), &sized(nonce), CLOCK_AND_FIRMWARE, SELECTION, &sized(&sha256(&values))]
+            .concat();
     let signature = attestation_key.sign_pkcs1(&attest)?;
     Ok([&sized(&attest), RSASSA_SHA256, &sized(&signature)].concat())
 }

@@ -60,13 +60,7 @@ pub enum Refusal {
 
 impl Default for Claims {
     fn default() -> Self {
-        Self {
-            measurement: [0x22; 48],
-            host_data: [0x33; 32],
-            policy: 0x3_001f,
-            vmpl: 0,
-            committed: Chip::DEFAULT_TCB,
-        }
+        Self { measurement: [0x22; 48], host_data: [0x33; 32], policy: 0x3_001f, vmpl: 0, committed: Chip::DEFAULT_TCB }
     }
 }
 
@@ -179,10 +173,7 @@ impl Chip {
     /// Replaces a report's signature.
     pub(crate) fn sign(&self, report: &mut [u8]) -> Result {
         let signature = self.key.sign(&report[..SIGNED_LENGTH])?;
-        for (at, number) in [
-            (SIGNED_LENGTH, &signature[..48]),
-            (SIGNED_LENGTH + 72, &signature[48..]),
-        ] {
+        for (at, number) in [(SIGNED_LENGTH, &signature[..48]), (SIGNED_LENGTH + 72, &signature[48..])] {
             report[at..at + 48].copy_from_slice(number);
             report[at..at + 48].reverse();
         }
@@ -200,11 +191,7 @@ impl Chip {
             return Err(Refusal::InvalidKey);
         }
         let selects = |field: u64| request.fields & field != 0;
-        let is_newer = request
-            .tcb
-            .iter()
-            .zip(claims.committed)
-            .any(|(wanted, committed)| *wanted > committed);
+        let is_newer = request.tcb.iter().zip(claims.committed).any(|(wanted, committed)| *wanted > committed);
         if request.vmpl < claims.vmpl
             || selects(!KeyRequest::KNOWN_FIELDS)
             || (selects(KeyRequest::TCB) && is_newer)
@@ -214,11 +201,7 @@ impl Chip {
         }
         let optional = |field: u64, value: &[u8]| if selects(field) { value.to_vec() } else { Vec::new() };
         // The root secret itself depends on a firmware version: the requested one, or else the chip's own.
-        let tcb = if selects(KeyRequest::TCB) {
-            request.tcb
-        } else {
-            self.tcb
-        };
+        let tcb = if selects(KeyRequest::TCB) { request.tcb } else { self.tcb };
         let inputs = [
             &request.fields.to_le_bytes()[..],
             &request.vmpl.to_le_bytes(),
@@ -250,11 +233,7 @@ fn certificate_params(secret: &[u8; 32], family: Family, tcb: [u8; 8], kind: Chi
     };
     let ia5_string = |text: &str| [&[0x16, text.len() as u8], text.as_bytes()].concat();
     let integer = |value: u8| {
-        if value < 0x80 {
-            vec![2, 1, value]
-        } else {
-            vec![2, 2, 0, value]
-        }
+        if value < 0x80 { vec![2, 1, value] } else { vec![2, 2, 0, value] }
     };
     let tcb = Tcb::new(family, tcb);
     let mut params = params_with_common_name(&format!("SEV-{}", kind.name()));

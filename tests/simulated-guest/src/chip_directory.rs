@@ -78,10 +78,7 @@ impl ChipDirectory {
     /// # Errors
     /// If the file cannot be written.
     pub fn install_firmware(&self, tcb: [u8; 8]) -> Result {
-        Ok(fs::write(
-            self.0.join(FIRMWARE),
-            Tcb::new(Family::Milan, tcb).to_hex() + "\n",
-        )?)
+        Ok(fs::write(self.0.join(FIRMWARE), Tcb::new(Family::Milan, tcb).to_hex() + "\n")?)
     }
 
     /// Turns off the firmware's check for aliased memory, from the next boot.

@@ -53,12 +53,7 @@ struct Call {
 
 impl Driver {
     pub(crate) fn new(chip: Chip, claims: Claims, certificates: HostCertificates) -> Self {
-        Self {
-            certificate_table: certificate_table(&chip, certificates),
-            chip,
-            claims,
-            is_disabled: false,
-        }
+        Self { certificate_table: certificate_table(&chip, certificates), chip, claims, is_disabled: false }
     }
 
     pub(crate) fn vmpl(&self) -> u32 {
@@ -115,11 +110,7 @@ impl Driver {
         const LENGTH_AT: usize = REPORT_REQUEST_SIZE + 8;
         let request = read(memory, call.request, LENGTH_AT + 4)?;
         let address = u64_at(&request, REPORT_REQUEST_SIZE);
-        let length = if address == 0 {
-            0
-        } else {
-            u32_at(&request, LENGTH_AT) as usize
-        };
+        let length = if address == 0 { 0 } else { u32_at(&request, LENGTH_AT) as usize };
         if length > MAX_CERTIFICATE_BUFFER || !length.is_multiple_of(PAGE_SIZE) {
             return Err(Errno::INVAL);
         }
@@ -133,11 +124,7 @@ impl Driver {
         let mut table = self.certificate_table.clone();
         table.resize(length, 0);
         write(memory, address, &table)?;
-        write(
-            memory,
-            call.response,
-            &self.report_response(&request[..REPORT_REQUEST_SIZE]),
-        )
+        write(memory, call.response, &self.report_response(&request[..REPORT_REQUEST_SIZE]))
     }
 
     fn get_derived_key(&mut self, call: &mut Call, memory: &dyn FileExt) -> Result<()> {

@@ -116,14 +116,7 @@ impl GuestFiles {
             Kind::Attribute(attribute) if attribute.is_input() => 0o200,
             Kind::Attribute(_) | Kind::Text(_) => 0o444,
         };
-        let inode = Inode {
-            parent,
-            name: name.into(),
-            kind,
-            permissions,
-            user: 0,
-            group: 0,
-        };
+        let inode = Inode { parent, name: name.into(), kind, permissions, user: 0, group: 0 };
         self.last_number += 1;
         self.inodes.insert(self.last_number, inode);
         self.last_number
@@ -158,8 +151,7 @@ impl GuestFiles {
     pub(crate) fn remove_directory(&mut self, parent: u64, name: &[u8]) -> Result<()> {
         let directory = self.look_up(parent, name)?;
         self.requests.remove(&directory).ok_or(Errno::PERM)?;
-        self.inodes
-            .retain(|number, inode| *number != directory && inode.parent != directory);
+        self.inodes.retain(|number, inode| *number != directory && inode.parent != directory);
         Ok(())
     }
 
@@ -184,12 +176,7 @@ impl GuestFiles {
             };
             self.buffers.insert(handle, content);
         }
-        Ok(self.buffers[&handle]
-            .iter()
-            .skip(offset)
-            .take(length)
-            .copied()
-            .collect())
+        Ok(self.buffers[&handle].iter().skip(offset).take(length).copied().collect())
     }
 
     pub(crate) fn write(&mut self, number: u64, handle: u64, offset: usize, bytes: &[u8]) -> Result<()> {
@@ -208,9 +195,7 @@ impl GuestFiles {
 
     /// Closes a file. configfs passes a binary attribute such as `inblob` to the driver only at this point.
     pub(crate) fn close(&mut self, number: u64, handle: u64) -> Result<()> {
-        let is_inblob = self
-            .inode(number)
-            .is_ok_and(|inode| inode.kind == Kind::Attribute(Attribute::Inblob));
+        let is_inblob = self.inode(number).is_ok_and(|inode| inode.kind == Kind::Attribute(Attribute::Inblob));
         match self.buffers.remove(&handle) {
             Some(bytes) if is_inblob => self.store(number, &bytes),
             _ => Ok(()),

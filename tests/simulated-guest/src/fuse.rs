@@ -120,12 +120,7 @@ fn handle(files: &mut GuestFiles, request: &[u8]) -> Result<Vec<u8>> {
             let handle = files.open(number, access != 1, access != 0)?;
             Ok([handle.to_le_bytes().to_vec(), words(&[FOPEN_DIRECT_IO, 0])].concat())
         }
-        READ => files.read(
-            number,
-            u64_at(body, 0),
-            u64_at(body, 8) as usize,
-            u32_at(body, 16) as usize,
-        ),
+        READ => files.read(number, u64_at(body, 0), u64_at(body, 8) as usize, u32_at(body, 16) as usize),
         WRITE => {
             files.write(number, u64_at(body, 0), u64_at(body, 8) as usize, &body[40..])?;
             Ok(words(&[u32_at(body, 16), 0]))
@@ -133,12 +128,7 @@ fn handle(files: &mut GuestFiles, request: &[u8]) -> Result<Vec<u8>> {
         // `close` waits for FLUSH, but not for RELEASE.
         FLUSH | RELEASE => files.close(number, u64_at(body, 0)).map(|()| Vec::new()),
         OPENDIR => Ok(vec![0; 16]),
-        READDIR => Ok(list_directory(
-            files,
-            number,
-            u64_at(body, 8),
-            u32_at(body, 16) as usize,
-        )),
+        READDIR => Ok(list_directory(files, number, u64_at(body, 8), u32_at(body, 16) as usize)),
         RELEASEDIR => Ok(Vec::new()),
         IOCTL => {
             let mut argument = body[32..].to_vec();
@@ -198,10 +188,7 @@ fn mode(inode: &Inode) -> u32 {
 }
 
 fn status<T>(result: &Result<T>) -> u32 {
-    result
-        .as_ref()
-        .err()
-        .map_or(0, |why| (-why.raw_os_error()).cast_unsigned())
+    result.as_ref().err().map_or(0, |why| (-why.raw_os_error()).cast_unsigned())
 }
 
 fn words(values: &[u32]) -> Vec<u8> {

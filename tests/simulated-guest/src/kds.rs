@@ -69,11 +69,7 @@ impl KeyDistributionService {
                 });
             }
         });
-        Ok(Self {
-            address,
-            shared,
-            thread: Some(thread),
-        })
+        Ok(Self { address, shared, thread: Some(thread) })
     }
 
     #[must_use]

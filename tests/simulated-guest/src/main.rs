@@ -72,11 +72,7 @@ fn main() -> ExitCode {
 
 fn run(line: CommandLine) -> Result {
     match line.task {
-        Some(Task::Serve {
-            mount,
-            guest,
-            exit_with_parent,
-        }) => {
+        Some(Task::Serve { mount, guest, exit_with_parent }) => {
             if exit_with_parent {
                 set_parent_process_death_signal(Some(Signal::KILL))?;
             }

@@ -64,10 +64,7 @@ fn start_server(directory: &Path) -> Result {
     let options = std::env::args_os().skip(2).take_while(|word| word != "--");
     let mut server = Command::new("/proc/self/exe");
     server.arg0("simulated-guest");
-    server
-        .args(["serve", "--exit-with-parent", "--mount"])
-        .arg(directory)
-        .args(options);
+    server.args(["serve", "--exit-with-parent", "--mount"]).arg(directory).args(options);
     // In its own process group, the server survives a Ctrl-C that the command handles.
     server.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped());
     let output = server.spawn()?.stdout.ok_or("the server has no output")?;

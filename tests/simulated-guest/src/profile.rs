@@ -106,13 +106,7 @@ impl GuestOptions {
             }
             Profile::Aws | Profile::Google => (FIRMWARE_MEASUREMENT, [0; 32], DEFAULT_POLICY),
         };
-        Claims {
-            measurement,
-            host_data,
-            policy,
-            vmpl: self.vmpl,
-            committed: chip.tcb().to_bits().to_le_bytes(),
-        }
+        Claims { measurement, host_data, policy, vmpl: self.vmpl, committed: chip.tcb().to_bits().to_le_bytes() }
     }
 }
 

@@ -41,10 +41,7 @@ pub(crate) fn files(chip: &Chip, measurement: &[u8; 48], policy: &[u8]) -> Resul
     Ok([
         ("host-amd-cert-base64", BASE64_STANDARD.encode(certificates.to_string())),
         ("security-policy-base64", BASE64_STANDARD.encode(policy)),
-        (
-            "reference-info-base64",
-            BASE64_STANDARD.encode(endorsement(measurement)?),
-        ),
+        ("reference-info-base64", BASE64_STANDARD.encode(endorsement(measurement)?)),
     ])
 }
 

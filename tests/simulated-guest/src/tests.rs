@@ -34,14 +34,7 @@ impl FileExt for Memory {
 fn request_report(driver: &mut Driver, command: u32, vmpl: u32, buffer: u32) -> (Result<(), Errno>, u64, Vec<u8>) {
     let memory = Memory(RefCell::new(vec![0; 0x4000]));
     let address = (CERTIFICATES as u64).to_le_bytes();
-    let request = [
-        &[7; 64][..],
-        &vmpl.to_le_bytes(),
-        &[0; 28],
-        &address,
-        &buffer.to_le_bytes(),
-    ]
-    .concat();
+    let request = [&[7; 64][..], &vmpl.to_le_bytes(), &[0; 28], &address, &buffer.to_le_bytes()].concat();
     memory.write_all_at(&request, REQUEST as u64).unwrap();
     let mut argument = [1, REQUEST as u64, RESPONSE as u64, 0].map(u64::to_le_bytes).concat();
     let result = driver.ioctl(command, &mut argument, &memory);
@@ -53,10 +46,7 @@ fn chip(secret: u8, kind: ChipKey) -> Chip {
 }
 
 fn driver(vmpl: u32, certificates: HostCertificates) -> Driver {
-    let claims = Claims {
-        vmpl,
-        ..Claims::default()
-    };
+    let claims = Claims { vmpl, ..Claims::default() };
     Driver::new(chip(1, ChipKey::Vcek), claims, certificates)
 }
 
@@ -77,10 +67,7 @@ fn reports_verify_with_the_chain_from_another_process() {
 fn utility_vm_endorsement_verifies() {
     let [.., (_, endorsement)] = security_context::files(&chip(1, ChipKey::Vcek), &[9; 48], b"").unwrap();
     let endorsement = uvm::verify(&BASE64_STANDARD.decode(endorsement).unwrap(), &mut Trail::new()).unwrap();
-    assert_eq!(
-        (endorsement.did, endorsement.measurement),
-        (uvm_issuer().unwrap(), [9; 48])
-    );
+    assert_eq!((endorsement.did, endorsement.measurement), (uvm_issuer().unwrap(), [9; 48]));
 }
 
 #[test]
@@ -98,10 +85,7 @@ fn short_certificate_buffer_is_refused_with_the_required_length() {
     let (result, exit_info, memory) = request_report(&mut with_chain, SNP_GET_EXT_REPORT, 0, 0);
     assert_eq!((result, exit_info), (Err(Errno::IO), INVALID_LENGTH));
     assert_eq!(u32_at(&memory, REQUEST + 104), 4096);
-    assert_eq!(
-        request_report(&mut with_chain, SNP_GET_EXT_REPORT, 0, 4095).0,
-        Err(Errno::INVAL)
-    );
+    assert_eq!(request_report(&mut with_chain, SNP_GET_EXT_REPORT, 0, 4095).0, Err(Errno::INVAL));
     let (result, _, memory) = request_report(&mut with_chain, SNP_GET_EXT_REPORT, 0, 4096);
     assert_eq!((result, &memory[CERTIFICATES..][..2]), (Ok(()), &[0x63, 0xda][..]));
     let mut without_table = driver(0, HostCertificates::None);
@@ -148,19 +132,9 @@ fn derived_keys_follow_the_firmware_rules() {
     ];
     let distinct: std::collections::BTreeSet<_> = keys.iter().map(|key| key.unwrap()).collect();
     assert_eq!(distinct.len(), keys.len());
-    assert_eq!(
-        derive(&own, |claims, _| claims.committed[6] += 1),
-        keys[0],
-        "newer firmware derives older keys"
-    );
-    assert_eq!(
-        derive(&own, |_, request| request.tcb[6] += 1),
-        Err(Refusal::InvalidParameter)
-    );
-    assert_eq!(
-        derive(&own, |claims, _| claims.vmpl = 1),
-        Err(Refusal::InvalidParameter)
-    );
+    assert_eq!(derive(&own, |claims, _| claims.committed[6] += 1), keys[0], "newer firmware derives older keys");
+    assert_eq!(derive(&own, |_, request| request.tcb[6] += 1), Err(Refusal::InvalidParameter));
+    assert_eq!(derive(&own, |claims, _| claims.vmpl = 1), Err(Refusal::InvalidParameter));
     let [first, second] = [1, 2].map(|secret| derive(&chip(secret, ChipKey::Vlek), |_, _| ()));
     assert_eq!(first, second, "all chips with the same VLEK derive the same keys");
 }

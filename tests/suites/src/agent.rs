@@ -44,16 +44,9 @@ impl Agent {
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()?;
-        let mut agent = Self {
-            directory: directory.to_path_buf(),
-            port,
-            process: ChildGuard(process),
-        };
+        let mut agent = Self { directory: directory.to_path_buf(), port, process: ChildGuard(process) };
         let started = Instant::now();
-        while !agent
-            .ask("GET", "/ready", None)
-            .is_ok_and(|answer| answer.status == 200)
-        {
+        while !agent.ask("GET", "/ready", None).is_ok_and(|answer| answer.status == 200) {
             if agent.process.0.try_wait()?.is_some() || started.elapsed() > START_LIMIT {
                 return Err(format!("the agent does not respond:\n{}", agent.log()).into());
             }
@@ -93,9 +86,7 @@ impl Agent {
         let certificate = format!("ServiceCertPemFile=@{}", node.service_certificate().display());
         let fields = [&endpoint, &certificate].map(String::as_str);
         let fields = fields.iter().chain(identity).flat_map(|field| ["--form", field]);
-        self.curl("/configure", &fields.collect::<Vec<_>>())?
-            .expect_status(200)
-            .map(drop)
+        self.curl("/configure", &fields.collect::<Vec<_>>())?.expect_status(200).map(drop)
     }
 
     /// Sends a request to the agent, with a JSON body or an empty body.
@@ -122,30 +113,12 @@ impl Agent {
     pub fn curl(&self, path: &str, arguments: &[&str]) -> Result<ApiResponse> {
         let url = format!("http://localhost:{}{path}", self.port);
         // Override the `Expect` header, since otherwise curl would wait for `100 Continue` before sending a form.
-        let usual = [
-            "--silent",
-            "--show-error",
-            "--include",
-            "--globoff",
-            "--header",
-            "expect:",
-            &url,
-        ];
+        let usual = ["--silent", "--show-error", "--include", "--globoff", "--header", "expect:", &url];
         let output = run(Command::new("curl").args(usual).args(arguments))?.expect_success(&format!("curl {path}"))?;
         let (head, body) = output.split_once("\r\n\r\n").ok_or("an answer without a head")?;
-        let status = head
-            .split(' ')
-            .nth(1)
-            .and_then(|word| word.parse().ok())
-            .ok_or("an answer without a status")?;
-        let transaction = head
-            .lines()
-            .find_map(|line| line.strip_prefix("x-ms-ccf-transaction-id: "));
-        Ok(ApiResponse {
-            status,
-            transaction: transaction.map(str::to_owned),
-            body: body.to_owned().into(),
-        })
+        let status = head.split(' ').nth(1).and_then(|word| word.parse().ok()).ok_or("an answer without a status")?;
+        let transaction = head.lines().find_map(|line| line.strip_prefix("x-ms-ccf-transaction-id: "));
+        Ok(ApiResponse { status, transaction: transaction.map(str::to_owned), body: body.to_owned().into() })
     }
 
     #[must_use]

@@ -38,12 +38,7 @@ impl ApiResponse {
         if self.status == wanted {
             return Ok(self);
         }
-        Err(format!(
-            "status {} instead of {wanted}: {}",
-            self.status,
-            String::from_utf8_lossy(&self.body)
-        )
-        .into())
+        Err(format!("status {} instead of {wanted}: {}", self.status, String::from_utf8_lossy(&self.body)).into())
     }
 }
 
@@ -70,8 +65,7 @@ impl Events {
                 }
             }
             let piece = tokio::time::timeout(TIMEOUT, self.response.chunk()).await??;
-            self.text
-                .push_str(std::str::from_utf8(&piece.ok_or("the stream has ended")?)?);
+            self.text.push_str(std::str::from_utf8(&piece.ok_or("the stream has ended")?)?);
         }
     }
 }
@@ -96,20 +90,13 @@ impl Api {
         if let Some(member) = member {
             builder = builder.identity(Identity::from_pem(&member.tls_identity()?)?);
         }
-        Ok(Self {
-            base: base.to_owned(),
-            client: builder.build()?,
-            token: None,
-        })
+        Ok(Self { base: base.to_owned(), client: builder.build()?, token: None })
     }
 
     /// Adds a bearer token to all requests.
     #[must_use]
     pub fn with_token(self, token: &str) -> Self {
-        Self {
-            token: Some(token.to_owned()),
-            ..self
-        }
+        Self { token: Some(token.to_owned()), ..self }
     }
 
     /// Subscribes to the server-sent event stream at `path`.
@@ -119,10 +106,7 @@ impl Api {
     pub async fn subscribe(&self, path: &str) -> Result<Events> {
         let response = self.request(Method::GET, path).send().await?;
         if response.status() == 200 {
-            return Ok(Events {
-                response,
-                text: String::new(),
-            });
+            return Ok(Events { response, text: String::new() });
         }
         Err(format!("{}: {}", response.status(), response.text().await?).into())
     }
@@ -140,28 +124,13 @@ impl Api {
     /// # Errors
     /// Fails if no complete response is received.
     pub async fn send(&self, method: Method, path: &str, kind: &str, body: Vec<u8>) -> Result<ApiResponse> {
-        let response = self
-            .request(method, path)
-            .header("content-type", kind)
-            .body(body)
-            .send()
-            .await?;
+        let response = self.request(method, path).header("content-type", kind).body(body).send().await?;
         let status = response.status().as_u16();
-        let transaction = response
-            .headers()
-            .get("x-ms-ccf-transaction-id")
-            .and_then(|value| value.to_str().ok());
+        let transaction = response.headers().get("x-ms-ccf-transaction-id").and_then(|value| value.to_str().ok());
         let transaction = transaction.map(str::to_owned);
-        let follows = response
-            .headers()
-            .get("content-type")
-            .is_some_and(|kind| kind == "text/event-stream");
+        let follows = response.headers().get("content-type").is_some_and(|kind| kind == "text/event-stream");
         let body = if follows { Bytes::new() } else { response.bytes().await? };
-        Ok(ApiResponse {
-            status,
-            transaction,
-            body,
-        })
+        Ok(ApiResponse { status, transaction, body })
     }
 
     /// Waits until the application responds. Returns `false` if `timeout` passes first.
@@ -183,8 +152,7 @@ impl Api {
     /// # Errors
     /// See [`Self::send`].
     pub async fn put(&self, path: &str, body: &Value) -> Result<ApiResponse> {
-        self.send(Method::PUT, path, "application/json", body.to_string().into_bytes())
-            .await
+        self.send(Method::PUT, path, "application/json", body.to_string().into_bytes()).await
     }
 
     /// Sends a POST request with a JSON body.
@@ -192,8 +160,7 @@ impl Api {
     /// # Errors
     /// See [`Self::send`].
     pub async fn post_json(&self, path: &str, body: &Value) -> Result<ApiResponse> {
-        self.send(Method::POST, path, "application/json", body.to_string().into_bytes())
-            .await
+        self.send(Method::POST, path, "application/json", body.to_string().into_bytes()).await
     }
 
     /// Sends a POST request with an empty body, which is how the application's read endpoints are called.

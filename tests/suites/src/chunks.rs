@@ -157,15 +157,7 @@ fn read_entry(bytes: &[u8]) -> Result<Entry> {
     let public = cursor.sized()?.to_vec();
     let seqno = u64::from_le_bytes(iv[..8].try_into()?);
     let view = u32::from_le_bytes(iv[8..].try_into()?) & 0x7fff_ffff;
-    Ok(Entry {
-        seqno,
-        view,
-        iv,
-        tag,
-        public,
-        private: cursor.rest.to_vec(),
-        bytes: bytes.to_vec(),
-    })
+    Ok(Entry { seqno, view, iv, tag, public, private: cursor.rest.to_vec(), bytes: bytes.to_vec() })
 }
 
 struct Cursor<'a> {
@@ -174,10 +166,7 @@ struct Cursor<'a> {
 
 impl<'a> Cursor<'a> {
     fn bytes(&mut self, count: usize) -> Result<&'a [u8]> {
-        let (taken, rest) = self
-            .rest
-            .split_at_checked(count)
-            .ok_or("the bytes end in the middle of an entry")?;
+        let (taken, rest) = self.rest.split_at_checked(count).ok_or("the bytes end in the middle of an entry")?;
         self.rest = rest;
         Ok(taken)
     }

@@ -29,12 +29,7 @@ impl CleanRoom {
     pub fn genuine() -> Result<Self> {
         let file: Value = serde_json::from_slice(&std::fs::read(evidence().join("attestation.json"))?)?;
         let report = &file["report"]["snpCACI"];
-        let text = |name: &str| {
-            file[name]
-                .as_str()
-                .map(str::to_owned)
-                .ok_or_else(|| format!("{name} is missing"))
-        };
+        let text = |name: &str| file[name].as_str().map(str::to_owned).ok_or_else(|| format!("{name} is missing"));
         let evidence = STANDARD.decode(report["attestation"].as_str().ok_or("there is no report")?)?;
         Ok(Self {
             attestation: json!({
@@ -66,11 +61,7 @@ impl CleanRoom {
     /// Fails if key generation fails.
     pub fn replayed(&self) -> Result<Self> {
         let (public_key, private_key) = crypto::wrap::generate_rsa_pair()?;
-        Ok(Self {
-            public_key,
-            private_key: private_key.to_string(),
-            ..self.clone()
-        })
+        Ok(Self { public_key, private_key: private_key.to_string(), ..self.clone() })
     }
 
     /// Returns the PEM-encoded private key.
@@ -117,14 +108,9 @@ impl CleanRoom {
     /// Fails if the response is not wrapped, or is wrapped for a different key.
     pub fn unwrap(&self, answer: &ApiResponse) -> Result<String> {
         let answer = answer.json()?;
-        let wrapped = STANDARD.decode(
-            answer["value"]
-                .as_str()
-                .ok_or_else(|| format!("nothing is wrapped: {answer}"))?,
-        )?;
-        Ok(String::from_utf8(
-            crypto::wrap::unwrap_with(&self.private_key, &wrapped)?.to_vec(),
-        )?)
+        let wrapped =
+            STANDARD.decode(answer["value"].as_str().ok_or_else(|| format!("nothing is wrapped: {answer}"))?)?;
+        Ok(String::from_utf8(crypto::wrap::unwrap_with(&self.private_key, &wrapped)?.to_vec())?)
     }
 
     /// Has the consortium propose and accept a contract, and then an attestation policy for it that this clean room
@@ -138,9 +124,7 @@ impl CleanRoom {
         consortium.pass(&api, &[action("set_contract", &agreed)]).await?;
         let claims = json!({"x-ms-sevsnpvm-hostdata": self.host_data, "x-ms-sevsnpvm-is-debuggable": false});
         let policy = json!({"contractId": contract, "type": "add", "claims": claims});
-        consortium
-            .pass(&api, &[action("set_clean_room_policy", &policy)])
-            .await?;
+        consortium.pass(&api, &[action("set_clean_room_policy", &policy)]).await?;
         Ok(())
     }
 }

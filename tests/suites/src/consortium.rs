@@ -40,9 +40,7 @@ impl Consortium {
     /// # Errors
     /// See [`KeyFolder::members`].
     pub fn from_keys(keys: &KeyFolder) -> Result<Self> {
-        Ok(Self {
-            members: keys.members()?,
-        })
+        Ok(Self { members: keys.members()? })
     }
 
     /// Returns the first member, for operations that need only one.
@@ -69,14 +67,9 @@ impl Consortium {
     pub async fn acknowledge(&self, api: &Api, member: &Member) -> Result<ApiResponse> {
         let path = format!("/gov/members/state-digests/{}", member.id);
         let request = member.sign("state_digest", None, b"")?;
-        let digest = api
-            .post_signed(&format!("{path}:update?{API_VERSION}"), request)
-            .await?
-            .expect_status(200)?;
+        let digest = api.post_signed(&format!("{path}:update?{API_VERSION}"), request).await?.expect_status(200)?;
         let request = member.sign("ack", None, &digest.body)?;
-        api.post_signed(&format!("{path}:ack?{API_VERSION}"), request)
-            .await?
-            .expect_status(204)
+        api.post_signed(&format!("{path}:ack?{API_VERSION}"), request).await?.expect_status(204)
     }
 
     /// Submits a proposal as the member at index `member`.
@@ -86,9 +79,7 @@ impl Consortium {
     pub async fn propose(&self, api: &Api, member: usize, actions: &[Value]) -> Result<ApiResponse> {
         let payload = json!({"actions": actions}).to_string();
         let request = self.members[member].sign("proposal", None, payload.as_bytes())?;
-        api.post_signed(&format!("/gov/members/proposals:create?{API_VERSION}"), request)
-            .await?
-            .expect_status(200)
+        api.post_signed(&format!("/gov/members/proposals:create?{API_VERSION}"), request).await?.expect_status(200)
     }
 
     /// Votes for a proposal as the member at index `member`.
@@ -99,10 +90,7 @@ impl Consortium {
         let member = &self.members[member];
         let payload = json!({"ballot": ACCEPT_BALLOT}).to_string();
         let request = member.sign("ballot", Some(proposal), payload.as_bytes())?;
-        let path = format!(
-            "/gov/members/proposals/{proposal}/ballots/{}:submit?{API_VERSION}",
-            member.id
-        );
+        let path = format!("/gov/members/proposals/{proposal}/ballots/{}:submit?{API_VERSION}", member.id);
         api.post_signed(&path, request).await?.expect_status(200)
     }
 
@@ -112,21 +100,14 @@ impl Consortium {
     /// If a request fails (see [`Self::propose`]), or the proposal is not accepted after all members have voted.
     pub async fn pass(&self, api: &Api, actions: &[Value]) -> Result<String> {
         let mut state = self.propose(api, 0, actions).await?.json()?;
-        let proposal = state["proposalId"]
-            .as_str()
-            .ok_or("the answer names no proposal")?
-            .to_owned();
+        let proposal = state["proposalId"].as_str().ok_or("the answer names no proposal")?.to_owned();
         for number in 0..self.members.len() {
             if state["proposalState"] != "Open" {
                 break;
             }
             state = self.accept(api, number, &proposal).await?.json()?;
         }
-        if state["proposalState"] == "Accepted" {
-            Ok(proposal)
-        } else {
-            Err(format!("not accepted: {state}").into())
-        }
+        if state["proposalState"] == "Accepted" { Ok(proposal) } else { Err(format!("not accepted: {state}").into()) }
     }
 
     /// Votes to open the service, and waits until the application is ready.
@@ -137,8 +118,7 @@ impl Consortium {
         let api = node.api(None)?;
         let certificate = std::fs::read_to_string(node.service_certificate())?;
         let arguments = json!({"next_service_identity": certificate});
-        self.pass(&api, &[action("transition_service_to_open", &arguments)])
-            .await?;
+        self.pass(&api, &[action("transition_service_to_open", &arguments)]).await?;
         wait_until_open(&api).await
     }
 

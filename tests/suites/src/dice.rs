@@ -19,9 +19,7 @@ impl SeededRng {
             Err(_) => u64::from_le_bytes(crypto::random_bytes()?),
         };
         println!("seed {seed} (CGS_SEED={seed} repeats the choices)");
-        Ok(Self {
-            random: fastrand::Rng::with_seed(seed),
-        })
+        Ok(Self { random: fastrand::Rng::with_seed(seed) })
     }
 
     /// Returns a random number in `0..bound`. `bound` must not be zero.

@@ -30,9 +30,7 @@ pub fn entry_with(entry: &Entry, tables: &Tables, claims: Option<[u8; 32]>) -> V
             write_length_prefixed(&mut public, value.as_deref().unwrap_or_default());
         }
         write_u64(&mut public, removals.len());
-        removals
-            .iter()
-            .for_each(|(key, _)| write_length_prefixed(&mut public, key));
+        removals.iter().for_each(|(key, _)| write_length_prefixed(&mut public, key));
     }
     let mut body = entry.tag.to_vec();
     body.extend(entry.iv);
@@ -63,9 +61,7 @@ pub fn write_with_same_chunks(original: &Path, copy: &Path, entries: &[Vec<u8>])
     for (at, (start, name)) in names.iter().enumerate() {
         let end = names.get(at + 1).map_or(entries.len(), |(next, _)| next - 1);
         let is_complete = std::fs::read(original.join(name))?[..8] != [0; 8];
-        let own = entries
-            .get(start - 1..end)
-            .ok_or("there are fewer entries than files")?;
+        let own = entries.get(start - 1..end).ok_or("there are fewer entries than files")?;
         std::fs::write(copy.join(name), encode_chunk(own, is_complete)?)?;
     }
     Ok(())
@@ -92,9 +88,8 @@ fn chunk_names(ledger: &Path) -> Result<Vec<(usize, String)>> {
     let mut names = Vec::new();
     for file in std::fs::read_dir(ledger)? {
         let name = file?.file_name().to_string_lossy().into_owned();
-        let start = name
-            .strip_prefix("ledger_")
-            .and_then(|range| range.split(['-', '.']).next()?.parse::<usize>().ok());
+        let start =
+            name.strip_prefix("ledger_").and_then(|range| range.split(['-', '.']).next()?.parse::<usize>().ok());
         names.extend(start.map(|start| (start, name)));
     }
     names.sort();

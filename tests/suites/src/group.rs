@@ -46,13 +46,7 @@ impl Group {
     pub async fn from_node(directory: &Path, keys: &KeyFolder, node: Node) -> Result<Self> {
         let consortium = Consortium::from_keys(keys)?;
         let nodes = vec![(fetch_node_id(&node).await?, node)];
-        Ok(Self {
-            directory: directory.to_path_buf(),
-            keys: keys.path().to_path_buf(),
-            consortium,
-            nodes,
-            count: 1,
-        })
+        Ok(Self { directory: directory.to_path_buf(), keys: keys.path().to_path_buf(), consortium, nodes, count: 1 })
     }
 
     /// Writes a node configuration with the given settings, for example to change the node's address.
@@ -68,10 +62,7 @@ impl Group {
         let (_, known) = self.nodes.first().ok_or("no node runs")?;
         let target = known.url().trim_start_matches("https://").to_owned();
         let directory = self.directory.join(format!("node-{}", self.count));
-        let settings = Settings {
-            join: Some(target),
-            ..settings
-        };
+        let settings = Settings { join: Some(target), ..settings };
         let mut node = self.prepare(&directory, settings)?;
         std::fs::copy(known.service_certificate(), node.service_certificate())?;
         node.spawn()?;
@@ -122,16 +113,9 @@ impl Group {
 
     async fn admit(&mut self, mut node: Node, pending: String) -> Result<Duration> {
         let (_, known) = self.nodes.first().ok_or("no node runs")?;
-        self.consortium
-            .pass(&known.api(None)?, &[trust_node_action(&pending)])
-            .await?;
+        self.consortium.pass(&known.api(None)?, &[trust_node_action(&pending)]).await?;
         let started = Instant::now();
-        while !node
-            .api(None)?
-            .get("/node/ready/app")
-            .await
-            .is_ok_and(|answer| answer.status == 204)
-        {
+        while !node.api(None)?.get("/node/ready/app").await.is_ok_and(|answer| answer.status == 204) {
             check_join_progress(&mut node, started)?;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -210,10 +194,7 @@ impl Group {
     /// If the service rejects a request.
     pub async fn remove_node(&self, id: &str) -> Result<()> {
         let (_, known) = self.nodes.first().ok_or("no node runs")?;
-        self.consortium
-            .pass(&known.api(None)?, &[action("remove_node", &json!({"node_id": id}))])
-            .await
-            .map(drop)
+        self.consortium.pass(&known.api(None)?, &[action("remove_node", &json!({"node_id": id}))]).await.map(drop)
     }
 }
 
@@ -221,12 +202,7 @@ impl Group {
 #[must_use]
 pub fn trust_node_action(id: &str) -> Value {
     let from = time::OffsetDateTime::now_utc() - time::Duration::DAY;
-    let from = format!(
-        "{:02}{:02}{:02}000000Z",
-        from.year().rem_euclid(100),
-        u8::from(from.month()),
-        from.day()
-    );
+    let from = format!("{:02}{:02}{:02}000000Z", from.year().rem_euclid(100), u8::from(from.month()), from.day());
     let arguments = json!({"node_id": id, "valid_from": from, "validity_period_days": 365});
     action("transition_node_to_trusted", &arguments)
 }
@@ -239,10 +215,7 @@ async fn fetch_node_id(node: &Node) -> Result<String> {
 /// Returns the ID of a node whose join request is pending, if there is one.
 async fn find_pending_node(api: &Api) -> Option<String> {
     let nodes = api.get("/node/network/nodes").await.ok()?.json().ok()?;
-    let waits = nodes["nodes"]
-        .as_array()?
-        .iter()
-        .find(|node| node["status"] == "Pending")?;
+    let waits = nodes["nodes"].as_array()?.iter().find(|node| node["status"] == "Pending")?;
     waits["node_id"].as_str().map(str::to_owned)
 }
 

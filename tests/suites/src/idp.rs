@@ -67,10 +67,7 @@ impl Idp {
         let authority = SigningKey::generate(Curve::P384)?;
         let key = SigningKey::generate(Curve::P256)?;
         let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())?;
-        let validity = Validity {
-            from: now - 60,
-            days: 1,
-        };
+        let validity = Validity { from: now - 60, days: 1 };
         let root = service_certificate(&authority, "CN=authority of the issuer", validity)?;
         let names = ["dNSName:localhost".to_owned()];
         let leaf = node_certificate(key.public(), "CN=issuer", &names, validity, &authority, &root)?;
@@ -90,11 +87,7 @@ impl Idp {
             requests: AtomicUsize::new(0),
         });
         tokio::spawn(serve(listener, TlsAcceptor::from(Arc::new(tls)), shared.clone()));
-        Ok(Self {
-            issuer,
-            authority: root.to_pem(),
-            shared,
-        })
+        Ok(Self { issuer, authority: root.to_pem(), shared })
     }
 
     /// Replaces the published key set with this single key.
@@ -107,11 +100,7 @@ impl Idp {
     /// sign with it (MicrosoftDocs/entra-docs, `docs/identity-platform/signing-key-rollover.md`), and keep publishing
     /// the previous key so that recently issued tokens still verify.
     pub fn announce(&self, kid: &str, key: &TokenKey) {
-        self.shared
-            .keys
-            .lock()
-            .expect("no panic")
-            .insert(kid.to_owned(), key.jwk(kid).expect("a key of ours"));
+        self.shared.keys.lock().expect("no panic").insert(kid.to_owned(), key.jwk(kid).expect("a key of ours"));
     }
 
     pub fn set_behaviour(&self, manner: IssuerBehaviour) {
@@ -190,17 +179,9 @@ impl IdpState {
 
     fn discovery_document(&self, manner: IssuerBehaviour) -> Value {
         let base = self.issuer.trim_end_matches("/idp");
-        let issuer = if manner == IssuerBehaviour::OtherIssuer {
-            format!("{base}/other")
-        } else {
-            self.issuer.clone()
-        };
+        let issuer = if manner == IssuerBehaviour::OtherIssuer { format!("{base}/other") } else { self.issuer.clone() };
         let keys = format!("{base}/keys");
-        let keys = if manner == IssuerBehaviour::PlainKeys {
-            keys.replacen("https", "http", 1)
-        } else {
-            keys
-        };
+        let keys = if manner == IssuerBehaviour::PlainKeys { keys.replacen("https", "http", 1) } else { keys };
         // The required metadata fields (OpenID Connect Discovery 1.0, section 3), with the values that Entra uses.
         json!({
             "issuer": issuer, "jwks_uri": keys, "authorization_endpoint": format!("{base}/oauth2/v2.0/authorize"),

@@ -43,17 +43,13 @@ impl KeyFolder {
                 std::fs::write(path.join(format!("{name}_enc_{file}.pem")), pem)?;
             }
         }
-        Ok(Self {
-            path: path.to_path_buf(),
-        })
+        Ok(Self { path: path.to_path_buf() })
     }
 
     /// Uses an existing key folder without generating any keys.
     #[must_use]
     pub fn existing(path: &Path) -> Self {
-        Self {
-            path: path.to_path_buf(),
-        }
+        Self { path: path.to_path_buf() }
     }
 
     #[must_use]
@@ -108,13 +104,7 @@ impl Member {
         let key_file = folder.join(format!("{name}_privk.pem"));
         let certificate = Certificate::from_pem(&std::fs::read_to_string(&certificate_file)?)?;
         let key = SigningKey::from_pem(&std::fs::read_to_string(&key_file)?)?;
-        Ok(Self {
-            id: certificate.id(),
-            name: name.to_owned(),
-            certificate_file,
-            key_file,
-            key,
-        })
+        Ok(Self { id: certificate.id(), name: name.to_owned(), certificate_file, key_file, key })
     }
 
     /// Generates a key and a self-signed certificate, and writes them to `folder`.
@@ -123,15 +113,7 @@ impl Member {
     /// If a file system operation or key generation fails.
     pub fn create(folder: &Path, name: &str) -> Result<Self> {
         let key = SigningKey::generate(Curve::P384)?;
-        let certificate = self_signed(
-            &key,
-            name,
-            &[],
-            Validity {
-                from: now() - 60,
-                days: 365,
-            },
-        )?;
+        let certificate = self_signed(&key, name, &[], Validity { from: now() - 60, days: 365 })?;
         std::fs::write(folder.join(format!("{name}_cert.pem")), certificate.to_pem())?;
         std::fs::write(folder.join(format!("{name}_privk.pem")), key.to_pem()?.as_bytes())?;
         Self::read(folder, name)
@@ -142,9 +124,7 @@ impl Member {
     /// # Errors
     /// If signing fails.
     pub fn sign_at(&self, created_at: i64, kind: &str, proposal: Option<&str>, payload: &[u8]) -> Result<Vec<u8>> {
-        Ok(crypto::cose::sign_governance(
-            &self.key, &self.id, kind, created_at, proposal, payload,
-        )?)
+        Ok(crypto::cose::sign_governance(&self.key, &self.id, kind, created_at, proposal, payload)?)
     }
 
     /// Signs a governance message, using the current time as its timestamp.
@@ -184,7 +164,5 @@ fn cached_share_key(name: &str) -> Result<(String, String)> {
 }
 
 fn now() -> i64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| since.as_secs().cast_signed())
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs().cast_signed())
 }

@@ -43,13 +43,7 @@ impl Node {
     /// match `settings`.
     #[must_use]
     pub fn from_directory(directory: &Path, settings: Settings) -> Self {
-        Self {
-            directory: directory.to_path_buf(),
-            settings,
-            binary: node_binary(),
-            launcher: Vec::new(),
-            child: None,
-        }
+        Self { directory: directory.to_path_buf(), settings, binary: node_binary(), launcher: Vec::new(), child: None }
     }
 
     /// Makes later starts run `binary` instead of [`node_binary`].
@@ -247,11 +241,7 @@ impl Node {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Err(format!(
-            "the node does not stop within {STOP_TIMEOUT:?} of SIGTERM:\n{}",
-            self.log_tail()
-        )
-        .into())
+        Err(format!("the node does not stop within {STOP_TIMEOUT:?} of SIGTERM:\n{}", self.log_tail()).into())
     }
 
     #[must_use]
@@ -326,9 +316,7 @@ impl Node {
     }
 
     fn log(&self) -> String {
-        File::open(self.log_file())
-            .and_then(std::io::read_to_string)
-            .unwrap_or_default()
+        File::open(self.log_file()).and_then(std::io::read_to_string).unwrap_or_default()
     }
 
     /// Waits until the node's log contains `text`.

@@ -39,11 +39,7 @@ impl Processor {
     /// # Errors
     /// See [`Self::start`].
     pub fn for_guest(measurement: [u8; 48], host_data: [u8; 32]) -> Result<Self> {
-        Self::from_claims(Claims {
-            measurement,
-            host_data,
-            ..Claims::default()
-        })
+        Self::from_claims(Claims { measurement, host_data, ..Claims::default() })
     }
 
     fn from_claims(claims: Claims) -> Result<Self> {
@@ -73,17 +69,10 @@ impl Processor {
     /// [`Self::start`]).
     #[must_use]
     pub fn login_arguments() -> [String; 4] {
-        let Claims {
-            measurement, host_data, ..
-        } = Claims::default();
+        let Claims { measurement, host_data, .. } = Claims::default();
         let measurement = hex::encode(measurement);
         let host_data = hex::encode(host_data);
-        [
-            "--expect-measurement".to_owned(),
-            measurement,
-            "--expect-host-data".to_owned(),
-            host_data,
-        ]
+        ["--expect-measurement".to_owned(), measurement, "--expect-host-data".to_owned(), host_data]
     }
 }
 
@@ -103,18 +92,11 @@ fn serve(chip: &Chip, claims: &Claims, mut stream: &TcpStream) -> Result<()> {
     let mut body = vec![0; length];
     reader.read_exact(&mut body)?;
     let request: Value = serde_json::from_slice(&body)?;
-    let key = STANDARD.decode(
-        request["runtime_data"]
-            .as_str()
-            .ok_or("a request without runtime_data")?,
-    )?;
+    let key = STANDARD.decode(request["runtime_data"].as_str().ok_or("a request without runtime_data")?)?;
     let report = chip.report(claims, &report_data_of(&key, None))?;
     let answer =
         json!({"evidence": STANDARD.encode(report), "endorsements": STANDARD.encode(chip.chain())}).to_string();
-    let head = format!(
-        "HTTP/1.1 200 OK\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
-        answer.len()
-    );
+    let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\nconnection: close\r\n\r\n", answer.len());
     Ok(stream.write_all((head + &answer).as_bytes())?)
 }
 
@@ -126,25 +108,14 @@ mod tests {
     use crate::repository;
 
     fn verify(report: Vec<u8>, chain: String) -> Proven {
-        let evidence = Caci {
-            report,
-            chain,
-            uvm_endorsements: None,
-            endorsed_tcb: None,
-        };
-        Verifier::new(0)
-            .verify(&Document::Caci(evidence), &mut Trail::new())
-            .unwrap()
+        let evidence = Caci { report, chain, uvm_endorsements: None, endorsed_tcb: None };
+        Verifier::new(0).verify(&Document::Caci(evidence), &mut Trail::new()).unwrap()
     }
 
     #[test]
     fn reports_bind_the_key() {
         let chip = Chip::new().unwrap();
-        let proven = verify(
-            chip.report(&Claims::default(), &report_data_of(b"a key", None))
-                .unwrap(),
-            chip.chain(),
-        );
+        let proven = verify(chip.report(&Claims::default(), &report_data_of(b"a key", None)).unwrap(), chip.chain());
         assert_eq!(proven.bound.check_key(b"a key"), Ok(()));
         assert_eq!(proven.snp.unwrap().report.host_data(), Claims::default().host_data);
     }

@@ -56,9 +56,7 @@ impl ReadableState {
         ] {
             for id in ids(&api.get(list).await?.expect_status(200)?.json()?) {
                 if list == "/app/contracts" {
-                    let reads = CONTRACT_READS
-                        .iter()
-                        .map(|(method, part)| format!("{method} {list}/{id}{part}"));
+                    let reads = CONTRACT_READS.iter().map(|(method, part)| format!("{method} {list}/{id}{part}"));
                     requests.extend(reads);
                 } else {
                     requests.push(format!("{one}/{id}"));
@@ -100,10 +98,7 @@ impl ReadableState {
             }
             let after = send_when_indexed(api, request).await?;
             if after.0 != before.0 || parse_without_new_fields(&after.1) != parse_without_new_fields(&before.1) {
-                found.push(format!(
-                    "{request}: {} {} instead of {} {}",
-                    after.0, after.1, before.0, before.1
-                ));
+                found.push(format!("{request}: {} {} instead of {} {}", after.0, after.1, before.0, before.1));
             }
         }
         Ok(found)
@@ -124,14 +119,7 @@ async fn send_when_indexed(api: &Api, request: &str) -> Result<(u16, String)> {
 
 async fn send_request(api: &Api, request: &str) -> Result<(u16, String)> {
     let (method, path) = request.split_once(' ').ok_or_else(|| format!("{request}: no method"))?;
-    let answer = api
-        .send(
-            Method::from_bytes(method.as_bytes())?,
-            path,
-            "application/json",
-            Vec::new(),
-        )
-        .await?;
+    let answer = api.send(Method::from_bytes(method.as_bytes())?, path, "application/json", Vec::new()).await?;
     Ok((answer.status, String::from_utf8_lossy(&answer.body).into_owned()))
 }
 
@@ -155,9 +143,5 @@ fn parse_without_new_fields(answer: &str) -> Value {
 /// Returns the IDs in a list response, which is either an array or an object with a `value` array.
 fn ids(list: &Value) -> Vec<String> {
     let items = list.as_array().or_else(|| list["value"].as_array());
-    items
-        .into_iter()
-        .flatten()
-        .filter_map(|item| item["id"].as_str().map(str::to_owned))
-        .collect()
+    items.into_iter().flatten().filter_map(|item| item["id"].as_str().map(str::to_owned)).collect()
 }

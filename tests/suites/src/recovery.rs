@@ -23,14 +23,7 @@ impl Node {
         copy_directory(ledger, &directory.join("ledger"))?;
         std::fs::write(directory.join(PREVIOUS_CERTIFICATE_FILE), earlier)?;
         let recover = json!({"previous_service_identity_file": PREVIOUS_CERTIFICATE_FILE, "initial_service_certificate_validity_days": 90});
-        Self::prepare(
-            directory,
-            directory,
-            Settings {
-                recover: Some(recover),
-                ..settings
-            },
-        )
+        Self::prepare(directory, directory, Settings { recover: Some(recover), ..settings })
     }
 
     /// Returns the service certificate that the node has written.
@@ -59,9 +52,7 @@ impl Consortium {
     /// See [`Self::pass`].
     pub async fn approve_recovery(&self, node: &Node, earlier: &str) -> Result<()> {
         let identities = json!({"previous_service_identity": earlier, "next_service_identity": node.identity()?});
-        self.pass(&node.api(None)?, &[action("transition_service_to_open", &identities)])
-            .await
-            .map(drop)
+        self.pass(&node.api(None)?, &[action("transition_service_to_open", &identities)]).await.map(drop)
     }
 
     /// Fetches and decrypts the recovery share of the member at index `member`.
@@ -69,10 +60,7 @@ impl Consortium {
     /// # Errors
     /// If the member has no share, or no key to decrypt it.
     pub async fn share(&self, api: &Api, keys: &KeyFolder, member: usize) -> Result<Vec<u8>> {
-        let path = format!(
-            "/gov/recovery/encrypted-shares/{}?{API_VERSION}",
-            self.members[member].id
-        );
+        let path = format!("/gov/recovery/encrypted-shares/{}?{API_VERSION}", self.members[member].id);
         let answer = api.get(&path).await?.expect_status(200)?.json()?;
         let encrypted = STANDARD.decode(answer["encryptedShare"].as_str().ok_or("no share")?)?;
         let key = std::fs::read_to_string(keys.share_key_file(member))?;
@@ -87,11 +75,7 @@ impl Consortium {
         let member = &self.members[member];
         let payload = json!({"share": STANDARD.encode(share)}).to_string();
         let request = member.sign("recovery_share", None, payload.as_bytes())?;
-        api.post_signed(
-            &format!("/gov/recovery/members/{}:recover?{API_VERSION}", member.id),
-            request,
-        )
-        .await
+        api.post_signed(&format!("/gov/recovery/members/{}:recover?{API_VERSION}", member.id), request).await
     }
 
     /// Performs the remaining recovery steps: votes to open the service, submits shares starting with the first member,
@@ -109,11 +93,7 @@ impl Consortium {
         while node.status().await? == "WaitingForRecoveryShares" {
             let Some(member) = members.next() else { break };
             let share = self.share(&api, keys, member).await?;
-            let answer = self
-                .submit_share(&api, member, &share)
-                .await?
-                .expect_status(200)?
-                .json()?;
+            let answer = self.submit_share(&api, member, &share).await?.expect_status(200)?.json()?;
             if answer["fullKeySubmitted"] == Value::Bool(true)
                 || answer["submittedCount"] == answer["recoveryThreshold"]
             {
@@ -136,9 +116,6 @@ pub async fn wait_until_recovered(node: &Node) -> Result<()> {
     if node.api(None)?.opens_within(PRIVATE_RECOVERY_TIMEOUT).await? {
         return Ok(());
     }
-    Err(format!(
-        "the service is not open {PRIVATE_RECOVERY_TIMEOUT:?} after the last share:\n{}",
-        node.log_tail()
-    )
-    .into())
+    Err(format!("the service is not open {PRIVATE_RECOVERY_TIMEOUT:?} after the last share:\n{}", node.log_tail())
+        .into())
 }

@@ -47,10 +47,7 @@ impl LedgerSecrets {
         for (newer_from, version, blob) in read_secret_chain(entries)?.iter().rev() {
             by_first_seqno.insert(*newer_from, current);
             let opened = AesKey::from_bytes(current)?.open_blob(b"", blob)?;
-            current = opened
-                .as_slice()
-                .try_into()
-                .map_err(|_| format!("secret {version} is not 32 bytes long"))?;
+            current = opened.as_slice().try_into().map_err(|_| format!("secret {version} is not 32 bytes long"))?;
         }
         by_first_seqno.insert(1, current);
         Ok(Self { by_first_seqno })
@@ -75,11 +72,7 @@ impl LedgerSecrets {
     /// # Errors
     /// If `seqno` is 0.
     pub fn for_seqno(&self, seqno: u64) -> Result<[u8; 32]> {
-        let (_, secret) = self
-            .by_first_seqno
-            .range(..=seqno)
-            .next_back()
-            .ok_or("sequence numbers start at 1")?;
+        let (_, secret) = self.by_first_seqno.range(..=seqno).next_back().ok_or("sequence numbers start at 1")?;
         Ok(*secret)
     }
 
@@ -135,9 +128,7 @@ fn read_secret_chain(entries: &[Entry]) -> Result<Vec<SecretLink>> {
             continue;
         };
         let version = previous["version"].as_u64().ok_or("a ledger secret without version")?;
-        let blob = previous["encrypted_data"]
-            .as_str()
-            .ok_or("a ledger secret without data")?;
+        let blob = previous["encrypted_data"].as_str().ok_or("a ledger secret without data")?;
         let newer = record["next_version"].as_u64().unwrap_or(entry.seqno + 1);
         links.push((newer, version, STANDARD.decode(blob)?));
     }

@@ -37,13 +37,8 @@ impl ServerProcess {
         let log = File::create(&log_file)?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let name = command.get_program().display().to_string();
-        let child = command
-            .spawn()
-            .map_err(|why| format!("{name} cannot be started: {why}"))?;
-        let mut process = Self {
-            child: ChildGuard(child),
-            log_file,
-        };
+        let child = command.spawn().map_err(|why| format!("{name} cannot be started: {why}"))?;
+        let mut process = Self { child: ChildGuard(child), log_file };
         let started = Instant::now();
         while !process.log().contains(ready_text) {
             if process.child.0.try_wait()?.is_some() || started.elapsed() > START_TIMEOUT {
@@ -62,9 +57,7 @@ impl ServerProcess {
 /// Returns the path in an environment variable that `cargo xtask test` sets.
 fn tool_path(variable: &str) -> Result<PathBuf> {
     let path = std::env::var_os(variable);
-    Ok(path
-        .ok_or(format!("{variable} is not set: run this test with `cargo xtask test`"))?
-        .into())
+    Ok(path.ok_or(format!("{variable} is not set: run this test with `cargo xtask test`"))?.into())
 }
 
 /// Returns a command that runs in `home` and inherits only `PATH`, so that it cannot pick up the developer's proxies,

@@ -82,16 +82,9 @@ impl Session {
             }
         };
         let status = response.status().as_u16();
-        let transaction = response
-            .headers()
-            .get("x-ms-ccf-transaction-id")
-            .and_then(|value| value.to_str().ok());
+        let transaction = response.headers().get("x-ms-ccf-transaction-id").and_then(|value| value.to_str().ok());
         let transaction = transaction.map(str::to_owned);
-        Ok(ApiResponse {
-            status,
-            transaction,
-            body: response.into_body().collect().await?.to_bytes(),
-        })
+        Ok(ApiResponse { status, transaction, body: response.into_body().collect().await?.to_bytes() })
     }
 }
 
@@ -113,20 +106,10 @@ async fn connect(
             builder.with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(&member.key_file)?)?
         }
     };
-    let wanted: &[u8] = if protocol == Protocol::Http2 {
-        b"h2"
-    } else {
-        b"http/1.1"
-    };
+    let wanted: &[u8] = if protocol == Protocol::Http2 { b"h2" } else { b"http/1.1" };
     config.alpn_protocols = vec![wanted.to_vec()];
     let stream = TcpStream::connect(address).await?;
-    let stream = TlsConnector::from(Arc::new(config))
-        .connect("127.0.0.1".try_into()?, stream)
-        .await?;
+    let stream = TlsConnector::from(Arc::new(config)).connect("127.0.0.1".try_into()?, stream).await?;
     let spoken = stream.get_ref().1.alpn_protocol();
-    if spoken == Some(wanted) {
-        Ok(stream)
-    } else {
-        Err(format!("not {protocol:?}, but {spoken:?}").into())
-    }
+    if spoken == Some(wanted) { Ok(stream) } else { Err(format!("not {protocol:?}, but {spoken:?}").into()) }
 }

@@ -63,15 +63,11 @@ pub async fn agree(node: &Node, consortium: &Consortium, room: &CleanRoom, terms
         "approvers": parties.iter().map(approver).collect::<Vec<_>>(),
         "args": {"documentId": ANALYSIS, "document": document},
     });
-    api.put("/app/users/proposals/counts", &proposal)
-        .await?
-        .expect_status(200)?;
+    api.put("/app/users/proposals/counts", &proposal).await?.expect_status(200)?;
     for party in parties {
         let api = node.api(Some(party))?;
         let ballot = json!({"ballot": "accepted"});
-        let vote = api
-            .post_json("/app/users/proposals/counts/ballots/submit", &ballot)
-            .await?;
+        let vote = api.post_json("/app/users/proposals/counts/ballots/submit", &ballot).await?;
         vote.expect_status(200)?;
     }
     Ok(hex::encode(crypto::sha256(data.to_string().as_bytes())))
@@ -94,21 +90,11 @@ pub fn question(member: &Member, id: &str, digest: &str, low: usize) -> Result<V
 /// # Errors
 /// Fails if a command fails.
 pub fn provide_countersigned(node: &Node, owner: &Member, profiles: &Path) -> Result<()> {
-    node.log_in(profiles, "owner", owner, &[])?
-        .expect_success("cgs login")?;
+    node.log_in(profiles, "owner", owner, &[])?.expect_success("cgs login")?;
     let file = profiles.join("rows.txt");
     std::fs::write(&file, "the rows")?;
     let [file, store] = [file, profiles.join("store")].map(|path| path.display().to_string());
-    let arguments = [
-        "data",
-        "provide",
-        CONTRACT,
-        &file,
-        "--raw",
-        "--to",
-        &store,
-        "--countersign",
-    ];
+    let arguments = ["data", "provide", CONTRACT, &file, "--raw", "--to", &store, "--countersign"];
     cgs(profiles, &arguments)?.expect_success("cgs data provide").map(drop)
 }
 
@@ -118,10 +104,7 @@ pub fn provide_countersigned(node: &Node, owner: &Member, profiles: &Path) -> Re
 /// Fails if the process cannot be started.
 pub fn start_agent(profiles: &Path) -> Result<ChildGuard> {
     let mut command = Command::new(cgs_binary());
-    command
-        .arg("--profile-dir")
-        .arg(profiles)
-        .args(["agent", "serve", "--profile", "owner", "--address"]);
+    command.arg("--profile-dir").arg(profiles).args(["agent", "serve", "--profile", "owner", "--address"]);
     command.arg(format!("127.0.0.1:{}", reserve_port()?));
     let log = std::fs::File::create(profiles.join("agent.log"))?;
     Ok(ChildGuard(command.stdout(Stdio::null()).stderr(log).spawn()?))

@@ -23,10 +23,7 @@ impl TokenKey {
     /// If key generation fails.
     pub fn rsa() -> Result<Self> {
         let (public, private) = crypto::wrap::generate_rsa_pair()?;
-        Ok(Self::Rsa {
-            public,
-            private: private.to_string(),
-        })
+        Ok(Self::Rsa { public, private: private.to_string() })
     }
 
     /// Generates a P-256 key.
@@ -69,17 +66,9 @@ impl TokenKey {
         let mut payload = json!({"iss": issuer, "nbf": now - 10, "exp": now + 600});
         let members = payload.as_object_mut().ok_or("an object")?;
         members.extend(claims.as_object().ok_or("claims are an object")?.clone());
-        let algorithm = if matches!(self, Self::Rsa { .. }) {
-            "RS256"
-        } else {
-            "ES256"
-        };
+        let algorithm = if matches!(self, Self::Rsa { .. }) { "RS256" } else { "ES256" };
         let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
-        let signed = format!(
-            "{}.{}",
-            part(&json!({"alg": algorithm, "kid": kid, "typ": "JWT"})),
-            part(&payload)
-        );
+        let signed = format!("{}.{}", part(&json!({"alg": algorithm, "kid": kid, "typ": "JWT"})), part(&payload));
         let signature = match self {
             Self::Rsa { private, .. } => sign_rs256(private, signed.as_bytes())?,
             Self::Ec(key) => key.sign(signed.as_bytes())?,

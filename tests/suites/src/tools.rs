@@ -63,10 +63,7 @@ pub fn launched_by(launcher: &[OsString], program: &Path) -> Command {
 /// # Errors
 /// See [`run`].
 pub fn cgs(profiles: &Path, arguments: &[&str]) -> Result<ProgramOutput> {
-    run(Command::new(cgs_binary())
-        .arg("--profile-dir")
-        .arg(profiles)
-        .args(arguments))
+    run(Command::new(cgs_binary()).arg("--profile-dir").arg(profiles).args(arguments))
 }
 
 /// A child process that is killed when the guard is dropped.
@@ -101,11 +98,7 @@ pub fn audit_report(ledger: &Path, service_certificate: &Path, more: &[&str]) ->
 pub fn recompute(ledger: &Path, more: &[&str]) -> Result<ProgramOutput> {
     let program = repository().join("tools/audit/recompute.mjs");
     // The audit opens no connection, and loading extra certificates doubles the start-up time of Node.js.
-    run(Command::new("node")
-        .env_remove("NODE_EXTRA_CA_CERTS")
-        .arg(program)
-        .arg(ledger)
-        .args(more))
+    run(Command::new("node").env_remove("NODE_EXTRA_CA_CERTS").arg(program).arg(ledger).args(more))
 }
 
 /// Returns the path of a Python interpreter that has `ccf`, `cryptography` and `cbor2<6` installed.
@@ -124,10 +117,7 @@ pub fn python() -> PathBuf {
 /// See [`run`].
 pub fn run_with_ccf(script: &str, arguments: &[&Path]) -> Result<Vec<ProgramOutput>> {
     let script = repository().join("tests/interop").join(script);
-    python_with_ccf()
-        .iter_mut()
-        .map(|python| run(python.arg(&script).args(arguments)))
-        .collect()
+    python_with_ccf().iter_mut().map(|python| run(python.arg(&script).args(arguments))).collect()
 }
 
 /// Verifies a ledger with the `read_ledger` tool from each version of the `ccf` Python package.
@@ -156,20 +146,14 @@ pub fn run_with_statements(script: &str, arguments: &[&str]) -> Result<ProgramOu
     let environment = environment.unwrap_or(Path::new(""));
     let packages = std::env::join_paths(["pyscitt", "ccf7"].map(|folder| environment.join(folder)))?;
     let script = repository().join("tests/interop").join(script);
-    run(Command::new(&python)
-        .env("PYTHONPATH", packages)
-        .arg(script)
-        .args(arguments))
+    run(Command::new(&python).env("PYTHONPATH", packages).arg(script).args(arguments))
 }
 
 /// Returns a Python command for each version of the `ccf` package. The newer version is installed in its own `ccf7`
 /// directory, separately from the virtual environment's packages.
 fn python_with_ccf() -> [Command; 2] {
     let python = python();
-    let newer = python
-        .parent()
-        .and_then(Path::parent)
-        .map(|environment| environment.join("ccf7"));
+    let newer = python.parent().and_then(Path::parent).map(|environment| environment.join("ccf7"));
     let mut with_newer = Command::new(&python);
     with_newer.env("PYTHONPATH", newer.unwrap_or_default());
     [Command::new(&python), with_newer]
@@ -238,11 +222,7 @@ impl ProgramOutput {
         if self.code == 0 {
             return Ok(self.stdout);
         }
-        Err(ProgramFailure(format!(
-            "{what} ended with {}\n{}\n{}",
-            self.code, self.stdout, self.stderr
-        ))
-        .into())
+        Err(ProgramFailure(format!("{what} ended with {}\n{}\n{}", self.code, self.stdout, self.stderr)).into())
     }
 }
 
@@ -295,11 +275,7 @@ pub fn run(command: &mut Command) -> Result<ProgramOutput> {
         }
         std::thread::sleep(POLL_INTERVAL);
     };
-    Ok(ProgramOutput {
-        code: status.code().unwrap_or(-1),
-        stdout: stdout.text(),
-        stderr: stderr.text(),
-    })
+    Ok(ProgramOutput { code: status.code().unwrap_or(-1), stdout: stdout.text(), stderr: stderr.text() })
 }
 
 /// Drains a program's output pipe on a background thread, so that the program never blocks on a full pipe.

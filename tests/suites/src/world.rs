@@ -66,16 +66,7 @@ impl World {
         let stranger = person("stranger")?;
         let room = CleanRoom::genuine()?;
         let tokens = TokenKey::ec()?;
-        let world = Self {
-            node,
-            consortium,
-            invited,
-            removed,
-            user,
-            stranger,
-            room,
-            tokens,
-        };
+        let world = Self { node, consortium, invited, removed, user, stranger, room, tokens };
         world.agree_on_contracts().await?;
         world.add_members_and_users().await?;
         world.write_documents().await?;
@@ -130,10 +121,7 @@ impl World {
     /// If the service rejects a request.
     pub async fn generate_keys(&self) -> Result<()> {
         for of in ["oidc", "signing", "contracts/c/ca"] {
-            self.member()?
-                .post(&format!("/app/{of}/generateSigningKey"))
-                .await?
-                .expect_status(200)?;
+            self.member()?.post(&format!("/app/{of}/generateSigningKey")).await?.expect_status(200)?;
         }
         Ok(())
     }
@@ -142,9 +130,7 @@ impl World {
         let contract = |id: &str| action("set_contract", &json!({"contractId": id, "contract": {"data": "text"}}));
         let api = self.member()?;
         for id in ["c", "d"] {
-            api.put(&format!("/app/contracts/{id}"), &json!({"data": "text"}))
-                .await?
-                .expect_status(200)?;
+            api.put(&format!("/app/contracts/{id}"), &json!({"data": "text"})).await?.expect_status(200)?;
         }
         self.pass(&[contract("c"), contract("d")]).await?;
         let host_data = "x-ms-sevsnpvm-hostdata";
@@ -171,10 +157,7 @@ impl World {
         let identity = json!({"id": USER, "accountType": "microsoft", "data": {"tenantId": TENANT}});
         let user = json!({"cert": certificate(&self.user)?, "user_data": {"tenantId": TENANT}});
         self.pass(&[
-            action(
-                "set_jwt_issuer",
-                &json!({"issuer": ISSUER, "jwks": {"keys": [self.tokens.jwk(KID)?]}}),
-            ),
+            action("set_jwt_issuer", &json!({"issuer": ISSUER, "jwks": {"keys": [self.tokens.jwk(KID)?]}})),
             action("set_user_identity", &identity),
             action("set_user", &user),
             invitation("i", "invitee"),
@@ -183,31 +166,20 @@ impl World {
             member(&self.invited)?,
         ])
         .await?;
-        self.pass(&[action("remove_member", &json!({"member_id": self.removed.id}))])
-            .await
-            .map(|_| ())
+        self.pass(&[action("remove_member", &json!({"member_id": self.removed.id}))]).await.map(|_| ())
     }
 
     async fn write_documents(&self) -> Result<()> {
         let api = self.member()?;
         let draft = json!({"contractId": "c", "data": "text"});
-        api.put("/app/contracts/c/memberdocuments/md", &draft)
-            .await?
-            .expect_status(200)?;
-        self.pass(&[action(
-            "set_member_document",
-            &json!({"documentId": "md", "document": draft}),
-        )])
-        .await?;
+        api.put("/app/contracts/c/memberdocuments/md", &draft).await?.expect_status(200)?;
+        self.pass(&[action("set_member_document", &json!({"documentId": "md", "document": draft}))]).await?;
         for (document, proposal) in [("ud", "p-ud"), ("ud2", "p-withdrawn"), ("ud3", "p-decided")] {
             self.propose_document(&api, document, proposal).await?;
         }
         let ballot = json!({"ballot": "accepted"}).to_string();
         let path = "/app/users/proposals/p-ud/ballots/submit";
-        api.send(reqwest::Method::POST, path, "application/json", ballot.into())
-            .await?
-            .expect_status(200)
-            .map(|_| ())
+        api.send(reqwest::Method::POST, path, "application/json", ballot.into()).await?.expect_status(200).map(|_| ())
     }
 
     /// Drafts and proposes a user document, with the first member as approver.
@@ -220,9 +192,7 @@ impl World {
         draft["version"] = api.post(&path).await?.expect_status(200)?.json()?["version"].clone();
         let arguments = json!({"documentId": document, "document": draft});
         let proposed = json!({"name": "set_user_document", "approvers": approvers, "args": arguments});
-        api.put(&format!("/app/users/proposals/{proposal}"), &proposed)
-            .await?
-            .expect_status(200)
+        api.put(&format!("/app/users/proposals/{proposal}"), &proposed).await?.expect_status(200)
     }
 }
 

@@ -21,10 +21,7 @@ async fn start(name: &str) -> Result<(Node, Consortium, String)> {
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let consortium = Consortium::from_keys(&keys)?;
     let admin = format!("127.0.0.1:{}", suites::reserve_port()?);
-    let settings = Settings {
-        admin: Some(admin.clone()),
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { admin: Some(admin.clone()), ..Settings::on_free_port()? };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
     node.start().await?;
     consortium.activate_and_open(&node).await?;
@@ -38,16 +35,9 @@ struct MetricsPage {
 
 impl MetricsPage {
     async fn fetch(admin: &str) -> Result<Self> {
-        let answer = suites::http_client()
-            .build()?
-            .get(format!("http://{admin}/metrics"))
-            .send()
-            .await?;
+        let answer = suites::http_client().build()?.get(format!("http://{admin}/metrics")).send().await?;
         assert_eq!(answer.status(), 200);
-        let kind = answer
-            .headers()
-            .get("content-type")
-            .map(|value| value.to_str().unwrap_or_default().to_owned());
+        let kind = answer.headers().get("content-type").map(|value| value.to_str().unwrap_or_default().to_owned());
         assert_eq!(kind.as_deref(), Some("text/plain; version=0.0.4; charset=utf-8"));
         let text = answer.text().await?;
         assert!(!text.contains("PRIVATE"));
@@ -90,46 +80,27 @@ impl MetricsPage {
             };
             let inside = labels.trim_matches(['{', '}']);
             let comma = if inside.is_empty() { "" } else { "," };
-            assert_eq!(
-                self.get(&format!("{family}_bucket{{{inside}{comma}le=\"+Inf\"}}")),
-                *count,
-                "{name}"
-            );
+            assert_eq!(self.get(&format!("{family}_bucket{{{inside}{comma}le=\"+Inf\"}}")), *count, "{name}");
             assert!(self.get(&format!("{family}_sum{labels}")) >= 0.0);
         }
     }
 
     fn get(&self, name: &str) -> f64 {
-        *self
-            .series
-            .get(name)
-            .unwrap_or_else(|| panic!("{name} is not there: {:?}", self.series.keys()))
+        *self.series.get(name).unwrap_or_else(|| panic!("{name} is not there: {:?}", self.series.keys()))
     }
 
     fn count(&self, name: &str) -> u64 {
-        self.get(name)
-            .to_string()
-            .parse()
-            .unwrap_or_else(|_| panic!("{name} is {}", self.get(name)))
+        self.get(name).to_string().parse().unwrap_or_else(|_| panic!("{name} is {}", self.get(name)))
     }
 }
 
 fn check_name(series: &str, (family, kind): &(String, String)) {
     let (name, labels) = series.split_once('{').unwrap_or((series, "}"));
-    let allowed = |name: &str| {
-        name.bytes()
-            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_')
-    };
+    let allowed =
+        |name: &str| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_');
     assert!(allowed(name), "{series}");
-    let suffixes: &[&str] = if kind == "histogram" {
-        &["_bucket", "_sum", "_count"]
-    } else {
-        &[""]
-    };
-    assert!(
-        suffixes.iter().any(|suffix| *name == format!("{family}{suffix}")),
-        "{series} is not of {family}"
-    );
+    let suffixes: &[&str] = if kind == "histogram" { &["_bucket", "_sum", "_count"] } else { &[""] };
+    assert!(suffixes.iter().any(|suffix| *name == format!("{family}{suffix}")), "{series} is not of {family}");
     let labels = labels.strip_suffix('}').expect("labels end");
     for label in labels.split("\",").filter(|label| !label.is_empty()) {
         let (key, _) = label.split_once("=\"").expect("a quoted value");
@@ -158,10 +129,7 @@ async fn metrics_count_observed_events() -> Result<()> {
     let before = wait_for_first_snapshot(&admin).await?;
     let member = node.api(Some(consortium.first()))?;
     for number in 1..=CONTRACTS {
-        member
-            .put(&format!("/app/contracts/c{number}"), &json!({"data": number}))
-            .await?
-            .expect_status(200)?;
+        member.put(&format!("/app/contracts/c{number}"), &json!({"data": number})).await?.expect_status(200)?;
     }
     node.api(None)?.get("/app/contracts").await?.expect_status(401)?;
     let page = MetricsPage::fetch(&admin).await?;
@@ -177,20 +145,14 @@ async fn metrics_count_observed_events() -> Result<()> {
     assert_eq!(page.count("cgs_view"), 2);
     assert_eq!(page.count("cgs_jwt_key_refreshes_total{outcome=\"failure\"}"), 0);
     let committed = node.api(None)?.get("/node/commit").await?.json()?;
-    let committed = committed["transaction_id"]
-        .as_str()
-        .and_then(|id| id.split_once('.'))
-        .ok_or("no id")?
-        .1;
+    let committed = committed["transaction_id"].as_str().and_then(|id| id.split_once('.')).ok_or("no id")?.1;
     assert_eq!(page.count("cgs_committed_seqno").to_string(), committed);
     assert!(grew("cgs_sessions_opened_total{interface=\"primary_rpc_interface\"}") >= 1);
     assert!(page.count("cgs_ledger_bytes") > before.count("cgs_ledger_bytes"));
     assert!(page.count("process_resident_memory_bytes") > 1 << 20);
     assert!(page.count("process_open_fds") > 5);
     for (name, pem) in certificates(&node).await? {
-        let ends = page.get(&format!(
-            "cgs_certificate_expiry_timestamp_seconds{{certificate=\"{name}\"}}"
-        ));
+        let ends = page.get(&format!("cgs_certificate_expiry_timestamp_seconds{{certificate=\"{name}\"}}"));
         assert_eq!(ends.to_string(), pem.not_after().to_string(), "{name}");
     }
     assert_eq!(page.count("cgs_resumes_total"), 0);
@@ -206,10 +168,7 @@ async fn certificates(node: &Node) -> Result<[(&'static str, Certificate); 2]> {
     let service = api.get(&format!("/gov/service/info?{API_VERSION}")).await?.json()?;
     let nodes = api.get(&format!("/gov/service/nodes?{API_VERSION}")).await?.json()?;
     let read = |value: &Value| Certificate::from_pem(value.as_str().unwrap_or_default());
-    Ok([
-        ("service", read(&service["certificate"])?),
-        ("node", read(&nodes["value"][0]["certificate"])?),
-    ])
+    Ok([("service", read(&service["certificate"])?), ("node", read(&nodes["value"][0]["certificate"])?)])
 }
 
 #[tokio::test]
@@ -217,12 +176,7 @@ async fn admin_listener_serves_only_metrics_and_health() -> Result<()> {
     let (_node, _, admin) = start("listener").await?;
     let client = suites::http_client().build()?;
     let status = async |method: Method, path: &str| -> Result<u16> {
-        Ok(client
-            .request(method, format!("http://{admin}{path}"))
-            .send()
-            .await?
-            .status()
-            .as_u16())
+        Ok(client.request(method, format!("http://{admin}{path}")).send().await?.status().as_u16())
     };
     assert_eq!(status(Method::GET, "/livez").await?, 200);
     assert_eq!(status(Method::GET, "/readyz").await?, 200);
@@ -235,9 +189,7 @@ async fn admin_listener_serves_only_metrics_and_health() -> Result<()> {
         assert_eq!(status(method, path).await?, wanted, "{path}");
     }
     let mut stream = TcpStream::connect(&admin).await?;
-    stream
-        .write_all(format!("GET /metrics HTTP/1.1\r\nx: {}\r\n\r\n", "a".repeat(100_000)).as_bytes())
-        .await?;
+    stream.write_all(format!("GET /metrics HTTP/1.1\r\nx: {}\r\n\r\n", "a".repeat(100_000)).as_bytes()).await?;
     let mut text = Vec::new();
     let _ = stream.read_to_end(&mut text).await;
     assert!(!text.starts_with(b"HTTP/1.1 200"));
@@ -271,18 +223,12 @@ async fn presented_certificate(node: &Node, trusted: &Path) -> Result<Certificat
     let trusted = reqwest::Certificate::from_pem(&std::fs::read(trusted)?)?;
     let client = suites::http_client().tls_certs_only([trusted]).tls_info(true).build()?;
     let answer = client.get(format!("{}/node/commit", node.url())).send().await?;
-    let info = answer
-        .extensions()
-        .get::<TlsInfo>()
-        .and_then(|info| info.peer_certificate())
-        .ok_or("no certificate")?;
+    let info = answer.extensions().get::<TlsInfo>().and_then(|info| info.peer_certificate()).ok_or("no certificate")?;
     Ok(Certificate::from_der(info)?)
 }
 
 fn now() -> i64 {
-    std::time::UNIX_EPOCH
-        .elapsed()
-        .map_or(0, |since| since.as_secs().try_into().unwrap_or(i64::MAX))
+    std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs().try_into().unwrap_or(i64::MAX))
 }
 
 fn actions(node_id: &str) -> [Value; 2] {
@@ -291,10 +237,7 @@ fn actions(node_id: &str) -> [Value; 2] {
     let day = time::OffsetDateTime::now_utc().date() - time::Duration::days(300);
     let from = format!("{day} 00:00:00");
     [
-        action(
-            "set_service_certificate_validity",
-            &json!({"valid_from": from, "validity_period_days": 365}),
-        ),
+        action("set_service_certificate_validity", &json!({"valid_from": from, "validity_period_days": 365})),
         action(
             "set_node_certificate_validity",
             &json!({"node_id": node_id, "valid_from": from, "validity_period_days": 364}),
@@ -308,14 +251,8 @@ async fn d38_renewed_certificates_are_served_immediately_and_after_restart() -> 
     let api = node.api(None)?;
     let old = certificates(&node).await?;
     let before = std::fs::read_to_string(node.service_certificate())?;
-    assert_eq!(
-        presented_certificate(&node, &node.service_certificate()).await?,
-        old[1].1
-    );
-    let id = api.get("/node/network").await?.json()?["primary_id"]
-        .as_str()
-        .unwrap_or_default()
-        .to_owned();
+    assert_eq!(presented_certificate(&node, &node.service_certificate()).await?, old[1].1);
+    let id = api.get("/node/network").await?.json()?["primary_id"].as_str().unwrap_or_default().to_owned();
     consortium.pass(&api, &actions(&id)).await?;
 
     let [(_, service), (_, endorsed)] = certificates(&node).await?;
@@ -340,10 +277,7 @@ async fn d38_renewed_certificates_are_served_immediately_and_after_restart() -> 
     node.start().await?;
     let [(_, resumed), (_, again)] = certificates(&node).await?;
     assert_eq!(resumed, service);
-    assert!(
-        again != endorsed && again.not_before() >= now() - 360,
-        "a start renews the certificate of the node"
-    );
+    assert!(again != endorsed && again.not_before() >= now() - 360, "a start renews the certificate of the node");
     assert_eq!(presented_certificate(&node, &node.service_certificate()).await?, again);
     Ok(())
 }
@@ -362,17 +296,11 @@ async fn first_sigterm_can_act_as_stop_notice() -> Result<()> {
     node.start().await?;
     let api = node.api(None)?;
     assert_eq!(api.get("/node/state").await?.json()?["stop_notice"], false);
-    let pid = node
-        .pid()
-        .and_then(|pid| Pid::from_raw(pid.try_into().ok()?))
-        .ok_or("no process")?;
+    let pid = node.pid().and_then(|pid| Pid::from_raw(pid.try_into().ok()?)).ok_or("no process")?;
     kill_process(pid, Signal::TERM)?;
     let told = Instant::now();
     while api.get("/node/state").await?.json()?["stop_notice"] != true {
-        assert!(
-            told.elapsed() < WAIT_TIMEOUT,
-            "the node does not say that it is going to stop"
-        );
+        assert!(told.elapsed() < WAIT_TIMEOUT, "the node does not say that it is going to stop");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     node.stop().await
@@ -383,14 +311,8 @@ async fn first_sigterm_can_act_as_stop_notice() -> Result<()> {
 async fn last_node_cannot_be_removed() -> Result<()> {
     let (mut node, consortium, _) = start("removed").await?;
     let api = node.api(None)?;
-    let id = api.get("/node/network").await?.json()?["primary_id"]
-        .as_str()
-        .unwrap_or_default()
-        .to_owned();
-    let mut state = consortium
-        .propose(&api, 0, &[action("remove_node", &json!({"node_id": id}))])
-        .await?
-        .json()?;
+    let id = api.get("/node/network").await?.json()?["primary_id"].as_str().unwrap_or_default().to_owned();
+    let mut state = consortium.propose(&api, 0, &[action("remove_node", &json!({"node_id": id}))]).await?.json()?;
     let proposal = state["proposalId"].as_str().unwrap_or_default().to_owned();
     for number in 0..3 {
         if state["proposalState"] == "Open" {
@@ -402,11 +324,7 @@ async fn last_node_cannot_be_removed() -> Result<()> {
     assert!(reason.contains("cannot be removed"), "{state}");
     node.stop().await?;
     node.start().await?;
-    let nodes = node
-        .api(None)?
-        .get(&format!("/gov/service/nodes?{API_VERSION}"))
-        .await?
-        .json()?;
+    let nodes = node.api(None)?.get(&format!("/gov/service/nodes?{API_VERSION}")).await?.json()?;
     assert_eq!(nodes["value"][0]["status"], "Trusted");
     Ok(())
 }

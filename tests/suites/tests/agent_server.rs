@@ -29,11 +29,7 @@ struct AgentFixture {
 impl AgentFixture {
     async fn start(name: &str) -> Result<Self> {
         let (directory, node, consortium) = open_service(name).await?;
-        Ok(Self {
-            directory,
-            node,
-            consortium,
-        })
+        Ok(Self { directory, node, consortium })
     }
 
     fn agent(&self, arguments: &[&str], environment: &[(&str, &str)]) -> Result<Agent> {
@@ -58,11 +54,7 @@ fn error_code(answer: ApiResponse, status: u16) -> Result<Value> {
 }
 
 fn propose(agent: &Agent) -> Result<ApiResponse> {
-    agent.ask(
-        "POST",
-        "/proposals/create",
-        Some(&json!({"actions": [action("enable_signing", &json!({"kid": "k"}))]})),
-    )
+    agent.ask("POST", "/proposals/create", Some(&json!({"actions": [action("enable_signing", &json!({"kid": "k"}))]})))
 }
 
 /// Returns whether any file under `directory` contains an unencrypted private key.
@@ -111,23 +103,11 @@ async fn uploaded_identity_survives_restart_and_is_stored_encrypted() -> Result<
 
     let member = stage.consortium.first();
     agent.configure_member(&stage.node, member)?;
-    let shown = agent
-        .ask("GET", "/show?signingKey=true", None)?
-        .expect_status(200)?
-        .json()?;
-    assert_eq!(
-        (&shown["memberId"], &shown["signingKey"]),
-        (&json!(member.id), &json!("<redacted>"))
-    );
+    let shown = agent.ask("GET", "/show?signingKey=true", None)?.expect_status(200)?.json()?;
+    assert_eq!((&shown["memberId"], &shown["signingKey"]), (&json!(member.id), &json!("<redacted>")));
     assert_eq!(shown["ccfEndpoint"], stage.node.url());
-    assert_eq!(
-        shown["serviceCert"],
-        std::fs::read_to_string(stage.node.service_certificate())?
-    );
-    assert!(
-        shown["memberData"].is_object() && shown["environmentVariables"] == json!({}),
-        "{shown:#}"
-    );
+    assert_eq!(shown["serviceCert"], std::fs::read_to_string(stage.node.service_certificate())?);
+    assert!(shown["memberData"].is_object() && shown["environmentVariables"] == json!({}), "{shown:#}");
     assert!(!has_plain_key(&stage.directory.join("agent"))?);
 
     drop(agent);
@@ -136,15 +116,9 @@ async fn uploaded_identity_survives_restart_and_is_stored_encrypted() -> Result<
     let proposal = propose(&agent)?.expect_status(200)?.json()?["proposalId"].clone();
     let proposal = format!("/Proposals/{}", proposal.as_str().ok_or("no id")?);
     let vote = format!("{proposal}/ballots/vote_accept/");
-    assert_eq!(
-        agent.ask("POST", &vote, None)?.expect_status(200)?.json()?["ballotCount"],
-        1
-    );
+    assert_eq!(agent.ask("POST", &vote, None)?.expect_status(200)?.json()?["ballotCount"], 1);
     let votes = agent.ask("GET", &format!("{proposal}/votes"), None)?;
-    assert_eq!(
-        votes.expect_status(200)?.json()?,
-        json!([{ "memberId": member.id, "vote": "accepted" }])
-    );
+    assert_eq!(votes.expect_status(200)?.json()?, json!([{ "memberId": member.id, "vote": "accepted" }]));
 
     // Simulate a reboot, which clears the in-memory runtime directory.
     drop(agent);
@@ -155,10 +129,7 @@ async fn uploaded_identity_survives_restart_and_is_stored_encrypted() -> Result<
     agent.wait_for_log("configure the agent again")?;
     let other = &stage.consortium.members[1];
     agent.configure_member(&stage.node, other)?;
-    assert_eq!(
-        agent.ask("GET", "/show", None)?.expect_status(200)?.json()?["memberId"],
-        other.id
-    );
+    assert_eq!(agent.ask("GET", "/show", None)?.expect_status(200)?.json()?["memberId"], other.id);
     assert!(!agent.log().contains("PRIVATE KEY"));
     Ok(())
 }
@@ -180,22 +151,13 @@ async fn invalid_settings_are_rejected_and_change_nothing() -> Result<()> {
         [&certificate, &no_key, &key, &other_key, &service, &endpoint].map(String::as_str);
     let discovery = r#"ServiceCertDiscovery={"CertificateDiscoveryEndpoint": "https://127.0.0.1:1/d"}"#;
     for (fields, expected) in [
-        (
-            vec!["Other=1"],
-            "Either SigningCertPemFile/SigningCertId/AuthMode must be specified",
-        ),
-        (
-            vec![certificate, "SigningCertId=c"],
-            "Only one of SigningCertPemFile or SigningCertId must be specified",
-        ),
+        (vec!["Other=1"], "Either SigningCertPemFile/SigningCertId/AuthMode must be specified"),
+        (vec![certificate, "SigningCertId=c"], "Only one of SigningCertPemFile or SigningCertId must be specified"),
         (
             vec![certificate, "AuthMode=MsLogin"],
             "Only one of AuthMode/SigningCertPemFile/SigningCertId must be specified",
         ),
-        (
-            vec!["AuthMode=FromAuthHeader"],
-            "Invalid AuthMode value 'FromAuthHeader'.",
-        ),
+        (vec!["AuthMode=FromAuthHeader"], "Invalid AuthMode value 'FromAuthHeader'."),
         (
             vec!["AuthMode=LocalIdp"],
             "AuthMode LocalIdp requires an identity provider: start the agent with LOCAL_IDP_ENDPOINT",
@@ -203,34 +165,16 @@ async fn invalid_settings_are_rejected_and_change_nothing() -> Result<()> {
         (vec![certificate], "No signing key file was uploaded."),
         (vec![certificate, other_key], "SigningKeyPemFile cannot be used"),
         (vec![certificate, no_key], "SigningKeyPemFile cannot be used"),
-        (
-            vec![certificate, key, "CcfEndpoint=nowhere", service],
-            "Invalid ccfEndpoint value 'nowhere'",
-        ),
-        (
-            vec![certificate, key, endpoint],
-            "Either ServiceCertPemFile or ServiceCertDiscovery must be specified",
-        ),
-        (
-            vec![certificate, key, endpoint, service, discovery],
-            "A service cert PEM cannot be specified along with",
-        ),
-        (
-            vec![certificate, key, endpoint, discovery],
-            "serviceCertDiscovery.hostData must be specified.",
-        ),
+        (vec![certificate, key, "CcfEndpoint=nowhere", service], "Invalid ccfEndpoint value 'nowhere'"),
+        (vec![certificate, key, endpoint], "Either ServiceCertPemFile or ServiceCertDiscovery must be specified"),
+        (vec![certificate, key, endpoint, service, discovery], "A service cert PEM cannot be specified along with"),
+        (vec![certificate, key, endpoint, discovery], "serviceCertDiscovery.hostData must be specified."),
     ] {
         let form: Vec<&str> = fields.iter().flat_map(|field| ["--form", field]).collect();
         let answer = agent.curl("/configure", &form)?.expect_status(400)?;
-        assert!(
-            body_text(&answer).starts_with(expected),
-            "{fields:?}: {}",
-            body_text(&answer)
-        );
+        assert!(body_text(&answer).starts_with(expected), "{fields:?}: {}", body_text(&answer));
     }
-    let answer = agent
-        .ask("POST", "/configure", Some(&json!({"AuthMode": "LocalIdp"})))?
-        .expect_status(400)?;
+    let answer = agent.ask("POST", "/configure", Some(&json!({"AuthMode": "LocalIdp"})))?.expect_status(400)?;
     assert!(body_text(&answer).contains("multipart/form-data"), "{answer:?}");
     assert_eq!(agent.ask("GET", "/show", None)?.json()?, shown);
     propose(&agent)?.expect_status(200)?;
@@ -249,19 +193,13 @@ async fn user_agent_gets_tokens_from_local_provider() -> Result<()> {
     agent.configure_user(&stage.node)?;
     drop(agent);
     let agent = stage.agent(&[], &environment)?;
-    assert_eq!(
-        agent.ask("GET", "/identity/accessToken", None)?.json()?,
-        json!({"accessToken": token})
-    );
+    assert_eq!(agent.ask("GET", "/identity/accessToken", None)?.json()?, json!({"accessToken": token}));
     let shown = agent.ask("GET", "/show", None)?.expect_status(200)?.json()?;
     assert_eq!(
         (&shown["isUser"], &shown["authMode"], &shown["identifier"]),
         (&json!(true), &json!("LocalIdp"), &json!("u1"))
     );
-    assert!(
-        shown["jwtClaims"]["tid"] == "t1" && !shown.to_string().contains("nonce"),
-        "{shown:#}"
-    );
+    assert!(shown["jwtClaims"]["tid"] == "t1" && !shown.to_string().contains("nonce"), "{shown:#}");
     // Both requests fail: the service does not trust the token provider, and users cannot sign proposals.
     agent.ask("GET", "/contracts", None)?.expect_status(401)?;
     propose(&agent)?.expect_status(500)?;
@@ -271,12 +209,8 @@ async fn user_agent_gets_tokens_from_local_provider() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn microsoft_token_is_refreshed_like_cgs_client() -> Result<()> {
     let stage = AgentFixture::start("agent-microsoft").await?;
-    let token = |exp: u64| {
-        format!(
-            "e30.{}.c2ln",
-            URL_SAFE_NO_PAD.encode(json!({"oid": "ana", "exp": exp}).to_string())
-        )
-    };
+    let token =
+        |exp: u64| format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(json!({"oid": "ana", "exp": exp}).to_string()));
     let renewed = token(4_000_000_000);
     let entra =
         MockJsonServer::responding_with(&json!({"id_token": renewed, "refresh_token": "second", "access_token": "a"}))
@@ -291,30 +225,17 @@ async fn microsoft_token_is_refreshed_like_cgs_client() -> Result<()> {
     // national clouds.
     let authority = format!("http://127.0.0.1:{}", entra.port);
     let directory = stage.directory.display().to_string();
-    let environment = [
-        ("AZURE_AUTHORITY_HOST", authority.as_str()),
-        ("MSAL_TOKEN_CACHE_DIR", &directory),
-    ];
+    let environment = [("AZURE_AUTHORITY_HOST", authority.as_str()), ("MSAL_TOKEN_CACHE_DIR", &directory)];
     let agent = stage.agent(&[], &environment)?;
     agent.configure_as(&stage.node, "MsLogin")?;
-    assert_eq!(
-        agent.ask("GET", "/identity/accessToken", None)?.json()?,
-        json!({"accessToken": renewed})
-    );
+    assert_eq!(agent.ask("GET", "/identity/accessToken", None)?.json()?, json!({"accessToken": renewed}));
     let stored: Value = serde_json::from_slice(&std::fs::read(&cache)?)?;
     assert_eq!(
-        (
-            &stored["IdToken"]["i"]["secret"],
-            &stored["RefreshToken"]["r"]["secret"]
-        ),
+        (&stored["IdToken"]["i"]["secret"], &stored["RefreshToken"]["r"]["secret"]),
         (&json!(renewed), &json!("second"))
     );
     assert_eq!(stored["Account"], content["Account"]);
-    assert!(
-        !agent.log().contains("c2ln") && !agent.log().contains("second"),
-        "{}",
-        agent.log()
-    );
+    assert!(!agent.log().contains("c2ln") && !agent.log().contains("second"), "{}", agent.log());
     Ok(())
 }
 
@@ -348,34 +269,18 @@ async fn rejects_cross_site_requests_and_missing_required_token() -> Result<()> 
     let file = token.display().to_string();
     let address = ["--address", "0.0.0.0:0"];
     let profiles = stage.directory.join("profiles").display().to_string();
-    let open = run(Command::new(cgs_binary())
-        .args(["--profile-dir", &profiles, "agent", "serve"])
-        .args(address))?;
+    let open = run(Command::new(cgs_binary()).args(["--profile-dir", &profiles, "agent", "serve"]).args(address))?;
     assert!(open.code != 0 && open.stderr.contains("--token-file"), "{open:?}");
 
     let port = suites::reserve_port()?;
     let url = format!("http://localhost:{port}/ready");
     let mut child = Command::new(cgs_binary())
-        .args([
-            "--profile-dir",
-            &profiles,
-            "agent",
-            "serve",
-            "--address",
-            &format!("127.0.0.1:{port}"),
-        ])
+        .args(["--profile-dir", &profiles, "agent", "serve", "--address", &format!("127.0.0.1:{port}")])
         .args(["--token-file", &file, "--require-token"])
         .spawn()?;
     let ask = |header: &str| run(Command::new("curl").args(["--silent", "--include", "--header", header, &url]));
-    let answered = wait_until("an answer", || {
-        Ok(ask("x-none: 1")?.stdout.contains("AgentTokenMissing"))
-    })
-    .await;
-    let accepted = [
-        "Authorization: Bearer 0123456789abcdef",
-        "X-CGS-Agent-Token: 0123456789abcdef",
-    ]
-    .map(ask);
+    let answered = wait_until("an answer", || Ok(ask("x-none: 1")?.stdout.contains("AgentTokenMissing"))).await;
+    let accepted = ["Authorization: Bearer 0123456789abcdef", "X-CGS-Agent-Token: 0123456789abcdef"].map(ask);
     child.kill()?;
     child.wait()?;
     answered?;
@@ -394,13 +299,8 @@ async fn request_headers_select_another_service() -> Result<()> {
     let agent = stage.agent(&[], &[])?;
     let member = stage.consortium.first();
     let file = |field: &str, path: &Path| format!("{field}=@{}", path.display());
-    let identity = [
-        file("SigningCertPemFile", &member.certificate_file),
-        file("SigningKeyPemFile", &member.key_file),
-    ];
-    agent
-        .curl("/configure", &["--form", &identity[0], "--form", &identity[1]])?
-        .expect_status(200)?;
+    let identity = [file("SigningCertPemFile", &member.certificate_file), file("SigningKeyPemFile", &member.key_file)];
+    agent.curl("/configure", &["--form", &identity[0], "--form", &identity[1]])?.expect_status(200)?;
     let answer = agent.ask("GET", "/network/show", None)?.expect_status(500)?;
     assert!(body_text(&answer).contains("CCF endpoint is mandatory."), "{answer:?}");
 
@@ -412,35 +312,19 @@ async fn request_headers_select_another_service() -> Result<()> {
         ])
     };
     let ask = |[endpoint, certificate]: [String; 2], path: &str, more: &[&str]| {
-        agent.curl(
-            path,
-            &[&["--header", endpoint.as_str(), "--header", &certificate][..], more].concat(),
-        )
+        agent.curl(path, &[&["--header", endpoint.as_str(), "--header", &certificate][..], more].concat())
     };
     for node in [&stage.node, &other] {
-        let shown = ask(headers(node, node)?, "/network/show", &[])?
-            .expect_status(200)?
-            .json()?;
-        assert_eq!(
-            shown["certificate"],
-            std::fs::read_to_string(node.service_certificate())?
-        );
+        let shown = ask(headers(node, node)?, "/network/show", &[])?.expect_status(200)?.json()?;
+        assert_eq!(shown["certificate"], std::fs::read_to_string(node.service_certificate())?);
     }
     // When request headers select the service, the agent still signs proposals with its configured member key.
     let proposal = json!({"actions": [action("enable_signing", &json!({"kid": "k"}))]}).to_string();
-    ask(
-        headers(&stage.node, &stage.node)?,
-        "/proposals/create",
-        &["--data", &proposal],
-    )?
-    .expect_status(200)?;
+    ask(headers(&stage.node, &stage.node)?, "/proposals/create", &["--data", &proposal])?.expect_status(200)?;
     let answer = ask(headers(&other, &stage.node)?, "/network/show", &[])?;
     assert_eq!(error_code(answer, 502)?, "ServiceNotProven");
     let endpoint = format!("x-ms-ccf-endpoint: {}", other.url());
-    assert_eq!(
-        error_code(agent.curl("/network/show", &["--header", &endpoint])?, 400)?,
-        "ServiceCertMissing"
-    );
+    assert_eq!(error_code(agent.curl("/network/show", &["--header", &endpoint])?, 400)?, "ServiceCertMissing");
     Ok(())
 }
 
@@ -465,34 +349,14 @@ async fn agent_discovers_service_certificate() -> Result<()> {
             "SkipDigestCheck": false,
         });
         let file = |field: &str, path: &Path| format!("{field}=@{}", path.display());
-        let [cert, key] = [
-            file("SigningCertPemFile", &member.certificate_file),
-            file("SigningKeyPemFile", &member.key_file),
-        ];
+        let [cert, key] =
+            [file("SigningCertPemFile", &member.certificate_file), file("SigningKeyPemFile", &member.key_file)];
         let endpoint = format!("CcfEndpoint={}", stage.node.url());
         let discovery = format!("ServiceCertDiscovery={discovery}");
-        agent.curl(
-            "/configure",
-            &[
-                "--form",
-                &cert,
-                "--form",
-                &key,
-                "--form",
-                &endpoint,
-                "--form-string",
-                &discovery,
-            ],
-        )
+        agent.curl("/configure", &["--form", &cert, "--form", &key, "--form", &endpoint, "--form-string", &discovery])
     };
-    assert_eq!(
-        error_code(configure(&"0".repeat(64), "", "")?, 502)?,
-        "ServiceNotProven"
-    );
-    assert_eq!(
-        error_code(configure(ALLOW_ALL, "sha256:2", "sha256:2")?, 502)?,
-        "ServiceNotProven"
-    );
+    assert_eq!(error_code(configure(&"0".repeat(64), "", "")?, 502)?, "ServiceNotProven");
+    assert_eq!(error_code(configure(ALLOW_ALL, "sha256:2", "sha256:2")?, 502)?, "ServiceNotProven");
     agent.ask("GET", "/show", None)?.expect_status(500)?;
     configure(ALLOW_ALL, "sha256:1", "sha256:2")?.expect_status(200)?;
     let shown = agent.ask("GET", "/show", None)?.expect_status(200)?.json()?;
@@ -510,10 +374,7 @@ async fn d115_strict_agent_refuses_discovery() -> Result<()> {
     let node = MockJsonServer::responding_with(&json!({"reportDataPayload": payload})).await?;
     let url = format!("http://127.0.0.1:{}/report", node.port);
     let discovery = json!({"CertificateDiscoveryEndpoint": url, "HostData": [ALLOW_ALL]});
-    let discovery = format!(
-        "x-ms-service-cert-discovery: {}",
-        STANDARD.encode(discovery.to_string())
-    );
+    let discovery = format!("x-ms-service-cert-discovery: {}", STANDARD.encode(discovery.to_string()));
 
     let profiles = stage.directory.join("agent/profiles");
     let log_in = |options: &[&str]| {
@@ -538,19 +399,11 @@ async fn agent_uses_identity_from_profile() -> Result<()> {
     let stage = AgentFixture::start("agent-profile").await?;
     let member: &Member = stage.consortium.first();
     let profiles = stage.directory.join("agent/profiles");
-    stage
-        .node
-        .log_in(&profiles, "ada", member, &[])?
-        .expect_success("cgs login")?;
+    stage.node.log_in(&profiles, "ada", member, &[])?.expect_success("cgs login")?;
     let agent = stage.agent(&["--profile", "ada"], &[])?;
-    assert_eq!(
-        agent.ask("GET", "/show", None)?.expect_status(200)?.json()?["memberId"],
-        member.id
-    );
+    assert_eq!(agent.ask("GET", "/show", None)?.expect_status(200)?.json()?["memberId"], member.id);
     propose(&agent)?.expect_status(200)?;
-    let answer = agent
-        .curl("/configure", &["--form", "AuthMode=MsLogin"])?
-        .expect_status(400)?;
+    let answer = agent.curl("/configure", &["--form", "AuthMode=MsLogin"])?.expect_status(400)?;
     assert!(body_text(&answer).contains("uses the profile ada"), "{answer:?}");
     Ok(())
 }

@@ -19,10 +19,7 @@ async fn open(name: &str, evidence: bool) -> Result<(Node, KeyFolder)> {
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let file = repository().join("tests/data/attestation/caci/signing/attestation.json");
     let attestation = evidence.then(|| json!({"insecure_evidence_file": file}));
-    let settings = Settings {
-        attestation,
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { attestation, ..Settings::on_free_port()? };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
     node.start().await?;
     Consortium::from_keys(&keys)?.activate_and_open(&node).await?;
@@ -56,22 +53,14 @@ async fn members_verify_evidence_before_sending_requests() -> Result<()> {
     assert_eq!(verify(&node, "promised")?.0, NOT_VERIFIABLE);
 
     let refused = log_in(&node, &keys, "other", &["--expect-host-data", &"ab".repeat(32)])?;
-    assert!(
-        refused.code == NOT_AS_EXPECTED && refused.stderr.contains("Nothing was sent"),
-        "{refused:?}"
-    );
+    assert!(refused.code == NOT_AS_EXPECTED && refused.stderr.contains("Nothing was sent"), "{refused:?}");
 
     // If the member does not specify the expected host data, which identifies the container policy, valid evidence
     // alone is not enough to verify the service.
     log_in(&node, &keys, "unknown", &[])?.expect_success("cgs login")?;
     let (code, assessment) = verify(&node, "unknown")?;
     assert_eq!(code, NOT_VERIFIABLE, "{assessment}");
-    assert!(
-        assessment
-            .to_string()
-            .contains("meets the join policy, but it was not compared"),
-        "{assessment}"
-    );
+    assert!(assessment.to_string().contains("meets the join policy, but it was not compared"), "{assessment}");
     Ok(())
 }
 
@@ -94,26 +83,14 @@ async fn d31_tee_node_records_evidence_and_refuses_to_resume() -> Result<()> {
     let own = api.get("/node/quotes/self").await?.expect_status(200)?.json()?;
     assert_eq!(own["format"], "AMD_SEV_SNP_v1");
     assert_eq!(api.get("/node/quotes").await?.json()?["quotes"], json!([own]));
-    let policy = api
-        .get(&format!("/gov/service/join-policy?{API_VERSION}"))
-        .await?
-        .json()?;
+    let policy = api.get(&format!("/gov/service/join-policy?{API_VERSION}")).await?.json()?;
     assert_eq!(policy["snp"]["hostData"], json!({HOST_DATA: ""}));
     assert_eq!(policy["virtual"], json!({"hostData": [], "measurements": []}));
-    assert_eq!(
-        policy["snp"]["tcbVersions"]["00a00f11"]["hexstring"],
-        "db18000000000004"
-    );
+    assert_eq!(policy["snp"]["tcbVersions"]["00a00f11"]["hexstring"], "db18000000000004");
     let state = api.get("/node/state").await?.json()?;
-    assert_eq!(
-        (&state["resume"]["mode"], &state["resume"]["platform"]),
-        (&json!("witnessed"), &json!("snp"))
-    );
+    assert_eq!((&state["resume"]["mode"], &state["resume"]["platform"]), (&json!("witnessed"), &json!("snp")));
     node.stop().await?;
     let why = node.start().await.err().ok_or("it has resumed")?.to_string();
-    assert!(
-        why.contains("a previous SEV-SNP node") && why.contains("Recover"),
-        "{why}"
-    );
+    assert!(why.contains("a previous SEV-SNP node") && why.contains("Recover"), "{why}");
     Ok(())
 }

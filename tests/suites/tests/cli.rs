@@ -28,28 +28,17 @@ fn demo_runs_to_completion() -> Result<()> {
     };
     let service = file("node/service_cert.pem");
     let mut ledger = script("ledger.py");
-    ledger
-        .arg(file("node/ledger"))
-        .arg("--receipts")
-        .arg(file("receipts"))
-        .arg("--service-cert")
-        .arg(&service);
+    ledger.arg(file("node/ledger")).arg("--receipts").arg(file("receipts")).arg("--service-cert").arg(&service);
     run(&mut ledger)?.expect_success("ledger.py")?;
     let mut receipts = script("receipts.py");
     run(receipts.arg(file("receipts")).arg("--service-cert").arg(&service))?.expect_success("receipts.py")?;
     let mut token = script("id_token.py");
     token.arg(file("issued/token.txt")).arg(file("issued/jwks.json"));
-    token.args([
-        "https://cgs.example/oidc",
-        "api://cloud.example",
-        "sepsis-early-warning",
-    ]);
+    token.args(["https://cgs.example/oidc", "api://cloud.example", "sepsis-early-warning"]);
     run(&mut token)?.expect_success("id_token.py")?;
     let mut openssl = Command::new("openssl");
     openssl.args(["verify", "-verify_hostname", "sepsis.example", "-CAfile"]);
-    openssl
-        .arg(file("issued/authority.pem"))
-        .arg(file("issued/certificate.pem"));
+    openssl.arg(file("issued/authority.pem")).arg(file("issued/certificate.pem"));
     run(&mut openssl)?.expect_success("openssl verify")?;
     Ok(())
 }

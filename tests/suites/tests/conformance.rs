@@ -36,11 +36,7 @@ async fn responses_match_azure_cgs() -> Result<()> {
     run_scenario(&kit, &target, &exchanges)?;
     let report = compare(&kit, &exchanges)?;
     std::fs::write(directory.join("report.txt"), &report)?;
-    assert!(
-        !node.has_exited()?,
-        "the node did not survive the scenario:\n{}",
-        node.log_tail()
-    );
+    assert!(!node.has_exited()?, "the node did not survive the scenario:\n{}", node.log_tail());
 
     let scores = scores(&report)?;
     println!("{}", summary(&scores));
@@ -65,11 +61,7 @@ fn compare(kit: &Path, exchanges: &Path) -> Result<String> {
     let mut command = Command::new(python());
     command.arg(kit.join("compare.py")).arg(exchanges);
     let finished = run(&mut command)?;
-    let complete = finished
-        .stdout
-        .lines()
-        .last()
-        .is_some_and(|line| line.starts_with("matched "));
+    let complete = finished.stdout.lines().last().is_some_and(|line| line.starts_with("matched "));
     if complete {
         Ok(finished.stdout)
     } else {
@@ -87,13 +79,7 @@ fn scores(report: &str) -> Result<BTreeMap<String, Score>> {
         let Some((matched, total)) = rest.split(' ').next().and_then(|score| score.split_once('/')) else {
             continue;
         };
-        scores.insert(
-            area.to_owned(),
-            Score {
-                matched: matched.parse()?,
-                total: total.parse()?,
-            },
-        );
+        scores.insert(area.to_owned(), Score { matched: matched.parse()?, total: total.parse()? });
     }
     Ok(scores)
 }
@@ -102,8 +88,5 @@ fn summary(scores: &BTreeMap<String, Score>) -> String {
     let matched: u64 = scores.values().map(|score| score.matched).sum();
     let total: u64 = scores.values().map(|score| score.total).sum();
     let complete = scores.values().filter(|score| score.matched == score.total).count();
-    format!(
-        "matched {matched} of {total}; {complete} of {} areas completely",
-        scores.len()
-    )
+    format!("matched {matched} of {total}; {complete} of {} areas completely", scores.len())
 }

@@ -44,10 +44,7 @@ async fn d40_acknowledged_writes_survive_sigkill() -> Result<()> {
     let directory = scratch("crash")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let consortium = Consortium::from_keys(&keys)?;
-    let settings = Settings {
-        chunk_size: TINY_CHUNK.to_owned(),
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { chunk_size: TINY_CHUNK.to_owned(), ..Settings::on_free_port()? };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
     node.start().await?;
     consortium.activate_and_open(&node).await?;
@@ -82,10 +79,7 @@ async fn d40_acknowledged_writes_survive_sigkill() -> Result<()> {
     node.verify_ledger()?.expect_success("cgs ledger verify")?;
     let answered = count_answered(&book);
     println!("{killed} kills, {round} rounds under load, {answered} contracts, all there");
-    assert!(
-        answered > WRITERS,
-        "the load was too small to say anything: {answered} contracts"
-    );
+    assert!(answered > WRITERS, "the load was too small to say anything: {answered} contracts");
     check(&node, &consortium, book).await?;
     node.stop().await?;
     verify_with_python(&node)?;
@@ -108,21 +102,14 @@ async fn kill_before_opening_loses_no_acknowledged_request() -> Result<()> {
     for (number, member) in consortium.members.iter().enumerate() {
         consortium.acknowledge(&node.api(None)?, member).await?;
         restart(&mut node, &mut dice).await?;
-        let members = node
-            .api(None)?
-            .get(&format!("/gov/service/members?{API_VERSION}"))
-            .await?
-            .json()?;
-        let active = members["value"].as_array().map_or(0, |list| {
-            list.iter().filter(|member| member["status"] == "Active").count()
-        });
+        let members = node.api(None)?.get(&format!("/gov/service/members?{API_VERSION}")).await?.json()?;
+        let active = members["value"]
+            .as_array()
+            .map_or(0, |list| list.iter().filter(|member| member["status"] == "Active").count());
         assert_eq!(active, number + 1, "after the ack of {}", member.name);
     }
     let certificate = std::fs::read_to_string(node.service_certificate())?;
-    let open = suites::action(
-        "transition_service_to_open",
-        &json!({"next_service_identity": certificate}),
-    );
+    let open = suites::action("transition_service_to_open", &json!({"next_service_identity": certificate}));
     let created = consortium.propose(&node.api(None)?, 0, &[open]).await?.json()?;
     let proposal = created["proposalId"].as_str().unwrap_or_default().to_owned();
     restart(&mut node, &mut dice).await?;
@@ -135,10 +122,7 @@ async fn kill_before_opening_loses_no_acknowledged_request() -> Result<()> {
         restart(&mut node, &mut dice).await?;
     }
     let member = node.api(Some(consortium.first()))?;
-    member
-        .put("/app/contracts/first", &json!({"data": 1}))
-        .await?
-        .expect_status(200)?;
+    member.put("/app/contracts/first", &json!({"data": 1})).await?.expect_status(200)?;
     node.stop().await?;
     node.verify_ledger()?.expect_success("cgs ledger verify")?;
     verify_with_python(&node)
@@ -219,17 +203,8 @@ async fn write(
         if answer.status == 503 {
             return Ok(book);
         }
-        let version = answer
-            .expect_status(200)?
-            .transaction
-            .ok_or("an answer without its transaction id")?;
-        book.insert(
-            id.clone(),
-            ExpectedContract {
-                answered: Some((version.clone(), data)),
-                open: None,
-            },
-        );
+        let version = answer.expect_status(200)?.transaction.ok_or("an answer without its transaction id")?;
+        book.insert(id.clone(), ExpectedContract { answered: Some((version.clone(), data)), open: None });
         last = Some((id, version));
     }
     Ok(book)
@@ -244,29 +219,21 @@ async fn reconcile_after_restart(
 ) -> Result<()> {
     let api = node.api(Some(consortium.first()))?;
     let this_round = format!("-{round:04}-");
-    let touched = book
-        .extract_if(.., |id, known| known.open.is_some() || id.contains(&this_round))
-        .collect();
+    let touched = book.extract_if(.., |id, known| known.open.is_some() || id.contains(&this_round)).collect();
     book.extend(check(node, consortium, touched).await?);
     book.retain(|_, known| known.answered.is_some());
     let listed: BTreeSet<String> = list(&api).await?;
     let expected: BTreeSet<String> = book.keys().cloned().collect();
     let extra: Vec<_> = listed.difference(&expected).collect();
     let lost: Vec<_> = expected.difference(&listed).collect();
-    assert!(
-        extra.is_empty() && lost.is_empty(),
-        "listed but not readable: {extra:?}; readable, not listed: {lost:?}"
-    );
+    assert!(extra.is_empty() && lost.is_empty(), "listed but not readable: {extra:?}; readable, not listed: {lost:?}");
     Ok(())
 }
 
 async fn list(api: &Api) -> Result<BTreeSet<String>> {
     let list = api.get("/app/contracts").await?.expect_status(200)?.json()?;
     let ids = list["value"].as_array().ok_or("no list of contracts")?;
-    Ok(ids
-        .iter()
-        .filter_map(|item| item["id"].as_str().map(str::to_owned))
-        .collect())
+    Ok(ids.iter().filter_map(|item| item["id"].as_str().map(str::to_owned)).collect())
 }
 
 /// Checks that a contract contains the data from its last acknowledged write or from a later unacknowledged write.
@@ -274,26 +241,14 @@ async fn check_contract(api: &Api, id: &str, known: &mut ExpectedContract) -> Re
     let answer = api.post(&format!("/app/contracts/{id}")).await?;
     let open = known.open.take();
     if answer.status == 404 {
-        assert!(
-            known.answered.is_none(),
-            "{id} is lost: {:?} was answered",
-            known.answered
-        );
+        assert!(known.answered.is_none(), "{id} is lost: {:?} was answered", known.answered);
         return Ok(());
     }
     let contract = answer.expect_status(200)?.json()?;
     let version = contract["version"].as_str().unwrap_or_default().to_owned();
-    let answered = known
-        .answered
-        .as_ref()
-        .is_some_and(|(was, data)| *was == version && *data == contract["data"]);
+    let answered = known.answered.as_ref().is_some_and(|(was, data)| *was == version && *data == contract["data"]);
     if !answered {
-        assert_eq!(
-            Some(&contract["data"]),
-            open.as_ref(),
-            "{id} is neither {:?} nor what was sent",
-            known.answered
-        );
+        assert_eq!(Some(&contract["data"]), open.as_ref(), "{id} is neither {:?} nor what was sent", known.answered);
         known.answered = Some((version.clone(), contract["data"].clone()));
     }
     let status = api.get(&format!("/node/tx?transaction_id={version}")).await?.json()?;

@@ -28,18 +28,12 @@ async fn d17_accepted_member_can_read_but_not_write() -> Result<()> {
     consortium.open(&node).await?;
     let active = node.api(Some(&consortium.members[0]))?;
     let invited = node.api(Some(&consortium.members[2]))?;
-    active
-        .put("/app/contracts/c", &json!({"data": "x"}))
-        .await?
-        .expect_status(200)?;
+    active.put("/app/contracts/c", &json!({"data": "x"})).await?.expect_status(200)?;
     invited.post("/app/contracts/c").await?.expect_status(200)?;
     let refused = invited.put("/app/contracts/d", &json!({"data": "x"})).await?;
     assert_eq!(refused.status, 403, "{refused:?}");
     consortium.acknowledge(&api, &consortium.members[2]).await?;
-    invited
-        .put("/app/contracts/d", &json!({"data": "x"}))
-        .await?
-        .expect_status(200)?;
+    invited.put("/app/contracts/d", &json!({"data": "x"})).await?.expect_status(200)?;
     Ok(())
 }
 
@@ -49,15 +43,9 @@ async fn d22_historical_query_succeeds_on_first_request() -> Result<()> {
     let (node, consortium) = start("d22").await?;
     consortium.activate_and_open(&node).await?;
     let contract = json!({"contractId": "c", "contract": {"data": "x"}});
-    let proposal = consortium
-        .pass(&node.api(None)?, &[action("set_contract", &contract)])
-        .await?;
+    let proposal = consortium.pass(&node.api(None)?, &[action("set_contract", &contract)]).await?;
     let member = node.api(Some(consortium.first()))?;
-    let history = member
-        .get(&format!("/app/proposals/{proposal}/historical"))
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let history = member.get(&format!("/app/proposals/{proposal}/historical")).await?.expect_status(200)?.json()?;
     let states = history["value"].as_array().map_or(0, Vec::len);
     assert!(states >= 2, "at least its creation and its acceptance: {history}");
     Ok(())
@@ -72,39 +60,22 @@ async fn d29_clients_read_policies_set_by_older_sidecars() -> Result<()> {
     let sidecar = world.node.api(None)?;
     for (old, new) in [
         ("secrets/s/cleanroompolicy", "cleanroompolicy/delegates/secrets/s"),
-        (
-            "oauth/federation/subjects/s/cleanroompolicy",
-            "cleanroompolicy/delegates/oauth-federation-subjects/s",
-        ),
+        ("oauth/federation/subjects/s/cleanroompolicy", "cleanroompolicy/delegates/oauth-federation-subjects/s"),
     ] {
         let data = json!({"type": "add", "claims": {"x-ms-sevsnpvm-hostdata": old}});
         let old = format!("/app/contracts/c/{old}");
         let new = format!("/app/contracts/c/{new}");
         let body = world.room.full_request(&data)?.to_string().into_bytes();
-        sidecar
-            .send(Method::POST, &old, "application/json", body)
-            .await?
-            .expect_status(200)?;
+        sidecar.send(Method::POST, &old, "application/json", body).await?.expect_status(200)?;
         let set = member.post(&new).await?.expect_status(200)?.json()?;
-        assert_eq!(
-            set["claims"]["x-ms-sevsnpvm-hostdata"],
-            json!([data["claims"]["x-ms-sevsnpvm-hostdata"]])
-        );
+        assert_eq!(set["claims"]["x-ms-sevsnpvm-hostdata"], json!([data["claims"]["x-ms-sevsnpvm-hostdata"]]));
         assert_eq!(member.get(&old).await?.expect_status(200)?.json()?, set);
     }
     member
-        .send(
-            Method::POST,
-            "/app/oidc/setIssuerUrl",
-            "application/json",
-            br#"{"issuerUrl":"https://i"}"#.to_vec(),
-        )
+        .send(Method::POST, "/app/oidc/setIssuerUrl", "application/json", br#"{"issuerUrl":"https://i"}"#.to_vec())
         .await?
         .expect_status(200)?;
-    assert_eq!(
-        member.get("/app/oidc/issuerInfo").await?.json()?["tenantData"]["issuerUrl"],
-        "https://i"
-    );
+    assert_eq!(member.get("/app/oidc/issuerInfo").await?.json()?["tenantData"]["issuerUrl"], "https://i");
     Ok(())
 }
 
@@ -115,10 +86,7 @@ async fn d35_state_directory_is_owner_only() -> Result<()> {
     let (node, consortium) = start("d35").await?;
     consortium.activate_and_open(&node).await?;
     let state = node.directory().join("ledger.state");
-    assert!(
-        assert_owner_only(&state)? >= 3,
-        "the state directory holds keys, secrets and a log"
-    );
+    assert!(assert_owner_only(&state)? >= 3, "the state directory holds keys, secrets and a log");
     for file in std::fs::read_dir(node.ledger())? {
         let name = file?.file_name().to_string_lossy().into_owned();
         assert!(name.starts_with("ledger_"), "{name} does not belong into the ledger");

@@ -37,17 +37,10 @@ impl Desk {
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()?;
-        let mut desk = Self {
-            directory: directory.to_path_buf(),
-            origin: origin.to_owned(),
-            process: ChildGuard(process),
-        };
+        let mut desk =
+            Self { directory: directory.to_path_buf(), origin: origin.to_owned(), process: ChildGuard(process) };
         let started = Instant::now();
-        while !desk
-            .browser("nobody")
-            .get("/ready")
-            .is_ok_and(|answer| answer.status == 200)
-        {
+        while !desk.browser("nobody").get("/ready").is_ok_and(|answer| answer.status == 200) {
             if desk.process.0.try_wait()?.is_some() || started.elapsed() > START_TIMEOUT {
                 let log = fs::read_to_string(directory.join("desk.log"))?;
                 return Err(format!("the desk does not answer:\n{log}").into());
@@ -59,10 +52,7 @@ impl Desk {
 
     /// Returns a simulated browser for a user, with its own cookie file.
     fn browser(&self, person: &str) -> Browser {
-        Browser {
-            origin: self.origin.clone(),
-            cookies: self.directory.join(format!("{person}.cookies")),
-        }
+        Browser { origin: self.origin.clone(), cookies: self.directory.join(format!("{person}.cookies")) }
     }
 
     fn sign_in(&self, company: &MockProvider, person: &str) -> Result<Browser> {
@@ -91,9 +81,7 @@ impl Page {
     fn field(&self, name: &str) -> Result<String> {
         let rest = self.text.split_once(&format!(r#"name="{name}" value=""#));
         let value = rest.and_then(|(_, rest)| rest.split('"').next());
-        Ok(value
-            .ok_or_else(|| format!("no field {name} in:\n{}", self.text))?
-            .to_owned())
+        Ok(value.ok_or_else(|| format!("no field {name} in:\n{}", self.text))?.to_owned())
     }
 }
 
@@ -118,44 +106,22 @@ impl Browser {
     fn curl(&self, path: &str, arguments: &[&str]) -> Result<Page> {
         let cookies = self.cookies.display().to_string();
         let url = format!("{}{path}", self.origin);
-        let usual = [
-            "--silent",
-            "--show-error",
-            "--insecure",
-            "--include",
-            "--globoff",
-            "--cookie",
-            &cookies,
-        ];
+        let usual = ["--silent", "--show-error", "--insecure", "--include", "--globoff", "--cookie", &cookies];
         let mut command = Command::new("curl");
-        command
-            .args(usual)
-            .args(["--cookie-jar", &cookies, &url])
-            .args(arguments);
+        command.args(usual).args(["--cookie-jar", &cookies, &url]).args(arguments);
         let output = run(&mut command)?.expect_success(&format!("curl {path}"))?;
         let (head, text) = output.split_once("\r\n\r\n").ok_or("an answer without a head")?;
         let status = head.split(' ').nth(1).ok_or("an answer without a status")?;
         let location = head.lines().find_map(|line| line.strip_prefix("location: "));
-        Ok(Page {
-            status: status.parse()?,
-            location: location.unwrap_or_default().to_owned(),
-            text: text.to_owned(),
-        })
+        Ok(Page { status: status.parse()?, location: location.unwrap_or_default().to_owned(), text: text.to_owned() })
     }
 }
 
 /// Writes the portal's configuration and TLS certificate, and returns the portal's origin.
 fn configure(directory: &Path, company: &MockProvider) -> Result<String> {
     let key = crypto::SigningKey::generate(crypto::Curve::P256)?;
-    let now = i64::try_from(
-        std::time::SystemTime::now()
-            .duration_since(std::time::UNIX_EPOCH)?
-            .as_secs(),
-    )?;
-    let validity = crypto::issue::Validity {
-        from: now - 60,
-        days: 2,
-    };
+    let now = i64::try_from(std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_secs())?;
+    let validity = crypto::issue::Validity { from: now - 60, days: 2 };
     let names = ["dNSName:localhost".to_owned()];
     let certificate = crypto::issue::self_signed(&key, "desk", &names, validity)?;
     fs::write(directory.join("desk_cert.pem"), certificate.to_pem())?;
@@ -182,25 +148,14 @@ fn vote_count(profiles: &Path, proposal: &str) -> Result<u64> {
     let shown =
         cgs(profiles, &["--output", "json", "proposal", "show", proposal])?.expect_success("cgs proposal show")?;
     let shown: Value = serde_json::from_str(&shown)?;
-    Ok(shown["proposal"]["ballotCount"]
-        .as_u64()
-        .ok_or_else(|| format!("no votes in {shown}"))?)
+    Ok(shown["proposal"]["ballotCount"].as_u64().ok_or_else(|| format!("no votes in {shown}"))?)
 }
 
 /// Logs in as the member `me`, creating a profile called `ada`.
 fn log_in(profiles: &Path, node: &Node, me: &Member) -> Result<()> {
     let [certificate, key] = [&me.certificate_file, &me.key_file].map(|file| file.display().to_string());
     let service = node.service_certificate().display().to_string();
-    let login = [
-        "login",
-        "ada",
-        "--url",
-        &node.url(),
-        "--service-cert",
-        &service,
-        "--member-cert",
-        &certificate,
-    ];
+    let login = ["login", "ada", "--url", &node.url(), "--service-cert", &service, "--member-cert", &certificate];
     cgs(profiles, &[&login[..], &["--member-key", &key]].concat())?.expect_success("cgs login")?;
     Ok(())
 }
@@ -210,10 +165,7 @@ fn wait_for_pending_approval(hook: &MockJsonServer) -> Result<Value> {
     let started = Instant::now();
     while started.elapsed() < START_TIMEOUT {
         let messages = hook.received_bodies();
-        let mut items = messages
-            .iter()
-            .filter_map(|message| message["items"].as_array())
-            .flatten();
+        let mut items = messages.iter().filter_map(|message| message["items"].as_array()).flatten();
         if let Some(item) = items.find(|item| item["kind"] == "secondSignature") {
             return Ok(item.clone());
         }
@@ -238,20 +190,11 @@ async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
     let desk = Desk::start(&directory, &origin, &hook)?;
     let eve = desk.sign_in(&company, "eve")?;
     let token = eve.get("/ui/drafts/new")?.field("form_token")?;
-    let draft = [
-        ("form_token", token.as_str()),
-        ("kind", ""),
-        ("after", ""),
-        ("id", "trial"),
-        ("text", "We agree."),
-    ];
+    let draft = [("form_token", token.as_str()), ("kind", ""), ("after", ""), ("id", "trial"), ("text", "We agree.")];
     let saved = eve.post("/ui/drafts/new", &draft)?;
     assert_eq!(saved.location, "/ui/contracts/trial", "{}", saved.text);
     let text = eve.get("/ui/contracts/trial")?.text;
-    assert!(
-        !text.contains("class=\"pen\"") && text.contains("You need signing permission to do this."),
-        "{text}"
-    );
+    assert!(!text.contains("class=\"pen\"") && text.contains("You need signing permission to do this."), "{text}");
     let actions = [suites::action("enable_signing", &json!({"kid": "k"}))];
     let made = consortium.propose(&node.api(None)?, 1, &actions).await?.json()?;
     let proposal = made["proposalId"].as_str().ok_or("no proposal")?.to_owned();
@@ -265,26 +208,12 @@ async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
     let page = lea.get(&address)?;
     let [token, seen, basis] = ["form_token", "seen", "basis"].map(|name| page.field(name));
     let (token, seen, basis) = (token?, seen?, basis?);
-    let vote = [
-        ("form_token", &*token),
-        ("seen", &*seen),
-        ("basis", &*basis),
-        ("vote", "yes"),
-        ("reason", "as agreed"),
-    ];
+    let vote =
+        [("form_token", &*token), ("seen", &*seen), ("basis", &*basis), ("vote", "yes"), ("reason", "as agreed")];
     let asked = lea.post(&format!("{address}/vote"), &vote)?;
-    assert!(
-        asked.location.starts_with("/desk/requests/"),
-        "{} {}",
-        asked.status,
-        asked.text
-    );
+    assert!(asked.location.starts_with("/desk/requests/"), "{} {}", asked.status, asked.text);
     let own = lea.get(&asked.location)?;
-    assert!(
-        own.text.contains("once a second person has reviewed") && !own.text.contains("/confirm"),
-        "{}",
-        own.text
-    );
+    assert!(own.text.contains("once a second person has reviewed") && !own.text.contains("/confirm"), "{}", own.text);
     assert_eq!(vote_count(&profiles, &proposal)?, 0);
     let told = wait_for_pending_approval(&hook)?;
     assert_eq!(told["page"], format!("{origin}{}", asked.location), "{told:#}");
@@ -306,14 +235,8 @@ async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
     assert_eq!(lou.get(&asked.location)?.status, 404);
 
     let record = lou.get("/desk/record?find=lou+signed")?.text;
-    assert!(
-        record.contains("requested by <bdi>lea of ada</bdi>, transaction <a href=\"/ui/receipts/"),
-        "{record}"
-    );
-    assert!(
-        record.contains("lea of ada was not signed in, so their role was not rechecked"),
-        "{record}"
-    );
+    assert!(record.contains("requested by <bdi>lea of ada</bdi>, transaction <a href=\"/ui/receipts/"), "{record}");
+    assert!(record.contains("lea of ada was not signed in, so their role was not rechecked"), "{record}");
     let file = directory.join("desk/record.jsonl").display().to_string();
     let verified = cgs(&profiles, &["agent", "verify", &file])?.expect_success("cgs agent verify-log")?;
     assert!(verified.contains(&me.id), "{verified}");
@@ -367,24 +290,14 @@ fn assert_visible_forms_are_permitted(reader: &Browser, proposal: &str) -> Resul
     ] {
         let page = reader.get(path)?;
         assert_eq!(page.status, 200, "{path}: {}", page.text);
-        for form in page
-            .text
-            .split("<form ")
-            .filter(|form| form.contains(r#"method="post""#))
-        {
-            let action = form
-                .split_once(r#"action=""#)
-                .and_then(|(_, rest)| rest.split('"').next());
+        for form in page.text.split("<form ").filter(|form| form.contains(r#"method="post""#)) {
+            let action = form.split_once(r#"action=""#).and_then(|(_, rest)| rest.split('"').next());
             let Some(action) = action.filter(|action| action.starts_with("/ui/")) else {
                 continue;
             };
             let answer = reader.post(action, &[])?;
             let is_refused = answer.text.contains("No changes were made.");
-            assert!(
-                answer.status >= 400 && !is_refused,
-                "{path} has a form for {action}: {}",
-                answer.text
-            );
+            assert!(answer.status >= 400 && !is_refused, "{path} has a form for {action}: {}", answer.text);
         }
     }
     Ok(())
@@ -395,11 +308,7 @@ fn assert_removed_user_is_signed_out(removed: &Browser) -> Result<()> {
     let service = removed.get("/ui/service")?;
     let [token, seen] = ["form_token", "seen"].map(|name| service.field(name));
     let refused = removed.post("/ui/service/confirmation", &[("form_token", &token?), ("seen", &seen?)])?;
-    assert!(
-        refused.status >= 400 && refused.text.contains("no longer recognises your session"),
-        "{}",
-        refused.text
-    );
+    assert!(refused.status >= 400 && refused.text.contains("no longer recognises your session"), "{}", refused.text);
     assert_eq!(removed.get("/ui")?.status, 303);
     Ok(())
 }

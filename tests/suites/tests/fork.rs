@@ -42,44 +42,27 @@ async fn forked_copies_never_reuse_key_and_iv() -> Result<()> {
         copy.stop().await?;
         copies.push(chunks::read(&copy.ledger())?);
     }
-    let common = copies[0]
-        .iter()
-        .zip(&copies[1])
-        .take_while(|(left, right)| left == right)
-        .count();
+    let common = copies[0].iter().zip(&copies[1]).take_while(|(left, right)| left == right).count();
     let share_key = keys.share_key()?;
     let mut used = BTreeMap::new();
     for (number, entries) in copies.iter().enumerate() {
         let secrets = LedgerSecrets::recover(entries, &share_key)?;
-        assert!(
-            secrets.count() >= 3,
-            "each of three starts draws a ledger secret, there are {}",
-            secrets.count()
-        );
+        assert!(secrets.count() >= 3, "each of three starts draws a ledger secret, there are {}", secrets.count());
         for entry in entries.iter().skip(if number == 0 { 0 } else { common }) {
             secrets.open(entry)?;
             let twin = used.insert((secrets.for_seqno(entry.seqno)?, entry.iv), entry.id());
-            assert!(
-                twin.is_none(),
-                "{} is encrypted with the secret and IV of {twin:?}",
-                entry.id()
-            );
+            assert!(twin.is_none(), "{} is encrypted with the secret and IV of {twin:?}", entry.id());
         }
     }
-    let again = copies[0]
-        .iter()
-        .skip(common)
-        .filter(|left| copies[1].iter().skip(common).any(|right| right.iv == left.iv));
+    let again =
+        copies[0].iter().skip(common).filter(|left| copies[1].iter().skip(common).any(|right| right.iv == left.iv));
     let again = again.count();
     println!(
         "{common} entries in common, {} and {} apart, {again} of them with equal IVs",
         copies[0].len() - common,
         copies[1].len() - common
     );
-    assert!(
-        again > 0,
-        "the copies never came to the same IV, so the test says nothing"
-    );
+    assert!(again > 0, "the copies never came to the same IV, so the test says nothing");
     Ok(())
 }
 
@@ -90,9 +73,7 @@ async fn start_with_stale_copy(name: &str) -> Result<(PathBuf, Node, Consortium)
     today.kill()?;
     copy_directory(today.directory(), &directory.join("yesterday"))?;
     today.start().await?;
-    today
-        .log_in(&directory.join("profiles"), "here", consortium.first(), &[])?
-        .expect_success("cgs login")?;
+    today.log_in(&directory.join("profiles"), "here", consortium.first(), &[])?.expect_success("cgs login")?;
     write(&today, &consortium, "today").await?;
     Ok((directory, today, consortium))
 }
@@ -129,16 +110,8 @@ async fn d31_cli_rejects_rolled_back_service() -> Result<()> {
     }
     let refused = cgs(&profiles, &["contract", "list"])?;
     assert_eq!(refused.code, ROLLED_BACK, "{refused:?}");
-    assert!(
-        refused.stderr.contains("in the receipt for transaction"),
-        "{}",
-        refused.stderr
-    );
-    assert!(
-        !refused.stdout.contains("yesterday"),
-        "nothing of a forked service is shown: {}",
-        refused.stdout
-    );
+    assert!(refused.stderr.contains("in the receipt for transaction"), "{}", refused.stderr);
+    assert!(!refused.stdout.contains("yesterday"), "nothing of a forked service is shown: {}", refused.stdout);
     println!("{}", refused.stderr.trim());
     let overridden = cgs(&profiles, &["--accept-rollback", "contract", "list"])?;
     assert_eq!(overridden.code, 0, "{overridden:?}");
@@ -169,11 +142,7 @@ async fn node_directory_is_locked_against_second_process() -> Result<()> {
     first.start().await?;
     let mut second = Node::prepare(&place, keys.path(), Settings::on_free_port()?)?;
     let refused = second.start().await;
-    assert!(
-        refused.is_err_and(|why| why.to_string().contains("lock")),
-        "{}",
-        second.log_tail()
-    );
+    assert!(refused.is_err_and(|why| why.to_string().contains("lock")), "{}", second.log_tail());
     first.api(None)?.get("/node/network").await?.expect_status(200)?;
     Ok(())
 }
@@ -190,11 +159,7 @@ async fn d35_startup_rejects_ledger_without_state_directory() -> Result<()> {
     std::fs::remove_dir_all(node.directory().join("ledger.state"))?;
     let before = chunks::read(&node.ledger())?;
     let started = node.start().await;
-    assert!(
-        started.is_err_and(|why| why.to_string().contains("Recover")),
-        "{}",
-        node.log_tail()
-    );
+    assert!(started.is_err_and(|why| why.to_string().contains("Recover")), "{}", node.log_tail());
     assert!(before == chunks::read(&node.ledger())?, "the ledger was touched");
     Ok(())
 }
@@ -220,14 +185,8 @@ async fn ledger_secrets_are_never_stored_in_plaintext() -> Result<()> {
     for file in &files {
         let bytes = std::fs::read(file)?;
         for secret in secrets.all() {
-            let forms = [
-                secret.to_vec(),
-                hex::encode(secret).into_bytes(),
-                STANDARD.encode(secret).into_bytes(),
-            ];
-            let found = forms
-                .iter()
-                .any(|form| bytes.windows(form.len()).any(|window| window == form.as_slice()));
+            let forms = [secret.to_vec(), hex::encode(secret).into_bytes(), STANDARD.encode(secret).into_bytes()];
+            let found = forms.iter().any(|form| bytes.windows(form.len()).any(|window| window == form.as_slice()));
             assert!(!found, "{} holds a ledger secret in the clear", file.display());
         }
     }
@@ -238,11 +197,7 @@ fn files_below(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
-        if path.is_dir() {
-            files.extend(files_below(&path)?)
-        } else {
-            files.push(path)
-        }
+        if path.is_dir() { files.extend(files_below(&path)?) } else { files.push(path) }
     }
     Ok(files)
 }
@@ -251,9 +206,7 @@ async fn write(node: &Node, consortium: &Consortium, prefix: &str) -> Result<()>
     let api = node.api(Some(consortium.first()))?;
     for number in 0..WRITES {
         let path = format!("/app/contracts/{prefix}-{number}");
-        api.put(&path, &json!({"data": {"number": number}}))
-            .await?
-            .expect_status(200)?;
+        api.put(&path, &json!({"data": {"number": number}})).await?.expect_status(200)?;
     }
     Ok(())
 }

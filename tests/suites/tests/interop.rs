@@ -24,10 +24,7 @@ fn script(name: &str) -> PathBuf {
 
 /// Runs a script with each version of CCF's Python package, and returns the output of each run. Every run must succeed.
 fn with_each_ccf(name: &str, arguments: &[&Path]) -> Result<Vec<String>> {
-    run_with_ccf(name, arguments)?
-        .into_iter()
-        .map(|finished| finished.expect_success(name))
-        .collect()
+    run_with_ccf(name, arguments)?.into_iter().map(|finished| finished.expect_success(name)).collect()
 }
 
 #[tokio::test]
@@ -35,17 +32,9 @@ async fn ccf_cose_sign1_and_curl_open_service() -> Result<()> {
     let (node, keys) = start_unopened_service("interop-governance").await?;
     let programs = python().parent().map(Path::to_path_buf).unwrap_or_default();
     let mut command = Command::new(script("governance.sh"));
-    command
-        .arg(node.url())
-        .arg(node.service_certificate())
-        .arg(keys.path())
-        .arg(programs);
+    command.arg(node.url()).arg(node.service_certificate()).arg(keys.path()).arg(programs);
     run(&mut command)?.expect_success("tests/interop/governance.sh")?;
-    let info = node
-        .api(None)?
-        .get(&format!("/gov/service/info?{API_VERSION}"))
-        .await?
-        .json()?;
+    let info = node.api(None)?.get(&format!("/gov/service/info?{API_VERSION}")).await?.json()?;
     assert_eq!(info["status"], "Open");
     Ok(())
 }
@@ -61,9 +50,7 @@ async fn ccf_verifies_ledger_and_receipts() -> Result<()> {
 
     let mut transactions = write(&node, &consortium, "a").await?;
     collect_receipts(&node, &transactions, &receipts).await?;
-    consortium
-        .pass(&node.api(None)?, &[action("trigger_ledger_rekey", &Value::Null)])
-        .await?;
+    consortium.pass(&node.api(None)?, &[action("trigger_ledger_rekey", &Value::Null)]).await?;
     let behind = write(&node, &consortium, "rekeyed").await?;
     collect_receipts(&node, &behind, &receipts).await?;
     node.kill()?;
@@ -89,47 +76,26 @@ async fn cose_receipts_verify_with_other_tools() -> Result<()> {
     let transactions = write(&node, &consortium, "cose").await?;
     let api = node.api(None)?;
     for transaction in &transactions {
-        let answer = api
-            .get(&format!("/node/receipt/cose?transaction_id={transaction}"))
-            .await?
-            .expect_status(200)?;
+        let answer = api.get(&format!("/node/receipt/cose?transaction_id={transaction}")).await?.expect_status(200)?;
         std::fs::write(receipts.join(format!("{transaction}.cose")), &answer.body)?;
     }
     let profiles = node.directory().join("cli");
     let first = consortium.first();
     let certificate = node.service_certificate();
     let run_cgs = |line: &[&std::ffi::OsStr]| {
-        run(Command::new(cgs_binary())
-            .arg("--profile-dir")
-            .arg(&profiles)
-            .args(line))?
-        .expect_success("cgs")
+        run(Command::new(cgs_binary()).arg("--profile-dir").arg(&profiles).args(line))?.expect_success("cgs")
     };
     let url = node.url().to_string();
     let login = ["login", "first", "--url", &url, "--service-cert"].map(std::ffi::OsStr::new);
-    let member = [
-        certificate.as_os_str(),
-        "--member-cert".as_ref(),
-        first.certificate_file.as_os_str(),
-    ];
-    run_cgs(
-        &[
-            login.as_slice(),
-            &member,
-            &["--member-key".as_ref(), first.key_file.as_os_str()],
-        ]
-        .concat(),
-    )?;
+    let member = [certificate.as_os_str(), "--member-cert".as_ref(), first.certificate_file.as_os_str()];
+    run_cgs(&[login.as_slice(), &member, &["--member-key".as_ref(), first.key_file.as_os_str()]].concat())?;
     let last = transactions.last().ok_or("nothing was written")?;
     let file = receipts.join("with-content.cose");
     let get = ["receipt", "get", last, "--format", "cose", "--file"].map(std::ffi::OsStr::new);
     run_cgs(&[get.as_slice(), &[file.as_os_str()]].concat())?;
     let shown = run_cgs(&["receipt".as_ref(), "verify".as_ref(), file.as_os_str()])?;
     assert!(shown.contains("public:contracts cose4"), "{shown}");
-    for said in with_each_ccf(
-        "cose_receipts.py",
-        &[&receipts, Path::new("--service-cert"), &certificate],
-    )? {
+    for said in with_each_ccf("cose_receipts.py", &[&receipts, Path::new("--service-cert"), &certificate])? {
         assert!(said.starts_with("6 COSE receipts verify with ccf"), "{said}");
         print!("{said}");
     }
@@ -141,10 +107,7 @@ async fn write(node: &Node, consortium: &Consortium, prefix: &str) -> Result<Vec
     let mut transactions = Vec::new();
     for number in 0..5 {
         let path = format!("/app/contracts/{prefix}{number}");
-        let answer = api
-            .put(&path, &json!({"data": {"number": number}}))
-            .await?
-            .expect_status(200)?;
+        let answer = api.put(&path, &json!({"data": {"number": number}})).await?.expect_status(200)?;
         transactions.push(answer.transaction.ok_or("an answer without its transaction id")?);
     }
     Ok(transactions)
@@ -153,10 +116,7 @@ async fn write(node: &Node, consortium: &Consortium, prefix: &str) -> Result<Vec
 async fn collect_receipts(node: &Node, transactions: &[String], folder: &Path) -> Result<()> {
     let api = node.api(None)?;
     for transaction in transactions {
-        let answer = api
-            .get(&format!("/node/receipt?transaction_id={transaction}"))
-            .await?
-            .expect_status(200)?;
+        let answer = api.get(&format!("/node/receipt?transaction_id={transaction}")).await?.expect_status(200)?;
         std::fs::write(folder.join(format!("{transaction}.json")), &answer.body)?;
     }
     Ok(())
@@ -167,14 +127,8 @@ fn check_ledger(node: &Node, receipts: &Path) -> Result<()> {
     let chain = Path::new("--secret-chain");
     let certificate = node.service_certificate();
     let service = Path::new("--service-cert");
-    let said = with_each_ccf(
-        "ledger.py",
-        &[&node.ledger(), option, receipts, chain, service, &certificate],
-    )?;
-    assert!(
-        said[0].starts_with("ccf 6.0.") && said[1].starts_with("ccf 7.0."),
-        "{said:?}"
-    );
+    let said = with_each_ccf("ledger.py", &[&node.ledger(), option, receipts, chain, service, &certificate])?;
+    assert!(said[0].starts_with("ccf 6.0.") && said[1].starts_with("ccf 7.0."), "{said:?}");
     with_each_ccf("receipts.py", &[receipts, service, &certificate])?;
     Ok(())
 }
@@ -185,14 +139,8 @@ fn verify_with_cgs(ledger: &Path) -> Result<(String, u64)> {
     let report: Value =
         serde_json::from_str(&run(Command::new(cgs_binary()).args(command).arg(ledger))?.expect_success("cgs")?)?;
     assert_eq!(report["verified"], report["last"], "{report}");
-    let last = report["last"]
-        .as_str()
-        .and_then(|last| last.split('.').nth(1))
-        .ok_or("there is no last transaction")?;
-    Ok((
-        last.to_owned(),
-        report["signatures"].as_u64().ok_or("a number is missing")?,
-    ))
+    let last = report["last"].as_str().and_then(|last| last.split('.').nth(1)).ok_or("there is no last transaction")?;
+    Ok((last.to_owned(), report["signatures"].as_u64().ok_or("a number is missing")?))
 }
 
 /// Uses ledgers from real CCF services. One of the services was recovered, has expired, and has entries of deprecated
@@ -221,11 +169,7 @@ fn python_and_cgs_agree_on_ccf_ledgers() -> Result<()> {
 #[ignore = "needs $CGS_SAMPLES/ccf-ledgers/cose_flipflop_service"]
 fn python_and_cgs_reject_modified_ccf_ledger() -> Result<()> {
     let genuine = outside_samples::path("ccf-ledgers/cose_flipflop_service/ledger");
-    check_modified_ledger(
-        &scratch("interop-changed")?,
-        &genuine,
-        ["ledger_1-14.committed", "ledger_15-46.committed"],
-    )
+    check_modified_ledger(&scratch("interop-changed")?, &genuine, ["ledger_1-14.committed", "ledger_15-46.committed"])
 }
 
 #[test]
@@ -235,11 +179,7 @@ fn python_and_cgs_reject_modified_released_ledger() -> Result<()> {
     run(Command::new("tar").arg("xJf").arg(archive).arg("-C").arg(&directory))?.expect_success("tar")?;
     let genuine = directory.join("net/ledger");
     with_each_ccf("ledger.py", &[&genuine])?;
-    check_modified_ledger(
-        &directory,
-        &genuine,
-        ["ledger_1-22.committed", "ledger_23-408.committed"],
-    )
+    check_modified_ledger(&directory, &genuine, ["ledger_1-22.committed", "ledger_23-408.committed"])
 }
 
 /// Copies the first two chunks of a ledger below `directory`, and modifies the second.
@@ -253,18 +193,8 @@ fn check_modified_ledger(directory: &Path, genuine: &Path, [first, file]: [&str;
         *bytes.get_mut(place).ok_or("the chunk is too short")? ^= 0x10;
         std::fs::write(ledger.join(file), bytes)?;
         let ours = run(Command::new(cgs_binary()).args(["ledger", "verify"]).arg(&ledger))?;
-        assert!(
-            ours.code != 0 && ours.stderr.contains(file),
-            "{place}: {}{}",
-            ours.stdout,
-            ours.stderr
-        );
-        assert!(
-            run_with_ccf("ledger.py", &[&ledger])?
-                .iter()
-                .all(|finished| finished.code != 0),
-            "byte {place}"
-        );
+        assert!(ours.code != 0 && ours.stderr.contains(file), "{place}: {}{}", ours.stdout, ours.stderr);
+        assert!(run_with_ccf("ledger.py", &[&ledger])?.iter().all(|finished| finished.code != 0), "byte {place}");
     }
     Ok(())
 }
@@ -275,22 +205,10 @@ async fn curl_connects_with_http1_and_http2() -> Result<()> {
     let consortium = Consortium::from_keys(&keys)?;
     consortium.activate_and_open(&node).await?;
     for (option, version) in [("--http1.1", "1.1"), ("--http2", "2")] {
-        let said = curl(
-            &node,
-            None,
-            &[option, "--write-out", " %{http_version}"],
-            "/node/network",
-        )?;
-        assert!(
-            said.contains("\"service_status\":\"Open\"") && said.ends_with(&format!(" {version}")),
-            "{said}"
-        );
+        let said = curl(&node, None, &[option, "--write-out", " %{http_version}"], "/node/network")?;
+        assert!(said.contains("\"service_status\":\"Open\"") && said.ends_with(&format!(" {version}")), "{said}");
         for tls in ["--tlsv1.3", "--tls-max"] {
-            let options: &[&str] = if tls == "--tls-max" {
-                &[option, tls, "1.2"]
-            } else {
-                &[option, tls]
-            };
+            let options: &[&str] = if tls == "--tls-max" { &[option, tls, "1.2"] } else { &[option, tls] };
             curl(&node, None, options, "/node/commit")?;
         }
         let id = format!("/app/contracts/curl-{version}");
@@ -301,11 +219,7 @@ async fn curl_connects_with_http1_and_http2() -> Result<()> {
         assert!(read.contains("from curl"), "{read}");
         let status = ["--write-out", " %{http_code}", option, "--request", "POST"];
         let refused = curl_may_fail(&node, None, &status, &id)?;
-        assert!(
-            refused.stdout.ends_with(" 401"),
-            "without a certificate: {}",
-            refused.stdout
-        );
+        assert!(refused.stdout.ends_with(" 401"), "without a certificate: {}", refused.stdout);
     }
     Ok(())
 }
@@ -316,16 +230,10 @@ fn curl(node: &Node, member: Option<&Consortium>, options: &[&str], path: &str) 
 
 fn curl_may_fail(node: &Node, member: Option<&Consortium>, options: &[&str], path: &str) -> Result<ProgramOutput> {
     let mut command = Command::new("curl");
-    command
-        .args(["--silent", "--show-error", "--fail-with-body", "--cacert"])
-        .arg(node.service_certificate());
+    command.args(["--silent", "--show-error", "--fail-with-body", "--cacert"]).arg(node.service_certificate());
     if let Some(consortium) = member {
         let first = consortium.first();
-        command
-            .arg("--cert")
-            .arg(&first.certificate_file)
-            .arg("--key")
-            .arg(&first.key_file);
+        command.arg("--cert").arg(&first.certificate_file).arg("--key").arg(&first.key_file);
     }
     run(command.args(options).arg(format!("{}{path}", node.url())))
 }
@@ -338,37 +246,17 @@ async fn openssl_handshake_succeeds_with_and_without_client_certificate() -> Res
     for version in ["-tls1_2", "-tls1_3"] {
         for member in [None, Some(consortium.first())] {
             let mut command = Command::new("openssl");
-            command.args([
-                "s_client",
-                "-connect",
-                &address,
-                "-verify_return_error",
-                "-x509_strict",
-                version,
-            ]);
-            command
-                .args(["-verify_ip", "127.0.0.1", "-CAfile"])
-                .arg(node.service_certificate());
+            command.args(["s_client", "-connect", &address, "-verify_return_error", "-x509_strict", version]);
+            command.args(["-verify_ip", "127.0.0.1", "-CAfile"]).arg(node.service_certificate());
             if let Some(member) = member {
-                command
-                    .arg("-cert")
-                    .arg(&member.certificate_file)
-                    .arg("-key")
-                    .arg(&member.key_file);
+                command.arg("-cert").arg(&member.certificate_file).arg("-key").arg(&member.key_file);
             }
             let said = run(&mut command)?.expect_success("openssl s_client")?;
             assert!(said.contains("Verify return code: 0 (ok)"), "{version}: {said}");
         }
     }
     let mut old = Command::new("openssl");
-    old.args([
-        "s_client",
-        "-connect",
-        &address,
-        "-tls1_1",
-        "-cipher",
-        "DEFAULT:@SECLEVEL=0",
-    ]);
+    old.args(["s_client", "-connect", &address, "-tls1_1", "-cipher", "DEFAULT:@SECLEVEL=0"]);
     assert_ne!(run(&mut old)?.code, 0, "TLS 1.1 must be refused");
     Ok(())
 }

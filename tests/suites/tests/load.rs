@@ -21,15 +21,9 @@ const VOTE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Hostile ballot scripts, none of which the interpreter can interrupt.
 const HOSTILE_SCRIPTS: [(&str, &str); 5] = [
     ("an endless loop", "while (true) {}"),
-    (
-        "a memory bomb",
-        "const a = []; while (true) { a.push(new Uint8Array(1 << 20)) }",
-    ),
+    ("a memory bomb", "const a = []; while (true) { a.push(new Uint8Array(1 << 20)) }"),
     ("a long text", "return (new Array(1e9) + '') === ''"),
-    (
-        "a builtin that does not end",
-        "[].reverse.call({length: 1e10}); return true",
-    ),
+    ("a builtin that does not end", "[].reverse.call({length: 1e10}); return true"),
     ("deep recursion", "const f = (n) => f(n + 1) + 1; return f(0) > 0"),
 ];
 
@@ -52,12 +46,7 @@ async fn proposal_is_created_in_time_under_load() -> Result<()> {
     let mut busy = JoinSet::new();
     for connection in 0..CONNECTIONS {
         let api = node.api(Some(consortium.first()))?;
-        busy.spawn(write_until(
-            api.clone(),
-            connection,
-            Arc::clone(&stop),
-            Arc::clone(&done),
-        ));
+        busy.spawn(write_until(api.clone(), connection, Arc::clone(&stop), Arc::clone(&done)));
         let reader = node.api(Some(consortium.first()))?;
         busy.spawn(read_until(reader, Arc::clone(&stop), Arc::clone(&done)));
     }
@@ -85,9 +74,7 @@ async fn write_until(api: Api, writer: usize, stop: Arc<AtomicBool>, done: Arc<A
     let mut number = 0;
     while !stop.load(Ordering::Relaxed) {
         let path = format!("/app/contracts/load-{writer}-{number}");
-        api.put(&path, &json!({"data": {"number": number}}))
-            .await?
-            .expect_status(200)?;
+        api.put(&path, &json!({"data": {"number": number}})).await?.expect_status(200)?;
         done.fetch_add(1, Ordering::Relaxed);
         number += 1;
     }
@@ -125,9 +112,7 @@ async fn hostile_ballots_do_not_block_other_members() -> Result<()> {
     consortium.accept(&api, 2, &calm).await?;
     let vote = asked.elapsed();
     let asked = Instant::now();
-    api.get(&format!("/gov/members/proposals/{calm}?{API_VERSION}"))
-        .await?
-        .expect_status(200)?;
+    api.get(&format!("/gov/members/proposals/{calm}?{API_VERSION}")).await?.expect_status(200)?;
     let read = asked.elapsed();
     println!("beside {HOSTILE_BALLOTS} hostile ballots a vote took {vote:?}, a read {read:?}");
     assert!(vote < VOTE_TIMEOUT, "{vote:?}");
@@ -135,9 +120,7 @@ async fn hostile_ballots_do_not_block_other_members() -> Result<()> {
     let mut kept = 0;
     while let Some(finished) = hostile.join_next().await {
         let (about, answer) = finished?;
-        answer
-            .and_then(|answer| answer.expect_status(200))
-            .map_err(|why| format!("{about}: {why}"))?;
+        answer.and_then(|answer| answer.expect_status(200)).map_err(|why| format!("{about}: {why}"))?;
         kept += 1;
     }
     println!("{kept} hostile ballots were kept as failed");
@@ -157,23 +140,12 @@ async fn d41_ballot_exceeding_limit_counts_as_failed() -> Result<()> {
             json!({"ballot": format!("export function vote (proposal, proposerId) {{ {body} }}")}).to_string();
         let message = consortium.members[1].sign("ballot", Some(&proposal), payload.as_bytes())?;
         let state = api.post_signed(&path, message).await?.expect_status(200)?.json()?;
-        assert_eq!(
-            (&state["proposalState"], &state["ballotCount"]),
-            (&json!("Open"), &json!(1)),
-            "{about}"
-        );
+        assert_eq!((&state["proposalState"], &state["ballotCount"]), (&json!("Open"), &json!(1)), "{about}");
         let asked = Instant::now();
         consortium.accept(&api, 0, &proposal).await?;
         consortium.accept(&api, 2, &proposal).await?;
-        assert!(
-            asked.elapsed() < VOTE_TIMEOUT,
-            "{about} was run again: {:?}",
-            asked.elapsed()
-        );
-        let state = api
-            .get(&format!("/gov/members/proposals/{proposal}?{API_VERSION}"))
-            .await?
-            .json()?;
+        assert!(asked.elapsed() < VOTE_TIMEOUT, "{about} was run again: {:?}", asked.elapsed());
+        let state = api.get(&format!("/gov/members/proposals/{proposal}?{API_VERSION}")).await?.json()?;
         assert_eq!(state["proposalState"], "Open", "{about} counted as a vote");
     }
     Ok(())
@@ -187,33 +159,20 @@ async fn constitution_exceeding_limit_returns_clear_error() -> Result<()> {
     let text = "export function validate (input) { while (true) {} }
         export function resolve (proposal, proposerId, votes) { return 'Open' }
         export function apply (proposal, proposalId) {}";
-    consortium
-        .pass(&api, &[action("set_constitution", &json!({"constitution": text}))])
-        .await?;
+    consortium.pass(&api, &[action("set_constitution", &json!({"constitution": text}))]).await?;
     let payload = json!({"actions": [contract_proposal("any")]}).to_string();
     let message = consortium.first().sign("proposal", None, payload.as_bytes())?;
-    let answer = api
-        .post_signed(&format!("/gov/members/proposals:create?{API_VERSION}"), message)
-        .await?;
+    let answer = api.post_signed(&format!("/gov/members/proposals:create?{API_VERSION}"), message).await?;
     let said = String::from_utf8_lossy(&answer.body).into_owned();
     assert!(answer.status >= 400, "{said}");
-    assert!(
-        said.contains("time") || said.contains("long"),
-        "the error does not name the limit: {said}"
-    );
+    assert!(said.contains("time") || said.contains("long"), "the error does not name the limit: {said}");
     api.get("/node/network").await?.expect_status(200)?;
     Ok(())
 }
 
 async fn create(consortium: &Consortium, api: &Api, contract: &str) -> Result<String> {
-    let state = consortium
-        .propose(api, 0, &[contract_proposal(contract)])
-        .await?
-        .json()?;
-    Ok(state["proposalId"]
-        .as_str()
-        .ok_or("the answer names no proposal")?
-        .to_owned())
+    let state = consortium.propose(api, 0, &[contract_proposal(contract)]).await?.json()?;
+    Ok(state["proposalId"].as_str().ok_or("the answer names no proposal")?.to_owned())
 }
 
 fn ballot_path(proposal: &str, member: &str) -> String {

@@ -43,24 +43,13 @@ async fn all_record_kinds_have_timestamps_and_authors() -> Result<()> {
             "invitations",
             "policies",
         ] {
-            let changes = list(
-                &member
-                    .get(&format!("/app/changes?kind={kind}"))
-                    .await?
-                    .expect_status(200)?
-                    .json()?,
-            )?;
+            let changes = list(&member.get(&format!("/app/changes?kind={kind}")).await?.expect_status(200)?.json()?)?;
             assert!(!changes.is_empty(), "{round}: no {kind}");
             let seqno =
                 |change: &Value| -> Option<u64> { change["transactionId"].as_str()?.split_once('.')?.1.parse().ok() };
-            assert!(
-                changes.iter().map(seqno).is_sorted_by(|newer, other| newer >= other),
-                "{kind}: {changes:?}"
-            );
+            assert!(changes.iter().map(seqno).is_sorted_by(|newer, other| newer >= other), "{kind}: {changes:?}");
             for change in &changes {
-                let time = change["time"]
-                    .as_i64()
-                    .ok_or_else(|| format!("{round}, {kind}: {change}"))?;
+                let time = change["time"].as_i64().ok_or_else(|| format!("{round}, {kind}: {change}"))?;
                 assert!((began..=ended).contains(&time), "{kind}: {change}");
                 assert!(change["by"].is_string(), "{kind}: {change}");
             }
@@ -84,45 +73,27 @@ impl LogFixture {
     async fn launch(name: &str) -> Result<Self> {
         let (directory, node, consortium) = open_service(name).await?;
         for (profile, member) in PROFILES.iter().zip(&consortium.members) {
-            node.log_in(&directory.join("profiles"), profile, member, &[])?
-                .expect_success("cgs login")?;
+            node.log_in(&directory.join("profiles"), profile, member, &[])?.expect_success("cgs login")?;
         }
-        Ok(Self {
-            directory,
-            node,
-            consortium,
-        })
+        Ok(Self { directory, node, consortium })
     }
 
     fn try_command(&self, profile: &str, arguments: &[&str]) -> Result<ProgramOutput> {
-        cgs(
-            &self.directory.join("profiles"),
-            &[&["--profile", profile], arguments].concat(),
-        )
+        cgs(&self.directory.join("profiles"), &[&["--profile", profile], arguments].concat())
     }
 
     fn run(&self, profile: &str, arguments: &[&str]) -> Result<String> {
-        self.try_command(profile, arguments)?
-            .expect_success(&arguments.join(" "))
+        self.try_command(profile, arguments)?.expect_success(&arguments.join(" "))
     }
 
     fn json(&self, profile: &str, arguments: &[&str]) -> Result<Value> {
-        Ok(serde_json::from_str(
-            &self.run(profile, &[arguments, &["--output", "json"]].concat())?,
-        )?)
+        Ok(serde_json::from_str(&self.run(profile, &[arguments, &["--output", "json"]].concat())?)?)
     }
 
     fn draft(&self, contract: &str, terms: &[&str]) -> Result<()> {
         let file = self.directory.join("text.txt");
         std::fs::write(&file, format!("the text of {contract}"))?;
-        let create = [
-            "contract",
-            "create",
-            contract,
-            "--file",
-            &file.display().to_string(),
-            "--text",
-        ];
+        let create = ["contract", "create", contract, "--file", &file.display().to_string(), "--text"];
         self.run("ada", &[&create[..], terms].concat())?;
         self.run("ada", &["contract", "propose", contract]).map(drop)
     }
@@ -134,10 +105,7 @@ async fn vote_reason_is_visible_to_other_members() -> Result<()> {
     stage.draft("trial", &[])?;
     stage.run("birch", &["proposal", "show"])?;
     let refused = stage.try_command("birch", &["proposal", "vote", "--accept", "--reason", "two\nlines"])?;
-    assert!(
-        refused.code == 2 && refused.stderr.contains("line breaks"),
-        "{refused:?}"
-    );
+    assert!(refused.code == 2 && refused.stderr.contains("line breaks"), "{refused:?}");
     stage.run("birch", &["proposal", "vote", "--accept", "--reason", REASON])?;
 
     let shown = stage.run("cedar", &["proposal", "show", "trial"])?;
@@ -147,34 +115,19 @@ async fn vote_reason_is_visible_to_other_members() -> Result<()> {
     let reasons: Vec<&Value> = votes.iter().filter_map(|vote| vote.get("reason")).collect();
     assert_eq!(reasons, [REASON]);
 
-    stage.run(
-        "cedar",
-        &["contract", "vote", "trial", "--accept", "--reason", "fine with us"],
-    )?;
+    stage.run("cedar", &["contract", "vote", "trial", "--accept", "--reason", "fine with us"])?;
     stage.run("ada", &["contract", "show", "trial"])?;
     stage.run("ada", &["contract", "vote", "trial", "--accept"])?;
-    assert!(
-        stage.run("birch", &["proposal", "show", "trial"])?.contains("Accepted"),
-        "the last one about it"
-    );
+    assert!(stage.run("birch", &["proposal", "show", "trial"])?.contains("Accepted"), "the last one about it");
     let log = stage.json("ada", &["log", "--contract", "trial", "--since", "1h"])?;
     let log = log.as_array().ok_or("no list")?;
-    let kinds: Vec<_> = log
-        .iter()
-        .map(|entry| entry["kind"].as_str().unwrap_or_default())
-        .collect();
+    let kinds: Vec<_> = log.iter().map(|entry| entry["kind"].as_str().unwrap_or_default()).collect();
     assert_eq!(kinds, ["decision", "ballot", "ballot", "ballot", "proposal", "draft"]);
     assert_eq!((&log[3]["reason"], &log[3]["text"]), (&json!(REASON), &json!("accept")));
     let text = stage.run("ada", &["log", "--count", "2"])?;
-    assert!(
-        text.lines().count() == 3 && text.contains("Accepted: set_contract trial"),
-        "{text}"
-    );
+    assert!(text.lines().count() == 3 && text.contains("Accepted: set_contract trial"), "{text}");
     let unknown = stage.try_command("ada", &["log", "--contract", "unknown"])?;
-    assert!(
-        unknown.code == 4 && unknown.stderr.contains("ContractNotFound"),
-        "{unknown:?}"
-    );
+    assert!(unknown.code == 4 && unknown.stderr.contains("ContractNotFound"), "{unknown:?}");
 
     let report = stage.directory.join("report.json").display().to_string();
     let certificate = stage.node.service_certificate();
@@ -187,17 +140,11 @@ async fn vote_reason_is_visible_to_other_members() -> Result<()> {
 async fn vote_reason_is_rejected_for_sealed_contract() -> Result<()> {
     let stage = LogFixture::launch("history-sealed").await?;
     let parties = [0, 1].map(|at| stage.consortium.members[at].id.as_str());
-    stage.draft(
-        "secret-trial",
-        &["--party", parties[0], "--party", parties[1], "--sealed"],
-    )?;
+    stage.draft("secret-trial", &["--party", parties[0], "--party", parties[1], "--sealed"])?;
     stage.run("birch", &["contract", "show", "secret-trial"])?;
     let vote = ["contract", "vote", "secret-trial", "--accept"];
     let refused = stage.try_command("birch", &[&vote[..], &["--reason", REASON]].concat())?;
-    assert!(
-        refused.code == 1 && refused.stderr.contains("Vote without --reason"),
-        "{refused:?}"
-    );
+    assert!(refused.code == 1 && refused.stderr.contains("Vote without --reason"), "{refused:?}");
     stage.run("birch", &vote)?;
     Ok(())
 }
@@ -206,49 +153,29 @@ async fn vote_reason_is_rejected_for_sealed_contract() -> Result<()> {
 async fn proposal_can_be_selected_without_its_id() -> Result<()> {
     let stage = LogFixture::launch("history-names").await?;
     let none = stage.try_command("birch", &["proposal", "vote", "--accept"])?;
-    assert!(
-        none.code == 1 && none.stderr.contains("no proposals are waiting for your vote"),
-        "{none:?}"
-    );
+    assert!(none.code == 1 && none.stderr.contains("no proposals are waiting for your vote"), "{none:?}");
     stage.draft("one", &[])?;
     stage.draft("two", &[])?;
     stage.run("birch", &["proposal", "show", "one"])?;
     stage.run("birch", &["proposal", "show", "two"])?;
     let several = stage.try_command("birch", &["proposal", "vote", "--accept"])?;
     assert_eq!(several.code, 2, "{several:?}");
-    let offered: Vec<&str> = several
-        .stderr
-        .lines()
-        .filter(|line| line.contains("proposal vote --accept"))
-        .collect();
-    assert!(
-        offered.len() == 2 && several.stderr.contains("set_contract one"),
-        "{several:?}"
-    );
+    let offered: Vec<&str> = several.stderr.lines().filter(|line| line.contains("proposal vote --accept")).collect();
+    assert!(offered.len() == 2 && several.stderr.contains("set_contract one"), "{several:?}");
     // The command that the error message suggests works exactly as printed.
     let words: Vec<&str> = offered[0].split_whitespace().skip(1).collect();
     cgs(&stage.directory.join("profiles"), &words[2..])?.expect_success("the offered command")?;
     stage.run("birch", &["proposal", "vote", "--accept"])?;
 
-    assert!(
-        stage
-            .run("ada", &["proposal", "show", "two"])?
-            .contains("the text of two")
-    );
+    assert!(stage.run("ada", &["proposal", "show", "two"])?.contains("the text of two"));
     let unknown = stage.try_command("ada", &["proposal", "show", "three"])?;
-    assert!(
-        unknown.code == 1 && unknown.stderr.contains("no open proposal matches \"three\""),
-        "{unknown:?}"
-    );
+    assert!(unknown.code == 1 && unknown.stderr.contains("no open proposal matches \"three\""), "{unknown:?}");
     assert_eq!(stage.try_command("ada", &["proposal", "withdraw"])?.code, 2);
     stage.run("ada", &["proposal", "withdraw", "one"])?;
     stage.run("ada", &["proposal", "withdraw"])?;
     let snapshot = [action("trigger_snapshot", &Value::Null)];
     stage.consortium.propose(&stage.node.api(None)?, 1, &snapshot).await?;
     let others = stage.try_command("ada", &["proposal", "withdraw"])?;
-    assert!(
-        others.code == 1 && others.stderr.contains("you have no open proposals"),
-        "{others:?}"
-    );
+    assert!(others.code == 1 && others.stderr.contains("you have no open proposals"), "{others:?}");
     Ok(())
 }

@@ -51,10 +51,7 @@ async fn node_keeps_serving_after_log_reader_exits() -> Result<()> {
 
 #[tokio::test]
 async fn node_keeps_serving_while_log_reader_stalls() -> Result<()> {
-    let settings = Settings {
-        log: Some("trace".into()),
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { log: Some("trace".into()), ..Settings::on_free_port()? };
     let World { mut node, .. } = World::new("machine-still", settings)?;
     node.spawn_with(Stdio::null(), Stdio::piped())?;
     node.wait_until_responding().await?;
@@ -89,10 +86,7 @@ async fn node_starts_and_stops_with_full_log_disk() -> Result<()> {
 fn exit_code_is_preserved_when_stderr_is_unwritable() -> Result<()> {
     for log in ["/dev/full", "/dev/null"] {
         let log = OpenOptions::new().write(true).open(log)?;
-        let ended = Command::new(node_binary())
-            .args(["node", "--config", "absent.json"])
-            .stderr(log)
-            .status()?;
+        let ended = Command::new(node_binary()).args(["node", "--config", "absent.json"]).stderr(log).status()?;
         assert_eq!(ended.code(), Some(1));
     }
     Ok(())
@@ -111,17 +105,11 @@ async fn startup_reports_owner_of_unreadable_files() -> Result<()> {
         std::os::unix::fs::chown(node.directory().join(directory), Some(USER), None)?;
     }
     let mut command = Command::new(node_binary());
-    command
-        .args(["node", "--config", "node.json"])
-        .current_dir(node.directory())
-        .uid(USER);
+    command.args(["node", "--config", "node.json"]).current_dir(node.directory()).uid(USER);
     let ended = command.output()?;
     let error = String::from_utf8_lossy(&ended.stderr);
     assert_eq!(ended.status.code(), Some(1), "{error}");
-    assert!(
-        error.contains("belongs to user 0") && error.contains("`chown -R 65534 /"),
-        "{error}"
-    );
+    assert!(error.contains("belongs to user 0") && error.contains("`chown -R 65534 /"), "{error}");
     Ok(())
 }
 
@@ -161,15 +149,9 @@ async fn agent_keeps_serving_after_sighup_and_without_log_reader() -> Result<()>
 async fn waiting_node_responds_to_probes_and_service_manager() -> Result<()> {
     let target = format!("127.0.0.1:{}", suites::reserve_port()?);
     let admin = format!("127.0.0.1:{}", suites::reserve_port()?);
-    let World {
-        directory, mut node, ..
-    } = World::new("machine-waiting", Settings::on_free_port()?)?;
+    let World { directory, mut node, .. } = World::new("machine-waiting", Settings::on_free_port()?)?;
     node.start().await?;
-    let settings = Settings {
-        join: Some(target),
-        admin: Some(admin.clone()),
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { join: Some(target), admin: Some(admin.clone()), ..Settings::on_free_port()? };
     let waiting = Node::prepare(&directory.join("waiting"), &directory.join("keys"), settings)?;
     std::fs::copy(node.service_certificate(), waiting.service_certificate())?;
     let manager = UnixDatagram::bind(directory.join("notify"))?;
@@ -178,31 +160,15 @@ async fn waiting_node_responds_to_probes_and_service_manager() -> Result<()> {
     let mut message = [0; 1024];
     let length = manager.recv(&mut message)?;
     let message = String::from_utf8_lossy(&message[..length]).into_owned();
-    assert!(
-        message.starts_with("READY=1\nSTATUS=") && message.contains("is not responding"),
-        "{message}"
-    );
+    assert!(message.starts_with("READY=1\nSTATUS=") && message.contains("is not responding"), "{message}");
 
     assert_eq!(status(&format!("http://{admin}/livez")).await, Some(200));
-    let ready = suites::http_client()
-        .build()?
-        .get(format!("http://{admin}/readyz"))
-        .send()
-        .await?;
+    let ready = suites::http_client().build()?.get(format!("http://{admin}/readyz")).send().await?;
     assert_eq!(ready.status(), 503);
     let why = ready.text().await?;
     assert!(why.contains("is not responding"), "{why}");
-    let metrics = suites::http_client()
-        .build()?
-        .get(format!("http://{admin}/metrics"))
-        .send()
-        .await?
-        .text()
-        .await?;
-    assert!(
-        metrics.contains("\ncgs_node_serving 0\n") && metrics.contains("process_open_fds"),
-        "{metrics}"
-    );
+    let metrics = suites::http_client().build()?.get(format!("http://{admin}/metrics")).send().await?.text().await?;
+    assert!(metrics.contains("\ncgs_node_serving 0\n") && metrics.contains("process_open_fds"), "{metrics}");
     kill_process(Pid::from_child(&running.0), Signal::TERM)?;
     assert!(running.0.wait()?.success());
     Ok(())
@@ -223,9 +189,7 @@ async fn backup_does_not_rely_on_removed_node() -> Result<()> {
     let (id, removed) = group.nodes.get(index).ok_or("no such node")?;
     let [known, fresh] = ["known", "fresh"].map(|name| directory.join(name));
     for profiles in [&known, &fresh] {
-        removed
-            .log_in(profiles, "service", group.consortium.first(), &[])?
-            .expect_success("cgs login")?;
+        removed.log_in(profiles, "service", group.consortium.first(), &[])?.expect_success("cgs login")?;
     }
     let copy = directory.join("copy").display().to_string();
     let backup = |profiles: &Path| cgs(profiles, &["node", "backup", &copy]);
@@ -236,10 +200,7 @@ async fn backup_does_not_rely_on_removed_node() -> Result<()> {
     group.remove_node(id).await?;
     let (_, other) = group.nodes.first().ok_or("no such node")?;
     let member = other.api(Some(group.consortium.first()))?;
-    member
-        .put("/app/contracts/later", &serde_json::json!({"data": "x"}))
-        .await?
-        .expect_status(200)?;
+    member.put("/app/contracts/later", &serde_json::json!({"data": "x"})).await?.expect_status(200)?;
     removed.signal(Signal::CONT)?;
 
     // The `fresh` profile knows only the removed node's URL, so its backup fails. The `known` profile can fall back on
@@ -253,27 +214,10 @@ async fn backup_does_not_rely_on_removed_node() -> Result<()> {
 
 fn start(directory: &Path, manager: &Path) -> Result<Child> {
     let mut command = Command::new(node_binary());
-    command
-        .args(["node", "--config", "node.json"])
-        .current_dir(directory)
-        .env("NOTIFY_SOCKET", manager);
-    Ok(command
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()?)
+    command.args(["node", "--config", "node.json"]).current_dir(directory).env("NOTIFY_SOCKET", manager);
+    Ok(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?)
 }
 
 async fn status(url: &str) -> Option<u16> {
-    Some(
-        suites::http_client()
-            .build()
-            .ok()?
-            .get(url)
-            .send()
-            .await
-            .ok()?
-            .status()
-            .as_u16(),
-    )
+    Some(suites::http_client().build().ok()?.get(url).send().await.ok()?.status().as_u16())
 }

@@ -12,10 +12,7 @@ const PROTOCOLS: [Protocol; 2] = [Protocol::Http1, Protocol::Http2];
 
 async fn start_with_draft(name: &str) -> Result<(Node, Consortium)> {
     let (_, node, consortium) = open_service(name).await?;
-    node.api(Some(consortium.first()))?
-        .put("/app/contracts/draft", &json!({"data": "x"}))
-        .await?
-        .expect_status(200)?;
+    node.api(Some(consortium.first()))?.put("/app/contracts/draft", &json!({"data": "x"})).await?.expect_status(200)?;
     Ok((node, consortium))
 }
 
@@ -24,39 +21,26 @@ async fn connections(node: &Node, member: &Member) -> Result<Vec<Session>> {
     let mut open = Vec::new();
     for protocol in PROTOCOLS {
         let mut session = Session::open(node, Some(member), protocol).await?;
-        assert_eq!(
-            read_draft(&mut session).await?,
-            200,
-            "{protocol:?}: an active member reads"
-        );
+        assert_eq!(read_draft(&mut session).await?, 200, "{protocol:?}: an active member reads");
         open.push(session);
     }
     Ok(open)
 }
 
 async fn read_draft(session: &mut Session) -> Result<u16> {
-    Ok(session
-        .send("POST", "/app/contracts/draft", "application/json", Vec::new())
-        .await?
-        .status)
+    Ok(session.send("POST", "/app/contracts/draft", "application/json", Vec::new()).await?.status)
 }
 
 async fn write_draft(session: &mut Session) -> Result<u16> {
     let body = json!({"data": "y"}).to_string().into_bytes();
-    Ok(session
-        .send("PUT", "/app/contracts/of-somebody", "application/json", body)
-        .await?
-        .status)
+    Ok(session.send("PUT", "/app/contracts/of-somebody", "application/json", body).await?.status)
 }
 
 /// Submits a correctly signed ballot.
 async fn vote(session: &mut Session, member: &Member, proposal: &str) -> Result<u16> {
     let ballot = json!({"ballot": "export function vote () { return true }"}).to_string();
     let request = member.sign("ballot", Some(proposal), ballot.as_bytes())?;
-    let path = format!(
-        "/gov/members/proposals/{proposal}/ballots/{}:submit?{API_VERSION}",
-        member.id
-    );
+    let path = format!("/gov/members/proposals/{proposal}/ballots/{}:submit?{API_VERSION}", member.id);
     Ok(session.send("POST", &path, "application/cose", request).await?.status)
 }
 
@@ -82,24 +66,14 @@ async fn assert_locked_out(node: &Node, member: &Member, open: &mut [Session], p
         assert_eq!(read_draft(session).await?, 401);
         assert_eq!(write_draft(session).await?, 401);
         assert_eq!(vote(session, member, proposal).await?, 401);
-        let public = session
-            .send("GET", "/node/network", "application/json", Vec::new())
-            .await?;
+        let public = session.send("GET", "/node/network", "application/json", Vec::new()).await?;
         assert_eq!(public.status, 200);
     }
     for protocol in PROTOCOLS {
         let mut session = Session::open(node, Some(member), protocol).await?;
-        assert_eq!(
-            read_draft(&mut session).await?,
-            401,
-            "{protocol:?}: a new connection is no way back"
-        );
+        assert_eq!(read_draft(&mut session).await?, 401, "{protocol:?}: a new connection is no way back");
     }
-    let written = node
-        .api(None)?
-        .get(&format!("/gov/members/proposals/{proposal}?{API_VERSION}"))
-        .await?
-        .json()?;
+    let written = node.api(None)?.get(&format!("/gov/members/proposals/{proposal}?{API_VERSION}")).await?.json()?;
     assert_eq!(written["ballotCount"], 0, "a vote was counted: {written}");
     Ok(())
 }
@@ -125,19 +99,14 @@ async fn removed_share_holder_is_rejected_on_open_connection() -> Result<()> {
         return Err("not three members".into());
     };
     let (key, _) = crypto::wrap::generate_rsa_pair()?;
-    consortium
-        .pass(&api, &[reset_member_action(staying, Some(&key))?])
-        .await?;
+    consortium.pass(&api, &[reset_member_action(staying, Some(&key))?]).await?;
     consortium.acknowledge(&api, staying).await?;
     let waiting = create_open_proposal(&consortium, &api, 1, &[contract("waiting")]).await?;
     let mut open = connections(&node, leaving).await?;
     consortium.pass(&api, &[removal(leaving)]).await?;
     assert_locked_out(&node, leaving, &mut open, &waiting).await?;
     let active = node.api(Some(staying))?;
-    active
-        .put("/app/contracts/afterwards", &json!({"data": "x"}))
-        .await?
-        .expect_status(200)?;
+    active.put("/app/contracts/afterwards", &json!({"data": "x"})).await?.expect_status(200)?;
     active.post("/app/contracts/draft").await?.expect_status(200)?;
     Ok(())
 }
@@ -181,19 +150,10 @@ async fn d20_open_proposal_is_resolved_when_accepted_member_activates() -> Resul
     }
     consortium.acknowledge(&api, third).await?;
     assert_eq!(wait_for_decision(&api, &waiting).await?, "Accepted");
-    let accepted = node
-        .api(Some(third))?
-        .post("/app/contracts/waiting")
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let accepted = node.api(Some(third))?.post("/app/contracts/waiting").await?.expect_status(200)?.json()?;
     assert_eq!(accepted["state"], "Accepted", "{accepted}");
     assert_eq!(accepted["finalVotes"].as_array().map(Vec::len), Some(3), "{accepted}");
-    assert_eq!(
-        state(&api, &other).await?,
-        "Open",
-        "the third has not voted for the other one"
-    );
+    assert_eq!(state(&api, &other).await?, "Open", "the third has not voted for the other one");
     consortium.accept(&api, 2, &other).await?;
     assert_eq!(state(&api, &other).await?, "Accepted");
     Ok(())
@@ -206,10 +166,7 @@ async fn removing_member_resolves_proposals_waiting_for_it() -> Result<()> {
     for (name, change) in [
         ("removed", removal as fn(&Member) -> Value),
         ("operator", |third| {
-            action(
-                "set_member_data",
-                &json!({"member_id": third.id, "member_data": {"isOperator": true}}),
-            )
+            action("set_member_data", &json!({"member_id": third.id, "member_data": {"isOperator": true}}))
         }),
     ] {
         let (node, consortium) = start_with_draft(&format!("membership-{name}")).await?;
@@ -231,21 +188,12 @@ async fn removing_member_resolves_proposals_waiting_for_it() -> Result<()> {
         for id in &waiting {
             assert_eq!(wait_for_decision(&api, id).await?, "Accepted", "{name}");
         }
-        let accepted = node
-            .api(Some(consortium.first()))?
-            .post(&format!("/app/users/proposals/{document}/status"))
-            .await?;
+        let accepted =
+            node.api(Some(consortium.first()))?.post(&format!("/app/users/proposals/{document}/status")).await?;
         let wanted = if name == "removed" { "Accepted" } else { "Open" };
-        assert_eq!(
-            accepted.expect_status(200)?.json()?["state"],
-            wanted,
-            "an operator still approves documents"
-        );
+        assert_eq!(accepted.expect_status(200)?.json()?["state"], wanted, "an operator still approves documents");
         let told = assert_both_audits_pass(&node)?;
-        assert!(
-            told.contains("was re-evaluated after") && told.contains("voted on the proposal to"),
-            "{told}"
-        );
+        assert!(told.contains("was re-evaluated after") && told.contains("voted on the proposal to"), "{told}");
     }
     Ok(())
 }
@@ -255,14 +203,8 @@ fn actions_of_every_kind() -> [Value; 5] {
     let option = json!({"option": "autoapprove-constitution-proposal", "status": "disabled"});
     [
         contract("new"),
-        action(
-            "set_member_document",
-            &json!({"documentId": "d", "document": {"contractId": "old", "data": "x"}}),
-        ),
-        action(
-            "set_deployment_spec",
-            &json!({"contractId": "old", "spec": {"data": {}}}),
-        ),
+        action("set_member_document", &json!({"documentId": "d", "document": {"contractId": "old", "data": "x"}})),
+        action("set_deployment_spec", &json!({"contractId": "old", "spec": {"data": {}}})),
         action("set_clean_room_policy", &policy),
         action("set_cgs_runtime_options", &option),
     ]
@@ -274,25 +216,13 @@ async fn propose_to(node: &Node, consortium: &Consortium, approvers: [usize; 2])
     let approvers =
         approvers.map(|number| json!({"approverId": consortium.members[number].id, "approverIdType": "member"}));
     let draft = json!({"contractId": "draft", "data": "x", "approvers": approvers});
-    api.put("/app/contracts/draft/userdocuments/sales", &draft)
-        .await?
-        .expect_status(200)?;
-    let draft = api
-        .post("/app/contracts/draft/userdocuments/sales")
-        .await?
-        .expect_status(200)?
-        .json()?;
+    api.put("/app/contracts/draft/userdocuments/sales", &draft).await?.expect_status(200)?;
+    let draft = api.post("/app/contracts/draft/userdocuments/sales").await?.expect_status(200)?.json()?;
     let args = json!({"documentId": "sales", "document": draft});
     let proposal = json!({"name": "set_user_document", "approvers": approvers, "args": args});
-    api.put("/app/users/proposals/sales", &proposal)
-        .await?
-        .expect_status(200)?;
+    api.put("/app/users/proposals/sales", &proposal).await?.expect_status(200)?;
     let ballot = json!({"ballot": "accepted"});
-    let open = api
-        .post_json("/app/users/proposals/sales/ballots/submit", &ballot)
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let open = api.post_json("/app/users/proposals/sales/ballots/submit", &ballot).await?.expect_status(200)?.json()?;
     assert_eq!(open["state"], "Open", "{open}");
     Ok("sales")
 }
@@ -314,10 +244,7 @@ fn contract(id: &str) -> Value {
 async fn create_open_proposal(consortium: &Consortium, api: &Api, member: usize, actions: &[Value]) -> Result<String> {
     let answer = consortium.propose(api, member, actions).await?.json()?;
     assert_eq!(answer["proposalState"], "Open", "{answer}");
-    Ok(answer["proposalId"]
-        .as_str()
-        .ok_or("the answer names no proposal")?
-        .to_owned())
+    Ok(answer["proposalId"].as_str().ok_or("the answer names no proposal")?.to_owned())
 }
 
 /// Waits for a proposal to be resolved, and returns its state. The request that triggers the resolution receives its
@@ -333,10 +260,7 @@ async fn wait_for_decision(api: &Api, proposal: &str) -> Result<String> {
 }
 
 async fn state(api: &Api, proposal: &str) -> Result<String> {
-    let shown = api
-        .get(&format!("/gov/members/proposals/{proposal}?{API_VERSION}"))
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let shown =
+        api.get(&format!("/gov/members/proposals/{proposal}?{API_VERSION}")).await?.expect_status(200)?.json()?;
     Ok(shown["proposalState"].as_str().unwrap_or_default().to_owned())
 }

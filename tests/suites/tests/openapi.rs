@@ -21,30 +21,14 @@ async fn responses_match_openapi_description() -> Result<()> {
     let directory = scratch("openapi-run")?;
     let config = directory.join("schemathesis.toml");
     let usual = std::fs::read_to_string(repository().join("tests/openapi/schemathesis.toml"))?;
-    std::fs::write(
-        &config,
-        format!(
-            "{}\n{usual}\n{}",
-            connection_settings(&world),
-            parameter_settings(&world)?
-        ),
-    )?;
+    std::fs::write(&config, format!("{}\n{usual}\n{}", connection_settings(&world), parameter_settings(&world)?))?;
     let mut failures = String::new();
     for actor in ["app", "gov", "node"] {
         let said = run_schemathesis(&config, &directory, &format!("{}/{actor}/api", world.node.url()))?;
-        assert!(
-            !world.node.has_exited()?,
-            "the node did not survive /{actor}:\n{}",
-            world.node.log_tail()
-        );
+        assert!(!world.node.has_exited()?, "the node did not survive /{actor}:\n{}", world.node.log_tail());
         println!(
             "/{actor}: {}",
-            said.1
-                .lines()
-                .rev()
-                .find(|line| line.contains("generated"))
-                .unwrap_or_default()
-                .trim()
+            said.1.lines().rev().find(|line| line.contains("generated")).unwrap_or_default().trim()
         );
         if !said.0 {
             let _ = write!(failures, "/{actor}:\n{}", said.1);
@@ -58,11 +42,7 @@ async fn responses_match_openapi_description() -> Result<()> {
 fn run_schemathesis(config: &Path, directory: &Path, description: &str) -> Result<(bool, String)> {
     let program = python().with_file_name("schemathesis");
     let mut command = Command::new(program);
-    command
-        .current_dir(directory)
-        .arg("--config-file")
-        .arg(config)
-        .args(["run", "--no-color", description]);
+    command.current_dir(directory).arg("--config-file").arg(config).args(["run", "--no-color", description]);
     if std::env::var_os("EVERY_PLACE").is_none() {
         command.arg("--phases=examples,coverage");
     }
@@ -85,18 +65,7 @@ fn connection_settings(world: &World) -> String {
 /// Returns schemathesis settings with known parameter values, so that generated requests get past the initial checks.
 fn parameter_settings(world: &World) -> Result<String> {
     let shown = world.room.full_request(&json!({"value": "v"}))?;
-    let ids = json!([
-        "c",
-        "d",
-        "md",
-        "ud",
-        "p-ud",
-        "p-decided",
-        "i",
-        world.user_id(),
-        "execution",
-        "telemetry"
-    ]);
+    let ids = json!(["c", "d", "md", "ud", "p-ud", "p-decided", "i", world.user_id(), "execution", "telemetry"]);
     let people = json!([world.consortium.first().id, world.invited.id, world.user.id]);
     let one = |pointer: &str| json!([shown.pointer(pointer).unwrap_or(&Value::Null)]);
     let places = [
@@ -113,26 +82,10 @@ fn parameter_settings(world: &World) -> Result<String> {
                 "body.contractId",
             ],
         ),
-        (
-            "people",
-            people,
-            vec!["path.memberId", "path.userId", "body.approvers.[*].approverId"],
-        ),
-        (
-            "evidence",
-            one("/attestation/evidence"),
-            vec!["body.attestation.evidence"],
-        ),
-        (
-            "endorsements",
-            one("/attestation/endorsements"),
-            vec!["body.attestation.endorsements"],
-        ),
-        (
-            "key",
-            one("/encrypt/publicKey"),
-            vec!["body.encrypt.publicKey", "body.sign.publicKey"],
-        ),
+        ("people", people, vec!["path.memberId", "path.userId", "body.approvers.[*].approverId"]),
+        ("evidence", one("/attestation/evidence"), vec!["body.attestation.evidence"]),
+        ("endorsements", one("/attestation/endorsements"), vec!["body.attestation.endorsements"]),
+        ("key", one("/encrypt/publicKey"), vec!["body.encrypt.publicKey", "body.sign.publicKey"]),
         ("signature", one("/sign/signature"), vec!["body.sign.signature"]),
         ("data", one("/data"), vec!["body.data"]),
     ];

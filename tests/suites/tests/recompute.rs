@@ -36,17 +36,9 @@ const DECISIONS: usize = 120;
 /// Prints a summary of the generated history and of the audit result.
 fn print_summary(world: &World, report: &Value) {
     let told = &world.told;
-    println!(
-        "{} decisions, {} refusals, states {:?}",
-        told.decisions, told.refused, told.states
-    );
+    println!("{} decisions, {} refusals, states {:?}", told.decisions, told.refused, told.states);
     for (what, names) in [("proposed", &told.proposed), ("accepted", &told.accepted)] {
-        let others: Vec<&str> = told
-            .actions
-            .iter()
-            .filter(|name| !names.contains(*name))
-            .map(String::as_str)
-            .collect();
+        let others: Vec<&str> = told.actions.iter().filter(|name| !names.contains(*name)).map(String::as_str).collect();
         println!(
             "{} of {} actions {what}; not {}",
             told.actions.len() - others.len(),
@@ -64,10 +56,7 @@ async fn d39_every_decision_in_long_history_is_recomputed_from_ledger() -> Resul
     let directory = scratch("recompute")?;
     let decisions = std::env::var("CGS_DECISIONS").map_or(Ok(DECISIONS), |text| text.parse())?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let settings = Settings {
-        chunk_size: "200KB".into(),
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { chunk_size: "200KB".into(), ..Settings::on_free_port()? };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
     node.start().await?;
     let mut world = World::for_new_service(SeededRng::roll()?, keys, &node).await?;
@@ -99,16 +88,9 @@ async fn d39_every_decision_in_long_history_is_recomputed_from_ledger() -> Resul
     let report: Value = serde_json::from_str(&report)?;
     print_summary(&world, &report);
     let recomputed = report["decisionsRecomputed"].as_u64().unwrap_or_default();
-    assert!(
-        recomputed >= u64::try_from(decisions / 2)?,
-        "{recomputed} of {} requests",
-        world.told.decisions
-    );
+    assert!(recomputed >= u64::try_from(decisions / 2)?, "{recomputed} of {} requests", world.told.decisions);
     for kind in ["proposal", "ballot", "withdrawal", "acknowledgement"] {
-        assert!(
-            report["decisions"][kind].as_u64() > Some(0),
-            "no decision of kind {kind}: {report}"
-        );
+        assert!(report["decisions"][kind].as_u64() > Some(0), "no decision of kind {kind}: {report}");
     }
     forgery::assert_forgeries_are_located(&node.ledger(), &directory.join("forged"))?;
     forgery::assert_detached_payloads_are_accepted(&node.ledger(), &directory.join("detached"))?;
@@ -147,11 +129,7 @@ async fn member_can_propose_again_after_clock_was_ahead() -> Result<()> {
     for (ahead, refused) in cases {
         world.clock = now + ahead;
         let answer = world.request(&founders[0], "proposal", None, &snapshot).await?.json()?;
-        assert_eq!(
-            answer["error"]["code"].as_str(),
-            refused,
-            "{ahead} seconds ahead: {answer}"
-        );
+        assert_eq!(answer["error"]["code"].as_str(), refused, "{ahead} seconds ahead: {answer}");
     }
     node.kill()?;
     audit_node(&node)
@@ -164,9 +142,7 @@ fn audit_node(node: &Node) -> Result<()> {
 
 fn assert_both_audits_pass(ledger: &Path, certificate: &Path) -> Result<()> {
     recompute(ledger, &["--ids"])?.expect_success("recompute.mjs")?;
-    audit_report(ledger, certificate, &[])?
-        .expect_success("cgs audit report")
-        .map(drop)
+    audit_report(ledger, certificate, &[])?.expect_success("cgs audit report").map(drop)
 }
 
 #[test]
@@ -215,10 +191,7 @@ async fn failed_proposal_that_issued_certificate_is_recomputed() -> Result<()> {
             {"name": renewal, "args": validity},
             {"name": "set_jwt_public_signing_keys", "args": {"issuer": issuer, "jwks": {"keys": [foreign]}}},
         ]});
-        let mut answer = world
-            .request(&founders[0], "proposal", None, &actions.to_string())
-            .await?
-            .json()?;
+        let mut answer = world.request(&founders[0], "proposal", None, &actions.to_string()).await?.json()?;
         let id = answer["proposalId"].as_str().ok_or(format!("{answer}"))?.to_owned();
         let vote = json!({"ballot": ballots::YES}).to_string();
         for founder in &founders {

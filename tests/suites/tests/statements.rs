@@ -16,11 +16,7 @@ fn run_json(profiles: &Path, arguments: &[&str]) -> Result<Value> {
 
 /// Writes the service's published keys to the location where pyscitt expects them.
 async fn write_keys(node: &Node, directory: &Path) -> Result<()> {
-    let keys = node
-        .api(None)?
-        .get("/.well-known/scitt-keys")
-        .await?
-        .expect_status(200)?;
+    let keys = node.api(None)?.get("/.well-known/scitt-keys").await?.expect_status(200)?;
     std::fs::create_dir_all(directory.join("keys"))?;
     Ok(std::fs::write(directory.join("keys/service.cbor"), &keys.body)?)
 }
@@ -35,14 +31,8 @@ async fn publish(node: &Node, consortium: &Consortium, files: &str) -> Result<()
     let register = ["register", files, url.as_str(), certificate.as_str()];
     let register = || run_with_statements("statements.py", &register);
     let refused = register()?;
-    assert!(
-        refused.code != 0 && refused.stderr.contains("CallerNotAuthorized"),
-        "{refused:?}"
-    );
-    let admission = action(
-        "set_statement_publisher",
-        &json!({"issuer": issuer, "subjects": ["helio/model"]}),
-    );
+    assert!(refused.code != 0 && refused.stderr.contains("CallerNotAuthorized"), "{refused:?}");
+    let admission = action("set_statement_publisher", &json!({"issuer": issuer, "subjects": ["helio/model"]}));
     consortium.pass(&node.api(None)?, &[admission]).await?;
     register()?.expect_success("statements.py register")?;
     Ok(())
@@ -68,8 +58,7 @@ async fn external_tools_verify_decision_and_release_statements() -> Result<()> {
     let contract = json!({"contractId": "trial", "contract": {"data": "helio pays 10"}});
     let proposal = consortium.pass(&api, &[action("set_contract", &contract)]).await?;
     let profiles = directory.join("cli");
-    node.log_in(&profiles, "first", consortium.first(), &[])?
-        .expect_success("cgs login")?;
+    node.log_in(&profiles, "first", consortium.first(), &[])?.expect_success("cgs login")?;
 
     let files = directory.join("files");
     std::fs::create_dir(&files)?;
@@ -82,15 +71,10 @@ async fn external_tools_verify_decision_and_release_statements() -> Result<()> {
     assert_eq!(proven["isDecision"], true);
     assert_eq!(proven["subject"], "contracts/trial");
     assert_eq!(proven["payload"]["proposalId"], proposal);
-    assert_eq!(
-        proven["payload"]["actions"][0]["args"]["contract"]["data"],
-        "helio pays 10"
-    );
+    assert_eq!(proven["payload"]["actions"][0]["args"]["contract"]["data"], "helio pays 10");
     write_keys(&node, &files).await?;
     publish(&node, &consortium, &place).await?;
-    let number = std::fs::read_dir(&files)?
-        .flatten()
-        .filter(|file| file.path().extension() == Some("cose".as_ref()));
+    let number = std::fs::read_dir(&files)?.flatten().filter(|file| file.path().extension() == Some("cose".as_ref()));
     let number = number.count();
     verify_with_others(&place, number)?;
 
@@ -106,10 +90,7 @@ async fn external_tools_verify_decision_and_release_statements() -> Result<()> {
     write_keys(&recovered, &files).await?;
     let transaction = first["transactionId"].as_str().unwrap_or_default();
     let api = recovered.api(None)?;
-    let again = api
-        .get(&format!("/entries/{transaction}/statement"))
-        .await?
-        .expect_status(200)?;
+    let again = api.get(&format!("/entries/{transaction}/statement")).await?.expect_status(200)?;
     let fetched = files.join("fetched.cose");
     std::fs::write(&fetched, &again.body)?;
     verify_with_others(&place, number + 1)?;
@@ -122,13 +103,7 @@ async fn external_tools_verify_decision_and_release_statements() -> Result<()> {
         signers.push(shown["statement"]["signedBy"].clone());
     }
     assert_eq!(signers[0], signers[1], "the earlier identity");
-    let refused = cgs(
-        &profiles,
-        &["receipt", "verify", &decided, "--service-cert", &certificate],
-    )?;
-    assert!(
-        refused.code == 14 && refused.stderr.contains("after a recovery"),
-        "{refused:?}"
-    );
+    let refused = cgs(&profiles, &["receipt", "verify", &decided, "--service-cert", &certificate])?;
+    assert!(refused.code == 14 && refused.stderr.contains("after a recovery"), "{refused:?}");
     Ok(())
 }

@@ -16,34 +16,21 @@ async fn contract_text_is_unchanged_from_draft_to_acceptance() -> Result<()> {
     let api = node.api(None)?;
     let member = node.api(Some(consortium.first()))?;
     let body = format!(r#"{{"data":{DATA}}}"#).into_bytes();
-    member
-        .send(reqwest::Method::PUT, "/app/contracts/c", "application/json", body)
-        .await?
-        .expect_status(200)?;
+    member.send(reqwest::Method::PUT, "/app/contracts/c", "application/json", body).await?.expect_status(200)?;
     let text = async || -> Result<String> {
         let answer = member.post("/app/contracts/c").await?.expect_status(200)?;
         let text = String::from_utf8(answer.body.to_vec())?;
-        let data = text
-            .split_once(r#""data":"#)
-            .and_then(|(_, rest)| rest.split_once(r#","proposalId""#));
+        let data = text.split_once(r#""data":"#).and_then(|(_, rest)| rest.split_once(r#","proposalId""#));
         Ok(data.ok_or("the answer has no data")?.0.to_owned())
     };
     let draft = text().await?;
-    assert!(
-        draft.starts_with(r#"{"9":"#) && draft.contains("0.36298962312359884,2.225073858507201e-308"),
-        "{draft}"
-    );
+    assert!(draft.starts_with(r#"{"9":"#) && draft.contains("0.36298962312359884,2.225073858507201e-308"), "{draft}");
     let actions = format!(
         r#"{{"actions":[{{"name":"set_contract","args":{{"contractId":"c","contract":{{"data":{DATA}}}}}}}]}}"#
     );
     let request = consortium.first().sign("proposal", None, actions.as_bytes())?;
-    let created = api
-        .post_signed(&format!("/gov/members/proposals:create?{API_VERSION}"), request)
-        .await?;
-    let proposal = created.expect_status(200)?.json()?["proposalId"]
-        .as_str()
-        .unwrap_or_default()
-        .to_owned();
+    let created = api.post_signed(&format!("/gov/members/proposals:create?{API_VERSION}"), request).await?;
+    let proposal = created.expect_status(200)?.json()?["proposalId"].as_str().unwrap_or_default().to_owned();
     assert_eq!(text().await?, draft, "as proposed");
     let mut state = Value::Null;
     for number in 0..consortium.members.len() {

@@ -30,13 +30,9 @@ impl Years {
     fn command(&self, binary: PathBuf) -> Command {
         let mut command = Command::new(binary);
         command.current_dir(&self.directory).env("LD_PRELOAD", &self.library);
-        command
-            .env("FAKETIME_TIMESTAMP_FILE", self.directory.join("clock"))
-            .env("FAKETIME_CACHE_DURATION", "1");
+        command.env("FAKETIME_TIMESTAMP_FILE", self.directory.join("clock")).env("FAKETIME_CACHE_DURATION", "1");
         command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
-        command
-            .env("CGS_PROFILE_DIR", self.directory.join("profiles"))
-            .env_remove("CGS_PROFILE");
+        command.env("CGS_PROFILE_DIR", self.directory.join("profiles")).env_remove("CGS_PROFILE");
         command
     }
 
@@ -48,8 +44,7 @@ impl Years {
     }
 
     fn run_ok(&self, line: &str) -> Result<String> {
-        self.try_run(line)?
-            .expect_success(&format!("day {}: cgs {line}", self.day))
+        self.try_run(line)?.expect_success(&format!("day {}: cgs {line}", self.day))
     }
 
     fn run_json(&self, line: &str) -> Result<Value> {
@@ -80,10 +75,7 @@ impl Years {
     /// Starts the node in the directory `name`, and writes its log to that directory.
     fn start_node(&self, name: &str) -> Result<ChildGuard> {
         let directory = self.directory.join(name);
-        let log = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(directory.join("node.log"))?;
+        let log = OpenOptions::new().create(true).append(true).open(directory.join("node.log"))?;
         let mut command = self.command(node_binary());
         // Fake the monotonic clock too, because a 30-day waiting period only ends once the service has been running for
         // that long.
@@ -108,11 +100,7 @@ impl Years {
         let node = self.start_node(name)?;
         wait_until("the node asks to join", || {
             let nodes = self.run_json("--profile ada node list")?;
-            Ok(nodes
-                .as_array()
-                .into_iter()
-                .flatten()
-                .any(|node| node["status"] == "Pending"))
+            Ok(nodes.as_array().into_iter().flatten().any(|node| node["status"] == "Pending"))
         })?;
         self.run_ok("--profile ada node trust --vote")?;
         for other in ["birch", "cedar"] {
@@ -135,10 +123,7 @@ impl Years {
             }
         }
         let identity = format!("--member-cert {at}{name}_cert.pem --member-key {at}{name}_privk.pem");
-        self.run_ok(&format!(
-            "login {name} --url {} --service-cert service/service_cert.pem {identity}",
-            self.url
-        ))?;
+        self.run_ok(&format!("login {name} --url {} --service-cert service/service_cert.pem {identity}", self.url))?;
         self.run_ok(&format!("--profile {name} service verify --accept virtual-platform"))?;
         self.run_ok(&format!("--profile {name} member activate"))?;
         Ok(())
@@ -171,28 +156,19 @@ impl Years {
     /// Creates a contract and has all members accept it.
     fn agree(&self, contract: &str) -> Result<()> {
         std::fs::write(self.directory.join("contract.json"), r#"{"purpose": "trial"}"#)?;
-        self.run_ok(&format!(
-            "--profile ada contract create {contract} --file contract.json"
-        ))?;
+        self.run_ok(&format!("--profile ada contract create {contract} --file contract.json"))?;
         self.run_ok(&format!("--profile ada contract propose {contract} --vote"))?;
         for name in ["birch", "cedar"] {
             self.run_ok(&format!("--profile {name} contract show {contract}"))?;
             self.run_ok(&format!("--profile {name} contract vote {contract} --accept"))?;
         }
-        assert_eq!(
-            self.run_json(&format!("--profile ada contract show {contract}"))?["state"],
-            "Accepted"
-        );
+        assert_eq!(self.run_json(&format!("--profile ada contract show {contract}"))?["state"], "Accepted");
         Ok(())
     }
 
     fn ids(&self) -> Result<Vec<String>> {
         let members = self.run_json("--profile ada member list")?;
-        let ids = members
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|member| member["memberId"].as_str());
+        let ids = members.as_array().into_iter().flatten().filter_map(|member| member["memberId"].as_str());
         let mut ids: Vec<String> = ids.map(str::to_owned).collect();
         ids.sort_unstable();
         Ok(ids)
@@ -216,13 +192,7 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()>
 fn start_consortium(library: PathBuf, name: &str) -> Result<Years> {
     let directory = scratch(name)?;
     let address = format!("127.0.0.1:{}", Settings::on_free_port()?.port);
-    let mut years = Years {
-        directory,
-        library,
-        url: format!("https://{address}"),
-        day: 0,
-        node: None,
-    };
+    let mut years = Years { directory, library, url: format!("https://{address}"), day: 0, node: None };
     years.set_clock(0)?;
     years.run_ok(&format!("node init service --founder ada --address {address}"))?;
     years.run_ok("member keygen ada --dir service --encryption-key")?;
@@ -235,9 +205,7 @@ fn start_consortium(library: PathBuf, name: &str) -> Result<Years> {
 }
 
 fn faketime() -> Result<PathBuf> {
-    Ok(std::env::var_os("CGS_FAKETIME")
-        .ok_or("CGS_FAKETIME is not set")?
-        .into())
+    Ok(std::env::var_os("CGS_FAKETIME").ok_or("CGS_FAKETIME is not set")?.into())
 }
 
 #[test]
@@ -259,10 +227,7 @@ fn d43_no_member_is_locked_out_over_two_years() -> Result<()> {
         // After the previous certificates expire, members can continue without logging in again.
         years.restart_on_day(day + 40)?;
         for name in MEMBERS {
-            assert_eq!(
-                years.run_json(&format!("--profile {name} status"))?["warnings"],
-                Value::Array(Vec::new())
-            );
+            assert_eq!(years.run_json(&format!("--profile {name} status"))?["warnings"], Value::Array(Vec::new()));
         }
         years.agree(&format!("of-year-{year}"))?;
         assert_eq!(years.ids()?, ids);
@@ -273,31 +238,15 @@ fn d43_no_member_is_locked_out_over_two_years() -> Result<()> {
     let thief = "--profile-dir thief --profile birch";
     years.run_ok(&format!("{thief} member renew --dir stolen"))?;
     let refused = years.try_run("--profile birch contract create mine --file contract.json")?;
-    assert!(
-        refused.code == 4 && refused.stderr.contains("member renew --spare-key"),
-        "{}",
-        refused.stderr
-    );
+    assert!(refused.code == 4 && refused.stderr.contains("member renew --spare-key"), "{}", refused.stderr);
     let refused = years.try_run(&format!("{thief} member spare"))?;
-    assert!(
-        refused.code == 1 && refused.stderr.contains("you already have a spare key"),
-        "{}",
-        refused.stderr
-    );
+    assert!(refused.code == 1 && refused.stderr.contains("you already have a spare key"), "{}", refused.stderr);
     years.run_ok("--profile birch member renew --spare-key safe/birch_spare_privk.pem")?;
-    assert_eq!(
-        years
-            .try_run(&format!("{thief} contract create theirs --file contract.json"))?
-            .code,
-        4
-    );
+    assert_eq!(years.try_run(&format!("{thief} contract create theirs --file contract.json"))?.code, 4);
     years.agree("after-the-theft")?;
     assert_eq!(years.ids()?, ids);
     let log = years.run_ok("--profile cedar log --count 40")?;
-    assert!(
-        log.contains("renewed its certificate, signed with its spare key"),
-        "{log}"
-    );
+    assert!(log.contains("renewed its certificate, signed with its spare key"), "{log}");
 
     // Birch loses its spare key. It registers a new spare key with its signing key, and the new key becomes usable
     // after 30 days.
@@ -306,11 +255,7 @@ fn d43_no_member_is_locked_out_over_two_years() -> Result<()> {
     let early = years.try_run(renewal)?;
     assert_eq!(early.code, 1, "{}", early.stderr);
     years.restart_on_day(725)?;
-    assert_eq!(
-        years.try_run(renewal)?.code,
-        1,
-        "time in which the service was down does not count"
-    );
+    assert_eq!(years.try_run(renewal)?.code, 1, "time in which the service was down does not count");
     years.set_clock(760)?;
     years.agree("after-the-wait")?;
     wait_until("the new spare key counts", || Ok(years.try_run(renewal)?.code == 0))?;
@@ -335,9 +280,7 @@ fn waiting_record(ledger: &Path, proposal: &str) -> Result<Value> {
 /// Replays the decisions in a ledger with both audits.
 fn audit(years: &Years, ledger: &Path) -> Result<()> {
     let directory = ledger.display();
-    years.run_ok(&format!(
-        "audit report {directory} --service-cert service/service_cert.pem -o report.html"
-    ))?;
+    years.run_ok(&format!("audit report {directory} --service-cert service/service_cert.pem -o report.html"))?;
     recompute(ledger, &["--ids"])?.expect_success("recompute.mjs").map(drop)
 }
 
@@ -357,10 +300,7 @@ fn d47_removal_wait_survives_failover_and_ignores_date_changes() -> Result<()> {
     let proposal = proposal.as_str().ok_or("the proposal has no id")?;
     years.run_ok("--profile birch proposal show")?;
     let decided = years.run_ok("--profile birch proposal vote --accept")?;
-    assert!(
-        decided.contains("all other members have voted to remove cedar"),
-        "{decided}"
-    );
+    assert!(decided.contains("all other members have voted to remove cedar"), "{decided}");
 
     // Kill the first node, which is the primary, halfway through the waiting period.
     years.set_clock(15)?;
@@ -368,11 +308,7 @@ fn d47_removal_wait_survives_failover_and_ignores_date_changes() -> Result<()> {
     years.url = second_url;
     for name in ["ada", "birch"] {
         let identity = format!("--member-cert {name}_cert.pem --member-key {name}_privk.pem");
-        let identity = if name == "ada" {
-            identity.replace(" ada_", " service/ada_")
-        } else {
-            identity
-        };
+        let identity = if name == "ada" { identity.replace(" ada_", " service/ada_") } else { identity };
         let service = format!("--url {} --service-cert service/service_cert.pem", years.url);
         years.run_ok(&format!("login {name} --replace {service} {identity}"))?;
     }

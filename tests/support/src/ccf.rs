@@ -24,10 +24,7 @@ pub use second::MlDsaIdentity;
 
 /// The table key for records of the ML-DSA identity.
 const ML_DSA_TABLE_KEY: [u8; 8] = 1_u64.to_le_bytes();
-const VALIDITY: Validity = Validity {
-    from: 1_700_000_000,
-    days: 365,
-};
+const VALIDITY: Validity = Validity { from: 1_700_000_000, days: 365 };
 
 /// The CCF versions that changed the ledger format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -124,11 +121,7 @@ impl CcfLedger {
         self.secrets.push((self.created.seqno, fresh));
         let retired = self.node.public().id();
         self.node = SigningKey::generate(curve).unwrap();
-        self.begin(if release == CcfVersion::One {
-            "Opening"
-        } else {
-            "Recovering"
-        });
+        self.begin(if release == CcfVersion::One { "Opening" } else { "Recovering" });
         let mut writes = WriteSet::default();
         writes.put(tables::NODES_INFO, retired.clone(), r#"{"status":"Retired"}"#);
         self.commit(&writes);
@@ -146,28 +139,14 @@ impl CcfLedger {
         self.second = (self.release >= CcfVersion::Eight).then(MlDsaIdentity::generate);
         let mut writes = self.status(status);
         if let Some(second) = &self.second {
-            writes.put(
-                tables::SERVICE_SIGNING_IDENTITIES,
-                ML_DSA_TABLE_KEY.as_slice(),
-                second.identity_record(),
-            );
+            writes.put(tables::SERVICE_SIGNING_IDENTITIES, ML_DSA_TABLE_KEY.as_slice(), second.identity_record());
         }
         if self.release == CcfVersion::One {
             self.node_pem = self_signed(&self.node, "CCF Node", &names, VALIDITY).unwrap().to_pem();
-            writes.put(
-                tables::NODES_INFO,
-                id,
-                json!({"status": "Trusted", "cert": self.node_pem}).to_string(),
-            );
+            writes.put(tables::NODES_INFO, id, json!({"status": "Trusted", "cert": self.node_pem}).to_string());
         } else {
-            let issued = node_certificate(
-                self.node.public(),
-                "CCF Node",
-                &names,
-                VALIDITY,
-                &self.key,
-                &self.certificate,
-            );
+            let issued =
+                node_certificate(self.node.public(), "CCF Node", &names, VALIDITY, &self.key, &self.certificate);
             self.node_pem = issued.unwrap().to_pem();
             writes.put(tables::NODES_INFO, id.clone(), r#"{"status":"Trusted"}"#);
             writes.put(tables::NODES_ENDORSED_CERTIFICATES, id, self.node_pem.clone());
@@ -200,15 +179,8 @@ impl CcfLedger {
         let before = self.secrets.iter().rev().nth(1);
         let sealed = before
             .map(|(version, before)| PreviousSecret::seal((*version, before), key, [9; 12], self.recorded).unwrap());
-        let record = HistoricalSecret {
-            next_version: Some(*latest),
-            previous_ledger_secret: sealed,
-        };
-        writes.put(
-            tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET,
-            UNIT_KEY.as_slice(),
-            record.to_json().unwrap(),
-        );
+        let record = HistoricalSecret { next_version: Some(*latest), previous_ledger_secret: sealed };
+        writes.put(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, UNIT_KEY.as_slice(), record.to_json().unwrap());
         if self.release >= CcfVersion::Six {
             self.endorse(&mut writes);
         }
@@ -222,9 +194,7 @@ impl CcfLedger {
         let (endorsed, begin, end, previous) = match &self.endorsement {
             None => (own.clone(), self.created, None, None),
             Some(last) => {
-                let begin = last
-                    .end
-                    .map_or(last.begin, |end| TxId::new(end.view + 2, end.seqno + 1));
+                let begin = last.end.map_or(last.begin, |end| TxId::new(end.view + 2, end.seqno + 1));
                 let end = TxId::new(self.created.view - 2, self.created.seqno - 1);
                 (last.key.clone(), begin, Some(end), Some(last.version))
             }
@@ -241,23 +211,10 @@ impl CcfLedger {
             link["endorsement_epoch_end"] = end.into();
             link["previous_version"] = previous.into();
         }
-        writes.put(
-            tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT,
-            UNIT_KEY.as_slice(),
-            link.to_string(),
-        );
-        let epoch = Epoch {
-            begin: begin.to_string(),
-            end: end.map(|end| (end.to_string(), self.last_root)),
-            previous,
-        };
+        writes.put(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, UNIT_KEY.as_slice(), link.to_string());
+        let epoch = Epoch { begin: begin.to_string(), end: end.map(|end| (end.to_string(), self.last_root)), previous };
         self.endorse_ml_dsa_key(&epoch, writes);
-        self.endorsement = Some(Endorsement {
-            version: self.next().seqno,
-            key: own,
-            begin,
-            end,
-        });
+        self.endorsement = Some(Endorsement { version: self.next().seqno, key: own, begin, end });
     }
 
     /// Endorses the previous service's ML-DSA key for `epoch`, or the current service's own key if the previous service
@@ -267,20 +224,12 @@ impl CcfLedger {
             self.second_endorsed = None;
             return;
         };
-        let own = Epoch {
-            begin: self.created.to_string(),
-            end: None,
-            previous: None,
-        };
+        let own = Epoch { begin: self.created.to_string(), end: None, previous: None };
         let link = match &self.second_endorsed {
             Some(earlier) => second.endorse(earlier, epoch),
             None => second.endorse(&second.spki(), &own),
         };
-        writes.put(
-            tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT,
-            ML_DSA_TABLE_KEY.as_slice(),
-            link,
-        );
+        writes.put(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, ML_DSA_TABLE_KEY.as_slice(), link);
         self.second_endorsed = Some(second.spki());
     }
 
@@ -313,29 +262,15 @@ impl CcfLedger {
             writes.put(tables::SIGNATURES, UNIT_KEY.as_slice(), signature.to_json().unwrap());
         }
         if self.release >= CcfVersion::Six {
-            let cose = sign_ledger_root(
-                &self.key,
-                &root,
-                &tx_id.to_string(),
-                1_700_000_000,
-                "example.com",
-                "ledger.sig",
-            );
+            let cose =
+                sign_ledger_root(&self.key, &root, &tx_id.to_string(), 1_700_000_000, "example.com", "ledger.sig");
             let json = format!("\"{}\"", STANDARD.encode(cose.unwrap()));
             writes.put(tables::COSE_SIGNATURES, UNIT_KEY.as_slice(), json);
         }
         if let Some(second) = &self.second {
-            writes.put(
-                tables::COSE_SIGNATURES,
-                ML_DSA_TABLE_KEY.as_slice(),
-                second.sign(&root, &tx_id.to_string()),
-            );
+            writes.put(tables::COSE_SIGNATURES, ML_DSA_TABLE_KEY.as_slice(), second.sign(&root, &tx_id.to_string()));
         }
-        writes.put(
-            tables::TREE,
-            UNIT_KEY.as_slice(),
-            self.tree.serialise(self.signed.0, tx_id.seqno).unwrap(),
-        );
+        writes.put(tables::TREE, UNIT_KEY.as_slice(), self.tree.serialise(self.signed.0, tx_id.seqno).unwrap());
         self.commit(&writes);
         self.signed = (tx_id.seqno, root);
     }

@@ -39,20 +39,13 @@ pub struct Reply {
 
 impl From<(u16, Value)> for Reply {
     fn from((status, body): (u16, Value)) -> Self {
-        Self {
-            status,
-            headers: String::new(),
-            body,
-        }
+        Self { status, headers: String::new(), body }
     }
 }
 
 impl Reply {
     pub fn with_header(self, name: &str, value: &str) -> Self {
-        Self {
-            headers: format!("{}{name}: {value}\r\n", self.headers),
-            ..self
-        }
+        Self { headers: format!("{}{name}: {value}\r\n", self.headers), ..self }
     }
 }
 
@@ -120,10 +113,5 @@ fn read(stream: impl Read) -> Option<Request> {
     let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
     reader.read_exact(&mut body).ok()?;
     let line = line.trim().trim_end_matches(" HTTP/1.1").to_owned();
-    Some(Request {
-        line,
-        headers,
-        body: String::from_utf8(body).unwrap(),
-        time,
-    })
+    Some(Request { line, headers, body: String::from_utf8(body).unwrap(), time })
 }

@@ -90,9 +90,7 @@ impl MockProvider {
     /// Starts the provider with the given users and their groups.
     pub async fn start(people: &[(&str, &[&'static str])]) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let groups = people
-            .iter()
-            .map(|(person, groups)| ((*person).to_owned(), groups.to_vec()));
+        let groups = people.iter().map(|(person, groups)| ((*person).to_owned(), groups.to_vec()));
         let company = Self {
             issuer: format!("http://{}", listener.local_addr().unwrap()),
             state: Arc::new(Mutex::new(Behaviour {
@@ -151,15 +149,10 @@ impl MockProvider {
     pub fn sign_in(&self, address: &str, person: &str) -> String {
         let query = address.split_once('?').unwrap().1;
         let field = |name: &str| {
-            let value = query
-                .split('&')
-                .find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
+            let value = query.split('&').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
             value.unwrap_or_else(|| panic!("no {name} in {query}")).to_owned()
         };
-        assert_eq!(
-            (field("response_type"), field("code_challenge_method")),
-            ("code".into(), "S256".into())
-        );
+        assert_eq!((field("response_type"), field("code_challenge_method")), ("code".into(), "S256".into()));
         let mut behaviour = self.behaviour();
         behaviour.number += 1;
         let code = format!("code-{}", behaviour.number);
@@ -173,17 +166,9 @@ impl MockProvider {
         let behaviour = self.behaviour();
         let mut header = json!({"alg": "ES256", "kid": behaviour.kid.to_string()});
         replace(&mut header, &behaviour.header);
-        let signed = format!(
-            "{}.{}",
-            encode(header.to_string().as_bytes()),
-            encode(claims.to_string().as_bytes())
-        );
+        let signed = format!("{}.{}", encode(header.to_string().as_bytes()), encode(claims.to_string().as_bytes()));
         let stolen = SigningKey::generate(Curve::P256).unwrap();
-        let key = if behaviour.has_stolen_key {
-            &stolen
-        } else {
-            &*behaviour.key
-        };
+        let key = if behaviour.has_stolen_key { &stolen } else { &*behaviour.key };
         format!("{signed}.{}", encode(&key.sign(signed.as_bytes()).unwrap()))
     }
 
@@ -247,9 +232,7 @@ fn oauth_error_with_description(code: &str, why: &str) -> Response {
 
 /// Returns a form field without percent-decoding it, which none of the fields read here needs.
 fn field(form: &str, name: &str) -> String {
-    let value = form
-        .split('&')
-        .find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
+    let value = form.split('&').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
     value.unwrap_or_default().to_owned()
 }
 
@@ -260,9 +243,7 @@ impl Behaviour {
             let is_there = self.secret.is_none_or(|secret| field(form, "client_secret") == secret);
             return is_there && !headers.contains_key(header::AUTHORIZATION);
         }
-        let expected = self
-            .secret
-            .map(|secret| format!("Basic {}", STANDARD.encode(format!("{CLIENT_ID}:{secret}"))));
+        let expected = self.secret.map(|secret| format!("Basic {}", STANDARD.encode(format!("{CLIENT_ID}:{secret}"))));
         let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         expected.is_none() || given == expected.as_deref()
     }
@@ -309,10 +290,8 @@ async fn token(State(company): State<MockProvider>, headers: HeaderMap, form: St
         if behaviour.refuses_scopes && !refresh.is_empty() && !field("scope").is_empty() {
             return oauth_error("invalid_scope");
         }
-        let Some((person, nonce, challenge)) = behaviour
-            .codes
-            .remove(&field("code"))
-            .or_else(|| behaviour.codes.remove(&refresh))
+        let Some((person, nonce, challenge)) =
+            behaviour.codes.remove(&field("code")).or_else(|| behaviour.codes.remove(&refresh))
         else {
             return oauth_error("invalid_grant");
         };
@@ -354,9 +333,7 @@ async fn userinfo(State(company): State<MockProvider>, headers: HeaderMap) -> Re
         return StatusCode::SERVICE_UNAVAILABLE.into_response();
     }
     let token = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    let person = token
-        .and_then(|token| token.strip_prefix("Bearer access-"))
-        .unwrap_or_default();
+    let person = token.and_then(|token| token.strip_prefix("Bearer access-")).unwrap_or_default();
     match behaviour.groups.get(person).filter(|_| !behaviour.has_ended_tokens) {
         Some(_) if !behaviour.has_groups => json_response(StatusCode::OK, &json!({"sub": person})),
         Some(groups) => json_response(StatusCode::OK, &json!({"sub": person, "groups": groups})),

@@ -31,10 +31,8 @@ pub fn reserve_port() -> io::Result<u16> {
     let mut candidates: Vec<u16> = PORTS.step_by(2).collect();
     let order = RandomState::new();
     candidates.sort_by_cached_key(|port| order.hash_one(port));
-    let (port, reservation) = candidates
-        .into_iter()
-        .find_map(|port| Some((port, try_reserve(port)?)))
-        .ok_or(io::ErrorKind::AddrInUse)?;
+    let (port, reservation) =
+        candidates.into_iter().find_map(|port| Some((port, try_reserve(port)?))).ok_or(io::ErrorKind::AddrInUse)?;
     let mut reservations = RESERVATIONS.lock().unwrap_or_else(PoisonError::into_inner);
     reservations.push_front(reservation);
     reservations.truncate(MAX_RESERVATIONS);

@@ -49,21 +49,8 @@ impl Keys {
 
     fn new(service: Certificate, service_key: SigningKey, node_key: SigningKey) -> Self {
         let names = ["iPAddress:127.0.0.1".to_owned()];
-        let node = node_certificate(
-            node_key.public(),
-            "CCF Node",
-            &names,
-            validity(),
-            &service_key,
-            &service,
-        )
-        .unwrap();
-        Self {
-            service,
-            service_key,
-            node,
-            node_key,
-        }
+        let node = node_certificate(node_key.public(), "CCF Node", &names, validity(), &service_key, &service).unwrap();
+        Self { service, service_key, node, node_key }
     }
 }
 
@@ -130,12 +117,8 @@ impl MockServer {
     async fn with_acceptor(acceptor: TlsAcceptor, answers: CannedResponses) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}", listener.local_addr().unwrap());
-        let mut server = Self {
-            url,
-            asked: Arc::default(),
-            node: Arc::new(Mutex::new((acceptor, answers))),
-            listening: None,
-        };
+        let mut server =
+            Self { url, asked: Arc::default(), node: Arc::new(Mutex::new((acceptor, answers))), listening: None };
         let asked = server.asked.clone();
         let node = server.node.clone();
         let listening = tokio::spawn(async move {
@@ -170,29 +153,21 @@ impl MockServer {
 }
 
 pub fn validity() -> Validity {
-    Validity {
-        from: client::now() - 60,
-        days: 1,
-    }
+    Validity { from: client::now() - 60, days: 1 }
 }
 
 fn acceptor(keys: &Keys, member: Option<&Certificate>) -> TlsAcceptor {
-    let chain = [&keys.node, &keys.service]
-        .map(|certificate| CertificateDer::from(certificate.der().to_vec()))
-        .to_vec();
+    let chain =
+        [&keys.node, &keys.service].map(|certificate| CertificateDer::from(certificate.der().to_vec())).to_vec();
     let key = PrivateKeyDer::Pkcs8(keys.node_key.to_pkcs8_der().unwrap().to_vec().into());
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let config = ServerConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()
-        .unwrap();
+    let config = ServerConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions().unwrap();
     let config = match member {
         None => config.with_no_client_auth(),
         Some(member) => {
             let mut roots = RootCertStore::empty();
             roots.add(CertificateDer::from(member.der().to_vec())).unwrap();
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
-                .build()
-                .unwrap();
+            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
             config.with_client_cert_verifier(verifier)
         }
     };

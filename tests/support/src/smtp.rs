@@ -78,11 +78,7 @@ impl MailServer {
             let length = line.len();
             let line = line.trim_end();
             let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
-            let longest = if verb == "AUTH" {
-                MAX_AUTH_BYTES
-            } else {
-                MAX_COMMAND_BYTES
-            };
+            let longest = if verb == "AUTH" { MAX_AUTH_BYTES } else { MAX_COMMAND_BYTES };
             let answer = match verb {
                 _ if length > longest => "500 5.5.2 line too long",
                 // Google's relay closes the connection on a generic greeting name ("SMTP relay service error messages":
@@ -107,11 +103,7 @@ impl MailServer {
                             stream.write_all(b"334 eyJzdGF0dXMiOiI0MDAifQ==\r\n").await?;
                             stream.read_line(&mut String::new()).await?;
                         }
-                        if may_send {
-                            "235 2.7.0 Accepted"
-                        } else {
-                            "535 5.7.8 Username and Password not accepted"
-                        }
+                        if may_send { "235 2.7.0 Accepted" } else { "535 5.7.8 Username and Password not accepted" }
                     }
                     None if self.state().token.is_some() => NO_PASSWORDS,
                     None => {
@@ -142,10 +134,7 @@ impl MailServer {
                     Some(to) => {
                         stream.write_all(b"354 go on\r\n").await?;
                         let text = read_text(&mut stream).await?;
-                        if text
-                            .split_inclusive("\r\n")
-                            .any(|line| line.len() > MAX_TEXT_LINE_BYTES)
-                        {
+                        if text.split_inclusive("\r\n").any(|line| line.len() > MAX_TEXT_LINE_BYTES) {
                             "500 5.5.2 line too long"
                         } else {
                             self.state().mails.push(Mail { to, text });
@@ -166,10 +155,7 @@ impl MailServer {
 
 /// Returns `true` for a generic greeting name that many clients share, such as `localhost`.
 fn is_generic_name(name: &str) -> bool {
-    ["localhost", "127.0.0.1", "::1"]
-        .iter()
-        .any(|general| name.contains(general))
-        || !name.contains('.')
+    ["localhost", "127.0.0.1", "::1"].iter().any(|general| name.contains(general)) || !name.contains('.')
 }
 
 /// Reads message data up to the terminating line, which contains only a dot.

@@ -23,10 +23,7 @@ pub struct Tls {
 impl Tls {
     pub fn generate() -> Self {
         let [authority, key] = [(); 2].map(|()| SigningKey::generate(Curve::P256).unwrap());
-        let validity = Validity {
-            from: now() - 60,
-            days: 1,
-        };
+        let validity = Validity { from: now() - 60, days: 1 };
         let root = service_certificate(&authority, "CN=Mock CA", validity).unwrap();
         let names = ["iPAddress:127.0.0.1".to_owned()];
         let leaf = node_certificate(key.public(), "CN=Mock", &names, validity, &authority, &root).unwrap();
@@ -37,10 +34,7 @@ impl Tls {
             .with_no_client_auth()
             .with_single_cert(vec![leaf.der().to_vec().into()], private)
             .unwrap();
-        Self {
-            ca: root.to_pem(),
-            config: Arc::new(config),
-        }
+        Self { ca: root.to_pem(), config: Arc::new(config) }
     }
 
     /// Starts an HTTPS server with this certificate.

@@ -55,11 +55,7 @@ fn fault(site: &Site, page: &str, link: &str) -> Option<&'static str> {
     if path.matches("../").count() > page.matches('/').count() {
         return Some("the link leaves the book");
     }
-    let target = if path.is_empty() {
-        page.to_owned()
-    } else {
-        resolve(page, path)
-    };
+    let target = if path.is_empty() { page.to_owned() } else { resolve(page, path) };
     let Some(html) = site.get(&target) else {
         return Some("the book has no such file");
     };
@@ -79,11 +75,7 @@ mod tests {
     use super::*;
 
     fn faults(body: &str) -> Vec<String> {
-        let files = [
-            ("index.html", "<h2 id=\"limits\">"),
-            ("a.webp", ""),
-            ("start/a.html", body),
-        ];
+        let files = [("index.html", "<h2 id=\"limits\">"), ("a.webp", ""), ("start/a.html", body)];
         broken_in(&files.map(|(name, html)| (name.to_owned(), html.to_owned())).into())
     }
 

@@ -22,35 +22,18 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("apps/agent/", &["agent::", "agent_server::"]),
     ("apps/audit/", &["audit::"]),
     ("apps/cli/", COMMANDS),
-    (
-        "apps/cli/src/commands/analysis",
-        &["packages::query_engine_with_service"],
-    ),
+    ("apps/cli/src/commands/analysis", &["packages::query_engine_with_service"]),
     ("apps/operations/", COMMANDS),
     ("apps/operations/src/consortium/", &["command_line::consortium::"]),
-    (
-        "apps/operations/src/nodes/",
-        &["command_line::nodes::", "command_line::offline::"],
-    ),
-    (
-        "apps/operations/src/recovery/",
-        &["command_line::recovery::", "command_line::recovery_drill::"],
-    ),
+    ("apps/operations/src/nodes/", &["command_line::nodes::", "command_line::offline::"]),
+    ("apps/operations/src/recovery/", &["command_line::recovery::", "command_line::recovery_drill::"]),
     ("apps/toolkit/", COMMANDS),
     ("apps/toolkit/src/dry_run", &["packages::query_engine_with_service"]),
-    (
-        "apps/toolkit/src/sql_translator.rs",
-        &["packages::query_engine_with_service"],
-    ),
+    ("apps/toolkit/src/sql_translator.rs", &["packages::query_engine_with_service"]),
     ("apps/web-desk/", &["desk::"]),
     (
         "apps/web-ui/",
-        &[
-            "command_line::ui::",
-            "command_line::strict::interfaces::",
-            "browser::web_ui",
-            "browser::accessibility",
-        ],
+        &["command_line::ui::", "command_line::strict::interfaces::", "browser::web_ui", "browser::accessibility"],
     ),
     ("apps/workflows/", COMMANDS),
     ("apps/workflows/src/analyses", &["packages::query_engine_with_service"]),
@@ -62,10 +45,7 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("apps/workflows/src/pods.rs", &["pods::"]),
     ("apps/workflows/src/results.rs", &["results::"]),
     ("apps/workflows/src/tables", &["command_line::tables::"]),
-    (
-        "apps/workflows/src/text.rs",
-        &["command_line::editing::", "command_line::texts::"],
-    ),
+    ("apps/workflows/src/text.rs", &["command_line::editing::", "command_line::texts::"]),
     ("crates/cgs/src/", COMMANDS),
     ("crates/cgs/tests/command_line/support/", COMMANDS),
     ("crates/client/", COMMANDS),
@@ -73,10 +53,7 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("crates/client/src/custody", &["command_line::strict::"]),
     ("crates/client/src/recovery", &["command_line::recovery::"]),
     ("crates/sidecar/", &["command_line::room::"]),
-    (
-        "packages/answers/",
-        &["packages::query_engine", "packages::sql_translator"],
-    ),
+    ("packages/answers/", &["packages::query_engine", "packages::sql_translator"]),
     ("packages/jobs/", &["packages::job_runner", "packages::runner_groups"]),
     ("packages/python/", &["packages::sdk"]),
     ("packages/sql/", &["packages::sql_translator"]),
@@ -90,15 +67,9 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("tests/data/access.tsv", &["access::"]),
     ("tests/data/agent-api.txt", &["agent::"]),
     ("tests/data/member-removed.tar.xz", &["recompute::"]),
-    (
-        "tests/data/released/",
-        &["command_line::released::", "drill::", "recompute::"],
-    ),
+    ("tests/data/released/", &["command_line::released::", "drill::", "recompute::"]),
     ("tests/hardware-check/", &["packages::hardware_check"]),
-    (
-        "tests/workloads/",
-        &["packages::job_examples", "packages::machine_learning"],
-    ),
+    ("tests/workloads/", &["packages::job_examples", "packages::machine_learning"]),
     ("tools/audit/", &["recompute::"]),
     ("tools/hardware-check/", &["packages::hardware_check"]),
 ];
@@ -115,14 +86,7 @@ const COMMAND_TESTS: &[(&str, &[&str])] = &[
     ("completions", &["command_line::offline::"]),
     ("constitution", &["command_line::service::"]),
     ("contract", &["command_line::editing::", "command_line::texts::"]),
-    (
-        "data",
-        &[
-            "command_line::dataset::",
-            "command_line::provide::",
-            "command_line::tables::",
-        ],
-    ),
+    ("data", &["command_line::dataset::", "command_line::provide::", "command_line::tables::"]),
     ("dev", &["packages::sdk"]),
     ("document", &["command_line::editing::", "command_line::texts::"]),
     ("event", &["command_line::application::"]),
@@ -135,14 +99,7 @@ const COMMAND_TESTS: &[(&str, &[&str])] = &[
     ("ledger", &["command_line::backup::", "command_line::offline::"]),
     ("log", &["log::"]),
     ("login", &["command_line::orientation::", "command_line::sign_in::"]),
-    (
-        "member",
-        &[
-            "command_line::key_files::",
-            "command_line::recovery::",
-            "command_line::resume::",
-        ],
-    ),
+    ("member", &["command_line::key_files::", "command_line::recovery::", "command_line::resume::"]),
     ("node", &["command_line::nodes::", "command_line::offline::"]),
     ("oidc", &["command_line::stale_keys::"]),
     ("option", &["command_line::application::"]),
@@ -156,10 +113,7 @@ const COMMAND_TESTS: &[(&str, &[&str])] = &[
     ("result", &["results::"]),
     ("review", &["packages::pilot", "packages::collaborations"]),
     ("secret", &["command_line::application::"]),
-    (
-        "service",
-        &["command_line::recovery::", "command_line::recovery_drill::"],
-    ),
+    ("service", &["command_line::recovery::", "command_line::recovery_drill::"]),
     ("signing", &["command_line::application::"]),
     ("software", &["command_line::manual::releases"]),
     ("statement", &["statements::"]),
@@ -326,10 +280,7 @@ mod tests {
         for file in file_names(COMMAND_DIRECTORY) {
             let command = file.trim_end_matches(".rs");
             let is_listed = COMMAND_TESTS.iter().any(|(name, _)| *name == command);
-            assert!(
-                is_listed || tests_exist(&format!("command_line::{command}::")),
-                "add {command} to COMMAND_TESTS"
-            );
+            assert!(is_listed || tests_exist(&format!("command_line::{command}::")), "add {command} to COMMAND_TESTS");
         }
     }
 
@@ -337,10 +288,7 @@ mod tests {
     fn all_test_data_selects_tests() {
         for name in file_names("tests/data") {
             let selection = select_one(&format!("tests/data/{name}/"));
-            assert!(
-                selection.has_unit_tests() || !selection.suites.is_empty(),
-                "add {name} to READERS or END_TO_END"
-            );
+            assert!(selection.has_unit_tests() || !selection.suites.is_empty(), "add {name} to READERS or END_TO_END");
         }
     }
 }

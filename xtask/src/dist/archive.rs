@@ -65,57 +65,26 @@ pub(super) struct Tree(BTreeMap<String, TreeEntry>);
 
 impl Tree {
     pub(super) fn directory(&mut self, path: &str, mode: u32, owner: Owner) {
-        self.add(
-            path,
-            TreeEntry {
-                mode,
-                owner,
-                content: Content::Directory,
-            },
-        );
+        self.add(path, TreeEntry { mode, owner, content: Content::Directory });
     }
 
     /// Adds a world-readable file with the given content.
     pub(super) fn text(&mut self, path: &str, text: impl Into<Vec<u8>>) {
-        self.add(
-            path,
-            TreeEntry {
-                mode: 0o644,
-                owner: ROOT,
-                content: Content::Bytes(text.into()),
-            },
-        );
+        self.add(path, TreeEntry { mode: 0o644, owner: ROOT, content: Content::Bytes(text.into()) });
     }
 
     /// Adds a copy of the file at `from`. The file is only read when the archive is written.
     pub(super) fn copy(&mut self, path: &str, from: &Path, mode: u32) {
-        self.add(
-            path,
-            TreeEntry {
-                mode,
-                owner: ROOT,
-                content: Content::Copy(from.to_path_buf()),
-            },
-        );
+        self.add(path, TreeEntry { mode, owner: ROOT, content: Content::Copy(from.to_path_buf()) });
     }
 
     pub(super) fn character_device(&mut self, path: &str, mode: u32, (major, minor): (u32, u32)) {
-        self.add(
-            path,
-            TreeEntry {
-                mode,
-                owner: ROOT,
-                content: Content::Device(major, minor),
-            },
-        );
+        self.add(path, TreeEntry { mode, owner: ROOT, content: Content::Device(major, minor) });
     }
 
     /// Returns the paths of all entries except directories.
     pub(super) fn file_paths(&self) -> impl Iterator<Item = &str> {
-        let files = self
-            .0
-            .iter()
-            .filter(|(_, entry)| !matches!(entry.content, Content::Directory));
+        let files = self.0.iter().filter(|(_, entry)| !matches!(entry.content, Content::Directory));
         files.map(|(path, _)| path.as_str())
     }
 
@@ -129,11 +98,7 @@ impl Tree {
     fn add(&mut self, path: &str, entry: TreeEntry) {
         for (at, _) in path.match_indices('/') {
             let above = path.get(..at).unwrap_or_default().to_owned();
-            self.0.entry(above).or_insert(TreeEntry {
-                mode: 0o755,
-                owner: ROOT,
-                content: Content::Directory,
-            });
+            self.0.entry(above).or_insert(TreeEntry { mode: 0o755, owner: ROOT, content: Content::Directory });
         }
         self.0.insert(path.to_owned(), entry);
     }
@@ -141,9 +106,7 @@ impl Tree {
     /// Writes a tar archive to a new file. `time` is the timestamp of every entry, in seconds since the Unix epoch.
     pub(super) fn write(&self, to: &Path, time: i64) -> Result<()> {
         let mut archive = io::BufWriter::new(File::create(to)?);
-        self.write_entries(&mut archive, BLOCK_SIZE, |path, entry, size| {
-            header(path, entry, size, time)
-        })?;
+        self.write_entries(&mut archive, BLOCK_SIZE, |path, entry, size| header(path, entry, size, time))?;
         io::copy(&mut io::repeat(0).take(2 * BLOCK_SIZE), &mut archive)?;
         Ok(archive.flush()?)
     }
@@ -180,10 +143,7 @@ impl Tree {
             if io::copy(&mut content, archive)? != size {
                 return Err(format!("the content of {path} changed while it was read").into());
             }
-            io::copy(
-                &mut io::repeat(0).take(size.next_multiple_of(alignment) - size),
-                archive,
-            )?;
+            io::copy(&mut io::repeat(0).take(size.next_multiple_of(alignment) - size), archive)?;
         }
         Ok(())
     }
@@ -198,9 +158,7 @@ fn cpio_header(path: &str, inode: u32, mode: u32, owner: Owner, size: u64, devic
     let time = 0;
     let checksum = 0;
     let (major, minor) = device;
-    let fields = [
-        inode, mode, owner, owner, links, time, size, 0, 0, major, minor, name_size, checksum,
-    ];
+    let fields = [inode, mode, owner, owner, links, time, size, 0, 0, major, minor, name_size, checksum];
     let fields = fields.map(|field| format!("{field:08x}")).concat();
     let mut header = format!("070701{fields}{path}\0").into_bytes();
     header.resize(header.len().next_multiple_of(usize::try_from(CPIO_ALIGNMENT)?), 0);
@@ -213,11 +171,7 @@ fn header(path: &str, entry: &TreeEntry, size: u64, time: i64) -> Result<Vec<u8>
         return Err(format!("{path} is a device, which only a cpio archive can contain").into());
     }
     let is_directory = matches!(entry.content, Content::Directory);
-    let name = if is_directory {
-        format!("{path}/")
-    } else {
-        path.to_owned()
-    };
+    let name = if is_directory { format!("{path}/") } else { path.to_owned() };
     let fits = size <= MAX_SIZE && (0..=MAX_SIZE.cast_signed()).contains(&time);
     let Some((prefix, name)) = split_name(&name).filter(|_| fits) else {
         return Err(format!("{name} does not fit into an archive: its name, size or time is too long").into());
@@ -238,9 +192,8 @@ fn header(path: &str, entry: &TreeEntry, size: u64, time: i64) -> Result<Vec<u8>
             // The prefix is followed by 12 bytes of padding.
             (prefix.as_bytes(), MAX_PREFIX + 12),
         ];
-        let padded = fields
-            .iter()
-            .flat_map(|(field, width)| field.iter().copied().chain(std::iter::repeat(0)).take(*width));
+        let padded =
+            fields.iter().flat_map(|(field, width)| field.iter().copied().chain(std::iter::repeat(0)).take(*width));
         padded.collect::<Vec<u8>>()
     };
     let sum: u64 = with(&[b' '; 8]).into_iter().map(u64::from).sum();
@@ -252,9 +205,7 @@ fn split_name(path: &str) -> Option<(&str, &str)> {
     if path.len() <= MAX_NAME {
         return Some(("", path));
     }
-    let mut splits = path
-        .match_indices('/')
-        .filter_map(|(at, _)| Some((path.get(..at)?, path.get(at + 1..)?)));
+    let mut splits = path.match_indices('/').filter_map(|(at, _)| Some((path.get(..at)?, path.get(at + 1..)?)));
     splits.find(|(prefix, name)| prefix.len() <= MAX_PREFIX && (1..=MAX_NAME).contains(&name.len()))
 }
 
@@ -300,13 +251,9 @@ mod tests {
         tree.copy("a", Path::new("/bin/true"), 0o755);
         let archive = directory.join("x.tar");
         tree.write(&archive, 1_000_000_000).unwrap();
-        let listing = command_output(
-            Command::new("tar")
-                .env("TZ", "UTC")
-                .args(["--numeric-owner", "-tvf"])
-                .arg(&archive),
-        )
-        .unwrap();
+        let listing =
+            command_output(Command::new("tar").env("TZ", "UTC").args(["--numeric-owner", "-tvf"]).arg(&archive))
+                .unwrap();
         let words = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>().join(" ");
         let size = std::fs::metadata("/bin/true").unwrap().len();
         assert_eq!(

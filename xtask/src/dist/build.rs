@@ -49,11 +49,8 @@ const SIMULATED_ROOT_SOURCE: &str = "crates/attestation/src/snp/processor.rs";
 pub(super) fn export(commit: &str, place: &Path) -> Result<()> {
     std::fs::create_dir_all(place)?;
     let mut git = Command::new("git");
-    let mut archive = git
-        .current_dir(repository())
-        .args(["archive", "--format=tar", commit])
-        .stdout(Stdio::piped())
-        .spawn()?;
+    let mut archive =
+        git.current_dir(repository()).args(["archive", "--format=tar", commit]).stdout(Stdio::piped()).spawn()?;
     let files = archive.stdout.take().ok_or("git archive has no output")?;
     let unpacked = Command::new("tar").arg("x").current_dir(place).stdin(files).status()?;
     if archive.wait()?.success() && unpacked.success() {
@@ -93,15 +90,9 @@ fn compile(group: &[Binary], source: &Path, target: &Path, epoch: i64) -> Result
         .map(|(path, name)| format!("--remap-path-prefix={path}={name}"))
         // Link the object file compiled from `baseline.c` by name, through `LIBRARY_PATH`. Its full path differs
         // between build directories, and must not affect the binary.
-        .chain([
-            "-Clink-arg=-Wl,--wrap=hypot".to_owned(),
-            format!("-Clink-arg=-l:{BASELINE}"),
-        ])
+        .chain(["-Clink-arg=-Wl,--wrap=hypot".to_owned(), format!("-Clink-arg=-l:{BASELINE}")])
         .collect();
-    let c: Vec<String> = names
-        .iter()
-        .map(|(path, name)| format!("-ffile-prefix-map={path}={name}"))
-        .collect();
+    let c: Vec<String> = names.iter().map(|(path, name)| format!("-ffile-prefix-map={path}={name}")).collect();
     let baseline = target.join("baseline");
     compile_baseline(&baseline)?;
     let mut command = cargo();
@@ -134,10 +125,7 @@ fn compile(group: &[Binary], source: &Path, target: &Path, epoch: i64) -> Result
 fn strip(binary: Binary, target: &Path) -> Result<()> {
     let stripped = target.join(binary.name());
     command_output(
-        Command::new("strip")
-            .args(["--strip-all", "-o"])
-            .arg(&stripped)
-            .arg(target.join("dist").join(binary.name())),
+        Command::new("strip").args(["--strip-all", "-o"]).arg(&stripped).arg(target.join("dist").join(binary.name())),
     )?;
     ElfRequirements::from_binary(&stripped)?.check()
 }
@@ -150,9 +138,7 @@ fn affects_binary(variable: &str) -> bool {
 fn compile_baseline(directory: &Path) -> Result<()> {
     std::fs::create_dir_all(directory)?;
     let mut compiler = Command::new("cc");
-    compiler
-        .current_dir(repository().join("xtask/src/dist"))
-        .args(["-c", "-O2", "baseline.c", "-o"]);
+    compiler.current_dir(repository().join("xtask/src/dist")).args(["-c", "-O2", "baseline.c", "-o"]);
     command_output(compiler.arg(directory.join(BASELINE))).map(drop)
 }
 
@@ -173,18 +159,14 @@ fn simulated_root() -> Result<String> {
     let source = std::fs::read_to_string(repository().join(SIMULATED_ROOT_SOURCE))?;
     let definition = source.split_once("const SIMULATED_ROOT: &str =");
     let digest = definition.and_then(|(_, rest)| rest.split('"').nth(1));
-    Ok(digest
-        .ok_or_else(|| format!("{SIMULATED_ROOT_SOURCE} does not define SIMULATED_ROOT"))?
-        .to_owned())
+    Ok(digest.ok_or_else(|| format!("{SIMULATED_ROOT_SOURCE} does not define SIMULATED_ROOT"))?.to_owned())
 }
 
 /// Fails if the binary accepts an attestation report from the simulated CPU. Only test builds may accept such reports.
 fn check_rejects_simulated_reports(binary: &Path) -> Result<()> {
     let sample = repository().join("tests/data/attestation/simulated");
     let mut command = Command::new(binary);
-    command
-        .args(["attestation", "verify", "--output", "json"])
-        .arg(sample.join("report.bin"));
+    command.args(["attestation", "verify", "--output", "json"]).arg(sample.join("report.bin"));
     let output = command.arg("--chain").arg(sample.join("chain.pem")).output()?;
     let verdict = String::from_utf8_lossy(&output.stdout);
     // Only the failed check of the root certificate reports the root key's digest as the value that it found.
@@ -192,11 +174,7 @@ fn check_rejects_simulated_reports(binary: &Path) -> Result<()> {
     if output.status.code() == Some(NOT_VERIFIED) && verdict.contains(&untrusted_root) {
         return Ok(());
     }
-    Err(format!(
-        "{} does not reject the report of a simulated processor: {verdict}",
-        binary.display()
-    )
-    .into())
+    Err(format!("{} does not reject the report of a simulated processor: {verdict}", binary.display()).into())
 }
 
 /// Returns pairs of a local directory and the constant name that replaces it in the binary. The last matching pair
@@ -204,16 +182,8 @@ fn check_rejects_simulated_reports(binary: &Path) -> Result<()> {
 fn path_remappings(source: &Path, target: &Path) -> Result<Vec<(String, &'static str)>> {
     let home = std::env::var_os("HOME").map(PathBuf::from).ok_or("HOME is not set")?;
     let cargo_home = std::env::var_os("CARGO_HOME").map_or_else(|| home.join(".cargo"), PathBuf::from);
-    let named = [
-        (cargo_home, "/cargo"),
-        (source.to_path_buf(), "/cgs"),
-        (target.to_path_buf(), "/target"),
-    ];
-    let text = |path: PathBuf| {
-        path.into_os_string()
-            .into_string()
-            .map_err(|path| format!("{path:?} is not UTF-8"))
-    };
+    let named = [(cargo_home, "/cargo"), (source.to_path_buf(), "/cgs"), (target.to_path_buf(), "/target")];
+    let text = |path: PathBuf| path.into_os_string().into_string().map_err(|path| format!("{path:?} is not UTF-8"));
     let mut names = Vec::new();
     for (path, name) in named {
         let path = text(path)?;
@@ -243,9 +213,7 @@ mod tests {
     #[test]
     fn local_paths_are_replaced() {
         let names = path_remappings(Path::new("/a/source"), Path::new("/a/source/target")).unwrap();
-        let last = names
-            .iter()
-            .rfind(|(path, _)| "/a/source/target/release/x.rs".starts_with(path.as_str()));
+        let last = names.iter().rfind(|(path, _)| "/a/source/target/release/x.rs".starts_with(path.as_str()));
         assert_eq!(last.unwrap().1, "/target");
         assert!(names.iter().any(|(path, name)| path == "/a/source" && *name == "/cgs"));
         assert!(super::path_remappings(Path::new("/a b"), Path::new("/t")).is_err());
@@ -296,16 +264,7 @@ mod tests {
         assert!(dist.contains("inherits = \"bench\""), "{dist}");
         assert!(!format!("{release}{bench}{dist}").contains("opt-level"));
         let small = section("profile.release.package]");
-        for fast in [
-            "node",
-            "application",
-            "replication",
-            "ledger",
-            "kv",
-            "attestation",
-            "crypto",
-            "sidecar",
-        ] {
+        for fast in ["node", "application", "replication", "ledger", "kv", "attestation", "crypto", "sidecar"] {
             assert!(!small.contains(&format!("\n{fast} = ")), "{fast} is built for speed");
         }
     }
@@ -316,18 +275,7 @@ mod tests {
     fn release_builds_exclude_simulated_processor() {
         let mut tree = cargo();
         tree.env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION");
-        tree.args([
-            "tree",
-            "--offline",
-            "-p",
-            "cgs",
-            "-e",
-            "normal,build",
-            "--prefix",
-            "none",
-            "-f",
-            "{p} {f}",
-        ]);
+        tree.args(["tree", "--offline", "-p", "cgs", "-e", "normal,build", "--prefix", "none", "-f", "{p} {f}"]);
         let packages = command_output(&mut tree).unwrap();
         let attestation = packages.lines().find(|line| line.starts_with("attestation ")).unwrap();
         assert!(!attestation.contains("simulated-processor"), "{attestation}");

@@ -40,10 +40,7 @@ const BUNDLED_LIBRARIES: [BundledLibrarySpec; 4] = [
         name: "aws-lc",
         origin: "pkg:github/aws/aws-lc@v",
         licence: "ISC AND (Apache-2.0 OR ISC) AND OpenSSL",
-        version: &[(
-            "aws-lc/include/openssl/base.h",
-            "#define AWSLC_VERSION_NUMBER_STRING \"",
-        )],
+        version: &[("aws-lc/include/openssl/base.h", "#define AWSLC_VERSION_NUMBER_STRING \"")],
     },
     BundledLibrarySpec {
         user: "rquickjs-sys",
@@ -107,44 +104,27 @@ pub(super) fn all<'a>(
         let Some(known) = BUNDLED_LIBRARIES.iter().find(|known| known.user == user.name) else {
             continue;
         };
-        let BundledLibrarySpec {
-            name, origin, licence, ..
-        } = *known;
-        found.push((
-            Some(user),
-            Library {
-                name,
-                version: version(known, user)?,
-                origin,
-                licence,
-            },
-        ));
+        let BundledLibrarySpec { name, origin, licence, .. } = *known;
+        found.push((Some(user), Library { name, version: version(known, user)?, origin, licence }));
     }
     Ok(found)
 }
 
 fn version(known: &BundledLibrarySpec, user: &Crate) -> Result<String> {
     if known.version.is_empty() {
-        let (_, version) = user
-            .version
-            .split_once('+')
-            .ok_or_else(|| format!("{} names no version", user.name))?;
+        let (_, version) = user.version.split_once('+').ok_or_else(|| format!("{} names no version", user.name))?;
         return Ok(version.to_owned());
     }
     let source = source(user)?;
-    let parts = known
-        .version
-        .iter()
-        .map(|(file, before)| read_version_after(&source.join(file), before));
+    let parts = known.version.iter().map(|(file, before)| read_version_after(&source.join(file), before));
     Ok(parts.collect::<Result<Vec<_>>>()?.join("."))
 }
 
 /// Returns the directory in which Cargo has unpacked a crate's sources.
 pub(super) fn source(user: &Crate) -> Result<PathBuf> {
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
-    let home = home
-        .or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cargo")))
-        .ok_or("HOME is not set")?;
+    let home =
+        home.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cargo"))).ok_or("HOME is not set")?;
     let name = format!("{}-{}", user.name, user.version);
     let registries = std::fs::read_dir(home.join("registry/src"))?;
     let mut places = registries.filter_map(|registry| Some(registry.ok()?.path().join(&name)));
@@ -157,39 +137,18 @@ pub(super) fn source(user: &Crate) -> Result<PathBuf> {
 fn read_version_after(file: &Path, before: &str) -> Result<String> {
     let text = std::fs::read_to_string(file).map_err(|why| format!("{}: {why}", file.display()))?;
     let rest = text.split_once(before).map(|(_, rest)| rest).unwrap_or_default();
-    let version: String = rest
-        .chars()
-        .take_while(|letter| letter.is_ascii_digit() || *letter == '.')
-        .collect();
-    if version.is_empty() {
-        Err(format!("{} has no version", file.display()).into())
-    } else {
-        Ok(version)
-    }
+    let version: String = rest.chars().take_while(|letter| letter.is_ascii_digit() || *letter == '.').collect();
+    if version.is_empty() { Err(format!("{} has no version", file.display()).into()) } else { Ok(version) }
 }
 
 fn htmx() -> Result<Library> {
     let version = read_version_after(&repository().join("apps/web-ui/static/htmx.min.js"), "version:\"")?;
-    Ok(Library {
-        name: "htmx.org",
-        version,
-        origin: "pkg:npm/htmx.org@",
-        licence: "0BSD",
-    })
+    Ok(Library { name: "htmx.org", version, origin: "pkg:npm/htmx.org@", licence: "0BSD" })
 }
 
 fn standard_library() -> Result<Library> {
     let compiler = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
     let version = command_output(Command::new(compiler).current_dir(repository()).arg("--version"))?;
-    let version = version
-        .split(' ')
-        .nth(1)
-        .ok_or("rustc does not say its version")?
-        .to_owned();
-    Ok(Library {
-        name: "rust",
-        version,
-        origin: "pkg:github/rust-lang/rust@",
-        licence: "MIT OR Apache-2.0",
-    })
+    let version = version.split(' ').nth(1).ok_or("rustc does not say its version")?.to_owned();
+    Ok(Library { name: "rust", version, origin: "pkg:github/rust-lang/rust@", licence: "MIT OR Apache-2.0" })
 }

@@ -24,11 +24,8 @@ impl ReproducibilityCheck {
     /// Returns whether the packages match. `build` receives a new working directory, and the directory to which it must
     /// write the packages of `version` and their checksum file.
     pub(super) fn run(&self, version: &str, mut build: impl FnMut(&Path, &Path) -> Result<()>) -> Result<bool> {
-        let is_inside = |file: &Path, directory: &Path| {
-            directory
-                .canonicalize()
-                .is_ok_and(|directory| file.starts_with(directory))
-        };
+        let is_inside =
+            |file: &Path, directory: &Path| directory.canonicalize().is_ok_and(|directory| file.starts_with(directory));
         if let Some(Ok(list)) = self.against.as_deref().map(Path::canonicalize)
             && (is_inside(&list, &self.scratch) || is_inside(&list, &self.output))
         {
@@ -122,10 +119,7 @@ mod tests {
         let TemporaryDirectory(directory) = &TemporaryDirectory::new("check-against");
         write_package(&directory.join("received"), "released").unwrap();
         for (content, matches) in [("altered", false), ("released", true)] {
-            assert_eq!(
-                check(directory, Some("received/SHA256SUMS"), &[content]).unwrap(),
-                matches
-            );
+            assert_eq!(check(directory, Some("received/SHA256SUMS"), &[content]).unwrap(), matches);
         }
         for place in ["output", "scratch/second/one-that-lies-deeper/packages"] {
             write_package(&directory.join(place), "released").unwrap();

@@ -17,12 +17,8 @@ pub(super) struct Checksums(BTreeMap<String, String>);
 
 impl Checksums {
     pub(super) fn from_packages(packages: &[PathBuf]) -> Result<Self> {
-        let entry = |package: &PathBuf| {
-            Ok((
-                package.file_name().unwrap_or_default().display().to_string(),
-                digest(package)?,
-            ))
-        };
+        let entry =
+            |package: &PathBuf| Ok((package.file_name().unwrap_or_default().display().to_string(), digest(package)?));
         packages.iter().map(entry).collect::<Result<_>>().map(Self)
     }
 
@@ -67,9 +63,7 @@ impl Checksums {
 
 impl fmt::Display for Checksums {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0
-            .iter()
-            .try_for_each(|(name, digest)| writeln!(formatter, "{digest}  {name}"))
+        self.0.iter().try_for_each(|(name, digest)| writeln!(formatter, "{digest}  {name}"))
     }
 }
 
@@ -92,23 +86,13 @@ mod tests {
 
     #[test]
     fn every_missing_extra_and_different_file_is_reported() {
-        let [built, expected] = [
-            [line("0", "same"), line("1", "b"), line("2", "c")],
-            [line("3", "c"), line("1", "a"), line("0", "same")],
-        ]
-        .map(|lines| Checksums::parse(&lines.concat()).unwrap());
-        let different = format!(
-            "different: c has SHA-256 {} instead of {}",
-            "2".repeat(64),
-            "3".repeat(64)
-        );
+        let [built, expected] =
+            [[line("0", "same"), line("1", "b"), line("2", "c")], [line("3", "c"), line("1", "a"), line("0", "same")]]
+                .map(|lines| Checksums::parse(&lines.concat()).unwrap());
+        let different = format!("different: c has SHA-256 {} instead of {}", "2".repeat(64), "3".repeat(64));
         assert_eq!(
             built.differences(&expected),
-            [
-                "missing: a is listed, but was not built",
-                "extra: b was built, but is not listed",
-                &different
-            ]
+            ["missing: a is listed, but was not built", "extra: b was built, but is not listed", &different]
         );
         assert!(built.differences(&built).is_empty());
     }

@@ -50,21 +50,12 @@ pub(super) fn write(binary: &Path, node: &Path, images: Option<&Path>, to: &Path
 
 fn archive(tree: &Path, binary: &Path, to: &Path, release: &Release, compression: &str) -> Result<()> {
     let size = normalise_permissions(tree)?.div_ceil(1024);
-    write_control_files(
-        &tree.join("DEBIAN"),
-        size,
-        &ElfRequirements::from_binary(binary)?.debian()?,
-        release,
-    )?;
+    write_control_files(&tree.join("DEBIAN"), size, &ElfRequirements::from_binary(binary)?.debian()?, release)?;
     let mut command = Command::new("dpkg-deb");
     // `SOURCE_DATE_EPOCH` clamps later timestamps. Use one thread, because the compressed output depends on the number
     // of threads.
-    command
-        .env("SOURCE_DATE_EPOCH", release.epoch.to_string())
-        .env("DPKG_DEB_THREADS_MAX", "1");
-    command
-        .args(["--build", "--root-owner-group"])
-        .arg(format!("-Z{compression}"));
+    command.env("SOURCE_DATE_EPOCH", release.epoch.to_string()).env("DPKG_DEB_THREADS_MAX", "1");
+    command.args(["--build", "--root-owner-group"]).arg(format!("-Z{compression}"));
     command_output(command.arg(tree).arg(to)).map(drop)
 }
 
@@ -84,16 +75,11 @@ fn fill(tree: &Path, binary: &Path, node: &Path) -> Result<()> {
     // `cgs-node` does.
     fs::write(place("usr/share/doc/cgs/copyright")?, notices::notices(Binary::Full)?)?;
     for (shell, to) in COMPLETIONS {
-        fs::write(
-            place(to)?,
-            command_output(Command::new(binary).args(["completions", shell]))? + "\n",
-        )?;
+        fs::write(place(to)?, command_output(Command::new(binary).args(["completions", shell]))? + "\n")?;
     }
     let manual = tree.join("usr/share/man/man1");
     command_output(Command::new(binary).args(["man", "--dir"]).arg(&manual))?;
-    let pages = fs::read_dir(&manual)?
-        .map(|page| Ok(page?.path()))
-        .collect::<std::io::Result<Vec<_>>>()?;
+    let pages = fs::read_dir(&manual)?.map(|page| Ok(page?.path())).collect::<std::io::Result<Vec<_>>>()?;
     command_output(Command::new("gzip").args(["-9", "--no-name", "--"]).args(pages))?;
     Ok(())
 }
@@ -162,25 +148,15 @@ mod tests {
         let list = command_output(Command::new("dpkg-deb").arg("--contents").arg(&package)).unwrap();
         let has =
             |line: &str, end: &str| line.starts_with("-rw") && line.contains(" root/root ") && line.ends_with(end);
-        let manual = [
-            "usr/share/man/man1/cgs.1.gz",
-            "usr/share/man/man1/cgs-contract-propose.1.gz",
-            "doc/cgs/copyright",
-        ];
-        for file in FILES
-            .iter()
-            .chain(&COMPLETIONS)
-            .map(|(_, to)| *to)
-            .chain(manual)
-            .chain(["usr/bin/cgs", "usr/bin/cgs-node"])
+        let manual =
+            ["usr/share/man/man1/cgs.1.gz", "usr/share/man/man1/cgs-contract-propose.1.gz", "doc/cgs/copyright"];
+        for file in
+            FILES.iter().chain(&COMPLETIONS).map(|(_, to)| *to).chain(manual).chain(["usr/bin/cgs", "usr/bin/cgs-node"])
         {
             assert!(list.lines().any(|line| has(line, file)), "{file} is missing in {list}");
         }
         let control = command_output(Command::new("dpkg-deb").arg("--field").arg(&package)).unwrap();
-        assert!(
-            control.contains("\nDepends: libc6 (>= 2.") && !control.contains("@depends@"),
-            "{control}"
-        );
+        assert!(control.contains("\nDepends: libc6 (>= 2.") && !control.contains("@depends@"), "{control}");
         assert_same_content(&tree.join("usr/bin/cgs"), &binary);
         assert_same_content(&tree.join("usr/bin/cgs-node"), node);
     }
@@ -199,10 +175,7 @@ mod tests {
             fs::write(&program, text).unwrap();
             set_mode(&program, 0o755).unwrap();
         };
-        stub(
-            "systemctl",
-            "[ \"$1\" != list-units ] || echo cgs@one.service loaded active running",
-        );
+        stub("systemctl", "[ \"$1\" != list-units ] || echo cgs@one.service loaded active running");
         stub("deb-systemd-invoke", "[ \"$1\" != start ] || exec sleep 5");
         stub("systemd-sysusers", "");
         let script = |name: &str, argument: &str| {
@@ -210,12 +183,7 @@ mod tests {
             let text = text.replace("/run/", &format!("{}/", run.display()));
             let path = format!("{}:{}", folder.display(), std::env::var("PATH").unwrap());
             let mut shell = Command::new("sh");
-            let status = shell
-                .args(["-c", &text, name, argument])
-                .env("PATH", path)
-                .output()
-                .unwrap()
-                .status;
+            let status = shell.args(["-c", &text, name, argument]).env("PATH", path).output().unwrap().status;
             assert!(status.success(), "{name}");
         };
         script("prerm", "upgrade");
@@ -226,11 +194,7 @@ mod tests {
         while !called().contains("deb-systemd-invoke start cgs@one.service") {
             assert!(begin.elapsed().as_secs() < 4, "{}", called());
         }
-        assert!(
-            called().contains("deb-systemd-invoke stop cgs@one.service"),
-            "{}",
-            called()
-        );
+        assert!(called().contains("deb-systemd-invoke stop cgs@one.service"), "{}", called());
         assert!(!run.join("cgs.stopped").exists());
     }
 
@@ -240,17 +204,11 @@ mod tests {
         let unit = text("cgs@.service");
         let value = |setting: &str| unit.lines().find_map(|line| line.strip_prefix(setting)).unwrap();
         let user = format!("u {} ", value("User="));
-        assert!(
-            text("cgs.sysusers").lines().any(|line| line.starts_with(&user)),
-            "{user}"
-        );
+        assert!(text("cgs.sysusers").lines().any(|line| line.starts_with(&user)), "{user}");
         assert!(value("ExecStart=").starts_with("/usr/bin/cgs-node "));
         assert_eq!(value("EnvironmentFile="), format!("-/{CONFIGURATION}"));
         // `cgs node init` creates the service's directory, and systemd transfers its ownership to the service user.
-        assert_eq!(
-            (value("WorkingDirectory="), value("StateDirectory=")),
-            ("/var/lib/cgs/%i", "cgs/%i")
-        );
+        assert_eq!((value("WorkingDirectory="), value("StateDirectory=")), ("/var/lib/cgs/%i", "cgs/%i"));
     }
 
     /// Checks confinement with systemd's exposure score, which rates what a service can do on a scale from 0 to 100.
@@ -289,10 +247,6 @@ mod tests {
             assert!(verified.status.success() && verified.stderr.is_empty(), "{verified:?}");
         }
         let confined = analyze(&["--offline=true", "--threshold=13", "security"], "debian/cgs@.service").unwrap();
-        assert!(
-            confined.status.success(),
-            "{}",
-            String::from_utf8_lossy(&confined.stdout)
-        );
+        assert!(confined.status.success(), "{}", String::from_utf8_lossy(&confined.stdout));
     }
 }

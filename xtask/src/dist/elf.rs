@@ -36,11 +36,7 @@ impl ElfRequirements {
                 _ => {}
             }
         }
-        if needs.libraries.is_empty() {
-            Err("no dynamically linked ELF file".into())
-        } else {
-            Ok(needs)
-        }
+        if needs.libraries.is_empty() { Err("no dynamically linked ELF file".into()) } else { Ok(needs) }
     }
 
     fn add(&mut self, symbols: &str) -> Result<()> {
@@ -94,12 +90,10 @@ impl ElfRequirements {
                 base_package(library).ok_or_else(|| format!("the Debian package of {library} is not known"))?;
             packages.insert(package, family);
         }
-        let depends = packages
-            .into_iter()
-            .map(|(package, family)| match self.versions.get(family) {
-                Some(version) => format!("{package} (>= {})", dotted(version)),
-                None => package.to_owned(),
-            });
+        let depends = packages.into_iter().map(|(package, family)| match self.versions.get(family) {
+            Some(version) => format!("{package} (>= {})", dotted(version)),
+            None => package.to_owned(),
+        });
         Ok(depends.collect::<Vec<_>>().join(", "))
     }
 }
@@ -163,14 +157,7 @@ Version References:
         assert_eq!(needs.debian().unwrap(), "libc6 (>= 2.34), libgcc-s1 (>= 4.2.0)");
         needs.check().unwrap();
         let other = HEADERS.replace("libm.so.6", "libssl.so.3");
-        assert!(
-            ElfRequirements::parse(&other)
-                .unwrap()
-                .debian()
-                .unwrap_err()
-                .to_string()
-                .contains("libssl.so.3")
-        );
+        assert!(ElfRequirements::parse(&other).unwrap().debian().unwrap_err().to_string().contains("libssl.so.3"));
     }
 
     #[test]

@@ -86,10 +86,7 @@ pub(super) fn write(
     let pinned = Rc::new(PinnedSystem::unpack()?);
     let system = System::Pinned(Rc::clone(&pinned));
     let is_kernel = |pin: &&Pin| pin.follows.as_deref() == Some(KERNEL_METAPACKAGE);
-    let kernel = pinned
-        .pins()
-        .find(is_kernel)
-        .ok_or("guest-packages.lock pins no kernel")?;
+    let kernel = pinned.pins().find(is_kernel).ok_or("guest-packages.lock pins no kernel")?;
     let kernel = system.package_with(&kernel.name, |_| true)?;
     let modules = kernel::modules(&system, &kernel)?;
 
@@ -190,10 +187,7 @@ fn manifest<'a>(
     let programs = image.programs.iter();
     let programs = programs.map(|(binary, digest)| (binary.name(), digest.as_str().into()));
     let packages = pins.map(|pin| [&pin.name, &pin.version, &pin.sha256]);
-    let wheels = image
-        .wheels
-        .iter()
-        .map(|wheel| [&wheel.name, &wheel.version, &wheel.digest]);
+    let wheels = image.wheels.iter().map(|wheel| [&wheel.name, &wheel.version, &wheel.digest]);
     let package = |values: [&String; 3]| {
         let values = values.map(|value| Json::from(value.as_str()));
         Json::object(["name", "version", "sha256"].into_iter().zip(values))
@@ -207,10 +201,7 @@ fn manifest<'a>(
         ("initrd", describe(initrd)?),
         ("commandLine", kernel::COMMAND_LINE.join(" ").into()),
         ("programs", Json::object(programs)),
-        (
-            "packages",
-            Json::List(packages.map(package).chain(wheels.map(package)).collect()),
-        ),
+        ("packages", Json::List(packages.map(package).chain(wheels.map(package)).collect())),
     ];
     if let Some(environment) = &image.environment {
         fields.push(("environment", environment.as_str().into()));

@@ -206,23 +206,14 @@ pub(super) fn describe(binary: &Path, image: &Path, format: &str) -> Result<Stri
 fn release_file((name, release): &(String, String)) -> Option<(&'static str, String)> {
     match name.as_str() {
         "debian" => Some(("etc/debian_version", format!("{release}\n"))),
-        "ubuntu" => Some((
-            "etc/lsb-release",
-            format!("DISTRIB_ID=Ubuntu\nDISTRIB_RELEASE={release}\n"),
-        )),
+        "ubuntu" => Some(("etc/lsb-release", format!("DISTRIB_ID=Ubuntu\nDISTRIB_RELEASE={release}\n"))),
         _ => None,
     }
 }
 
 /// Adds a package's dpkg status record, from which scanners identify the package, and its licence files.
 fn describe_package(package: &Package, system: &System, tree: &mut Tree) -> Result<()> {
-    let Package {
-        name,
-        version,
-        architecture,
-        source: (source, source_version),
-        ..
-    } = package;
+    let Package { name, version, architecture, source: (source, source_version), .. } = package;
     let record = format!(
         "Package: {name}\nStatus: install ok installed\nArchitecture: {architecture}\nSource: {source} ({source_version})\n\
          Version: {version}\n"
@@ -233,10 +224,7 @@ fn describe_package(package: &Package, system: &System, tree: &mut Tree) -> Resu
     let text = text.map_err(|why| format!("{file}, which has to be in the image: {why}"))?;
     for mention in String::from_utf8_lossy(&text).split(LICENCES).skip(1) {
         let end = mention.find(|letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter));
-        let licence = mention
-            .get(..end.unwrap_or(mention.len()))
-            .unwrap_or_default()
-            .trim_end_matches('.');
+        let licence = mention.get(..end.unwrap_or(mention.len())).unwrap_or_default().trim_end_matches('.');
         let file = PathBuf::from(format!("{LICENCES}{licence}"));
         let source = system.locate(&file);
         if !licence.is_empty() && source.exists() {
@@ -260,17 +248,9 @@ fn compress(archive: &Path, compressed: &Path) -> Result<()> {
     if cfg!(test) {
         command.arg("--fast");
     }
-    command
-        .arg("--no-name")
-        .env_remove("GZIP")
-        .stdin(File::open(archive)?)
-        .stdout(File::create(compressed)?);
+    command.arg("--no-name").env_remove("GZIP").stdin(File::open(archive)?).stdout(File::create(compressed)?);
     let status = command.status()?;
-    if status.success() {
-        Ok(())
-    } else {
-        Err(format!("gzip ended with {status}").into())
-    }
+    if status.success() { Ok(()) } else { Err(format!("gzip ended with {status}").into()) }
 }
 
 #[cfg(test)]

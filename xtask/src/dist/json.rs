@@ -19,12 +19,7 @@ pub(super) enum Json {
 
 impl Json {
     pub(super) fn object<'a>(members: impl IntoIterator<Item = (&'a str, Json)>) -> Self {
-        Self::Object(
-            members
-                .into_iter()
-                .map(|(name, value)| (name.to_owned(), value))
-                .collect(),
-        )
+        Self::Object(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
     }
 }
 
@@ -105,9 +100,6 @@ mod tests {
             ("list", [1, 2].into_iter().collect()),
             ("empty", Json::object([])),
         ]);
-        assert_eq!(
-            value.to_string(),
-            r#"{"a \"b\"":"c:\\d\u000a\u0001é","list":[1,2],"empty":{}}"#
-        );
+        assert_eq!(value.to_string(), r#"{"a \"b\"":"c:\\d\u000a\u0001é","list":[1,2],"empty":{}}"#);
     }
 }

@@ -44,25 +44,12 @@ pub(super) fn packages_of<'a>(binaries: impl IntoIterator<Item = &'a Path>) -> R
 /// Returns the paths of the shared libraries that a binary loads, except those with a file name in `bundled`. Python
 /// wheels bring such libraries with them.
 fn libraries_of(binary: &Path, bundled: &BTreeSet<&OsStr>) -> Result<Vec<String>> {
-    let listing = command_output(
-        Command::new("ldd")
-            .env_remove("LD_LIBRARY_PATH")
-            .env_remove("LD_PRELOAD")
-            .arg(binary),
-    )?;
-    let is_bundled = |line: &str| {
-        line.split_whitespace()
-            .next()
-            .is_some_and(|name| bundled.contains(OsStr::new(name)))
-    };
+    let listing =
+        command_output(Command::new("ldd").env_remove("LD_LIBRARY_PATH").env_remove("LD_PRELOAD").arg(binary))?;
+    let is_bundled = |line: &str| line.split_whitespace().next().is_some_and(|name| bundled.contains(OsStr::new(name)));
     let lines: Vec<&str> = listing.lines().filter(|line| !is_bundled(line)).collect();
     if let Some(missing) = lines.iter().find(|line| line.contains("not found")) {
-        return Err(format!(
-            "{} needs a library that is not installed: {}",
-            binary.display(),
-            missing.trim()
-        )
-        .into());
+        return Err(format!("{} needs a library that is not installed: {}", binary.display(), missing.trim()).into());
     }
     let words = lines.iter().flat_map(|line| line.split_whitespace());
     Ok(words.filter(|word| word.starts_with('/')).map(str::to_owned).collect())
@@ -82,9 +69,7 @@ fn owner(file: &str) -> Result<String> {
     // Try both paths: packages from before the `/usr` merge list the file under `/`, and later packages list it under
     // `/usr`.
     let names = [file.to_owned(), format!("/usr{file}")];
-    let found = names
-        .iter()
-        .find_map(|name| command_output(dpkg_query().args(["--search", name])).ok());
+    let found = names.iter().find_map(|name| command_output(dpkg_query().args(["--search", name])).ok());
     let found =
         found.ok_or_else(|| format!("{file} is in no package of Debian, from which the image takes libraries"))?;
     Ok(found.split(':').next().unwrap_or_default().to_owned())
@@ -96,20 +81,14 @@ fn package(name: &str, files: Vec<PathBuf>) -> Result<Package> {
     let changed = Command::new("dpkg").args(["--verify", name]).output()?.stdout;
     let changed = String::from_utf8_lossy(&changed);
     if let Some(file) = files.iter().find(|file| is_listed(&changed, file)) {
-        return Err(format!(
-            "{} is not the file of the package {name}: install the package again",
-            file.display()
-        )
-        .into());
+        return Err(
+            format!("{} is not the file of the package {name}: install the package again", file.display()).into()
+        );
     }
     let format = "${Version} ${Architecture} ${source:Package} ${source:Version}\n";
     let fields = command_output(dpkg_query().args(["--show", "--showformat", format, name]))?;
     let mut fields = fields.lines().next().unwrap_or_default().split(' ').map(str::to_owned);
-    let mut next = || {
-        fields
-            .next()
-            .ok_or_else(|| format!("dpkg-query says too little about {name}"))
-    };
+    let mut next = || fields.next().ok_or_else(|| format!("dpkg-query says too little about {name}"));
     Ok(Package {
         name: name.to_owned(),
         version: next()?,
@@ -127,17 +106,12 @@ fn is_listed(changed: &str, file: &Path) -> bool {
 }
 
 fn listed_files(changed: &str) -> impl Iterator<Item = &Path> {
-    changed
-        .lines()
-        .filter_map(|line| line.split(' ').next_back())
-        .map(Path::new)
+    changed.lines().filter_map(|line| line.split(' ').next_back()).map(Path::new)
 }
 
 /// Resolves the links on both sides, because dpkg can list a file below `/lib`, which is itself a link to `/usr/lib`.
 fn listed_link_targets(changed: &str, files: &[PathBuf]) -> Vec<PathBuf> {
-    let listed: Vec<PathBuf> = listed_files(changed)
-        .filter_map(|file| file.canonicalize().ok())
-        .collect();
+    let listed: Vec<PathBuf> = listed_files(changed).filter_map(|file| file.canonicalize().ok()).collect();
     let targets = files.iter().filter_map(|file| file.canonicalize().ok());
     targets.filter(|target| listed.contains(target)).collect()
 }
@@ -147,9 +121,7 @@ fn distribution() -> Result<(String, String)> {
     let text = std::fs::read_to_string("/etc/os-release")?;
     let field = |name: &str| {
         let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
-        value
-            .map(|value| value.trim_matches('"').to_owned())
-            .ok_or_else(|| format!("/etc/os-release has no {name}"))
+        value.map(|value| value.trim_matches('"').to_owned()).ok_or_else(|| format!("/etc/os-release has no {name}"))
     };
     Ok((field("ID")?, field("VERSION_ID")?))
 }

@@ -31,15 +31,9 @@ pub(super) fn notices(binary: Binary) -> Result<String> {
         let name = format!("{} {}", one.name, one.version);
         let mut files = Vec::new();
         find_licence_files(&source(one)?, &mut files)?;
-        let mut texts = files
-            .iter()
-            .map(fs::read_to_string)
-            .collect::<std::io::Result<Vec<_>>>()?;
+        let mut texts = files.iter().map(fs::read_to_string).collect::<std::io::Result<Vec<_>>>()?;
         if texts.is_empty() {
-            texts.push(format!(
-                "The crate has no text of its licence, which is {}.",
-                one.licence
-            ));
+            texts.push(format!("The crate has no text of its licence, which is {}.", one.licence));
         }
         for text in texts {
             let users = users.entry(text.replace('\r', "").trim().to_owned()).or_default();
@@ -51,17 +45,12 @@ pub(super) fn notices(binary: Binary) -> Result<String> {
     if binary == Binary::Full {
         let text = fs::read_to_string(repository().join(SAMPLE_LICENCE))?;
         let name = "the evidence sample from Azure/azure-cleanroom".to_owned();
-        users
-            .entry(text.replace('\r', "").trim().to_owned())
-            .or_default()
-            .push(name);
+        users.entry(text.replace('\r', "").trim().to_owned()).or_default().push(name);
     }
     let mut parts: Vec<(Vec<String>, String)> = users.into_iter().map(|(text, users)| (users, text)).collect();
     parts.sort_unstable();
     let own = fs::read_to_string(repository().join("LICENSE"))?;
-    let others = parts
-        .iter()
-        .map(|(users, text)| format!("{RULE}{}:\n\n{text}\n", users.join(", ")));
+    let others = parts.iter().map(|(users, text)| format!("{RULE}{}:\n\n{text}\n", users.join(", ")));
     Ok(own
         + "\nThe binary also contains the following, and the standard library of Rust (MIT OR Apache-2.0).\n"
         + &others.collect::<String>())

@@ -56,21 +56,12 @@ pub(super) fn directory() -> PathBuf {
 pub(super) fn update() -> Result<bool> {
     let text = fs::read_to_string(repository().join(LOCK_FILE))?;
     let wanted = stanzas(&text)
-        .map(|stanza| {
-            Ok((
-                field(stanza, "Package")?,
-                field(stanza, "Suite")?,
-                field(stanza, "Follows").ok(),
-            ))
-        })
+        .map(|stanza| Ok((field(stanza, "Package")?, field(stanza, "Suite")?, field(stanza, "Follows").ok())))
         .collect::<Result<Vec<_>>>()?;
     let state = directory().join("apt");
     fetch_package_lists(&state, wanted.iter().map(|(_, suite, _)| *suite))?;
-    let mut updated: String = text
-        .lines()
-        .take_while(|line| line.starts_with('#'))
-        .flat_map(|line| [line, "\n"])
-        .collect();
+    let mut updated: String =
+        text.lines().take_while(|line| line.starts_with('#')).flat_map(|line| [line, "\n"]).collect();
     for (name, suite, follows) in wanted {
         let pin = current_pin(&state, name, suite, follows)?;
         println!("{} {}", pin.name, pin.version);
@@ -186,26 +177,19 @@ fn stanzas(text: &str) -> impl Iterator<Item = &str> {
 }
 
 fn field<'a>(stanza: &'a str, name: &str) -> Result<&'a str> {
-    let value = stanza
-        .lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+    let value = stanza.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     value.ok_or_else(|| format!("the field {name} is missing in:\n{stanza}").into())
 }
 
 fn archive(suite: &str) -> &'static str {
-    if suite.ends_with("-security") {
-        "http://deb.debian.org/debian-security"
-    } else {
-        "http://deb.debian.org/debian"
-    }
+    if suite.ends_with("-security") { "http://deb.debian.org/debian-security" } else { "http://deb.debian.org/debian" }
 }
 
 /// Downloads the package lists of `suites` into `state`, leaving the machine's own lists unchanged.
 fn fetch_package_lists<'a>(state: &Path, suites: impl Iterator<Item = &'a str>) -> Result<()> {
     fs::create_dir_all(state.join("lists/partial"))?;
-    let mut sources: Vec<String> = suites
-        .map(|suite| format!("deb [arch=amd64 signed-by={KEYRING}] {} {suite} main\n", archive(suite)))
-        .collect();
+    let mut sources: Vec<String> =
+        suites.map(|suite| format!("deb [arch=amd64 signed-by={KEYRING}] {} {suite} main\n", archive(suite))).collect();
     sources.sort();
     sources.dedup();
     fs::write(state.join("sources.list"), sources.concat())?;
@@ -217,9 +201,7 @@ fn current_pin(state: &Path, name: &str, suite: &str, follows: Option<&str>) -> 
     let show = |name: &str| -> Result<String> {
         let records = command_output(apt("apt-cache", state).arg("show").arg(format!("{name}/{suite}")))?;
         let newest = stanzas(&records).next();
-        Ok(newest
-            .ok_or_else(|| format!("{suite} has no package {name}"))?
-            .to_owned())
+        Ok(newest.ok_or_else(|| format!("{suite} has no package {name}"))?.to_owned())
     };
     let record = match follows {
         Some(metapackage) => {

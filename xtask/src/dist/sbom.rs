@@ -39,23 +39,14 @@ impl Crate {
     }
 
     fn component(&self, checksums: &BTreeMap<(String, String), String>) -> Json {
-        let Self {
-            name,
-            version,
-            licence,
-            repository,
-        } = self;
+        let Self { name, version, licence, repository } = self;
         let mut members = vec![
             ("type", Json::from("library")),
             ("bom-ref", self.url().into()),
             ("name", name.as_str().into()),
             ("version", version.as_str().into()),
         ];
-        members.extend(
-            checksums
-                .get(&(name.clone(), version.clone()))
-                .map(|checksum| ("hashes", sha256(checksum))),
-        );
+        members.extend(checksums.get(&(name.clone(), version.clone())).map(|checksum| ("hashes", sha256(checksum))));
         members.extend((!licence.is_empty()).then(|| ("licenses", licences(licence))));
         members.push(("purl", self.url().into()));
         let source = Json::object([("type", "vcs".into()), ("url", repository.as_str().into())]);
@@ -70,10 +61,7 @@ pub(super) fn write(kind: Binary, binary: &Path, images: &[Image], to: &Path, re
     let checksums = checksums(&std::fs::read_to_string(repository().join("Cargo.lock"))?);
     let mut components: Vec<Json> = crates.values().map(|krate| krate.component(&checksums)).collect();
     for (user, library) in bundled::all(kind, crates.values())? {
-        graph
-            .entry(user.map_or_else(|| BINARY.to_owned(), Crate::url))
-            .or_default()
-            .insert(library.url());
+        graph.entry(user.map_or_else(|| BINARY.to_owned(), Crate::url)).or_default().insert(library.url());
         components.push(library.component());
     }
     // Deduplicate packages, because one package can be in several images.
@@ -91,14 +79,8 @@ pub(super) fn write(kind: Binary, binary: &Path, images: &[Image], to: &Path, re
                 used.insert(url);
             }
         }
-        let packages = image
-            .packages
-            .iter()
-            .map(|package| (package_url(package), package_component(package)));
-        let wheels = image
-            .wheels
-            .iter()
-            .map(|wheel| (wheel_url(wheel), wheel_component(wheel)));
+        let packages = image.packages.iter().map(|package| (package_url(package), package_component(package)));
+        let wheels = image.wheels.iter().map(|wheel| (wheel_url(wheel), wheel_component(wheel)));
         for (url, component) in packages.chain(wheels) {
             used.insert(url.clone());
             in_images.insert(url, component);
@@ -118,10 +100,7 @@ pub(super) fn write(kind: Binary, binary: &Path, images: &[Image], to: &Path, re
     components.extend(in_images.into_values());
     let subject = binary_component(kind, BINARY, &digest(binary)?, release);
     let content = [
-        (
-            "metadata",
-            Json::object([("timestamp", timestamp(release.epoch)?.into()), ("component", subject)]),
-        ),
+        ("metadata", Json::object([("timestamp", timestamp(release.epoch)?.into()), ("component", subject)])),
         ("components", components.into_iter().collect()),
         ("dependencies", graph.into_iter().map(dependency).collect()),
     ];
@@ -191,12 +170,7 @@ pub(super) fn crates(tree: &str) -> (BTreeMap<String, Crate>, Graph) {
             above.push(BINARY.to_owned());
             continue;
         }
-        let package = Crate {
-            name,
-            version,
-            licence,
-            repository,
-        };
+        let package = Crate { name, version, licence, repository };
         let url = package.url();
         above.push(url.clone());
         if !UNUSED_ALLOCATOR_CRATES.contains(&package.name.as_str()) {
@@ -212,9 +186,7 @@ fn checksums(lock: &str) -> BTreeMap<(String, String), String> {
     let read = |package: &str| {
         let field = |name: &str| {
             let start = format!("{name} = \"");
-            let value = package
-                .lines()
-                .find_map(|line| line.strip_prefix(&start)?.strip_suffix('"'));
+            let value = package.lines().find_map(|line| line.strip_prefix(&start)?.strip_suffix('"'));
             value.map(str::to_owned)
         };
         Some(((field("name")?, field("version")?), field("checksum")?))
@@ -223,17 +195,8 @@ fn checksums(lock: &str) -> BTreeMap<(String, String), String> {
 }
 
 fn package_url(package: &Package) -> String {
-    let Package {
-        name,
-        version,
-        architecture,
-        distribution: (id, release),
-        ..
-    } = package;
-    format!(
-        "pkg:deb/{id}/{name}@{}?arch={architecture}&distro={id}-{release}",
-        encoded(version)
-    )
+    let Package { name, version, architecture, distribution: (id, release), .. } = package;
+    format!("pkg:deb/{id}/{name}@{}?arch={architecture}&distro={id}-{release}", encoded(version))
 }
 
 fn package_component(package: &Package) -> Json {
@@ -283,18 +246,14 @@ fn dependency((user, used): (String, BTreeSet<String>)) -> Json {
 }
 
 fn sha256(digest: &str) -> Json {
-    [Json::object([("alg", "SHA-256".into()), ("content", digest.into())])]
-        .into_iter()
-        .collect()
+    [Json::object([("alg", "SHA-256".into()), ("content", digest.into())])].into_iter().collect()
 }
 
 /// Converts a licence expression to a component's `licenses` field. Older crates separate alternatives with a slash
 /// instead of `OR`.
 pub(super) fn licences(expression: &str) -> Json {
     let expression = expression.replace('/', " OR ");
-    [Json::object([("expression", expression.into())])]
-        .into_iter()
-        .collect()
+    [Json::object([("expression", expression.into())])].into_iter().collect()
 }
 
 /// Percent-encodes a version for use in a package URL.
@@ -305,14 +264,7 @@ pub(super) fn encoded(version: &str) -> String {
 /// Derives a version 8 UUID from a digest.
 fn serial_number(digest: &str) -> String {
     let part = |start: usize, end: usize| digest.get(start..end).unwrap_or_default();
-    format!(
-        "urn:uuid:{}-{}-8{}-8{}-{}",
-        part(0, 8),
-        part(8, 12),
-        part(13, 16),
-        part(17, 20),
-        part(20, 32)
-    )
+    format!("urn:uuid:{}-{}-8{}-8{}-{}", part(0, 8), part(8, 12), part(13, 16), part(17, 20), part(20, 32))
 }
 
 #[cfg(test)]
@@ -334,28 +286,16 @@ mod tests {
     #[test]
     fn workspace_crates_are_merged_into_binary_component() {
         let (crates, graph) = crates(TREE);
-        assert_eq!(
-            crates.keys().collect::<Vec<_>>(),
-            ["pkg:cargo/bytes@1.0.0", "pkg:cargo/hyper@1.2.3"]
-        );
-        assert_eq!(
-            graph[BINARY].iter().collect::<Vec<_>>(),
-            ["pkg:cargo/bytes@1.0.0", "pkg:cargo/hyper@1.2.3"]
-        );
-        assert_eq!(
-            graph["pkg:cargo/hyper@1.2.3"].iter().collect::<Vec<_>>(),
-            ["pkg:cargo/bytes@1.0.0"]
-        );
+        assert_eq!(crates.keys().collect::<Vec<_>>(), ["pkg:cargo/bytes@1.0.0", "pkg:cargo/hyper@1.2.3"]);
+        assert_eq!(graph[BINARY].iter().collect::<Vec<_>>(), ["pkg:cargo/bytes@1.0.0", "pkg:cargo/hyper@1.2.3"]);
+        assert_eq!(graph["pkg:cargo/hyper@1.2.3"].iter().collect::<Vec<_>>(), ["pkg:cargo/bytes@1.0.0"]);
     }
 
     #[test]
     fn checksums_are_read_from_lock_file() {
         let lock = "version = 4\n\n[[package]]\nname = \"a\"\nversion = \"1.0.0\"\nchecksum = \"00ff\"\n\n\
             [[package]]\nname = \"own\"\nversion = \"1.0.0\"\n";
-        assert_eq!(
-            checksums(lock).into_iter().collect::<Vec<_>>(),
-            [(("a".into(), "1.0.0".into()), "00ff".into())]
-        );
+        assert_eq!(checksums(lock).into_iter().collect::<Vec<_>>(), [(("a".into(), "1.0.0".into()), "00ff".into())]);
     }
 
     /// Guards against a bundled C library being missing from the SBOM.
@@ -366,16 +306,11 @@ mod tests {
         assert!(crates.len() > 100, "{}", crates.len());
         // These crates contain only bindings, and bundle no library.
         let bindings = ["cryptoki-sys", "dirs-sys", "linux-raw-sys"];
-        let users: BTreeSet<&str> = crates
-            .values()
-            .map(|krate| krate.name.as_str())
-            .filter(|name| name.ends_with("-sys"))
-            .collect();
+        let users: BTreeSet<&str> =
+            crates.values().map(|krate| krate.name.as_str()).filter(|name| name.ends_with("-sys")).collect();
         let listed = bundled::all(Binary::Full, crates.values()).unwrap();
-        let mut known: BTreeSet<&str> = listed
-            .iter()
-            .filter_map(|(user, _)| Some(user.as_ref()?.name.as_str()))
-            .collect();
+        let mut known: BTreeSet<&str> =
+            listed.iter().filter_map(|(user, _)| Some(user.as_ref()?.name.as_str())).collect();
         known.extend(bindings);
         assert_eq!(users, known);
     }
@@ -387,11 +322,7 @@ mod tests {
         let release = sample_release();
         let file = std::env::temp_dir().join(format!("xtask-sbom-{}.json", std::process::id()));
         let mut image = image::service::image(Binary::Full, &binary).unwrap();
-        image.wheels.push(Wheel {
-            name: "duckdb".into(),
-            version: "2.0.1".into(),
-            digest: digest(&binary).unwrap(),
-        });
+        image.wheels.push(Wheel { name: "duckdb".into(), version: "2.0.1".into(), digest: digest(&binary).unwrap() });
         let images = [image];
         write(Binary::Full, &binary, &images, &file, &release).unwrap();
         let text = std::fs::read_to_string(&file).unwrap();

@@ -111,10 +111,8 @@ impl PinnedSystem {
         let pins = pins::read()?;
         let root = pins::directory().join("root");
         let listing = |pin: &Pin| root.join(format!("{}.list", pin.name));
-        let content: Vec<String> = pins
-            .iter()
-            .map(|pin| format!("{} {} ({})", pin.name, pin.version, pin.sha256))
-            .collect();
+        let content: Vec<String> =
+            pins.iter().map(|pin| format!("{} {} ({})", pin.name, pin.version, pin.sha256)).collect();
         install_once(&root, &content.join("\n"), || {
             remove_directory(&root)?;
             for pin in &pins {
@@ -170,9 +168,7 @@ impl PinnedSystem {
     fn package_with(&self, name: &str, is_needed: impl Fn(&str) -> bool) -> Result<Package> {
         let found = self.packages.iter().find(|(pin, _)| pin.name == name);
         let (pin, entries) = found.ok_or_else(|| format!("{name} is not pinned: add it to guest-packages.lock"))?;
-        let files = entries
-            .iter()
-            .filter(|file| file.to_str().is_some_and(&is_needed) && self.locate(file).is_file());
+        let files = entries.iter().filter(|file| file.to_str().is_some_and(&is_needed) && self.locate(file).is_file());
         describe(pin, files.cloned().collect())
     }
 
@@ -190,10 +186,7 @@ impl PinnedSystem {
                     continue;
                 }
                 let library = library.ok_or_else(|| {
-                    format!(
-                        "{} needs {name}: add its package to guest-packages.lock",
-                        binary.display()
-                    )
+                    format!("{} needs {name}: add its package to guest-packages.lock", binary.display())
                 })?;
                 if libraries.insert(library.clone()) {
                     pending.push(self.locate(&library));
@@ -249,10 +242,7 @@ mod tests {
         ] {
             symlink(target, root.join(link)).unwrap();
         }
-        let system = PinnedSystem {
-            root: root.clone(),
-            packages: Vec::new(),
-        };
+        let system = PinnedSystem { root: root.clone(), packages: Vec::new() };
         for file in ["/usr/lib/absolute", "/usr/lib/relative", "/lib/absolute"] {
             assert_eq!(system.locate(Path::new(file)), root.join("etc/passwd"), "{file}");
         }

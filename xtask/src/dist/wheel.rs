@@ -66,10 +66,7 @@ print(*(package.read_text(f'licenses/{name}') for name in package.metadata.get_a
         });
         assert_same_content(&one, &other);
         let licences = command_output(Command::new("python3").args(["-c", VERIFY]).arg(one)).unwrap();
-        assert!(
-            licences.starts_with("MIT License") && licences.ends_with("Other authors"),
-            "{licences}"
-        );
+        assert!(licences.starts_with("MIT License") && licences.ends_with("Other authors"), "{licences}");
     }
 
     #[test]
@@ -80,12 +77,7 @@ print(*(package.read_text(f'licenses/{name}') for name in package.metadata.get_a
         let mut build = build_command(&binary, &repository().join("LICENSE"), directory, &sample_release()).unwrap();
         let wheel = command_output(build.arg("--compression=0")).unwrap();
         let environment = directory.join("venv");
-        command_output(
-            Command::new(&python)
-                .args(["-m", "venv", "--without-pip"])
-                .arg(&environment),
-        )
-        .unwrap();
+        command_output(Command::new(&python).args(["-m", "venv", "--without-pip"]).arg(&environment)).unwrap();
         let mut pip = Command::new(&python);
         pip.args(["-m", "pip", "--isolated", "--python"]).arg(&environment);
         command_output(pip.args(["install", "--no-index", &wheel])).unwrap();
@@ -102,9 +94,6 @@ print(*(package.read_text(f'licenses/{name}') for name in package.metadata.get_a
 
         // The SDK owns the module `cgs`, and takes a distribution called `cgs` for an outdated copy of itself.
         let list = "import os, sysconfig; print(*os.listdir(sysconfig.get_path('purelib')))";
-        assert_eq!(
-            run("python", &["-c", list]),
-            format!("cgs_cli-{}.dist-info", sample_release().version)
-        );
+        assert_eq!(run("python", &["-c", list]), format!("cgs_cli-{}.dist-info", sample_release().version));
     }
 }

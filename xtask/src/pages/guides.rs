@@ -27,10 +27,7 @@ pub(super) fn check_listed(page: &str, files: &BTreeMap<String, String>, found: 
         return;
     };
     let link = format!("]({path})");
-    if !files
-        .get(CONTENTS_PAGE)
-        .is_some_and(|contents| contents.contains(&link))
-    {
+    if !files.get(CONTENTS_PAGE).is_some_and(|contents| contents.contains(&link)) {
         found.push(format!("{page}: the page is missing from {CONTENTS_PAGE}"));
     }
 }
@@ -51,10 +48,7 @@ pub(super) fn prerequisites_and_actors(page: &str, text: &str, found: &mut Vec<S
         is_in_block = !is_in_block;
         // A fence whose info string contains a backtick does not start a code block (CommonMark 0.31, section 4.5).
         if info.contains('`') {
-            found.push(format!(
-                "{page}:{}: a code fence must not contain more backticks",
-                index + 1
-            ));
+            found.push(format!("{page}:{}: a code fence must not contain more backticks", index + 1));
         }
         let Some(actor) = actor(info) else { continue };
         if previous_actor.is_some_and(|previous| previous != actor) && !prose.contains(visible_name(actor)) {
@@ -104,22 +98,13 @@ mod tests {
             )
         };
         assert_eq!(faults(&page("As Birch, run:")), [""; 0]);
-        assert_eq!(
-            faults(&page("Then run:")),
-            ["a.md:6: the text before this block must say that it is for birch"]
-        );
+        assert_eq!(faults(&page("Then run:")), ["a.md:6: the text before this block must say that it is for birch"]);
     }
 
     #[test]
     fn guide_with_commands_needs_prerequisites() {
-        assert_eq!(
-            faults("```sh untyped needs systemd\nsystemctl start cgs\n```\n"),
-            [""; 0]
-        );
-        assert_eq!(
-            faults("```sh ada\ncgs log\n```\n"),
-            ["a.md: the section \"## Before you start\" is missing"]
-        );
+        assert_eq!(faults("```sh untyped needs systemd\nsystemctl start cgs\n```\n"), [""; 0]);
+        assert_eq!(faults("```sh ada\ncgs log\n```\n"), ["a.md: the section \"## Before you start\" is missing"]);
     }
 
     #[test]
@@ -134,13 +119,7 @@ mod tests {
     fn pages_must_be_in_table_of_contents() {
         let files = [(CONTENTS_PAGE.to_owned(), "- [A](start/a.md)".to_owned())].into();
         let mut found = Vec::new();
-        for page in [
-            "README.md",
-            CONTENTS_PAGE,
-            DECISIONS_PAGE,
-            "docs/start/a.md",
-            "docs/a.md",
-        ] {
+        for page in ["README.md", CONTENTS_PAGE, DECISIONS_PAGE, "docs/start/a.md", "docs/a.md"] {
             check_listed(page, &files, &mut found);
         }
         assert_eq!(found, ["docs/a.md: the page is missing from docs/SUMMARY.md"]);

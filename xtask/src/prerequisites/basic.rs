@@ -20,36 +20,12 @@ pub(super) const PROGRAMS: [BasicProgram; 9] = [
         package: Some("ca-certificates"),
         is_present: || Path::new("/usr/share/ca-certificates/mozilla").exists(),
     },
-    BasicProgram {
-        name: "curl",
-        package: Some("curl"),
-        is_present: || on_path("curl").is_some(),
-    },
-    BasicProgram {
-        name: "git",
-        package: Some("git"),
-        is_present: || on_path("git").is_some(),
-    },
-    BasicProgram {
-        name: "ip",
-        package: Some("iproute2"),
-        is_present: || on_path("ip").is_some(),
-    },
-    BasicProgram {
-        name: "jq",
-        package: Some("jq"),
-        is_present: || on_path("jq").is_some(),
-    },
-    BasicProgram {
-        name: "openssl",
-        package: Some("openssl"),
-        is_present: || on_path("openssl").is_some(),
-    },
-    BasicProgram {
-        name: "ps",
-        package: Some("procps"),
-        is_present: || on_path("ps").is_some(),
-    },
+    BasicProgram { name: "curl", package: Some("curl"), is_present: || on_path("curl").is_some() },
+    BasicProgram { name: "git", package: Some("git"), is_present: || on_path("git").is_some() },
+    BasicProgram { name: "ip", package: Some("iproute2"), is_present: || on_path("ip").is_some() },
+    BasicProgram { name: "jq", package: Some("jq"), is_present: || on_path("jq").is_some() },
+    BasicProgram { name: "openssl", package: Some("openssl"), is_present: || on_path("openssl").is_some() },
+    BasicProgram { name: "ps", package: Some("procps"), is_present: || on_path("ps").is_some() },
     BasicProgram {
         name: "Python",
         package: Some("python3-venv"),

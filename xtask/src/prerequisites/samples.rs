@@ -52,10 +52,7 @@ mod tests {
         let sources = include_str!("../../../tests/outside-samples/README.md");
         assert_eq!(entries(MANIFEST).count(), MANIFEST.lines().count());
         for (digest, file) in entries(MANIFEST) {
-            assert!(
-                digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit()),
-                "{file}"
-            );
+            assert!(digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit()), "{file}");
             let is_documented = |path: &Path| sources.contains(&format!("| `{}` |", path.display()));
             assert!(Path::new(file).ancestors().any(is_documented), "{file} has no source");
         }

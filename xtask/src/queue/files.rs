@@ -19,10 +19,7 @@ pub(super) struct Files {
 impl Files {
     pub(super) fn create() -> io::Result<Self> {
         let name = format!("cgs-{:08x}", RandomState::new().hash_one(()) >> 32);
-        let files = Self {
-            temporary: std::env::temp_dir().join(&name),
-            scratch: target().join("suites").join(name),
-        };
+        let files = Self { temporary: std::env::temp_dir().join(&name), scratch: target().join("suites").join(name) };
         fs::create_dir_all(&files.scratch)?;
         fs::create_dir(&files.temporary)?;
         // Some tests change to another user, so the directory has the permissions of /tmp.

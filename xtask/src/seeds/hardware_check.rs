@@ -16,14 +16,8 @@ const TITLE: &str = "Hardware check on old firmware and a mock of Azure";
 
 const RERUN_COMMAND: &str = "cargo xtask seeds --only hardware-check";
 
-const PREREQUISITES: [&str; 6] = [
-    "Node.js",
-    "bubblewrap",
-    "a working job sandbox",
-    "user namespaces",
-    "/dev/fuse",
-    "mke2fs",
-];
+const PREREQUISITES: [&str; 6] =
+    ["Node.js", "bubblewrap", "a working job sandbox", "user namespaces", "/dev/fuse", "mke2fs"];
 
 /// The tests use only its argument parser.
 const AZURE_CLI: &str = "azure-cli==2.91.0";

@@ -20,16 +20,8 @@ const IMAGES_VARIABLE: &str = "CGS_CONTAINER_IMAGES";
 const CONDA_PACKAGES: [&str; 3] = ["kubernetes-server=1.34", "kubernetes-client=1.34", "etcd=3.4"];
 
 /// These are only unpacked, because installing them would start system services.
-const DEBIAN_PACKAGES: [&str; 8] = [
-    "containerd",
-    "runc",
-    "containernetworking-plugins",
-    "dnsmasq-base",
-    "iproute2",
-    "nftables",
-    "curl",
-    "jq",
-];
+const DEBIAN_PACKAGES: [&str; 8] =
+    ["containerd", "runc", "containernetworking-plugins", "dnsmasq-base", "iproute2", "nftables", "curl", "jq"];
 
 /// Runs the tests, or reports them as skipped if this machine cannot run them. The binaries must have been built.
 pub(super) fn run(report: &mut Report) -> Result<()> {

@@ -36,11 +36,7 @@ pub(super) fn run(binaries: &Settings, report: &mut Report) -> Result<()> {
     let pytest_directory = target().join("pytest");
     install_once(&pytest_directory, python::PYTEST, || {
         let mut install = python::pip_install(&main_python);
-        succeed(
-            install
-                .args(["--upgrade", "--no-warn-conflicts", python::PYTEST, "--target"])
-                .arg(&pytest_directory),
-        )
+        succeed(install.args(["--upgrade", "--no-warn-conflicts", python::PYTEST, "--target"]).arg(&pytest_directory))
     })?;
     let mut scripts = pytest(&python::spark()?, "packages/jobs/tests/test_spark_scripts.py");
     scripts.env("PYTHONPATH", pytest_directory);

@@ -40,37 +40,25 @@ struct Import {
 /// file's source code.
 pub(crate) fn find(files: &BTreeMap<String, String>) -> Vec<Vec<String>> {
     let names: BTreeMap<Module, &String> = files.keys().map(|file| (module_of(file), file)).collect();
-    let modules: BTreeMap<Module, NamedFile> = files
-        .iter()
-        .map(|(file, text)| (module_of(file), NamedFile::read(text)))
-        .collect();
-    let used: Dependencies<'_> = modules
-        .iter()
-        .map(|(module, file)| (module, uses(&modules, module, file)))
-        .collect();
-    let parents: BTreeSet<&[String]> = modules
-        .keys()
-        .flat_map(|module| (0..module.len()).filter_map(|depth| module.get(..depth)))
-        .collect();
+    let modules: BTreeMap<Module, NamedFile> =
+        files.iter().map(|(file, text)| (module_of(file), NamedFile::read(text))).collect();
+    let used: Dependencies<'_> = modules.iter().map(|(module, file)| (module, uses(&modules, module, file))).collect();
+    let parents: BTreeSet<&[String]> =
+        modules.keys().flat_map(|module| (0..module.len()).filter_map(|depth| module.get(..depth))).collect();
     let file_names = |circle: BTreeSet<&Module>| {
         let files = circle.into_iter().filter_map(|module| names.get(module));
         let mut files: Vec<String> = files.map(|file| (*file).clone()).collect();
         files.sort();
         files
     };
-    parents
-        .into_iter()
-        .flat_map(|parent| cycles_between_children(&used, parent))
-        .map(file_names)
-        .collect()
+    parents.into_iter().flat_map(|parent| cycles_between_children(&used, parent)).map(file_names).collect()
 }
 
 /// Returns the cycles among the descendants of `parent` that involve the subtrees of at least two of its children.
 fn cycles_between_children<'a>(used: &'a Dependencies<'_>, parent: &[String]) -> BTreeSet<BTreeSet<&'a Module>> {
     let descendants = used.keys().copied().filter(|module| is_below(module, parent));
-    let reached: BTreeMap<&Module, BTreeSet<&Module>> = descendants
-        .map(|module| (module, reachable(used, module, parent)))
-        .collect();
+    let reached: BTreeMap<&Module, BTreeSet<&Module>> =
+        descendants.map(|module| (module, reachable(used, module, parent))).collect();
     let mut circles = BTreeSet::new();
     for (module, others) in &reached {
         let leads_back = |other: &&Module| reached.get(*other).is_some_and(|back| back.contains(module));
@@ -117,10 +105,8 @@ fn uses(modules: &BTreeMap<Module, NamedFile>, module: &Module, file: &NamedFile
         .iter()
         .filter(|import| !import.is_public || file.words.contains(&import.name))
         .map(|import| &import.path);
-    let mut used: BTreeSet<Module> = imported
-        .chain(&file.paths)
-        .filter_map(|path| defining_module(modules, module, path, MAX_REEXPORTS))
-        .collect();
+    let mut used: BTreeSet<Module> =
+        imported.chain(&file.paths).filter_map(|path| defining_module(modules, module, path, MAX_REEXPORTS)).collect();
     used.remove(module);
     used
 }
@@ -376,9 +362,7 @@ mod tests {
     use super::*;
 
     fn circles(files: &[(&str, &str)]) -> Vec<Vec<String>> {
-        let texts = files
-            .iter()
-            .map(|(file, text)| ((*file).to_owned(), (*text).to_owned()));
+        let texts = files.iter().map(|(file, text)| ((*file).to_owned(), (*text).to_owned()));
         find(&texts.collect())
     }
 
@@ -394,24 +378,15 @@ mod tests {
 
     #[test]
     fn parent_and_child_modules_do_not_form_cycle() {
-        let parent = (
-            "p.rs",
-            "mod child; pub use child::Child; pub struct P; fn f() { child::run() }",
-        );
+        let parent = ("p.rs", "mod child; pub use child::Child; pub struct P; fn f() { child::run() }");
         let child = ("p/child.rs", "use super::P; pub struct Child(P); pub fn run() {}");
         let root = ("lib.rs", "mod p; mod user; pub use p::Child;");
         assert!(circles(&[parent, child, root]).is_empty());
         // `user` depends on a child of `p`. That only becomes a cycle once `p` also depends on `user`.
         let user = ("user.rs", "pub struct User(crate::Child);");
         assert!(circles(&[parent, child, root, user]).is_empty());
-        let again = (
-            "p.rs",
-            "mod child; pub use child::Child; pub struct P(crate::user::User);",
-        );
-        assert_eq!(
-            circles(&[again, child, root, user]),
-            [["p.rs", "p/child.rs", "user.rs"]]
-        );
+        let again = ("p.rs", "mod child; pub use child::Child; pub struct P(crate::user::User);");
+        assert_eq!(circles(&[again, child, root, user]), [["p.rs", "p/child.rs", "user.rs"]]);
     }
 
     #[test]

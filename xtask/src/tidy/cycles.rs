@@ -115,12 +115,9 @@ mod tests {
 
     #[test]
     fn tests_and_tools_are_not_checked() {
-        for path in [
-            "crates/kv/src/tests/a.rs",
-            "crates/kv/src/state/tests.rs",
-            "tests/suites/src/a.rs",
-            "xtask/src/a.rs",
-        ] {
+        for path in
+            ["crates/kv/src/tests/a.rs", "crates/kv/src/state/tests.rs", "tests/suites/src/a.rs", "xtask/src/a.rs"]
+        {
             assert_eq!(split_source_path(path), None, "{path}");
         }
     }

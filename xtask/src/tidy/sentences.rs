@@ -37,121 +37,45 @@ const ALLOWED: [(&str, &str, &str); 24] = [
         "message",
         "member IDs in a refusal are replaced with names, only for display",
     ),
-    (
-        "apps/audit/src/compare.rs",
-        "reason",
-        "recorded failures of scripts end with errors of libraries",
-    ),
-    (
-        "apps/audit/src/replay.rs",
-        "reason",
-        "the ledger records why a script failed as a sentence",
-    ),
-    (
-        "crates/process/src/report.rs",
-        "Disk quota exceeded",
-        "the operating system's text, in errors of any crate",
-    ),
-    (
-        "crates/process/src/report.rs",
-        "No space left on device",
-        "the operating system's text, in errors of any crate",
-    ),
+    ("apps/audit/src/compare.rs", "reason", "recorded failures of scripts end with errors of libraries"),
+    ("apps/audit/src/replay.rs", "reason", "the ledger records why a script failed as a sentence"),
+    ("crates/process/src/report.rs", "Disk quota exceeded", "the operating system's text, in errors of any crate"),
+    ("crates/process/src/report.rs", "No space left on device", "the operating system's text, in errors of any crate"),
     (
         "apps/operations/src/nodes/health.rs",
         "why",
         "the response of a node identifies the awaited node only in a sentence",
     ),
-    (
-        "apps/operations/src/terms/parse.rs",
-        "only approved analyses",
-        "words that people type for a budget",
-    ),
-    (
-        "apps/operations/src/terms/parse.rs",
-        "warning at ",
-        "words that people type for a budget",
-    ),
+    ("apps/operations/src/terms/parse.rs", "only approved analyses", "words that people type for a budget"),
+    ("apps/operations/src/terms/parse.rs", "warning at ", "words that people type for a budget"),
     (
         "crates/client/src/application/runtime_options.rs",
         "message",
         "services of earlier versions name the members in a sentence only",
     ),
-    (
-        "crates/client/src/error/reference.rs",
-        "message",
-        "the table of texts that have no code",
-    ),
-    (
-        "crates/client/src/error/reference.rs",
-        "why",
-        "the constitution throws texts",
-    ),
-    (
-        "apps/deployment/src/container_policy.rs",
-        "package policy",
-        "a line of a policy in Rego",
-    ),
-    (
-        "service/node/src/error.rs",
-        "No such file",
-        "the operating system's text",
-    ),
-    (
-        "service/node/src/run/jwt_refresh/fetch.rs",
-        "why",
-        "rustls wraps the error of the certificate in others",
-    ),
-    (
-        "service/node/src/run/metrics/process.rs",
-        "Max open files",
-        "a line of /proc/self/limits",
-    ),
-    (
-        "service/node/src/server/tls.rs",
-        "why",
-        "rustls gives this error as a text",
-    ),
-    (
-        "service/sandbox/src/host/script.rs",
-        "InternalError: out of memory",
-        "the script engine throws a text",
-    ),
-    (
-        "crates/signer/src/vault.rs",
-        "Client address:",
-        "a line in an answer of Azure Key Vault",
-    ),
-    (
-        "crates/signer/src/vault.rs",
-        "message",
-        "Azure Key Vault has no code for a missing role",
-    ),
+    ("crates/client/src/error/reference.rs", "message", "the table of texts that have no code"),
+    ("crates/client/src/error/reference.rs", "why", "the constitution throws texts"),
+    ("apps/deployment/src/container_policy.rs", "package policy", "a line of a policy in Rego"),
+    ("service/node/src/error.rs", "No such file", "the operating system's text"),
+    ("service/node/src/run/jwt_refresh/fetch.rs", "why", "rustls wraps the error of the certificate in others"),
+    ("service/node/src/run/metrics/process.rs", "Max open files", "a line of /proc/self/limits"),
+    ("service/node/src/server/tls.rs", "why", "rustls gives this error as a text"),
+    ("service/sandbox/src/host/script.rs", "InternalError: out of memory", "the script engine throws a text"),
+    ("crates/signer/src/vault.rs", "Client address:", "a line in an answer of Azure Key Vault"),
+    ("crates/signer/src/vault.rs", "message", "Azure Key Vault has no code for a missing role"),
     (
         "crates/owner-services/src/key/azure/skr.rs",
         "message",
         "Microsoft's skr responds with 403 and no code to every failure",
     ),
-    (
-        "crates/strict-input/src/json.rs",
-        "why",
-        "serde_json has no code for numbers out of range",
-    ),
+    ("crates/strict-input/src/json.rs", "why", "serde_json has no code for numbers out of range"),
     (
         "apps/web-ui/src/proposals/create/fields.rs",
         "why",
         "the public `KeyFileError` holds its advice and shell commands in one string",
     ),
-    (
-        "apps/web-ui/src/error_page.rs",
-        "message",
-        "the constitution throws texts",
-    ),
-    (
-        "apps/docx/src/styles.rs",
-        "table of figures",
-        "the name of a style in Word",
-    ),
+    ("apps/web-ui/src/error_page.rs", "message", "the constitution throws texts"),
+    ("apps/docx/src/styles.rs", "table of figures", "the name of a style in Word"),
 ];
 
 /// Adds a problem to `found` for each search that is not allowed, and for each allowlist entry that no longer matches.
@@ -171,17 +95,13 @@ pub(super) fn complaints(files: &BTreeMap<String, String>, found: &mut Vec<Strin
         }
     }
     for (file, words) in unused {
-        found.push(format!(
-            "{file} no longer searches for {words:?}: delete its row in xtask/src/tidy/sentences.rs"
-        ));
+        found.push(format!("{file} no longer searches for {words:?}: delete its row in xtask/src/tidy/sentences.rs"));
     }
 }
 
 fn is_product(name: &str) -> bool {
     let is_test = |part: &str| part == "tests" || part == "tests.rs" || part.starts_with("testing");
-    crate::places::LAYERS
-        .iter()
-        .any(|layer| name.split('/').next() == Some(layer))
+    crate::places::LAYERS.iter().any(|layer| name.split('/').next() == Some(layer))
         && name.contains("/src/")
         && name.ends_with(".rs")
         && !name.split('/').any(is_test)
@@ -196,10 +116,8 @@ struct Search {
 }
 
 fn searches(text: &str) -> Vec<Search> {
-    let code: String = text
-        .split_inclusive('\n')
-        .take_while(|line| !line.trim_end().ends_with("mod tests {"))
-        .collect();
+    let code: String =
+        text.split_inclusive('\n').take_while(|line| !line.trim_end().ends_with("mod tests {")).collect();
     let tokens = tokens(&code);
     let mut found = Vec::new();
     for (at, (line, _)) in tokens.iter().enumerate() {
@@ -246,12 +164,7 @@ fn sentence_before(tokens: &[(usize, Token)]) -> Option<String> {
     let mut rest = tokens;
     loop {
         let (before, name) = match rest {
-            [
-                before @ ..,
-                (_, Token::Name(name)),
-                (_, Token::Sign('(')),
-                (_, Token::Sign(')')),
-            ] => (before, name),
+            [before @ .., (_, Token::Name(name)), (_, Token::Sign('(')), (_, Token::Sign(')'))] => (before, name),
             [before @ .., (_, Token::Name(name))] => (before, name),
             _ => return None,
         };
@@ -280,14 +193,8 @@ mod tests {
     fn searches_in_messages_are_detected() {
         for (code, expected) in [
             (r#"text.contains("policy is missing")"#, "policy is missing"),
-            (
-                "rest\n    .strip_prefix(\n        \"warning at \",\n    )",
-                "warning at ",
-            ),
-            (
-                r#"if headline == "The service does not accept this." {}"#,
-                "The service does not accept this.",
-            ),
+            ("rest\n    .strip_prefix(\n        \"warning at \",\n    )", "warning at "),
+            (r#"if headline == "The service does not accept this." {}"#, "The service does not accept this."),
             ("error.message.contains(&member.id)", "message"),
             ("why.to_string().starts_with(RANGE)", "why"),
             ("failure.message().find(x)", "message"),
@@ -316,12 +223,9 @@ mod tests {
     #[test]
     fn only_product_code_is_checked() {
         assert!(is_product("apps/web-ui/src/error_page.rs"));
-        for name in [
-            "apps/web-ui/src/page/tests.rs",
-            "crates/cgs/tests/a.rs",
-            "xtask/src/tidy.rs",
-            "apps/web-ui/src/a.html",
-        ] {
+        for name in
+            ["apps/web-ui/src/page/tests.rs", "crates/cgs/tests/a.rs", "xtask/src/tidy.rs", "apps/web-ui/src/a.html"]
+        {
             assert!(!is_product(name), "{name}");
         }
     }

@@ -11,11 +11,7 @@ const EXEMPTION: &str = "// Not a skip: ";
 /// The text that a test would print when it skips itself. It is split here so that the check does not flag this file.
 const SKIP_MESSAGE: &str = concat!("skipped", ":");
 /// Source files that may print a skip message, because they implement xtask steps that are optional and are not tests.
-const MAY_PRINT_SKIPS: [&str; 3] = [
-    "xtask/src/dist/image/python.rs",
-    "xtask/src/docs.rs",
-    "xtask/src/packages.rs",
-];
+const MAY_PRINT_SKIPS: [&str; 3] = ["xtask/src/dist/image/python.rs", "xtask/src/docs.rs", "xtask/src/packages.rs"];
 /// Patterns that indicate a skipped test in a Python, JavaScript or shell test script. These scripts run inside a Rust
 /// test, which would count their skipped cases as passed.
 const SCRIPT_SKIPS: [&str; 10] = [
@@ -38,11 +34,8 @@ pub(super) fn check(file: &str, text: &str, complaints: &mut Vec<String>) {
         Some((_, "py" | "js" | "mjs" | "ts" | "sh")) if file.contains("tests/") => script_skips(text),
         _ => Vec::new(),
     };
-    complaints.extend(
-        lines
-            .iter()
-            .map(|(line, problem)| format!("{file}:{line}: {problem}: {ADVICE} (tests/README.md)")),
-    );
+    complaints
+        .extend(lines.iter().map(|(line, problem)| format!("{file}:{line}: {problem}: {ADVICE} (tests/README.md)")));
 }
 
 fn script_skips(text: &str) -> Vec<(usize, &'static str)> {
@@ -88,9 +81,7 @@ fn rust_skips(file: &str, text: &str) -> Vec<(usize, &'static str)> {
 
 /// Returns whether an attribute is `#[test]`, or has a path that ends in `test`, such as `#[tokio::test]`.
 fn is_test_attribute(attribute: &[Token]) -> bool {
-    let path = attribute
-        .iter()
-        .take_while(|token| matches!(token, Token::Name(_) | Token::Sign(':')));
+    let path = attribute.iter().take_while(|token| matches!(token, Token::Name(_) | Token::Sign(':')));
     matches!(path.last(), Some(Token::Name(name)) if name == "test")
 }
 
@@ -115,13 +106,7 @@ fn end_of_first_block(tokens: &[Token]) -> usize {
 fn is_success(value: &[Token]) -> bool {
     match value {
         [Token::Sign(';' | '}' | ','), ..] => true,
-        [
-            Token::Name(name),
-            Token::Sign('('),
-            Token::Sign('('),
-            Token::Sign(')'),
-            ..,
-        ] => name == "Ok",
+        [Token::Name(name), Token::Sign('('), Token::Sign('('), Token::Sign(')'), ..] => name == "Ok",
         [Token::Name(name), Token::Sign('!'), ..] => name.ends_with("println"),
         _ => false,
     }

@@ -92,21 +92,12 @@ mod tests {
     #[test]
     fn tokens_keep_line_numbers_and_skip_character_literals() {
         let code = "a('\"', '\\'', 'x)\n// no\nr#\"b \"c\"#.d(\"e \\\" f\n\")";
-        let texts: Vec<_> = tokens(code)
-            .into_iter()
-            .filter(|(_, token)| !matches!(token, Token::Sign(_)))
-            .collect();
+        let texts: Vec<_> = tokens(code).into_iter().filter(|(_, token)| !matches!(token, Token::Sign(_))).collect();
         let name = |name: &str| Token::Name(name.into());
         let text = |text: &str| Token::Text(text.into());
         assert_eq!(
             texts,
-            [
-                (1, name("a")),
-                (1, name("x")),
-                (3, text("b \"c")),
-                (3, name("d")),
-                (3, text("e \\\" f\n"))
-            ]
+            [(1, name("a")), (1, name("x")), (3, text("b \"c")), (3, name("d")), (3, text("e \\\" f\n"))]
         );
     }
 }

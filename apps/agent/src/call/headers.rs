@@ -34,12 +34,8 @@ impl Inner {
 }
 
 fn target(headers: &HeaderMap, url: &str) -> Result<Target, Failure> {
-    let certificate = base64_header(headers, SERVICE_CERT)?
-        .map(|pem| Certificate::from_pem(&pem))
-        .transpose();
-    let discovery = base64_header(headers, SERVICE_CERT_DISCOVERY)?
-        .map(|text| Discovery::parse(&text))
-        .transpose();
+    let certificate = base64_header(headers, SERVICE_CERT)?.map(|pem| Certificate::from_pem(&pem)).transpose();
+    let discovery = base64_header(headers, SERVICE_CERT_DISCOVERY)?.map(|text| Discovery::parse(&text)).transpose();
     Ok(Target {
         url: url.trim().to_owned(),
         certificate: certificate.map_err(|why| invalid_header(SERVICE_CERT, &why.to_string()))?,
@@ -57,9 +53,7 @@ fn forwarded_token(headers: &HeaderMap) -> Result<Option<Zeroizing<String>>, Fai
             return Err(Failure::new(500, "ArgumentException", message));
         }
     }
-    let bearer = headers
-        .get(header::AUTHORIZATION)
-        .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+    let bearer = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
     let bearer = bearer.ok_or_else(|| {
         let message = format!("{AUTH_MODE}: {FROM_AUTH_HEADER} requires the header Authorization: Bearer TOKEN.");
         Failure::new(401, "AuthorizationMissing", message)
@@ -74,9 +68,7 @@ fn base64_header(headers: &HeaderMap, name: &str) -> Result<Option<String>, Fail
     let bytes = BASE64_STANDARD
         .decode(encoded)
         .map_err(|why| invalid_header(name, &format!("the value is not valid base64: {why}")))?;
-    String::from_utf8(bytes)
-        .map(Some)
-        .map_err(|why| invalid_header(name, &why.to_string()))
+    String::from_utf8(bytes).map(Some).map_err(|why| invalid_header(name, &why.to_string()))
 }
 
 /// Returns a header's value, or `None` if the header is absent or empty.
@@ -84,9 +76,8 @@ fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>
     let Some(value) = headers.get(name) else {
         return Ok(None);
     };
-    let value = value
-        .to_str()
-        .map_err(|_| invalid_header(name, "the value must contain only visible ASCII characters"))?;
+    let value =
+        value.to_str().map_err(|_| invalid_header(name, "the value must contain only visible ASCII characters"))?;
     Ok(Some(value).filter(|value| !value.is_empty()))
 }
 

@@ -51,11 +51,7 @@ impl fmt::Debug for Renewal {
 
 impl MsLogin {
     pub(crate) fn in_directory(directory: &Path) -> Self {
-        Self {
-            cache: MsalCache::in_directory(directory),
-            server: None,
-            last: Mutex::default(),
-        }
+        Self { cache: MsalCache::in_directory(directory), server: None, last: Mutex::default() }
     }
 
     /// Returns an ID token, first renewing the sign-in if the token expires soon. `now` is in seconds since the Unix
@@ -82,9 +78,7 @@ impl MsLogin {
 
     pub(super) async fn read(&self) -> Result<SignIn, String> {
         let cache = self.cache.clone();
-        let found = spawn_blocking(move || cache.sign_in())
-            .await
-            .map_err(|why| why.to_string())?;
+        let found = spawn_blocking(move || cache.sign_in()).await.map_err(|why| why.to_string())?;
         let file = self.cache.path().display();
         let found = found.map_err(|why| {
             format!(
@@ -92,12 +86,7 @@ impl MsLogin {
                  MSAL_TOKEN_CACHE_DIR set to the cache directory."
             )
         })?;
-        found.ok_or_else(|| {
-            format!(
-                "The token cache {file} does not contain an ID token. {}",
-                sign_in_instructions()
-            )
-        })
+        found.ok_or_else(|| format!("The token cache {file} does not contain an ID token. {}", sign_in_instructions()))
     }
 
     /// Renews the sign-in, unless the last renewal can be reused. A successful renewal is reused while its token is
@@ -128,25 +117,14 @@ impl MsLogin {
         }
         let request = self.request(refresh)?;
         let outcome = self.renew(request, found).await;
-        *last = Some(Renewal {
-            of,
-            at: Instant::now(),
-            outcome: outcome.clone(),
-        });
+        *last = Some(Renewal { of, at: Instant::now(), outcome: outcome.clone() });
         outcome
     }
 
     /// Builds the token refresh request. The refresh token is sent only to the server that issued it.
     fn request(&self, refresh: &CachedRefreshToken) -> Result<RefreshToken, String> {
-        let server = self
-            .server
-            .clone()
-            .map_or_else(sign_in_server, Ok)
-            .map_err(|why| why.to_string())?;
-        let host = server
-            .parse::<http::Uri>()
-            .ok()
-            .and_then(|url| url.host().map(str::to_owned));
+        let server = self.server.clone().map_or_else(sign_in_server, Ok).map_err(|why| why.to_string())?;
+        let host = server.parse::<http::Uri>().ok().and_then(|url| url.host().map(str::to_owned));
         if host.as_ref() != Some(&refresh.environment) {
             return Err(format!(
                 "The session in {} was issued by {}, but AZURE_AUTHORITY_HOST is set to {server}.",
@@ -166,10 +144,9 @@ impl MsLogin {
     async fn renew(&self, request: RefreshToken, found: SignIn) -> Result<Zeroizing<String>, String> {
         let file = self.cache.path().display();
         let renewed = request.redeem().await.map_err(|why| match why {
-            SignerError::Refused { why, .. } => format!(
-                "The session in {file} is no longer valid: {why}. {}",
-                sign_in_instructions()
-            ),
+            SignerError::Refused { why, .. } => {
+                format!("The session in {file} is no longer valid: {why}. {}", sign_in_instructions())
+            }
             why => format!("The session in {file} could not be refreshed: {why}. Try again in a minute."),
         })?;
         let id_token = renewed.id_token.clone();
@@ -209,10 +186,7 @@ pub(crate) fn parse_identity(
     let key = keys.signing_key(passphrase).map_err(|why| of_key(&why))?;
     let certificate = match certificates.certificate_for(key.public()) {
         Some(certificate) => certificate.clone(),
-        None => certificates
-            .member_certificate()
-            .map_err(|why| of_certificate(&why))?
-            .clone(),
+        None => certificates.member_certificate().map_err(|why| of_certificate(&why))?.clone(),
     };
     let copy =
         SigningKey::from_pkcs8_der(&key.to_pkcs8_der().map_err(|why| of_key(&why))?).map_err(|why| of_key(&why))?;
@@ -240,10 +214,7 @@ mod tests {
     const NOW: i64 = 1_700_000_000;
 
     fn token(expires: i64) -> String {
-        format!(
-            "e30.{}.c2ln",
-            BASE64_URL_SAFE_NO_PAD.encode(json!({ "exp": expires }).to_string())
-        )
+        format!("e30.{}.c2ln", BASE64_URL_SAFE_NO_PAD.encode(json!({ "exp": expires }).to_string()))
     }
 
     /// Mocks the Microsoft Entra token endpoint, as documented in MicrosoftDocs/entra-docs under
@@ -263,10 +234,7 @@ mod tests {
                     json!({"access_token": "access", "refresh_token": "second", "id_token": token(NOW + 3900)});
                 (StatusCode::OK, tokens)
             }
-            "busy" => (
-                StatusCode::SERVICE_UNAVAILABLE,
-                json!({"error": "temporarily_unavailable"}),
-            ),
+            "busy" => (StatusCode::SERVICE_UNAVAILABLE, json!({"error": "temporarily_unavailable"})),
             _ => {
                 let text = "AADSTS700082: The refresh token has expired due to inactivity.\r\nTrace ID: 0000aaaa-11bb";
                 let error = json!({"error": "invalid_grant", "error_description": text, "error_codes": [700_082]});
@@ -292,10 +260,7 @@ mod tests {
 
         let entry = |secret: &str| json!({"secret": secret, "home_account_id": "ana", "environment": "127.0.0.1", "client_id": "client"});
         let directory = tempfile::tempdir().unwrap();
-        let login = MsLogin {
-            server,
-            ..MsLogin::in_directory(directory.path())
-        };
+        let login = MsLogin { server, ..MsLogin::in_directory(directory.path()) };
         let cache = json!({"IdToken": {"i": entry(&token(expires))}, "RefreshToken": {"r": entry(refresh_token)}});
         std::fs::write(login.cache.path(), cache.to_string()).unwrap();
         (directory, login, requests)
@@ -308,17 +273,11 @@ mod tests {
         assert_eq!(requests.load(SeqCst), 0);
         let [one, other] = [login.id_token(NOW + 1), login.id_token(NOW + 1)];
         let (one, other) = tokio::join!(one, other);
-        assert_eq!(
-            (one.unwrap().as_str(), other.unwrap().as_str()),
-            (&*token(NOW + 3900), &*token(NOW + 3900))
-        );
+        assert_eq!((one.unwrap().as_str(), other.unwrap().as_str()), (&*token(NOW + 3900), &*token(NOW + 3900)));
         assert_eq!(requests.load(SeqCst), 1, "both share a renewal");
         let stored: Value = serde_json::from_slice(&std::fs::read(login.cache.path()).unwrap()).unwrap();
         assert_eq!(
-            (
-                &stored["IdToken"]["i"]["secret"],
-                &stored["RefreshToken"]["r"]["secret"]
-            ),
+            (&stored["IdToken"]["i"]["secret"], &stored["RefreshToken"]["r"]["secret"]),
             (&json!(token(NOW + 3900)), &json!("second"))
         );
     }
@@ -328,14 +287,8 @@ mod tests {
         let (_directory, login, requests) = signed_in(NOW, "old").await;
         for _ in 0..2 {
             let why = login.id_token(NOW).await.unwrap_err();
-            assert!(
-                why.contains("is no longer valid: 400 invalid_grant: AADSTS700082"),
-                "{why}"
-            );
-            assert!(
-                why.contains("Delete this file") && !why.contains("Trace") && !why.contains("c2ln"),
-                "{why}"
-            );
+            assert!(why.contains("is no longer valid: 400 invalid_grant: AADSTS700082"), "{why}");
+            assert!(why.contains("Delete this file") && !why.contains("Trace") && !why.contains("c2ln"), "{why}");
         }
         assert_eq!(requests.load(SeqCst), 1, "each request to the agent asks for a token");
     }
@@ -345,10 +298,7 @@ mod tests {
         let (_directory, login, _) = signed_in(NOW + 1, "busy").await;
         assert_eq!(*login.id_token(NOW).await.unwrap(), token(NOW + 1));
         let why = login.id_token(NOW + 1).await.unwrap_err();
-        assert!(
-            why.contains("could not be refreshed") && why.contains("503 temporarily_unavailable"),
-            "{why}"
-        );
+        assert!(why.contains("could not be refreshed") && why.contains("503 temporarily_unavailable"), "{why}");
     }
 
     #[tokio::test]
@@ -357,10 +307,7 @@ mod tests {
         let cache = std::fs::read_to_string(login.cache.path()).unwrap();
         std::fs::write(login.cache.path(), cache.replace("127.0.0.1", "login.example")).unwrap();
         let why = login.id_token(NOW).await.unwrap_err();
-        assert!(
-            why.contains("login.example") && why.contains("AZURE_AUTHORITY_HOST"),
-            "{why}"
-        );
+        assert!(why.contains("login.example") && why.contains("AZURE_AUTHORITY_HOST"), "{why}");
         assert_eq!(requests.load(SeqCst), 0);
     }
 

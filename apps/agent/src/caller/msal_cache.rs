@@ -81,9 +81,7 @@ struct Expiry {
 
 impl MsalCache {
     pub(super) fn in_directory(directory: &Path) -> Self {
-        Self {
-            path: directory.join(FILE),
-        }
+        Self { path: directory.join(FILE) }
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -96,13 +94,8 @@ impl MsalCache {
     /// # Errors
     /// Fails if the file is missing or invalid. The error never contains a token.
     pub(super) fn sign_in(&self) -> io::Result<Option<SignIn>> {
-        let CacheContent {
-            id_token,
-            mut refresh_token,
-        } = read(&self.path)?;
-        let tokens = id_token
-            .into_iter()
-            .filter_map(|(name, entry)| Some((expiry(&entry.secret)?, name, entry)));
+        let CacheContent { id_token, mut refresh_token } = read(&self.path)?;
+        let tokens = id_token.into_iter().filter_map(|(name, entry)| Some((expiry(&entry.secret)?, name, entry)));
         let Some((expires, entry, id)) = tokens.max_by_key(|(expires, ..)| *expires) else {
             return Ok(None);
         };
@@ -111,17 +104,9 @@ impl MsalCache {
                 && (&other.home_account_id, &other.environment, &other.client_id)
                     == (&id.home_account_id, &id.environment, &id.client_id)
         };
-        let name = refresh_token
-            .iter()
-            .find(|(_, other)| is_of_same(other))
-            .map(|(name, _)| name.clone());
+        let name = refresh_token.iter().find(|(_, other)| is_of_same(other)).map(|(name, _)| name.clone());
         let refresh = name.and_then(|name| {
-            let CacheEntry {
-                secret,
-                environment,
-                client_id,
-                ..
-            } = refresh_token.remove(&name)?;
+            let CacheEntry { secret, environment, client_id, .. } = refresh_token.remove(&name)?;
             Some(CachedRefreshToken {
                 secret: secret.into(),
                 client: client_id?,
@@ -129,12 +114,7 @@ impl MsalCache {
                 entry: name,
             })
         });
-        Ok(Some(SignIn {
-            id_token: id.secret.into(),
-            expires,
-            refresh,
-            entry,
-        }))
+        Ok(Some(SignIn { id_token: id.secret.into(), expires, refresh, entry }))
     }
 
     /// Replaces the tokens of a sign-in. The rest of the file is preserved, including tokens that another program has
@@ -177,10 +157,7 @@ fn read<T: for<'de> Deserialize<'de>>(path: &Path) -> io::Result<T> {
             Err(_) if attempt < READ_ATTEMPTS => thread::sleep(PAUSE),
             // Do not include the JSON parser's error message, because it could quote a token from the cache.
             Err(_) => {
-                return Err(io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    "the file is not an MSAL token cache",
-                ));
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is not an MSAL token cache"));
             }
         }
         attempt += 1;
@@ -190,16 +167,12 @@ fn read<T: for<'de> Deserialize<'de>>(path: &Path) -> io::Result<T> {
 /// Returns a token's expiry time, in seconds since the Unix epoch.
 pub(super) fn expiry(token: &str) -> Option<i64> {
     let payload = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
-    serde_json::from_slice::<Expiry>(&payload)
-        .ok()
-        .map(|payload| payload.exp)
+    serde_json::from_slice::<Expiry>(&payload).ok().map(|payload| payload.exp)
 }
 
 /// Replaces an entry's secret if it still equals `earlier`. Returns whether the secret was replaced.
 fn replace_secret(content: &mut Value, kind: &str, entry: &str, earlier: &str, secret: &str) -> bool {
-    let value = content
-        .get_mut(kind)
-        .and_then(|entries| entries.get_mut(entry)?.get_mut("secret"));
+    let value = content.get_mut(kind).and_then(|entries| entries.get_mut(entry)?.get_mut("secret"));
     let Some(value) = value.filter(|value| *value == earlier) else {
         return false;
     };
@@ -247,11 +220,7 @@ struct FileVersion {
 impl FileVersion {
     fn from_path(path: &Path) -> io::Result<Self> {
         let found = fs::metadata(path)?;
-        Ok(Self {
-            inode: found.ino(),
-            length: found.len(),
-            modified: (found.mtime(), found.mtime_nsec()),
-        })
+        Ok(Self { inode: found.ino(), length: found.len(), modified: (found.mtime(), found.mtime_nsec()) })
     }
 }
 
@@ -266,11 +235,7 @@ impl Lock {
     fn take(cache: &Path) -> io::Result<Self> {
         let path = cache.with_extension("json.lockfile");
         for _ in 0..LOCK_ATTEMPTS {
-            let file = OpenOptions::new()
-                .write(true)
-                .create(true)
-                .truncate(false)
-                .open(&path)?;
+            let file = OpenOptions::new().write(true).create(true).truncate(false).open(&path)?;
             // The previous holder deletes its lock file, so the path may now refer to a different file.
             let is_there =
                 || fs::metadata(&path).is_ok_and(|there| file.metadata().is_ok_and(|own| own.ino() == there.ino()));
@@ -279,10 +244,7 @@ impl Lock {
             }
             thread::sleep(LOCK_PAUSE);
         }
-        Err(io::Error::new(
-            io::ErrorKind::TimedOut,
-            "the file is locked by another process",
-        ))
+        Err(io::Error::new(io::ErrorKind::TimedOut, "the file is locked by another process"))
     }
 }
 
@@ -302,10 +264,7 @@ mod tests {
     use super::*;
 
     fn token(exp: i64) -> String {
-        format!(
-            "e30.{}.c2ln",
-            BASE64_URL_SAFE_NO_PAD.encode(json!({ "exp": exp }).to_string())
-        )
+        format!("e30.{}.c2ln", BASE64_URL_SAFE_NO_PAD.encode(json!({ "exp": exp }).to_string()))
     }
 
     fn entry(secret: &str, account: &str) -> Value {
@@ -342,10 +301,7 @@ mod tests {
             json!({"IdToken": {"a": {"secret": token(5)}}, "RefreshToken": {"b": {"secret": "r"}}}).to_string(),
         )
         .unwrap();
-        assert!(
-            cache.sign_in().unwrap().unwrap().refresh.is_none(),
-            "nothing says whose it is"
-        );
+        assert!(cache.sign_in().unwrap().unwrap().refresh.is_none(), "nothing says whose it is");
     }
 
     #[test]
@@ -368,11 +324,7 @@ mod tests {
         wanted["RefreshToken"]["ana-rt"]["secret"] = "next".into();
         assert_eq!(content(&cache), wanted);
         assert_eq!(fs::metadata(cache.path()).unwrap().mode() & 0o777, 0o640);
-        assert_eq!(
-            fs::read_dir(directory.path()).unwrap().count(),
-            1,
-            "lock and copy are removed"
-        );
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1, "lock and copy are removed");
 
         // `found` is now stale, as if another program had renewed the sign-in.
         cache.store(&found, &token(250), Some("late")).unwrap();
@@ -401,12 +353,7 @@ mod tests {
         fs::write(cache.path(), &before.to_string()[..40]).unwrap();
         let reading = {
             let cache = cache.clone();
-            thread::spawn(move || {
-                cache
-                    .sign_in()
-                    .map(|found| found.unwrap().expires)
-                    .map_err(|why| why.to_string())
-            })
+            thread::spawn(move || cache.sign_in().map(|found| found.unwrap().expires).map_err(|why| why.to_string()))
         };
         thread::sleep(PAUSE);
         fs::write(cache.path(), before.to_string()).unwrap();

@@ -43,20 +43,10 @@ async fn clients_discover_agent_port_and_image() {
         for id in [id, id.strip_prefix("sha256:").unwrap()] {
             let (status, image) = request(&socket, &format!("GET /v1.44/images/{id}/json")).await;
             assert_eq!((status, &image["Id"]), (200, &container["Image"]));
-            assert!(
-                image["RepoDigests"][0]
-                    .as_str()
-                    .unwrap()
-                    .ends_with(container["Image"].as_str().unwrap())
-            );
+            assert!(image["RepoDigests"][0].as_str().unwrap().ends_with(container["Image"].as_str().unwrap()));
         }
     }
-    for unknown in [
-        "GET /v1.44/images/other/json",
-        "GET /containers/..%2f/json",
-        "POST /containers/create",
-        "GET /",
-    ] {
+    for unknown in ["GET /v1.44/images/other/json", "GET /containers/..%2f/json", "POST /containers/create", "GET /"] {
         let (status, refusal) = request(&socket, unknown).await;
         assert_eq!((status, refusal["message"].is_string()), (404, true), "{unknown}");
     }
@@ -93,12 +83,8 @@ fn addresses_use_docker_host_syntax() {
 
 #[test]
 fn only_version_prefix_is_stripped_from_paths() {
-    for (path, rest) in [
-        ("/v1.44/version", "/version"),
-        ("/version", "/version"),
-        ("/v/x", "/v/x"),
-        ("/vx/y", "/vx/y"),
-    ] {
+    for (path, rest) in [("/v1.44/version", "/version"), ("/version", "/version"), ("/v/x", "/v/x"), ("/vx/y", "/vx/y")]
+    {
         assert_eq!(without_version(path), rest);
     }
 }

@@ -47,10 +47,7 @@ async fn propose_deployment(call: Call, action: &str, field: &str) -> EndpointRe
 /// Proposes a clean room policy for the contract. The request body is `{"type", "policyType"?, "claims"}`.
 async fn propose_policy(call: Call) -> EndpointResult {
     if call.field("type").is_none() {
-        return Err(Failure::invalid(
-            "TypeMissing",
-            "The type field is missing. Specify add, remove or replace.",
-        ));
+        return Err(Failure::invalid("TypeMissing", "The type field is missing. Specify add, remove or replace."));
     }
     if !call.field("claims").is_some_and(Value::is_object) {
         return Err(Failure::invalid(
@@ -65,9 +62,7 @@ async fn propose_policy(call: Call) -> EndpointResult {
             let message = format!("The request body refers to the contract {named}, but the path refers to {id:?}.");
             return Err(Failure::invalid("ContractIdMismatch", message));
         }
-        _ => args
-            .as_object_mut()
-            .map(|args| args.insert("contractId".into(), id.into())),
+        _ => args.as_object_mut().map(|args| args.insert("contractId".into(), id.into())),
     };
     propose(&call, "set_clean_room_policy", &args).await
 }

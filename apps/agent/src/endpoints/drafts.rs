@@ -149,10 +149,8 @@ impl DraftKind {
         let text = |name| current.text(name).unwrap_or_default();
         match text("proposalId") {
             "" => {
-                let message = format!(
-                    "There is no proposal to vote on, because the current state is {}.",
-                    text("state")
-                );
+                let message =
+                    format!("There is no proposal to vote on, because the current state is {}.", text("state"));
                 Err(Failure::invalid(self.not_proposed, message))
             }
             open if open == named => Ok(named),
@@ -171,10 +169,7 @@ impl DraftKind {
 pub(super) fn required_ballot(call: &Call) -> Result<&Value, Failure> {
     let ballot = call.field("ballot").filter(|ballot| ballot.is_object());
     ballot.ok_or_else(|| {
-        Failure::invalid(
-            "BallotKeyMissing",
-            "The ballot field is missing. Send {\"ballot\": {\"ballot\": \"…\"}}.",
-        )
+        Failure::invalid("BallotKeyMissing", "The ballot field is missing. Send {\"ballot\": {\"ballot\": \"…\"}}.")
     })
 }
 

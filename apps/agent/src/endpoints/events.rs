@@ -84,18 +84,13 @@ pub(super) async fn load(call: &Call, path: &str, query: &str) -> Result<Answer,
 }
 
 fn is_empty(events: &Value) -> bool {
-    let has_events = events
-        .get("value")
-        .and_then(Value::as_array)
-        .is_some_and(|events| !events.is_empty());
+    let has_events = events.get("value").and_then(Value::as_array).is_some_and(|events| !events.is_empty());
     !has_events && events.get("nextLink").is_none()
 }
 
 /// Removes the `all` that the Azure CLI prepends to an event ID. Returns `None` if the query does not have that form.
 fn without_prefix(query: &str) -> Option<String> {
-    let id = query
-        .strip_prefix(PREFIXED_ID)
-        .filter(|id| !id.is_empty() && !id.starts_with('&'))?;
+    let id = query.strip_prefix(PREFIXED_ID).filter(|id| !id.is_empty() && !id.starts_with('&'))?;
     Some(format!("&id={id}"))
 }
 

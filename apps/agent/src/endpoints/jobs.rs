@@ -86,9 +86,7 @@ async fn propose(call: Call) -> EndpointResult {
     let service = call.upstream.service().await?;
     let prepared = Box::pin(toolkit::job_check::prepare(&service, contract, script, &options, None)).await?;
     let job = prepared.job;
-    let proposing = call
-        .upstream
-        .signed(|service: Arc<Service>| async move { job.propose(&service).await });
+    let proposing = call.upstream.signed(|service: Arc<Service>| async move { job.propose(&service).await });
     let version = proposing.await?.version;
     describe(&call, &version.name, Some(version.number), &prepared.notes).await
 }
@@ -115,11 +113,7 @@ async fn show(call: Call) -> EndpointResult {
 async fn decide(call: Call, ballot: UserBallot) -> EndpointResult {
     let contract = call.param("id");
     let name = call.param("job");
-    let Decision {
-        version,
-        digest,
-        reason,
-    } = call.parse_body()?;
+    let Decision { version, digest, reason } = call.parse_body()?;
     if reason.is_some() && ballot != UserBallot::Rejected {
         return Err(Failure::invalid("InvalidInput", "Only a rejection can have a reason."));
     }

@@ -13,12 +13,7 @@ use crate::{
 pub(super) async fn list_members(call: Call) -> EndpointResult {
     let answer = call.upstream.gov("service/members").await?;
     let mut members: Value = answer.json("the member list")?;
-    for member in members
-        .get_mut("value")
-        .and_then(Value::as_array_mut)
-        .into_iter()
-        .flatten()
-    {
+    for member in members.get_mut("value").and_then(Value::as_array_mut).into_iter().flatten() {
         if let Some(member) = member.as_object_mut() {
             let data = member.entry("memberData").or_insert(Value::Null);
             if data.is_null() {

@@ -38,16 +38,10 @@ async fn read(call: Call, part: &str) -> EndpointResult {
 }
 
 pub(super) async fn open_proposals(call: &Call) -> Result<Vec<String>, Failure> {
-    let answer: Value = call
-        .upstream
-        .gov("members/proposals")
-        .await?
-        .json("the proposal list")?;
+    let answer: Value = call.upstream.gov("members/proposals").await?.json("the proposal list")?;
     let all = answer.list("value").iter();
     let open = all.filter(|proposal| proposal.text("proposalState") == Some("Open"));
-    Ok(open
-        .filter_map(|proposal| Some(proposal.text("proposalId")?.to_owned()))
-        .collect())
+    Ok(open.filter_map(|proposal| Some(proposal.text("proposalId")?.to_owned())).collect())
 }
 
 pub(super) async fn actions_of(call: &Call, id: &str) -> Result<Vec<Value>, Failure> {
@@ -61,10 +55,7 @@ pub(super) async fn actions_of(call: &Call, id: &str) -> Result<Vec<Value>, Fail
 
 async fn create(call: Call) -> EndpointResult {
     if !call.body.is_object() {
-        return Err(Failure::invalid(
-            "InvalidInput",
-            "The request body must be a proposal: {\"actions\": […]}.",
-        ));
+        return Err(Failure::invalid("InvalidInput", "The request body must be a proposal: {\"actions\": […]}."));
     }
     Ok(Reply::json(&propose(&call).await?))
 }
@@ -79,25 +70,15 @@ async fn vote(call: Call, ballot: Ballot) -> EndpointResult {
 }
 
 async fn vote_with_script(call: Call) -> EndpointResult {
-    let ballot = call
-        .field("ballot")
-        .filter(|ballot| ballot.get("ballot").is_some_and(Value::is_string));
-    let missing = || {
-        Failure::invalid(
-            "BallotKeyMissing",
-            "The body must be {\"ballot\": {\"ballot\": \"SCRIPT\"}}.",
-        )
-    };
+    let ballot = call.field("ballot").filter(|ballot| ballot.get("ballot").is_some_and(Value::is_string));
+    let missing = || Failure::invalid("BallotKeyMissing", "The body must be {\"ballot\": {\"ballot\": \"SCRIPT\"}}.");
     let ballot = ballot.ok_or_else(missing)?;
     Ok(Reply::json(&call.upstream.ballot(call.param("id"), ballot).await?))
 }
 
 /// Returns each member's vote on a proposal: `accepted`, `rejected`, or the script of a custom ballot.
 async fn votes(call: Call) -> EndpointResult {
-    let answer = call
-        .upstream
-        .get(&format!("/gov/proposals/{}", segment(call.param("id"))?))
-        .await?;
+    let answer = call.upstream.get(&format!("/gov/proposals/{}", segment(call.param("id"))?)).await?;
     let proposal: Value = answer.json("the proposal")?;
     let ballots = proposal.get("ballots").and_then(Value::as_object).into_iter().flatten();
     let votes = ballots.map(|(member, ballot)| {

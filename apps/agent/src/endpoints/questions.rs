@@ -26,10 +26,7 @@ async fn list(call: Call) -> EndpointResult {
         service.contract(contract).await?;
     }
     let names = Names::new(&service.members().await?);
-    let value: Vec<Value> = questions
-        .iter()
-        .map(|question| question_json(question, &names))
-        .collect();
+    let value: Vec<Value> = questions.iter().map(|question| question_json(question, &names)).collect();
     Ok(Reply::value(&json!({ "value": value })))
 }
 
@@ -47,9 +44,8 @@ async fn ask(call: Call) -> EndpointResult {
     let contract = call.param("id");
     let id = call.param("question");
     let given = &parameters;
-    let asking = call
-        .upstream
-        .signed(|service: Arc<Service>| async move { service.ask(contract, id, analysis, given).await });
+    let asking =
+        call.upstream.signed(|service: Arc<Service>| async move { service.ask(contract, id, analysis, given).await });
     let question = asking.await?;
     let service = call.upstream.service().await?;
     let names = Names::new(&service.members().await?);

@@ -12,13 +12,8 @@ use crate::{
 
 /// Characters that are percent-encoded in a query value. Colons and commas are not encoded, because Azure CGS splits a
 /// selector before decoding it.
-const QUERY_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~')
-    .remove(b':')
-    .remove(b',');
+const QUERY_ESCAPED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b':').remove(b',');
 /// Characters that are percent-encoded in a path: everything except `pchar` (RFC 3986, section 3.3).
 const PATH_ESCAPED: &AsciiSet = &QUERY_ESCAPED
     .remove(b'!')
@@ -100,21 +95,14 @@ pub(super) async fn list(call: Call, path: &str, parameter: &str) -> EndpointRes
 /// decodes a query before splitting it.
 fn query(name: &str, value: &str) -> Result<String, Failure> {
     if value.contains(['&', '=']) {
-        return Err(Failure::invalid(
-            "InvalidParameter",
-            format!("{name} cannot contain & or =."),
-        ));
+        return Err(Failure::invalid("InvalidParameter", format!("{name} cannot contain & or =.")));
     }
     Ok(format!("?{name}={}", utf8_percent_encode(value, QUERY_ESCAPED)))
 }
 
 /// Converts a service response into a JSON reply, or an empty reply if the response has no body.
 pub(super) fn reply(answer: &Answer) -> Reply {
-    if answer.body.is_empty() {
-        Reply::empty(answer)
-    } else {
-        Reply::json(answer)
-    }
+    if answer.body.is_empty() { Reply::empty(answer) } else { Reply::json(answer) }
 }
 
 /// Parses a service response as JSON.
@@ -133,10 +121,7 @@ pub(super) fn require_object(body: &Value) -> Result<&Value, Failure> {
     if body.is_object() {
         return Ok(body);
     }
-    Err(Failure::invalid(
-        "InvalidInput",
-        "The request body must be a JSON object.",
-    ))
+    Err(Failure::invalid("InvalidInput", "The request body must be a JSON object."))
 }
 
 /// Submits a proposal that contains a single action.

@@ -59,11 +59,7 @@ async fn reply(service: &Service, contract: &str, id: &str) -> EndpointResult {
 
 /// Serialises a result in the JSON format of `cgs result show`, adding the names of the members that it mentions.
 pub(super) fn result_json(result: &CleanRoomResult, names: &Names) -> Value {
-    let members = result
-        .approvals
-        .iter()
-        .chain(&result.rejected_by)
-        .chain(result.reasons.keys());
+    let members = result.approvals.iter().chain(&result.rejected_by).chain(result.reasons.keys());
     let names: serde_json::Map<String, Value> = members.map(|id| (id.clone(), names.of(id).into())).collect();
     let mut shown = json!(result);
     if let Some(shown) = shown.as_object_mut() {
@@ -162,29 +158,18 @@ async fn open(call: Call) -> EndpointResult {
     };
     let description = json!(unlocked.description());
     let opening = openings.add(OpenFile::new(service, unlocked))?;
-    Ok(Reply::value(
-        &json!({ "opening": opening, "pieceLength": PIECE, "description": description }),
-    ))
+    Ok(Reply::value(&json!({ "opening": opening, "pieceLength": PIECE, "description": description })))
 }
 
 /// Decrypts one chunk of a result file, `{"piece", "isLast"}`. The chunk number is in the path.
 async fn decrypt(call: Call) -> EndpointResult {
     let invalid = |message: &str| Failure::invalid("InvalidInput", message);
-    let number = call
-        .param("number")
-        .parse()
-        .map_err(|_| invalid("The piece number must be an integer."))?;
+    let number = call.param("number").parse().map_err(|_| invalid("The piece number must be an integer."))?;
     let is_last = call.field("isLast").and_then(Value::as_bool);
     let is_last = is_last.ok_or_else(|| invalid("isLast must specify whether this is the last piece of the file."))?;
-    let piece = call
-        .field("piece")
-        .and_then(Value::as_str)
-        .and_then(|piece| BASE64_STANDARD.decode(piece).ok());
+    let piece = call.field("piece").and_then(Value::as_str).and_then(|piece| BASE64_STANDARD.decode(piece).ok());
     let piece = piece.ok_or_else(|| invalid("piece must be a base64-encoded part of the encrypted file."))?;
-    let content = call
-        .agent()?
-        .openings
-        .decrypt(call.param("opening"), number, piece, is_last)?;
+    let content = call.agent()?.openings.decrypt(call.param("opening"), number, piece, is_last)?;
     Ok(Reply::value(&json!({ "content": BASE64_STANDARD.encode(&*content) })))
 }
 

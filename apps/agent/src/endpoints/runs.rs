@@ -80,9 +80,7 @@ async fn start(call: Call) -> EndpointResult {
         let earlier = Run::read(&service, contract, id).await?;
         let earlier = earlier.filter(|run| run.name == request.job).map(|run| run.number);
         let catalogue = Catalogue::read(&service, contract).await?;
-        let version = catalogue
-            .version_to_run(&request.job, request.version.or(earlier))
-            .await?;
+        let version = catalogue.version_to_run(&request.job, request.version.or(earlier)).await?;
         version.run(&service, Some(id), &request.parameters).await
     });
     let run = starting.await?;
@@ -93,9 +91,7 @@ async fn start(call: Call) -> EndpointResult {
 async fn cancel(call: Call) -> EndpointResult {
     let service = call.upstream.service().await?;
     let run = find_run(&call, &service).await?;
-    let cancelling = call
-        .upstream
-        .signed(|service: Arc<Service>| async move { run.cancel(&service).await });
+    let cancelling = call.upstream.signed(|service: Arc<Service>| async move { run.cancel(&service).await });
     reply(&service, &cancelling.await?).await
 }
 
@@ -134,11 +130,7 @@ async fn output(call: Call) -> EndpointResult {
         let message = format!("The run has no output. {}", run.describe(&names));
         return Err(Failure::new(409, "RunHasNoOutput", message));
     }
-    let OpenedOutput {
-        answer,
-        output,
-        contents,
-    } = open(&call, &service).await?;
+    let OpenedOutput { answer, output, contents } = open(&call, &service).await?;
     answer.record_review(&service, call.param("id"))?;
     let content = |path: &str| BASE64_STANDARD.encode(contents.get(path).map_or(&[][..], Vec::as_slice));
     let files = output.readable_files();
@@ -154,21 +146,13 @@ async fn output(call: Call) -> EndpointResult {
 
 /// Exports the statement for the file that the body's `output` names. `archive` is as for [`output`].
 async fn export_statement(call: Call) -> EndpointResult {
-    let missing = || {
-        Failure::invalid(
-            "InvalidInput",
-            "The output field is missing. Specify an output file's name.",
-        )
-    };
+    let missing = || Failure::invalid("InvalidInput", "The output field is missing. Specify an output file's name.");
     let name = call.text("output").ok_or_else(missing)?;
     let service = call.upstream.service().await?;
     // Check first, because the service records that a reviewer has read any output whose key it obtains.
     let stage = find_run(&call, &service).await?.stage;
     if stage != RunStage::Released {
-        let message = format!(
-            "Only a released run has a statement, and this run is {}.",
-            stage.label()
-        );
+        let message = format!("Only a released run has a statement, and this run is {}.", stage.label());
         return Err(Failure::new(403, "ResultNotApproved", message));
     }
     let opened = open(&call, &service).await?;
@@ -188,10 +172,7 @@ async fn export_statement(call: Call) -> EndpointResult {
 }
 
 async fn open(call: &Call, service: &Service) -> Result<OpenedOutput, Failure> {
-    let archive = call
-        .text("archive")
-        .map(|text| BASE64_STANDARD.decode(text))
-        .transpose();
+    let archive = call.text("archive").map(|text| BASE64_STANDARD.decode(text)).transpose();
     let archive = archive.map_err(|_| Failure::invalid("InvalidInput", "archive must be a file in base64."))?;
     let contract = call.param("id");
     let result = service.result(contract, call.param("run")).await?;
@@ -210,11 +191,7 @@ async fn open(call: &Call, service: &Service) -> Result<OpenedOutput, Failure> {
     let reading = tokio::task::spawn_blocking(move || {
         let mut encrypted = archive.as_deref();
         let collected = answer.collect(encrypted.as_mut().map(|bytes| bytes as &mut dyn Read));
-        collected.map(|(output, contents)| OpenedOutput {
-            answer,
-            output,
-            contents,
-        })
+        collected.map(|(output, contents)| OpenedOutput { answer, output, contents })
     });
     reading.await?.map_err(to_failure)
 }

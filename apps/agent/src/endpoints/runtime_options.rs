@@ -63,8 +63,7 @@ async fn document_option(call: Call, to: Option<Switch>) -> EndpointResult {
     let document = USER_DOCUMENT.current(&call).await.inspect_err(|why| {
         if to == Some(Switch::Disabled) && why.code().as_deref() != Some("UserDocumentNotFound") {
             // The service finds a document under any contract ID.
-            call.upstream
-                .keep_withdrawal(&AccessWithdrawal::document("-", &id, &option));
+            call.upstream.keep_withdrawal(&AccessWithdrawal::document("-", &id, &option));
         }
     })?;
     let contract = segment(document.text("contractId").unwrap_or_default())?;

@@ -23,9 +23,7 @@ pub(crate) static SECRET_ROUTES: &[Route] = routes! {
 /// Stores a secret that passes the deposit gate, refusing a member's private key. The response includes a `note` if pods cannot retrieve the secret
 /// by its name.
 async fn put_secret(call: Call) -> EndpointResult {
-    let values = ["value", "valueIfAbsent"]
-        .into_iter()
-        .filter_map(|name| call.field(name));
+    let values = ["value", "valueIfAbsent"].into_iter().filter_map(|name| call.field(name));
     let values: Vec<&str> = values.filter_map(Value::as_str).collect();
     if !values.is_empty() {
         let service = call.upstream.service().await?;

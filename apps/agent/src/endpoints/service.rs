@@ -32,12 +32,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
 };
 
 /// Actions that replace the service's software.
-const UPDATE_ACTIONS: [&str; 4] = [
-    "set_constitution",
-    "set_js_app",
-    "add_snp_host_data",
-    "remove_snp_host_data",
-];
+const UPDATE_ACTIONS: [&str; 4] = ["set_constitution", "set_js_app", "add_snp_host_data", "remove_snp_host_data"];
 
 pub(crate) static MEMBER_ROUTES: &[Route] = routes! {
     GET "/members" => list_members;
@@ -58,18 +53,12 @@ async fn module(call: Call) -> EndpointResult {
 }
 
 async fn read_module(call: &Call, encoded_name: &str) -> Result<Answer, Failure> {
-    call.upstream
-        .gov(&format!("service/javascript-modules/{encoded_name}"))
-        .await
+    call.upstream.gov(&format!("service/javascript-modules/{encoded_name}")).await
 }
 
 /// Returns the name and source of every JavaScript module, sorted by name.
 async fn module_sources(call: &Call) -> Result<Vec<(String, String)>, Failure> {
-    let answer: Value = call
-        .upstream
-        .gov("service/javascript-modules")
-        .await?
-        .json("the module list")?;
+    let answer: Value = call.upstream.gov("service/javascript-modules").await?.json("the module list")?;
     let names = answer.list("value").iter();
     let mut names: Vec<&str> = names.filter_map(|module| module.text("moduleName")).collect();
     names.sort_unstable();
@@ -82,30 +71,17 @@ async fn module_sources(call: &Call) -> Result<Vec<(String, String)>, Failure> {
 }
 
 async fn modules(call: Call) -> EndpointResult {
-    let modules: Map<String, Value> = module_sources(&call)
-        .await?
-        .into_iter()
-        .map(|(name, text)| (name, text.into()))
-        .collect();
+    let modules: Map<String, Value> =
+        module_sources(&call).await?.into_iter().map(|(name, text)| (name, text.into())).collect();
     Ok(Reply::value(&modules.into()))
 }
 
 /// Returns the application bundle in the format in which it was proposed.
 async fn bundle(call: Call) -> EndpointResult {
-    let app: Value = call
-        .upstream
-        .gov("service/javascript-app?case=original")
-        .await?
-        .json("the application")?;
-    let endpoints = app
-        .get("endpoints")
-        .and_then(Value::as_object)
-        .cloned()
-        .unwrap_or_default();
-    let endpoints: Map<String, Value> = endpoints
-        .into_iter()
-        .map(|(path, verbs)| (path, to_proposal_format(verbs)))
-        .collect();
+    let app: Value = call.upstream.gov("service/javascript-app?case=original").await?.json("the application")?;
+    let endpoints = app.get("endpoints").and_then(Value::as_object).cloned().unwrap_or_default();
+    let endpoints: Map<String, Value> =
+        endpoints.into_iter().map(|(path, verbs)| (path, to_proposal_format(verbs))).collect();
     let modules = module_sources(&call).await?.into_iter();
     let modules = modules.map(|(name, text)| json!({ "name": name.trim_start_matches('/'), "module": text }));
     let bundle = json!({ "metadata": { "endpoints": endpoints }, "modules": modules.collect::<Vec<_>>() });

@@ -88,9 +88,7 @@ async fn vote(call: Call, ballot: &str) -> EndpointResult {
 /// is, so that the caller receives the service's error.
 pub(super) async fn submit_ballot(call: &Call, proposal: &str, ballot: &Value) -> EndpointResult {
     let path = format!("users/proposals/{}/ballots/submit", segment(proposal)?);
-    let choice = ballot
-        .get("ballot")
-        .and_then(|choice| UserBallot::deserialize(choice).ok());
+    let choice = ballot.get("ballot").and_then(|choice| UserBallot::deserialize(choice).ok());
     let Some(choice) = choice.filter(|_| call.upstream.member_id().is_some()) else {
         return relay_status(call, &path, Body::Json(ballot.clone())).await;
     };
@@ -144,10 +142,7 @@ struct Account {
 async fn propose_user(call: Call) -> EndpointResult {
     let (account, invitation) = match (call.text("objectId"), call.text("acceptedInvitationId")) {
         (None, None) => {
-            return Err(Failure::invalid(
-                "ObjectIdMissing",
-                "Specify the user with objectId or acceptedInvitationId.",
-            ));
+            return Err(Failure::invalid("ObjectIdMissing", "Specify the user with objectId or acceptedInvitationId."));
         }
         (Some(_), Some(_)) => {
             let message = "Specify either objectId or acceptedInvitationId, but not both.";
@@ -159,15 +154,10 @@ async fn propose_user(call: Call) -> EndpointResult {
     let optional = |name: &str, value: Option<&str>| value.map(|value| (name.to_owned(), Value::from(value)));
     let mut data = Map::from_iter([("tenantId".to_owned(), account.tenant.into())]);
     data.extend(optional("identifier", account.identifier.as_deref()));
-    let mut args = Map::from_iter([
-        ("id".to_owned(), account.id.into()),
-        ("accountType".into(), account.kind.into()),
-    ]);
+    let mut args = Map::from_iter([("id".to_owned(), account.id.into()), ("accountType".into(), account.kind.into())]);
     args.extend(optional("invitationId", invitation));
     args.insert("data".into(), data.into());
-    Ok(Reply::value(
-        &propose_privately(&call, "set_user_identity", args.into()).await?,
-    ))
+    Ok(Reply::value(&propose_privately(&call, "set_user_identity", args.into()).await?))
 }
 
 /// Reads the new user's account from the request body.
@@ -210,38 +200,15 @@ fn account_from_invitation(invitation: &Value) -> Result<Account, Failure> {
     }
     let set = |value: &str, name: &str, code| {
         let missing = || Failure::invalid(code, format!("The accepted invitation does not contain {name}."));
-        Some(value)
-            .filter(|value| !value.is_empty())
-            .map(str::to_owned)
-            .ok_or_else(missing)
+        Some(value).filter(|value| !value.is_empty()).map(str::to_owned).ok_or_else(missing)
     };
     let names = ["/claims/preferred_username/0", "/claims/appid/0"];
-    let name = names
-        .into_iter()
-        .map(text)
-        .find(|name| !name.is_empty())
-        .unwrap_or_default();
+    let name = names.into_iter().map(text).find(|name| !name.is_empty()).unwrap_or_default();
     Ok(Account {
-        kind: set(
-            text("/accountType"),
-            "accountType",
-            "AccountTypeNotSetInAcceptedInvitation",
-        )?,
-        id: set(
-            text("/userInfo/userId"),
-            "userInfo.userId",
-            "UserIdNotSetInAcceptedInvitation",
-        )?,
-        tenant: set(
-            text("/userInfo/data/tenantId"),
-            "userInfo.data.tenantId",
-            "TenantIdNotSetInAcceptedInvitation",
-        )?,
-        identifier: Some(set(
-            name,
-            "preferred_username or appid",
-            "UsernameClaimNotSetInAcceptedInvitation",
-        )?),
+        kind: set(text("/accountType"), "accountType", "AccountTypeNotSetInAcceptedInvitation")?,
+        id: set(text("/userInfo/userId"), "userInfo.userId", "UserIdNotSetInAcceptedInvitation")?,
+        tenant: set(text("/userInfo/data/tenantId"), "userInfo.data.tenantId", "TenantIdNotSetInAcceptedInvitation")?,
+        identifier: Some(set(name, "preferred_username or appid", "UsernameClaimNotSetInAcceptedInvitation")?),
     })
 }
 
@@ -273,10 +240,7 @@ fn invited_claims(call: &Call) -> Result<Map<String, Value>, Failure> {
     let claim = match call.text("identityType").unwrap_or("User") {
         kind if kind.eq_ignore_ascii_case("User") => {
             if !is_email_address(name) {
-                return Err(Failure::invalid(
-                    "InvalidUserName",
-                    "For a user, userName must be an email address.",
-                ));
+                return Err(Failure::invalid("InvalidUserName", "For a user, userName must be an email address."));
             }
             "preferred_username"
         }
@@ -286,10 +250,7 @@ fn invited_claims(call: &Call) -> Result<Map<String, Value>, Failure> {
                 return Err(Failure::invalid("InvalidGuidUserName", message));
             }
             if tenant.is_none() {
-                return Err(Failure::invalid(
-                    "TenantIdMissing",
-                    "tenantId is required for a service principal.",
-                ));
+                return Err(Failure::invalid("TenantIdMissing", "tenantId is required for a service principal."));
             }
             "appid"
         }
@@ -299,9 +260,7 @@ fn invited_claims(call: &Call) -> Result<Map<String, Value>, Failure> {
         }
     };
     let tenant = tenant.map(|tenant| ("tid".to_owned(), tenant.into()));
-    Ok(Map::from_iter(
-        [(claim.to_owned(), name.into())].into_iter().chain(tenant),
-    ))
+    Ok(Map::from_iter([(claim.to_owned(), name.into())].into_iter().chain(tenant)))
 }
 
 /// Returns `true` if `name` is a bare email address, without a display name.
@@ -317,10 +276,7 @@ fn is_guid(name: &str) -> bool {
     let groups: Vec<&str> = name.split('-').collect();
     let lengths: Vec<usize> = groups.iter().map(|group| group.len()).collect();
     let is_grouped = lengths == [32] || lengths == [8, 4, 4, 4, 12];
-    is_grouped
-        && groups
-            .iter()
-            .all(|group| group.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    is_grouped && groups.iter().all(|group| group.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 #[cfg(test)]
@@ -340,15 +296,7 @@ mod tests {
     fn accepted_invitation_yields_account_with_invited_name() {
         let account = account_from_invitation(&invitation()).unwrap();
         let identifier = Some("ann@example.com".to_owned());
-        assert_eq!(
-            account,
-            Account {
-                id: "u".into(),
-                kind: "microsoft".into(),
-                tenant: "t".into(),
-                identifier
-            }
-        );
+        assert_eq!(account, Account { id: "u".into(), kind: "microsoft".into(), tenant: "t".into(), identifier });
     }
 
     #[test]
@@ -358,19 +306,12 @@ mod tests {
             ("/accountType", "AccountTypeNotSetInAcceptedInvitation"),
             ("/userInfo/userId", "UserIdNotSetInAcceptedInvitation"),
             ("/userInfo/data/tenantId", "TenantIdNotSetInAcceptedInvitation"),
-            (
-                "/claims/preferred_username/0",
-                "UsernameClaimNotSetInAcceptedInvitation",
-            ),
+            ("/claims/preferred_username/0", "UsernameClaimNotSetInAcceptedInvitation"),
         ] {
             let mut invitation = invitation();
             *invitation.pointer_mut(path).unwrap() = "".into();
             let refused = account_from_invitation(&invitation).unwrap_err();
-            assert_eq!(
-                (refused.status(), refused.code().as_deref()),
-                (400, Some(code)),
-                "{path}"
-            );
+            assert_eq!((refused.status(), refused.code().as_deref()), (400, Some(code)), "{path}");
         }
     }
 
@@ -379,33 +320,18 @@ mod tests {
         for good in ["ann@example.com", "a.b+c@x", "o'neil@example.com"] {
             assert!(is_email_address(good), "{good}");
         }
-        for bad in [
-            "ann",
-            "@example.com",
-            "ann@",
-            "Ann <ann@example.com>",
-            "a@b@c",
-            "a b@example.com",
-            "",
-        ] {
+        for bad in ["ann", "@example.com", "ann@", "Ann <ann@example.com>", "a@b@c", "a b@example.com", ""] {
             assert!(!is_email_address(bad), "{bad}");
         }
     }
 
     #[test]
     fn service_principal_name_must_be_guid() {
-        for good in [
-            "11111111-2222-3333-4444-555555555555",
-            "0123456789abcdefABCDEF0123456789",
-        ] {
+        for good in ["11111111-2222-3333-4444-555555555555", "0123456789abcdefABCDEF0123456789"] {
             assert!(is_guid(good), "{good}");
         }
-        for bad in [
-            "",
-            "11111111222233334444-555555555555",
-            "1111111g-2222-3333-4444-555555555555",
-            "ann@example.com",
-        ] {
+        for bad in ["", "11111111222233334444-555555555555", "1111111g-2222-3333-4444-555555555555", "ann@example.com"]
+        {
             assert!(!is_guid(bad), "{bad}");
         }
     }

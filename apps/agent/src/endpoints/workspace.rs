@@ -39,9 +39,7 @@ async fn show_metrics(call: Call) -> EndpointResult {
 
 async fn configure(call: Call) -> EndpointResult {
     call.agent()?.configure(call.form.as_ref()).await?;
-    Ok(Reply::text(Bytes::from_static(
-        b"Workspace details configured successfully.",
-    )))
+    Ok(Reply::text(Bytes::from_static(b"Workspace details configured successfully.")))
 }
 
 async fn access_token(call: Call) -> EndpointResult {
@@ -60,11 +58,7 @@ async fn show(call: Call) -> EndpointResult {
     let about = match &*caller {
         Caller::Member(member) => CallerInfo::member(&call, &member.id).await,
         Caller::User(source) => {
-            let token = source
-                .token()
-                .await
-                .map_err(|why| tracing::debug!(why = why.message(), "no token"))
-                .ok();
+            let token = source.token().await.map_err(|why| tracing::debug!(why = why.message(), "no token")).ok();
             let claims = token.map_or(Value::Null, |token| claims(&token, source.mode()));
             CallerInfo::user(&call, claims).await
         }
@@ -102,48 +96,23 @@ impl CallerInfo {
     async fn member(call: &Call, id: &str) -> Self {
         let members = listed(call.upstream.gov("service/members").await);
         let me = members.into_iter().find(|member| member.text("memberId") == Some(id));
-        let data = me
-            .and_then(|mut me| me.get_mut("memberData").map(Value::take))
-            .filter(|data| !data.is_null());
+        let data = me.and_then(|mut me| me.get_mut("memberData").map(Value::take)).filter(|data| !data.is_null());
         let data = data.unwrap_or_else(|| json!({}));
-        let identifier = data
-            .get("identifier")
-            .filter(|name| name.is_string())
-            .cloned()
-            .unwrap_or_else(|| id.into());
-        Self {
-            claims: Value::Null,
-            data,
-            identifier,
-        }
+        let identifier = data.get("identifier").filter(|name| name.is_string()).cloned().unwrap_or_else(|| id.into());
+        Self { claims: Value::Null, data, identifier }
     }
 
     async fn user(call: &Call, claims: Value) -> Self {
         let users = listed(call.upstream.app(Method::GET, "users/identities", Body::Empty).await);
-        let id = ["oid", "sub"]
-            .iter()
-            .find_map(|name| claims.get(*name).filter(|claim| claim.is_string()))
-            .cloned();
-        let me = users
-            .into_iter()
-            .find(|user| user.get("id") == id.as_ref() && id.is_some());
-        let name = me
-            .as_ref()
-            .and_then(|me| me.pointer("/data/identifier"))
-            .filter(|name| name.is_string())
-            .cloned();
-        Self {
-            identifier: name.or(id).unwrap_or_default(),
-            data: json!({}),
-            claims,
-        }
+        let id = ["oid", "sub"].iter().find_map(|name| claims.get(*name).filter(|claim| claim.is_string())).cloned();
+        let me = users.into_iter().find(|user| user.get("id") == id.as_ref() && id.is_some());
+        let name = me.as_ref().and_then(|me| me.pointer("/data/identifier")).filter(|name| name.is_string()).cloned();
+        Self { identifier: name.or(id).unwrap_or_default(), data: json!({}), claims }
     }
 }
 
 fn listed(answer: Result<client::Answer, Failure>) -> Vec<Value> {
-    let body = answer
-        .ok()
-        .and_then(|answer| serde_json::from_slice::<Value>(&answer.body).ok());
+    let body = answer.ok().and_then(|answer| serde_json::from_slice::<Value>(&answer.body).ok());
     match body.and_then(|mut body| body.get_mut("value").map(Value::take)) {
         Some(Value::Array(items)) => items,
         _ => Vec::new(),

@@ -63,9 +63,7 @@ pub(crate) fn passphrase_of_upload() -> Result<Zeroizing<String>, String> {
 }
 
 fn is_passphrase_configured() -> bool {
-    [PASSPHRASE_FILE, PASSPHRASE]
-        .iter()
-        .any(|name| env::var_os(name).is_some_and(|value| !value.is_empty()))
+    [PASSPHRASE_FILE, PASSPHRASE].iter().any(|name| env::var_os(name).is_some_and(|value| !value.is_empty()))
 }
 
 fn read_passphrase(file: &Path, directory: &Path) -> Result<Option<Zeroizing<String>>, String> {
@@ -73,30 +71,20 @@ fn read_passphrase(file: &Path, directory: &Path) -> Result<Option<Zeroizing<Str
     match is_private(file, directory) {
         Ok(true) => {}
         Ok(false) => {
-            return Err(format!(
-                "{} is owned by or accessible to another user: delete it",
-                file.display()
-            ));
+            return Err(format!("{} is owned by or accessible to another user: delete it", file.display()));
         }
         Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(why) => return Err(unusable(file, &why)),
     }
     let bytes = read_file(file).map_err(|why| unusable(file, &why))?;
-    Ok(bytes.and_then(|bytes| {
-        std::str::from_utf8(&bytes)
-            .ok()
-            .map(|text| Zeroizing::new(text.to_owned()))
-    }))
+    Ok(bytes.and_then(|bytes| std::str::from_utf8(&bytes).ok().map(|text| Zeroizing::new(text.to_owned()))))
 }
 
 /// Returns the path of the in-memory passphrase file for an agent's directory.
 fn passphrase_file(directory: &Path) -> Result<PathBuf, String> {
-    let runtime = env::var_os("XDG_RUNTIME_DIR")
-        .map(PathBuf::from)
-        .filter(|path| path.is_dir());
-    let memory = runtime
-        .or_else(|| Some(PathBuf::from(SHARED_MEMORY_DIR)).filter(|path| path.is_dir()))
-        .ok_or_else(|| {
+    let runtime = env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|path| path.is_dir());
+    let memory =
+        runtime.or_else(|| Some(PathBuf::from(SHARED_MEMORY_DIR)).filter(|path| path.is_dir())).ok_or_else(|| {
             format!(
                 "this machine has no in-memory file system to hold the key's passphrase: save a passphrase in a file \
              that only you can read, and set {PASSPHRASE_FILE} to that file"
@@ -104,10 +92,7 @@ fn passphrase_file(directory: &Path) -> Result<PathBuf, String> {
         })?;
     let directory = directory.canonicalize().map_err(|why| unusable(directory, &why))?;
     let digest = sha256(directory.as_os_str().as_encoded_bytes());
-    Ok(memory.join(format!(
-        "cgs-agent-{}",
-        hex::encode(digest.get(..8).unwrap_or_default())
-    )))
+    Ok(memory.join(format!("cgs-agent-{}", hex::encode(digest.get(..8).unwrap_or_default()))))
 }
 
 fn unusable(path: &Path, why: &io::Error) -> String {

@@ -26,11 +26,7 @@ impl WebhookFormat {
     /// Infers the payload format from the host of the webhook URL.
     pub(super) fn from_url(url: &str) -> Self {
         let url = url.parse::<http::Uri>().ok();
-        let host = url
-            .as_ref()
-            .and_then(http::Uri::host)
-            .unwrap_or_default()
-            .to_lowercase();
+        let host = url.as_ref().and_then(http::Uri::host).unwrap_or_default().to_lowercase();
         if WORKFLOW_DOMAINS.iter().any(|domain| host.ends_with(domain)) {
             Self::Teams
         } else if host == "chat.googleapis.com" {
@@ -122,10 +118,7 @@ mod tests {
                 "https://ab.09.environment.api.powerplatform.com:443/powerautomate/automations/direct/workflows/a",
                 WebhookFormat::Teams,
             ),
-            (
-                "https://chat.googleapis.com/v1/spaces/a/messages?key=b",
-                WebhookFormat::GoogleChat,
-            ),
+            ("https://chat.googleapis.com/v1/spaces/a/messages?key=b", WebhookFormat::GoogleChat),
             ("https://hooks.slack.com/services/a", WebhookFormat::Json),
             ("https://logic.azure.com.example/a", WebhookFormat::Json),
             ("http://127.0.0.1:9/teams", WebhookFormat::Json),
@@ -138,12 +131,7 @@ mod tests {
     fn each_format_produces_expected_payload() {
         let item = json!({"kind": "proposal", "id": "ab", "summary": "**x** [y](https://z.example)", "byName": "ada"});
         let item = PendingItem::Item(serde_json::from_value(item).unwrap());
-        let notices = [Notice {
-            item: &item,
-            request: None,
-            answer_by: None,
-            is_again: false,
-        }];
+        let notices = [Notice { item: &item, request: None, answer_by: None, is_again: false }];
         let message = Message {
             service: "https://a:1",
             page: Some("https://desk.example/ui"),
@@ -153,12 +141,7 @@ mod tests {
         };
         let document = |format: WebhookFormat| format.document(&message, "1", None);
         // Google Chat rejects a message with unknown fields.
-        let members: Vec<String> = document(WebhookFormat::GoogleChat)
-            .as_object()
-            .unwrap()
-            .keys()
-            .cloned()
-            .collect();
+        let members: Vec<String> = document(WebhookFormat::GoogleChat).as_object().unwrap().keys().cloned().collect();
         assert_eq!(members, ["text"]);
 
         // A Teams Workflow posts each entry of `attachments`, and posts nothing if there are none.
@@ -166,9 +149,6 @@ mod tests {
         let line = card["body"][1]["items"][0]["text"].as_str().unwrap();
         assert_eq!(line, "proposal: ＊＊x＊＊ ［y］(https：／／z․example), by ada");
         assert_eq!(card["actions"][0]["url"], "https://desk.example/ui/proposals/ab");
-        assert_eq!(
-            document(WebhookFormat::Json)["items"][0]["page"],
-            card["actions"][0]["url"]
-        );
+        assert_eq!(document(WebhookFormat::Json)["items"][0]["page"], card["actions"][0]["url"]);
     }
 }

@@ -55,11 +55,9 @@ async fn earliest_end(service: &Service, actions: &[Action]) -> Option<i64> {
         let new = args.get("contract").and_then(|contract| contract.get("terms"));
         let terms: Option<Terms> = match (new, args.get("contractId").and_then(|id| id.as_str())) {
             (Some(new), _) => TermsDocument::read(new).map(|document| document.known),
-            (None, Some(contract)) => service
-                .contract_terms(contract)
-                .await
-                .ok()
-                .map(|status| workflows::terms::in_force(&status)),
+            (None, Some(contract)) => {
+                service.contract_terms(contract).await.ok().map(|status| workflows::terms::in_force(&status))
+            }
             (None, None) => None,
         };
         let end = terms.and_then(|terms| terms.valid_until).map(|end| end.0);

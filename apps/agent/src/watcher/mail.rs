@@ -101,39 +101,24 @@ impl MailSettings {
             !name.is_empty() && name.bytes().all(is_part)
         };
         if !is_name(&self.server) {
-            return Err((
-                "server",
-                "must be the mail server's host name, without a scheme or port",
-            ));
+            return Err(("server", "must be the mail server's host name, without a scheme or port"));
         }
         if self.greeting.as_deref().is_some_and(|name| !is_name(name)) {
-            return Err((
-                "greeting",
-                "must be this machine's fully qualified domain name, such as cgs.ada.example",
-            ));
+            return Err(("greeting", "must be this machine's fully qualified domain name, such as cgs.ada.example"));
         }
         let is_here = ["localhost", "127.0.0.1", "::1"].contains(&self.server.as_str());
         if self.security == MailSecurity::None && !is_here {
-            return Err((
-                "security",
-                "can be none only if the mail server runs on this machine: use starttls or tls",
-            ));
+            return Err(("security", "can be none only if the mail server runs on this machine: use starttls or tls"));
         }
         self.check_sign_in()?;
         if self.from.parse::<Mailbox>().is_err() {
             return Err(("from", "must be an email address, such as cgs@ada.example"));
         }
         if self.to.is_empty() || self.to.len() > MAX_RECIPIENTS {
-            return Err((
-                "to",
-                "must contain 1 to 20 addresses: use a mailing list for more recipients",
-            ));
+            return Err(("to", "must contain 1 to 20 addresses: use a mailing list for more recipients"));
         }
         if self.to.iter().any(|to| to.parse::<Mailbox>().is_err()) {
-            return Err((
-                "to",
-                "must contain only valid email addresses, such as legal@ada.example",
-            ));
+            return Err(("to", "must contain only valid email addresses, such as legal@ada.example"));
         }
         if self.pause_minutes > MAX_PAUSE_MINUTES {
             return Err(("pause_minutes", "must be at most 10080 (one week)"));
@@ -191,8 +176,7 @@ impl Mail {
     /// Returns [`AgentError::Setting`] if a setting is invalid.
     pub(super) fn new(settings: MailSettings) -> Result<Self> {
         let address = |text: &String| {
-            text.parse::<Mailbox>()
-                .map_err(|why| AgentError::Setting(format!("invalid email address {text:?}: {why}")))
+            text.parse::<Mailbox>().map_err(|why| AgentError::Setting(format!("invalid email address {text:?}: {why}")))
         };
         let mail = Self {
             from: address(&settings.from)?,
@@ -247,10 +231,7 @@ impl Mail {
             .subject(subject)
             .message_id(Some(format!("<{id}@{}>", self.from.email.domain())))
             // Suppress automatic replies such as out-of-office messages (RFC 3834 section 5).
-            .raw_header(HeaderValue::new(
-                HeaderName::new_from_ascii_str("Auto-Submitted"),
-                "auto-generated".into(),
-            ))
+            .raw_header(HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".into()))
             .singlepart(SinglePart::plain(text))
             .map_err(|why| MailError::Unusable(why.to_string()))?;
         with_timeout(async {
@@ -297,18 +278,13 @@ mod tests {
 
     async fn serve_with(security: MailSecurity, server: MailServer, directory: &Path) -> u16 {
         let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
-        let validity = Validity {
-            from: client::now() - 60,
-            days: 2,
-        };
+        let validity = Validity { from: client::now() - 60, days: 2 };
         let certificate = self_signed(&key, "mail", &["dNSName:localhost".into()], validity).unwrap();
         fs::write(directory.join("ca.pem"), certificate.to_pem()).unwrap();
         let chain = vec![CertificateDer::from_pem_slice(certificate.to_pem().as_bytes()).unwrap()];
         let key = PrivateKeyDer::from_pem_slice(key.to_pem().unwrap().as_bytes()).unwrap();
         let provider = Arc::new(tokio_rustls::rustls::crypto::aws_lc_rs::default_provider());
-        let config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .unwrap();
+        let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
         let config = config.with_no_client_auth().with_single_cert(chain, key).unwrap();
         let acceptor = TlsAcceptor::from(Arc::new(config));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -358,16 +334,9 @@ mod tests {
         let server = MailServer::default();
         let port = serve_with(MailSecurity::Tls, server.clone(), directory.path()).await;
         let trusting = mail(directory.path(), port, json!({"security": "tls"}));
-        trusting
-            .send(&trusting.to()[0], "1", "Subject".into(), "Text".into())
-            .await
-            .unwrap();
+        trusting.send(&trusting.to()[0], "1", "Subject".into(), "Text".into()).await.unwrap();
         assert_eq!(server.state().mails[0].to, "lea@ada.example");
-        let other_name = mail(
-            directory.path(),
-            port,
-            json!({"security": "tls", "server": "127.0.0.1"}),
-        );
+        let other_name = mail(directory.path(), port, json!({"security": "tls", "server": "127.0.0.1"}));
         assert!(why_unusable(&other_name).await.contains("certificate is not trusted"));
     }
 
@@ -393,15 +362,9 @@ mod tests {
         assert!(why_unusable(&untrusted).await.contains("not trusted"));
         fs::write(directory.join("password"), "stolen").unwrap();
         let why = why_unusable(&mail(directory, port, with_password)).await;
-        assert!(
-            why.starts_with("authentication failed: 535 5.7.8 wrong: PLAIN …. "),
-            "{why}"
-        );
+        assert!(why.starts_with("authentication failed: 535 5.7.8 wrong: PLAIN …. "), "{why}");
         let why = why_unusable(&mail(directory, port, json!({"greeting": "localhost"}))).await;
-        assert!(
-            why.contains("the greeting from localhost: 421 4.7.0 Try again later"),
-            "{why}"
-        );
+        assert!(why.contains("the greeting from localhost: 421 4.7.0 Try again later"), "{why}");
 
         let mails = std::mem::take(&mut server.state().mails);
         let [received] = mails.as_slice() else {
@@ -430,17 +393,9 @@ mod tests {
         server.state().token = Some(proof);
         let port = serve(server.clone(), directory).await;
         fs::write(directory.join("password"), "secret").unwrap();
-        let why = why_unusable(&mail(
-            directory,
-            port,
-            json!({"user": "cgs", "password_file": "password"}),
-        ))
-        .await;
+        let why = why_unusable(&mail(directory, port, json!({"user": "cgs", "password_file": "password"}))).await;
         let said = "authentication failed: 550 5.7.30 Basic authentication is not supported for Client Submission. ";
-        assert!(
-            why.starts_with(said) && why.contains("mail.microsoft or mail.google"),
-            "{why}"
-        );
+        assert!(why.starts_with(said) && why.contains("mail.microsoft or mail.google"), "{why}");
 
         // The mock token endpoint issues a token that is valid for an hour, so it is called only once.
         let issued = Arc::new(AtomicUsize::new(0));

@@ -55,10 +55,9 @@ impl NewsHistory {
         let next: Records = receivers
             .map(|receiver| {
                 let key = key(seen, receiver);
-                let heard = known.remove(&key).unwrap_or_else(|| RecipientHistory {
-                    from: seen.from,
-                    ..RecipientHistory::default()
-                });
+                let heard = known
+                    .remove(&key)
+                    .unwrap_or_else(|| RecipientHistory { from: seen.from, ..RecipientHistory::default() });
                 (key, heard)
             })
             .collect();
@@ -96,10 +95,7 @@ impl NewsHistory {
         now: i64,
     ) {
         let events = reports.map(|report| {
-            let event = Event {
-                event: report.event().to_owned(),
-                at: now,
-            };
+            let event = Event { event: report.event().to_owned(), at: now };
             (report.subject(), event)
         });
         let events: Vec<(String, Event)> = events.collect();

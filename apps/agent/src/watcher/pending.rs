@@ -113,10 +113,7 @@ impl PendingItem {
 pub(super) fn key(url: &str, me: Option<&str>, item: &InboxItem) -> String {
     // Identify these items by their summary instead of their ID, so that each version in a product line, and each
     // deleted secret, counts as a separate inbox item.
-    let id = if matches!(
-        item.kind,
-        InboxKind::Software | InboxKind::Withdrawal | InboxKind::Blocked
-    ) {
+    let id = if matches!(item.kind, InboxKind::Software | InboxKind::Withdrawal | InboxKind::Blocked) {
         &item.summary
     } else {
         &item.id

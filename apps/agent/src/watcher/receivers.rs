@@ -49,9 +49,7 @@ impl Reminders {
         let mut found = Vec::new();
         if let Some(webhook) = &reminding.webhook {
             let receiver = webhook.format.description();
-            found.push(format!(
-                "the webhook URL is valid and uses the format for {receiver}; no message was sent"
-            ));
+            found.push(format!("the webhook URL is valid and uses the format for {receiver}; no message was sent"));
         }
         if let (Some(mail), false) = (&reminding.mail, is_offline) {
             let server = self.mail.as_ref().map_or("", |mail| &mail.server);
@@ -105,9 +103,7 @@ impl Notifier {
     /// # Errors
     /// Returns [`AgentError::Setting`] if a setting is invalid.
     pub(crate) fn new(settings: Reminders, webhook: Option<&str>, page: Option<String>) -> Result<Self> {
-        settings
-            .check()
-            .map_err(|(field, why)| AgentError::Setting(format!("{field} {why}")))?;
+        settings.check().map_err(|(field, why)| AgentError::Setting(format!("{field} {why}")))?;
         let webhook = match (webhook, &settings.webhook_file) {
             (Some(_), Some(_)) => {
                 let why = "two webhooks are configured: one in webhook_file, and one in the environment or on the \
@@ -287,10 +283,8 @@ impl Notifier {
         if notices.is_empty() && reports.is_empty() {
             return None;
         }
-        let told = |report: &'a Report| ReportNotice {
-            report,
-            request: report.proposal().and_then(|id| requests.get(id)),
-        };
+        let told =
+            |report: &'a Report| ReportNotice { report, request: report.proposal().and_then(|id| requests.get(id)) };
         let told: Vec<ReportNotice<'a>> = reports.into_iter().take(MAX_ITEMS).map(told).collect();
         for notice in &mut notices {
             notice.request = notice.item.proposal().and_then(|id| requests.get(id));
@@ -315,10 +309,8 @@ impl Notifier {
         self.hearings.remember(home, seen, receiver, reports, outgoing.now);
         let told = outgoing.notices.iter().map(|notice| {
             // A first notification that is already close to the deadline also counts as the reminder.
-            let is_last = notice.is_again
-                || notice
-                    .answer_by
-                    .is_some_and(|end| self.is_near_deadline(end, outgoing.now));
+            let is_last =
+                notice.is_again || notice.answer_by.is_some_and(|end| self.is_near_deadline(end, outgoing.now));
             (seen.key(notice.item), if is_last { 2 } else { 1 })
         });
         self.records.remember(home, receiver, told);
@@ -328,22 +320,15 @@ impl Notifier {
     fn due<'a>(&self, seen: &'a InboxSnapshot, receiver: &str, now: i64) -> Vec<Notice<'a>> {
         let notice = |item: &'a PendingItem| {
             let key = seen.key(item);
-            let answer_by = [self.deadline(&key, item.since(), item.proposal()), item.until()]
-                .into_iter()
-                .flatten()
-                .min();
+            let answer_by =
+                [self.deadline(&key, item.since(), item.proposal()), item.until()].into_iter().flatten().min();
             let times = self.records.message_count(&key, receiver)?;
             let is_due = match times {
                 0 => true,
                 1 => answer_by.is_some_and(|end| self.is_near_deadline(end, now)),
                 _ => false,
             };
-            is_due.then_some(Notice {
-                item,
-                request: None,
-                answer_by,
-                is_again: times > 0,
-            })
+            is_due.then_some(Notice { item, request: None, answer_by, is_again: times > 0 })
         };
         seen.items.iter().filter_map(notice).take(MAX_ITEMS).collect()
     }
@@ -372,10 +357,7 @@ impl Notifier {
         let mut paces = self.paces.lock();
         let failures = paces.get(receiver).map_or(0, |pace| pace.failures);
         let pause = (self.min_pause * (1 << failures.min(6))).min(MAX_PAUSE);
-        let pace = RecipientBackoff {
-            until: Instant::now() + pause,
-            failures: failures + 1,
-        };
+        let pace = RecipientBackoff { until: Instant::now() + pause, failures: failures + 1 };
         paces.insert(receiver.to_owned(), pace);
     }
 }
@@ -430,10 +412,7 @@ mod tests {
     /// Creates an inbox snapshot with one item, for a service that is unreachable.
     fn seen(item: PendingItem) -> InboxSnapshot {
         let key = SigningKey::generate(Curve::P256).unwrap();
-        let validity = Validity {
-            from: client::now(),
-            days: 1,
-        };
+        let validity = Validity { from: client::now(), days: 1 };
         let certificate = self_signed(&key, "CN=service", &[], validity).unwrap();
         let connection = Connection::new("https://127.0.0.1:1", certificate, None).unwrap();
         InboxSnapshot {
@@ -462,31 +441,15 @@ mod tests {
         let home = Home::open(directory.path().to_path_buf()).unwrap();
         let reminding = Notifier::new(Reminders::default(), Some("https://chat.example/hook"), None).unwrap();
         reminding.sync_items(&home, &seen, since);
-        for (now, is_again) in [
-            (since, Some(false)),
-            (since + DAY, None),
-            (until - 2 * DAY, Some(true)),
-            (until - 1, None),
-        ] {
+        for (now, is_again) in
+            [(since, Some(false)), (since + DAY, None), (until - 2 * DAY, Some(true)), (until - 1, None)]
+        {
             let notices = reminding.due(&seen, WEBHOOK, now);
-            let told: Vec<_> = notices
-                .iter()
-                .map(|notice| (notice.is_again, notice.answer_by))
-                .collect();
+            let told: Vec<_> = notices.iter().map(|notice| (notice.is_again, notice.answer_by)).collect();
             let expected: Vec<_> = is_again.map(|is_again| (is_again, Some(until))).into_iter().collect();
             assert_eq!(told, expected, "{now}");
             let id = String::new();
-            reminding.remember(
-                &home,
-                &seen,
-                WEBHOOK,
-                &OutgoingMessage {
-                    id,
-                    notices,
-                    told: Vec::new(),
-                    now,
-                },
-            );
+            reminding.remember(&home, &seen, WEBHOOK, &OutgoingMessage { id, notices, told: Vec::new(), now });
         }
     }
 
@@ -528,12 +491,7 @@ mod tests {
             let home = Home::open(directory.path().to_path_buf()).unwrap();
             let records = ItemRecords::default();
             records.sync_items(&home, &seen, since);
-            let notice = Notice {
-                item,
-                request: None,
-                answer_by: None,
-                is_again: false,
-            };
+            let notice = Notice { item, request: None, answer_by: None, is_again: false };
             message_id(&records, &seen, "lea@ada.example", &[notice], &[])
         };
         assert_eq!(id(1), id(1));

@@ -55,10 +55,7 @@ impl ItemRecords {
         let mut known = records.take().unwrap_or_else(|| load_records(home, now));
         let record = |item| {
             let key = seen.key(item);
-            let new = ItemRecord {
-                seen: now,
-                ..ItemRecord::default()
-            };
+            let new = ItemRecord { seen: now, ..ItemRecord::default() };
             let record = known.remove(&key).unwrap_or(new);
             (key, record)
         };
@@ -92,10 +89,7 @@ fn load_records(home: &Home, now: i64) -> BTreeMap<String, ItemRecord> {
         Err(why) => tracing::warn!(%why, "failed to read the reminder history; reminders may be sent again"),
     }
     let told: BTreeSet<String> = home.read(LEGACY_FILE).ok().flatten().unwrap_or_default();
-    let record = ItemRecord {
-        seen: now,
-        told: BTreeMap::from([(WEBHOOK.to_owned(), 1)]),
-    };
+    let record = ItemRecord { seen: now, told: BTreeMap::from([(WEBHOOK.to_owned(), 1)]) };
     told.into_iter().map(|key| (key, record.clone())).collect()
 }
 

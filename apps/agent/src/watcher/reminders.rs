@@ -36,9 +36,7 @@ impl Reminders {
         let settings = serde_path_to_error::deserialize(document);
         let mut settings: Self =
             settings.map_err(|why| wrong(format!("{} is invalid: {}", why.path(), why.inner())))?;
-        settings
-            .check()
-            .map_err(|(field, why)| wrong(format!("{field} {why}")))?;
+        settings.check().map_err(|(field, why)| wrong(format!("{field} {why}")))?;
         settings.resolve_paths(file.parent().unwrap_or(Path::new("")));
         Ok(settings)
     }
@@ -58,17 +56,12 @@ impl Reminders {
     /// # Errors
     /// Returns the name of the invalid setting and the reason.
     pub fn check(&self) -> Result<(), (String, String)> {
-        if self
-            .answer_within_days
-            .is_some_and(|days| !(1..=MAX_DAYS).contains(&days))
-        {
+        if self.answer_within_days.is_some_and(|days| !(1..=MAX_DAYS).contains(&days)) {
             let why = "is out of range: use a value from 1 to 365, or omit it";
             return Err(("answer_within_days".into(), why.into()));
         }
         match &self.mail {
-            Some(mail) => mail
-                .check()
-                .map_err(|(field, why)| (format!("mail.{field}"), why.into())),
+            Some(mail) => mail.check().map_err(|(field, why)| (format!("mail.{field}"), why.into())),
             None => Ok(()),
         }
     }

@@ -116,20 +116,14 @@ impl Message<'_> {
 
     /// Returns the lines for up to `most` pending items.
     pub(super) fn items(&self, most: usize) -> Vec<Line> {
-        let line = |notice: &Notice<'_>| Line {
-            text: self.line(notice),
-            page: self.page_of(notice.item),
-        };
+        let line = |notice: &Notice<'_>| Line { text: self.line(notice), page: self.page_of(notice.item) };
         let lines = self.notices.iter().map(line);
         with_rest(lines, self.notices.len(), most)
     }
 
     /// Returns the lines for up to `most` reports.
     pub(super) fn reports(&self, most: usize) -> Vec<Line> {
-        let line = |told: &ReportNotice<'_>| Line {
-            text: report_line(told),
-            page: self.page_of_report(told.report),
-        };
+        let line = |told: &ReportNotice<'_>| Line { text: report_line(told), page: self.page_of_report(told.report) };
         with_rest(self.told.iter().map(line), self.told.len(), most)
     }
 
@@ -221,12 +215,7 @@ impl Message<'_> {
             (PendingItem::Item(item), None) => {
                 let contract = item.contract.as_deref().map(without_markup);
                 let contract = contract.map(|contract| format!(", contract {contract}"));
-                format!(
-                    "{}: {}{}",
-                    kind_label(item),
-                    without_markup(&item.summary),
-                    contract.unwrap_or_default()
-                )
+                format!("{}: {}{}", kind_label(item), without_markup(&item.summary), contract.unwrap_or_default())
             }
         };
         let by = match notice.item {
@@ -249,10 +238,7 @@ impl Message<'_> {
 fn with_rest(lines: impl Iterator<Item = Line>, count: usize, most: usize) -> Vec<Line> {
     let mut first: Vec<Line> = lines.take(most).collect();
     if let Some(more) = count.checked_sub(most).filter(|more| *more > 0) {
-        first.push(Line {
-            text: format!("and {more} more"),
-            page: None,
-        });
+        first.push(Line { text: format!("and {more} more"), page: None });
     }
     first
 }
@@ -274,15 +260,7 @@ fn report_line(told: &ReportNotice<'_>) -> String {
 }
 
 fn news_line(news: &News, request: Option<&Phrase>) -> String {
-    let News {
-        kind,
-        contract,
-        document,
-        by,
-        by_name,
-        ends,
-        ..
-    } = news;
+    let News { kind, contract, document, by, by_name, ends, .. } = news;
     let contract = contract.as_deref().map(without_markup).unwrap_or_default();
     let by = by_name.as_ref().or(by.as_ref());
     let by = by.map(|by| format!(", by {}", without_markup(by))).unwrap_or_default();
@@ -336,10 +314,7 @@ fn generic_summary(report: &Report) -> &'static str {
 /// Formats the UTC day that ends at the given midnight, such as `29 December 2026`.
 fn last_day(end: i64) -> String {
     let day = OffsetDateTime::from_unix_timestamp(end - 1).map(OffsetDateTime::date);
-    day.map_or_else(
-        |_| end.to_string(),
-        |day| format!("{} {} {}", day.day(), day.month(), day.year()),
-    )
+    day.map_or_else(|_| end.to_string(), |day| format!("{} {} {}", day.day(), day.month(), day.year()))
 }
 
 fn kind_label(item: &InboxItem) -> &'static str {
@@ -432,22 +407,11 @@ mod tests {
     }
 
     fn notice(item: &PendingItem) -> Notice<'_> {
-        Notice {
-            item,
-            request: None,
-            answer_by: None,
-            is_again: false,
-        }
+        Notice { item, request: None, answer_by: None, is_again: false }
     }
 
     fn message<'a>(notices: &'a [Notice<'a>]) -> Message<'a> {
-        Message {
-            service: "https://a:1",
-            page: None,
-            notices,
-            told: &[],
-            now: 20_000 * DAY,
-        }
+        Message { service: "https://a:1", page: None, notices, told: &[], now: 20_000 * DAY }
     }
 
     #[test]
@@ -455,24 +419,15 @@ mod tests {
         for (typed, shown) in [
             ("<!channel> @all @here", "＜！channel＞ ＠all ＠here"),
             ("[vote](https://evil.example/x)", "［vote］(https：／／evil․example／x)"),
-            (
-                "evil.example. `a` *b* _c_ ~d~ #e :f: $g$",
-                "evil․example. ｀a｀ ＊b＊ ＿c＿ ～d～ ＃e ：f： ＄g＄",
-            ),
-            (
-                "a\nTo view your inbox, run: x\u{202e}\u{200b}",
-                "a·To view your inbox, run： x··",
-            ),
+            ("evil.example. `a` *b* _c_ ~d~ #e :f: $g$", "evil․example. ｀a｀ ＊b＊ ＿c＿ ～d～ ＃e ：f： ＄g＄"),
+            ("a\nTo view your inbox, run: x\u{202e}\u{200b}", "a·To view your inbox, run： x··"),
             ("Größe 銀行 &amp;", "Größe 銀行 ＆amp;"),
         ] {
             assert_eq!(without_markup(typed), shown);
             let item = item(typed, typed);
             let action = Action::new("remove_jwt_issuer", json!({ "issuer": typed }));
             let request = workflows::request(&[action], &Names::default());
-            let notices = [Notice {
-                request: Some(&request),
-                ..notice(&item)
-            }];
+            let notices = [Notice { request: Some(&request), ..notice(&item) }];
             assert_eq!(message(&[notice(&item)]).for_chat().lines().count(), 3);
             let mail = message(&notices);
             assert_eq!(mail.for_mail().lines().count(), 3);
@@ -505,17 +460,11 @@ mod tests {
         });
         let document = message(&[notice(&item)]).for_webhook("1", None);
         let text = document["text"].as_str().unwrap();
-        assert!(
-            text.contains("\n• second signature: a vote (yes), Remove ＠birch, by lea\n"),
-            "{text}"
-        );
+        assert!(text.contains("\n• second signature: a vote (yes), Remove ＠birch, by lea\n"), "{text}");
         let described = &document["items"][0];
         assert_eq!(
             (&described["kind"], &described["page"]),
-            (
-                &json!("secondSignature"),
-                &json!("https://desk.ada.example/desk/requests/4f")
-            )
+            (&json!("secondSignature"), &json!("https://desk.ada.example/desk/requests/4f"))
         );
     }
 
@@ -531,54 +480,29 @@ mod tests {
         let told = |report| ReportNotice { report, request: None };
         let both = [told(&comment), told(&agreed)];
         let page = Some("https://desk.example/ui");
-        let message = Message {
-            page,
-            told: &both,
-            ..message(&[])
-        };
+        let message = Message { page, told: &both, ..message(&[]) };
         let expected = "2 updates at a:1:\n• comment on the draft study＊, by ［x］(y)\n  \
                         https://desk.example/ui/contracts/study%2A#comments\n• contract study＊ has been agreed: \
                         you can print or save the signed copy from the contract page\n  \
                         https://desk.example/ui/contracts/study%2A\n\
                         View them here: https://desk.example/ui\n";
         assert_eq!(message.for_mail(), expected);
-        let one = Message {
-            told: &both[1..],
-            ..message
-        };
+        let one = Message { told: &both[1..], ..message };
         assert_eq!(one.subject(), "A contract has been agreed");
-        assert!(
-            one.for_chat()
-                .ends_with("\nView it here: https://desk.example/ui/contracts/study%2A")
-        );
+        assert!(one.for_chat().ends_with("\nView it here: https://desk.example/ui/contracts/study%2A"));
         assert_eq!(one.for_webhook("1", None)["news"][0]["kind"], "accepted");
     }
 
     #[test]
     fn message_states_response_deadline() {
         let item = item("x", "ada");
-        let until = |days: i64, is_again| Notice {
-            answer_by: Some((20_000 + days) * DAY),
-            is_again,
-            ..notice(&item)
-        };
+        let until = |days: i64, is_again| Notice { answer_by: Some((20_000 + days) * DAY), is_again, ..notice(&item) };
         let notices = [until(3, false), until(2, true)];
         let mixed = message(&notices);
         assert_eq!(mixed.subject(), "2 items await your decision by 5 October 2024");
-        assert!(
-            mixed.for_chat().contains(", by ada; respond by 6 October 2024\n"),
-            "{}",
-            mixed.for_chat()
-        );
+        assert!(mixed.for_chat().contains(", by ada; respond by 6 October 2024\n"), "{}", mixed.for_chat());
         let late = [until(0, true)];
-        assert_eq!(
-            message(&late).subject(),
-            "1 item still awaits your decision (overdue since 3 October 2024)"
-        );
-        assert!(
-            message(&late)
-                .for_chat()
-                .contains("; your response was due on 3 October 2024\n")
-        );
+        assert_eq!(message(&late).subject(), "1 item still awaits your decision (overdue since 3 October 2024)");
+        assert!(message(&late).for_chat().contains("; your response was due on 3 October 2024\n"));
     }
 }

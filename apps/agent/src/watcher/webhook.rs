@@ -35,9 +35,7 @@ impl Webhook {
     pub(crate) fn new(url: &str, format: Option<WebhookFormat>) -> Result<Self> {
         let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
         if rest.is_none_or(str::is_empty) || url.parse::<http::Uri>().is_err() {
-            return Err(AgentError::Setting(
-                "the webhook URL must start with https:// or http://".into(),
-            ));
+            return Err(AgentError::Setting("the webhook URL must start with https:// or http://".into()));
         }
         let http = Http::new(WEBHOOK_TIMEOUT).map_err(|why| AgentError::Setting(why.to_string()))?;
         Ok(Self {
@@ -63,9 +61,7 @@ impl Webhook {
             match self.http.deliver(&self.url, document).await {
                 Ok(()) => return true,
                 // Do not log the error itself. It includes the URL, which may contain a secret.
-                Err(EvidenceError::Refused {
-                    status, retry_after, ..
-                }) => {
+                Err(EvidenceError::Refused { status, retry_after, .. }) => {
                     tracing::warn!(attempt, status, "the webhook did not accept the message");
                     delay = delay.max(retry_after.unwrap_or_default());
                     if is_permanent_failure(status) || delay > MAX_DELAY {
@@ -119,13 +115,7 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/inbox", listener.local_addr().unwrap());
         tokio::spawn(async move { axum::serve(listener, Router::new().route("/inbox", post(answer))).await });
-        (
-            Webhook {
-                min_backoff: Duration::from_millis(1),
-                ..Webhook::new(&url, None).unwrap()
-            },
-            count,
-        )
+        (Webhook { min_backoff: Duration::from_millis(1), ..Webhook::new(&url, None).unwrap() }, count)
     }
 
     #[tokio::test]

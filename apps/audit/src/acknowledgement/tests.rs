@@ -17,16 +17,10 @@ fn d43_renewed_member_can_propose_and_report_shows_renewal() {
     world.propose(&MockConstitution::default());
     let report = world.audit(&MockConstitution::default());
     assert_eq!(report.verdict, Verdict::Agrees, "{:?}", report.contradictions);
-    let told = report
-        .timeline
-        .iter()
-        .find(|entry| entry.kind == Kind::KeyChange && entry.title.contains("replaced"))
-        .unwrap();
+    let told =
+        report.timeline.iter().find(|entry| entry.kind == Kind::KeyChange && entry.title.contains("replaced")).unwrap();
     assert!(told.seqno < by.seqno && told.title.contains("“ada”"), "{told:?}");
-    assert_eq!(
-        told.checked,
-        ["The request is signed by both the member and the new key."]
-    );
+    assert_eq!(told.checked, ["The request is signed by both the member and the new key."]);
 }
 
 #[test]
@@ -37,11 +31,7 @@ fn forged_certificate_renewal_is_reported() {
         let mut record: KeyChange = serde_json::from_slice(record.as_ref().unwrap()).unwrap();
         // Corrupt the signature, which is at the end of the encoded request.
         let at = record.request.len() - 8;
-        let other = if record.request.as_bytes()[at] == b'A' {
-            "B"
-        } else {
-            "A"
-        };
+        let other = if record.request.as_bytes()[at] == b'A' { "B" } else { "A" };
         record.request.replace_range(at..=at, other);
         writes.put(MEMBER_KEYS, member, json!(record).to_string());
     };
@@ -52,10 +42,7 @@ fn forged_certificate_renewal_is_reported() {
         let report = world.audit(&MockConstitution::default());
         assert_eq!(report.verdict, Verdict::Contradicts, "{says}");
         assert!(
-            report
-                .contradictions
-                .iter()
-                .any(|contradiction| contradiction.what.contains(says)),
+            report.contradictions.iter().any(|contradiction| contradiction.what.contains(says)),
             "{says}: {:?}",
             report.contradictions
         );
@@ -69,9 +56,5 @@ fn certificate_alias_without_signed_change_is_reported() {
     writes.put(MEMBER_CERTIFICATES, "ab".repeat(32), json!("cd").to_string());
     world.write_application(&writes);
     let report = world.audit(&MockConstitution::default());
-    assert!(
-        report.contradictions[0].what.contains(MEMBER_CERTIFICATES),
-        "{:?}",
-        report.contradictions
-    );
+    assert!(report.contradictions[0].what.contains(MEMBER_CERTIFICATES), "{:?}", report.contradictions);
 }

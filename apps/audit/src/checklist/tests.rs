@@ -35,11 +35,7 @@ fn checklist_with_all_facts() -> Checklist {
 
 fn answers(world: &TestConsortium, records: &[PortalAuditLog]) -> ChecklistAnswers {
     let lists = [checklist_with_all_facts()];
-    let audited = AuditExtras {
-        checklists: &lists,
-        desk_records: records,
-        ..AuditExtras::default()
-    };
+    let audited = AuditExtras { checklists: &lists, desk_records: records, ..AuditExtras::default() };
     let mut report = world.audit_with(&MockConstitution::default(), audited);
     report.checklists.remove(0)
 }
@@ -59,22 +55,13 @@ fn built_in_checklists_parse_and_invalid_ones_are_rejected() {
     let with_rows = |rows: Value| json!({"title": "", "source": "", "date": "", "rows": rows}).to_string();
     for (text, says) in [
         ("[".to_owned(), "not valid JSON"),
-        (
-            with_rows(json!([])),
-            "rows: a checklist must have 1 to 2000 rows, but this one has 0",
-        ),
-        (
-            with_rows(json!([{"number": "1", "asks": ""}])),
-            "rows[0]: requirement \"1\" has no evidence",
-        ),
+        (with_rows(json!([])), "rows: a checklist must have 1 to 2000 rows, but this one has 0"),
+        (with_rows(json!([{"number": "1", "asks": ""}])), "rows[0]: requirement \"1\" has no evidence"),
         (
             with_rows(json!([{"number": "1", "asks": "", "facts": ["hole"]}])),
             "rows[0].facts[0]: unknown variant `hole`, expected one of `whole`",
         ),
-        (
-            with_rows(json!([{"number": "1", "asks": "", "fact": []}])),
-            "unknown field `fact`",
-        ),
+        (with_rows(json!([{"number": "1", "asks": "", "fact": []}])), "unknown field `fact`"),
         (" ".repeat(MAX_BYTES as usize + 1), "but the limit is"),
     ] {
         let why = Checklist::parse(text.as_bytes()).unwrap_err().to_string();
@@ -115,23 +102,11 @@ fn row_is_shown_only_if_the_ledger_shows_all_of_it() {
     let by_hand = json!({"auditor": "The system was validated."});
     let cases = [
         (json!({"facts": ["whole", "decided"]}), ChecklistAnswer::Shown),
-        (
-            json!({"facts": ["whole"], "byHand": by_hand}),
-            ChecklistAnswer::PartlyShown,
-        ),
+        (json!({"facts": ["whole"], "byHand": by_hand}), ChecklistAnswer::PartlyShown),
         (json!({"facts": ["whole", "stopped"]}), ChecklistAnswer::NoCase),
-        (
-            json!({"facts": ["whole", "questions"], "byHand": by_hand}),
-            ChecklistAnswer::NoCase,
-        ),
-        (
-            json!({"facts": ["whole", "protected", "program"], "byHand": by_hand}),
-            ChecklistAnswer::NotShown,
-        ),
-        (
-            json!({"facts": ["whole"], "gap": "Nothing is deleted."}),
-            ChecklistAnswer::NotShown,
-        ),
+        (json!({"facts": ["whole", "questions"], "byHand": by_hand}), ChecklistAnswer::NoCase),
+        (json!({"facts": ["whole", "protected", "program"], "byHand": by_hand}), ChecklistAnswer::NotShown),
+        (json!({"facts": ["whole"], "gap": "Nothing is deleted."}), ChecklistAnswer::NotShown),
         (json!({ "byHand": by_hand }), ChecklistAnswer::ByHand),
     ];
     let (mut rows, expected): (Vec<Value>, Vec<ChecklistAnswer>) = cases.into_iter().unzip();
@@ -142,19 +117,12 @@ fn row_is_shown_only_if_the_ledger_shows_all_of_it() {
     let own = json!({"title": "", "source": "", "date": "", "rows": rows}).to_string();
     let mut lists = vec![Checklist::parse(own.as_bytes()).unwrap()];
     lists.extend(Checklist::names().filter_map(Checklist::named));
-    let audited = AuditExtras {
-        checklists: &lists,
-        ..AuditExtras::default()
-    };
+    let audited = AuditExtras { checklists: &lists, ..AuditExtras::default() };
     let report = world_with_accepted_proposal().audit_with(&MockConstitution::default(), audited);
     let (own, built_in) = report.checklists.split_first().unwrap();
     assert_eq!(own.rows.iter().map(|row| row.answer).collect::<Vec<_>>(), expected);
     for list in built_in {
-        assert_eq!(
-            list.count(&ChecklistAnswer::Shown),
-            0,
-            "a new service has met no requirement: {list:?}"
-        );
+        assert_eq!(list.count(&ChecklistAnswer::Shown), 0, "a new service has met no requirement: {list:?}");
     }
 }
 
@@ -191,23 +159,14 @@ fn world_with_accepted_proposal() -> TestConsortium {
 #[test]
 fn portal_audit_log_identifies_signing_users() {
     let world = world_with_accepted_proposal();
-    let signer = |person: &str| PortalSigner {
-        name: person.into(),
-        ..PortalSigner::default()
-    };
+    let signer = |person: &str| PortalSigner { name: person.into(), ..PortalSigner::default() };
     let record = |transactions: &[&str]| PortalAuditLog {
         members: vec![world.member_id()],
         from: "2000-01-01T00:00:00Z".into(),
         until: "2100-01-01T00:00:00Z".into(),
-        signers: transactions
-            .iter()
-            .map(|at| ((*at).to_owned(), signer("Lin")))
-            .collect(),
+        signers: transactions.iter().map(|at| ((*at).to_owned(), signer("Lin"))).collect(),
     };
-    assert_eq!(
-        answer_for(&answers(&world, &[record(&["2.5", "2.7", "2.9"])]), "people"),
-        ChecklistAnswer::Shown
-    );
+    assert_eq!(answer_for(&answers(&world, &[record(&["2.5", "2.7", "2.9"])]), "people"), ChecklistAnswer::Shown);
     let answered = answers(&world, &[record(&["2.5", "2.9"])]);
     assert_eq!(
         (answer_for(&answered, "people"), answer_for(&answered, "decided")),
@@ -231,15 +190,9 @@ fn contradiction_marks_every_row_not_shown() {
 fn entries_file_has_one_line_per_timeline_entry() {
     let directory = tempfile::tempdir().unwrap();
     let file: PathBuf = directory.path().join("entries.jsonl");
-    let audited = AuditExtras {
-        entries: Some(&file),
-        ..AuditExtras::default()
-    };
+    let audited = AuditExtras { entries: Some(&file), ..AuditExtras::default() };
     let report = world_with_accepted_proposal().audit_with(&MockConstitution::default(), audited);
     let lines = std::fs::read_to_string(&file).unwrap();
     let lines: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    assert_eq!(
-        lines,
-        report.timeline.iter().map(|entry| json!(entry)).collect::<Vec<_>>()
-    );
+    assert_eq!(lines, report.timeline.iter().map(|entry| json!(entry)).collect::<Vec<_>>());
 }

@@ -57,14 +57,10 @@ fn new_service_reports_its_first_epoch_and_its_unreleased_constitution() {
     assert_eq!(report.verdict, Verdict::Agrees, "{:?}", report.contradictions);
     let summary = report.custody;
     assert!(summary.complete && !summary.strict && !summary.rekey_due && summary.unrecorded().is_none());
-    let [epoch] = &summary.epochs[..] else {
-        panic!("{summary:?}")
-    };
+    let [epoch] = &summary.epochs[..] else { panic!("{summary:?}") };
     let ada = format!("“ada” ({})", &world.member_id()[..12]);
     assert_eq!(epoch.describe(), format!("{ada} alone (voters: {ada})"));
-    let [warning] = &summary.warnings()[..] else {
-        panic!("{summary:?}")
-    };
+    let [warning] = &summary.warnings()[..] else { panic!("{summary:?}") };
     assert!(warning.contains(&hex::encode(crypto::sha256(b"// closures"))));
 }
 
@@ -107,23 +103,11 @@ fn forged_upgrade_is_reported() {
     let secrets = tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET;
     let forgeries: [(Forge<'_>, &str); 6] = [
         (&|writes| drop_tables(writes, &[secrets]), secrets),
-        (
-            &|writes| drop_tables(writes, &[CUSTODY_TIP]),
-            "head of the custody chain",
-        ),
+        (&|writes| drop_tables(writes, &[CUSTODY_TIP]), "head of the custody chain"),
         (&|writes| writes.remove(CUSTODY, "2"), "custody[2]"),
-        (
-            &|writes| replace_in_entry(writes, "0", r#""upgraded":true"#, r#""upgraded":false"#),
-            "custody[0]",
-        ),
-        (
-            &|writes| replace_in_entry(writes, "2", r#""threshold":1"#, r#""threshold":2"#),
-            "custody[2]",
-        ),
-        (
-            &|writes| replace_in_entry(writes, "1", r#""nonce":""#, r#""nonce":"0"#),
-            "head of the custody chain",
-        ),
+        (&|writes| replace_in_entry(writes, "0", r#""upgraded":true"#, r#""upgraded":false"#), "custody[0]"),
+        (&|writes| replace_in_entry(writes, "2", r#""threshold":1"#, r#""threshold":2"#), "custody[2]"),
+        (&|writes| replace_in_entry(writes, "1", r#""nonce":""#, r#""nonce":"0"#), "head of the custody chain"),
     ];
     for (forge, what) in forgeries {
         assert_last_is_reported(&upgraded(forge), what);
@@ -165,10 +149,7 @@ fn restart_must_append_its_entry_and_change_no_other() {
     let forgeries: [(Forge<'_>, &str); 3] = [
         (&|writes| drop_tables(writes, &CHAIN_TABLES), "custody[2]"),
         (&|writes| writes.remove(CUSTODY, "1"), "custody[1]"),
-        (
-            &|writes| replace_in_entry(writes, "2", "restart", "recovery"),
-            "custody[2]",
-        ),
+        (&|writes| replace_in_entry(writes, "2", "restart", "recovery"), "custody[2]"),
     ];
     for (forge, what) in forgeries {
         let mut world = TestConsortium::witnessed();

@@ -33,12 +33,7 @@ pub(super) struct ConsentWithdrawals {
 
 impl ConsentWithdrawals {
     pub(super) fn withdraw(&mut self, contract: &str, member: &str, who: String, at: TxId, had_run: bool) {
-        let withdrawal = Withdrawal {
-            who,
-            at,
-            had_run,
-            next_release: None,
-        };
+        let withdrawal = Withdrawal { who, at, had_run, next_release: None };
         let open = self.open.entry(contract.to_owned()).or_default();
         open.entry(member.to_owned()).or_insert(withdrawal);
     }
@@ -82,7 +77,6 @@ impl ConsentWithdrawals {
             ),
             None => return,
         };
-        self.findings
-            .add(TableFinding::new(answer, text, CONSENT_TABLE_ARG, withdrawal.at));
+        self.findings.add(TableFinding::new(answer, text, CONSENT_TABLE_ARG, withdrawal.at));
     }
 }

@@ -31,16 +31,8 @@ impl ResultReviews {
     /// Records the first time that a clean room was admitted under a contract.
     pub(super) fn record_first_run(&mut self, state: &State, contract: &str, at: TxId) {
         if result_terms(state, contract).is_none() {
-            let text = format!(
-                "the terms of {} do not require results to be reviewed",
-                quoted(contract)
-            );
-            self.findings.add(TableFinding::new(
-                ChecklistAnswer::NotShown,
-                text,
-                RELEASES_TABLE_ARG,
-                at,
-            ));
+            let text = format!("the terms of {} do not require results to be reviewed", quoted(contract));
+            self.findings.add(TableFinding::new(ChecklistAnswer::NotShown, text, RELEASES_TABLE_ARG, at));
         }
     }
 
@@ -82,12 +74,7 @@ impl ResultReviews {
                 quoted(id),
                 quoted(contract)
             );
-            self.findings.add(TableFinding::new(
-                ChecklistAnswer::NotShown,
-                text,
-                RESULTS_TABLE_ARG,
-                at,
-            ));
+            self.findings.add(TableFinding::new(ChecklistAnswer::NotShown, text, RESULTS_TABLE_ARG, at));
         }
     }
 

@@ -72,10 +72,9 @@ impl ActionKind {
         let (description, table) = match self {
             Self::Governance => ("a proposal, vote or withdrawal", "cose_history"),
             Self::DocumentProposal => ("proposing or withdrawing a user document", "user_proposals_info"),
-            Self::DocumentBallot | Self::SignedDocumentBallot => (
-                "a ballot on an analysis, table or other user document",
-                "user_proposals_info",
-            ),
+            Self::DocumentBallot | Self::SignedDocumentBallot => {
+                ("a ballot on an analysis, table or other user document", "user_proposals_info")
+            }
             Self::Consent => ("a change of consent to a contract", "contracts_execution_status"),
             Self::DocumentConsent => ("a change of consent to a user document", "runtime_option_status"),
             Self::Question => ("a query", "cgs.questions-"),
@@ -124,10 +123,7 @@ pub(super) struct Action {
 
 impl Action {
     pub(super) fn new(kind: ActionKind, actor: &str) -> Self {
-        Self {
-            actor: (!actor.is_empty()).then(|| actor.to_owned()),
-            kind,
-        }
+        Self { actor: (!actor.is_empty()).then(|| actor.to_owned()), kind }
     }
 }
 
@@ -141,11 +137,7 @@ enum Cause {
 
 impl Cause {
     fn new(is_in_scope: bool, kind: ActionKind, actor: &str) -> Self {
-        if is_in_scope {
-            Self::Caller(Action::new(kind, actor))
-        } else {
-            Self::Other
-        }
+        if is_in_scope { Self::Caller(Action::new(kind, actor)) } else { Self::Other }
     }
 }
 
@@ -226,9 +218,7 @@ impl ActionReader {
 
 fn is_registered(base: ReplayBase<'_>, id: &str) -> bool {
     let registers = [tables::MEMBERS_INFO, tables::USERS_CERTS, USER_IDENTITIES];
-    registers
-        .iter()
-        .any(|table| base.record(table, id.as_bytes()).is_some())
+    registers.iter().any(|table| base.record(table, id.as_bytes()).is_some())
 }
 
 /// Returns the first key that `writes` sets in `table`, with its parsed record.

@@ -30,10 +30,7 @@ fn log(member: &str, days: [u8; 2], transactions: &[&str]) -> PortalAuditLog {
 #[test]
 fn every_action_without_an_entry_in_its_own_members_log_is_not_shown() {
     // Ada has started a new log, and her first log also claims Birch's transaction 2.13.
-    let logs = [
-        log("ada", [2, 4], &["2.12", "2.13", "2.19"]),
-        log("ada", [6, 8], &["2.18"]),
-    ];
+    let logs = [log("ada", [2, 4], &["2.12", "2.13", "2.19"]), log("ada", [6, 8], &["2.18"])];
     let members = Members::default();
     let mut people = SignerAttribution::new(&logs);
     let mut named = Vec::new();
@@ -71,10 +68,7 @@ fn every_action_without_an_entry_in_its_own_members_log_is_not_shown() {
     ];
     assert_eq!(findings.len(), expected.len(), "{findings:?}");
     for (finding, (answer, transaction, words)) in findings.iter().zip(expected) {
-        assert_eq!(
-            (finding.answer, finding.transaction.as_deref()),
-            (answer, Some(transaction))
-        );
+        assert_eq!((finding.answer, finding.transaction.as_deref()), (answer, Some(transaction)));
         assert!(finding.text.contains(words), "{finding:?}");
     }
     assert!(SignerAttribution::new(&[]).into_findings(&members).is_none());
@@ -89,11 +83,7 @@ struct TestLedger {
 
 impl TestLedger {
     fn new(contract: &'static str) -> Self {
-        Self {
-            reader: ActionReader::default(),
-            state: State::default(),
-            scope: AuditScope(Some(contract)),
-        }
+        Self { reader: ActionReader::default(), state: State::default(), scope: AuditScope(Some(contract)) }
     }
 
     fn write(&mut self, records: &[(&str, &[u8], Value)], has_private: bool) -> Option<Action> {
@@ -101,11 +91,7 @@ impl TestLedger {
         for (table, key, record) in records {
             writes.put(table, key.to_vec(), record.to_string());
         }
-        let base = ReplayBase {
-            state: &self.state,
-            root: &[0; 32],
-            engine: &MockConstitution::default(),
-        };
+        let base = ReplayBase { state: &self.state, root: &[0; 32], engine: &MockConstitution::default() };
         let action = self.reader.read(base, &writes, has_private, self.scope);
         self.state.apply(TxId::new(2, self.state.tx_id().seqno + 1), &writes);
         action
@@ -127,55 +113,25 @@ fn actions_under_a_contract_are_read_with_their_callers() {
     let author = json!({"draftId": "c", "id": "ada"});
     let key = b"c".as_slice();
     let transactions = [
-        (
-            vec![(AUTHORS, UNIT_KEY.as_slice(), author)],
-            Some((ActionKind::Draft, "ada")),
-        ),
+        (vec![(AUTHORS, UNIT_KEY.as_slice(), author)], Some((ActionKind::Draft, "ada"))),
         (
             vec![("public:user_proposals", key, proposal), (INFO, key, info("Open", &[]))],
             Some((ActionKind::DocumentProposal, "ada")),
         ),
-        (
-            vec![(INFO, key, info("Open", &["birch"]))],
-            Some((ActionKind::DocumentBallot, "birch")),
-        ),
+        (vec![(INFO, key, info("Open", &["birch"]))], Some((ActionKind::DocumentBallot, "birch"))),
         // The service accepts the document because the other approver has left.
         (
-            vec![
-                (INFO, key, info("Accepted", &["birch"])),
-                (ANALYSES, b"a_b".as_slice(), json!({"contractId": "c"})),
-            ],
+            vec![(INFO, key, info("Accepted", &["birch"])), (ANALYSES, b"a_b".as_slice(), json!({"contractId": "c"}))],
             None,
         ),
-        (
-            vec![(DOCUMENT_CONSENT, b"a_b_execution".as_slice(), paused)],
-            Some((ActionKind::DocumentConsent, "birch")),
-        ),
-        (
-            vec![(EXECUTION, key, consent.clone())],
-            Some((ActionKind::Consent, "ada")),
-        ),
+        (vec![(DOCUMENT_CONSENT, b"a_b_execution".as_slice(), paused)], Some((ActionKind::DocumentConsent, "birch"))),
+        (vec![(EXECUTION, key, consent.clone())], Some((ActionKind::Consent, "ada"))),
         (vec![(EXECUTION, key, consent)], Some((ActionKind::Consent, ""))),
-        (
-            vec![(questions.as_str(), key, json!({"state": "Asked", "by": "ada"}))],
-            Some((ActionKind::Question, "ada")),
-        ),
-        (
-            vec![(questions.as_str(), key, json!({"state": "Failed", "by": "ada"}))],
-            None,
-        ),
-        (
-            vec![(RESULT_STEPS, key, step("approved"))],
-            Some((ActionKind::Review, "birch")),
-        ),
-        (
-            vec![(RESULT_STEPS, key, step("opened"))],
-            Some((ActionKind::ResultAccess, "birch")),
-        ),
-        (
-            vec![(DELETED_SECRETS, key, json!({"id": "ada"}))],
-            Some((ActionKind::SecretDeletion, "ada")),
-        ),
+        (vec![(questions.as_str(), key, json!({"state": "Asked", "by": "ada"}))], Some((ActionKind::Question, "ada"))),
+        (vec![(questions.as_str(), key, json!({"state": "Failed", "by": "ada"}))], None),
+        (vec![(RESULT_STEPS, key, step("approved"))], Some((ActionKind::Review, "birch"))),
+        (vec![(RESULT_STEPS, key, step("opened"))], Some((ActionKind::ResultAccess, "birch"))),
+        (vec![(DELETED_SECRETS, key, json!({"id": "ada"}))], Some((ActionKind::SecretDeletion, "ada"))),
         (vec![(RELEASES, key, json!({}))], None),
     ];
     let (mut own, mut other) = (TestLedger::new("c"), TestLedger::new("d"));
@@ -195,20 +151,12 @@ fn actions_outside_contracts_are_read_even_without_a_caller() {
         (tables::MEMBERS_ACKS, json!({"state_digest": "00"}), None),
         (tables::MEMBERS_ACKS, signed, Some((ActionKind::Acknowledgement, "ada"))),
         (MEMBER_KEYS, json!({}), Some((ActionKind::KeyChange, "ada"))),
-        (
-            tables::ENCRYPTED_SUBMITTED_SHARES,
-            json!(""),
-            Some((ActionKind::RecoveryShare, "ada")),
-        ),
+        (tables::ENCRYPTED_SUBMITTED_SHARES, json!(""), Some((ActionKind::RecoveryShare, "ada"))),
         ("public:a_future_table", json!({}), Some((ActionKind::OtherWrite, ""))),
         (tables::NODES_INFO, json!({}), None),
         (RUNNING_TIME, json!(1), None),
     ] {
         let expected = expected.map(|(kind, actor)| Action::new(kind, actor));
-        assert_eq!(
-            ledger.write(&[(table, b"ada".as_slice(), record)], false),
-            expected,
-            "{table}"
-        );
+        assert_eq!(ledger.write(&[(table, b"ada".as_slice(), record)], false), expected, "{table}");
     }
 }

@@ -28,11 +28,7 @@ fn genuine_recovery_is_described_and_confirmed() {
     }
     let report = world.audit(&MockConstitution::default());
     assert_eq!(report.verdict, Verdict::Agrees, "{:?}", report.contradictions);
-    let steps: Vec<_> = report
-        .timeline
-        .iter()
-        .filter(|entry| entry.kind == Kind::Recovery)
-        .collect();
+    let steps: Vec<_> = report.timeline.iter().filter(|entry| entry.kind == Kind::Recovery).collect();
     assert_eq!(steps.len(), 6);
     let member = &report.members[0].id[..12];
     assert_eq!(
@@ -46,16 +42,8 @@ fn genuine_recovery_is_described_and_confirmed() {
         ]
     );
     assert!(steps[1].unchecked[0].contains("signature cannot be verified"));
-    assert!(
-        steps.iter().all(|step| step.checked.len() + step.unchecked.len() == 1),
-        "{steps:?}"
-    );
-    assert!(
-        report
-            .timeline
-            .iter()
-            .any(|entry| entry.title.ends_with("proposed to open the service."))
-    );
+    assert!(steps.iter().all(|step| step.checked.len() + step.unchecked.len() == 1), "{steps:?}");
+    assert!(report.timeline.iter().any(|entry| entry.title.ends_with("proposed to open the service.")));
 }
 
 #[test]
@@ -88,10 +76,7 @@ fn forged_recovery_is_reported() {
         let report = audit_recovery(steps);
         assert_eq!(report.verdict, Verdict::Contradicts, "{says}");
         assert!(
-            report
-                .contradictions
-                .iter()
-                .any(|contradiction| contradiction.what.contains(says)),
+            report.contradictions.iter().any(|contradiction| contradiction.what.contains(says)),
             "{says}: {:?}",
             report.contradictions
         );
@@ -119,10 +104,7 @@ fn recovery_without_shares_or_vote_is_reported() {
     });
     let report = world.audit(&MockConstitution::default());
     assert!(
-        report
-            .contradictions
-            .iter()
-            .any(|contradiction| contradiction.what.contains(tables::SERVICE_INFO)),
+        report.contradictions.iter().any(|contradiction| contradiction.what.contains(tables::SERVICE_INFO)),
         "{:?}",
         report.contradictions
     );

@@ -41,15 +41,7 @@ fn restart_confirmation_is_listed_and_covers_prior_history() {
 
 #[test]
 fn forged_restart_confirmation_is_reported() {
-    let member = |writes: &WriteSet| {
-        writes
-            .map(RESUME_WITNESSES)
-            .unwrap()
-            .first_key_value()
-            .unwrap()
-            .0
-            .clone()
-    };
+    let member = |writes: &WriteSet| writes.map(RESUME_WITNESSES).unwrap().first_key_value().unwrap().0.clone();
     let change = |writes: &mut WriteSet, change: &dyn Fn(&mut Witness)| {
         let id = member(writes);
         let row = writes.get(RESUME_WITNESSES, &id).flatten().unwrap();
@@ -71,8 +63,7 @@ fn forged_restart_confirmation_is_reported() {
     let nobody = |writes: &mut WriteSet| {
         let mut others = WriteSet::default();
         for (table, rows) in writes.maps().filter(|(table, _)| *table != RESUME_WITNESSES) {
-            rows.iter()
-                .for_each(|(key, value)| others.set(table, key.clone(), value.clone()));
+            rows.iter().for_each(|(key, value)| others.set(table, key.clone(), value.clone()));
         }
         *writes = others;
     };
@@ -84,30 +75,17 @@ fn forged_restart_confirmation_is_reported() {
         let report = audit_restart(forged);
         assert_eq!(report.verdict, Verdict::Contradicts, "{says}");
         assert!(
-            report
-                .contradictions
-                .iter()
-                .any(|contradiction| contradiction.what.contains(says)),
+            report.contradictions.iter().any(|contradiction| contradiction.what.contains(says)),
             "{says}: {:?}",
             report.contradictions
         );
-        assert!(
-            report.members[0]
-                .witness
-                .as_ref()
-                .is_none_or(|witness| witness.up_to < 6),
-            "{says}"
-        );
+        assert!(report.members[0].witness.as_ref().is_none_or(|witness| witness.up_to < 6), "{says}");
     }
     // A forged restart that requires no confirmations.
     let mut world = TestConsortium::witnessed();
     world.restart(&nobody);
     let report = world.audit(&MockConstitution::default());
-    assert!(
-        report.contradictions[0].what.contains(RESUME_WITNESSES),
-        "{:?}",
-        report.contradictions
-    );
+    assert!(report.contradictions[0].what.contains(RESUME_WITNESSES), "{:?}", report.contradictions);
 }
 
 /// A member signs the restart record, so the signature confirms the history only if that record agrees with the rest of
@@ -121,11 +99,7 @@ fn confirmation_of_wrong_root_covers_no_history() {
         writes.put(RESUMES, "1", record.to_string());
     };
     let report = audit_restart([&other_root, GENUINE]);
-    assert!(
-        report.contradictions[0].what.contains("Merkle root"),
-        "{:?}",
-        report.contradictions
-    );
+    assert!(report.contradictions[0].what.contains("Merkle root"), "{:?}", report.contradictions);
     assert_eq!(report.members[0].witness.as_ref().unwrap().by, "2.5");
 }
 
@@ -136,11 +110,7 @@ fn key_release_before_restart_confirmation_is_reported() {
     release.put(RELEASES, "c", r#"{"kind":"secret"}"#);
     let named = |world: &TestConsortium| {
         let report = world.audit(&MockConstitution::default());
-        report
-            .contradictions
-            .iter()
-            .filter(|contradiction| contradiction.what == "key release to a clean room")
-            .count()
+        report.contradictions.iter().filter(|contradiction| contradiction.what == "key release to a clean room").count()
     };
     world.write_application(&release);
     world.restart(GENUINE);

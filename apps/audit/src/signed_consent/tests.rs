@@ -11,11 +11,7 @@ use crate::{
 fn change(world: &TestConsortium, status: &str, record: Option<&str>) -> WriteSet {
     let statuses = json!([[world.member_id(), status]]).to_string();
     let mut writes = WriteSet::default();
-    writes.put(
-        EXECUTION,
-        "c",
-        json!({ "serializedMemberToStatusMap": statuses }).to_string(),
-    );
+    writes.put(EXECUTION, "c", json!({ "serializedMemberToStatusMap": statuses }).to_string());
     if let Some(record) = record {
         writes.put(SIGNED_CONSENT, world.member_id(), record.to_owned());
     }
@@ -32,9 +28,7 @@ fn audit_after(mut world: TestConsortium, transactions: &[WriteSet]) -> Report {
 }
 
 fn assert_reported(report: &Report, found: &str) {
-    let [contradiction] = &report.contradictions[..] else {
-        panic!("{found}: {:?}", report.contradictions)
-    };
+    let [contradiction] = &report.contradictions[..] else { panic!("{found}: {:?}", report.contradictions) };
     assert!(contradiction.found.contains(found), "{found}: {contradiction:?}");
 }
 
@@ -46,9 +40,7 @@ fn signed_and_unsigned_changes_are_labelled() {
     let report = audit_after(world, &[withdrawal, unsigned]);
     assert!(report.agrees, "{:?}", report.contradictions);
     assert_eq!(report.consent_changes, ConsentCounts { signed: 1, unsigned: 1 });
-    let [.., withdrawal, unsigned] = &report.timeline[..] else {
-        panic!("{:?}", report.timeline)
-    };
+    let [.., withdrawal, unsigned] = &report.timeline[..] else { panic!("{:?}", report.timeline) };
     assert!(withdrawal.facts.is_empty() && withdrawal.checked.join(" ").contains("signature covers"));
     assert!(unsigned.facts[0].value.starts_with("none") && !unsigned.checked.join(" ").contains("signature"));
 }
@@ -57,15 +49,9 @@ fn signed_and_unsigned_changes_are_labelled() {
 fn change_must_be_the_signed_change() {
     type Alteration = fn(&mut ConsentMessage);
     let alterations: [(Alteration, &str); 4] = [
-        (
-            |message| message.action = ConsentAction::Disable,
-            "other than the signed",
-        ),
+        (|message| message.action = ConsentAction::Disable, "other than the signed"),
         (|message| message.contract_id = "d".into(), "other than the signed"),
-        (
-            |message| message.item = ConsentItem::SealedText,
-            "other than the signed",
-        ),
+        (|message| message.item = ConsentItem::SealedText, "other than the signed"),
         (|message| message.service_key = "ab".repeat(32), "service"),
     ];
     for (alter, found) in alterations {
@@ -108,10 +94,7 @@ fn signed_deletion_covers_only_the_named_secret() {
         writes.put(DELETED_SECRETS, "c", record.to_string());
         writes.put(SIGNED_CONSENT, member, world.consent_record(&message));
         let report = audit_after(world, &[writes]);
-        assert_eq!(
-            (report.agrees, report.consent_changes.signed == 1),
-            (is_signed, is_signed)
-        );
+        assert_eq!((report.agrees, report.consent_changes.signed == 1), (is_signed, is_signed));
     }
 }
 
@@ -137,10 +120,7 @@ fn d153_countersigners_withdrawal_needs_its_link() {
         nomination.put(COUNTERSIGNERS, "c", signers.to_string());
         let mut withdrawal = change(&world, "disabled", None);
         if has_link {
-            let link = Link {
-                withdrawn_by: Some(member),
-                ..Link::default()
-            };
+            let link = Link { withdrawn_by: Some(member), ..Link::default() };
             withdrawal.put(&format!("{CHAIN}c"), "1", json!(link).to_string());
         }
         let found = format!("{:?}", audit_after(world, &[nomination, withdrawal]).contradictions);

@@ -23,21 +23,14 @@ impl TestConsortium {
     /// Returns the writes with which the primary starts the custody chain and the first epoch.
     pub(crate) fn automatic_rekey(&self) -> WriteSet {
         let record = self.state.get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY);
-        let version = record.map_or(1, |record| {
-            HistoricalSecret::from_json(&record.value)
-                .unwrap()
-                .introduces(record.written.seqno)
-        });
+        let version = record
+            .map_or(1, |record| HistoricalSecret::from_json(&record.value).unwrap().introduces(record.written.seqno));
         let ledger_secret = &Secret::new(version, crypto::AesKey::from_bytes([1; 32]).unwrap());
         let mut tx = Tx::new(self.state.clone());
         let last = decode(self.entries.last().unwrap()).unwrap();
         with_context(&last, |context| {
             // A real node's nonces differ from those of a replay.
-            let context = ServiceContext {
-                share_seed: &[9; 32],
-                ledger_secret,
-                ..*context
-            };
+            let context = ServiceContext { share_seed: &[9; 32], ledger_secret, ..*context };
             Ok(governance::custody::settle(&mut tx, &context)?)
         })
         .unwrap();

@@ -33,23 +33,14 @@ impl TestConsortium {
     fn key_change(&self, kind: MessageType, new: &SigningKey, (field, pem): (&str, String)) -> SignedRequest {
         let id = self.member_id();
         let last = self.state.get(governance::member_keys::MEMBER_KEYS, id.as_bytes());
-        let last: Value = last
-            .map(|last| serde_json::from_slice(&last.value).unwrap())
-            .unwrap_or_default();
+        let last: Value = last.map(|last| serde_json::from_slice(&last.value).unwrap()).unwrap_or_default();
         let change = last["change"].as_u64().unwrap_or_default() + 1;
         let service = self.service.public().id();
         let statement = json!({ "memberId": id, "service": service, "change": change, field: pem }).to_string();
         let inner = cose::sign_governance(new, "new", kind.as_str(), NOW, None, statement.as_bytes()).unwrap();
         let message = cose::sign_governance(&self.member, &id, kind.as_str(), NOW, None, &inner).unwrap();
         let mut tx = Tx::new(self.state.clone());
-        envelope::authenticate(
-            &mut tx,
-            &Bytes::from(message),
-            Some(envelope::CONTENT_TYPE),
-            Policy::ANY,
-            kind,
-        )
-        .unwrap()
+        envelope::authenticate(&mut tx, &Bytes::from(message), Some(envelope::CONTENT_TYPE), Policy::ANY, kind).unwrap()
     }
 }
 

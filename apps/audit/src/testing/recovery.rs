@@ -52,23 +52,12 @@ impl TestConsortium {
         (self.service, self.node) = (service, node);
         let created = TxId::new(self.view + 2, self.tree.size());
         (self.view, self.created) = (created.view, created);
-        self.secrets
-            .push(created.seqno, AesKey::from_bytes([created.seqno as u8; 32]).unwrap())
-            .unwrap();
+        self.secrets.push(created.seqno, AesKey::from_bytes([created.seqno as u8; 32]).unwrap()).unwrap();
         let node = self.genesis_input().node;
         let service_certificate = self.certificate.to_pem();
         let mut tx = Tx::new(self.state.clone());
-        begin(
-            &mut tx,
-            &BeginInput {
-                origin: None,
-                node,
-                service_certificate,
-                service_data: None,
-                tx_id: created,
-            },
-        )
-        .unwrap();
+        begin(&mut tx, &BeginInput { origin: None, node, service_certificate, service_data: None, tx_id: created })
+            .unwrap();
         self.commit_forged(tx, forge);
         earlier
     }
@@ -82,21 +71,15 @@ impl TestConsortium {
         let signed = self.request(MessageType::RecoveryShare, None, &payload);
         let mut tx = Tx::new(self.state.clone());
         let last = decode(self.entries.last().unwrap()).unwrap();
-        let submitted = with_context(&last, |context| {
-            submit_share(&mut tx, &signed, &signed.member_id, context)
-        });
+        let submitted = with_context(&last, |context| submit_share(&mut tx, &signed, &signed.member_id, context));
         assert!(submitted.unwrap().ledger_secret.is_some());
         self.commit_forged(tx, forge);
     }
 
     pub(crate) fn complete(&mut self, forge: Forge<'_>) {
         let mut tx = Tx::new(self.state.clone());
-        let input = CompleteInput {
-            secrets: &self.secrets,
-            service_key: &self.service,
-            share_seed: &[5; 32],
-            now: NOW,
-        };
+        let input =
+            CompleteInput { secrets: &self.secrets, service_key: &self.service, share_seed: &[5; 32], now: NOW };
         complete(&mut tx, &input).unwrap();
         self.commit_forged(tx, forge);
     }

@@ -21,17 +21,9 @@ pub(super) fn template(root: &Command) -> StyledStr {
     let _ = writeln!(template, "\n{header}Commands:{header:#}");
     // A build without the `web` feature lacks some commands.
     for command in EVERYDAY.iter().filter_map(|(name, _)| root.find_subcommand(name)) {
-        let _ = writeln!(
-            template,
-            "  {literal}{:8}{literal:#}  {}",
-            command.get_name(),
-            summary(command)
-        );
+        let _ = writeln!(template, "  {literal}{:8}{literal:#}  {}", command.get_name(), summary(command));
     }
-    let _ = write!(
-        template,
-        "\n{header}Global options:{header:#}\n{{options}}{{after-help}}"
-    );
+    let _ = write!(template, "\n{header}Global options:{header:#}\n{{options}}{{after-help}}");
     template
 }
 
@@ -40,10 +32,7 @@ pub(super) fn topic(name: &str, definition: impl FnOnce() -> Command) -> Option<
     if name == EXIT_CODES {
         return Some(toolkit::error::help("").trim_start().to_owned());
     }
-    let topics: Vec<_> = TOPICS
-        .iter()
-        .filter(|topic| topic.name == name || name == ALL)
-        .collect();
+    let topics: Vec<_> = TOPICS.iter().filter(|topic| topic.name == name || name == ALL).collect();
     if topics.is_empty() {
         return None;
     }
@@ -58,18 +47,11 @@ pub(super) fn topic(name: &str, definition: impl FnOnce() -> Command) -> Option<
         sections.push(section("Everyday commands", paths, &root));
     }
     for topic in topics {
-        sections.push(section(
-            topic.heading,
-            topic.commands.iter().map(|path| (*path).to_owned()),
-            &root,
-        ));
+        sections.push(section(topic.heading, topic.commands.iter().map(|path| (*path).to_owned()), &root));
     }
     if name == ALL {
         let lines = SUPERSEDED.iter().map(|(old, new)| format!("  {old:24}  {new}\n"));
-        sections.push(format!(
-            "Earlier forms that still work, and their replacements:\n{}",
-            lines.collect::<String>()
-        ));
+        sections.push(format!("Earlier forms that still work, and their replacements:\n{}", lines.collect::<String>()));
     }
     Some(sections.join("\n"))
 }
@@ -80,8 +62,7 @@ fn section(heading: &str, paths: impl Iterator<Item = String>, root: &Command) -
 }
 
 fn find<'a>(root: &'a Command, path: &str) -> Option<&'a Command> {
-    path.split(' ')
-        .try_fold(root, |command, name| command.find_subcommand(name))
+    path.split(' ').try_fold(root, |command, name| command.find_subcommand(name))
 }
 
 fn summary(command: &Command) -> String {
@@ -100,12 +81,7 @@ mod tests {
         let mut root = Cli::command().disable_help_subcommand(true);
         root.build();
         let mut listed: Vec<String> = SUPERSEDED.iter().map(|(old, _)| (*old).to_owned()).collect();
-        listed.extend(
-            TOPICS
-                .iter()
-                .flat_map(|topic| topic.commands)
-                .map(|path| (*path).to_owned()),
-        );
+        listed.extend(TOPICS.iter().flat_map(|topic| topic.commands).map(|path| (*path).to_owned()));
         let mut defined = Vec::new();
         for noun in root.get_subcommands().filter(|noun| !noun.is_hide_set()) {
             let name = noun.get_name();
@@ -119,33 +95,19 @@ mod tests {
             }
         }
         // A specialist command can have a superseded subcommand.
-        listed.retain(|path| {
-            path.split_once(' ')
-                .is_none_or(|(noun, _)| !defined.iter().any(|name| name == noun))
-        });
+        listed.retain(|path| path.split_once(' ').is_none_or(|(noun, _)| !defined.iter().any(|name| name == noun)));
         listed.sort_unstable();
         defined.sort_unstable();
         assert_eq!(listed, defined);
-        assert!(
-            SUPERSEDED
-                .iter()
-                .all(|(old, new)| find(&root, old).is_some() && find(&root, new).is_some())
-        );
+        assert!(SUPERSEDED.iter().all(|(old, new)| find(&root, old).is_some() && find(&root, new).is_some()));
     }
 
     #[test]
     fn root_help_has_17_commands_in_40_lines() {
         assert_eq!(EVERYDAY.len(), 17);
-        let help = command()
-            .try_get_matches_from(["cgs", "--help"])
-            .unwrap_err()
-            .to_string();
+        let help = command().try_get_matches_from(["cgs", "--help"]).unwrap_err().to_string();
         assert!(help.lines().count() <= 40, "{help}");
-        assert!(
-            help.lines()
-                .all(|line| line.chars().count() <= 100 && !line.ends_with(' ')),
-            "{help}"
-        );
+        assert!(help.lines().all(|line| line.chars().count() <= 100 && !line.ends_with(' ')), "{help}");
     }
 
     #[test]
@@ -156,9 +118,7 @@ mod tests {
             let paths = verbs.iter().map(|verb| format!("{noun} {verb}"));
             for path in paths.chain(verbs.is_empty().then(|| noun.to_owned())) {
                 let arguments = find(&root, &path).unwrap().get_arguments();
-                let shown = arguments
-                    .filter(|argument| !argument.is_hide_set())
-                    .filter_map(clap::Arg::get_long);
+                let shown = arguments.filter(|argument| !argument.is_hide_set()).filter_map(clap::Arg::get_long);
                 let shown: Vec<&str> = shown.filter(|name| *name != "help").collect();
                 assert!(shown.len() <= 10, "{path}: {shown:?}");
             }

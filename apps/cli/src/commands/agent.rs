@@ -113,18 +113,13 @@ async fn serve(args: &AgentArgs, context: &Context) -> Result {
     let address = listener.local_addr()?;
     let docker = match &args.docker_api {
         Some(wanted) => Some(DockerApi::bind(wanted, address.port()).await.map_err(|why| {
-            CliError::Usage(format!(
-                "cannot listen on {wanted}: {why}. Choose a different address for --docker-api"
-            ))
+            CliError::Usage(format!("cannot listen on {wanted}: {why}. Choose a different address for --docker-api"))
         })?),
         None => None,
     };
     tracing::info!("the agent is at http://{address}");
     if let Some(docker) = &docker {
-        tracing::info!(
-            "to use `az cleanroom governance`, run: export DOCKER_HOST={}",
-            docker.docker_host()?
-        );
+        tracing::info!("to use `az cleanroom governance`, run: export DOCKER_HOST={}", docker.docker_host()?);
     }
     if !agent.is_configured() {
         tracing::info!(
@@ -183,10 +178,7 @@ impl AgentArgs {
     fn settings(&self, context: &Context) -> Result<Settings> {
         let profiles = context.profiles()?;
         let profile = context.chosen_profile().filter(|name| !name.is_empty());
-        let directory = self
-            .directory
-            .clone()
-            .unwrap_or_else(|| agent_directory(profiles, profile));
+        let directory = self.directory.clone().unwrap_or_else(|| agent_directory(profiles, profile));
         let mut settings = self.with_watch_options(Settings::new(directory));
         settings = match profile {
             Some(name) => settings.for_profile(profiles.clone(), name.to_owned()),
@@ -213,11 +205,7 @@ impl AgentArgs {
             }
             None => {}
         }
-        Ok(if self.require_token {
-            settings.requiring_token_of_all()
-        } else {
-            settings
-        })
+        Ok(if self.require_token { settings.requiring_token_of_all() } else { settings })
     }
 }
 

@@ -76,28 +76,20 @@ pub(crate) async fn check(args: &AnalysisArgs, context: &Context) -> Result {
 }
 
 pub(crate) async fn propose(args: &ProposeArgs, context: &Context) -> Result {
-    context
-        .online(async |session| submit(&args.query, args.vote, session, context).await)
-        .await
+    context.online(async |session| submit(&args.query, args.vote, session, context).await).await
 }
 
 /// Approves the caller's own analysis, if that waits for the caller. Returns its state.
 async fn approve(new: &NewAnalysis, session: &Session, context: &Context) -> Result<ContractState> {
     let document = session.user_document(&new.id).await?;
     if !new.is_in(&document) {
-        return Err(CliError::Conflict(format!(
-            "nothing was signed, because another party has changed {}",
-            new.id
-        )));
+        return Err(CliError::Conflict(format!("nothing was signed, because another party has changed {}", new.id)));
     }
     let mut approvers = document.approvers.iter().flatten();
     if document.state != ContractState::Proposed || !approvers.any(|approver| session.me() == Some(&approver.id)) {
         return Ok(document.state);
     }
-    for (label, warning) in DocumentDecision::read(session, &document.contract_id, &document.data)
-        .await?
-        .warnings
-    {
+    for (label, warning) in DocumentDecision::read(session, &document.contract_id, &document.data).await?.warnings {
         context.note(format!("{label}: {warning}"));
     }
     session.decide_user_document(&document, UserBallot::Accepted).await?;
@@ -127,21 +119,14 @@ async fn submit(args: &AnalysisArgs, votes: bool, session: &Session, context: &C
     let run = run_command(contract, &name, &new.analysis, context);
     let state = match votes {
         true => approve(&new, session, context).await?,
-        false => new
-            .state
-            .filter(|state| *state == ContractState::Accepted)
-            .unwrap_or(ContractState::Proposed),
+        false => new.state.filter(|state| *state == ContractState::Accepted).unwrap_or(ContractState::Proposed),
     };
     let next = match state {
         ContractState::Accepted => run,
         _ => format!("each approver reads the query and decides: cgs review {contract} {name}\nthen: {run}"),
     };
     let mut value = checked.to_json();
-    files::extend(
-        &mut value,
-        "",
-        json!({"id": id, "state": state, "isNew": !new.was_proposed()}),
-    );
+    files::extend(&mut value, "", json!({"id": id, "state": state, "isNew": !new.was_proposed()}));
     context.show(&value, || format!("{}\n{done}\nnext: {next}", checked.describe()))
 }
 

@@ -107,29 +107,15 @@ impl VerifyArgs {
         policy: Vec<PathBuf>,
         software: SignedSoftware,
     ) -> Self {
-        Self {
-            file,
-            beside,
-            policy,
-            key: None,
-            software,
-        }
+        Self { file, beside, policy, key: None, software }
     }
 }
 
 pub(crate) fn verify(args: &VerifyArgs, context: &Context) -> Result {
     let document = read(&args.file, &args.beside)?;
-    let policies = args
-        .policy
-        .iter()
-        .map(|file| policies(file))
-        .collect::<Result<Vec<_>, _>>()?
-        .concat();
+    let policies = args.policy.iter().map(|file| policies(file)).collect::<Result<Vec<_>, _>>()?.concat();
     let key = args.key.as_deref().map(toolkit::files::bytes).transpose()?;
-    let endorsement = document
-        .as_ref()
-        .ok()
-        .and_then(|evidence| endorsement_in(&evidence.to_json()));
+    let endorsement = document.as_ref().ok().and_then(|evidence| endorsement_in(&evidence.to_json()));
     let mut verdict = Verdict::from_evidence(document);
     let ledgers = args.software.ledgers()?;
     if let Some(endorsement) = endorsement.filter(|_| !ledgers.is_empty()) {
@@ -142,9 +128,7 @@ pub(crate) fn verify(args: &VerifyArgs, context: &Context) -> Result {
         verdict.policy = explain(&policies, proven.platform.kind(), &proven.claims)?;
         verdict.key = key.map(|pem| proven.bound.check_key(&pem));
     }
-    context.show(&verdict.to_json(), || {
-        text::format_verdict(&verdict, &args.file, context.verbose)
-    })?;
+    context.show(&verdict.to_json(), || text::format_verdict(&verdict, &args.file, context.verbose))?;
     verdict.exit().map_or(Ok(()), |exit| Err(CliError::Verdict(exit)))
 }
 
@@ -158,10 +142,7 @@ fn explain(
 ) -> Result<Option<Explanation>> {
     let others = |name: &str| EvidenceKind::of_policies().any(|other| other != kind && other.has(name));
     let wanted = |(name, all): &NamedPolicy| {
-        let own = all
-            .iter()
-            .filter(|(claim, _)| !others(claim))
-            .map(|(claim, values)| (claim.clone(), values.clone()));
+        let own = all.iter().filter(|(claim, _)| !others(claim)).map(|(claim, values)| (claim.clone(), values.clone()));
         Policy::from_json(&policy::with_defaults(own.collect())).map_err(|why| usage!("{name}: {why}"))
     };
     let wanted = policies.iter().map(wanted).collect::<Result<Vec<_>, _>>()?;

@@ -134,10 +134,7 @@ fn checklist(name: &str) -> Result<Checklist, String> {
 /// Parses the name of a report file, whose extension selects the format.
 fn parse_report_path(name: &str) -> Result<PathBuf, String> {
     let path = PathBuf::from(name);
-    if ["html", "json", "jsonl"]
-        .iter()
-        .any(|ending| has_extension(&path, ending))
-    {
+    if ["html", "json", "jsonl"].iter().any(|ending| has_extension(&path, ending)) {
         Ok(path)
     } else {
         Err("the file name must end in .html or .json for a report, or in .jsonl for a list of all entries".into())
@@ -145,8 +142,7 @@ fn parse_report_path(name: &str) -> Result<PathBuf, String> {
 }
 
 fn has_extension(path: &Path, ending: &str) -> bool {
-    path.extension()
-        .is_some_and(|extension| extension.eq_ignore_ascii_case(ending))
+    path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case(ending))
 }
 
 pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
@@ -161,11 +157,7 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
     let programs = args.programs.load()?.trusted;
     let entries = EntriesFile::from_args(args)?;
     #[cfg(feature = "web")]
-    let records = args
-        .records
-        .iter()
-        .map(|record| web::read_portal_audit_log(record))
-        .collect::<Result<Vec<_>>>()?;
+    let records = args.records.iter().map(|record| web::read_portal_audit_log(record)).collect::<Result<Vec<_>>>()?;
     #[cfg(not(feature = "web"))]
     let records = [];
     let source = source::AuditSource::open(args.dir.as_deref(), args.service_cert.as_deref(), context)?;
@@ -242,10 +234,7 @@ impl<'a> EntriesFile<'a> {
         files::refuse_key(file)?;
         let mut unfinished = file.clone().into_os_string();
         unfinished.push(".part");
-        Ok(Some(Self {
-            file,
-            unfinished: unfinished.into(),
-        }))
+        Ok(Some(Self { file, unfinished: unfinished.into() }))
     }
 
     fn finish(&self) -> Result {
@@ -262,11 +251,8 @@ impl Drop for EntriesFile<'_> {
 
 /// Writes the report as HTML or JSON, depending on the file extension.
 fn save(file: &Path, report: &Report, zone: &TimeZone) -> Result {
-    let text = if has_extension(file, "json") {
-        audit_report::json(report)?
-    } else {
-        audit_report::html(report, zone)?
-    };
+    let text =
+        if has_extension(file, "json") { audit_report::json(report)? } else { audit_report::html(report, zone)? };
     files::save(file, &text)
 }
 
@@ -292,22 +278,12 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
         Some(contract) => table.pair("contract", format!("{}, {}", contract.id, contract.state)),
         None => table.pair("contract", "all (whole consortium)"),
     }
-    if let Some(suspension) = report
-        .contract
-        .as_ref()
-        .and_then(|contract| contract.describe_suspension())
-    {
+    if let Some(suspension) = report.contract.as_ref().and_then(|contract| contract.describe_suspension()) {
         table.pair("consent", suspension);
     }
     let covered = report.ledger.covered.as_deref().unwrap_or("none");
-    table.pair(
-        "ledger",
-        format!("covered by valid signatures up to transaction {covered}"),
-    );
-    table.pair(
-        "signed by members",
-        describe_member_coverage(report.vouched(), report.transactions()),
-    );
+    table.pair("ledger", format!("covered by valid signatures up to transaction {covered}"));
+    table.pair("signed by members", describe_member_coverage(report.vouched(), report.transactions()));
     table.pair("protection", describe_protection(&report.protection, verbose));
     table.pair("can decrypt", describe_epochs(&report.custody));
     for key in report.custody.describe_keys() {
@@ -339,14 +315,7 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
         table.pair("evidence", text);
     }
     let again = &report.recomputed;
-    table.pair(
-        "replayed",
-        format!(
-            "{}, {}",
-            pluralise(again.proposals, "proposal"),
-            pluralise(again.ballots, "vote")
-        ),
-    );
+    table.pair("replayed", format!("{}, {}", pluralise(again.proposals, "proposal"), pluralise(again.ballots, "vote")));
     if verbose || report.left_out > 0 {
         let listed = pluralise(report.timeline.len() as u64, "transaction");
         let omitted = match report.left_out {
@@ -359,11 +328,7 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
         table.pair("checklist", format_checklist(list));
     }
     for file in &args.files {
-        let name = if has_extension(file, "jsonl") {
-            "entries"
-        } else {
-            "report"
-        };
+        let name = if has_extension(file, "jsonl") { "entries" } else { "report" };
         table.pair(name, file.display());
     }
     table.to_string()
@@ -416,10 +381,7 @@ fn add_problems(report: &Report, table: &mut Table) {
     let more =
         report.more_contradictions + report.contradictions.len().saturating_sub(MAX_PRINTED_INCONSISTENCIES) as u64;
     if more > 0 {
-        table.pair(
-            "INCONSISTENCIES",
-            format!("{more} more, which may be caused by the first"),
-        );
+        table.pair("INCONSISTENCIES", format!("{more} more, which may be caused by the first"));
     }
     if report.ledger.uncovered > 0 {
         let tail = pluralise(report.ledger.uncovered, "transaction");
@@ -438,29 +400,14 @@ fn add_problems(report: &Report, table: &mut Table) {
     }
     if again.failed > 0 {
         let decisions = pluralise(again.failed, "decision");
-        table.pair(
-            "WARNING",
-            format!("{decisions} could not be replayed. Try again when this machine is less busy"),
-        );
+        table.pair("WARNING", format!("{decisions} could not be replayed. Try again when this machine is less busy"));
     }
 }
 
 /// Describes a budget, such as `privacy: 3.5 of 9 spent, 5.5 left (2 charges)`.
 fn describe_budget(budget: &Budget, has_others: bool) -> String {
-    let Budget {
-        contract,
-        name,
-        agreed,
-        spent,
-        left,
-        charges,
-        ..
-    } = budget;
-    let of = if has_others {
-        format!(" of {contract}")
-    } else {
-        String::new()
-    };
+    let Budget { contract, name, agreed, spent, left, charges, .. } = budget;
+    let of = if has_others { format!(" of {contract}") } else { String::new() };
     format!(
         "{name}{of}: {} of {} spent, {} left ({})",
         budget.describe(spent).amount,
@@ -476,12 +423,7 @@ fn format_checklist(list: &ChecklistAnswers) -> String {
     let row = |row: &AnsweredRow| format!("{:12}  {}: {}", row.answer.label(), row.number, row.asks);
     let rows = rows.map(|answered| one_line(&row(answered)).into_owned() + "\n");
     let counts = ChecklistAnswer::ALL.map(|answer| format!("{} {}", list.count(&answer), answer.label()));
-    format!(
-        "{}\n{}{}",
-        one_line(&list.title),
-        rows.collect::<String>(),
-        counts.join(", ")
-    )
+    format!("{}\n{}{}", one_line(&list.title), rows.collect::<String>(), counts.join(", "))
 }
 
 fn verdict(report: &Report) -> &'static str {
@@ -495,19 +437,8 @@ fn verdict(report: &Report) -> &'static str {
     }
 }
 
-fn describe(
-    Contradiction {
-        transaction,
-        what,
-        expected,
-        found,
-        ..
-    }: &Contradiction,
-) -> String {
-    let at = transaction
-        .as_ref()
-        .map(|transaction| format!("at {transaction}: "))
-        .unwrap_or_default();
+fn describe(Contradiction { transaction, what, expected, found, .. }: &Contradiction) -> String {
+    let at = transaction.as_ref().map(|transaction| format!("at {transaction}: ")).unwrap_or_default();
     format!("{at}{what}\nexpected: {expected}\nfound:    {found}")
 }
 

@@ -78,9 +78,7 @@ pub(crate) async fn run(verb: &CaCommand, context: &Context) -> Result {
                 let made = session.generate_authority_key(contract).await;
                 let key = json!({ "requestId": made.map_err(CliError::for_object("ca enable", contract))? });
                 context.show(&key, || {
-                    context.complete(&format!(
-                        "{contract} has a certificate authority\nnext: cgs ca show {contract}"
-                    ))
+                    context.complete(&format!("{contract} has a certificate authority\nnext: cgs ca show {contract}"))
                 })
             }
             CaCommand::Show { contract } => {
@@ -105,11 +103,7 @@ async fn rotate(rotation: &CaRotation, session: &Session, context: &Context) -> 
     if !session.authority(contract).await?.enabled {
         bail!("{contract} has no certificate authority to rotate. To propose one, run `cgs ca enable {contract}`");
     }
-    let action = if *compromised {
-        "ca_replace_compromised_signing_key"
-    } else {
-        "ca_enable_rotate_signing_key"
-    };
+    let action = if *compromised { "ca_replace_compromised_signing_key" } else { "ca_enable_rotate_signing_key" };
     propose(action, change, session, context).await
 }
 
@@ -141,11 +135,7 @@ fn key_usage_warning(contract: &str, authority: &Authority) -> Option<String> {
 
 /// Returns the CA certificates, or a message that explains which setup step is missing.
 fn certificate<'a>(contract: &str, authority: &'a Authority) -> Result<&'a str, String> {
-    match (
-        &authority.certificate,
-        authority.enabled,
-        authority.proposal_ids.first(),
-    ) {
+    match (&authority.certificate, authority.enabled, authority.proposal_ids.first()) {
         (Some(certificate), ..) => Ok(certificate),
         (None, true, _) => Err(format!(
             "the certificate authority for {contract} is enabled, but its key has not been generated yet\nnext: cgs \
@@ -155,9 +145,9 @@ fn certificate<'a>(contract: &str, authority: &'a Authority) -> Result<&'a str, 
             "a certificate authority has been proposed but not yet accepted. See `cgs proposal show {}`",
             short(id)
         )),
-        (None, false, None) => Err(format!(
-            "{contract} has no certificate authority. To propose one, run `cgs ca enable {contract}`"
-        )),
+        (None, false, None) => {
+            Err(format!("{contract} has no certificate authority. To propose one, run `cgs ca enable {contract}`"))
+        }
     }
 }
 
@@ -175,32 +165,15 @@ mod tests {
         let of = |certificate: Option<String>| {
             key_usage_warning(
                 "trial",
-                &Authority {
-                    enabled: true,
-                    certificate,
-                    public_key: None,
-                    proposal_ids: Vec::new(),
-                },
+                &Authority { enabled: true, certificate, public_key: None, proposal_ids: Vec::new() },
             )
         };
         let key = SigningKey::generate(Curve::P384).unwrap();
-        let period = Period {
-            from: 1_700_000_000,
-            until: 1_800_000_000,
-        };
+        let period = Period { from: 1_700_000_000, until: 1_800_000_000 };
         let current = issue::authority(&key, "CA", period, &[1; 16]).unwrap();
         assert_eq!(of(Some(current.to_pem())), None);
         assert_eq!(of(None), None);
-        let old = issue::self_signed(
-            &key,
-            "CA",
-            &[],
-            Validity {
-                from: 1_700_000_000,
-                days: 9,
-            },
-        )
-        .unwrap();
+        let old = issue::self_signed(&key, "CA", &[], Validity { from: 1_700_000_000, days: 9 }).unwrap();
         assert!(of(Some(old.to_pem())).unwrap().contains("cgs ca rotate trial --vote"));
     }
 }

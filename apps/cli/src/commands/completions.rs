@@ -68,21 +68,14 @@ pub(crate) fn run(args: &CompletionsArgs, mut command: clap::Command, context: &
 /// typing.
 pub(crate) async fn complete(args: &CompleteArgs, mut command: clap::Command, context: &Context) -> Result {
     command.build();
-    let words: Vec<String> = args
-        .words
-        .iter()
-        .map(|word| word.to_string_lossy().into_owned())
-        .collect();
+    let words: Vec<String> = args.words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let cursor = Cursor::at(&command, &words);
     let candidates = match cursor.expected() {
         CompletionKind::Words(candidates) => candidates,
         CompletionKind::Names(kind) => candidates(kind, &cursor, context).await,
         CompletionKind::File => return Err(CliError::Verdict(Exit::Failed)),
     };
-    for candidate in candidates
-        .iter()
-        .filter(|candidate| candidate.word.starts_with(cursor.typed()))
-    {
+    for candidate in candidates.iter().filter(|candidate| candidate.word.starts_with(cursor.typed())) {
         context.output.line(candidate.line(cursor.before()))?;
     }
     Ok(())
@@ -121,9 +114,7 @@ impl NameKind {
 
 /// Returns the names of the given kind, from the service if it responds in time and otherwise from the cache.
 async fn candidates(kind: NameKind, cursor: &Cursor<'_>, context: &Context) -> Vec<Candidate> {
-    let given = cursor
-        .value_of("profile-dir")
-        .map(|directory| Profiles::in_directory(directory.into()));
+    let given = cursor.value_of("profile-dir").map(|directory| Profiles::in_directory(directory.into()));
     let Some(profiles) = given.as_ref().or(context.profiles().ok()) else {
         return Vec::new();
     };
@@ -151,16 +142,10 @@ async fn candidates(kind: NameKind, cursor: &Cursor<'_>, context: &Context) -> V
         names.save(profiles, &name);
     }
     match kind {
-        NameKind::Contracts => names
-            .contracts
-            .iter()
-            .map(|known| Candidate::new(&known.id, &known.name))
-            .collect(),
-        NameKind::Proposals => names
-            .proposals
-            .iter()
-            .map(|known| Candidate::new(short(&known.id), &known.name))
-            .collect(),
+        NameKind::Contracts => names.contracts.iter().map(|known| Candidate::new(&known.id, &known.name)).collect(),
+        NameKind::Proposals => {
+            names.proposals.iter().map(|known| Candidate::new(short(&known.id), &known.name)).collect()
+        }
         NameKind::Members => names.members.iter().map(member_candidate).collect(),
         NameKind::Profiles | NameKind::Jobs => Vec::new(),
     }
@@ -185,14 +170,7 @@ fn profile_candidate(profiles: &Profiles, name: String) -> Candidate {
 }
 
 fn connect(profile: &Profile) -> Option<Service> {
-    let anonymous = || {
-        Profile {
-            member_certificate_file: None,
-            member_key_file: None,
-            ..profile.clone()
-        }
-        .connection()
-    };
+    let anonymous = || Profile { member_certificate_file: None, member_key_file: None, ..profile.clone() }.connection();
     // Completion cannot prompt for a passphrase, and does not use a key in a hardware token or vault. Members and
     // proposals are public, so an anonymous connection can list them.
     let has_file = profile.member_key_file.as_ref().is_none_or(|key| key.is_file());
@@ -218,10 +196,7 @@ async fn refresh(names: &mut NameCache, profile: &Profile) {
 
 /// Completes a member by name, or by ID if the name is not a plain shell word.
 fn member_candidate(known: &CachedName) -> Candidate {
-    let is_word = known
-        .name
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "._@+-".contains(c));
+    let is_word = known.name.chars().all(|c| c.is_ascii_alphanumeric() || "._@+-".contains(c));
     if is_word && !known.name.is_empty() && !known.name.starts_with('-') {
         Candidate::new(&known.name, short(&known.id))
     } else {
@@ -239,10 +214,7 @@ struct Candidate {
 
 impl Candidate {
     fn new(word: impl Into<String>, description: impl Into<String>) -> Self {
-        Self {
-            word: word.into(),
-            description: description.into(),
-        }
+        Self { word: word.into(), description: description.into() }
     }
 
     /// Formats the candidate as one line for the shell. The description is sanitised because other members may have
@@ -289,9 +261,7 @@ impl<'a> Cursor<'a> {
     /// Parses the command line up to its last word. `command` must already be built, so that subcommands have the
     /// global options.
     fn at(command: &'a Command, words: &'a [String]) -> Self {
-        let (word, before) = words
-            .split_last()
-            .map_or(("", words), |(word, before)| (word.as_str(), before));
+        let (word, before) = words.split_last().map_or(("", words), |(word, before)| (word.as_str(), before));
         let mut cursor = Self {
             command,
             path: Vec::new(),
@@ -307,11 +277,7 @@ impl<'a> Cursor<'a> {
         }
         // Shells pass a word with an unclosed quote exactly as typed, including the quote.
         cursor.word = word.trim_start_matches(['"', '\'']);
-        if let Some((flag, _)) = cursor
-            .word
-            .split_once('=')
-            .filter(|_| !cursor.is_escaped && cursor.option.is_none())
-        {
+        if let Some((flag, _)) = cursor.word.split_once('=').filter(|_| !cursor.is_escaped && cursor.option.is_none()) {
             cursor.option = cursor.long(flag);
         }
         cursor
@@ -340,10 +306,7 @@ impl<'a> Cursor<'a> {
             }
         } else if let Some(letters) = word.strip_prefix('-').filter(|letters| !letters.is_empty()) {
             let last = letters.chars().last();
-            self.option = self
-                .command
-                .get_arguments()
-                .find(|arg| arg.get_short() == last && takes_value(arg));
+            self.option = self.command.get_arguments().find(|arg| arg.get_short() == last && takes_value(arg));
         } else if let Some(inner) = self.command.find_subcommand(word).filter(|_| self.position == 0) {
             self.command = inner;
             self.path.push(inner.get_name());
@@ -362,26 +325,17 @@ impl<'a> Cursor<'a> {
     /// Looks up a long option by its flag, if that option takes a value.
     fn long(&self, flag: &str) -> Option<&'a Arg> {
         let name = flag.strip_prefix("--")?;
-        self.command
-            .get_arguments()
-            .find(|arg| arg.get_long() == Some(name) && takes_value(arg))
+        self.command.get_arguments().find(|arg| arg.get_long() == Some(name) && takes_value(arg))
     }
 
     /// Returns the last value given for an option earlier in the command line.
     fn value_of(&self, option: &str) -> Option<&'a str> {
-        self.selected
-            .iter()
-            .rev()
-            .find(|(name, _)| *name == option)
-            .map(|(_, value)| *value)
+        self.selected.iter().rev().find(|(name, _)| *name == option).map(|(_, value)| *value)
     }
 
     /// Returns the prefix of the current word that is left unchanged, such as `--option=`.
     fn before(&self) -> &'a str {
-        let end = self
-            .word
-            .find('=')
-            .filter(|_| self.option.is_some() && self.word.starts_with("--"));
+        let end = self.word.find('=').filter(|_| self.option.is_some() && self.word.starts_with("--"));
         end.and_then(|end| self.word.get(..=end)).unwrap_or_default()
     }
 
@@ -397,22 +351,13 @@ impl<'a> Cursor<'a> {
         if !self.is_escaped && self.word.starts_with('-') {
             return CompletionKind::Words(self.options());
         }
-        let inner = self
-            .command
-            .get_subcommands()
-            .filter(|inner| self.position == 0 && !inner.is_hide_set());
-        let inner: Vec<_> = inner
-            .map(|inner| Candidate::new(inner.get_name(), styled(inner.get_about())))
-            .collect();
+        let inner = self.command.get_subcommands().filter(|inner| self.position == 0 && !inner.is_hide_set());
+        let inner: Vec<_> = inner.map(|inner| Candidate::new(inner.get_name(), styled(inner.get_about()))).collect();
         if !inner.is_empty() {
             return CompletionKind::Words(inner);
         }
         let mut positionals = self.command.get_positionals();
-        let last = self
-            .command
-            .get_positionals()
-            .last()
-            .filter(|last| matches!(last.get_action(), ArgAction::Append));
+        let last = self.command.get_positionals().last().filter(|last| matches!(last.get_action(), ArgAction::Append));
         match positionals.nth(self.position).or(last) {
             Some(positional) => self.value(positional),
             None => CompletionKind::Words(self.options()),
@@ -424,9 +369,7 @@ impl<'a> Cursor<'a> {
         if !possible.is_empty() {
             let shown = possible.iter().filter(|value| !value.is_hide_set());
             return CompletionKind::Words(
-                shown
-                    .map(|value| Candidate::new(value.get_name(), styled(value.get_help())))
-                    .collect(),
+                shown.map(|value| Candidate::new(value.get_name(), styled(value.get_help()))).collect(),
             );
         }
         if let Some(kind) = NameKind::for_argument(&self.path, arg.get_id().as_str()) {
@@ -440,9 +383,7 @@ impl<'a> Cursor<'a> {
 
     fn options(&self) -> Vec<Candidate> {
         let shown = self.command.get_arguments().filter(|arg| !arg.is_hide_set());
-        shown
-            .filter_map(|arg| Some(Candidate::new(format!("--{}", arg.get_long()?), styled(arg.get_help()))))
-            .collect()
+        shown.filter_map(|arg| Some(Candidate::new(format!("--{}", arg.get_long()?), styled(arg.get_help())))).collect()
     }
 }
 
@@ -463,13 +404,8 @@ mod tests {
 
     #[test]
     fn member_names_are_offered_only_if_shell_safe() {
-        let member = |name: &str| {
-            member_candidate(&CachedName {
-                id: "0123456789abcdef".into(),
-                name: name.into(),
-            })
-            .word
-        };
+        let member =
+            |name: &str| member_candidate(&CachedName { id: "0123456789abcdef".into(), name: name.into() }).word;
         assert_eq!(member("ada"), "ada");
         for hostile in ["", "a b", "$(rm)", "a;b", "*", "-x", "ädä", "`id`", "a\nb"] {
             assert_eq!(member(hostile), "0123456789ab", "{hostile:?}");
@@ -530,12 +466,7 @@ mod tests {
 
     #[test]
     fn files_use_shell_completion_and_new_names_have_none() {
-        for line in [
-            "contract create trial --file ",
-            "contract create trial -f ",
-            "node --config ",
-            "ledger verify ",
-        ] {
+        for line in ["contract create trial --file ", "contract create trial -f ", "node --config ", "ledger verify "] {
             assert_eq!(expected(line).0, CompletionKind::File, "{line:?}");
         }
         assert!(words("contract create ").is_empty() && words("member keygen ").is_empty());

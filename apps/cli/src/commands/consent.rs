@@ -87,9 +87,7 @@ pub(crate) async fn run(verb: &ConsentCommand, context: &Context) -> Result {
             context.withdrawing(&[one.withdrawal()], work).await
         }
         ConsentCommand::Give(one) => {
-            context
-                .online(async |session| set(one, Switch::Enabled, session, context).await)
-                .await
+            context.online(async |session| set(one, Switch::Enabled, session, context).await).await
         }
         ConsentCommand::Show(one) => {
             context
@@ -107,11 +105,7 @@ pub(crate) async fn run(verb: &ConsentCommand, context: &Context) -> Result {
 
 async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Context) -> Result {
     match &one.document {
-        Some(document) => {
-            session
-                .set_document_option(&one.contract, document, "execution", to)
-                .await?
-        }
+        Some(document) => session.set_document_option(&one.contract, document, "execution", to).await?,
         None => {
             let refused = CliError::for_object("contract show", &one.contract);
             session.set_consent(&one.contract, to).await.map_err(refused)?;
@@ -122,9 +116,9 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
         match workflows::tables::consent_note(session, &one.contract, document).await {
             Ok(Some(note)) => context.remark(&format!("note: {}", one_line(&note))),
             Ok(None) => {}
-            Err(why) => context.note(format!(
-                "warning: could not check whether a table's key is still available: {why}"
-            )),
+            Err(why) => {
+                context.note(format!("warning: could not check whether a table's key is still available: {why}"))
+            }
         }
     }
     if to == Switch::Disabled {
@@ -140,10 +134,7 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
 async fn show(one: &ContractArgs, has_withdrawn: bool, session: &Session, context: &Context) -> Result {
     let (item, status) = match &one.document {
         Some(id) => (id, session.document_option(&one.contract, id, "execution").await?),
-        None => (
-            &one.contract,
-            session.contract_option(&one.contract, "execution").await?,
-        ),
+        None => (&one.contract, session.contract_option(&one.contract, "execution").await?),
     };
     let value = json!({ "consent": status.status == Switch::Enabled, "reason": status.reason });
     // The service's reason for blocking execution lists non-consenting members by ID, so fetch the members to display
@@ -154,10 +145,7 @@ async fn show(one: &ContractArgs, has_withdrawn: bool, session: &Session, contex
     };
     // While a recovery is unconfirmed, the service gives that as its reason for blocking clean rooms, and the reason no
     // longer mentions a withdrawal of consent.
-    let is_held = status
-        .reason
-        .as_ref()
-        .is_some_and(|reason| reason.code == "RecoveryNotConfirmed");
+    let is_held = status.reason.as_ref().is_some_and(|reason| reason.code == "RecoveryNotConfirmed");
     context.show(&value, || match has_withdrawn && is_held {
         true => format!("you have withdrawn your consent, so clean rooms are not allowed to use {item}"),
         false => people.replace_ids_with_names(&text(item, &status)),
@@ -170,9 +158,7 @@ async fn show_withdrawn_documents(contract: &str, session: &Session, context: &C
         Ok(lines) if lines.is_empty() => {}
         Ok(lines) => context.output.show(&lines, || lines.join("\n"))?,
         // Any member can create so many documents that listing them fails, so only warn instead of failing the command.
-        Err(why) => context.note(format!(
-            "warning: could not check consent for tables and analyses: {why}"
-        )),
+        Err(why) => context.note(format!("warning: could not check consent for tables and analyses: {why}")),
     }
     Ok(())
 }
@@ -186,14 +172,8 @@ async fn withdrawn_documents(contract: &str, session: &Session) -> Result<Vec<St
             continue;
         }
         let mut kinds = ["table", "analysis"].into_iter();
-        let kind = kinds
-            .find(|kind| document.data.get(kind).is_some())
-            .unwrap_or("document");
-        let kind = if workflows::jobs::is_job(&document.data) {
-            "job"
-        } else {
-            kind
-        };
+        let kind = kinds.find(|kind| document.data.get(kind).is_some()).unwrap_or("document");
+        let kind = if workflows::jobs::is_job(&document.data) { "job" } else { kind };
         let names: Vec<&str> = consent.disabled_by.iter().map(|id| people.name(id)).collect();
         let line = format!(
             "clean rooms are not allowed to use the {kind} {}: consent was withdrawn by {}",

@@ -99,11 +99,7 @@ pub(crate) async fn run(verb: &ConstitutionCommand, context: &Context) -> Result
 }
 
 async fn show(args: &ShowArgs, session: &Session, context: &Context) -> Result {
-    let text = if args.shipped {
-        sandbox::DEFAULT_CONSTITUTION.to_owned()
-    } else {
-        session.constitution().await?
-    };
+    let text = if args.shipped { sandbox::DEFAULT_CONSTITUTION.to_owned() } else { session.constitution().await? };
     let shipped = text == sandbox::DEFAULT_CONSTITUTION;
     let Some(file) = args.to.as_ref().or(args.file.as_ref()) else {
         let value = json!({ "digest": digest(&text), "shipped": shipped, "constitution": text });
@@ -120,16 +116,8 @@ async fn show(args: &ShowArgs, session: &Session, context: &Context) -> Result {
     files::save(file, &text)?;
     let value = json!({ "digest": digest(&text), "shipped": shipped, "file": file });
     context.show(&value, || {
-        let whose = if shipped {
-            "matches the default constitution"
-        } else {
-            "DIFFERS from the default constitution"
-        };
-        format!(
-            "wrote the constitution to {}; it {whose}, {}",
-            file.display(),
-            digest(&text)
-        )
+        let whose = if shipped { "matches the default constitution" } else { "DIFFERS from the default constitution" };
+        format!("wrote the constitution to {}; it {whose}, {}", file.display(), digest(&text))
     })
 }
 
@@ -163,11 +151,7 @@ fn difference_between(current: &str, new: &str, name: &str) -> String {
 }
 
 fn names(paths: &[PathBuf]) -> String {
-    paths
-        .iter()
-        .map(|path| path.display().to_string())
-        .collect::<Vec<_>>()
-        .join(" ")
+    paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(" ")
 }
 
 async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Result {
@@ -175,10 +159,7 @@ async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Re
     check(&new)?;
     let current = session.constitution().await?;
     if current == new {
-        bail!(
-            "nothing to propose: this is already the current constitution ({})",
-            digest(&new)
-        );
+        bail!("nothing to propose: this is already the current constitution ({})", digest(&new));
     }
     let difference = difference_between(&current, &new, &name);
     if !context.output.is_json() {
@@ -189,10 +170,7 @@ async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Re
     let made = session.propose(&actions).await?;
     ReviewText::for_proposal(&made.id, &json!(actions)).record_made(session, context)?;
     let outcome = args.proposing.vote_if_asked(session, made, &actions).await?;
-    let more = [
-        ("digest".to_owned(), digest(&new).into()),
-        ("diff".to_owned(), difference.into()),
-    ];
+    let more = [("digest".to_owned(), digest(&new).into()), ("diff".to_owned(), difference.into())];
     outcome.show(Map::from_iter(more), context)?;
     outcome.check()
 }
@@ -211,11 +189,7 @@ fn read(paths: &[PathBuf]) -> Result<String> {
 fn read_parts(directory: &Path) -> Result<String> {
     let mut there = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(CliError::file(directory))? {
-        let name = entry
-            .map_err(CliError::file(directory))?
-            .file_name()
-            .to_string_lossy()
-            .into_owned();
+        let name = entry.map_err(CliError::file(directory))?.file_name().to_string_lossy().into_owned();
         if Path::new(&name).extension().is_some_and(|extension| extension == "js") {
             there.push(name);
         }
@@ -232,10 +206,7 @@ fn read_parts(directory: &Path) -> Result<String> {
         bail!("no .js files found in {}", directory.display());
     }
     let mut text = String::new();
-    for (name, _) in DEFAULT_CONSTITUTION_FILES
-        .iter()
-        .filter(|(name, _)| there.iter().any(|file| file == name))
-    {
+    for (name, _) in DEFAULT_CONSTITUTION_FILES.iter().filter(|(name, _)| there.iter().any(|file| file == name)) {
         text += &files::text(&directory.join(name))?;
         text.push('\n');
     }
@@ -275,11 +246,6 @@ mod tests {
         std::fs::write(&one, "1\n").unwrap();
         std::fs::write(&two, "2").unwrap();
         assert_eq!(read(&[one.clone(), two]).unwrap(), "1\n2");
-        assert!(
-            read(&[one, directory.path().join("gone.js")])
-                .unwrap_err()
-                .to_string()
-                .contains("gone.js")
-        );
+        assert!(read(&[one, directory.path().join("gone.js")]).unwrap_err().to_string().contains("gone.js"));
     }
 }

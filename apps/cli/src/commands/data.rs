@@ -257,20 +257,12 @@ pub(crate) enum TableCommand {
 pub(crate) async fn run_table(verb: TableCommand, context: &Context) -> Result {
     match verb {
         TableCommand::Describe(args) => table::describe(args, context).await,
-        TableCommand::List(args) => {
-            context
-                .online(async |session| catalog::list(&args, session, context).await)
-                .await
-        }
+        TableCommand::List(args) => context.online(async |session| catalog::list(&args, session, context).await).await,
         TableCommand::CarryOver(args) => {
-            context
-                .online(async |session| catalog::carry_over(&args, session, context).await)
-                .await
+            context.online(async |session| catalog::carry_over(&args, session, context).await).await
         }
         TableCommand::Publish(args) => {
-            context
-                .online(async |session| publish::sign(*args, session, context).await)
-                .await
+            context.online(async |session| publish::sign(*args, session, context).await).await
         }
     }
 }
@@ -279,11 +271,7 @@ pub(crate) async fn run(verb: DataCommand, context: &Context) -> Result {
     match verb {
         DataCommand::Provide(args) => provide::run(&args, context).await,
         DataCommand::Remove(args) => remove::run(&args, context).await,
-        DataCommand::List(args) => {
-            context
-                .online(async |session| list::run(&args, session, context).await)
-                .await
-        }
+        DataCommand::List(args) => context.online(async |session| list::run(&args, session, context).await).await,
         DataCommand::Keygen(args) => generate(&args, context),
         DataCommand::Encrypt(args) => encrypt::run(args, context).await,
         DataCommand::Describe(args) => run_table(TableCommand::Describe(args), context).await,
@@ -291,11 +279,7 @@ pub(crate) async fn run(verb: DataCommand, context: &Context) -> Result {
         DataCommand::Store(args) => store::run(&args, context),
         DataCommand::Upload(args) => store::upload(&args, context).await,
         DataCommand::Setup(args) => setup::run(&args, context).await,
-        DataCommand::Grant(args) => {
-            context
-                .online(async |session| grant::run(&args, session, context).await)
-                .await
-        }
+        DataCommand::Grant(args) => context.online(async |session| grant::run(&args, session, context).await).await,
         DataCommand::Sign(args) => run_table(TableCommand::Publish(args), context).await,
         DataCommand::Open(args) => decrypt::open(args, context).await,
     }
@@ -314,9 +298,7 @@ fn generate(args: &KeygenArgs, context: &Context) -> Result {
     refuse_existing(file)?;
     let key = Identity::generate()?;
     let text = key.to_key_file()?;
-    write_new(file, |output| {
-        output.write_all(text.as_bytes()).map_err(CliError::file(file))
-    })?;
+    write_new(file, |output| output.write_all(text.as_bytes()).map_err(CliError::file(file)))?;
     let shown = file.display();
     let recipient = key.recipient().to_string();
     context.show(&json!({ "file": file, "recipient": recipient }), || {

@@ -114,10 +114,7 @@ pub(crate) async fn run(args: &DemoArgs, context: &Context) -> Result {
         return timeline.print_text(next_steps(&environment, node)?);
     }
     if environment.keeps_files() {
-        timeline.print_text(format!(
-            "The demo's files are in {}.\n",
-            environment.directory().display()
-        ))?;
+        timeline.print_text(format!("The demo's files are in {}.\n", environment.directory().display()))?;
     }
     timeline.print_text(suggestions())
 }

@@ -179,10 +179,7 @@ fn text(kind: DeploymentDocumentKind, contract: &str, deployment: &Deployment, c
         text_diff::lines(&deployment.data) + "\n"
     };
     for id in &deployment.proposal_ids {
-        text += &format!(
-            "\nproposed: {}\n",
-            context.command(&format!("proposal show {}", short(id)))
-        );
+        text += &format!("\nproposed: {}\n", context.command(&format!("proposal show {}", short(id))));
     }
     text
 }
@@ -249,11 +246,7 @@ pub(crate) struct CheckArgs {
 async fn run_check(args: &CheckArgs, session: &Session, context: &Context) -> Result {
     let guests = measure_clean_rooms(&args.image, &args.processors)?;
     let built_in = args.release_images.read()?;
-    let other = args
-        .container_policy
-        .as_deref()
-        .map(|file| files::text(file).map(|text| (file, text)))
-        .transpose()?;
+    let other = args.container_policy.as_deref().map(|file| files::text(file).map(|text| (file, text))).transpose()?;
     let plans = deployment::plans(session, &args.contract).await?;
     let release = args.source.read(plans.iter().all(Plan::is_built_in))?;
     let judge = |plan: Plan| -> Result<CheckedDeployment> {
@@ -292,10 +285,7 @@ async fn run_check(args: &CheckArgs, session: &Session, context: &Context) -> Re
     let value: Vec<Value> = judged.iter().map(CheckedDeployment::value).collect();
     let text = || report(&judged, context.verbose);
     context.show(&json!({ "contractId": args.contract, "deployments": value }), text)?;
-    for (level, exit) in [
-        (Level::Wrong, Exit::NotAsExpected),
-        (Level::Unknown, Exit::NotVerifiable),
-    ] {
+    for (level, exit) in [(Level::Wrong, Exit::NotAsExpected), (Level::Unknown, Exit::NotVerifiable)] {
         if judged.iter().any(|judged| judged.has(level)) {
             return Err(CliError::Verdict(exit));
         }
@@ -318,11 +308,7 @@ fn report(judged: &[CheckedDeployment], verbose: bool) -> String {
     };
     let is_shown = |level| verbose || level != Level::Fits;
     let findings: Vec<String> = judged.iter().map(|judged| judged.format_findings(is_shown)).collect();
-    let hint = if verbose || passed == 0 {
-        ""
-    } else {
-        "\nUse --verbose to list the checks that passed"
-    };
+    let hint = if verbose || passed == 0 { "" } else { "\nUse --verbose to list the checks that passed" };
     format!(
         "{result}: {wrong} wrong, {unknown} could not be checked, {open} left to the operator, {passed} \
          passed\n\n{}{hint}",

@@ -152,9 +152,7 @@ pub(crate) async fn run(args: &DevArgs, context: &Context) -> Result {
         parties = room::with_default_parties(parties);
     }
     if args.allow_private_outputs && args.private_recipient().is_none() {
-        return Err(CliError::Argument(
-            "--allow-private-outputs needs --data from two owners".into(),
-        ));
+        return Err(CliError::Argument("--allow-private-outputs needs --data from two owners".into()));
     }
     let mut machine = DevEnvironment {
         place: WorkingDirectory::new(args.dir.as_deref(), "cgs-dev-")?,
@@ -231,29 +229,18 @@ impl DevEnvironment {
         let runner = match args.jobs {
             true => {
                 let lock = Lock::select(args.environment.as_deref()).map_err(CliError::Argument)?;
-                *spark = Some(SparkPool::new(
-                    &lock,
-                    self.place.path.join("spark"),
-                    self.output_directory(),
-                    port,
-                )?);
+                *spark = Some(SparkPool::new(&lock, self.place.path.join("spark"), self.output_directory(), port)?);
                 Some(job_runner::install(&lock, &sources, context.reporter()).await?)
             }
             false => None,
         };
         let data = self.data_directory();
         make_directory(&data)?;
-        let (tables, service) = tokio::join!(
-            encrypt_sample(args.answers.then_some(parties), &data),
-            self.start_service(parties, args)
-        );
+        let (tables, service) =
+            tokio::join!(encrypt_sample(args.answers.then_some(parties), &data), self.start_service(parties, args));
         let service = service?;
         self.provision_data(args, &service).await?;
-        let trial = RoomSetup {
-            contract: CONTRACT,
-            directory: self.place.path.clone(),
-            port,
-        };
+        let trial = RoomSetup { contract: CONTRACT, directory: self.place.path.clone(), port };
         self.start_room(&trial, &data, answers.as_ref()).await?;
         if let Some((runner, spark)) = runner.as_ref().zip(spark.as_ref()) {
             // Older clients take a job's default environment from the last announcement.
@@ -268,10 +255,7 @@ impl DevEnvironment {
         let agents = self.open_agents(&service, is_for_program).await?;
         if is_for_program {
             context.note(WARNING);
-            self.program = Some(Program::start(
-                &args.program,
-                &self.environment_variables(port, &agents),
-            )?);
+            self.program = Some(Program::start(&args.program, &self.environment_variables(port, &agents))?);
         } else {
             self.print_instructions(args, port, &agents, sample.as_ref(), context)?;
         }
@@ -280,22 +264,11 @@ impl DevEnvironment {
             origin: format!("http://{}", bound.address),
             agent: bound.agent.clone(),
         });
-        let simulation = Arc::new(Simulation {
-            parties: parties.collect(),
-            sample,
-        });
+        let simulation = Arc::new(Simulation { parties: parties.collect(), sample });
         let serving = agents.into_iter().map(|listening| {
-            let trials = answers
-                .clone()
-                .map_or_else(AnalysisDryRun::default, AnalysisDryRun::from_engine);
+            let trials = answers.clone().map_or_else(AnalysisDryRun::default, AnalysisDryRun::from_engine);
             let simulation = Some(Arc::clone(&simulation));
-            Box::pin(serve_with_test_runs(
-                listening.listener,
-                listening.agent,
-                None,
-                trials,
-                simulation,
-            ))
+            Box::pin(serve_with_test_runs(listening.listener, listening.agent, None, trials, simulation))
         });
         let starting_spark = async {
             match spark {
@@ -343,14 +316,9 @@ impl DevEnvironment {
     /// announcement is the Spark pool's.
     async fn wait_for_announcement(&mut self, service: &Service) -> Result {
         let announced = async {
-            let which = Events {
-                id: Some("jobs"),
-                scope: None,
-            };
+            let which = Events { id: Some("jobs"), scope: None };
             while service.events(CONTRACT, which, Range::default())?.all().await?.len() < 2 {
-                self.workloads
-                    .iter_mut()
-                    .try_for_each(RunningWorkload::require_running)?;
+                self.workloads.iter_mut().try_for_each(RunningWorkload::require_running)?;
                 tokio::time::sleep(ANNOUNCEMENT_INTERVAL).await;
             }
             Ok(())
@@ -369,21 +337,16 @@ impl DevEnvironment {
         let [first, second, ..] = agreed.parties.as_slice() else {
             return Ok(None);
         };
-        let [hospital, insurer] = [first, second].map(|party| SampleParty {
-            name: &party.name,
-            id: &party.id,
-            service: &party.service,
-        });
+        let [hospital, insurer] =
+            [first, second].map(|party| SampleParty { name: &party.name, id: &party.id, service: &party.service });
         let room = RoomSetup {
             contract: sample::CONTRACT,
             directory: self.place.path.join(sample::CONTRACT),
             port: address::free_port()?,
         };
         let data = self.data_directory();
-        let ((), analysis) = tokio::try_join!(
-            self.start_room(&room, &data, Some(engine)),
-            sample::agree(hospital, insurer, tables)
-        )?;
+        let ((), analysis) =
+            tokio::try_join!(self.start_room(&room, &data, Some(engine)), sample::agree(hospital, insurer, tables))?;
         Ok(Some(analysis))
     }
 
@@ -396,11 +359,8 @@ impl DevEnvironment {
             // the slowest to generate.
             files.push(generate_files(party, &keys, number == 0, CERTIFICATE_VALIDITY_DAYS)?);
         }
-        let founders: Vec<Founder<'_>> = parties
-            .iter()
-            .zip(&files)
-            .map(|(name, files)| Founder { name, files })
-            .collect();
+        let founders: Vec<Founder<'_>> =
+            parties.iter().zip(&files).map(|(name, files)| Founder { name, files }).collect();
         let node = LocalNode::start_new_service(
             self.place.path.join("node"),
             &founders,
@@ -419,16 +379,9 @@ impl DevEnvironment {
         for Founder { name, files } in founders {
             let service = local_service::log_in(name, files, (&url, &certificate), &profiles).await?;
             service.acknowledge(&service.update_state_digest().await?).await?;
-            joined.push(Party {
-                name: name.to_owned(),
-                id: files.id.clone(),
-                service,
-            });
+            joined.push(Party { name: name.to_owned(), id: files.id.clone(), service });
         }
-        let agreed = DevConsortium {
-            parties: joined,
-            profiles,
-        };
+        let agreed = DevConsortium { parties: joined, profiles };
         agreed.open(&certificate).await?;
         let budgets = match args.answers {
             true => room::with_default_budget(&args.budget),
@@ -445,10 +398,7 @@ impl DevEnvironment {
         };
         let contract = |id, budgets| DevContract { id, budgets, workload };
         let mut contracts = vec![contract(CONTRACT, budgets.as_slice())];
-        contracts.extend(
-            args.answers
-                .then(|| contract(sample::CONTRACT, sample_budgets.as_slice())),
-        );
+        contracts.extend(args.answers.then(|| contract(sample::CONTRACT, sample_budgets.as_slice())));
         agreed.agree(&contracts, CONTRACT).await?;
         agreed.accept_risks().await?;
         Ok(agreed)
@@ -460,12 +410,7 @@ impl DevEnvironment {
         for data in &args.data {
             if args.parts && data.value.is_dir() {
                 let profiles = self.place.path.join("profiles");
-                let owner = [
-                    "--profile-dir",
-                    local_service::utf8(&profiles)?,
-                    "--profile",
-                    &data.owner,
-                ];
+                let owner = ["--profile-dir", local_service::utf8(&profiles)?, "--profile", &data.owner];
                 let provide = ["data", "provide", CONTRACT, "--name", &data.name, "--to"];
                 local_service::run_cgs(&[owner.as_slice(), &provide].concat(), &[&folder, &data.value])?;
                 continue;
@@ -485,9 +430,7 @@ impl DevEnvironment {
             let encrypt = ["data", "encrypt", "--recipient", &recipient, "--to"];
             local_service::run_cgs(&encrypt, &[&file, &data.value])?;
             let service = agreed.service_for(&data.owner)?;
-            service
-                .put_secret(CONTRACT, &data.name, &grant_of_file(&key, &file)?)
-                .await?;
+            service.put_secret(CONTRACT, &data.name, &grant_of_file(&key, &file)?).await?;
         }
         for secret in &args.secret {
             let service = agreed.service_for(&secret.owner)?;
@@ -510,12 +453,7 @@ impl DevEnvironment {
                 Ok(listener) => listener,
                 Err(_) => listen(0).await?,
             };
-            agents.push(BoundAgent {
-                party: name.clone(),
-                address: listener.local_addr()?,
-                listener,
-                agent,
-            });
+            agents.push(BoundAgent { party: name.clone(), address: listener.local_addr()?, listener, agent });
         }
         Ok(agents)
     }
@@ -542,17 +480,11 @@ impl DevEnvironment {
         let instructions = Instructions {
             contract: CONTRACT,
             port,
-            agents: agents
-                .iter()
-                .map(|bound| (bound.party.as_str(), bound.address))
-                .collect(),
+            agents: agents.iter().map(|bound| (bound.party.as_str(), bound.address)).collect(),
             profiles: &self.place.path.join("profiles"),
             data: &self.data_directory(),
             sample,
-            jobs: args.jobs.then_some(JobSetup {
-                inputs: &args.data,
-                outputs: &outputs,
-            }),
+            jobs: args.jobs.then_some(JobSetup { inputs: &args.data, outputs: &outputs }),
         };
         instructions.print(context)
     }
@@ -565,11 +497,7 @@ impl DevEnvironment {
             ("CGS_PROFILE_DIR", profiles),
             ("CGS_DATA_DIR", self.data_directory().display().to_string()),
         ];
-        settings.extend(
-            agents
-                .first()
-                .map(|agent| ("CGS_AGENT_URL", format!("http://{}", agent.address))),
-        );
+        settings.extend(agents.first().map(|agent| ("CGS_AGENT_URL", format!("http://{}", agent.address))));
         settings
     }
 
@@ -585,10 +513,7 @@ impl DevEnvironment {
                 workload.require_running()?;
             }
             let node = self.node.as_mut().map(|node| ("the node", &mut node.process));
-            let sidecars = self
-                .sidecars
-                .iter_mut()
-                .map(|sidecar| ("the sidecar", &mut sidecar.process));
+            let sidecars = self.sidecars.iter_mut().map(|sidecar| ("the sidecar", &mut sidecar.process));
             for (what, process) in node.into_iter().chain(sidecars) {
                 if let Some(status) = process.exit_status()? {
                     return Err(self.with_node_log(&CliError::Node(format!("{what} exited unexpectedly ({status})"))));
@@ -608,8 +533,7 @@ impl DevEnvironment {
         if let Some(program) = self.program.take() {
             program.stop().await;
         }
-        self.workloads
-            .extend(spark.into_iter().flat_map(SparkPool::into_runners));
+        self.workloads.extend(spark.into_iter().flat_map(SparkPool::into_runners));
         join_all(self.workloads.iter_mut().map(|workload| workload.process.stop())).await;
         join_all(self.sidecars.iter_mut().map(|sidecar| sidecar.process.stop())).await;
         if let Some(node) = &mut self.node {

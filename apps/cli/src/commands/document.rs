@@ -135,10 +135,7 @@ pub(crate) async fn run(verb: &DocumentCommand, context: &Context) -> Result {
                 }
                 DocumentCommand::Versions { id } => target(id).list_versions().await,
                 DocumentCommand::Create { id, contract, source } => {
-                    let given = DraftDetails {
-                        contract: Some(contract.clone()),
-                        ..DraftDetails::default()
-                    };
+                    let given = DraftDetails { contract: Some(contract.clone()), ..DraftDetails::default() };
                     target(id).with_details(given).write(source, None).await
                 }
                 DocumentCommand::Edit { id, text } => target(id).edit(*text).await,
@@ -159,10 +156,7 @@ async fn list(session: &Session, context: &Context) -> Result {
     let dates = ChangeDates::fetch_merged(session, ChangeKind::Documents, ChangeKind::AcceptedDocuments).await?;
     dates.sort(&mut ids, |id| id);
     let people = MemberDirectory::new(session.members().await?);
-    let value: Vec<Value> = ids
-        .iter()
-        .map(|id| dates.with_change(&json!({ "id": id }), id))
-        .collect();
+    let value: Vec<Value> = ids.iter().map(|id| dates.with_change(&json!({ "id": id }), id)).collect();
     context.show(&value, || match ids.as_slice() {
         [] => {
             context.complete("no documents found. To create one, run: cgs document create ID --contract ID --file FILE")

@@ -57,10 +57,7 @@ pub(crate) struct EventFilterArgs {
 
 impl EventFilterArgs {
     fn events(&self) -> Events<'_> {
-        Events {
-            id: self.id.as_deref(),
-            scope: self.scope.as_deref(),
-        }
+        Events { id: self.id.as_deref(), scope: self.scope.as_deref() }
     }
 }
 
@@ -68,11 +65,7 @@ impl Entry for Event {
     const HEAD: [&'static str; 4] = ["SEQNO", "TIME", "ID", "DATA"];
 
     fn row(&self) -> [String; 4] {
-        let id = if self.scope.is_empty() {
-            self.id.clone()
-        } else {
-            format!("{}/{}", self.scope, self.id)
-        };
+        let id = if self.scope.is_empty() { self.id.clone() } else { format!("{}/{}", self.scope, self.id) };
         [self.seqno.to_string(), self.time.clone(), id, self.data.to_string()]
     }
 }
@@ -87,9 +80,7 @@ pub(crate) async fn run(verb: &EventCommand, context: &Context) -> Result {
             }
             EventCommand::Follow { which, following } => {
                 history::require_contract(&which.contract, session).await?;
-                let events = session
-                    .follow_events(&which.contract, which.events(), following.from)
-                    .await?;
+                let events = session.follow_events(&which.contract, which.events(), following.from).await?;
                 history::follow(events, *following, context).await
             }
         })

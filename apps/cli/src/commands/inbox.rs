@@ -36,22 +36,13 @@ pub(crate) async fn run(_: &InboxArgs, context: &Context) -> Result {
     context
         .online(async |session| {
             let reading = async {
-                tokio::join!(
-                    Box::pin(read(session)),
-                    Box::pin(next_steps::agenda(session, context)),
-                    session.members()
-                )
+                tokio::join!(Box::pin(read(session)), Box::pin(next_steps::agenda(session, context)), session.members())
             };
             let (inbox, agenda, members) = with_shared_reads(reading).await;
             let inbox = inbox?;
             let value: Vec<Value> = inbox.items.iter().map(|item| item_json(item, context)).collect();
-            let reminders = next_steps::reminders(
-                &agenda,
-                &inbox,
-                &Names::new(&members.unwrap_or_default()),
-                session,
-                context,
-            );
+            let reminders =
+                next_steps::reminders(&agenda, &inbox, &Names::new(&members.unwrap_or_default()), session, context);
             context.show(&value, || match inbox.items.as_slice() {
                 [] if reminders.is_empty() => "your inbox is empty".into(),
                 _ => text(&inbox, usize::MAX, context) + &reminders,
@@ -163,25 +154,11 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         (Some(contract), InboxKind::ExposedDeposit | InboxKind::WithheldDeposit) => format!(" (contract {contract})"),
         _ => String::new(),
     };
-    let preposition = if item.kind == InboxKind::JobRejection {
-        "by"
-    } else {
-        "from"
-    };
-    let by = item
-        .by_name
-        .as_ref()
-        .map(|name| format!(", {preposition} {name}"))
-        .unwrap_or_default();
-    let since = item
-        .since
-        .map(|since| format!(", {}", format_minute(since)))
-        .unwrap_or_default();
+    let preposition = if item.kind == InboxKind::JobRejection { "by" } else { "from" };
+    let by = item.by_name.as_ref().map(|name| format!(", {preposition} {name}")).unwrap_or_default();
+    let since = item.since.map(|since| format!(", {}", format_minute(since))).unwrap_or_default();
     let head = format!("{task}{subject}{of}{by}{since}");
-    let next: String = hints(item, context)
-        .iter()
-        .map(|command| format!("  {command}\n"))
-        .collect();
+    let next: String = hints(item, context).iter().map(|command| format!("  {command}\n")).collect();
     let advice = item.advice.as_deref().map(|advice| format!("  {}\n", one_line(advice)));
     format!("{}\n{}{next}", one_line(&head), advice.unwrap_or_default())
 }

@@ -72,12 +72,7 @@ pub(crate) struct CreateArgs {
     /// A name for the invitation
     id: String,
     /// The person's user name (the `preferred_username` claim)
-    #[arg(
-        long,
-        value_name = "NAME",
-        required_unless_present = "app_id",
-        conflicts_with = "app_id"
-    )]
+    #[arg(long, value_name = "NAME", required_unless_present = "app_id", conflicts_with = "app_id")]
     user_name: Option<String>,
     /// The application ID (the `appid` claim)
     #[arg(long, value_name = "ID", requires = "tenant")]
@@ -161,10 +156,7 @@ async fn show(id: &str, session: &Session, context: &Context) -> Result {
 fn format_required_claims(invitation: &UserInvitation) -> String {
     let claim = |(name, values): (&String, &Vec<Value>)| match values.as_slice() {
         [] => format!("{name} (deleted)"),
-        values => format!(
-            "{name} {}",
-            values.iter().map(Value::to_string).collect::<Vec<_>>().join(" or ")
-        ),
+        values => format!("{name} {}", values.iter().map(Value::to_string).collect::<Vec<_>>().join(" or ")),
     };
     invitation.claims.iter().map(claim).collect::<Vec<_>>().join(", ")
 }

@@ -96,10 +96,7 @@ impl NamedCode {
 
 fn named_code(text: &str) -> Result<NamedCode, String> {
     let (name, code) = text.rsplit_once('=').ok_or("write the member's name, = and its code")?;
-    Ok(NamedCode {
-        name: name.to_owned(),
-        code: code.parse().map_err(|why: InvalidCode| why.to_string())?,
-    })
+    Ok(NamedCode { name: name.to_owned(), code: code.parse().map_err(|why: InvalidCode| why.to_string())? })
 }
 
 pub(crate) async fn run(args: &JoinArgs, context: &Context) -> Result {
@@ -124,25 +121,16 @@ fn request(name: &str, with_passphrase: bool, context: &Context) -> Result {
         key_files::write_new(&file, me.public_keys()?.concat().as_bytes(), 0o644)?;
     }
     let code = me.code()?.to_string();
-    context.show(
-        &json!({ "request": file, "code": code, "keys": me.directory() }),
-        || {
-            let mut table = Table::pairs();
-            table.pair(
-                "request",
-                format!("{name}.pem (send this to the member that invites you)"),
-            );
-            table.pair("code", format!("{code} (read this to them by telephone)"));
-            if context.verbose {
-                table.pair(
-                    "private keys",
-                    format!("{} (keep these secret)", me.directory().display()),
-                );
-            }
-            let next = context.command(&format!("join {name}-invitation.json"));
-            format!("{table}next, when your invitation arrives: {next}")
-        },
-    )
+    context.show(&json!({ "request": file, "code": code, "keys": me.directory() }), || {
+        let mut table = Table::pairs();
+        table.pair("request", format!("{name}.pem (send this to the member that invites you)"));
+        table.pair("code", format!("{code} (read this to them by telephone)"));
+        if context.verbose {
+            table.pair("private keys", format!("{} (keep these secret)", me.directory().display()));
+        }
+        let next = context.command(&format!("join {name}-invitation.json"));
+        format!("{table}next, when your invitation arrives: {next}")
+    })
 }
 
 async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
@@ -155,11 +143,7 @@ async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
             file.display()
         );
     };
-    let is_same = |profile: &Profile| {
-        profile
-            .service()
-            .is_ok_and(|known| known.spki_der() == service.spki_der())
-    };
+    let is_same = |profile: &Profile| profile.service().is_ok_and(|known| known.spki_der() == service.spki_der());
     me.has_profile(is_same, context)?;
     let expected = args.programs.load()?;
     let risks = match invitation.nodes.is_none() && expected.trusted.is_empty() {
@@ -179,10 +163,8 @@ async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
         is_checked.set(true);
         activate::complete(&risks, args.require_all_shares, &members, session).await?;
         // Neither is cancelled if the other fails, because each may already have been signed.
-        let (spare, drill) = tokio::join!(
-            activate::complete_spare_key(session, &quiet),
-            rehearse::if_due(session, &quiet)
-        );
+        let (spare, drill) =
+            tokio::join!(activate::complete_spare_key(session, &quiet), rehearse::if_due(session, &quiet));
         spare.and(drill)
     };
     let mut joined = Ok(());
@@ -267,10 +249,7 @@ fn check_members(members: &[Member], me: &str, given: &[NamedCode]) -> Result {
             one_line(&name_in_column(other))
         )));
     }
-    match given
-        .iter()
-        .find(|code| !members.iter().any(|member| code.identifies(member)))
-    {
+    match given.iter().find(|code| !members.iter().any(|member| code.identifies(member))) {
         None => Ok(()),
         Some(absent) => Err(CliError::NotAsExpected(format!(
             "you have not joined, because the service has no member {} with the given code. Ask your inviter to admit \

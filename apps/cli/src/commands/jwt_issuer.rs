@@ -102,21 +102,14 @@ pub(crate) async fn run(verb: &JwtIssuerCommand, context: &Context) -> Result {
     match verb {
         JwtIssuerCommand::List => list(context).await,
         JwtIssuerCommand::Add(args) => add(args, context).await,
-        JwtIssuerCommand::SetKeys {
-            issuer,
-            jwks,
-            proposing,
-        } => {
+        JwtIssuerCommand::SetKeys { issuer, jwks, proposing } => {
             let keys = key_set::read(jwks, issuer, context.reporter())?;
             let action = Action::new("set_jwt_public_signing_keys", json!({ "issuer": issuer, "jwks": keys }));
             change(action, issuer, *proposing, context).await
         }
-        JwtIssuerCommand::SetAudiences {
-            issuer,
-            audiences,
-            proposing,
-            ..
-        } => change(audiences_action(issuer, audiences), issuer, *proposing, context).await,
+        JwtIssuerCommand::SetAudiences { issuer, audiences, proposing, .. } => {
+            change(audiences_action(issuer, audiences), issuer, *proposing, context).await
+        }
         JwtIssuerCommand::Remove { issuer, proposing } => {
             let action = Action::new("remove_jwt_issuer", json!({ "issuer": issuer }));
             change(action, issuer, *proposing, context).await
@@ -125,11 +118,7 @@ pub(crate) async fn run(verb: &JwtIssuerCommand, context: &Context) -> Result {
 }
 
 async fn add(args: &AddArgs, context: &Context) -> Result {
-    let AddArgs {
-        issuer,
-        entry,
-        proposing,
-    } = args;
+    let AddArgs { issuer, entry, proposing } = args;
     let mut actions = vec![Action::new("set_jwt_issuer", arguments(issuer, entry, context)?)];
     context
         .online(async |session| {
@@ -164,18 +153,14 @@ fn require_audience_choice(issuer: &str, context: &Context) -> Result {
     if io::stdin().is_terminal() && io::stderr().is_terminal() {
         bail!("no audience was specified for {issuer}: {CHOICE}");
     }
-    context.note(format!(
-        "note: no audience was specified for {issuer}. To make the choice explicit, {CHOICE}"
-    ));
+    context.note(format!("note: no audience was specified for {issuer}. To make the choice explicit, {CHOICE}"));
     Ok(())
 }
 
 fn arguments(issuer: &str, entry: &IssuerEntry, context: &Context) -> Result<Value> {
     entry.check(issuer)?;
     let keys = entry.jwks.as_deref();
-    let keys = keys
-        .map(|file| key_set::read(file, issuer, context.reporter()))
-        .transpose()?;
+    let keys = keys.map(|file| key_set::read(file, issuer, context.reporter())).transpose()?;
     Ok(files::without_nulls(json!({
         "issuer": issuer,
         "auto_refresh": entry.auto_refresh.then_some(true),
@@ -217,37 +202,22 @@ fn table(known: &TokenIssuers, audiences: &BTreeMap<String, Vec<String>>, contex
     let mut table = Table::new(["ISSUER", "KEYS", "REFRESHED", "AUDIENCE"]);
     for (issuer, how) in &known.issuers {
         let of_issuer = |key: &&client::TokenKey| key.issuer.as_deref() == Some(issuer);
-        let ids = known
-            .keys
-            .iter()
-            .filter(|(_, keys)| keys.iter().any(|key| of_issuer(&key)));
+        let ids = known.keys.iter().filter(|(_, keys)| keys.iter().any(|key| of_issuer(&key)));
         let ids: Vec<&str> = ids.map(|(id, _)| id.as_str()).collect();
         let refreshed = match (&how.ca_cert_bundle_name, how.auto_refresh) {
             (Some(bundle), true) => format!("automatically, with CA bundle {bundle}"),
             (None, true) => "automatically".into(),
             (_, false) => "by vote".into(),
         };
-        let ids = if ids.is_empty() {
-            "none yet".into()
-        } else {
-            ids.join(", ")
-        };
+        let ids = if ids.is_empty() { "none yet".into() } else { ids.join(", ") };
         let audience = audiences.get(issuer).filter(|voted| !voted.is_empty());
-        table.row([
-            issuer.clone(),
-            ids,
-            refreshed,
-            audience.map_or_else(|| "any".into(), |voted| voted.join(", ")),
-        ]);
+        table.row([issuer.clone(), ids, refreshed, audience.map_or_else(|| "any".into(), |voted| voted.join(", "))]);
     }
     table.to_string()
 }
 
 fn audiences_action(issuer: &str, audiences: &[String]) -> Action {
-    Action::new(
-        "set_jwt_issuer_audiences",
-        json!({ "issuer": issuer, "audiences": audiences }),
-    )
+    Action::new("set_jwt_issuer_audiences", json!({ "issuer": issuer, "audiences": audiences }))
 }
 
 // Requirements for a token issuer. They are printed with the proposal, because otherwise they would only come to light
@@ -265,11 +235,7 @@ fn requirements(issuer: &str, bundle: Option<&str>, audiences: &[String]) -> Str
             "users are identified by the oid and tid claims, or by the sub claim if there is no oid. To add a user, \
              run `cgs user identity add --id OID --tenant TID` or `cgs user identity add --subject {} --issuer \
              {issuer}`",
-            if is_github(issuer) {
-                "repo:OWNER@ID/REPOSITORY@ID:ref:refs/heads/BRANCH"
-            } else {
-                "SUB"
-            }
+            if is_github(issuer) { "repo:OWNER@ID/REPOSITORY@ID:ref:refs/heads/BRANCH" } else { "SUB" }
         ),
     ];
     if let Some(other) = audiences
@@ -301,9 +267,7 @@ fn requirements(issuer: &str, bundle: Option<&str>, audiences: &[String]) -> Str
 /// Returns the alternative form of an Entra application's audience (`ID` or its default URI, `api://ID`), or `None` if
 /// that form is already in `voted`.
 fn alternative_entra_audience(audience: &str, voted: &[String]) -> Option<String> {
-    let other = audience
-        .strip_prefix("api://")
-        .map_or_else(|| format!("api://{audience}"), str::to_owned);
+    let other = audience.strip_prefix("api://").map_or_else(|| format!("api://{audience}"), str::to_owned);
     (!audience.contains("://") || audience.starts_with("api://"))
         .then_some(other)
         .filter(|other| !voted.contains(other))
@@ -316,17 +280,11 @@ mod tests {
     #[test]
     fn requirements_depend_on_issuer_settings() {
         let given = requirements("https://i.example/", None, &["api://cgs".into()]);
-        assert!(
-            given.contains("RS256 or ES256") && !given.contains("openid-configuration"),
-            "{given}"
-        );
+        assert!(given.contains("RS256 or ES256") && !given.contains("openid-configuration"), "{given}");
         assert!(!given.contains("warning"), "{given}");
         let fetched = requirements("https://i.example/", Some("roots"), &[]);
         assert!(fetched.contains("https://i.example/.well-known/openid-configuration. ") && fetched.contains("roots"));
-        assert!(
-            fetched.contains("cgs jwt-issuer set-audiences https://i.example/ AUDIENCE --vote"),
-            "{fetched}"
-        );
+        assert!(fetched.contains("cgs jwt-issuer set-audiences https://i.example/ AUDIENCE --vote"), "{fetched}");
     }
 
     #[test]
@@ -335,16 +293,11 @@ mod tests {
         let both = "cgs jwt-issuer set-audiences https://login.microsoftonline.com/t/v2.0";
         assert!(requirements(entra, None, &["api://4711".into()]).contains(&format!("{both} api://4711 4711 --vote")));
         assert!(requirements(entra, None, &["4711".into()]).contains(&format!("{both} 4711 api://4711 --vote")));
-        for (issuer, audiences) in [
-            (entra, "4711 api://4711"),
-            (entra, "https://cgs.example"),
-            ("https://i.example", "4711"),
-        ] {
+        for (issuer, audiences) in
+            [(entra, "4711 api://4711"), (entra, "https://cgs.example"), ("https://i.example", "4711")]
+        {
             let audiences: Vec<String> = audiences.split(' ').map(str::to_owned).collect();
-            assert!(
-                !requirements(issuer, None, &audiences).contains("can use either"),
-                "{issuer} {audiences:?}"
-            );
+            assert!(!requirements(issuer, None, &audiences).contains("can use either"), "{issuer} {audiences:?}");
         }
     }
 }

@@ -118,23 +118,16 @@ pub(crate) struct ShowArgs {
 fn parse_seqno_range(text: &str) -> Result<RangeInclusive<u64>, String> {
     let number = |part: &str, default| match part {
         "" => Ok(default),
-        part => part
-            .parse::<u64>()
-            .map_err(|_| format!("{part:?} is not a sequence number")),
+        part => part.parse::<u64>().map_err(|_| format!("{part:?} is not a sequence number")),
     };
     let (first, last) = match text.split_once("..") {
-        Some((first, last)) => (
-            number(first, 1)?,
-            number(last.strip_prefix('=').unwrap_or(last), u64::MAX)?,
-        ),
+        Some((first, last)) => (number(first, 1)?, number(last.strip_prefix('=').unwrap_or(last), u64::MAX)?),
         None => (number(text, 1)?, number(text, 1)?),
     };
     if first <= last {
         Ok(first..=last)
     } else {
-        Err(format!(
-            "the start of the range ({first}) is greater than the end ({last})"
-        ))
+        Err(format!("the start of the range ({first}) is greater than the end ({last})"))
     }
 }
 
@@ -148,16 +141,9 @@ pub(crate) fn run(verb: &LedgerCommand, context: &Context) -> Result {
 
 fn verify(args: &VerifyArgs, context: &Context) -> Result {
     let (directory, beside) = resolve_directories(&args.dir)?;
-    let service = args
-        .service_cert
-        .as_deref()
-        .map(key_files::read_service_certificate)
-        .transpose()?;
+    let service = args.service_cert.as_deref().map(key_files::read_service_certificate).transpose()?;
     let options = Options {
-        selection: Selection {
-            committed_only: args.committed_only,
-            recovery: args.recovery,
-        },
+        selection: Selection { committed_only: args.committed_only, recovery: args.recovery },
         service: None,
         secrets: None,
         incomplete_tail: !args.strict,
@@ -197,10 +183,7 @@ fn verify(args: &VerifyArgs, context: &Context) -> Result {
         let mut table = text(&report, context.verbose);
         table.pair("acknowledged", describe_acknowledged_range(signed, last));
         if let Some(count) = succession {
-            table.pair(
-                "successor",
-                format!("matches --successor, {count} after --service-cert"),
-            );
+            table.pair("successor", format!("matches --successor, {count} after --service-cert"));
         }
         for (kept, at) in &earlier {
             let at = at.map(|at| format!(" (transaction {at})")).unwrap_or_default();
@@ -248,28 +231,17 @@ pub(crate) fn note_strays(directory: &Path, context: &Context) {
     if others.is_empty() {
         return;
     }
-    let names = others
-        .iter()
-        .take(MAX_LISTED_FILES)
-        .map(|name| format!("{name:?}"))
-        .collect::<Vec<_>>()
-        .join(", ");
+    let names = others.iter().take(MAX_LISTED_FILES).map(|name| format!("{name:?}")).collect::<Vec<_>>().join(", ");
     let more = match others.len().saturating_sub(MAX_LISTED_FILES) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    context.note(format!(
-        "note: ignored files that are not part of this ledger: {names}{more}"
-    ));
+    context.note(format!("note: ignored files that are not part of this ledger: {names}{more}"));
 }
 
 /// Counts the recovery files that `selection` excludes.
 fn count_excluded_recovery_files(directory: &Path, selection: Selection) -> Result<usize> {
-    let names = if selection.recovery {
-        Vec::new()
-    } else {
-        files::names(directory)?
-    };
+    let names = if selection.recovery { Vec::new() } else { files::names(directory)? };
     let chunks = names.iter().filter_map(|name| name.parse::<ChunkName>().ok());
     Ok(chunks.filter(|name| name.recovery && !name.ignored).count())
 }
@@ -312,10 +284,7 @@ fn voucher_label(voucher: Voucher) -> Option<&'static str> {
 fn describe_acknowledged_range(signed: u64, last: u64) -> String {
     let (part, rest) = match signed {
         0 => ("no transactions".into(), "This result relies"),
-        _ => (
-            format!("transactions 1 to {signed} of {last}, by at least one member"),
-            "Later transactions rely",
-        ),
+        _ => (format!("transactions 1 to {signed} of {last}, by at least one member"), "Later transactions rely"),
     };
     format!("{part}\n{rest} on the service's signature alone. To also check members' votes, run `cgs audit report`")
 }
@@ -323,20 +292,11 @@ fn describe_acknowledged_range(signed: u64, last: u64) -> String {
 fn text(report: &Report, verbose: bool) -> Table {
     let id = |tx_id: Option<client::TxId>| tx_id.map_or_else(|| "-".into(), |tx_id| tx_id.to_string());
     let mut table = Table::pairs();
-    table.pair(
-        "verified",
-        format!("transactions {} to {}", id(report.first), id(report.verified)),
-    );
+    table.pair("verified", format!("transactions {} to {}", id(report.first), id(report.verified)));
     if verbose {
         table.pair("files", report.chunks);
-        table.pair(
-            "signatures",
-            format!("{} ({} by the service)", report.signatures, report.cose_signatures),
-        );
-        table.pair(
-            "private",
-            format!("{} with encrypted writes", pluralise(report.private, "transaction")),
-        );
+        table.pair("signatures", format!("{} ({} by the service)", report.signatures, report.cose_signatures));
+        table.pair("private", format!("{} with encrypted writes", pluralise(report.private, "transaction")));
     }
     for (number, identity) in identities(&report.services).into_iter().enumerate() {
         table.pair(if number == 0 { "service" } else { "recovered as" }, identity);
@@ -351,10 +311,7 @@ fn text(report: &Report, verbose: bool) -> Table {
     }
     if report.unverified_tail() > 0 {
         let tail = pluralise(report.unverified_tail(), "transaction");
-        table.pair(
-            "WARNING",
-            format!("{tail} after the last signature could not be verified"),
-        );
+        table.pair("WARNING", format!("{tail} after the last signature could not be verified"));
     }
     if report.incomplete_tail > 0 {
         let bytes = pluralise(report.incomplete_tail, "byte");
@@ -374,18 +331,8 @@ fn identities(services: &[ServiceSeen]) -> Vec<String> {
         let last = seen.last()?;
         // Find the transaction that set the identity's last status. The last entry may only be a certificate renewal,
         // which does not change the status.
-        let since = seen
-            .iter()
-            .rev()
-            .take_while(|seen| seen.status == last.status)
-            .last()?
-            .since;
-        Some(format!(
-            "{} (from transaction {}, {} since {since})",
-            last.certificate.id(),
-            first.since,
-            last.status
-        ))
+        let since = seen.iter().rev().take_while(|seen| seen.status == last.status).last()?.since;
+        Some(format!("{} (from transaction {}, {} since {since})", last.certificate.id(), first.since, last.status))
     };
     services.chunk_by(same).filter_map(describe).collect()
 }
@@ -425,10 +372,7 @@ fn nothing_to_show(args: &ShowArgs) -> Result<CliError> {
     let dir = args.dir.display();
     Ok(CliError::usage(match &args.table {
         Some(table) if first <= last => {
-            format!(
-                "{dir}: transactions {first} to {last} did not write to any table matching {:?}",
-                table.as_str()
-            )
+            format!("{dir}: transactions {first} to {last} did not write to any table matching {:?}", table.as_str())
         }
         _ => format!(
             "{dir}: --seqno is out of range. This ledger contains transactions {} to {}",
@@ -447,10 +391,7 @@ fn print(record: &Record, context: &Context) -> std::io::Result<()> {
         bytes => format!(", {bytes} bytes encrypted"),
     };
     let line = |text: String| context.output.row(visible(&text));
-    line(format!(
-        "{}.{} ({} bytes{private})",
-        record.view, record.seqno, record.size
-    ))?;
+    line(format!("{}.{} ({} bytes{private})", record.view, record.seqno, record.size))?;
     for table in &record.tables {
         line(format!("  {}", table.name))?;
         for write in &table.writes {
@@ -502,21 +443,12 @@ pub(crate) fn exposed_keys_text(exposed: &[ExposedRecord]) -> String {
         "\nWARNING: the public part of this ledger contains private keys. They cannot be removed, and anyone with a \
          copy of the ledger can read them. Their owners must replace these keys.\n",
     );
-    for ExposedRecord {
-        tx_id,
-        table,
-        key,
-        found,
-        ..
-    } in exposed.iter().take(MAX_LISTED_EXPOSED_KEYS)
-    {
+    for ExposedRecord { tx_id, table, key, found, .. } in exposed.iter().take(MAX_LISTED_EXPOSED_KEYS) {
         text += &format!("  {tx_id}: {found}, record {} of {table}\n", one_line(&key.to_string()));
     }
     if exposed.len() > MAX_LISTED_EXPOSED_KEYS {
-        text += &format!(
-            "  and {} more (use --output json to list them all)\n",
-            exposed.len() - MAX_LISTED_EXPOSED_KEYS
-        );
+        text +=
+            &format!("  and {} more (use --output json to list them all)\n", exposed.len() - MAX_LISTED_EXPOSED_KEYS);
     }
     text
 }
@@ -529,10 +461,7 @@ mod tests {
     fn text_inside_json_is_shown_as_text() {
         let shown = |value: &str| readable_value(&Shown::from(value.as_bytes()));
         assert_eq!(shown(r#""§ 1\n§ 2""#), "\n§ 1\n§ 2");
-        assert_eq!(
-            shown(r#"{"data":"§ 1\n§ 2\n"}"#),
-            "\n{\n  \"data\": |\n    | § 1\n    | § 2\n}"
-        );
+        assert_eq!(shown(r#"{"data":"§ 1\n§ 2\n"}"#), "\n{\n  \"data\": |\n    | § 1\n    | § 2\n}");
         assert_eq!(shown(r#"{"state":"Open"}"#), r#"{"state":"Open"}"#);
         assert_eq!(shown("-----BEGIN A-----\nAA==\n"), "-----BEGIN A-----\nAA==\n");
     }

@@ -80,10 +80,7 @@ impl Since {
     fn unix_time(self) -> i64 {
         match self {
             Self::At(seconds) => seconds,
-            Self::Ago(period) => OffsetDateTime::from(SystemTime::now())
-                .unix_timestamp()
-                .saturating_sub(period)
-                .max(0),
+            Self::Ago(period) => OffsetDateTime::from(SystemTime::now()).unix_timestamp().saturating_sub(period).max(0),
         }
     }
 }
@@ -142,11 +139,7 @@ pub(crate) async fn run(args: &LogArgs, context: &Context) -> Result {
             while left > 0
                 && let Some(page) = grants.merge(pages.next().await?)
             {
-                let rows: Vec<Row> = page
-                    .into_iter()
-                    .take(left)
-                    .map(|entry| Row::new(entry, &people))
-                    .collect();
+                let rows: Vec<Row> = page.into_iter().take(left).map(|entry| Row::new(entry, &people)).collect();
                 left -= rows.len();
                 listing.page(&rows)?;
             }
@@ -182,18 +175,7 @@ mod tests {
         ] {
             assert_eq!(text.parse(), Ok(since), "{text}");
         }
-        for bad in [
-            "",
-            "d",
-            "7",
-            "-7d",
-            "7 d",
-            "7y",
-            "7dé",
-            "2023-13-01",
-            "yesterday",
-            "99999999999d",
-        ] {
+        for bad in ["", "d", "7", "-7d", "7 d", "7y", "7dé", "2023-13-01", "yesterday", "99999999999d"] {
             assert!(bad.parse::<Since>().unwrap_err().contains("such as 7d"), "{bad}");
         }
     }

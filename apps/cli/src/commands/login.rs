@@ -171,22 +171,13 @@ impl LoginArgs {
             return Ok((identity, profile));
         }
         let reference = identity.as_ref().and_then(Identity::key_reference);
-        let key = reference
-            .map(|reference| reference.to_string().into())
-            .or(profile.member_key_file.clone());
+        let key = reference.map(|reference| reference.to_string().into()).or(profile.member_key_file.clone());
         let is_one = profile.member_certificate_file == profile.member_key_file;
         let certificate = match profile.member_certificate_file.as_deref() {
             Some(certificate) if !is_one => Some(key_files::with_version(certificate)?),
             _ => key.clone(),
         };
-        Ok((
-            identity,
-            Profile {
-                member_certificate_file: certificate,
-                member_key_file: key,
-                ..profile
-            },
-        ))
+        Ok((identity, Profile { member_certificate_file: certificate, member_key_file: key, ..profile }))
     }
 }
 
@@ -260,10 +251,7 @@ async fn create_profile(
     // Do not save a profile for a service that is currently unusable. Every later command would fail, and the currently
     // selected profile may still work.
     let refused = |error: ClientError| {
-        context.note(format!(
-            "could not log in to {}, so no profile was saved or selected",
-            profile.url
-        ));
+        context.note(format!("could not log in to {}, so no profile was saved or selected", profile.url));
         if let (ClientError::ServiceChanged { .. }, Some(file)) = (&error, &args.service_cert)
             && profile.service().is_ok_and(|given| !given.may_sign_certificates())
         {
@@ -282,10 +270,7 @@ async fn create_profile(
         }
         known => updated_node_policy(args, known.clone(), replaced_policy, context)?,
     };
-    let profile = Profile {
-        nodes,
-        ..profile.clone()
-    };
+    let profile = Profile { nodes, ..profile.clone() };
     let (identity, profile) = args.identity(profile)?;
     let member = identity.as_ref().map(Identity::id);
     let service = Service::without_pin(profile.connection()?);
@@ -409,10 +394,7 @@ async fn update_profile(args: &LoginArgs, url: &str, given: &TrustedPrograms, co
         json!({ "profile": name, "url": profile.url, "memberId": member, "service": status, "strict": is_strict });
     context.show(&value, || {
         let next = context.follow_up().command_as(name, next);
-        format!(
-            "profile {name} now uses {}\nservice: {status}\nnext: {next}",
-            profile.url
-        )
+        format!("profile {name} now uses {}\nservice: {status}\nnext: {next}", profile.url)
     })
 }
 
@@ -421,10 +403,7 @@ async fn update_profile(args: &LoginArgs, url: &str, given: &TrustedPrograms, co
 async fn revert_after_recovery_drill(name: &str, profile: &Profile, context: &Context) -> Result<bool> {
     let profiles = context.profiles()?;
     for earlier in profiles.earlier_services(name)? {
-        let candidate = Profile {
-            service_certificate: earlier.service_certificate.clone(),
-            ..profile.clone()
-        };
+        let candidate = Profile { service_certificate: earlier.service_certificate.clone(), ..profile.clone() };
         if Service::without_pin(candidate.connection()?).network().await.is_err() {
             continue;
         }
@@ -470,11 +449,7 @@ fn profile(
                 (own, invited) => own.or(invited),
             };
             // Normalise the certificate's PEM encoding, so that profiles of the same service compare equal.
-            (
-                invitation.url,
-                Certificate::from_pem(&invitation.service_certificate)?.to_pem(),
-                nodes,
-            )
+            (invitation.url, Certificate::from_pem(&invitation.service_certificate)?.to_pem(), nodes)
         }
         (None, Some(url), None, Some(certificate)) => (url.clone(), certificate.to_pem(), promised),
         (None, url, Some(file), _) => {
@@ -518,9 +493,7 @@ fn service_certificate(file: &Path, args: &LoginArgs) -> Result<Certificate> {
 /// Makes a path absolute. Key references are validated and returned unchanged.
 fn absolute(path: Option<&Path>) -> Result<Option<PathBuf>> {
     let absolute = |path: &Path| match KeyReference::parse(path) {
-        Some(reference) => reference
-            .map(|_| path.to_path_buf())
-            .map_err(|why| ClientError::from(why).into()),
+        Some(reference) => reference.map(|_| path.to_path_buf()).map_err(|why| ClientError::from(why).into()),
         None => std::path::absolute(path).map_err(CliError::file(path)),
     };
     path.map(absolute).transpose()

@@ -21,11 +21,7 @@ use crate::{commands::ledger::backup, context::Context};
 ///   cgs node --config node.json
 ///   cgs node list
 #[derive(Debug, clap::Args)]
-#[command(
-    verbatim_doc_comment,
-    args_conflicts_with_subcommands = true,
-    subcommand_negates_reqs = true
-)]
+#[command(verbatim_doc_comment, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(crate) struct NodeArgs {
     #[command(flatten)]
     run: cgs_node::RunArgs,

@@ -226,9 +226,7 @@ async fn show(session: &Session, context: &Context) -> Result {
         let from = next.signs_from.map(format_minute).unwrap_or_default();
         format!("{}, active from {from} UTC", next.kid)
     });
-    let algorithm = settings
-        .token_algorithm
-        .unwrap_or_else(|| "RS256, or PS256 on request".into());
+    let algorithm = settings.token_algorithm.unwrap_or_else(|| "RS256, or PS256 on request".into());
     let voted = [
         ("algorithm", Some(algorithm)),
         ("maximum lifetime", settings.token_lifetime_seconds.map(seconds)),
@@ -321,11 +319,9 @@ async fn propose_setting(setting: &OidcSettingCommand, session: &Session, contex
         OidcSettingCommand::TokenAlgorithm { algorithm, proposing } => {
             ("set_oidc_token_algorithm", json!({ "algorithm": algorithm }), proposing)
         }
-        OidcSettingCommand::TokenLifetime { seconds, proposing } => (
-            "set_oidc_token_lifetime",
-            json!({ "maximum_seconds": seconds }),
-            proposing,
-        ),
+        OidcSettingCommand::TokenLifetime { seconds, proposing } => {
+            ("set_oidc_token_lifetime", json!({ "maximum_seconds": seconds }), proposing)
+        }
         OidcSettingCommand::KeyWaitingTime { seconds, proposing } => {
             ("set_oidc_key_waiting_time", json!({ "seconds": seconds }), proposing)
         }

@@ -80,9 +80,7 @@ pub(crate) async fn run(verb: &OptionCommand, context: &Context) -> Result {
         .online(async |session| match verb {
             OptionCommand::Show(one) => show(one, session, context).await,
             OptionCommand::Enable { change, accept } => {
-                accept
-                    .deposit(context, set(change, Switch::Enabled, session, context))
-                    .await
+                accept.deposit(context, set(change, Switch::Enabled, session, context)).await
             }
             OptionCommand::Disable(change) => set(change, Switch::Disabled, session, context).await,
         })
@@ -151,20 +149,13 @@ mod tests {
     #[test]
     fn contract_and_service_options_are_distinguished() {
         let check = |option: &str, contract: Option<&str>| {
-            let one = OptionArgs {
-                option: option.into(),
-                contract: contract.map(str::to_owned),
-            };
+            let one = OptionArgs { option: option.into(), contract: contract.map(str::to_owned) };
             one.check().map_err(|why| why.to_string())
         };
         assert_eq!(check("logging", Some("trial")), Ok(()));
         assert_eq!(check("autoapprove-jsapp-proposal", None), Ok(()));
         assert!(check("logging", None).unwrap_err().contains("--contract"));
         assert!(check("execution", Some("trial")).unwrap_err().contains("cgs consent"));
-        assert!(
-            check("autoapprove-jsapp-proposal", Some("trial"))
-                .unwrap_err()
-                .contains("logging and telemetry")
-        );
+        assert!(check("autoapprove-jsapp-proposal", Some("trial")).unwrap_err().contains("logging and telemetry"));
     }
 }

@@ -210,11 +210,7 @@ fn text(contract: &str, judgement: &Judgement) -> String {
         return "the service did not return a policy evaluation".into();
     };
     let mut text = policy(explained);
-    if explained
-        .alternatives
-        .iter()
-        .all(|alternative| alternative.claims.is_empty())
-    {
+    if explained.alternatives.iter().all(|alternative| alternative.claims.is_empty()) {
         text += &format!(
             "\n{contract} has no attestation policy for this type of evidence ({})\nnext: cgs policy propose \
              {contract} --host-data HEX",
@@ -256,14 +252,9 @@ async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -
         arguments.insert("from".into(), from.into());
     }
     if policy.present.claims.is_empty() {
-        context.note(format!(
-            "note: {} has no attestation policy yet, so there is nothing to replace",
-            args.contract
-        ));
+        context.note(format!("note: {} has no attestation policy yet, so there is nothing to replace", args.contract));
     }
-    args.accept
-        .deposit(context, voting::propose(session, context, &[action], args.proposing))
-        .await
+    args.accept.deposit(context, voting::propose(session, context, &[action], args.proposing)).await
 }
 
 /// Reads a complete attestation policy. If only host data was given, fills in the remaining claims.
@@ -272,11 +263,7 @@ fn read_complete_policy(from: &Claims, kind: &str, operation: Operation, output:
     if let Some(note) = wanted.note {
         output.remark(note);
     }
-    Ok(if wanted.is_host_data {
-        wanted.change.with_default_claims()
-    } else {
-        wanted.change
-    })
+    Ok(if wanted.is_host_data { wanted.change.with_default_claims() } else { wanted.change })
 }
 
 /// Returns the actions that set a new contract's attestation policy, or an empty list if no policy was given.

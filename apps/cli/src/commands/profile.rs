@@ -85,9 +85,7 @@ fn select(name: &str, context: &Context) -> Result {
     note_default_profile_change(context, before.as_deref(), name);
     if let Some(own) = variable("CGS_PROFILE").filter(|own| own != name) {
         let own = own.display();
-        context.note(format!(
-            "note: this terminal still uses {own}, because CGS_PROFILE is set"
-        ));
+        context.note(format!("note: this terminal still uses {own}, because CGS_PROFILE is set"));
     }
     Ok(())
 }
@@ -115,9 +113,7 @@ fn remove(name: &str, context: &Context) -> Result {
         ));
     }
     for withdrawal in pending {
-        context.note(format!(
-            "warning: your {withdrawal} was pending, so repeat it with another profile"
-        ));
+        context.note(format!("warning: your {withdrawal} was pending, so repeat it with another profile"));
     }
     let value = json!({ "removed": name, "memberKey": keys });
     context.show(&value, || match &keys {
@@ -126,9 +122,7 @@ fn remove(name: &str, context: &Context) -> Result {
     })?;
     let left = profiles.names()?;
     if let (None, Some(other)) = (profiles.current()?, left.first()) {
-        context.note(format!(
-            "no profile is selected now. To select one, run: cgs profile use {other}"
-        ));
+        context.note(format!("no profile is selected now. To select one, run: cgs profile use {other}"));
     }
     Ok(())
 }

@@ -145,9 +145,7 @@ impl VoteArgs {
             match value.parse().ok().filter(is_risk) {
                 Some(risk) => risks.push(risk),
                 None if self.vote.ballot.is_some() => {
-                    return Err(argument!(
-                        "--ballot cannot be used with --accept, unless --accept specifies a risk"
-                    ));
+                    return Err(argument!("--ballot cannot be used with --accept, unless --accept specifies a risk"));
                 }
                 None if value.is_empty() => {}
                 None if target.id.is_none() => target.id = Some(value.clone()),
@@ -223,14 +221,10 @@ async fn create(args: &CreateArgs, session: &Session, context: &Context) -> Resu
              {{...}}}}]}}"
         )
     })?;
-    let actions: Vec<Action> = value
-        .get("actions")
-        .and_then(|actions| serde_json::from_value(actions.clone()).ok())
-        .unwrap_or_default();
+    let actions: Vec<Action> =
+        value.get("actions").and_then(|actions| serde_json::from_value(actions.clone()).ok()).unwrap_or_default();
     voting::print_findings(&actions, session, context).await?;
-    personal_data::warning(&actions)?
-        .iter()
-        .for_each(|warning| context.remark(warning));
+    personal_data::warning(&actions)?.iter().for_each(|warning| context.remark(warning));
     warn_of_conflicts(&actions, session, context).await?;
     args.proposing.check_vote(&actions, session).await?;
     let made = session.propose_text(&text).await?;
@@ -263,11 +257,8 @@ struct Row {
 }
 
 async fn list(session: &Session, context: &Context) -> Result {
-    let (members, proposals, dates) = tokio::join!(
-        session.members(),
-        session.proposals(),
-        ChangeDates::fetch(session, ChangeKind::Proposals)
-    );
+    let (members, proposals, dates) =
+        tokio::join!(session.members(), session.proposals(), ChangeDates::fetch(session, ChangeKind::Proposals));
     let people = MemberDirectory::new(members?);
     let mut proposals = proposals?;
     let dates = dates?;
@@ -284,11 +275,7 @@ async fn list(session: &Session, context: &Context) -> Result {
 
 async fn look_up(session: &Session, people: &MemberDirectory, proposal: Proposal, number: usize) -> Result<Row> {
     let wanted = proposal.is_open() || number < MAX_RESOLVED;
-    let actions = if wanted {
-        session.proposal_actions(&proposal.id).await?
-    } else {
-        Vec::new()
-    };
+    let actions = if wanted { session.proposal_actions(&proposal.id).await? } else { Vec::new() };
     let me = session.me().filter(|_| proposal.is_open());
     let mine = match me {
         Some(me) => session.ballot(&proposal.id, me).await?,
@@ -299,22 +286,12 @@ async fn look_up(session: &Session, people: &MemberDirectory, proposal: Proposal
     if let Some(me) = me.filter(|_| awaits_me) {
         awaits_me = session.deciders(&actions).await?.includes(me);
     }
-    Ok(Row {
-        proposal,
-        actions,
-        mine,
-        awaits_me,
-    })
+    Ok(Row { proposal, actions, mine, awaits_me })
 }
 
 impl Row {
     fn value(&self, people: &MemberDirectory, dates: &ChangeDates) -> Value {
-        let Self {
-            proposal,
-            actions,
-            awaits_me,
-            ..
-        } = self;
+        let Self { proposal, actions, awaits_me, .. } = self;
         let value = json!({
             "proposal": proposal,
             "actions": actions,
@@ -355,10 +332,7 @@ fn text(rows: &[Row], people: &MemberDirectory, dates: &ChangeDates, context: &C
     match rows.iter().find(|row| row.awaits_me) {
         Some(first) => {
             let id = short(&first.proposal.id);
-            format!(
-                "{table}\nwaiting for your vote: {waiting}\nnext: {}",
-                context.command(&format!("review {id}"))
-            )
+            format!("{table}\nwaiting for your vote: {waiting}\nnext: {}", context.command(&format!("review {id}")))
         }
         None => table.to_string(),
     }

@@ -92,9 +92,7 @@ pub(crate) async fn run(verb: &QuestionCommand, context: &Context) -> Result {
 }
 
 pub(crate) async fn list(args: &ListArgs, context: &Context) -> Result {
-    context
-        .online(async |session| print_list(&args.contract, args.limit, session, context).await)
-        .await
+    context.online(async |session| print_list(&args.contract, args.limit, session, context).await).await
 }
 
 async fn print_list(contract: &str, limit: Option<u16>, session: &Session, context: &Context) -> Result {
@@ -118,17 +116,11 @@ async fn print_list(contract: &str, limit: Option<u16>, session: &Session, conte
             ]
         });
         let none = format!("no queries have been submitted yet. To submit one, run: cgs query run {contract} NAME");
-        Table::list(
-            ["QUERY", "STATE", "ASKED", "BY", "ANALYSIS", "TITLE"],
-            rows,
-            &context.complete(&none),
-        )
+        Table::list(["QUERY", "STATE", "ASKED", "BY", "ANALYSIS", "TITLE"], rows, &context.complete(&none))
     })?;
     if !context.output.is_json() && questions.iter().any(|question| is_run(contract, question)) {
         let list = context.command(&format!("job list {}", shell_word(contract)));
-        context.note(format!(
-            "note: the list includes runs of jobs. To see their progress, run: {list}"
-        ));
+        context.note(format!("note: the list includes runs of jobs. To see their progress, run: {list}"));
     }
     Ok(())
 }
@@ -143,9 +135,7 @@ fn format_state(question: &Question) -> String {
 
 /// Returns an analysis's title for appending to its ID, or an empty string if it has none.
 fn quoted_title(analysis: &UserDocument) -> String {
-    workflows::title(&analysis.data)
-        .map(|title| format!(" ({title:?})"))
-        .unwrap_or_default()
+    workflows::title(&analysis.data).map(|title| format!(" ({title:?})")).unwrap_or_default()
 }
 
 pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
@@ -162,9 +152,7 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
             let earlier = if args.again {
                 None
             } else {
-                session
-                    .last_identical_question(contract, &document.id, &parameters)
-                    .await?
+                session.last_identical_question(contract, &document.id, &parameters).await?
             };
             let (question, is_new) = match earlier {
                 Some(earlier) => (earlier, false),
@@ -180,9 +168,7 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
             if let Some(members) = value.as_object_mut() {
                 members.insert("charges".into(), json!(charge));
             }
-            context.show(&value, || {
-                context.complete(&format!("{said}\nnext: {}", follow_up(contract, &question)))
-            })
+            context.show(&value, || context.complete(&format!("{said}\nnext: {}", follow_up(contract, &question))))
         })
         .await
 }
@@ -198,10 +184,9 @@ pub(crate) async fn fetch_analysis(contract: &str, named: &str, session: &Sessio
             found.map_err(|other| if is_unknown(&other) { why } else { other })
         }
         // An analysis that was carried over from a previous version of the contract has this contract's prefix.
-        Ok(other) if other.contract_id != contract => Ok(session
-            .user_document(&format!("{contract}.{named}"))
-            .await
-            .unwrap_or(other)),
+        Ok(other) if other.contract_id != contract => {
+            Ok(session.user_document(&format!("{contract}.{named}")).await.unwrap_or(other))
+        }
         found => found,
     };
     let found = match found {
@@ -226,11 +211,7 @@ pub(crate) async fn fetch_analysis(contract: &str, named: &str, session: &Sessio
         return Err(job_error(&found.contract_id, name));
     }
     if found.contract_id != contract {
-        return Err(usage!(
-            "{} belongs to the contract {}, not to {contract}",
-            found.id,
-            found.contract_id
-        ));
+        return Err(usage!("{} belongs to the contract {}, not to {contract}", found.id, found.contract_id));
     }
     if found.data.get("analysis").is_none() {
         return Err(usage!(
@@ -259,9 +240,8 @@ async fn approved_analyses(contract: &str, session: &Session) -> String {
     let Ok(documents) = user_document::accepted(contract, session).await else {
         return String::new();
     };
-    let analyses = documents
-        .iter()
-        .filter(|document| document.data.get("analysis").is_some() && !is_job(&document.data));
+    let analyses =
+        documents.iter().filter(|document| document.data.get("analysis").is_some() && !is_job(&document.data));
     let describe = |document: &UserDocument| format!("{}{}", one_line(&document.id), quoted_title(document));
     let ids: Vec<_> = analyses.map(describe).collect();
     if ids.is_empty() {
@@ -288,9 +268,7 @@ async fn warn_of_withdrawn_tables(
     let tables = tables_of_analysis(session, contract, &document.data).await?;
     let mut is_withdrawn = false;
     for name in tables.keys().filter(|name| names.contains(name.as_str())) {
-        let consent = session
-            .document_consent(contract, &format!("{contract}.{name}"))
-            .await?;
+        let consent = session.document_consent(contract, &format!("{contract}.{name}")).await?;
         if consent.status.status != Switch::Enabled {
             context.note(format!(
                 "warning: consent for the table {name} has been withdrawn. Until its owner gives consent again, new \
@@ -315,9 +293,7 @@ fn parse_parameters(document: &UserDocument, given: &[String]) -> Result<Map<Str
         let value = match kind {
             Some("integer") => {
                 let number: Result<i64, _> = text.parse();
-                number
-                    .map_err(|_| argument!("{name} must be an integer, but found {text:?}"))?
-                    .into()
+                number.map_err(|_| argument!("{name} must be an integer, but found {text:?}"))?.into()
             }
             _ => Value::from(text),
         };
@@ -340,9 +316,7 @@ async fn unused_id(preferred: &str, is_used: impl AsyncFn(&str) -> Result<bool>)
         used = free;
         let Some(larger) = free.checked_mul(2).filter(|larger| *larger <= MAX_REPEATS) else {
             // Another member has taken the numbers that the search tries, so use a number that it cannot predict.
-            return Ok(id(u32::from_be_bytes(
-                crypto::random_bytes().map_err(ClientError::from)?,
-            )));
+            return Ok(id(u32::from_be_bytes(crypto::random_bytes().map_err(ClientError::from)?)));
         };
         free = larger;
     }
@@ -450,17 +424,10 @@ async fn wait(contract: &str, mut question: Question, reviews: bool, session: &S
                         return Ok(());
                     }
                     ResultState::Pending => {
-                        format!(
-                            "has been answered and has {} of {} approvals",
-                            result.approvals.len(),
-                            result.needs
-                        )
+                        format!("has been answered and has {} of {} approvals", result.approvals.len(), result.needs)
                     }
                     state => {
-                        return Err(CliError::NotAsExpected(format!(
-                            "the answer to {} is {state:?}",
-                            question.id
-                        )));
+                        return Err(CliError::NotAsExpected(format!("the answer to {} is {state:?}", question.id)));
                     }
                 }
             }
@@ -482,10 +449,7 @@ async fn review_answer(contract: &str, question: &Question, session: &Session, c
         return Ok(());
     }
     context.show(question, || {
-        format!(
-            "{} has been answered\nnext: the reviewers read the answer: cgs review",
-            question.id
-        )
+        format!("{} has been answered\nnext: the reviewers read the answer: cgs review", question.id)
     })
 }
 

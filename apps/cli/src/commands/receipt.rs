@@ -128,9 +128,7 @@ async fn get(args: &GetArgs, session: &Session, context: &Context) -> Result {
     }
     let missing = proof.missing.clone();
     if let Some(why) = &missing {
-        context.note(format!(
-            "note: the receipt does not include the transaction's writes: {why}"
-        ));
+        context.note(format!("note: the receipt does not include the transaction's writes: {why}"));
     }
     let cose = match args.format {
         Form::Json | Form::Statement => None,
@@ -139,9 +137,9 @@ async fn get(args: &GetArgs, session: &Session, context: &Context) -> Result {
     let Some(file) = &args.file else {
         return match cose {
             None => Ok(context.output.json(&proof.to_json())?),
-            Some(_) if io::stdout().is_terminal() => Err(CliError::usage(
-                "cannot print a binary COSE receipt to the terminal. Pass --file FILE",
-            )),
+            Some(_) if io::stdout().is_terminal() => {
+                Err(CliError::usage("cannot print a binary COSE receipt to the terminal. Pass --file FILE"))
+            }
             Some(bytes) => Ok(io::stdout().write_all(&bytes)?),
         };
     };
@@ -173,9 +171,7 @@ async fn resolve_transaction(named: &str, session: &Session) -> Result<TxId> {
         }
         Err(other) => return Err(other.into()),
     };
-    version
-        .parse()
-        .map_err(|_| usage!("version {version:?} of {named} is not a transaction ID"))
+    version.parse().map_err(|_| usage!("version {version:?} of {named} is not a transaction ID"))
 }
 
 /// Minimum length of a proposal ID prefix, which matches the abbreviated IDs that cgs prints.
@@ -210,10 +206,7 @@ async fn resolve_proposal(named: &str, session: &Session) -> Result<String> {
 }
 
 pub(crate) fn save(file: &Path, proof: &Proof) -> Result {
-    files::save(
-        file,
-        &(serde_json::to_string_pretty(&proof.to_json()).unwrap_or_default() + "\n"),
-    )
+    files::save(file, &(serde_json::to_string_pretty(&proof.to_json()).unwrap_or_default() + "\n"))
 }
 
 pub(crate) fn verify_file(args: &VerifyArgs, context: &Context) -> Result {
@@ -221,10 +214,10 @@ pub(crate) fn verify_file(args: &VerifyArgs, context: &Context) -> Result {
         Some(file) => key_files::read_service_certificate(file)?,
         None => profile_service_certificate(context)?,
     };
-    let whose = args.service_cert.as_ref().map_or_else(
-        || "the certificate in your profile".into(),
-        |file| file.display().to_string(),
-    );
+    let whose = args
+        .service_cert
+        .as_ref()
+        .map_or_else(|| "the certificate in your profile".into(), |file| file.display().to_string());
     let path = &args.file;
     let file = read(path)?;
     if is_statement(&file) {
@@ -263,9 +256,7 @@ fn print(proven: &Proven, service: &Certificate, context: &Context) -> Result {
         "statement": proven.statement.as_ref().map(ProvenStatement::value),
     });
     context.show(&value, || {
-        let tx_id = proven
-            .tx_id
-            .map_or_else(|| "a signature transaction".into(), |tx_id| tx_id.to_string());
+        let tx_id = proven.tx_id.map_or_else(|| "a signature transaction".into(), |tx_id| tx_id.to_string());
         let mut table = Table::pairs();
         table.pair("verified", "the transaction is in this service's ledger");
         table.pair("transaction", &tx_id);
@@ -284,10 +275,7 @@ fn print(proven: &Proven, service: &Certificate, context: &Context) -> Result {
             if key != Some(&statement.signed_by) {
                 table.pair(
                     "signed by",
-                    format!(
-                        "a previous identity of this service (key {})",
-                        one_line(&statement.signed_by)
-                    ),
+                    format!("a previous identity of this service (key {})", one_line(&statement.signed_by)),
                 );
             }
             table.pair("registered", time_format::format_minute(statement.registered_at));
@@ -313,9 +301,7 @@ fn print(proven: &Proven, service: &Certificate, context: &Context) -> Result {
 /// Adds rows describing a transaction's or statement's content to `table`.
 fn describe(facts: &[Fact], table: &mut Table) {
     for fact in facts {
-        let more = fact
-            .cut
-            .map(|length| format!("… ({length} bytes in total; use --output json to see everything)"));
+        let more = fact.cut.map(|length| format!("… ({length} bytes in total; use --output json to see everything)"));
         table.pair(fact.name, format!("{}{}", fact.text, more.unwrap_or_default()));
     }
 }
@@ -330,10 +316,7 @@ fn verify_job_statement(file: &[u8], path: &Path, service: &Certificate, whose: 
     workflows::jobs::statement::verify(file, service).map_err(|why| match why {
         StatementError::Receipt(why) => explain(why, path, whose),
         StatementError::UnknownFormat(_) => usage!("{}: {why}", path.display()),
-        other => CliError::Receipt {
-            path: path.to_path_buf(),
-            source: ReceiptError::Content(other.to_string()),
-        },
+        other => CliError::Receipt { path: path.to_path_buf(), source: ReceiptError::Content(other.to_string()) },
     })
 }
 
@@ -351,14 +334,10 @@ fn explain(why: VerifyError, path: &Path, whose: &str) -> CliError {
             "{whose} belongs to {owner}, not to the service, so {} was not checked",
             path.display()
         )),
-        VerifyError::Receipt(source) => CliError::Receipt {
-            path: path.to_path_buf(),
-            source,
-        },
-        VerifyError::Other(_) if key_files::read_service_certificate(path).is_ok() => usage!(
-            "{} is a certificate, not a receipt. Pass it with --service-cert",
-            path.display()
-        ),
+        VerifyError::Receipt(source) => CliError::Receipt { path: path.to_path_buf(), source },
+        VerifyError::Other(_) if key_files::read_service_certificate(path).is_ok() => {
+            usage!("{} is a certificate, not a receipt. Pass it with --service-cert", path.display())
+        }
         VerifyError::Other(why) => usage!("{} is not a receipt: {why}", path.display()),
         other => usage!("{}: {other}", path.display()),
     }
@@ -398,19 +377,11 @@ mod tests {
     #[test]
     fn file_is_read_up_to_limit_without_reallocation() {
         let whole = read_at_most(io::repeat(0).take(MAX_FILE_BYTES)).unwrap().unwrap();
-        assert_eq!(
-            (whole.len() as u64, whole.capacity() as u64),
-            (MAX_FILE_BYTES, MAX_FILE_BYTES + 1)
-        );
+        assert_eq!((whole.len() as u64, whole.capacity() as u64), (MAX_FILE_BYTES, MAX_FILE_BYTES + 1));
         assert_eq!(read_at_most(io::repeat(0)).unwrap(), None);
         let place = tempfile::tempdir().unwrap();
         let large = place.path().join("large");
         File::create(&large).unwrap().set_len(MAX_FILE_BYTES + 1).unwrap();
-        assert!(
-            read(&large)
-                .unwrap_err()
-                .to_string()
-                .ends_with("is larger than 67108864 bytes")
-        );
+        assert!(read(&large).unwrap_err().to_string().ends_with("is larger than 67108864 bytes"));
     }
 }

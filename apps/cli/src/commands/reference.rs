@@ -84,10 +84,7 @@ fn limits_page() -> String {
         let slots = |slots: usize| with_commas(u64::try_from(slots).unwrap_or(u64::MAX));
         text.replace(&format!("{{slots: {}}}", limit.name), &slots(limit.slots))
             .replace(&format!("{{share: {}}}", limit.name), &slots(limit.slots_per_caller))
-            .replace(
-                &format!("{{bytes: {}}}", limit.name),
-                &format!("{} MiB", limit.bytes >> 20),
-            )
+            .replace(&format!("{{bytes: {}}}", limit.name), &format!("{} MiB", limit.bytes >> 20))
     })
 }
 
@@ -105,26 +102,14 @@ fn routes_page() -> String {
     let table = RouteTable::new(all().collect::<Vec<_>>().into_iter());
     let mut text = ROUTES_HEAD.to_owned();
     for actor in Actor::ALL {
-        let mut routes: Vec<(&str, &ApiRoute)> = table
-            .resources(actor)
-            .flat_map(|resource| resource.routes().map(|route| (resource.path, route)))
-            .collect();
+        let mut routes: Vec<(&str, &ApiRoute)> =
+            table.resources(actor).flat_map(|resource| resource.routes().map(|route| (resource.path, route))).collect();
         routes.sort_by_key(|(path, route)| (*path, route.verb));
         // Writing to a String cannot fail.
-        let _ = writeln!(
-            text,
-            "\n## /{0}\n\n| Route | Caller | Description |\n|---|---|---|",
-            actor.name()
-        );
+        let _ = writeln!(text, "\n## /{0}\n\n| Route | Caller | Description |\n|---|---|---|", actor.name());
         for (path, route) in routes {
             let verb = route.verb.name();
-            let _ = writeln!(
-                text,
-                "| `{verb} /{}{path}` | {} | {} |",
-                actor.name(),
-                callers(route),
-                route.summary
-            );
+            let _ = writeln!(text, "| `{verb} /{}{path}` | {} | {} |", actor.name(), callers(route), route.summary);
         }
     }
     text
@@ -164,10 +149,7 @@ fn commands_page(mut root: Command) -> String {
     text += "\n## Overview\n\n";
     for command in visible_subcommands(&root) {
         let name = command.get_name();
-        line(
-            &mut text,
-            format_args!("- [`cgs {name}`](#cgs-{name}): {}", first_line(command)),
-        );
+        line(&mut text, format_args!("- [`cgs {name}`](#cgs-{name}): {}", first_line(command)));
     }
     for command in visible_subcommands(&root) {
         section(&format!("cgs {}", command.get_name()), 2, command, &mut text);
@@ -181,9 +163,7 @@ fn line(text: &mut String, more: std::fmt::Arguments<'_>) {
 }
 
 fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
-    command
-        .get_subcommands()
-        .filter(|command| !command.is_hide_set() && command.get_name() != "help")
+    command.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "help")
 }
 
 fn first_line(command: &Command) -> String {
@@ -193,24 +173,13 @@ fn first_line(command: &Command) -> String {
 
 fn section(path: &str, level: usize, command: &Command, text: &mut String) {
     line(text, format_args!("\n{} {path}\n", "#".repeat(level)));
-    let about = command
-        .get_long_about()
-        .or(command.get_about())
-        .map(ToString::to_string)
-        .unwrap_or_default();
+    let about = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
     *text += &help_to_markdown(&about);
-    let own = || {
-        command
-            .get_arguments()
-            .filter(|arg| !arg.is_global_set() && !arg.is_hide_set())
-    };
+    let own = || command.get_arguments().filter(|arg| !arg.is_global_set() && !arg.is_hide_set());
     let own = || own().filter(|arg| !["help", "version"].contains(&arg.get_id().as_str()));
     if own().next().is_some() {
         let usage = command.clone().render_usage().to_string();
-        line(
-            text,
-            format_args!("\n    {}\n", usage.trim_start_matches("Usage: ").trim()),
-        );
+        line(text, format_args!("\n    {}\n", usage.trim_start_matches("Usage: ").trim()));
         options(own(), text);
     }
     for inner in visible_subcommands(command) {
@@ -231,48 +200,28 @@ fn help_to_markdown(about: &str) -> String {
 
 fn options<'a>(arguments: impl Iterator<Item = &'a Arg>, text: &mut String) {
     for arg in arguments {
-        let help = arg
-            .get_help()
-            .map(ToString::to_string)
-            .unwrap_or_default()
-            .replace('*', "\\*");
+        let help = arg.get_help().map(ToString::to_string).unwrap_or_default().replace('*', "\\*");
         let values: Vec<String> = arg
             .get_possible_values()
             .iter()
             .filter(|_| arg.get_action().takes_values())
             .map(|value| format!("`{}`", value.get_name()))
             .collect();
-        let values = if values.is_empty() {
-            String::new()
-        } else {
-            format!(" ({})", values.join(", "))
-        };
+        let values = if values.is_empty() { String::new() } else { format!(" ({})", values.join(", ")) };
         line(text, format_args!("- `{}`: {help}{values}{}", name(arg), default(arg)));
     }
 }
 
 /// Formats an argument's default value as `--help` shows it.
 fn default(arg: &Arg) -> String {
-    let values: Vec<_> = arg
-        .get_default_values()
-        .iter()
-        .map(|value| value.to_string_lossy())
-        .collect();
+    let values: Vec<_> = arg.get_default_values().iter().map(|value| value.to_string_lossy()).collect();
     let is_shown = arg.get_action().takes_values() && !values.is_empty();
-    if is_shown {
-        format!(" [default: {}]", values.join(" "))
-    } else {
-        String::new()
-    }
+    if is_shown { format!(" [default: {}]", values.join(" ")) } else { String::new() }
 }
 
 /// Formats an argument as it is typed on the command line.
 fn name(arg: &Arg) -> String {
-    let value = arg
-        .get_value_names()
-        .and_then(<[_]>::first)
-        .map(ToString::to_string)
-        .unwrap_or_default();
+    let value = arg.get_value_names().and_then(<[_]>::first).map(ToString::to_string).unwrap_or_default();
     match (arg.get_long(), arg.get_short(), arg.get_action().takes_values()) {
         (None, None, _) => value,
         (Some(long), Some(short), true) => format!("--{long}, -{short} {value}"),
@@ -291,11 +240,7 @@ mod tests {
     #[test]
     fn limits_page_has_all_limits_and_no_placeholders() {
         for limit in node::limits::ALL {
-            assert!(
-                LIMITS_TEXT.contains(&format!(": {}}}", limit.name)),
-                "the page lacks the limit of {}",
-                limit.name
-            );
+            assert!(LIMITS_TEXT.contains(&format!(": {}}}", limit.name)), "the page lacks the limit of {}", limit.name);
         }
         let page = limits_page();
         assert!(!page.contains('{'), "{page}");
@@ -317,17 +262,10 @@ mod tests {
     #[test]
     fn every_command_is_on_the_page() {
         let page = commands_page(crate::args::Cli::command());
-        for heading in [
-            "## cgs contract\n",
-            "### cgs contract propose\n",
-            "#### cgs deployment spec show\n",
-        ] {
+        for heading in ["## cgs contract\n", "### cgs contract propose\n", "#### cgs deployment spec show\n"] {
             assert!(page.contains(heading), "{heading}");
         }
-        assert!(
-            page.contains("\n    cgs contract propose trial --version 2.35 --vote\n"),
-            "examples are code"
-        );
+        assert!(page.contains("\n    cgs contract propose trial --version 2.35 --vote\n"), "examples are code");
         assert!(page.contains("`--days DAYS`: The certificate's validity period in days [default: 365]\n"));
         assert!(!page.contains("cgs reference") && !page.contains("cgs help"));
     }
@@ -335,10 +273,7 @@ mod tests {
     /// Returns an error message if a documented command line uses an unknown command or option.
     fn find_unknown_usage(root: &Command, line: &str) -> Option<String> {
         let mut command = root;
-        for word in line
-            .split_whitespace()
-            .skip(1)
-            .take_while(|word| !["|", "&&", "#", ">", "2>", "--"].contains(word))
+        for word in line.split_whitespace().skip(1).take_while(|word| !["|", "&&", "#", ">", "2>", "--"].contains(word))
         {
             let name = word.split('=').next().unwrap_or(word);
             if let Some(option) = name.strip_prefix("--") {
@@ -366,11 +301,7 @@ mod tests {
         let mut pages = vec![project.join("README.md")];
         for folder in ["docs", "docs/reference"] {
             let entries = std::fs::read_dir(project.join(folder)).unwrap();
-            pages.extend(
-                entries
-                    .map(|entry| entry.unwrap().path())
-                    .filter(|path| path.extension().is_some()),
-            );
+            pages.extend(entries.map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some()));
         }
         let mut count = 0;
         let mut faults = Vec::new();

@@ -143,12 +143,7 @@ impl Entry for ResultStep {
 
     fn row(&self) -> [String; 4] {
         let by = self.by.as_ref().map_or("a clean room", |by| short(&by.id)).to_owned();
-        [
-            self.transaction_id.clone(),
-            self.result_id.clone(),
-            by,
-            format!("{}: {:?}", self.step, self.state),
-        ]
+        [self.transaction_id.clone(), self.result_id.clone(), by, format!("{}: {:?}", self.step, self.state)]
     }
 }
 
@@ -194,11 +189,7 @@ pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
 /// Returns the placeholder arguments needed to open a result. An answer to a question needs none, because the service
 /// stores its content.
 fn file_arguments(result: &CleanRoomResult) -> &'static str {
-    if result.has_content || is_inline(result) {
-        ""
-    } else {
-        " ENCRYPTED_FILE --to FILE"
-    }
+    if result.has_content || is_inline(result) { "" } else { " ENCRYPTED_FILE --to FILE" }
 }
 
 // Reviewers' signed approvals and rejections.
@@ -247,19 +238,8 @@ async fn review(args: &ReviewArgs, session: &Session, context: &Context) -> Resu
     let is_decided = args.approve || args.reject.is_some();
     let is_json = context.output.is_json();
     // JSON output is one document, which describes the decision if there is one.
-    let results = if is_decided && is_json {
-        Results::AsNotes
-    } else {
-        Results::Printed
-    };
-    decrypt::run_open(
-        &args.open,
-        result.clone(),
-        true,
-        session,
-        &context.for_step(&session.profile, results),
-    )
-    .await?;
+    let results = if is_decided && is_json { Results::AsNotes } else { Results::Printed };
+    decrypt::run_open(&args.open, result.clone(), true, session, &context.for_step(&session.profile, results)).await?;
     let has_approved = result.approvals.iter().any(|id| session.me() == Some(id));
     if !has_approved && args.reject.is_none() {
         explain_approval(contract, &result, session, context).await?;
@@ -271,27 +251,11 @@ async fn review(args: &ReviewArgs, session: &Session, context: &Context) -> Resu
     } else {
         None
     };
-    let which = ShowArgs {
-        contract: contract.clone(),
-        result: result.id,
-    };
+    let which = ShowArgs { contract: contract.clone(), result: result.id };
     match decision {
         None if is_json || has_approved => Ok(()),
-        None => context.show(&(), || {
-            format!("next: {}", review_hint(contract, &which.result, context))
-        }),
-        Some(true) => {
-            approve(
-                &ApproveArgs {
-                    which,
-                    reason: None,
-                    unread: false,
-                },
-                session,
-                context,
-            )
-            .await
-        }
+        None => context.show(&(), || format!("next: {}", review_hint(contract, &which.result, context))),
+        Some(true) => approve(&ApproveArgs { which, reason: None, unread: false }, session, context).await,
         Some(false) => {
             let reason = match &args.reject {
                 Some(reason) => reason.clone(),
@@ -331,9 +295,7 @@ async fn approve(args: &ApproveArgs, session: &Session, context: &Context) -> Re
              review. Review it first: {review}\n(programs that check the file themselves can pass --unread)"
         );
     }
-    let result = session
-        .approve_result(contract, &result, args.reason.as_deref())
-        .await?;
+    let result = session.approve_result(contract, &result, args.reason.as_deref()).await?;
     show(contract, &result, session, context).await
 }
 
@@ -438,10 +400,7 @@ async fn list(args: &ListArgs, session: &Session, context: &Context) -> Result {
     }
     let is_pending = |result: &CleanRoomResult| result.state == ResultState::Pending;
     let is_replaced = results.iter().any(is_pending) && session.contract_terms(contract).await?.replaced_by.is_some();
-    let value: Vec<_> = results
-        .iter()
-        .map(|result| dates.with_change(result, &result.id))
-        .collect();
+    let value: Vec<_> = results.iter().map(|result| dates.with_change(result, &result.id)).collect();
     context.show(&value, || {
         if results.is_empty() {
             return format!("no results have been submitted for {contract}");
@@ -473,12 +432,7 @@ async fn show_result(args: &ShowArgs, session: &Session, context: &Context) -> R
 
 /// Adds a result's state and its reviewers' decisions to `table`.
 fn add_review(table: &mut Table, result: &CleanRoomResult, people: &MemberDirectory) {
-    let CleanRoomResult {
-        state,
-        needs,
-        approvals,
-        ..
-    } = result;
+    let CleanRoomResult { state, needs, approvals, .. } = result;
     table.pair("state", format!("{state:?}, {} of {needs} approvals", approvals.len()));
     let names: Vec<&str> = approvals.iter().map(|id| people.name(id)).collect();
     if !names.is_empty() {

@@ -103,10 +103,8 @@ pub(crate) async fn run(args: &ReviewArgs, context: &Context) -> Result {
             if let Err(why) = Box::pin(countersigning::sign_waiting(session, context)).await {
                 context.note(format!("warning: could not countersign: {why}"));
             }
-            let review = Review {
-                guests: args.upgrade.clean_rooms()?,
-                ..Review::new(args, Results::Printed, session, context)
-            };
+            let review =
+                Review { guests: args.upgrade.clean_rooms()?, ..Review::new(args, Results::Printed, session, context) };
             let reviewed = match args.verdict() {
                 Some(verdict) => vec![Box::pin(review.decide_one(verdict)).await?],
                 None => Box::pin(review.go_through()).await?,
@@ -175,18 +173,8 @@ impl<'a> Review<'a> {
     fn new(args: &'a ReviewArgs, results: Results, session: &'a Session, context: &Context) -> Self {
         let is_interactive = confirmation::has_terminal() && !context.output.is_json();
         // What is signed must appear on the terminal that asks, even if standard output is redirected.
-        let results = if is_interactive || context.output.is_json() {
-            Results::AsNotes
-        } else {
-            results
-        };
-        Self {
-            args,
-            session,
-            display: context.for_text(&session.profile, results),
-            is_interactive,
-            guests: Vec::new(),
-        }
+        let results = if is_interactive || context.output.is_json() { Results::AsNotes } else { results };
+        Self { args, session, display: context.for_text(&session.profile, results), is_interactive, guests: Vec::new() }
     }
 
     /// Returns the selected items that wait for the caller.
@@ -195,9 +183,7 @@ impl<'a> Review<'a> {
         if self.guests.is_empty()
             && let Some(upgrades) = Box::pin(self.args.upgrade.select(session)).await?
         {
-            return Ok(self
-                .args
-                .select(upgrades.into_iter().map(|id| (None, Subject::Upgrade(id))).collect()));
+            return Ok(self.args.select(upgrades.into_iter().map(|id| (None, Subject::Upgrade(id))).collect()));
         }
         let agenda = async {
             let Some(contract) = &self.args.contract else {
@@ -207,16 +193,13 @@ impl<'a> Review<'a> {
             // The argument can also be a proposal's ID.
             let checklist = Checklist::read(session, contract, &members, &Names::new(&members)).await;
             let checklist = workflows::check::unless_refused(checklist)?;
-            Ok(checklist
-                .map(|checklist| Agenda::from_checklist(checklist, session))
-                .unwrap_or_default())
+            Ok(checklist.map(|checklist| Agenda::from_checklist(checklist, session)).unwrap_or_default())
         };
         let reading = async { tokio::join!(Box::pin(session.recent_inbox()), Box::pin(agenda)) };
         let (inbox, agenda) = with_shared_reads(reading).await;
         let inbox = inbox?;
         let agenda = agenda.unwrap_or_else(|why| {
-            self.display
-                .note(format!("warning: could not look for anything to carry over: {why}"));
+            self.display.note(format!("warning: could not look for anything to carry over: {why}"));
             Agenda::default()
         });
         let mut decisions = agenda.decisions(&inbox);
@@ -240,10 +223,7 @@ impl<'a> Review<'a> {
     }
 
     async fn load(&self, (contract, subject): &Item) -> Result<Decision> {
-        let files = ResultFiles {
-            file: self.args.file.clone(),
-            to: self.args.to.clone(),
-        };
+        let files = ResultFiles { file: self.args.file.clone(), to: self.args.to.clone() };
         with_shared_reads(Box::pin(Decision::load(
             contract.as_deref(),
             subject,
@@ -293,29 +273,17 @@ impl<'a> Review<'a> {
     /// Shows an item, and asks for the decision if there is a terminal. Also returns whether anything was signed.
     async fn review(&self, item: &Item) -> Result<(Option<Value>, bool)> {
         let decision = self.load(item).await?;
-        if self
-            .args
-            .digest
-            .as_ref()
-            .is_some_and(|digest| !decision.has_digest(digest))
-        {
+        if self.args.digest.as_ref().is_some_and(|digest| !decision.has_digest(digest)) {
             return Ok((None, false));
         }
         let can_approve = Box::pin(decision.show(self.session, &self.display)).await?;
         if !self.is_interactive {
             let command = self.display.command(&review_command(item.0.as_deref(), &item.1));
             let options = self.args.upgrade.words();
-            let approve = can_approve.then(|| {
-                format!(
-                    "to approve: {command}{options} --approve --digest {}",
-                    decision.digest()
-                )
-            });
-            let reject = decision
-                .can_be_rejected()
-                .then(|| format!("to reject:  {command} --reject"));
-            self.display
-                .show(&(), || Vec::from_iter(approve.into_iter().chain(reject)).join("\n"))?;
+            let approve =
+                can_approve.then(|| format!("to approve: {command}{options} --approve --digest {}", decision.digest()));
+            let reject = decision.can_be_rejected().then(|| format!("to reject:  {command} --reject"));
+            self.display.show(&(), || Vec::from_iter(approve.into_iter().chain(reject)).join("\n"))?;
             return Ok((Some(to_json(item, &decision, None)), false));
         }
         let verdict = Box::pin(decision.ask(can_approve, self.session, &self.display)).await?;
@@ -327,12 +295,7 @@ impl<'a> Review<'a> {
 
     /// Signs a script's decision on the one item that it has named.
     async fn decide_one(&self, verdict: Verdict) -> Result<Value> {
-        let named = self
-            .args
-            .item
-            .as_deref()
-            .or(self.args.contract.as_deref())
-            .unwrap_or_default();
+        let named = self.args.item.as_deref().or(self.args.contract.as_deref()).unwrap_or_default();
         let items = self.waiting().await?;
         let Some(digest) = &self.args.digest else {
             // Without a digest, the name of a contract alone would select whatever happens to be waiting.
@@ -387,21 +350,12 @@ fn to_json((contract, subject): &Item, decision: &Decision, verdict: Option<&Ver
 }
 
 fn not_waiting(named: &str) -> CliError {
-    usage!(
-        "nothing named {:?} waits for your decision. To see what does, run `cgs status`",
-        one_line(named)
-    )
+    usage!("nothing named {:?} waits for your decision. To see what does, run `cgs status`", one_line(named))
 }
 
 fn ambiguous(items: &[Item]) -> CliError {
-    let names: Vec<&str> = items
-        .iter()
-        .map(|(contract, subject)| subject.name(contract.as_deref()))
-        .collect();
-    argument!(
-        "nothing was signed. Name one of these items after its contract: {}",
-        one_line(&names.join(", "))
-    )
+    let names: Vec<&str> = items.iter().map(|(contract, subject)| subject.name(contract.as_deref())).collect();
+    argument!("nothing was signed. Name one of these items after its contract: {}", one_line(&names.join(", ")))
 }
 
 #[cfg(test)]
@@ -413,10 +367,7 @@ mod tests {
         let id = "4f2a91c07d55";
         let proposal: Item = (None, Subject::Proposal(id.repeat(5)));
         let decoy: Item = (Some(id.into()), Subject::Document("decoy".into()));
-        let args = ReviewArgs {
-            contract: Some(id.into()),
-            ..ReviewArgs::default()
-        };
+        let args = ReviewArgs { contract: Some(id.into()), ..ReviewArgs::default() };
         assert_eq!(args.select(vec![decoy, proposal.clone()]), [proposal]);
     }
 }

@@ -144,21 +144,15 @@ impl fmt::Debug for SecretArgument {
 pub(crate) async fn run(verb: &SecretCommand, context: &Context) -> Result {
     match verb {
         SecretCommand::Put(args) => {
-            context
-                .online(async |session| args.risks.deposit(context, put(args, session, context)).await)
-                .await
+            context.online(async |session| args.risks.deposit(context, put(args, session, context)).await).await
         }
         SecretCommand::List { contract } => {
-            context
-                .online(async |session| list(contract, session, context).await)
-                .await
+            context.online(async |session| list(contract, session, context).await).await
         }
         SecretCommand::Delete { contract, name } => {
             let name = own_name(name, context)?;
             let work = async |session: &Session| delete(contract, name, session, context).await;
-            context
-                .withdrawing(&[AccessWithdrawal::secret(contract, name)], work)
-                .await
+            context.withdrawing(&[AccessWithdrawal::secret(contract, name)], work).await
         }
     }
 }
@@ -169,19 +163,12 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
     // receive them.
     session.contract(contract).await?;
     let before = session.secrets(contract).await?;
-    let is_there = session
-        .me()
-        .is_some_and(|me| before.contains(&format!("{me}_{}", args.name)));
+    let is_there = session.me().is_some_and(|me| before.contains(&format!("{me}_{}", args.name)));
     if is_there && args.is_typed() {
         let name = one_line(&args.name);
-        let effect = if args.replace {
-            "this value will replace it"
-        } else {
-            "storing a different value requires --replace"
-        };
-        context.note(format!(
-            "note: you already have a secret named {name} in {contract}; {effect}"
-        ));
+        let effect =
+            if args.replace { "this value will replace it" } else { "storing a different value requires --replace" };
+        context.note(format!("note: you already have a secret named {name} in {contract}; {effect}"));
     }
     if args.is_typed() {
         // Refuse before the owner has typed the value.
@@ -189,10 +176,8 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
     }
     let value = value(args, context)?;
     let allowed_before = session.trusted_host_secrets(contract).await?;
-    let options = SecretOptions::default()
-        .replace(args.replace)
-        .base64(args.base64)
-        .allow_trusted_host(args.allow_trusted_host);
+    let options =
+        SecretOptions::default().replace(args.replace).base64(args.base64).allow_trusted_host(args.allow_trusted_host);
     let first_stored_before = first_stored(args, session).await;
     let id = store_with(contract, &args.name, &value, options, session).await?;
     if args.allow_trusted_host {
@@ -214,16 +199,9 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
     } else if is_replaced && !(is_there && args.is_typed()) {
         context.note("note: the previous value of this secret was replaced");
     }
-    let printed = with_permission(
-        json!({ "secretId": id, "replaced": is_replaced }),
-        args.allow_trusted_host,
-    );
+    let printed = with_permission(json!({ "secretId": id, "replaced": is_replaced }), args.allow_trusted_host);
     context.show(&printed, || {
-        let again = if was_there && !is_replaced {
-            " (value unchanged)"
-        } else {
-            ""
-        };
+        let again = if was_there && !is_replaced { " (value unchanged)" } else { "" };
         context.complete(&format!(
             "stored in {contract} as the secret {id}{again}\nclean rooms can request it by this ID if they meet the \
              attestation policy (see `cgs policy show {contract}`)"
@@ -261,11 +239,7 @@ fn own_name<'a>(given: &'a str, context: &Context) -> Result<&'a str> {
         return Ok(given);
     };
     let me = context.profiles()?.load(&context.profile()?)?.identity()?;
-    Ok(if me.is_some_and(|me| me.id() == owner) {
-        name
-    } else {
-        given
-    })
+    Ok(if me.is_some_and(|me| me.id() == owner) { name } else { given })
 }
 
 async fn delete(contract: &str, name: &str, session: &Session, context: &Context) -> Result {
@@ -379,11 +353,7 @@ fn detect_and_decode(value: &[u8]) -> Option<(&'static str, Zeroizing<Vec<u8>>)>
     }
     let plain = text.trim_end_matches('=');
     let is_url = plain.contains(['-', '_']);
-    let (form, engine) = if is_url {
-        ("base64url", URL_SAFE_NO_PAD)
-    } else {
-        ("base64", STANDARD_NO_PAD)
-    };
+    let (form, engine) = if is_url { ("base64url", URL_SAFE_NO_PAD) } else { ("base64", STANDARD_NO_PAD) };
     let bytes = Zeroizing::new(engine.decode(plain).ok()?);
     // Some passwords also happen to be valid base64. Filter them out: they are short, rarely mix upper and lower case,
     // and rarely decode to a key's length.
@@ -405,9 +375,7 @@ fn explain_invalid_text(bytes: &[u8]) -> &'static str {
 
 /// Reads the value from a hidden prompt.
 fn prompt_for_value(name: &str) -> Result<Zeroizing<Vec<u8>>> {
-    let value = Zeroizing::new(rpassword::prompt_password(format!(
-        "Value for {name} (input is hidden): "
-    ))?);
+    let value = Zeroizing::new(rpassword::prompt_password(format!("Value for {name} (input is hidden): "))?);
     Ok(Zeroizing::new(value.as_bytes().to_vec()))
 }
 
@@ -440,14 +408,9 @@ mod tests {
             let twice = double_encoding_warning(STANDARD.encode(&text).as_bytes(), false).unwrap_or_default();
             assert!(twice.contains("appears to be encoded twice"), "{text}: {twice}");
         }
-        for plain in [
-            "hunter2",
-            "CorrectHorseBatteryStaple24",
-            "correct horse battery staple",
-            "a\nb\n",
-            "",
-            "{\"a\": 1}",
-        ] {
+        for plain in
+            ["hunter2", "CorrectHorseBatteryStaple24", "correct horse battery staple", "a\nb\n", "", "{\"a\": 1}"]
+        {
             assert_eq!(double_encoding_warning(plain.as_bytes(), true), None, "{plain}");
         }
         assert_eq!(double_encoding_warning(&key, true), None);

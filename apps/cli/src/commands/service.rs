@@ -124,24 +124,16 @@ pub(crate) async fn run(verb: &ServiceCommand, context: &Context) -> Result {
         ServiceCommand::Verify(args) => verify::run(args, context).await,
         ServiceCommand::Certificate { anchor: false, .. } => print_certificate(context),
         ServiceCommand::Certificate { contract, .. } => {
-            context
-                .online(async |session| print_anchor(contract.as_deref(), session, context).await)
-                .await
+            context.online(async |session| print_anchor(contract.as_deref(), session, context).await).await
         }
         ServiceCommand::Open => context.online(async |session| open::run(session, context).await).await,
         ServiceCommand::Acknowledge(args) => activate::acknowledge(args, context).await,
         ServiceCommand::Recover(args) => recover::run(args, context).await,
         ServiceCommand::Rehearse(args) => rehearse::run(args, context).await,
         ServiceCommand::Set(setting) => set::run(setting, context).await,
-        ServiceCommand::PodAuthority => {
-            context
-                .online(async |session| pod_authority(session, context).await)
-                .await
-        }
+        ServiceCommand::PodAuthority => context.online(async |session| pod_authority(session, context).await).await,
         ServiceCommand::RotatePodAuthority(proposing) => {
-            context
-                .online(async |session| pod_authority::rotate(*proposing, session, context).await)
-                .await
+            context.online(async |session| pod_authority::rotate(*proposing, session, context).await).await
         }
         ServiceCommand::Rekey(proposing) => trigger("trigger_ledger_rekey", *proposing, context).await,
         ServiceCommand::RefreshShares(proposing) => {
@@ -152,15 +144,7 @@ pub(crate) async fn run(verb: &ServiceCommand, context: &Context) -> Result {
 
 /// Proposes an action without arguments.
 async fn trigger(name: &str, proposing: ProposeOptions, context: &Context) -> Result {
-    voting::propose_action(
-        context,
-        Action {
-            name: name.into(),
-            args: None,
-        },
-        proposing,
-    )
-    .await
+    voting::propose_action(context, Action { name: name.into(), args: None }, proposing).await
 }
 
 fn print_certificate(context: &Context) -> Result {
@@ -222,35 +206,20 @@ async fn info(session: &Session, context: &Context) -> Result {
         let mut table = Table::pairs();
         table.pair("service", service.connection().url());
         table.pair("status", &info.status);
-        table.pair(
-            "certificate",
-            format!("{}, valid until {}", certificate.id(), date(certificate.not_after())),
-        );
+        table.pair("certificate", format!("{}, valid until {}", certificate.id(), date(certificate.not_after())));
         if let Some(peer) = service.connection().peer() {
             table.pair(
                 "node",
-                format!(
-                    "{} ({}), certificate valid until {}",
-                    node.node_id,
-                    node.state,
-                    date(peer.not_after())
-                ),
+                format!("{} ({}), certificate valid until {}", node.node_id, node.state, date(peer.not_after())),
             );
         }
         table.pair("platform", format!("{}, resume: {resume}", quote.format));
-        if let Some(awaited) = resumed
-            .as_ref()
-            .and_then(|resumed| restart::describe_pending_confirmations(resumed, &people))
+        if let Some(awaited) =
+            resumed.as_ref().and_then(|resumed| restart::describe_pending_confirmations(resumed, &people))
         {
             table.pair("restart", awaited);
         }
-        table.pair(
-            "application",
-            format!(
-                "{} {}, build {}",
-                application.name, application.version, application.build
-            ),
-        );
+        table.pair("application", format!("{} {}, build {}", application.name, application.version, application.build));
         table.pair("committed", committed);
         let active = people.iter().filter(|member| member.is_active()).count();
         table.pair("members", format!("{active} of {} active", people.iter().count()));
@@ -261,10 +230,7 @@ async fn info(session: &Session, context: &Context) -> Result {
         };
         table.pair(
             "recovery",
-            format!(
-                "{} needed{recoveries}",
-                pluralise(info.configuration.recovery_threshold, "share")
-            ),
+            format!("{} needed{recoveries}", pluralise(info.configuration.recovery_threshold, "share")),
         );
         table.to_string()
     })?;

@@ -51,11 +51,7 @@ pub(crate) async fn run(verb: &SigningCommand, context: &Context) -> Result {
             }
             SigningCommand::Show => {
                 let signing = session.signing().await?;
-                show_file(
-                    context.output,
-                    &signing,
-                    public_key(&signing).map_err(|why| context.complete(&why)),
-                )
+                show_file(context.output, &signing, public_key(&signing).map_err(|why| context.complete(&why)))
             }
         })
         .await

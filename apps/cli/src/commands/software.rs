@@ -189,9 +189,7 @@ pub(crate) async fn run(verb: &SoftwareCommand, context: &Context) -> Result {
         SoftwareCommand::Keygen(args) => statement::keygen(args, context),
         SoftwareCommand::Sign(args) => statement::sign(args, context),
         SoftwareCommand::Register(args) => {
-            context
-                .online(async |session| statement::register(args, session, context).await)
-                .await
+            context.online(async |session| statement::register(args, session, context).await).await
         }
         SoftwareCommand::Trust(verb) => run_trust(verb, context).await,
     }
@@ -205,20 +203,16 @@ async fn run_trust(verb: &TrustCommand, context: &Context) -> Result {
                 TrustCommand::List { contract } => return list(contract, session, context).await,
                 TrustCommand::Restore(args) => return restore(args, session, context).await,
                 TrustCommand::Ledgers => return ledgers(session, context).await,
-                TrustCommand::Withdraw(args) => (
-                    "withdraw_software",
-                    withdrawal_arguments(args, session, context).await?,
-                    alone,
-                ),
+                TrustCommand::Withdraw(args) => {
+                    ("withdraw_software", withdrawal_arguments(args, session, context).await?, alone)
+                }
                 TrustCommand::Hold { contract } => ("hold_software", json!({ "contractId": contract }), alone),
                 TrustCommand::Admit { contract, proposing } => {
                     ("admit_software", json!({ "contractId": contract }), *proposing)
                 }
-                TrustCommand::Trust(args) => (
-                    "set_transparency_ledger",
-                    trust_arguments(args, session).await?,
-                    args.proposing,
-                ),
+                TrustCommand::Trust(args) => {
+                    ("set_transparency_ledger", trust_arguments(args, session).await?, args.proposing)
+                }
                 TrustCommand::Distrust { name, proposing } => {
                     ("remove_transparency_ledger", json!({ "name": name }), *proposing)
                 }
@@ -264,11 +258,7 @@ fn text(contract: &str, status: &SoftwareStatus) -> String {
 }
 
 fn describe_withdrawal(one: &Withdrawal) -> String {
-    let earlier = if one.and_earlier == Some(true) {
-        " and earlier"
-    } else {
-        ""
-    };
+    let earlier = if one.and_earlier == Some(true) { " and earlier" } else { "" };
     let named = match (&one.feed, one.svn) {
         (Some(feed), Some(svn)) => {
             let digest = one.digest.as_deref().map(|digest| format!(" ({})", short(digest)));
@@ -284,9 +274,9 @@ impl SoftwareVersionArgs {
         let Some(text) = &self.digest else { return Ok(None) };
         match workflows::policy_lint::digest(text).filter(|digest| (32..=64).contains(&digest.len())) {
             Some(digest) => Ok(Some(hex::encode(digest))),
-            None => Err(argument!(
-                "invalid --digest {text:?}: expected a hexadecimal digest, such as 64-digit host data"
-            )),
+            None => {
+                Err(argument!("invalid --digest {text:?}: expected a hexadecimal digest, such as 64-digit host data"))
+            }
         }
     }
 }
@@ -327,9 +317,7 @@ async fn check_digests(
     }
     let policy = session.policy(&args.contract).await?.claims;
     let names_digest = |kind: &EvidenceKind| {
-        let is_by_maker = kind
-            .release_claim("issuer")
-            .is_some_and(|claim| policy.contains_key(&claim));
+        let is_by_maker = kind.release_claim("issuer").is_some_and(|claim| policy.contains_key(&claim));
         !is_by_maker && policy.keys().any(|claim| kind.identifies_software(claim))
     };
     if !EvidenceKind::of_policies().any(names_digest) {
@@ -373,10 +361,7 @@ fn resolve_version(
              product line with --feed"
         );
     };
-    if let Some(other) = lines
-        .iter()
-        .find(|release| (&release.issuer, &release.feed) != (&first.issuer, &first.feed))
-    {
+    if let Some(other) = lines.iter().find(|release| (&release.issuer, &release.feed) != (&first.issuer, &first.feed)) {
         return Err(CliError::usage(one_line(&format!(
             "the contract's clean rooms run both {} and {}. Select a product line with --feed, and its publisher \
              with --issuer",
@@ -390,9 +375,7 @@ async fn restore(args: &RestoreArgs, session: &Session, context: &Context) -> Re
     let digest = args.which.digest()?;
     let is_meant = |withdrawal: &&Withdrawal| {
         args.which.version.is_none_or(|version| withdrawal.svn == Some(version))
-            && digest
-                .as_ref()
-                .is_none_or(|digest| withdrawal.digest.as_ref() == Some(digest))
+            && digest.as_ref().is_none_or(|digest| withdrawal.digest.as_ref() == Some(digest))
     };
     let status = session.software(&args.contract).await?;
     let meant: Vec<&Withdrawal> = status.withdrawn.iter().filter(is_meant).collect();
@@ -418,9 +401,7 @@ async fn restore(args: &RestoreArgs, session: &Session, context: &Context) -> Re
 async fn ledgers(session: &Session, context: &Context) -> Result {
     let ledgers = session.trusted_ledgers().await?;
     context.show(&ledgers, || {
-        let keys = ledgers
-            .iter()
-            .flat_map(|ledger| ledger.keys.iter().map(move |key| (&ledger.name, key)));
+        let keys = ledgers.iter().flat_map(|ledger| ledger.keys.iter().map(move |key| (&ledger.name, key)));
         let rows = keys.map(|(name, key)| {
             let id = key.get("kid").and_then(Value::as_str).unwrap_or_default();
             [name.clone(), id.to_owned()]
@@ -436,9 +417,7 @@ async fn check_name(name: &str, keys: &[Value], session: &Session) -> Result {
     let connection = session.connection();
     let read = async |path: &str| connection.get(path).await.ok()?.json::<Value>("the response").ok();
     let own = read("/app/jwks").await.unwrap_or_default();
-    let configuration = read("/app/.well-known/transparency-configuration")
-        .await
-        .unwrap_or_default();
+    let configuration = read("/app/.well-known/transparency-configuration").await.unwrap_or_default();
     let number = |key: &Value| key.get("x").or(key.get("n")).cloned();
     let own = own.get("keys").and_then(Value::as_array).into_iter().flatten();
     let own: Vec<Value> = own.filter_map(number).collect();
@@ -455,9 +434,7 @@ async fn trust_arguments(args: &TrustArgs, session: &Session) -> Result<Value> {
     let mut keys: Vec<Value> = read_keys(&args.keys)?.iter().map(LedgerKey::to_jwk).collect();
     if args.keep {
         let known = session.trusted_ledgers().await?;
-        let known = known
-            .into_iter()
-            .filter(|trusted_ledger| trusted_ledger.name == args.name);
+        let known = known.into_iter().filter(|trusted_ledger| trusted_ledger.name == args.name);
         let known = known.flat_map(|trusted_ledger| trusted_ledger.keys).map(Value::from);
         let earlier: Vec<Value> = known.filter(|key| !keys.contains(key)).collect();
         keys.extend(earlier);

@@ -167,9 +167,7 @@ pub(crate) async fn run(verb: &StatementCommand, context: &Context) -> Result {
         StatementCommand::Keygen(args) => keygen(args, context),
         StatementCommand::Sign(args) => sign(args, context),
         StatementCommand::Register(args) => {
-            context
-                .online(async |session| register(args, session, context).await)
-                .await
+            context.online(async |session| register(args, session, context).await).await
         }
         StatementCommand::List(args) => context.online(async |session| list(args, session, context).await).await,
         StatementCommand::Get(args) => {
@@ -199,10 +197,7 @@ pub(crate) fn keygen(args: &KeygenArgs, context: &Context) -> Result {
     let passphrase = passphrase.as_ref().map(|passphrase| passphrase.as_str());
     std::fs::create_dir_all(dir).map_err(CliError::file(dir))?;
     let now = client::now() - 3600;
-    let period = |days: i64| Period {
-        from: now,
-        until: now + days * SECONDS_PER_DAY - 1,
-    };
+    let period = |days: i64| Period { from: now, until: now + days * SECONDS_PER_DAY - 1 };
     let (authority_key, authority) = if file("ca_cert").exists() {
         let key = key_files::read_signing_key(&file("ca_privk"))?;
         (key, key_files::read_service_certificate(&file("ca_cert"))?)
@@ -219,21 +214,14 @@ pub(crate) fn keygen(args: &KeygenArgs, context: &Context) -> Result {
     let chain = [certificate, authority];
     let issuer = did::of_signer(&chain).ok_or_else(|| argument!("{name:?} is not a valid publisher name"))?;
     key_files::write_private(&file("privk"), &key.to_pem()?, passphrase)?;
-    write_new(
-        &file("cert"),
-        chain.each_ref().map(Certificate::to_pem).concat().as_bytes(),
-        0o644,
-    )?;
+    write_new(&file("cert"), chain.each_ref().map(Certificate::to_pem).concat().as_bytes(), 0o644)?;
     let value = json!({ "issuer": issuer, "key": file("privk"), "certificates": file("cert"), "authorityKey": file("ca_privk") });
     context.show(&value, || {
         let mut table = Table::pairs();
         table.pair("issuer", &issuer);
         table.pair("private key", file("privk").display());
         table.pair("certificates", file("cert").display());
-        table.pair(
-            "authority key",
-            format!("{} (keep this in a safe place)", file("ca_privk").display()),
-        );
+        table.pair("authority key", format!("{} (keep this in a safe place)", file("ca_privk").display()));
         table.to_string()
     })
 }
@@ -245,15 +233,10 @@ pub(crate) fn sign(args: &SignArgs, context: &Context) -> Result {
         (None, None) => return Err(argument!("specify a file to sign, or pass --digest")),
     };
     let hash = digest_algorithm(digest.len()).ok_or_else(|| {
-        argument!(
-            "--digest is {} bytes long, but must be a SHA-256, SHA-384 or SHA-512 digest",
-            digest.len()
-        )
+        argument!("--digest is {} bytes long, but must be a SHA-256, SHA-384 or SHA-512 digest", digest.len())
     })?;
     let unusable = |why: String| usage!("{}: {why}", args.cert.display());
-    let chain = KeyFile::read(&args.cert, &files::bytes(&args.cert)?, &|| {
-        client::passphrase_for(&args.cert)
-    });
+    let chain = KeyFile::read(&args.cert, &files::bytes(&args.cert)?, &|| client::passphrase_for(&args.cert));
     let chain = chain.map_err(|why| unusable(why.to_string()))?.certificates().to_vec();
     let issuer = did::of_signer(&chain).ok_or_else(|| {
         unusable("expected a signing certificate with a common name, followed by its certificate authority".into())
@@ -324,12 +307,7 @@ pub(crate) async fn register(args: &RegisterArgs, session: &Session, context: &C
         registered => registered?,
     };
     let registered = with_other_receipts(registered, &statement)?;
-    save(
-        Some(args.file.as_ref().unwrap_or(&args.statement)),
-        &registered,
-        session,
-        context,
-    )
+    save(Some(args.file.as_ref().unwrap_or(&args.statement)), &registered, session, context)
 }
 
 /// Restores the receipts from other ledgers that a statement carried before registration, since this service does not
@@ -374,12 +352,7 @@ impl Entry for StatementEntry {
 
     fn row(&self) -> [String; 4] {
         let version = self.svn.map_or_else(|| "-".into(), |svn| svn.to_string());
-        [
-            self.transaction_id.clone(),
-            self.subject.clone(),
-            version,
-            self.issuer.clone(),
-        ]
+        [self.transaction_id.clone(), self.subject.clone(), version, self.issuer.clone()]
     }
 }
 
@@ -448,10 +421,7 @@ mod tests {
     #[test]
     fn invalid_statement_exits_with_proof_failed() {
         let key = SigningKey::generate(Curve::P384).unwrap();
-        let period = Period {
-            from: 0,
-            until: SECONDS_PER_DAY,
-        };
+        let period = Period { from: 0, until: SECONDS_PER_DAY };
         let service = issue::authority(&key, "service", period, &issue::serial_from(&[1; 32])).unwrap();
         let statement = sign_governance(&key, "k", "any", 1, None, b"digest").unwrap();
         assert_eq!(verify(&statement, &service).unwrap_err().exit(), Exit::ProofFailed);

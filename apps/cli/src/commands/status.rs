@@ -143,11 +143,7 @@ impl Status<'_> {
         match (self.me(), self.session.me()) {
             (Some(me), _) => {
                 let roles = roles(me);
-                let roles = if roles.is_empty() {
-                    String::new()
-                } else {
-                    format!(", {roles}")
-                };
+                let roles = if roles.is_empty() { String::new() } else { format!(", {roles}") };
                 format!("{}, {}{roles}", self.people.name(&me.id), me.status)
             }
             (None, Some(id)) => format!("{}, not a member of this service", short(id)),
@@ -202,18 +198,13 @@ impl Status<'_> {
         if let Some(nodes) = self.nodes.summary() {
             table.pair("nodes", nodes);
         }
-        if let Some(awaited) = self
-            .resume
-            .as_ref()
-            .and_then(|resume| restart::describe_pending_confirmations(resume, &self.people))
+        if let Some(awaited) =
+            self.resume.as_ref().and_then(|resume| restart::describe_pending_confirmations(resume, &self.people))
         {
             table.pair("restart", awaited);
         }
         let profile = if self.is_strict { "strict profile" } else { "profile" };
-        table.pair(
-            "you",
-            format!("{} ({profile} {})", self.describe_caller(), self.session.profile),
-        );
+        table.pair("you", format!("{} ({profile} {})", self.describe_caller(), self.session.profile));
         for withdrawal in &self.withdrawals {
             table.pair("pending", withdrawal.to_string());
         }
@@ -235,10 +226,7 @@ impl Status<'_> {
             text += &format!("\n{open}");
         }
         if self.network.service_status == "Opening" && self.me().is_some_and(Member::is_active) {
-            text += &format!(
-                "\nThe service is not open yet. Next: {}\n",
-                context.command("service open")
-            );
+            text += &format!("\nThe service is not open yet. Next: {}\n", context.command("service open"));
         }
         text
     }

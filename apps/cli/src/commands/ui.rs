@@ -65,12 +65,7 @@ pub(crate) struct UiArgs {
 
 pub(crate) async fn run(args: &UiArgs, context: &Context) -> Result {
     let profiles = context.profiles()?;
-    let profile = match args
-        .new
-        .as_deref()
-        .or(context.chosen_profile())
-        .filter(|name| !name.is_empty())
-    {
+    let profile = match args.new.as_deref().or(context.chosen_profile()).filter(|name| !name.is_empty()) {
         Some(name) => Some(name.to_owned()),
         None => profiles.current()?,
     };
@@ -140,9 +135,7 @@ fn unknown_profile_error(profiles: &Profiles, name: &str) -> Result<CliError> {
         names => format!("available profiles: {}", names.join(", ")),
     };
     let directory = profiles.directory().display();
-    Ok(usage!(
-        "profile {name:?} was not found in {directory} ({others}). To start as a new member, pass --new NAME"
-    ))
+    Ok(usage!("profile {name:?} was not found in {directory} ({others}). To start as a new member, pass --new NAME"))
 }
 
 impl UiArgs {
@@ -155,9 +148,9 @@ impl UiArgs {
             return Ok(settings.for_newcomer(profiles.clone(), None));
         };
         match profiles.load(name) {
-            Ok(_) if self.new.is_some() => Err(usage!(
-                "profile {name:?} already exists. Choose a different name for --new"
-            )),
+            Ok(_) if self.new.is_some() => {
+                Err(usage!("profile {name:?} already exists. Choose a different name for --new"))
+            }
             Ok(_) => Ok(settings.for_profile(profiles.clone(), name.to_owned())),
             Err(ClientError::NoProfile { .. }) if self.new.is_some() => {
                 Ok(settings.for_newcomer(profiles.clone(), Some(name.to_owned())))
@@ -170,11 +163,8 @@ impl UiArgs {
     async fn listen(&self, directory: &Path) -> Result<TcpListener> {
         let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         if let Some(port) = self.port {
-            let taken = |why| {
-                CliError::Usage(format!(
-                    "cannot listen on port {port}: {why}. Choose a different --port"
-                ))
-            };
+            let taken =
+                |why| CliError::Usage(format!("cannot listen on port {port}: {why}. Choose a different --port"));
             return TcpListener::bind(at(port)).await.map_err(taken);
         }
         // Prefer the port that is derived from the agent directory's path. It is the same on every run, so links and
@@ -209,9 +199,7 @@ impl UiArgs {
 async fn wait_for_exit(process: u32) {
     let is_running = || {
         let status = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-        status
-            .rsplit_once(") ")
-            .is_some_and(|(_, state)| !state.starts_with('Z'))
+        status.rsplit_once(") ").is_some_and(|(_, state)| !state.starts_with('Z'))
     };
     while is_running() {
         tokio::time::sleep(WATCH_INTERVAL).await;
@@ -233,12 +221,7 @@ fn open_browser(address: &str) -> bool {
         false => return false,
     };
     let mut opener = Command::new(opener);
-    let opened = opener
-        .arg(address)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status();
+    let opened = opener.arg(address).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status();
     opened.is_ok_and(|status| status.success())
 }
 

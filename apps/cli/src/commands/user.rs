@@ -102,9 +102,7 @@ pub(crate) async fn run(verb: &UserCommand, context: &Context) -> Result {
 async fn add(args: &AddArgs, context: &Context) -> Result {
     let certificate = key_files::read_user_certificate(&args.cert, context.reporter())?;
     if let Err(why) = crypto::check_member_key(&certificate) {
-        context.note(format!(
-            "note: this certificate works with other HTTPS clients, but not with `cgs login`: {why}"
-        ));
+        context.note(format!("note: this certificate works with other HTTPS clients, but not with `cgs login`: {why}"));
     }
     let data = args.data.as_deref().map(files::object).transpose()?.map(Value::Object);
     let arguments = json!({ "cert": certificate.to_pem(), "user_data": data });
@@ -160,7 +158,5 @@ async fn list(context: &Context) -> Result {
             ]
         },
     };
-    context
-        .online(async |session| list.show(session.users(), session, context).await)
-        .await
+    context.online(async |session| list.show(session.users(), session, context).await).await
 }

@@ -205,19 +205,14 @@ pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result
                 }
                 UserDocumentCommand::Versions { id } => target(id).list_versions().await,
                 UserDocumentCommand::Create(args) => {
-                    let given = DraftDetails {
-                        contract: Some(args.contract.clone()),
-                        ..args.more.read(session).await?
-                    };
+                    let given =
+                        DraftDetails { contract: Some(args.contract.clone()), ..args.more.read(session).await? };
                     target(&args.id).with_details(given).write(&args.source, None).await
                 }
                 UserDocumentCommand::Edit { id, text } => target(id).edit(*text).await,
                 UserDocumentCommand::Update(args) => {
                     let given = args.more.read(session).await?;
-                    target(&args.id)
-                        .with_details(given)
-                        .write(&args.source, Some(&args.base))
-                        .await
+                    target(&args.id).with_details(given).write(&args.source, Some(&args.base)).await
                 }
                 UserDocumentCommand::Delete { id, at } => target(id).remove(at).await,
                 UserDocumentCommand::Propose { id, at, approver } => {
@@ -279,11 +274,7 @@ async fn vote(now: &CurrentText, choice: &YesOrNo, unread: ReviewArgs, session: 
         return Ok(());
     };
     let ballot = if choice.is_yes() {
-        let read = if unread.is_required() {
-            draft::text(now).check(session, context)
-        } else {
-            Ok(())
-        };
+        let read = if unread.is_required() { draft::text(now).check(session, context) } else { Ok(()) };
         match JobReview::of_document(document, session).await? {
             Some(job) => job.show_before_signing(read.is_err(), session, context)?,
             None => read?,
@@ -341,14 +332,8 @@ pub(crate) async fn titles<'a>(
 async fn approvers(named: &[String], session: &Session) -> Result<Vec<Approver>> {
     let people = MemberDirectory::new(session.members().await?);
     let approver = |who: &String| match who.strip_prefix("user:") {
-        Some(id) => Ok(Approver {
-            id: id.to_owned(),
-            kind: ApproverKind::User,
-        }),
-        None => people.find(who).map(|member| Approver {
-            id: member.id.clone(),
-            kind: ApproverKind::Member,
-        }),
+        Some(id) => Ok(Approver { id: id.to_owned(), kind: ApproverKind::User }),
+        None => people.find(who).map(|member| Approver { id: member.id.clone(), kind: ApproverKind::Member }),
     };
     named.iter().map(approver).collect()
 }
@@ -364,19 +349,13 @@ impl LabelAndApproverArgs {
             let (name, value) = parse_label(label)?;
             Ok((name.to_owned(), value.into()))
         });
-        Ok(DraftDetails {
-            labels: labels.collect::<Result<_>>()?,
-            approvers,
-            ..DraftDetails::default()
-        })
+        Ok(DraftDetails { labels: labels.collect::<Result<_>>()?, approvers, ..DraftDetails::default() })
     }
 }
 
 /// Parses a `NAME:VALUE` label.
 fn parse_label(typed: &str) -> Result<(&str, &str)> {
-    let parts = typed
-        .split_once(':')
-        .filter(|(name, value)| !name.is_empty() && !value.is_empty());
+    let parts = typed.split_once(':').filter(|(name, value)| !name.is_empty() && !value.is_empty());
     let parts = parts.filter(|(_, value)| !typed.contains(',') && !value.contains(':'));
     parts.ok_or_else(|| argument!("invalid label {typed:?}: expected NAME:VALUE, without commas"))
 }
@@ -450,10 +429,7 @@ async fn list(labels: &[String], limit: Option<NonZeroUsize>, session: &Session,
         let mut table = Table::new(["DOCUMENT", "CHANGED", "LABELS", "TITLE"]);
         for (id, labels) in &found {
             let text = |(name, value): (&String, &Value)| {
-                format!(
-                    "{name}:{}",
-                    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
-                )
+                format!("{name}:{}", value.as_str().map_or_else(|| value.to_string(), str::to_owned))
             };
             table.row([
                 id.clone(),
@@ -486,11 +462,7 @@ fn describe(
     }
     let votes = document.final_votes.as_deref().unwrap_or_default();
     for Approver { id, kind } in document.approvers.iter().flatten() {
-        let name = if *kind == ApproverKind::Member {
-            people.name(id)
-        } else {
-            short(id)
-        };
+        let name = if *kind == ApproverKind::Member { people.name(id) } else { short(id) };
         let vote = votes.iter().find(|vote| vote.approver_id == *id);
         let is_signed = *kind == ApproverKind::Member && signers.contains(id);
         let said = match vote.map(|vote| vote.ballot) {
@@ -517,10 +489,7 @@ mod tests {
     fn label_requires_name_and_value() {
         assert_eq!(parse_label("type:dataset").unwrap(), ("type", "dataset"));
         for bad in ["type", ":x", "x:", "a:b:c", "a:b,c:d"] {
-            assert!(
-                parse_label(bad).unwrap_err().to_string().contains("NAME:VALUE"),
-                "{bad}"
-            );
+            assert!(parse_label(bad).unwrap_err().to_string().contains("NAME:VALUE"), "{bad}");
         }
     }
 }

@@ -71,9 +71,7 @@ pub(crate) async fn sign_waiting(session: &Session, context: &Context) -> Result
 
 /// Says whether withdrawals that have just succeeded also hold in copies of the service.
 pub(crate) fn note_copies(withdrawals: &[AccessWithdrawal], session: &Session, context: &Context) {
-    let holds = withdrawals
-        .iter()
-        .all(|withdrawal| session.holds_everywhere(withdrawal));
+    let holds = withdrawals.iter().all(|withdrawal| session.holds_everywhere(withdrawal));
     context.note(if holds { HOLDS_EVERYWHERE } else { COPY_LIMITS });
 }
 
@@ -112,10 +110,7 @@ pub(crate) struct OwnerWatch {
 
 impl OwnerWatch {
     pub(crate) fn start() -> Self {
-        Self {
-            checked: Instant::now(),
-            has_told: false,
-        }
+        Self { checked: Instant::now(), has_told: false }
     }
 
     pub(crate) async fn poll(&mut self, contract: &str, session: &Session, context: &Context) {
@@ -139,10 +134,7 @@ pub(crate) fn describe_waiting(
         let contract = one_line(chain.latest_contract());
         lines.extend(chain.awaited().map(|member| {
             if session.me() != Some(member) {
-                format!(
-                    "{contract} waits for {}'s agent to countersign",
-                    one_line(people.name(member))
-                )
+                format!("{contract} waits for {}'s agent to countersign", one_line(people.name(member)))
             } else if session.is_countersigner().unwrap_or(false) {
                 format!(
                     "{contract} waits for your countersignature. Start `{}`, or run `{}`, which also says why \

@@ -74,8 +74,7 @@ impl ChangeDates {
 
     /// Returns the name of the last change's author, or `-` if the ledger does not record an author.
     pub(crate) fn author(&self, id: &str, names: &Names) -> String {
-        self.author_id(id)
-            .map_or_else(|| "-".into(), |by| names.of(by).to_owned())
+        self.author_id(id).map_or_else(|| "-".into(), |by| names.of(by).to_owned())
     }
 
     /// Formats a list of IDs as a table on a terminal, and otherwise as one ID per line for scripts.
@@ -84,8 +83,7 @@ impl ChangeDates {
             return ids.join("\n");
         }
         let mut table = Table::new([head, "CHANGED", "BY"]);
-        ids.iter()
-            .for_each(|id| table.row([id.clone(), self.format_time(id), self.author(id, names)]));
+        ids.iter().for_each(|id| table.row([id.clone(), self.format_time(id), self.author(id, names)]));
         table.to_string()
     }
 
@@ -141,9 +139,7 @@ impl<T: Serialize, const N: usize> RecordList<T, N> {
         dates.sort(&mut records, self.id);
         let with_change = |record: &T| dates.with_change(record, (self.id)(record));
         context.show(&records.iter().map(with_change).collect::<Vec<_>>(), || {
-            let rows = records
-                .iter()
-                .map(|record| (self.row)(record, dates.format_time((self.id)(record))));
+            let rows = records.iter().map(|record| (self.row)(record, dates.format_time((self.id)(record))));
             Table::list(self.head, rows, &context.complete(self.none))
         })
     }
@@ -167,19 +163,10 @@ mod tests {
         let change = |id: &str, time: Option<i64>| {
             serde_json::from_value::<Change>(json!({"id": id, "transactionId": "2.1", "time": time})).unwrap()
         };
-        let dates = ChangeDates::new(vec![
-            change("new", Some(1_700_000_000)),
-            change("old", None),
-            change("new", None),
-        ]);
-        assert_eq!(
-            (dates.rank("new"), dates.rank("old"), dates.rank("x")),
-            (0, 1, usize::MAX)
-        );
-        assert_eq!(
-            (dates.format_time("new").as_str(), dates.format_time("old").as_str()),
-            ("2023-11-14 22:13", "-")
-        );
+        let dates =
+            ChangeDates::new(vec![change("new", Some(1_700_000_000)), change("old", None), change("new", None)]);
+        assert_eq!((dates.rank("new"), dates.rank("old"), dates.rank("x")), (0, 1, usize::MAX));
+        assert_eq!((dates.format_time("new").as_str(), dates.format_time("old").as_str()), ("2023-11-14 22:13", "-"));
         let record = json!({"id": "new"});
         let dated = json!({"id": "new", "changedAt": "2023-11-14T22:13:20Z"});
         assert_eq!(dates.with_time(&record, "new", "changedAt"), dated);

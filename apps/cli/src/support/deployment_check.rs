@@ -41,8 +41,7 @@ impl CheckedDeployment {
 
     /// Formats all findings, one per line, with the most severe first.
     pub(crate) fn text(&self) -> String {
-        self.missing_template()
-            .unwrap_or_else(|| self.format_findings(|_| true))
+        self.missing_template().unwrap_or_else(|| self.format_findings(|_| true))
     }
 
     /// Returns a note if the only finding is that the contract has no template.
@@ -69,8 +68,7 @@ impl CheckedDeployment {
             1 => "(1 other finding)\n".to_owned(),
             _ => format!("({others} other findings)\n"),
         };
-        self.missing_template()
-            .or_else(|| has_doubt.then(|| self.format_findings(is_doubt) + &others))
+        self.missing_template().or_else(|| has_doubt.then(|| self.format_findings(is_doubt) + &others))
     }
 
     pub(crate) fn format_findings(&self, is_shown: impl Fn(Level) -> bool) -> String {
@@ -80,10 +78,7 @@ impl CheckedDeployment {
             if last.replace(finding.level) != Some(finding.level) {
                 text += &format!("{}:\n", finding.level.name());
             }
-            text += &format!(
-                "  - {}\n",
-                indent_continuation_lines(&format!("{}: {}", finding.place, finding.text), 4)
-            );
+            text += &format!("  - {}\n", indent_continuation_lines(&format!("{}: {}", finding.place, finding.text), 4));
         }
         text
     }
@@ -100,10 +95,7 @@ impl CheckedDeployment {
                 let more = several.len().saturating_sub(MAX_LISTED_PROPOSALS);
                 let ids = several.iter().take(MAX_LISTED_PROPOSALS).map(|id| short(id).to_owned());
                 let ids: Vec<String> = ids.chain((more > 0).then(|| format!("{more} more"))).collect();
-                format!(
-                    "Deployment of {contract}, if proposals {} are accepted\n",
-                    ids.join(" and ")
-                )
+                format!("Deployment of {contract}, if proposals {} are accepted\n", ids.join(" and "))
             }
         }
     }
@@ -129,10 +121,7 @@ pub(crate) async fn check_proposed_deployments(
     context: &Context,
 ) -> Result<Vec<CheckedDeployment>> {
     match Box::pin(workflows::deployments::check_proposal(id, actions, guests, session)).await {
-        Ok(plans) => Ok(plans
-            .into_iter()
-            .map(|(plan, findings)| CheckedDeployment { plan, findings })
-            .collect()),
+        Ok(plans) => Ok(plans.into_iter().map(|(plan, findings)| CheckedDeployment { plan, findings }).collect()),
         Err(refused @ ClientError::Refused { .. }) => {
             context.note(format!("note: the deployment could not be checked: {refused}"));
             Ok(Vec::new())

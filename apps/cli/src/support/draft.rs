@@ -87,14 +87,7 @@ struct WrittenDraft {
 
 impl<'a> TextTarget<'a> {
     pub(crate) fn new(kind: TextKind, id: &'a str, session: &'a Session, context: &'a Context) -> Self {
-        Self {
-            kind,
-            id,
-            given: DraftDetails::default(),
-            purpose: None,
-            session,
-            context,
-        }
+        Self { kind, id, given: DraftDetails::default(), purpose: None, session, context }
     }
 
     pub(crate) fn with_details(self, given: DraftDetails) -> Self {
@@ -111,13 +104,7 @@ impl<'a> TextTarget<'a> {
 
     /// Writes a draft that replaces `before`, or a new draft, and records its text as reviewed by the caller.
     async fn put(&self, data: &Value, before: Option<&CurrentText>) -> Result<WrittenDraft> {
-        let Self {
-            kind,
-            id,
-            session,
-            context,
-            ..
-        } = self;
+        let Self { kind, id, session, context, .. } = self;
         let mut details = self.details(before);
         let notes = self.settle_purpose(&mut details, before).await?;
         if let Some(contract) = details.contract.as_deref() {
@@ -146,12 +133,7 @@ impl<'a> TextTarget<'a> {
         if !is_sealed(text.terms) {
             text.record_version(&version.to_string(), session, context)?;
         }
-        Ok(WrittenDraft {
-            version,
-            data: data.clone(),
-            purpose: details.purpose,
-            terms: details.terms,
-        })
+        Ok(WrittenDraft { version, data: data.clone(), purpose: details.purpose, terms: details.terms })
     }
 
     /// Replaces the draft `before`. If `before` is `None`, creates a draft unless the contract or document already
@@ -182,11 +164,7 @@ impl<'a> TextTarget<'a> {
             // text matches the stored draft.
             terms: terms.filter(|terms| terms.as_object().is_none_or(|terms| !terms.is_empty())),
             purpose: self.purpose.map_or(kept.purpose, PurposeChoice::purpose),
-            labels: if given.labels.is_empty() {
-                kept.labels
-            } else {
-                given.labels.clone()
-            },
+            labels: if given.labels.is_empty() { kept.labels } else { given.labels.clone() },
             approvers: given.approvers.clone().or(kept.approvers),
         }
     }
@@ -220,11 +198,7 @@ impl<'a> TextTarget<'a> {
         }
         if after.state == ContractState::Proposed && after.version != written.version.to_string() {
             return Err(self
-                .open_proposal_error(
-                    "your changes were saved after the draft was proposed",
-                    &after.proposal,
-                    None,
-                )
+                .open_proposal_error("your changes were saved after the draft was proposed", &after.proposal, None)
                 .await?);
         }
         Ok(())
@@ -245,12 +219,7 @@ impl<'a> TextTarget<'a> {
         let Self { id, context, .. } = self;
         let noun = self.kind.name();
         let now = self.fetch_current().await?;
-        self.require_draft(
-            &now,
-            "nothing was deleted",
-            "cannot be deleted; only drafts can be deleted",
-        )
-        .await?;
+        self.require_draft(&now, "nothing was deleted", "cannot be deleted; only drafts can be deleted").await?;
         let version = &now.version;
         if let Some(wanted) = at.version.as_ref().filter(|wanted| *wanted != version) {
             let show = context.command(&format!("{noun} show {id}"));
@@ -310,9 +279,7 @@ impl<'a> TextTarget<'a> {
     /// Votes on the proposal to accept this contract or document. A yes vote requires that the caller has reviewed the
     /// text, or the whole proposal if it includes a policy.
     pub(crate) async fn vote(&self, wanted: Option<&str>, choice: &Choice, unread: ReviewArgs) -> Result {
-        let Self {
-            id, session, context, ..
-        } = self;
+        let Self { id, session, context, .. } = self;
         let (now, actions) = self.votable_actions(wanted).await?;
         // Check here that a sealed contract can be deployed. Unsealed text is part of the proposal, and is checked
         // along with the proposal's actions.
@@ -330,10 +297,7 @@ impl<'a> TextTarget<'a> {
         if let Err(CliError::About { source, .. }) = &outcome
             && let ClientError::Blocked { refusal } = &**source
         {
-            let accept = refusal
-                .digest()
-                .map(|digest| format!(" --accept {digest}"))
-                .unwrap_or_default();
+            let accept = refusal.digest().map(|digest| format!(" --accept {digest}")).unwrap_or_default();
             context.remark(&format!(
                 "note: this command cannot accept a risk. To do so, run: cgs review {}{accept}",
                 short(proposal)
@@ -414,9 +378,7 @@ fn check_proposable(now: &CurrentText, wanted: Option<&str>) -> Result {
 
 /// Returns an error unless the text is open for voting and, if `wanted` is given, its proposal ID starts with `wanted`.
 fn check_votable(now: &CurrentText, wanted: Option<&str>) -> Result {
-    let CurrentText {
-        id, state, proposal, ..
-    } = now;
+    let CurrentText { id, state, proposal, .. } = now;
     if *state != ContractState::Proposed {
         bail!("{id} is not open for voting (state: {state})");
     }
@@ -442,8 +404,6 @@ async fn note_document_not_sealed(contract: &str, session: &Session, context: &C
     // Ignore a failure to fetch the contract, because the service itself rejects a document for an unknown contract.
     let whole = session.contract_json(contract).await.unwrap_or_default();
     if is_sealed(terms::from_contract(&whole)) {
-        context.note(format!(
-            "note: all members can read this document. Only the text of {contract} itself is sealed"
-        ));
+        context.note(format!("note: all members can read this document. Only the text of {contract} itself is sealed"));
     }
 }

@@ -41,15 +41,9 @@ pub(crate) struct ExpectedPrograms {
 impl ProgramArgs {
     /// Returns each option as it would be typed.
     pub(crate) fn words(&self) -> Vec<String> {
-        let images = self
-            .image
-            .iter()
-            .map(|file| format!("--image {}", crypto::shell_path(file)));
+        let images = self.image.iter().map(|file| format!("--image {}", crypto::shell_path(file)));
         let processors = self.processors.iter().map(|count| format!("--processors {count}"));
-        let host_data = self
-            .expect_host_data
-            .iter()
-            .map(|digest| format!("--expect-host-data {digest}"));
+        let host_data = self.expect_host_data.iter().map(|digest| format!("--expect-host-data {digest}"));
         images.chain(processors).chain(host_data).collect()
     }
 
@@ -115,9 +109,7 @@ impl ExpectedPrograms {
 pub(crate) fn release_measurements(manifest: &Path) -> Result<Vec<TrustedImage>> {
     let image = open_node_image(manifest)?;
     let measured = COMMON_PROCESSOR_COUNTS.into_iter().map(|count| measure(&image, count));
-    measured
-        .map(|image| image.map_err(|why| CliError::usage(why.to_string())))
-        .collect()
+    measured.map(|image| image.map_err(|why| CliError::usage(why.to_string()))).collect()
 }
 
 /// Checks each clean room image's files, and computes its launch measurement for each vCPU count.

@@ -70,11 +70,7 @@ impl AcceptArgs {
     /// On a terminal, the caller is asked about any other risk.
     pub(crate) async fn deposit<T>(&self, context: &Context, work: impl Future<Output = Result<T>>) -> Result<T> {
         let mut risks = Vec::new();
-        let mut caller = Caller {
-            digests: Vec::new(),
-            answered: Mutex::default(),
-            output: context.output,
-        };
+        let mut caller = Caller { digests: Vec::new(), answered: Mutex::default(), output: context.output };
         for accepted in &self.accept {
             match accepted {
                 Accepted::Risk(risk) => risks.push(*risk),
@@ -160,13 +156,7 @@ pub(crate) fn record_shown(findings: &[ProposalFinding], context: &Context) -> R
 }
 
 fn was_shown(finding: &ProposalFinding, context: &Context) -> bool {
-    let recall = || {
-        context
-            .profiles()
-            .ok()?
-            .recall::<bool>(&context.profile().ok()?, &record_file(finding))
-            .ok()?
-    };
+    let recall = || context.profiles().ok()?.recall::<bool>(&context.profile().ok()?, &record_file(finding)).ok()?;
     recall() == Some(true)
 }
 

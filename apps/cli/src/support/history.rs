@@ -36,10 +36,7 @@ pub(crate) struct FollowOptions {
 
 impl RangeArgs {
     pub(crate) fn range(self) -> Range {
-        Range {
-            from: self.from,
-            to: self.to,
-        }
+        Range { from: self.from, to: self.to }
     }
 }
 
@@ -77,11 +74,7 @@ pub(crate) struct ListPrinter {
 
 impl ListPrinter {
     pub(crate) fn new(output: Printer) -> Self {
-        Self {
-            output,
-            columns: Columns::default(),
-            is_empty: true,
-        }
+        Self { output, columns: Columns::default(), is_empty: true }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -92,19 +85,14 @@ impl ListPrinter {
         if self.output.is_json() {
             return entries.iter().try_for_each(|entry| {
                 let before = if std::mem::take(&mut self.is_empty) { "[" } else { "," };
-                self.output.part(format!(
-                    "{before}\n  {}",
-                    visible_in_json(&serde_json::to_string(entry)?)
-                ))
+                self.output.part(format!("{before}\n  {}", visible_in_json(&serde_json::to_string(entry)?)))
             });
         }
         let rows: Vec<_> = entries.iter().map(Entry::row).collect();
         rows.iter().for_each(|row| self.columns.fit(row));
         let is_first = !rows.is_empty() && std::mem::take(&mut self.is_empty);
         let head = is_first.then(|| T::HEAD.map(str::to_owned));
-        head.into_iter()
-            .chain(rows)
-            .try_for_each(|row| self.output.row(visible(&self.columns.line(row))))
+        head.into_iter().chain(rows).try_for_each(|row| self.output.row(visible(&self.columns.line(row))))
     }
 
     /// Finishes the list. If the list is empty, prints `none` (or `[]` for JSON).

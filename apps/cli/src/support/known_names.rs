@@ -42,15 +42,9 @@ pub(crate) struct NameCache {
 impl NameCache {
     /// Loads a profile's name cache. Returns an empty cache if it is missing or unreadable.
     pub(crate) fn read(profiles: &Profiles, name: &str, profile: &Profile) -> Self {
-        let service = profile
-            .service()
-            .map(|certificate| certificate.id())
-            .unwrap_or_default();
+        let service = profile.service().map(|certificate| certificate.id()).unwrap_or_default();
         let kept: Option<Self> = profiles.recall(name, FILE).ok().flatten();
-        kept.filter(|kept| kept.service == service).unwrap_or_else(|| Self {
-            service,
-            ..Self::default()
-        })
+        kept.filter(|kept| kept.service == service).unwrap_or_else(|| Self { service, ..Self::default() })
     }
 
     /// Saves the cache. Errors are ignored, because they only make completion slower.
@@ -81,10 +75,7 @@ impl NameCache {
             self.set_members(&members, service);
         }
         if let Ok(contracts) = contracts {
-            let known = contracts.into_iter().map(|id| CachedName {
-                id,
-                name: String::new(),
-            });
+            let known = contracts.into_iter().map(|id| CachedName { id, name: String::new() });
             self.contracts = known.take(MAX_NAMES).collect();
         }
         if let Ok(proposals) = proposals {
@@ -94,26 +85,19 @@ impl NameCache {
 
     fn set_members(&mut self, members: &[Member], service: &Service) {
         let names = Names::new(members);
-        let known = members.iter().map(|member| CachedName {
-            id: member.id.clone(),
-            name: names.of(&member.id).to_owned(),
-        });
+        let known =
+            members.iter().map(|member| CachedName { id: member.id.clone(), name: names.of(&member.id).to_owned() });
         self.members = known.take(MAX_NAMES).collect();
         self.members_at = client::now();
         let me = service.connection().identity().ok().map(client::Identity::id);
-        self.me = me
-            .and_then(|me| self.members.iter().find(|member| member.id == me))
-            .cloned();
+        self.me = me.and_then(|me| self.members.iter().find(|member| member.id == me)).cloned();
     }
 
     fn set_proposals(&mut self, proposals: &[Proposal]) {
         let open = proposals.iter().filter(|proposal| proposal.is_open());
         let known = open.map(|proposal| {
             let before = self.proposals.iter().find(|before| before.id == proposal.id);
-            before.cloned().unwrap_or_else(|| CachedName {
-                id: proposal.id.clone(),
-                name: String::new(),
-            })
+            before.cloned().unwrap_or_else(|| CachedName { id: proposal.id.clone(), name: String::new() })
         });
         self.proposals = known.take(MAX_NAMES).collect();
     }

@@ -55,16 +55,9 @@ pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &
         let head = format!("{turn} ({}): {}", task.who, task.action.instruction());
         open += &format!("{}\n  {command}\n", one_line(&head));
     }
-    let is_listed = |subject: &Subject| {
-        checklist
-            .tasks
-            .iter()
-            .any(|task| task.action.subject().as_ref() == Some(subject))
-    };
-    let items = inbox
-        .items
-        .iter()
-        .filter(|item| item.contract.as_deref() == Some(contract));
+    let is_listed =
+        |subject: &Subject| checklist.tasks.iter().any(|task| task.action.subject().as_ref() == Some(subject));
+    let items = inbox.items.iter().filter(|item| item.contract.as_deref() == Some(contract));
     for subject in items.filter_map(Subject::of_item) {
         if matches!(subject, Subject::Document(_)) && !is_listed(&subject) {
             let command = context.command(&review_command(Some(contract), &subject));
@@ -75,23 +68,11 @@ pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &
     if let Some(fields) = value.as_object_mut() {
         let blocked = checklist.blocked_runs.iter().map(|run| run.to_json(people.names()));
         fields.insert("blockedRuns".into(), blocked.collect());
-        fields.insert(
-            "next".into(),
-            json!(checklist.tasks.first().map(|task| suggest(task).to_json())),
-        );
-        fields.insert(
-            "tasks".into(),
-            checklist.tasks.iter().map(|task| suggest(task).to_json()).collect(),
-        );
+        fields.insert("next".into(), json!(checklist.tasks.first().map(|task| suggest(task).to_json())));
+        fields.insert("tasks".into(), checklist.tasks.iter().map(|task| suggest(task).to_json()).collect());
     }
-    let idle = if checklist.is_partial {
-        "you do not need to act\n"
-    } else {
-        SETTLED
-    };
-    context.show(&value, || {
-        format!("{table}\n{}", if open.is_empty() { idle } else { &open })
-    })
+    let idle = if checklist.is_partial { "you do not need to act\n" } else { SETTLED };
+    context.show(&value, || format!("{table}\n{}", if open.is_empty() { idle } else { &open }))
 }
 
 /// A task with the command that starts it.
@@ -107,17 +88,8 @@ impl<'a> Suggestion<'a> {
         let is_mine = session.me().is_some_and(|me| task.is_for(me));
         let words = command(&task.action, contract, context);
         // The caller's profile options would be wrong in another member's command.
-        let command = if is_mine {
-            context.command(&words)
-        } else {
-            format!("cgs {words}")
-        };
-        Self {
-            task,
-            contract,
-            command,
-            is_mine,
-        }
+        let command = if is_mine { context.command(&words) } else { format!("cgs {words}") };
+        Self { task, contract, command, is_mine }
     }
 
     pub(crate) fn to_json(&self) -> Value {
@@ -131,9 +103,7 @@ impl<'a> Suggestion<'a> {
 /// Reads the caller's agenda. It is only advice, so a failure does not change the exit code.
 pub(crate) async fn agenda(session: &Session, context: &Context) -> Agenda {
     Agenda::read(session).await.unwrap_or_else(|why| {
-        context.note(format!(
-            "warning: could not find the next steps of your contracts: {why}"
-        ));
+        context.note(format!("warning: could not find the next steps of your contracts: {why}"));
         Agenda::default()
     })
 }
@@ -141,26 +111,16 @@ pub(crate) async fn agenda(session: &Session, context: &Context) -> Agenda {
 /// Formats the caller's tasks that the inbox does not list, and its blocked runs.
 pub(crate) fn reminders(agenda: &Agenda, inbox: &Inbox, names: &Names, session: &Session, context: &Context) -> String {
     let tasks = agenda.reminders(inbox).map(|listed| describe_own(listed, context));
-    let blocked = agenda
-        .own_blocked_runs()
-        .map(|run| describe_blocked(run, names, session, context));
+    let blocked = agenda.own_blocked_runs().map(|run| describe_blocked(run, names, session, context));
     tasks.chain(blocked).collect()
 }
 
 /// Formats whatever else keeps the collaborations from finishing: the tasks of others, their blocked runs, and stopped contracts.
 pub(crate) fn awaited(agenda: &Agenda, names: &Names, session: &Session, context: &Context) -> String {
-    let blocked = agenda
-        .blocked_runs
-        .iter()
-        .filter(|run| session.me() != Some(&run.question.by));
+    let blocked = agenda.blocked_runs.iter().filter(|run| session.me() != Some(&run.question.by));
     let blocked = blocked.map(|run| describe_blocked(run, names, session, context));
     let describe = |ListedTask { contract, task }: &ListedTask| {
-        let line = format!(
-            "waiting{} for {} to {}",
-            place(contract.as_deref()),
-            task.who,
-            task.action.instruction()
-        );
+        let line = format!("waiting{} for {} to {}", place(contract.as_deref()), task.who, task.action.instruction());
         format!("{}\n", one_line(&line))
     };
     let stalled = agenda
@@ -177,10 +137,9 @@ fn describe_own(ListedTask { contract, task }: &ListedTask, context: &Context) -
             format!("{} has not joined yet: check that it has its invitation", task.who),
             format!("member invite {} --file invitation.json", short(member)),
         ),
-        action => (
-            format!("your turn{}: {}", place(contract), action.instruction()),
-            command(action, contract, context),
-        ),
+        action => {
+            (format!("your turn{}: {}", place(contract), action.instruction()), command(action, contract, context))
+        }
     };
     format!("{}\n  {}\n", one_line(&head), context.command(&words))
 }
@@ -191,15 +150,9 @@ fn place(contract: Option<&str>) -> String {
 
 fn describe_blocked(run: &Run, names: &Names, session: &Session, context: &Context) -> String {
     let (contract, id) = (shell_word(&run.contract), shell_word(&run.question.id));
-    let mut text = format!(
-        "{}\n",
-        one_line(&format!("run {id} in {contract}: {}", run.describe(names)))
-    );
+    let mut text = format!("{}\n", one_line(&format!("run {id} in {contract}: {}", run.describe(names))));
     if session.me().is_some_and(|me| run.can_cancel(me)) {
-        text += &format!(
-            "  to cancel it: {}\n",
-            context.command(&format!("job cancel {contract} {id}"))
-        );
+        text += &format!("  to cancel it: {}\n", context.command(&format!("job cancel {contract} {id}")));
     }
     text
 }
@@ -213,13 +166,8 @@ pub(crate) fn archive_arguments(run: &Run) -> Option<&'static str> {
 pub(crate) fn review_command(contract: Option<&str>, subject: &Subject) -> String {
     let name = subject.name(contract);
     // A name that another member has chosen must not become an option, so the command then selects more.
-    let words = contract
-        .into_iter()
-        .chain([name])
-        .take_while(|word| !word.starts_with('-'));
-    words.fold("review".to_owned(), |command, word| {
-        format!("{command} {}", shell_word(word))
-    })
+    let words = contract.into_iter().chain([name]).take_while(|word| !word.starts_with('-'));
+    words.fold("review".to_owned(), |command, word| format!("{command} {}", shell_word(word)))
 }
 
 /// Returns the arguments of the command that starts an action. Words in capitals are placeholders.
@@ -236,41 +184,22 @@ fn command(action: &TaskAction, contract: Option<&str>, context: &Context) -> St
         TaskAction::ProposeText { .. } => format!("contract show {contract}"),
         TaskAction::Vote { proposal, .. } => format!("proposal show {}", shell_word(short(proposal))),
         TaskAction::ProposePolicy => format!("policy propose {contract} --help"),
-        TaskAction::PublishTable {
-            has_purpose: false,
-            trusted_host,
-        } => {
+        TaskAction::PublishTable { has_purpose: false, trusted_host } => {
             let permission = if *trusted_host { permission } else { "" };
             format!("data provide {contract} PATH --table{permission}")
         }
         // The owner of such a table holds its key.
-        TaskAction::AllowTrustedHost {
-            tables: true,
-            has_purpose: false,
-        } => {
+        TaskAction::AllowTrustedHost { tables: true, has_purpose: false } => {
             format!("data grant {contract} TABLE --key KEY --allow-trusted-host")
         }
-        TaskAction::ProvideData { trusted_host: false }
-        | TaskAction::PublishTable {
-            trusted_host: false, ..
-        } => {
+        TaskAction::ProvideData { trusted_host: false } | TaskAction::PublishTable { trusted_host: false, .. } => {
             format!("data provide {contract} PATH")
         }
         TaskAction::ProvideData { .. } | TaskAction::PublishTable { .. } | TaskAction::AllowTrustedHost { .. } => {
             format!("data provide {contract} PATH{permission}")
         }
-        TaskAction::RunCleanRoom {
-            trusted_host,
-            answers,
-            jobs,
-            is_generated,
-            has_purpose,
-        } => {
-            let key = if *trusted_host {
-                " --trusted-host-key KEY --data-dir DIR"
-            } else {
-                ""
-            };
+        TaskAction::RunCleanRoom { trusted_host, answers, jobs, is_generated, has_purpose } => {
+            let key = if *trusted_host { " --trusted-host-key KEY --data-dir DIR" } else { "" };
             match jobs {
                 None | Some(JobTask::StartRunner) if *is_generated => "deployment generate --help".into(),
                 None | Some(JobTask::StartRunner) if *has_purpose => format!("room run {contract}"),

@@ -41,10 +41,7 @@ impl OperatorKey {
         let key = SigningKey::generate(Curve::P256)?;
         let file = file_of(profile, context)?;
         key_files::write_private(&file, &key.to_pem()?, None)?;
-        Ok(Self {
-            file,
-            public: key.public().clone(),
-        })
+        Ok(Self { file, public: key.public().clone() })
     }
 
     pub(crate) fn operator(&self, name: &str) -> TrustedOperator {
@@ -55,9 +52,8 @@ impl OperatorKey {
     /// hardware evidence, unless its operator asks for the key.
     pub(crate) async fn is_needed(&self, contract: &str, session: &Session) -> Result<bool> {
         let claims = session.policy(contract).await?.claims;
-        let is_listed = TrustedOperator::listed_in(&claims)
-            .iter()
-            .any(|operator| *operator == self.operator(&operator.name));
+        let is_listed =
+            TrustedOperator::listed_in(&claims).iter().any(|operator| *operator == self.operator(&operator.name));
         Ok(is_listed && claims.len() == 1)
     }
 }

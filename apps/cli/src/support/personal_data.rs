@@ -28,14 +28,8 @@ impl CheckedPersonalData {
     /// Fetches a proposal's personal values. Makes no request if the proposal contains no digests.
     pub(crate) async fn fetch(proposal: &str, actions: &[Action], session: &Session) -> Result<Self> {
         match session.personal_data(proposal, actions).await {
-            Ok(values) => Ok(Self {
-                values,
-                is_refused: false,
-            }),
-            Err(ClientError::Refused { status: 401 | 403, .. }) => Ok(Self {
-                values: Vec::new(),
-                is_refused: true,
-            }),
+            Ok(values) => Ok(Self { values, is_refused: false }),
+            Err(ClientError::Refused { status: 401 | 403, .. }) => Ok(Self { values: Vec::new(), is_refused: true }),
             Err(other) => Err(other.into()),
         }
     }
@@ -63,10 +57,7 @@ impl CheckedPersonalData {
             };
             format!("  {}: {value}\n", one_line(&workflows::field_of(entry)))
         });
-        format!(
-            "\nPersonal data in this proposal (the ledger stores only digests):\n{}",
-            lines.collect::<String>()
-        )
+        format!("\nPersonal data in this proposal (the ledger stores only digests):\n{}", lines.collect::<String>())
     }
 
     /// Checks that the service returned every value that the proposer signed.
@@ -76,9 +67,7 @@ impl CheckedPersonalData {
     pub(crate) fn require(&self) -> Result {
         match workflows::unverified_value_message(&self.values) {
             None => Ok(()),
-            Some(why) => Err(CliError::NotAsExpected(
-                one_line(&format!("nothing was signed: {why}")).into_owned(),
-            )),
+            Some(why) => Err(CliError::NotAsExpected(one_line(&format!("nothing was signed: {why}")).into_owned())),
         }
     }
 }
@@ -114,23 +103,13 @@ mod tests {
                 "state": state, "value": value});
             serde_json::from_value(found).unwrap()
         };
-        CheckedPersonalData {
-            values: states.iter().map(value).collect(),
-            is_refused: false,
-        }
+        CheckedPersonalData { values: states.iter().map(value).collect(), is_refused: false }
     }
 
     #[test]
     fn verified_values_are_shown_in_one_line_each() {
-        let text = data(&[
-            ("verified", Some("ana@example.com\nstate: Accepted")),
-            ("missing", None),
-        ])
-        .text();
-        assert!(
-            text.contains("  email of invitation analyst\\nx: \"ana@example.com\\nstate: Accepted\"\n"),
-            "{text}"
-        );
+        let text = data(&[("verified", Some("ana@example.com\nstate: Accepted")), ("missing", None)]).text();
+        assert!(text.contains("  email of invitation analyst\\nx: \"ana@example.com\\nstate: Accepted\"\n"), "{text}");
         assert!(text.contains("unknown: the value has been deleted"), "{text}");
         assert_eq!((data(&[]).text(), data(&[]).value()), (String::new(), None));
     }
@@ -142,10 +121,7 @@ mod tests {
             ("missing", "does not have the email of invitation"),
             ("forged", "does not match what the proposer signed"),
         ] {
-            let error = data(&[("verified", Some("a")), (state, None)])
-                .require()
-                .unwrap_err()
-                .to_string();
+            let error = data(&[("verified", Some("a")), (state, None)]).require().unwrap_err().to_string();
             assert!(error.contains(why) && !error.contains('\n'), "{error}");
         }
     }
@@ -154,24 +130,13 @@ mod tests {
     fn plaintext_personal_data_triggers_warning() {
         let invite = |value: &str| {
             let claims = json!({"email": [value]});
-            vec![Action::new(
-                "set_user_invitation_by_jwt_claims",
-                json!({"invitationId": "i", "claims": claims}),
-            )]
+            vec![Action::new("set_user_invitation_by_jwt_claims", json!({"invitationId": "i", "claims": claims}))]
         };
         assert!(warning(&invite("ana@example.com")).unwrap().is_some());
         let mut removal = invite("ana@example.com");
         removal[0].args.as_mut().unwrap()["type"] = "remove".into();
         assert!(warning(&removal).unwrap().is_some());
-        assert!(
-            warning(&invite(&format!("hmac-sha256:{}", "ab".repeat(32))))
-                .unwrap()
-                .is_none()
-        );
-        assert!(
-            warning(&[Action::new("set_member_data", json!({"member_data": {"name": "ada"}}))])
-                .unwrap()
-                .is_none()
-        );
+        assert!(warning(&invite(&format!("hmac-sha256:{}", "ab".repeat(32)))).unwrap().is_none());
+        assert!(warning(&[Action::new("set_member_data", json!({"member_data": {"name": "ada"}}))]).unwrap().is_none());
     }
 }

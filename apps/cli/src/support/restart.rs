@@ -13,10 +13,7 @@ pub(crate) fn describe_pending_confirmations(status: &Status, people: &MemberDir
         let signed = status.signed.len();
         let all = signed + awaited.len();
         let have = if signed == 1 { "has" } else { "have" };
-        parts.push(format!(
-            "waiting for {} ({signed} of {all} {have} confirmed)",
-            names(&awaited)
-        ));
+        parts.push(format!("waiting for {} ({signed} of {all} {have} confirmed)", names(&awaited)));
     }
     if !status.absent.is_empty() {
         parts.push(format!(
@@ -55,9 +52,6 @@ mod tests {
         let mut with_leaving = status(&["aaaa1111"]);
         with_leaving.leaving = vec!["aaaa1111".into()];
         let text = describe_pending_confirmations(&with_leaving, &people()).unwrap();
-        assert!(
-            text.starts_with("withholding data that belongs to ada (pending removal)"),
-            "{text}"
-        );
+        assert!(text.starts_with("withholding data that belongs to ada (pending removal)"), "{text}");
     }
 }

@@ -60,29 +60,14 @@ impl<'a> ReviewText<'a> {
             _ => return None,
         };
         let text = args.get(noun)?;
-        let contract = text
-            .get("contractId")
-            .and_then(Value::as_str)
-            .filter(|_| noun == "document");
+        let contract = text.get("contractId").and_then(Value::as_str).filter(|_| noun == "document");
         let terms = terms::from_contract(text).filter(|_| noun == "contract");
-        Some(Self {
-            noun,
-            id: args.get(key)?.as_str()?,
-            contract,
-            data: text.get("data")?,
-            terms,
-        })
+        Some(Self { noun, id: args.get(key)?.as_str()?, contract, data: text.get("data")?, terms })
     }
 
     /// Creates a review text that covers all actions of a proposal.
     pub(crate) fn for_proposal(id: &'a str, actions: &'a Value) -> Self {
-        Self {
-            noun: PROPOSAL,
-            id,
-            contract: None,
-            data: actions,
-            terms: None,
-        }
+        Self { noun: PROPOSAL, id, contract: None, data: actions, terms: None }
     }
 
     /// Records that this text was shown to, or written by, the profile's user.
@@ -93,9 +78,7 @@ impl<'a> ReviewText<'a> {
     /// Like [`Self::record_read`], but also saves this version's text as the base for merging later changes.
     pub(crate) fn record_version(&self, version: &str, session: &Session, context: &Context) -> Result {
         let value = json!({ "version": version, "data": self.data });
-        context
-            .profiles()?
-            .remember(&session.profile, &self.file("version"), &value)?;
+        context.profiles()?.remember(&session.profile, &self.file("version"), &value)?;
         self.record_read(session, context)
     }
 
@@ -105,9 +88,7 @@ impl<'a> ReviewText<'a> {
     }
 
     fn save_record(&self, how: &str, session: &Session, context: &Context) -> Result {
-        Ok(context
-            .profiles()?
-            .remember(&session.profile, &self.file(how), &self.value()?)?)
+        Ok(context.profiles()?.remember(&session.profile, &self.file(how), &self.value()?)?)
     }
 
     /// Checks that this text matches the text that the profile was last shown or last wrote.
@@ -143,10 +124,7 @@ impl<'a> ReviewText<'a> {
         let now = self.value()?;
         let profiles = context.profiles()?;
         for name in profiles.names()? {
-            if profiles
-                .recall(&name, &self.file("read"))?
-                .is_some_and(|read: Value| read == now)
-            {
+            if profiles.recall(&name, &self.file("read"))?.is_some_and(|read: Value| read == now) {
                 return Ok(());
             }
         }
@@ -163,11 +141,7 @@ impl<'a> ReviewText<'a> {
     }
 
     fn name(&self) -> String {
-        if self.noun == PROPOSAL {
-            format!("proposal {}", short(self.id))
-        } else {
-            self.id.to_owned()
-        }
+        if self.noun == PROPOSAL { format!("proposal {}", short(self.id)) } else { self.id.to_owned() }
     }
 
     fn show_command(&self, context: &Context) -> String {
@@ -185,10 +159,7 @@ impl<'a> ReviewText<'a> {
             "contract" | PROPOSAL => self.data.clone(),
             _ => json!({ "contractId": self.contract, "data": self.data }),
         };
-        let malformed = |why: serde_json::Error| ClientError::Malformed {
-            what: "the text",
-            why: why.to_string(),
-        };
+        let malformed = |why: serde_json::Error| ClientError::Malformed { what: "the text", why: why.to_string() };
         Ok(serde_json::from_str(&handler::to_js_text(&whole)).map_err(malformed)?)
     }
 
@@ -205,9 +176,7 @@ pub(crate) fn saved_version(
     session: &Session,
     context: &Context,
 ) -> Result<Option<Value>> {
-    let kept: Option<Value> = context
-        .profiles()?
-        .recall(&session.profile, &record_file_name("version", noun, id))?;
+    let kept: Option<Value> = context.profiles()?.recall(&session.profile, &record_file_name("version", noun, id))?;
     let kept = kept.filter(|kept| kept.get("version").is_some_and(|kept| kept == version));
     Ok(kept.and_then(|mut kept| kept.get_mut("data").map(Value::take)))
 }
@@ -233,10 +202,7 @@ pub(crate) fn check(id: &str, actions: &[Action], session: &Session, context: &C
     }
     let whole = json!(actions);
     let whole = ReviewText::for_proposal(id, &whole);
-    if actions
-        .iter()
-        .any(|action| ReviewText::from_action(action).is_some() || action.name == "set_constitution")
-    {
+    if actions.iter().any(|action| ReviewText::from_action(action).is_some() || action.name == "set_constitution") {
         whole.check(session, context)
     } else if actions.iter().any(has_text) {
         whole.check_any_profile(session, context)
@@ -253,10 +219,7 @@ fn has_text(action: &Action) -> bool {
         "set_node_join_policy" => true,
         // This action needs a review if it includes the container policy of the nodes to be trusted.
         "add_snp_host_data" => {
-            let policy = action
-                .args
-                .as_ref()
-                .and_then(|args| args.get("security_policy")?.as_str());
+            let policy = action.args.as_ref().and_then(|args| args.get("security_policy")?.as_str());
             policy.is_some_and(|policy| !policy.is_empty())
         }
         _ => false,
@@ -274,31 +237,17 @@ mod tests {
             ReviewText::from_action(&action).map(|text| (text.noun, text.id.to_owned(), text.value().unwrap()))
         };
         let contract = json!({"contractId": "c", "contract": {"data": {"epsilon": 1.0}, "version": "2.1"}});
-        assert_eq!(
-            of("set_contract", contract),
-            Some(("contract", "c".into(), json!({"epsilon": 1})))
-        );
-        let with = |contract: Value| {
-            of("set_contract", json!({"contractId": "c", "contract": contract}))
-                .unwrap()
-                .2
-        };
+        assert_eq!(of("set_contract", contract), Some(("contract", "c".into(), json!({"epsilon": 1}))));
+        let with = |contract: Value| of("set_contract", json!({"contractId": "c", "contract": contract})).unwrap().2;
         let [ends, open] =
             [json!({"validUntil": "x"}), json!({})].map(|terms| with(json!({"data": 1, "terms": terms})));
         assert!(ends != open && open == json!(1), "terms are part of the text");
         assert_ne!(with(json!({ "data": ends })), ends, "a text that looks like terms");
         let document = |contract: &str| json!({"documentId": "d", "document": {"data": 1, "contractId": contract}});
         let [one, other] = ["a", "b"].map(|contract| of("set_member_document", document(contract)).unwrap());
-        assert_eq!(
-            (one.0, &*one.1, &one.2),
-            ("document", "d", &json!({"contractId": "a", "data": 1}))
-        );
+        assert_eq!((one.0, &*one.1, &one.2), ("document", "d", &json!({"contractId": "a", "data": 1})));
         assert_ne!(one, other, "the same text for another contract");
-        let hidden = of(
-            "set_member_document",
-            json!({"documentId": "d", "document": {"data": one.2}}),
-        )
-        .unwrap();
+        let hidden = of("set_member_document", json!({"documentId": "d", "document": {"data": one.2}})).unwrap();
         assert_ne!(one, hidden, "one that looks like it, and belongs to none");
         assert_eq!(of("remove_member", json!({"member_id": "m"})), None);
     }

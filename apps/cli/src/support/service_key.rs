@@ -98,10 +98,7 @@ async fn require_enabled(kind: ServiceKeyKind, session: &Session) -> Result {
     if kind.is_enabled(session).await? {
         return Ok(());
     }
-    Err(usage!(
-        "there is no key to rotate. Run `cgs {} enable` first",
-        kind.noun()
-    ))
+    Err(usage!("there is no key to rotate. Run `cgs {} enable` first", kind.noun()))
 }
 
 async fn propose(
@@ -137,11 +134,7 @@ pub(crate) async fn propose_and_generate(
     }
     context.show(&value, || match &key {
         Some(key) => {
-            format!(
-                "{}\nthe service generated key {}",
-                outcome.text(context),
-                context.complete(&describe(key))
-            )
+            format!("{}\nthe service generated key {}", outcome.text(context), context.complete(&describe(key)))
         }
         None => format!(
             "{}\n{}",
@@ -156,27 +149,19 @@ pub(crate) async fn propose_and_generate(
 /// this, so that no member has to run a separate command afterwards.
 pub(crate) async fn generate_accepted_keys(actions: &[Action], session: &Session, context: &Context) {
     for action in actions {
-        let contract = action
-            .args
-            .as_ref()
-            .and_then(|args| args.get("contractId")?.as_str())
-            .unwrap_or_default();
+        let contract = action.args.as_ref().and_then(|args| args.get("contractId")?.as_str()).unwrap_or_default();
         let (made, next) = match action.name.as_str() {
             "enable_oidc_issuer"
             | "oidc_issuer_enable_rotate_signing_key"
-            | "oidc_issuer_replace_compromised_signing_key" => (
-                ServiceKeyKind::Issuer.generate(session).await,
-                "oidc generate-key".to_owned(),
-            ),
-            "enable_signing" | "signing_enable_rotate_signing_key" => (
-                ServiceKeyKind::Signing.generate(session).await,
-                "signing generate-key".to_owned(),
-            ),
+            | "oidc_issuer_replace_compromised_signing_key" => {
+                (ServiceKeyKind::Issuer.generate(session).await, "oidc generate-key".to_owned())
+            }
+            "enable_signing" | "signing_enable_rotate_signing_key" => {
+                (ServiceKeyKind::Signing.generate(session).await, "signing generate-key".to_owned())
+            }
             "enable_ca" | "ca_enable_rotate_signing_key" | "ca_replace_compromised_signing_key" => {
                 let made = session.generate_authority_key(contract).await;
-                let key = made
-                    .map(|request| json!({ "requestId": request }))
-                    .map_err(CliError::from);
+                let key = made.map(|request| json!({ "requestId": request })).map_err(CliError::from);
                 (key, format!("ca generate-key {}", crypto::shell_word(contract)))
             }
             _ => continue,
@@ -190,11 +175,7 @@ pub(crate) async fn generate_accepted_keys(actions: &[Action], session: &Session
 
 /// Formats a key's ID and, if the key is not active yet, the step to take before it starts signing.
 pub(crate) fn describe(key: &Value) -> String {
-    let name = key
-        .get("kid")
-        .or_else(|| key.get("requestId"))
-        .and_then(Value::as_str)
-        .unwrap_or_default();
+    let name = key.get("kid").or_else(|| key.get("requestId")).and_then(Value::as_str).unwrap_or_default();
     match key.get("signsFrom").and_then(Value::as_i64) {
         None => name.to_owned(),
         Some(from) => format!(
@@ -208,9 +189,7 @@ pub(crate) fn describe(key: &Value) -> String {
 /// Generates a key after its proposal was accepted.
 pub(crate) async fn generate(kind: ServiceKeyKind, session: &Session, context: &Context) -> Result {
     let key = kind.generate(session).await?;
-    context.show(&key, || {
-        context.complete(&format!("the service has key {}", describe(&key)))
-    })
+    context.show(&key, || context.complete(&format!("the service has key {}", describe(&key))))
 }
 
 #[cfg(test)]

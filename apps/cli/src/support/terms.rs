@@ -11,9 +11,7 @@ pub(crate) use workflows::format_moment;
 
 /// Extracts the terms from a contract's JSON, or returns `None` if they are missing or empty.
 pub(crate) fn from_contract(contract: &Value) -> Option<&Value> {
-    contract
-        .get("terms")
-        .filter(|terms| terms.as_object().is_some_and(|terms| !terms.is_empty()))
+    contract.get("terms").filter(|terms| terms.as_object().is_some_and(|terms| !terms.is_empty()))
 }
 
 /// Adds a contract's terms to a name-value table. `status` is the terms' status if the contract has been accepted.
@@ -24,37 +22,21 @@ pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsSt
         table.pair("terms", terms);
         return;
     };
-    let Terms {
-        parties,
-        sealed,
-        valid_until: _,
-        limits,
-        budgets,
-        results,
-        replaces,
-        private_outputs,
-        spark,
-    } = &document.known;
+    let Terms { parties, sealed, valid_until: _, limits, budgets, results, replaces, private_outputs, spark } =
+        &document.known;
     if let Some(parties) = parties {
         table.pair("parties", workflows::terms::parties(parties, people.names()));
     }
     if let Some(end) = document.expiry_text() {
-        table.pair(
-            "expires",
-            format!("{}; key releases stop at that time", format_moment(end)),
-        );
+        table.pair("expires", format!("{}; key releases stop at that time", format_moment(end)));
     }
     for (at, limit) in limits.iter().enumerate() {
         let left = status.and_then(|status| status.left.get(at)).copied();
         table.pair("limit", workflows::terms::limit(limit, left, people.names()));
     }
     for budget in budgets {
-        let left = status.and_then(|status| {
-            status
-                .budgets
-                .iter()
-                .find(|budget_status| budget_status.name == budget.name)
-        });
+        let left =
+            status.and_then(|status| status.budgets.iter().find(|budget_status| budget_status.name == budget.name));
         table.pair("budget", workflows::terms::budget(budget, left, people.names()));
     }
     if let Some(replaced) = replaces {
@@ -67,9 +49,7 @@ pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsSt
         };
         table.pair("replaces", format!("{replaced}{consequence}"));
     }
-    let unknown = document
-        .unknown()
-        .map(|(name, value)| (name, (name, value.to_string())));
+    let unknown = document.unknown().map(|(name, value)| (name, (name, value.to_string())));
     let mut additional: Vec<_> = unknown.collect();
     if *sealed {
         additional.push((key::SEALED, ("text", workflows::terms::SEALED.to_owned())));
@@ -101,13 +81,7 @@ pub(crate) async fn renewed_budgets(terms: &Value, session: &Session) -> Result<
 /// Adds a row explaining why key releases to the contract's clean rooms are blocked, if they are.
 pub(crate) fn describe_obstacle(table: &mut Table, status: &TermsStatus, people: &MemberDirectory) {
     if let Some(reason) = &status.reason {
-        table.pair(
-            "status",
-            format!(
-                "key releases are blocked: {}",
-                people.replace_ids_with_names(&reason.message)
-            ),
-        );
+        table.pair("status", format!("key releases are blocked: {}", people.replace_ids_with_names(&reason.message)));
     }
 }
 

@@ -68,10 +68,7 @@ pub(crate) struct Choice {
 
 impl Choice {
     pub(crate) fn new(is_yes: bool, reason: Reason) -> Self {
-        let answer = YesOrNo {
-            accept: is_yes,
-            reject: !is_yes,
-        };
+        let answer = YesOrNo { accept: is_yes, reject: !is_yes };
         Self { answer, reason }
     }
 
@@ -113,21 +110,14 @@ pub(crate) async fn cast(
         } else {
             essentials(actions, &people, session).await?
         };
-        let text = format!(
-            "voting on the request to {}\n{details}{}",
-            one_line(&request),
-            personal.text()
-        );
+        let text = format!("voting on the request to {}\n{details}{}", one_line(&request), personal.text());
         context.note(text.trim_end());
     }
     if !matches!(ballot, Ballot::Reject) {
         personal.require()?;
         print_findings(actions, session, context).await?;
         let deployments = deployment_check::check_proposed_deployments(id, actions, &[], session, context).await?;
-        deployments
-            .iter()
-            .filter_map(CheckedDeployment::warning)
-            .for_each(|warning| context.note(warning));
+        deployments.iter().filter_map(CheckedDeployment::warning).for_each(|warning| context.note(warning));
     }
     submit(id, actions, ballot, reason.text.as_deref(), session, context).await
 }
@@ -160,18 +150,12 @@ pub(crate) async fn submit(
 async fn essentials(actions: &[Action], people: &MemberDirectory, session: &Session) -> Result<String> {
     let mut lines = Vec::new();
     if actions.len() > MAX_SUMMARISED {
-        let requests = actions
-            .chunks(1)
-            .map(|action| workflows::request(action, people.names()));
+        let requests = actions.chunks(1).map(|action| workflows::request(action, people.names()));
         lines.extend(requests.map(|request| format!("  - {}\n", one_line(&request.to_string()))));
     }
     for (_, terms) in actions.iter().filter_map(proposed_terms) {
         let budgets = terms::renewed_budgets(terms, session).await?;
-        lines.extend(
-            budgets
-                .iter()
-                .map(|budget| format!("budget {}\n", one_line(&budget.to_string()))),
-        );
+        lines.extend(budgets.iter().map(|budget| format!("budget {}\n", one_line(&budget.to_string()))));
     }
     Ok(lines.concat())
 }

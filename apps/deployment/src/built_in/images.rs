@@ -61,10 +61,7 @@ impl MeasuredImage {
         if user.parse::<u32>().is_ok_and(|id| id != 0) {
             Ok(self)
         } else {
-            Err(format!(
-                "its image must run as an unprivileged user, not as {}",
-                quote(&self.user)
-            ))
+            Err(format!("its image must run as an unprivileged user, not as {}", quote(&self.user)))
         }
     }
 
@@ -188,23 +185,14 @@ pub(crate) fn image_from_policy_entry(entry: &Value, reference: String) -> Image
     let rules = entry.get("env_rules").and_then(Value::as_array).into_iter().flatten();
     let fixed = rules.filter(|rule| rule.get("strategy").is_some_and(|strategy| strategy == "string"));
     let variables = fixed.filter_map(|rule| rule.get("pattern")?.as_str());
-    let text = |path: &str| {
-        entry
-            .pointer(path)
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-            .to_owned()
-    };
+    let text = |path: &str| entry.pointer(path).and_then(Value::as_str).unwrap_or_default().to_owned();
     Image {
         reference,
         layers: texts("layers"),
         command: texts("command"),
         // Omit `TERM` from the image's variables. The policy entry lists it because it is set for every container, not
         // because the image sets it.
-        variables: variables
-            .filter(|variable| !variable.starts_with("TERM="))
-            .map(str::to_owned)
-            .collect(),
+        variables: variables.filter(|variable| !variable.starts_with("TERM=")).map(str::to_owned).collect(),
         working_dir: text("/working_dir"),
         user: text("/user/user_idname/pattern"),
         stop_signal: String::new(),

@@ -48,12 +48,8 @@ fn generated_for(
     images: &ReleaseImages,
     release: Option<&Release>,
 ) -> Result<GeneratedDeployment, String> {
-    let order = GenerateInput {
-        contract: "study",
-        data,
-        endpoint: "https://cgs.example",
-        certificate: "the certificate\n",
-    };
+    let order =
+        GenerateInput { contract: "study", data, endpoint: "https://cgs.example", certificate: "the certificate\n" };
     generate(&order, workload, images, "registry.example/cgs/", release)
 }
 
@@ -78,9 +74,7 @@ fn check_template(
 
 fn messages_at_level(findings: &[DeploymentFinding], level: Level) -> Vec<String> {
     let found = findings.iter().filter(|finding| finding.level == level);
-    found
-        .map(|finding| format!("{}: {}", finding.place, finding.text))
-        .collect()
+    found.map(|finding| format!("{}: {}", finding.place, finding.text)).collect()
 }
 
 #[test]
@@ -123,9 +117,7 @@ fn policy_for_one_version_does_not_admit_another() {
             );
             let wrong = check_template(&second.template, &other, &first.host_data, release);
             assert!(
-                messages_at_level(&wrong, Level::Wrong)
-                    .iter()
-                    .any(|text| text.starts_with("attestation policy: ")),
+                messages_at_level(&wrong, Level::Wrong).iter().any(|text| text.starts_with("attestation policy: ")),
                 "{wrong:#?}"
             );
             // A newer cgs version does not recognise an older version's images, and reports them as unknown.
@@ -145,36 +137,20 @@ fn d157_clean_room_has_two_containers_without_privileges_and_requires_fresh_evid
     for workload in WORKLOADS {
         let generated = generated_for(workload, &prose(), &images("1.0"), None).unwrap();
         let (_, list) = generated.container_policy.split_once("\ncontainers := ").unwrap();
-        let entries: Value = serde_json::Deserializer::from_str(list)
-            .into_iter()
-            .next()
-            .unwrap()
-            .unwrap();
-        let [program, sidecar, pause] = entries.as_array().unwrap().as_slice() else {
-            panic!("{entries:#}")
-        };
+        let entries: Value = serde_json::Deserializer::from_str(list).into_iter().next().unwrap().unwrap();
+        let [program, sidecar, pause] = entries.as_array().unwrap().as_slice() else { panic!("{entries:#}") };
         assert_eq!(pause["command"], json!(["/pause"]));
         assert_eq!(sidecar["command"], json!(["cgs", "sidecar", "--strict"]));
         for (entry, user) in [(program, "65532"), (sidecar, "0")] {
             assert_eq!(entry["user"]["user_idname"], json!({"pattern": user, "strategy": "id"}));
             assert_eq!(entry["allow_elevated"], false);
             assert_eq!(entry["exec_processes"], json!([]));
-            assert!(
-                entry["capabilities"]
-                    .as_object()
-                    .unwrap()
-                    .values()
-                    .all(|set| *set == json!([]))
-            );
+            assert!(entry["capabilities"].as_object().unwrap().values().all(|set| *set == json!([])));
         }
         // The working directory is in no volume, so it is on the scratch disk.
         assert_eq!(program["working_dir"], "/data");
         assert_eq!(program["mounts"].as_array().unwrap().len(), 1);
-        assert!(
-            generated
-                .container_policy
-                .contains("\nallow_unencrypted_scratch := false\n")
-        );
+        assert!(generated.container_policy.contains("\nallow_unencrypted_scratch := false\n"));
         assert_eq!(program["allow_stdio_access"], workload == Workload::JobRunner);
         assert!(!generated.template.contains("privileged"));
 
@@ -182,10 +158,7 @@ fn d157_clean_room_has_two_containers_without_privileges_and_requires_fresh_evid
         assert_eq!(policy["claims"]["container-nonce-bound"], true);
         let findings = check_template(&generated.template, &images("1.0"), &generated.host_data, None);
         let open = messages_at_level(&findings, Level::Open);
-        assert!(
-            open.iter().any(|text| text.contains("does not require fresh evidence")),
-            "{open:#?}"
-        );
+        assert!(open.iter().any(|text| text.contains("does not require fresh evidence")), "{open:#?}");
     }
 }
 
@@ -204,30 +177,19 @@ fn d157_check_reports_changes_to_the_job_runners_template_and_container_policy()
         ("app/contracts/study", "app/contracts/other"),
     ] {
         assert!(generated.template.contains(old), "{old}");
-        assert!(
-            is_wrong(&generated.template.replacen(old, new, 1), &generated.host_data),
-            "{new}"
-        );
+        assert!(is_wrong(&generated.template.replacen(old, new, 1), &generated.host_data), "{new}");
     }
     for (old, new) in [
         ("\"pattern\":\"65532\"", "\"pattern\":\"0\""),
         ("\"allow_elevated\":false", "\"allow_elevated\":true"),
         ("\"bounding\":[]", "\"bounding\":[\"CAP_SYS_ADMIN\"]"),
         ("\"cgs_jobs\"", "\"other\""),
-        (
-            "allow_unencrypted_scratch := false",
-            "allow_unencrypted_scratch := true",
-        ),
+        ("allow_unencrypted_scratch := false", "allow_unencrypted_scratch := true"),
     ] {
         assert!(generated.container_policy.contains(old), "{old}");
         let policy = generated.container_policy.replacen(old, new, 1);
-        let template = generated
-            .template
-            .replace(&to_base64(&generated.container_policy), &to_base64(&policy));
-        assert!(
-            is_wrong(&template, &hex::encode(crypto::sha256(policy.as_bytes()))),
-            "{new}"
-        );
+        let template = generated.template.replace(&to_base64(&generated.container_policy), &to_base64(&policy));
+        assert!(is_wrong(&template, &hex::encode(crypto::sha256(policy.as_bytes()))), "{new}");
     }
 }
 
@@ -277,10 +239,7 @@ fn check_reports_template_changes_and_unverified_agent() {
     let generated = generated(&json!("Ada and Birch count people."), &images).unwrap();
     let judge = |template: &str| check_template(template, &images, &generated.host_data, None);
     let doubts = messages_at_level(&judge(&generated.template), Level::Unknown);
-    assert!(
-        doubts.iter().any(|text| text.contains("comes from Microsoft")),
-        "{doubts:#?}"
-    );
+    assert!(doubts.iter().any(|text| text.contains("comes from Microsoft")), "{doubts:#?}");
     for (old, new) in [
         ("\"publicAccess\": \"None\"", "\"publicAccess\": \"Container\""),
         ("\"signedPermission\": \"r\"", "\"signedPermission\": \"rw\""),
@@ -288,10 +247,7 @@ fn check_reports_template_changes_and_unverified_agent() {
     ] {
         assert!(generated.template.contains(old), "{old}");
         let findings = judge(&generated.template.replacen(old, new, 1));
-        assert!(
-            !messages_at_level(&findings, Level::Wrong).is_empty(),
-            "{new}: {findings:#?}"
-        );
+        assert!(!messages_at_level(&findings, Level::Wrong).is_empty(), "{new}: {findings:#?}");
     }
 }
 
@@ -309,26 +265,17 @@ fn maximum_template_parameters_stay_within_azure_limits() {
 
 #[test]
 fn default_template_fits_small_regions_and_limits_its_tokens() {
-    let text = generated(&json!("Ada and Birch count people."), &images("1.0"))
-        .unwrap()
-        .template;
+    let text = generated(&json!("Ada and Birch count people."), &images("1.0")).unwrap().template;
     let template: Value = serde_json::from_str(&text).unwrap();
     let containers = template["resources"][0]["properties"]["containers"].as_array().unwrap();
     for (parameter, resource, limit) in [("processors", "cpu", 4.0), ("memoryInGB", "memoryInGB", 16.0)] {
         let default = template["parameters"][parameter]["defaultValue"].as_f64().unwrap();
         let requested = |container: &Value| container["properties"]["resources"]["requests"][resource].as_f64();
-        let total: f64 = containers
-            .iter()
-            .map(|container| requested(container).unwrap_or(default))
-            .sum();
+        let total: f64 = containers.iter().map(|container| requested(container).unwrap_or(default)).sum();
         assert!(total <= limit, "{total} {resource}");
     }
     assert!(!text.contains("3000-01-01"));
-    let data_url = containers[1]["properties"]["environmentVariables"]
-        .as_array()
-        .unwrap()
-        .last()
-        .unwrap();
+    let data_url = containers[1]["properties"]["environmentVariables"].as_array().unwrap().last().unwrap();
     assert_eq!(data_url, &json!({"name": DATA_URL.0, "secureValue": DATA_URL.1}));
     // Without this parameter, the token's version 2015-04-05 limits an upload to 64 MiB.
     let upload_url = template["outputs"]["tables"]["value"].as_str().unwrap();
@@ -343,9 +290,7 @@ fn check_accepts_template_of_earlier_versions() {
     let errors = |template: &str| {
         let findings = check_template(template, &images, &generated.host_data, Some(&with_agent()));
         let errors = messages_at_level(&findings, Level::Wrong).into_iter();
-        errors
-            .filter(|text| text.starts_with(crate::finding::TEMPLATE_PLACE))
-            .collect::<Vec<_>>()
+        errors.filter(|text| text.starts_with(crate::finding::TEMPLATE_PLACE)).collect::<Vec<_>>()
     };
     assert_eq!(errors(earlier), [""; 0]);
     assert_ne!(errors(&earlier.replace("\"None\"", "\"Container\"")), [""; 0]);
@@ -376,9 +321,7 @@ fn template_uses_the_sidecar_image_if_the_release_has_one() {
     };
     let listed = json!({"cgs": image("1"), "cgs-sidecar": image("2"), "cgs-answers": image("3")});
     let release = ReleaseImages::read(&json!({"version": "1.0", "images": listed}).to_string()).unwrap();
-    let template = generated(&json!("Ada and Birch count people."), &release)
-        .unwrap()
-        .template;
+    let template = generated(&json!("Ada and Birch count people."), &release).unwrap().template;
     assert!(template.contains(&format!("registry.example/cgs/cgs-sidecar@sha256:{}", "2".repeat(64))));
     assert!(!template.contains(&"1".repeat(64)));
 }

@@ -30,30 +30,20 @@ pub(super) fn check_attestation_policy(
     findings: &mut Findings,
 ) {
     if claims.is_empty() {
-        findings.unknown(
-            PLACE,
-            "no attestation policy has been set yet, so nothing is released to any clean room",
-        );
+        findings.unknown(PLACE, "no attestation policy has been set yet, so nothing is released to any clean room");
         return;
     }
     if policies.is_empty() {
-        findings.unknown(
-            PLACE,
-            "the template has no container policy, so the admitted workloads cannot be determined",
-        );
+        findings.unknown(PLACE, "the template has no container policy, so the admitted workloads cannot be determined");
     }
     check_other_evidence_kinds(claims, before, findings);
     let Some(accepted) = claims.get(HOST_DATA).map(values) else {
         if claims.keys().any(|name| Kind::Caci.has(name)) {
-            findings.wrong(
-                PLACE,
-                "the policy does not require host data, so it admits machines running any containers",
-            );
+            findings
+                .wrong(PLACE, "the policy does not require host data, so it admits machines running any containers");
         } else {
-            findings.unknown(
-                PLACE,
-                "the policy does not cover confidential containers, so nothing is released to them",
-            );
+            findings
+                .unknown(PLACE, "the policy does not cover confidential containers, so nothing is released to them");
         }
         return;
     };
@@ -62,18 +52,11 @@ pub(super) fn check_attestation_policy(
     let mistaken: Vec<&Value> = accepted
         .iter()
         .copied()
-        .filter(|value| {
-            value
-                .as_str()
-                .is_some_and(|text| mistaken.contains(text) && !deployed.contains(text))
-        })
+        .filter(|value| value.as_str().is_some_and(|text| mistaken.contains(text) && !deployed.contains(text)))
         .collect();
     for digest in &deployed {
         if accepted.iter().any(|value| *value == digest) {
-            findings.fits(
-                PLACE,
-                format!("the policy admits the template's container policy (host data {digest})"),
-            );
+            findings.fits(PLACE, format!("the policy admits the template's container policy (host data {digest})"));
         } else if let Some(other) = mistaken.first() {
             findings.wrong(
                 PLACE,
@@ -95,36 +78,21 @@ pub(super) fn check_attestation_policy(
         }
     }
     let is_other = |value: &&Value| {
-        !mistaken.contains(value)
-            && value
-                .as_str()
-                .is_none_or(|text| text != NO_HOST_DATA && !deployed.contains(text))
+        !mistaken.contains(value) && value.as_str().is_none_or(|text| text != NO_HOST_DATA && !deployed.contains(text))
     };
-    let known = before.map_or_else(
-        || accepted.clone(),
-        |before| before.get(HOST_DATA).map(values).unwrap_or_default(),
-    );
-    let (earlier, new): (Vec<&Value>, Vec<&Value>) = accepted
-        .iter()
-        .copied()
-        .filter(is_other)
-        .partition(|value| known.contains(value));
+    let known = before.map_or_else(|| accepted.clone(), |before| before.get(HOST_DATA).map(values).unwrap_or_default());
+    let (earlier, new): (Vec<&Value>, Vec<&Value>) =
+        accepted.iter().copied().filter(is_other).partition(|value| known.contains(value));
     if !new.is_empty() && !deployed.is_empty() {
         findings.wrong(
             PLACE,
-            format!(
-                "the policy would also admit workloads that are not in the template (host data {})",
-                list(&new)
-            ),
+            format!("the policy would also admit workloads that are not in the template (host data {})", list(&new)),
         );
     }
     if !earlier.is_empty() && !deployed.is_empty() {
         findings.open(
             PLACE,
-            format!(
-                "the policy still admits previously accepted workloads (host data {})",
-                list(&earlier)
-            ),
+            format!("the policy still admits previously accepted workloads (host data {})", list(&earlier)),
         );
     }
     check_endorser(claims, findings);
@@ -206,11 +174,7 @@ pub(super) fn check_other_evidence_kinds(
         findings.add(
             if is_new { Level::Wrong } else { Level::Open },
             PLACE,
-            format!(
-                "the policy also admits {}, regardless of the template ({})",
-                kind.holders,
-                names.join(", ")
-            ),
+            format!("the policy also admits {}, regardless of the template ({})", kind.holders, names.join(", ")),
         );
     }
 }
@@ -218,10 +182,7 @@ pub(super) fn check_other_evidence_kinds(
 /// Checks the attestation policy's requirements for the machine that runs the containers.
 pub(super) fn check_machine_claims(claims: &Map<String, Value>, findings: &mut Findings) {
     if !forbids_debugging(claims) {
-        findings.wrong(
-            PLACE,
-            "the policy admits machines in debug mode, whose memory the host can read",
-        );
+        findings.wrong(PLACE, "the policy admits machines in debug mode, whose memory the host can read");
     }
 }
 
@@ -255,10 +216,7 @@ pub(crate) fn report_changed_requirements(
     if !names.is_empty() {
         findings.unknown(
             PLACE,
-            format!(
-                "the policy drops or changes requirements that are in force: {}",
-                quote_all(names)
-            ),
+            format!("the policy drops or changes requirements that are in force: {}", quote_all(names)),
         );
     }
 }
@@ -285,9 +243,7 @@ pub(super) fn requires_nonce(claims: &Map<String, Value>) -> bool {
 
 /// Returns a claim's accepted values. The claim can be an array or a single value.
 pub(super) fn values(claim: &Value) -> Vec<&Value> {
-    claim
-        .as_array()
-        .map_or_else(|| vec![claim], |values| values.iter().collect())
+    claim.as_array().map_or_else(|| vec![claim], |values| values.iter().collect())
 }
 
 #[cfg(test)]
@@ -301,10 +257,7 @@ mod tests {
         for (more, expected) in [
             (json!({}), Level::Fits),
             (json!({"uvm_endorsements-svn": ["104"]}), Level::Fits),
-            (
-                json!({LAUNCH_MEASUREMENT: ["aa"], UVM_ISSUER: [uvm::AZURE_ISSUER]}),
-                Level::Unknown,
-            ),
+            (json!({LAUNCH_MEASUREMENT: ["aa"], UVM_ISSUER: [uvm::AZURE_ISSUER]}), Level::Unknown),
             (json!({LAUNCH_MEASUREMENT: ["aa"]}), Level::Wrong),
             (json!({UVM_ISSUER: [uvm::AZURE_ISSUER, "did:x509:0"]}), Level::Wrong),
             (json!({UVM_FEED: ["other"]}), Level::Wrong),

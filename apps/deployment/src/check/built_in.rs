@@ -50,10 +50,7 @@ pub(super) fn check_built_in(
     {
         findings.fits(
             TEMPLATE_PLACE,
-            format!(
-                "the template deploys the {}, with storage for encrypted tables",
-                workload.title()
-            ),
+            format!("the template deploys the {}, with storage for encrypted tables", workload.title()),
         );
     } else {
         report_differences(TEMPLATE_PLACE, different, findings);
@@ -85,12 +82,7 @@ fn check_images(
                 "this cgs build has no image list to check them against. Compare them with a published image list"
                     .to_owned()
             },
-            |release| {
-                format!(
-                    "they do not match the images for your cgs version ({})",
-                    release.version
-                )
-            },
+            |release| format!("they do not match the images for your cgs version ({})", release.version),
         );
         findings.unknown(
             TEMPLATE_PLACE,
@@ -128,15 +120,11 @@ fn check_images(
 fn agent_image(input: &CheckInput<'_>, agent: &Container, policy: &str, findings: &mut Findings) -> Option<Image> {
     let place = format!("template, container {}", quote(EVIDENCE));
     match input.release.map(evidence_of) {
-        Some(Ok(known)) if digest(&known.reference) == digest(&agent.image) => Some(Image {
-            reference: agent.image.clone(),
-            ..known
-        }),
+        Some(Ok(known)) if digest(&known.reference) == digest(&agent.image) => {
+            Some(Image { reference: agent.image.clone(), ..known })
+        }
         Some(_) => {
-            findings.wrong(
-                place,
-                format!("the image {} does not match the Azure release", quote(&agent.image)),
-            );
+            findings.wrong(place, format!("the image {} does not match the Azure release", quote(&agent.image)));
             None
         }
         None => {

@@ -21,19 +21,9 @@ const REGISTRY: &str = "mcr.microsoft.com/azurecleanroom/";
 /// Builds the containers that the contract specifies and compares them with the template's containers.
 pub(super) fn check_contents(input: &CheckInput<'_>, group: &ContainerGroup<'_>, findings: &mut Findings) {
     let setting = DeploymentSettings::from_group(input.contract, group);
-    if let Some(container) = group
-        .containers
-        .iter()
-        .find(|container| container.variable("ccrgovEndpoint").is_some())
-    {
+    if let Some(container) = group.containers.iter().find(|container| container.variable("ccrgovEndpoint").is_some()) {
         let told = |name: &str| container.variable(name).unwrap_or_default();
-        check::check_service(
-            told("ccrgovEndpoint"),
-            told("serviceCert"),
-            input,
-            &container.place(),
-            findings,
-        );
+        check::check_service(told("ccrgovEndpoint"), told("serviceCert"), input, &container.place(), findings);
     }
     if Layout::from_group(group).is_some() {
         return;
@@ -58,10 +48,7 @@ pub(super) fn check_contents(input: &CheckInput<'_>, group: &ContainerGroup<'_>,
     }
     match composition::parts(&specification, &setting) {
         Ok(parts) => compare(&specification, &parts, input.contract, group, findings),
-        Err(why) => findings.unknown(
-            "contract",
-            format!("cannot generate a template from the contract: {why}"),
-        ),
+        Err(why) => findings.unknown("contract", format!("cannot generate a template from the contract: {why}")),
     }
 }
 
@@ -70,9 +57,7 @@ pub(super) fn check_contents(input: &CheckInput<'_>, group: &ContainerGroup<'_>,
 fn check_specification(specification: &Specification, findings: &mut Findings) {
     let place = "contract";
     for application in &specification.applications {
-        let image = application
-            .pointer("/image/executable/backingResource/id")
-            .and_then(Value::as_str);
+        let image = application.pointer("/image/executable/backingResource/id").and_then(Value::as_str);
         if digest(image.unwrap_or_default()).is_none() {
             findings.wrong(
                 place,
@@ -91,16 +76,11 @@ fn check_specification(specification: &Specification, findings: &mut Findings) {
         };
         let name = format!("network{}", path.replace('/', "."));
         if part.get("enabled") == Some(&Value::Bool(false)) {
-            findings.wrong(
-                place,
-                format!("{name} sets \"enabled: false\", which has no effect, so it remains enabled"),
-            );
+            findings
+                .wrong(place, format!("{name} sets \"enabled: false\", which has no effect, so it remains enabled"));
         }
         if path.starts_with("/http") {
-            match part
-                .pointer("/policy/privacyPolicy/policy/backingResource/provider/url")
-                .and_then(Value::as_str)
-            {
+            match part.pointer("/policy/privacyPolicy/policy/backingResource/provider/url").and_then(Value::as_str) {
                 None => findings.open(place, format!("{name} has no rules, so all of this traffic is allowed")),
                 Some(bundle) if digest(bundle).is_none() => {
                     findings.wrong(
@@ -133,10 +113,7 @@ fn compare(
         );
     }
     if let Some(other) = tag("accr-contract-id").filter(|id| *id != contract) {
-        findings.wrong(
-            TEMPLATE_PLACE,
-            format!("the template is for a different contract, {}", show(Some(other))),
-        );
+        findings.wrong(TEMPLATE_PLACE, format!("the template is for a different contract, {}", show(Some(other))));
     }
     let mut rest = group.containers.clone();
     for part in parts {
@@ -144,33 +121,20 @@ fn compare(
             continue;
         };
         match rest.iter().position(|container| container.name == name) {
-            Some(position) => ContainerComparison {
-                container: rest.remove(position),
-                part,
-                sidecar,
-            }
-            .check(findings),
+            Some(position) => ContainerComparison { container: rest.remove(position), part, sidecar }.check(findings),
             None => findings.wrong(
                 TEMPLATE_PLACE,
-                format!(
-                    "the container {} is required by the contract, but is missing",
-                    quote(&name)
-                ),
+                format!("the container {} is required by the contract, but is missing", quote(&name)),
             ),
         }
     }
     for container in rest {
         findings.wrong(
             container.place(),
-            format!(
-                "the contract does not require this container (image {})",
-                quote(container.image())
-            ),
+            format!("the contract does not require this container (image {})", quote(container.image())),
         );
     }
-    let ports: Vec<u64> = std::iter::once(LAUNCHER_PORT)
-        .chain(open_ports(specification))
-        .collect();
+    let ports: Vec<u64> = std::iter::once(LAUNCHER_PORT).chain(open_ports(specification)).collect();
     let is_expected = |open: &Value| {
         open.get("port").is_none_or(|port| {
             let number = port.as_u64().or_else(|| port.as_str()?.parse().ok());
@@ -179,10 +143,7 @@ fn compare(
     };
     check_ports(group, is_expected, findings);
     if findings.problem_count() == doubts {
-        findings.fits(
-            TEMPLATE_PLACE,
-            "the workloads, data, identities and network settings match the contract",
-        );
+        findings.fits(TEMPLATE_PLACE, "the workloads, data, identities and network settings match the contract");
     }
 }
 
@@ -212,33 +173,21 @@ impl ContainerComparison<'_> {
         let image = self.container.image();
         if is_expression(image) || digest(image).is_none() {
             self.report_wrong(
-                format!(
-                    "the image is not pinned by digest, so it can be replaced: {}",
-                    quote(image)
-                ),
+                format!("the image is not pinned by digest, so it can be replaced: {}", quote(image)),
                 findings,
             );
         }
         if image_name(image) != self.sidecar.name {
             self.report_wrong(
-                format!(
-                    "the image must be {}, but is {}",
-                    quote(self.sidecar.name),
-                    quote(image)
-                ),
+                format!("the image must be {}, but is {}", quote(self.sidecar.name), quote(image)),
                 findings,
             );
         } else if !image.starts_with(REGISTRY) {
-            findings.open(
-                self.container.place(),
-                format!("the image is not from Microsoft's registry: {}", quote(image)),
-            );
+            findings
+                .open(self.container.place(), format!("the image is not from Microsoft's registry: {}", quote(image)));
         }
         if self.container.is_init != self.part.is_init() {
-            self.report_wrong(
-                "the container runs in a different startup phase than the contract requires",
-                findings,
-            );
+            self.report_wrong("the container runs in a different startup phase than the contract requires", findings);
         }
         self.check_command(findings);
         self.check_variables(findings);
@@ -262,12 +211,8 @@ impl ContainerComparison<'_> {
     }
 
     fn check_variables(&self, findings: &mut Findings) {
-        let mut expected: Vec<(&str, String)> = self
-            .sidecar
-            .variables
-            .iter()
-            .map(|(name, value)| (*name, self.fill_placeholders(value)))
-            .collect();
+        let mut expected: Vec<(&str, String)> =
+            self.sidecar.variables.iter().map(|(name, value)| (*name, self.fill_placeholders(value))).collect();
         for (name, found) in self.container.variables() {
             let found = unescape(found);
             let Some(position) = expected.iter().position(|(other, _)| *other == name) else {
@@ -288,10 +233,7 @@ impl ContainerComparison<'_> {
         }
         if !expected.is_empty() {
             self.report_wrong(
-                format!(
-                    "these variables are missing: {}",
-                    quote_all(expected.iter().map(|(name, _)| *name))
-                ),
+                format!("these variables are missing: {}", quote_all(expected.iter().map(|(name, _)| *name))),
                 findings,
             );
         }
@@ -301,10 +243,7 @@ impl ContainerComparison<'_> {
     fn check_mounts_ports_and_privileges(&self, findings: &mut Findings) {
         let mut volumes = self.sidecar.volumes.clone();
         for (path, volume, _) in self.container.mounts() {
-            match volumes
-                .iter()
-                .position(|other| *other == volume && mount_path(volume) == Some(path))
-            {
+            match volumes.iter().position(|other| *other == volume && mount_path(volume) == Some(path)) {
                 Some(position) => drop(volumes.remove(position)),
                 None => self.report_wrong(
                     format!(

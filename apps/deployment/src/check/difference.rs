@@ -22,11 +22,7 @@ pub(super) fn explain_difference(name: &str, wanted: Option<&str>, found: Option
         return differences(name, &wanted, &found).into_iter().next();
     }
     let text = |value: Option<&str>| value.map_or_else(|| "nothing".to_owned(), quote);
-    Some(format!(
-        "{name} has {}, but the contract specifies {}",
-        text(found),
-        text(wanted)
-    ))
+    Some(format!("{name} has {}, but the contract specifies {}", text(found), text(wanted)))
 }
 
 /// Describes the first few differences between two JSON documents, each with its path.
@@ -42,10 +38,7 @@ fn collect(path: &str, wanted: Option<&Value>, found: Option<&Value>, all: &mut 
     }
     match (wanted, found) {
         (Some(Value::Object(wanted)), Some(Value::Object(found))) => {
-            for name in wanted
-                .keys()
-                .chain(found.keys().filter(|name| !wanted.contains_key(*name)))
-            {
+            for name in wanted.keys().chain(found.keys().filter(|name| !wanted.contains_key(*name))) {
                 let shown: String = name.escape_debug().take(MAX_NAME_CHARS).collect();
                 collect(&format!("{path}.{shown}"), wanted.get(name), found.get(name), all);
             }
@@ -60,11 +53,7 @@ fn collect(path: &str, wanted: Option<&Value>, found: Option<&Value>, all: &mut 
         // Treat a missing field and a null field as equal, because the compared documents may omit null fields.
         (None | Some(Value::Null), None | Some(Value::Null)) => {}
         (wanted, found) => {
-            all.push(format!(
-                "{path} is {}, but the contract specifies {}",
-                show(found),
-                show(wanted)
-            ));
+            all.push(format!("{path} is {}, but the contract specifies {}", show(found), show(wanted)));
         }
     }
 }
@@ -82,14 +71,8 @@ mod tests {
         let wanted = encoded(json!({"a": [1.0, {"b": "x"}], "c": null}));
         let of = |found: Value| explain_difference("it", Some(&wanted), Some(&encoded(found)));
         assert_eq!(of(json!({"a": [1, {"b": "x"}]})), None);
-        assert_eq!(
-            of(json!({"a": [1, {"b": "y"}]})).unwrap(),
-            r#"it.a[1].b is "y", but the contract specifies "x""#
-        );
-        assert_eq!(
-            of(json!({"a": [1, {"b": "x"}], "d": 1})).unwrap(),
-            "it.d is 1, but the contract specifies nothing"
-        );
+        assert_eq!(of(json!({"a": [1, {"b": "y"}]})).unwrap(), r#"it.a[1].b is "y", but the contract specifies "x""#);
+        assert_eq!(of(json!({"a": [1, {"b": "x"}], "d": 1})).unwrap(), "it.d is 1, but the contract specifies nothing");
         assert_eq!(
             explain_difference("it", Some("x"), None).unwrap(),
             r#"it has nothing, but the contract specifies "x""#

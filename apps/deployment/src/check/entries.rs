@@ -33,10 +33,7 @@ const DANGEROUS_VARIABLES: [&str; 18] = [
 ];
 
 /// Environment variables that nearly all images set.
-const COMMON_VARIABLES: [&str; 2] = [
-    "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-    "TERM=xterm",
-];
+const COMMON_VARIABLES: [&str; 2] = ["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "TERM=xterm"];
 
 /// Matches the container policy's entries against the template's containers. An entry without a container is a program
 /// that the operator can start without it appearing in the template.
@@ -77,22 +74,11 @@ pub(super) fn check_entries(
         }
     }
     for (container, entry) in &pairs {
-        ContainerWithEntry {
-            container,
-            entry,
-            place: container.place(),
-            expressions: &expressions,
-        }
-        .check(&mut images, findings);
+        ContainerWithEntry { container, entry, place: container.place(), expressions: &expressions }
+            .check(&mut images, findings);
     }
     for entry in entries {
-        let command = entry
-            .command
-            .iter()
-            .flatten()
-            .map(String::as_str)
-            .collect::<Vec<_>>()
-            .join(" ");
+        let command = entry.command.iter().flatten().map(String::as_str).collect::<Vec<_>>().join(" ");
         findings.wrong(
             "container policy",
             format!(
@@ -106,10 +92,7 @@ pub(super) fn check_entries(
     if findings.problem_count() == doubts {
         findings.fits(
             "container policy",
-            format!(
-                "the policy's {} entries match the containers in the template",
-                pairs.len()
-            ),
+            format!("the policy's {} entries match the containers in the template", pairs.len()),
         );
     }
     if is_generated {
@@ -153,23 +136,10 @@ impl ContainerWithEntry<'_> {
         let container = self.container;
         let entry = self.entry;
         let command = container.command();
-        if let Some(allowed) = entry
-            .command
-            .as_ref()
-            .filter(|allowed| !command.is_empty() && **allowed != command)
-        {
-            let same = allowed
-                .iter()
-                .zip(&command)
-                .take_while(|(allowed, deployed)| allowed == *deployed)
-                .count();
-            let word = allowed
-                .get(same)
-                .map_or_else(|| "fewer arguments".into(), |word| quote(word));
-            self.report_wrong(
-                format!("the container policy allows a different command, with {word}"),
-                findings,
-            );
+        if let Some(allowed) = entry.command.as_ref().filter(|allowed| !command.is_empty() && **allowed != command) {
+            let same = allowed.iter().zip(&command).take_while(|(allowed, deployed)| allowed == *deployed).count();
+            let word = allowed.get(same).map_or_else(|| "fewer arguments".into(), |word| quote(word));
+            self.report_wrong(format!("the container policy allows a different command, with {word}"), findings);
         }
         if let (Some(deployed), Some(measured)) = (digest(container.image()), digest(&entry.id))
             && deployed != measured
@@ -181,11 +151,7 @@ impl ContainerWithEntry<'_> {
         }
         // Scripts with relative paths are resolved against the working directory, so it must not be inside a mount.
         let directory = &entry.working_dir;
-        if entry
-            .mounts
-            .iter()
-            .any(|mount| Path::new(directory).starts_with(&mount.destination))
-        {
+        if entry.mounts.iter().any(|mount| Path::new(directory).starts_with(&mount.destination)) {
             self.report_wrong(
                 format!(
                     "the container policy sets the working directory to {}, which is not part of the image",
@@ -200,13 +166,7 @@ impl ContainerWithEntry<'_> {
             images.push(format!(
                 "{}: {}",
                 container.name,
-                entry
-                    .command
-                    .iter()
-                    .flatten()
-                    .map(String::as_str)
-                    .collect::<Vec<_>>()
-                    .join(" ")
+                entry.command.iter().flatten().map(String::as_str).collect::<Vec<_>>().join(" ")
             ));
         }
         self.check_variables(findings);
@@ -245,10 +205,7 @@ impl ContainerWithEntry<'_> {
                 continue;
             }
             self.report_wrong(
-                format!(
-                    "the container policy does not allow {}, so it will not be set",
-                    quote(&variable)
-                ),
+                format!("the container policy does not allow {}, so it will not be set", quote(&variable)),
                 findings,
             );
         }
@@ -263,10 +220,7 @@ impl ContainerWithEntry<'_> {
                 }
                 // Compare variable names case-insensitively, because some programs treat names that differ only in case
                 // as the same variable.
-                let is_other = self
-                    .container
-                    .variables()
-                    .any(|(other, _)| other.eq_ignore_ascii_case(name));
+                let is_other = self.container.variables().any(|(other, _)| other.eq_ignore_ascii_case(name));
                 if is_other || DANGEROUS_VARIABLES.contains(&name.to_ascii_uppercase().as_str()) {
                     self.report_wrong(
                         format!(
@@ -281,10 +235,7 @@ impl ContainerWithEntry<'_> {
             } else if let Some(name) = rule.unconstrained_name() {
                 if !policy::is_usually_unconstrained(name) || self.container.variable(name).is_none() {
                     self.report_wrong(
-                        format!(
-                            "the container policy lets the operator choose the variable {}",
-                            quote(name)
-                        ),
+                        format!("the container policy lets the operator choose the variable {}", quote(name)),
                         findings,
                     );
                 }
@@ -319,20 +270,14 @@ impl ContainerWithEntry<'_> {
         for mount in &self.entry.mounts {
             if !ContainerEntry::is_internal_mount(mount) {
                 self.report_wrong(
-                    format!(
-                        "the container policy allows an external mount from {}",
-                        quote(&mount.source)
-                    ),
+                    format!("the container policy allows an external mount from {}", quote(&mount.source)),
                     findings,
                 );
             }
         }
         for mount in mounts.iter().filter(|mount| mount.destination != "/etc/resolv.conf") {
             self.report_wrong(
-                format!(
-                    "the container policy also allows a mount at {}",
-                    quote(&mount.destination)
-                ),
+                format!("the container policy also allows a mount at {}", quote(&mount.destination)),
                 findings,
             );
         }
@@ -340,10 +285,9 @@ impl ContainerWithEntry<'_> {
 
     fn check_privileges(&self, findings: &mut Findings) {
         match (self.container.is_privileged(), self.entry.allow_elevated) {
-            (true, false) => self.report_wrong(
-                "the container is privileged, but the container policy does not allow this",
-                findings,
-            ),
+            (true, false) => {
+                self.report_wrong("the container is privileged, but the container policy does not allow this", findings)
+            }
             (false, true) => self.report_wrong(
                 "the container policy allows privileged mode, although the template does not request it",
                 findings,
@@ -353,10 +297,7 @@ impl ContainerWithEntry<'_> {
         let more = self.entry.extra_capabilities();
         if !self.entry.allow_elevated && !more.is_empty() {
             self.report_wrong(
-                format!(
-                    "the container policy grants additional capabilities: {}",
-                    quote_all(more)
-                ),
+                format!("the container policy grants additional capabilities: {}", quote_all(more)),
                 findings,
             );
         }

@@ -68,10 +68,7 @@ pub(crate) fn check_guests(
 ) -> Vec<DeploymentFinding> {
     let mut findings = Findings::default();
     if policy.is_empty() {
-        findings.unknown(
-            PLACE,
-            "no attestation policy has been set yet, so nothing is released to any clean room",
-        );
+        findings.unknown(PLACE, "no attestation policy has been set yet, so nothing is released to any clean room");
         return findings.finish();
     }
     check_other_evidence_kinds(policy, Some(before), &mut findings);
@@ -81,11 +78,7 @@ pub(crate) fn check_guests(
         check_machine_claims(policy, &mut findings);
         // The requirement would also apply to the clean rooms that are already admitted, which may be unable to meet it.
         let can_require = Kind::Caci.part(before).is_empty() || requires_nonce(before);
-        let level = if expected.is_strict && can_require {
-            Level::Wrong
-        } else {
-            Level::Open
-        };
+        let level = if expected.is_strict && can_require { Level::Wrong } else { Level::Open };
         check_freshness(policy, level, &mut findings);
         report_other_claims(policy, &mut findings);
     }
@@ -139,11 +132,7 @@ fn check_measurements(
         (Level::Open, earlier, "still admits previously accepted images"),
     ] {
         if !others.is_empty() {
-            findings.add(
-                level,
-                PLACE,
-                format!("the policy {what} (launch measurement {})", list(&others)),
-            );
+            findings.add(level, PLACE, format!("the policy {what} (launch measurement {})", list(&others)));
         }
     }
 }
@@ -155,24 +144,14 @@ fn check_host_data(
     findings: &mut Findings,
 ) {
     if !policy.contains_key(HOST_DATA) {
-        return findings.wrong(
-            PLACE,
-            "the policy does not require host data, so it admits clean rooms that obey any service",
-        );
+        return findings
+            .wrong(PLACE, "the policy does not require host data, so it admits clean rooms that obey any service");
     }
     let mut is_bound = false;
-    for binding in bindings
-        .iter()
-        .filter(|binding| accepts(policy, HOST_DATA, &binding.host_data))
-    {
+    for binding in bindings.iter().filter(|binding| accepts(policy, HOST_DATA, &binding.host_data)) {
         is_bound = true;
-        findings.fits(
-            PLACE,
-            format!(
-                "the host data binds the clean room to this contract and to {}",
-                binding.description
-            ),
-        );
+        findings
+            .fits(PLACE, format!("the host data binds the clean room to this contract and to {}", binding.description));
     }
     let expected: Vec<&str> = bindings.iter().map(|binding| binding.host_data.as_str()).collect();
     let UnexpectedValues { earlier, new } = UnexpectedValues::new(HOST_DATA, policy, before, &expected);
@@ -208,9 +187,7 @@ fn check_host_data(
 fn report_other_claims(policy: &Map<String, Value>, findings: &mut Findings) {
     let generated = [LAUNCH_MEASUREMENT, HOST_DATA, IS_DEBUGGABLE, NONCE_BOUND];
     let names = policy.keys().map(String::as_str);
-    let others: Vec<&str> = names
-        .filter(|name| Kind::Caci.has(name) && !generated.contains(name))
-        .collect();
+    let others: Vec<&str> = names.filter(|name| Kind::Caci.has(name) && !generated.contains(name)).collect();
     if !others.is_empty() {
         findings.unknown(PLACE, format!("these claims were not checked: {}", quote_all(others)));
     }
@@ -233,16 +210,10 @@ mod tests {
     }
 
     fn worst(policy: &Map<String, Value>, before: &Map<String, Value>, has_image: bool, is_strict: bool) -> Level {
-        let image = MeasuredGuest {
-            measurement: "aa".into(),
-            description: "the image".into(),
-        };
+        let image = MeasuredGuest { measurement: "aa".into(), description: "the image".into() };
         let expected = GuestExpectation {
             images: &Vec::from_iter(has_image.then_some(image)),
-            bindings: &[GuestBinding {
-                host_data: "bb".into(),
-                description: "the certificate",
-            }],
+            bindings: &[GuestBinding { host_data: "bb".into(), description: "the certificate" }],
             is_strict,
         };
         check_guests(policy, before, &expected)[0].level
@@ -277,10 +248,7 @@ mod tests {
     #[test]
     fn d157_values_in_force_are_reported_but_never_pass_for_the_voters_own() {
         for (changes, expected) in [
-            (
-                json!({LAUNCH_MEASUREMENT: ["aa", "cc"], HOST_DATA: ["bb", "cc"]}),
-                Level::Open,
-            ),
+            (json!({LAUNCH_MEASUREMENT: ["aa", "cc"], HOST_DATA: ["bb", "cc"]}), Level::Open),
             (json!({NONCE_BOUND: null}), Level::Open),
             (json!({HOST_DATA: ["cc"]}), Level::Unknown),
             (json!({LAUNCH_MEASUREMENT: ["cc"]}), Level::Wrong),

@@ -39,10 +39,7 @@ pub(super) fn extract_from_group(group: &ContainerGroup<'_>, template: &Value, f
         return Vec::new();
     }
     if is_policy(value) {
-        findings.wrong(
-            PLACE,
-            "the template's ccePolicy is plain text, but Azure requires base64",
-        );
+        findings.wrong(PLACE, "the template's ccePolicy is plain text, but Azure requires base64");
         return vec![value.to_owned()];
     }
     if value.starts_with('[') && value.ends_with(']') {
@@ -122,9 +119,7 @@ pub(super) fn check_policy(text: &str, findings: &mut Findings) -> Option<Contai
     let with_shell = policy.entries.iter().filter(|entry| !entry.exec_processes.is_empty());
     let containers: Vec<&str> = with_shell.clone().map(|entry| entry.name.as_str()).collect();
     if !containers.is_empty() {
-        let programs = with_shell
-            .flat_map(|entry| &entry.exec_processes)
-            .filter_map(|process| process.command.first());
+        let programs = with_shell.flat_map(|entry| &entry.exec_processes).filter_map(|process| process.command.first());
         let mut programs: Vec<&str> = programs.map(String::as_str).collect();
         programs.sort_unstable();
         programs.dedup();
@@ -138,10 +133,7 @@ pub(super) fn check_policy(text: &str, findings: &mut Findings) -> Option<Contai
         );
     }
     if findings.problem_count() == doubts {
-        findings.fits(
-            PLACE,
-            "the policy lists the allowed workloads and does not allow debugging",
-        );
+        findings.fits(PLACE, "the policy lists the allowed workloads and does not allow debugging");
     }
     Some(policy)
 }
@@ -158,10 +150,7 @@ fn report_allow_all(findings: &mut Findings) {
 
 /// Environment variables that Azure's tools leave unconstrained in generated policies, grouped by what they control.
 const UNCONSTRAINED_VARIABLES: [(&str, &[&str]); 6] = [
-    (
-        "which Azure identities the clean room uses",
-        &["IdentitySideCarArgs", "CLIENT_ID", "TENANT_ID"],
-    ),
+    ("which Azure identities the clean room uses", &["IdentitySideCarArgs", "CLIENT_ID", "TENANT_ID"]),
     (
         "where metrics and traces are sent and how they are labelled",
         &[
@@ -173,34 +162,24 @@ const UNCONSTRAINED_VARIABLES: [(&str, &[&str]); 6] = [
         ],
     ),
     ("the clean room's host name", &["CCR_FQDN"]),
-    (
-        "names and ports inside the clean room",
-        &["APPLICATION_NAME", "LogFile", "Port"],
-    ),
+    ("names and ports inside the clean room", &["APPLICATION_NAME", "LogFile", "Port"]),
     ("where the encrypted data is stored", &["ccrgovDataUrl"]),
     ("how much memory a job can request", &["CGS_JOBS_MEMORY_LIMIT"]),
 ];
 
 /// Returns whether Azure's tools leave this variable's value unconstrained.
 pub(super) fn is_usually_unconstrained(variable: &str) -> bool {
-    UNCONSTRAINED_VARIABLES
-        .iter()
-        .any(|(_, names)| names.contains(&variable))
+    UNCONSTRAINED_VARIABLES.iter().any(|(_, names)| names.contains(&variable))
 }
 
 pub(super) fn report_operator_choices(group: &ContainerGroup<'_>, policy: &ContainerPolicy, findings: &mut Findings) {
     let rules = || policy.entries.iter().flat_map(|entry| &entry.env_rules);
-    let free: BTreeMap<&str, ()> = rules()
-        .filter_map(|rule| rule.unconstrained_name())
-        .map(|name| (name, ()))
-        .collect();
+    let free: BTreeMap<&str, ()> =
+        rules().filter_map(|rule| rule.unconstrained_name()).map(|name| (name, ())).collect();
     for (meaning, names) in UNCONSTRAINED_VARIABLES {
         let names: Vec<&str> = names.iter().copied().filter(|name| free.contains_key(name)).collect();
         if !names.is_empty() {
-            findings.open(
-                PLACE,
-                format!("the operator can choose {meaning} ({})", names.join(", ")),
-            );
+            findings.open(PLACE, format!("the operator can choose {meaning} ({})", names.join(", ")));
         }
     }
     if rules().any(|rule| rule.is_required_by_azure()) {
@@ -212,25 +191,16 @@ pub(super) fn report_operator_choices(group: &ContainerGroup<'_>, policy: &Conta
         );
     }
     report_infrastructure_versions(policy, findings);
-    let first: Vec<&str> = group
-        .containers
-        .iter()
-        .filter(|container| container.is_init)
-        .map(|container| container.name)
-        .collect();
+    let first: Vec<&str> =
+        group.containers.iter().filter(|container| container.is_init).map(|container| container.name).collect();
     let order = if first.is_empty() {
         String::new()
     } else {
         format!(", so there is no proof that {} ran before the others", quote_all(first))
     };
-    findings.open(
-        PLACE,
-        format!("the operator can start containers in any order, several times, or not at all{order}"),
-    );
-    findings.open(
-        PLACE,
-        "the operator can choose cores, memory, ports and public addresses",
-    );
+    findings
+        .open(PLACE, format!("the operator can start containers in any order, several times, or not at all{order}"));
+    findings.open(PLACE, "the operator can choose cores, memory, ports and public addresses");
 }
 
 /// Reports which versions of Azure's infrastructure containers can run alongside the workload.
@@ -270,28 +240,18 @@ pub fn compare(template: &Value, other: &str) -> Result<Vec<DeploymentFinding>, 
     let mut rest: Vec<&ContainerEntry> = other.entries.iter().collect();
     for entry in &own.entries {
         match rest.iter().position(|other| is_same_container(entry, other)) {
-            Some(position) => EntryPair {
-                entry,
-                other: rest.remove(position),
-            }
-            .check_entry(&mut findings),
+            Some(position) => EntryPair { entry, other: rest.remove(position) }.check_entry(&mut findings),
             None => {
                 findings.wrong(
                     PLACE,
-                    format!(
-                        "this policy allows the container {}, but the other policy does not",
-                        quote(&entry.name)
-                    ),
+                    format!("this policy allows the container {}, but the other policy does not", quote(&entry.name)),
                 );
             }
         }
     }
     if !rest.is_empty() {
         let names = quote_all(rest.into_iter().map(|entry| entry.name.as_str()));
-        findings.wrong(
-            PLACE,
-            format!("this policy is missing containers that the other policy allows: {names}"),
-        );
+        findings.wrong(PLACE, format!("this policy is missing containers that the other policy allows: {names}"));
     }
     if own.infrastructure != other.infrastructure {
         let versions = |policy: &ContainerPolicy| quote_all(policy.infrastructure.iter().map(String::as_str));
@@ -325,11 +285,7 @@ fn read(document: &Value) -> Result<ContainerPolicy, String> {
 }
 
 fn is_same_container(entry: &ContainerEntry, other: &ContainerEntry) -> bool {
-    if entry.name.is_empty() || other.name.is_empty() {
-        entry.layers == other.layers
-    } else {
-        entry.name == other.name
-    }
+    if entry.name.is_empty() || other.name.is_empty() { entry.layers == other.layers } else { entry.name == other.name }
 }
 
 /// The two policies' entries for the same container.
@@ -357,10 +313,7 @@ impl EntryPair<'_> {
             if !more.is_empty() {
                 findings.wrong(
                     place.clone(),
-                    format!(
-                        "this policy allows {what} that the other policy does not: {}",
-                        quote_all(more)
-                    ),
+                    format!("this policy allows {what} that the other policy does not: {}", quote_all(more)),
                 );
             }
         }
@@ -380,24 +333,13 @@ impl EntryPair<'_> {
     fn extra_permissions(&self) -> [(&'static str, BTreeSet<&str>); 5] {
         let difference = |all: fn(&ContainerEntry) -> BTreeSet<&str>| &all(self.entry) - &all(self.other);
         [
-            (
-                "variables",
-                difference(|entry| entry.env_rules.iter().map(|rule| rule.pattern.as_str()).collect()),
-            ),
-            (
-                "mounts",
-                difference(|entry| entry.mounts.iter().map(|mount| mount.destination.as_str()).collect()),
-            ),
+            ("variables", difference(|entry| entry.env_rules.iter().map(|rule| rule.pattern.as_str()).collect())),
+            ("mounts", difference(|entry| entry.mounts.iter().map(|mount| mount.destination.as_str()).collect())),
             ("capabilities", difference(ContainerEntry::capabilities)),
             (
                 "programs",
                 difference(|entry| {
-                    entry
-                        .exec_processes
-                        .iter()
-                        .flat_map(|process| &process.command)
-                        .map(String::as_str)
-                        .collect()
+                    entry.exec_processes.iter().flat_map(|process| &process.command).map(String::as_str).collect()
                 }),
             ),
             ("privileges", difference(privileges)),
@@ -411,10 +353,7 @@ fn privileges(entry: &ContainerEntry) -> BTreeSet<&str> {
         (entry.is_readable, "access to container output"),
         (!entry.no_new_privileges, "privilege escalation"),
     ];
-    all.into_iter()
-        .filter(|(is_allowed, _)| *is_allowed)
-        .map(|(_, name)| name)
-        .collect()
+    all.into_iter().filter(|(is_allowed, _)| *is_allowed).map(|(_, name)| name).collect()
 }
 
 /// Returns the entry's user, ignoring groups. `az confcom` allows only the image's own group, which is insufficient for

@@ -32,17 +32,10 @@ pub(super) fn check_release(
     let Ok(specification) = Specification::read(input.data) else {
         return false;
     };
-    let generated = match compose(
-        &specification,
-        &DeploymentSettings::from_group(input.contract, group),
-        release,
-    ) {
+    let generated = match compose(&specification, &DeploymentSettings::from_group(input.contract, group), release) {
         Ok(generated) => generated,
         Err(why) => {
-            findings.unknown(
-                "contract",
-                format!("cannot generate a deployment from the contract: {why}"),
-            );
+            findings.unknown("contract", format!("cannot generate a deployment from the contract: {why}"));
             return false;
         }
     };
@@ -50,10 +43,8 @@ pub(super) fn check_release(
     let is_same = compare_with_generated_policy(&generated.container_policy, policy, &source, findings);
     let different = differences(TEMPLATE_PLACE, &comparable(&generated), &without_policy(input.template));
     if different.is_empty() {
-        findings.fits(
-            TEMPLATE_PLACE,
-            format!("the template matches the one generated for this contract from {source}"),
-        );
+        findings
+            .fits(TEMPLATE_PLACE, format!("the template matches the one generated for this contract from {source}"));
     }
     report_differences(TEMPLATE_PLACE, different, findings);
     is_same
@@ -69,16 +60,10 @@ pub(super) fn compare_with_generated_policy(
 ) -> bool {
     let place = "container policy";
     if let Some(same) = describe_match(generated, found) {
-        findings.fits(
-            place,
-            format!("the policy matches the one generated for this contract from {source}, {same}"),
-        );
+        findings.fits(place, format!("the policy matches the one generated for this contract from {source}, {same}"));
         return true;
     }
-    findings.wrong(
-        place,
-        format!("the policy does not match the one generated for this contract from {source}"),
-    );
+    findings.wrong(place, format!("the policy does not match the one generated for this contract from {source}"));
     if let (Some(wanted), Some(found)) = (entries(generated), entries(found)) {
         report_differences(place, differences("containers", &wanted, &found), findings);
     }
@@ -111,12 +96,7 @@ fn comparable(generated: &GeneratedDeployment) -> Value {
 /// Returns the template without its container policy, which is compared separately.
 pub(super) fn without_policy(template: &Value) -> Value {
     let mut template = template.clone();
-    for resource in template
-        .get_mut("resources")
-        .and_then(Value::as_array_mut)
-        .into_iter()
-        .flatten()
-    {
+    for resource in template.get_mut("resources").and_then(Value::as_array_mut).into_iter().flatten() {
         if let Some(policy) = resource.pointer_mut("/properties/confidentialComputeProperties/ccePolicy") {
             *policy = Value::Null;
         }
@@ -129,10 +109,7 @@ fn unescape_all(value: &Value) -> Value {
     match value {
         Value::String(text) => unescape(text).into(),
         Value::Array(items) => items.iter().map(unescape_all).collect(),
-        Value::Object(members) => members
-            .iter()
-            .map(|(name, value)| (name.clone(), unescape_all(value)))
-            .collect(),
+        Value::Object(members) => members.iter().map(|(name, value)| (name.clone(), unescape_all(value))).collect(),
         other => other.clone(),
     }
 }
@@ -149,10 +126,8 @@ pub(super) fn check_small_clean_room(
     let expected = match containers(specification, contract, &references) {
         Ok(expected) => expected,
         Err(why) => {
-            return findings.wrong(
-                TEMPLATE_PLACE,
-                format!("this kind of clean room does not support the contract: {why}"),
-            );
+            return findings
+                .wrong(TEMPLATE_PLACE, format!("this kind of clean room does not support the contract: {why}"));
         }
     };
     let doubts = findings.problem_count();
@@ -160,10 +135,7 @@ pub(super) fn check_small_clean_room(
         let Some(found) = group.container(&container.name) else {
             findings.wrong(
                 TEMPLATE_PLACE,
-                format!(
-                    "the container {} is required by the contract, but is missing",
-                    quote(&container.name)
-                ),
+                format!("the container {} is required by the contract, but is missing", quote(&container.name)),
             );
             continue;
         };
@@ -176,10 +148,7 @@ pub(super) fn check_small_clean_room(
         if !expected.iter().any(|wanted| wanted.name == container.name) {
             findings.wrong(
                 container.place(),
-                format!(
-                    "the contract does not require this container (image {})",
-                    quote(container.image())
-                ),
+                format!("the contract does not require this container (image {})", quote(container.image())),
             );
         }
     }
@@ -192,13 +161,7 @@ pub(super) fn check_small_clean_room(
         );
     }
     // Show image digests without truncation in the finding, because users need to compare them.
-    let known = |image: &str| {
-        format!(
-            "{} sha256:{}",
-            quote(image_name(image)),
-            digest(image).unwrap_or_default()
-        )
-    };
+    let known = |image: &str| format!("{} sha256:{}", quote(image_name(image)), digest(image).unwrap_or_default());
     findings.unknown(TEMPLATE_PLACE, format!(
         "the sidecar and the attestation agent can read all secrets. Compare their image digests with the published \
          digests: {} and {}",
@@ -225,9 +188,7 @@ pub(super) fn check_generated_from_images(
     let [policy] = policies else { return false };
     let told = |name: &str| {
         let sidecar = group.container(SIDECAR);
-        sidecar
-            .and_then(|container| container.variable(name))
-            .unwrap_or_default()
+        sidecar.and_then(|container| container.variable(name)).unwrap_or_default()
     };
     let certificate = from_base64(told("serviceCert")).unwrap_or_default();
     let order = GenerateInput {
@@ -238,17 +199,13 @@ pub(super) fn check_generated_from_images(
     };
     // Regenerate with the minimum version of Azure's infrastructure containers that the given policy specifies, so that
     // this value causes no mismatch. The checks on the container policy's top-level rules assess it.
-    let images = Images {
-        infrastructure: min_infrastructure_version(policy).unwrap_or(images.infrastructure),
-        ..*images
-    };
+    let images =
+        Images { infrastructure: min_infrastructure_version(policy).unwrap_or(images.infrastructure), ..*images };
     let generated = match standalone::generate(&order, &images) {
         Ok(generated) => generated.container_policy,
         Err(why) => {
-            findings.wrong(
-                "contract",
-                format!("cannot generate a clean room for the contract from these images: {why}"),
-            );
+            findings
+                .wrong("contract", format!("cannot generate a clean room for the contract from these images: {why}"));
             return false;
         }
     };

@@ -115,10 +115,7 @@ fn read_synthetic_release() -> Release {
 
 fn generate_service_certificate() -> Certificate {
     let key = SigningKey::generate(Curve::P384).unwrap();
-    let validity = issue::Validity {
-        from: 1_700_000_000,
-        days: 9,
-    };
+    let validity = issue::Validity { from: 1_700_000_000, days: 9 };
     issue::self_signed(&key, "CCF Service", &[], validity).unwrap()
 }
 
@@ -140,11 +137,7 @@ fn deployments_from_azure_tools_have_no_wrong_findings() {
     }
     let release = Release::read(&samples::read_release(), None).unwrap();
     let findings = Proposal::sample("small").findings_with(Some(&release));
-    assert_eq!(
-        count(&findings, Level::Wrong) + count(&findings, Level::Unknown),
-        0,
-        "{findings:#?}"
-    );
+    assert_eq!(count(&findings, Level::Wrong) + count(&findings, Level::Unknown), 0, "{findings:#?}");
 }
 
 #[test]
@@ -161,34 +154,18 @@ fn release_files_allow_verifying_image_layers() {
     let release = read_synthetic_release();
     let mut proposal = Proposal::from_contract(SMALL_CONTRACT);
     let findings = proposal.findings_with(Some(&release));
-    assert_eq!(
-        count(&findings, Level::Wrong) + count(&findings, Level::Unknown),
-        0,
-        "{findings:#?}"
-    );
+    assert_eq!(count(&findings, Level::Wrong) + count(&findings, Level::Unknown), 0, "{findings:#?}");
     // Without the release files, a layer digest is opaque, so the change goes undetected.
     let layer = synthetic::hash_layer("code-launcher");
     proposal.container_policy = proposal.container_policy.replace(&layer, &"ab".repeat(32));
     proposal.admit();
     assert_eq!(count(&proposal.findings(), Level::Wrong), 0);
     let findings = proposal.findings_with(Some(&release));
-    assert!(
-        findings
-            .iter()
-            .any(|finding| finding.text.contains(".layers[0] is \"abab")),
-        "{findings:#?}"
-    );
-    let cpu = proposal
-        .template
-        .pointer_mut("/resources/0/properties/containers/1/properties/resources/requests/cpu");
+    assert!(findings.iter().any(|finding| finding.text.contains(".layers[0] is \"abab")), "{findings:#?}");
+    let cpu = proposal.template.pointer_mut("/resources/0/properties/containers/1/properties/resources/requests/cpu");
     *cpu.unwrap() = json!(4);
     let findings = proposal.findings_with(Some(&release));
-    assert!(
-        findings
-            .iter()
-            .any(|finding| finding.text.contains("requests.cpu is 4")),
-        "{findings:#?}"
-    );
+    assert!(findings.iter().any(|finding| finding.text.contains("requests.cpu is 4")), "{findings:#?}");
 }
 
 #[test]
@@ -199,23 +176,14 @@ fn policy_with_az_confcom_line_breaks_is_equivalent() {
     proposal.container_policy += "\n\n\n";
     // Users mistakenly hash the printed policy, or its base64 encoding.
     let findings = proposal.findings_with(Some(&release));
-    assert!(
-        findings[0].text.contains("which no machine will report as host data"),
-        "{findings:#?}"
-    );
+    assert!(findings[0].text.contains("which no machine will report as host data"), "{findings:#?}");
     proposal.admit();
     let findings = proposal.findings_with(Some(&release));
     assert!(findings.iter().any(|finding| {
-        finding
-            .text
-            .contains("matches the one generated for this contract from release 8.0.0")
+        finding.text.contains("matches the one generated for this contract from release 8.0.0")
             && finding.text.ends_with("except for line breaks")
     }));
-    assert_eq!(
-        count(&findings, Level::Wrong) + count(&findings, Level::Unknown),
-        0,
-        "{findings:#?}"
-    );
+    assert_eq!(count(&findings, Level::Wrong) + count(&findings, Level::Unknown), 0, "{findings:#?}");
     proposal.container_policy = proper;
     for digest in [
         sha256(format!("{}\n\n\n", proposal.container_policy).as_bytes()),
@@ -223,14 +191,8 @@ fn policy_with_az_confcom_line_breaks_is_equivalent() {
     ] {
         proposal.claims["x-ms-sevsnpvm-hostdata"] = json!([hex::encode(digest)]);
         let findings = proposal.findings_with(Some(&release));
-        let wrong: Vec<_> = findings
-            .iter()
-            .filter(|finding| finding.level == Level::Wrong)
-            .collect();
-        assert!(
-            wrong.len() == 1 && wrong[0].text.contains("which no machine will report as host data"),
-            "{wrong:#?}"
-        );
+        let wrong: Vec<_> = findings.iter().filter(|finding| finding.level == Level::Wrong).collect();
+        assert!(wrong.len() == 1 && wrong[0].text.contains("which no machine will report as host data"), "{wrong:#?}");
     }
 }
 
@@ -250,9 +212,7 @@ fn cce_policy_field_name_is_case_insensitive() {
             service: None,
             release: None,
         });
-        findings
-            .iter()
-            .any(|finding| finding.text.starts_with("the policy allows any workload"))
+        findings.iter().any(|finding| finding.text.starts_with("the policy allows any workload"))
     };
     let closed = STANDARD.encode("package policy\ncreate_container := data.framework.create_container\n");
     assert!(judged(json!({"CCEPolicy": open})));
@@ -265,17 +225,8 @@ fn contract_without_specification_is_reported_as_unknown() {
     let mut proposal = Proposal::from_contract(SMALL_CONTRACT);
     proposal.contract = "The parties agree.".into();
     let findings = proposal.findings();
-    assert!(
-        findings
-            .iter()
-            .any(|finding| finding.level == Level::Unknown && finding.place == "contract")
-    );
-    assert!(
-        !findings
-            .iter()
-            .any(|finding| finding.text.contains("workloads, data, identities")),
-        "{findings:#?}"
-    );
+    assert!(findings.iter().any(|finding| finding.level == Level::Unknown && finding.place == "contract"));
+    assert!(!findings.iter().any(|finding| finding.text.contains("workloads, data, identities")), "{findings:#?}");
 }
 
 #[test]
@@ -295,12 +246,7 @@ fn early_published_template_produces_warning() {
         release: None,
     };
     let findings = check(&input);
-    assert!(
-        findings
-            .iter()
-            .any(|finding| finding.text.starts_with("the policy allows any workload")),
-        "{findings:#?}"
-    );
+    assert!(findings.iter().any(|finding| finding.text.starts_with("the policy allows any workload")), "{findings:#?}");
 }
 
 #[test]
@@ -308,11 +254,7 @@ fn container_policy_is_found_in_every_base64_variant() {
     let open =
         "package policy\n\napi_version := \"0.10.0\"\n\ncreate_container := {\"allowed\": true, \"env_list\": null}\n";
     let base64 = STANDARD.encode(open);
-    let lines: Vec<&str> = base64
-        .as_bytes()
-        .chunks(76)
-        .map(|line| std::str::from_utf8(line).unwrap())
-        .collect();
+    let lines: Vec<&str> = base64.as_bytes().chunks(76).map(|line| std::str::from_utf8(line).unwrap()).collect();
     let judged = |policy: &str| {
         let template = json!({
             "parameters": {"policy": {"type": "string", "defaultValue": base64}},
@@ -330,40 +272,20 @@ fn container_policy_is_found_in_every_base64_variant() {
             release: None,
         });
         let of_policy = findings.iter().filter(|finding| finding.place == "container policy");
-        of_policy
-            .map(|finding| format!("{}: {}\n", finding.level.name(), finding.text))
-            .collect::<String>()
+        of_policy.map(|finding| format!("{}: {}\n", finding.level.name(), finding.text)).collect::<String>()
     };
-    for policy in [
-        base64.clone(),
-        lines.join("\n"),
-        lines.join("\r\n") + "\r\n",
-        open.to_owned(),
-    ] {
-        assert!(
-            judged(&policy).contains("wrong: the policy allows any workload"),
-            "{policy}: {}",
-            judged(&policy)
-        );
+    for policy in [base64.clone(), lines.join("\n"), lines.join("\r\n") + "\r\n", open.to_owned()] {
+        assert!(judged(&policy).contains("wrong: the policy allows any workload"), "{policy}: {}", judged(&policy));
     }
     for policy in [
         open.replace('\n', "\r\n") + "\r\n\r\n\r\n",
-        open.replace(
-            "create_container := {",
-            "# for tests\ndefault create_container = { # all\n",
-        ),
+        open.replace("create_container := {", "# for tests\ndefault create_container = { # all\n"),
         open.replace("api_version", "api_svn"),
-        open.replace(
-            r#""allowed": true, "env_list": null"#,
-            r#""env_list": null, "allowed": true"#,
-        ),
+        open.replace(r#""allowed": true, "env_list": null"#, r#""env_list": null, "allowed": true"#),
         r#"{"allow_all": true, "containers": {}}"#.to_owned(),
     ] {
         let found = judged(&STANDARD.encode(&policy));
-        assert!(
-            found.contains("wrong: the policy allows any workload"),
-            "{policy}: {found}"
-        );
+        assert!(found.contains("wrong: the policy allows any workload"), "{policy}: {found}");
     }
     let expression = judged("[parameters('policy')]");
     assert!(
@@ -390,17 +312,10 @@ fn unknown_template_format_is_checked_by_container_policy_only() {
     };
     let pod = json!({"metadata": {"annotations": {"x.ccepolicy": STANDARD.encode(&proposal.container_policy)}}});
     let findings = of(pod);
-    assert_eq!(
-        (count(&findings, Level::Wrong), count(&findings, Level::Fits)),
-        (0, 2),
-        "{findings:#?}"
-    );
+    assert_eq!((count(&findings, Level::Wrong), count(&findings, Level::Fits)), (0, 2), "{findings:#?}");
     assert!(findings[0].text.contains("only its container policy was checked"));
     for nothing in [json!({}), json!(null), json!({"chart": "x"}), json!([1])] {
         let findings = of(nothing);
-        assert!(
-            count(&findings, Level::Unknown) > 0 && count(&findings, Level::Fits) == 0,
-            "{findings:#?}"
-        );
+        assert!(count(&findings, Level::Unknown) > 0 && count(&findings, Level::Fits) == 0, "{findings:#?}");
     }
 }

@@ -118,20 +118,12 @@ impl ContainerEntry {
 
     /// Returns the union of all capability sets.
     pub(crate) fn capabilities(&self) -> BTreeSet<&str> {
-        self.capabilities
-            .iter()
-            .flat_map(BTreeMap::values)
-            .flatten()
-            .map(String::as_str)
-            .collect()
+        self.capabilities.iter().flat_map(BTreeMap::values).flatten().map(String::as_str).collect()
     }
 
     /// Returns the capabilities that an unprivileged container would not have.
     pub(crate) fn extra_capabilities(&self) -> BTreeSet<&str> {
-        self.capabilities()
-            .into_iter()
-            .filter(|name| !USUAL_CAPABILITIES.contains(name))
-            .collect()
+        self.capabilities().into_iter().filter(|name| !USUAL_CAPABILITIES.contains(name)).collect()
     }
 
     /// Returns whether a mount's source is entirely inside the guest.
@@ -144,17 +136,12 @@ impl ContainerEntry {
 impl Rule {
     /// Returns the variable's name and value if the rule allows exactly one value.
     pub(crate) fn fixed(&self) -> Option<(&str, &str)> {
-        self.pattern
-            .split_once('=')
-            .filter(|_| self.strategy == Strategy::String)
+        self.pattern.split_once('=').filter(|_| self.strategy == Strategy::String)
     }
 
     /// Returns the variable's name if the rule allows it to have any value.
     pub(crate) fn unconstrained_name(&self) -> Option<&str> {
-        let (name, value) = self
-            .without_anchors()
-            .split_once('=')
-            .filter(|_| self.strategy == Strategy::Re2)?;
+        let (name, value) = self.without_anchors().split_once('=').filter(|_| self.strategy == Strategy::Re2)?;
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
         (is_name && matches!(value, ".*" | ".+")).then_some(name)
     }
@@ -191,32 +178,16 @@ impl RegexCache {
                 return Some(false);
             };
             let needs_value = rule.without_anchors().ends_with('+');
-            return Some(if value.is_empty() {
-                !needs_value
-            } else {
-                !value.contains('\n')
-            });
+            return Some(if value.is_empty() { !needs_value } else { !value.contains('\n') });
         }
         let mut known = self.0.borrow_mut();
         if !known.contains_key(&rule.pattern) {
             let whole = anchored(&rule.pattern);
-            let compile = || {
-                RegexBuilder::new(&whole)
-                    .size_limit(MAX_EXPRESSION_BYTES)
-                    .nest_limit(32)
-                    .build()
-            };
-            let compiled = if known.len() < MAX_EXPRESSIONS {
-                compile().ok()
-            } else {
-                None
-            };
+            let compile = || RegexBuilder::new(&whole).size_limit(MAX_EXPRESSION_BYTES).nest_limit(32).build();
+            let compiled = if known.len() < MAX_EXPRESSIONS { compile().ok() } else { None };
             known.insert(rule.pattern.clone(), compiled);
         }
-        known
-            .get(&rule.pattern)?
-            .as_ref()
-            .map(|expression| expression.is_match(variable))
+        known.get(&rule.pattern)?.as_ref().map(|expression| expression.is_match(variable))
     }
 }
 

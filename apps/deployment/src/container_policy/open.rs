@@ -11,12 +11,8 @@ use serde_json::Value;
 const BYTE_ORDER_MARK: char = '\u{feff}';
 /// Rules that let a guest start containers. The first is for Azure guests. The others are for Kata guests, and include
 /// the rules that let the host replace or bypass the policy.
-const CONTAINER_START_RULES: [&str; 4] = [
-    "create_container",
-    "CreateContainerRequest",
-    "SetPolicyRequest",
-    "AllowRequestsFailingPolicy",
-];
+const CONTAINER_START_RULES: [&str; 4] =
+    ["create_container", "CreateContainerRequest", "SetPolicyRequest", "AllowRequestsFailingPolicy"];
 /// The Rego packages in which guests look for policy rules.
 const PACKAGES: [&str; 2] = ["policy", "agent_policy"];
 
@@ -52,9 +48,7 @@ fn allows_all_in_json(text: &str) -> bool {
     let Ok(Value::Object(members)) = serde_json::from_str(text) else {
         return false;
     };
-    members
-        .iter()
-        .any(|(name, value)| name.eq_ignore_ascii_case("allow_all") && *value == Value::Bool(true))
+    members.iter().any(|(name, value)| name.eq_ignore_ascii_case("allow_all") && *value == Value::Bool(true))
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,9 +92,7 @@ impl<'a> Iterator for Tokens<'a> {
         match first {
             '"' => {
                 let quoted = self.take(quoted_length(self.rest));
-                Some(Token::Text(
-                    serde_json::from_str(quoted).unwrap_or_else(|_| quoted.to_owned()),
-                ))
+                Some(Token::Text(serde_json::from_str(quoted).unwrap_or_else(|_| quoted.to_owned())))
             }
             '`' => {
                 self.take(1);
@@ -210,11 +202,7 @@ impl<'a> RegoModule<'a> {
         if !self.is_sign(at, '=') {
             // A rule without an explicit value evaluates to true.
             let has_body = self.is_sign(at, '{') || self.is_word(at, "if");
-            return if has_body && self.is_unconditional(at) {
-                Outcome::Allowed
-            } else {
-                Outcome::Other
-            };
+            return if has_body && self.is_unconditional(at) { Outcome::Allowed } else { Outcome::Other };
         }
         at += 1;
         let end = self.end_of_value(at);
@@ -303,21 +291,16 @@ mod tests {
             "CreateContainerRequest { true }",
             "default SetPolicyRequest := true",
         ] {
-            for version in [
-                "",
-                "api_svn := \"0.10.0\"\n",
-                "api_version := \"0.11.0\"\nframework_svn := \"0.1.0\"\n",
-            ] {
+            for version in ["", "api_svn := \"0.10.0\"\n", "api_version := \"0.11.0\"\nframework_svn := \"0.1.0\"\n"] {
                 let policy = format!("# For tests: \"create_container\n\npackage policy\n\n{version}{rule}\nx := 1\n");
                 for policy in [policy.replace('\n', "\r\n"), format!("\u{feff}{policy}"), policy] {
                     assert!(allows_all(&policy) && is_policy(&policy), "{policy}");
                 }
             }
         }
-        for json in [
-            r#"{"allow_all":true,"containers":{"length":0}}"#,
-            " {\n\"containers\": {}, \"Allow_All\" : true }\n",
-        ] {
+        for json in
+            [r#"{"allow_all":true,"containers":{"length":0}}"#, " {\n\"containers\": {}, \"Allow_All\" : true }\n"]
+        {
             assert!(allows_all(json) && is_policy(json), "{json}");
         }
     }

@@ -25,9 +25,9 @@ pub(super) fn read(shape: &str, at: &str, value: &Value) -> Result<Value, String
     let text = |name: &str| value.get(name).and_then(Value::as_str);
     let shape = match shape {
         "PolicyDocument" if value.get("policyDocument").is_none() => "Document",
-        "TokenIssuer" => text("issuerType")
-            .filter(|kind| kind.ends_with(shape) && SHAPES.contains_key(*kind))
-            .unwrap_or(shape),
+        "TokenIssuer" => {
+            text("issuerType").filter(|kind| kind.ends_with(shape) && SHAPES.contains_key(*kind)).unwrap_or(shape)
+        }
         _ => shape,
     };
     if let Some(fields) = SHAPES.get(shape) {
@@ -73,9 +73,7 @@ fn read_by(shape: &Value, at: &str, value: &Value) -> Result<Value, String> {
             let items = value.as_array().ok_or_else(|| expected(at, "a list", value))?;
             let shape = shapes.first().unwrap_or(shape);
             let items = items.iter().enumerate();
-            items
-                .map(|(number, item)| read_by(shape, &format!("{at}[{number}]"), item))
-                .collect()
+            items.map(|(number, item)| read_by(shape, &format!("{at}[{number}]"), item)).collect()
         }
         name => read(name.as_str().unwrap_or_default(), at, value),
     }
@@ -83,11 +81,7 @@ fn read_by(shape: &Value, at: &str, value: &Value) -> Result<Value, String> {
 
 fn object(fields: &Map<String, Value>, at: &str, value: &Value) -> Result<Value, String> {
     let Value::Object(from) = value else {
-        return Err(format!(
-            "{} must be an object, but is {}",
-            path("", at),
-            show(Some(value))
-        ));
+        return Err(format!("{} must be an object, but is {}", path("", at), show(Some(value))));
     };
     let mut read = Map::new();
     for (field, shape) in fields {
@@ -119,11 +113,7 @@ fn expected(at: &str, what: &str, value: &Value) -> String {
 
 fn expected_string(at: &str, value: &Value) -> String {
     let message = expected(at, "a string", value);
-    if value.is_object() || value.is_array() {
-        message
-    } else {
-        format!("{message}. Enclose it in quotation marks")
-    }
+    if value.is_object() || value.is_array() { message } else { format!("{message}. Enclose it in quotation marks") }
 }
 
 fn name(at: &str, value: &Value) -> Result<Value, String> {
@@ -131,10 +121,9 @@ fn name(at: &str, value: &Value) -> Result<Value, String> {
     let is_bad = |c: char| c.is_control() || matches!(c, '"' | '\\' | '$');
     match name.as_str().unwrap_or_default() {
         "" => Err(format!("{at} is empty")),
-        text if text.contains(is_bad) => Err(format!(
-            "{at} contains a character that is not allowed in a name: {}",
-            show(Some(value))
-        )),
+        text if text.contains(is_bad) => {
+            Err(format!("{at} contains a character that is not allowed in a name: {}", show(Some(value))))
+        }
         _ => Ok(name),
     }
 }

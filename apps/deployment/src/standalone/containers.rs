@@ -34,12 +34,7 @@ pub(crate) struct CleanRoomSettings<'a> {
 impl<'a> CleanRoomSettings<'a> {
     /// Reads the settings from a template's container group. Missing settings are empty strings.
     pub(crate) fn from_group(group: &ContainerGroup<'a>) -> Self {
-        let image = |name: &str| {
-            group
-                .container(name)
-                .map(|container| container.image())
-                .unwrap_or_default()
-        };
+        let image = |name: &str| group.container(name).map(|container| container.image()).unwrap_or_default();
         let sidecar = group.container(SIDECAR);
         let told = |name: &str| sidecar.and_then(|sidecar| sidecar.variable(name)).unwrap_or_default();
         Self {
@@ -52,10 +47,7 @@ impl<'a> CleanRoomSettings<'a> {
 }
 
 #[derive(Debug, Clone, Default)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "each is an independent field of the container policy"
-)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent field of the container policy")]
 pub(crate) struct Container {
     pub(crate) name: String,
     pub(crate) image: String,
@@ -89,10 +81,7 @@ pub(crate) fn containers(
     references: &CleanRoomSettings<'_>,
 ) -> Result<Vec<Container>, String> {
     check(specification)?;
-    let is_reachable = specification
-        .network
-        .pointer("/http/inbound")
-        .is_some_and(|inbound| !inbound.is_null());
+    let is_reachable = specification.network.pointer("/http/inbound").is_some_and(|inbound| !inbound.is_null());
     let mut containers = Vec::new();
     for application in &specification.applications {
         let mut container = program(application)?;
@@ -130,15 +119,9 @@ pub(crate) fn sidecar(contract: &str, references: &CleanRoomSettings<'_>) -> Res
 
 /// Builds the attestation agent container, configured as in Azure Clean Room.
 pub(crate) fn evidence(image: &str) -> Result<Container, String> {
-    let sidecar = SIDECARS
-        .iter()
-        .find(|sidecar| sidecar.name == EVIDENCE)
-        .ok_or("the attestation agent is missing")?;
+    let sidecar = SIDECARS.iter().find(|sidecar| sidecar.name == EVIDENCE).ok_or("the attestation agent is missing")?;
     let values = Values::from([("telemetryMountPath", TELEMETRY_PATH.to_owned())]);
-    let variables = sidecar
-        .variables
-        .iter()
-        .map(|(name, value)| Ok(((*name).to_owned(), fill(value, &values)?)));
+    let variables = sidecar.variables.iter().map(|(name, value)| Ok(((*name).to_owned(), fill(value, &values)?)));
     Ok(Container {
         name: EVIDENCE.into(),
         image: require_digest("the attestation agent image", image)?,
@@ -177,18 +160,11 @@ pub(crate) fn check(specification: &Specification) -> Result<(), String> {
                 .into(),
         );
     }
-    if specification.applications.is_empty() {
-        Err("the contract has no applications".into())
-    } else {
-        Ok(())
-    }
+    if specification.applications.is_empty() { Err("the contract has no applications".into()) } else { Ok(()) }
 }
 
 pub(super) fn reference(application: &Value) -> &str {
-    application
-        .pointer("/image/executable/backingResource/id")
-        .and_then(Value::as_str)
-        .unwrap_or_default()
+    application.pointer("/image/executable/backingResource/id").and_then(Value::as_str).unwrap_or_default()
 }
 
 fn program(application: &Value) -> Result<Container, String> {
@@ -204,27 +180,14 @@ fn program(application: &Value) -> Result<Container, String> {
     if application.get("startType").and_then(Value::as_str) != Some("Auto") {
         return refused("must set startType to Auto, because this kind of clean room starts workloads immediately");
     }
-    if application
-        .pointer("/image/protection")
-        .is_some_and(|protection| !protection.is_null())
-    {
+    if application.pointer("/image/protection").is_some_and(|protection| !protection.is_null()) {
         return refused("uses a protected image, which this kind of clean room cannot decrypt");
     }
     let texts = |value: Option<&Value>| -> Vec<String> {
-        value
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str)
-            .map(str::to_owned)
-            .collect()
+        value.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
     };
     let variables = application.get("environmentVariables").and_then(Value::as_object);
-    if let Some(name) = variables
-        .into_iter()
-        .flat_map(Map::keys)
-        .find(|name| !is_valid_variable_name(name))
-    {
+    if let Some(name) = variables.into_iter().flat_map(Map::keys).find(|name| !is_valid_variable_name(name)) {
         return refused(&format!(
             "sets the variable {}, but Azure only accepts names of up to 63 letters, digits and underscores that do \
              not start or end with an underscore",
@@ -238,10 +201,7 @@ fn program(application: &Value) -> Result<Container, String> {
         command: texts(application.get("command")),
         variables: variables.into_iter().flat_map(Map::iter).map(variable).collect(),
         ports: ports(application).collect(),
-        resources: application
-            .pointer("/runtimeSettings/resource")
-            .cloned()
-            .unwrap_or_default(),
+        resources: application.pointer("/runtimeSettings/resource").cloned().unwrap_or_default(),
         ..Container::default()
     })
 }
@@ -258,10 +218,7 @@ fn is_valid_variable_name(name: &str) -> bool {
 pub(crate) fn require_digest(what: &str, reference: &str) -> Result<String, String> {
     match digest(reference) {
         Some(_) => Ok(reference.to_owned()),
-        None => Err(format!(
-            "{what} must be pinned by digest (NAME@sha256:…), but is {}",
-            quote(reference)
-        )),
+        None => Err(format!("{what} must be pinned by digest (NAME@sha256:…), but is {}", quote(reference))),
     }
 }
 
@@ -282,10 +239,7 @@ impl Container {
         // These values can contain tokens. Azure shows a plain `value` to every reader of the resource group.
         let chosen = |(name, expression): &(String, String)| json!({"name": name, "secureValue": expression});
         let variables = self.variables.iter().map(variable);
-        properties.insert(
-            "environmentVariables".into(),
-            variables.chain(self.chosen.iter().map(chosen)).collect(),
-        );
+        properties.insert("environmentVariables".into(), variables.chain(self.chosen.iter().map(chosen)).collect());
         if !self.ports.is_empty() {
             properties.insert("ports".into(), self.ports().collect());
         }
@@ -301,9 +255,5 @@ impl Container {
 
 /// Escapes a bracketed string so that Azure does not evaluate it as a template expression.
 fn escape(text: &str) -> String {
-    if text.starts_with('[') && text.ends_with(']') {
-        format!("[{text}")
-    } else {
-        text.to_owned()
-    }
+    if text.starts_with('[') && text.ends_with(']') { format!("[{text}") } else { text.to_owned() }
 }

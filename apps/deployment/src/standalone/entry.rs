@@ -50,16 +50,9 @@ const REAL_TIME_SIGNALS: (u8, u8) = (34, 64);
 /// Builds a container's policy entry. The entry allows only the environment variables from the template and the image,
 /// so the guest drops any that Azure or the operator adds.
 pub(crate) fn entry(container: &Container, image: &Image) -> Result<Value, String> {
-    let command = if container.command.is_empty() {
-        &image.command
-    } else {
-        &container.command
-    };
+    let command = if container.command.is_empty() { &image.command } else { &container.command };
     if command.is_empty() {
-        return Err(format!(
-            "neither the contract nor the image {} specifies a command",
-            container.image
-        ));
+        return Err(format!("neither the contract nor the image {} specifies a command", container.image));
     }
     if image.layers.is_empty() {
         return Err(format!("the image {} has no layers", container.image));
@@ -67,19 +60,11 @@ pub(crate) fn entry(container: &Container, image: &Image) -> Result<Value, Strin
     let mut signals = BTreeSet::from(DEFAULT_STOP_SIGNALS);
     if !image.stop_signal.is_empty() {
         let number = parse_signal(&image.stop_signal).ok_or_else(|| {
-            format!(
-                "the image {} specifies an unknown stop signal, {}",
-                container.image,
-                quote(&image.stop_signal)
-            )
+            format!("the image {} specifies an unknown stop signal, {}", container.image, quote(&image.stop_signal))
         })?;
         signals.insert(number);
     }
-    let directory = if image.working_dir.is_empty() {
-        "/"
-    } else {
-        &image.working_dir
-    };
+    let directory = if image.working_dir.is_empty() { "/" } else { &image.working_dir };
     let mut capabilities = USUAL_CAPABILITIES.to_vec();
     if container.is_privileged {
         capabilities.extend(PRIVILEGED_CAPABILITIES);
@@ -87,11 +72,7 @@ pub(crate) fn entry(container: &Container, image: &Image) -> Result<Value, Strin
         capabilities.clear();
     }
     capabilities.sort_unstable();
-    let inheritable = if container.is_privileged {
-        capabilities.clone()
-    } else {
-        Vec::new()
-    };
+    let inheritable = if container.is_privileged { capabilities.clone() } else { Vec::new() };
     Ok(json!({
         "allow_elevated": container.is_privileged,
         "allow_stdio_access": container.is_readable,
@@ -127,29 +108,19 @@ pub(crate) fn entry(container: &Container, image: &Image) -> Result<Value, Strin
 }
 
 fn variable_rules(container: &Container, image: &Image) -> Vec<Value> {
-    let own = container
-        .variables
-        .iter()
-        .map(|(name, value)| rule(&format!("{name}={value}"), true));
+    let own = container.variables.iter().map(|(name, value)| rule(&format!("{name}={value}"), true));
     let is_replaced = |variable: &&String| {
         let name = variable.split('=').next();
         container.variables.iter().any(|(own, _)| Some(own.as_str()) == name)
     };
-    let of_image = image
-        .variables
-        .iter()
-        .filter(|variable| !is_replaced(variable))
-        .map(|text| rule(text, false));
+    let of_image = image.variables.iter().filter(|variable| !is_replaced(variable)).map(|text| rule(text, false));
     // Anchor the pattern with `^` and `$`, because older guest VMs accept a variable if the regular expression matches
     // anywhere in `NAME=value`.
     let chosen = container
         .chosen
         .iter()
         .map(|(name, _)| json!({"pattern": format!("^{name}=.+$"), "required": true, "strategy": "re2"}));
-    own.chain(chosen)
-        .chain(of_image)
-        .chain([rule("TERM=xterm", false)])
-        .collect()
+    own.chain(chosen).chain(of_image).chain([rule("TERM=xterm", false)]).collect()
 }
 
 fn rule(variable: &str, is_required: bool) -> Value {
@@ -171,8 +142,7 @@ fn parse_signal(text: &str) -> Option<u8> {
     } else if let Some(rest) = name.strip_prefix("RTMIN") {
         first.checked_add(distance(rest, '+')?)?
     } else if let Some(rest) = name.strip_prefix("RTMAX") {
-        last.checked_sub(distance(rest, '-')?)
-            .filter(|number| *number >= first)?
+        last.checked_sub(distance(rest, '-')?).filter(|number| *number >= first)?
     } else {
         let at = SIGNAL_NAMES.iter().position(|known| *known == name)?;
         u8::try_from(at + 1).ok()?

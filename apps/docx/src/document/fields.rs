@@ -19,17 +19,13 @@ pub(super) struct Field {
 /// Returns `true` if the field instruction generates a table of contents or an index.
 pub(super) fn is_contents(instruction: &str) -> bool {
     let name = instruction.split_whitespace().next().unwrap_or_default();
-    ["TOC", "TOA", "INDEX"]
-        .iter()
-        .any(|contents| name.eq_ignore_ascii_case(contents))
+    ["TOC", "TOA", "INDEX"].iter().any(|contents| name.eq_ignore_ascii_case(contents))
 }
 
 /// Returns `true` if the field instruction produces a page number or page count.
 pub(super) fn is_page_number(instruction: &str) -> bool {
     let name = instruction.split_whitespace().next().unwrap_or_default();
-    ["PAGE", "PAGEREF", "NUMPAGES"]
-        .iter()
-        .any(|page| name.eq_ignore_ascii_case(page))
+    ["PAGE", "PAGEREF", "NUMPAGES"].iter().any(|page| name.eq_ignore_ascii_case(page))
 }
 
 impl Reader<'_> {
@@ -41,10 +37,7 @@ impl Reader<'_> {
                     text.extend(legacy_form_value(mark));
                 }
                 self.left_out += 1;
-                self.fields.push(Field {
-                    is_left_out: true,
-                    ..Field::default()
-                });
+                self.fields.push(Field { is_left_out: true, ..Field::default() });
             }
             Some("separate") => {
                 let Some(field) = self.fields.last_mut().filter(|field| !field.has_result) else {

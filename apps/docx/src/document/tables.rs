@@ -77,10 +77,7 @@ impl Reader<'_> {
     fn row(&mut self, row: Node<'_, '_>) -> Vec<Cell> {
         let number = |node: Node<'_, '_>, path: &str| value(node, path)?.parse::<usize>().ok();
         let before = number(row, "trPr/gridBefore").unwrap_or_default().min(MAX_COLUMNS);
-        let empty = |_| Cell {
-            columns: 1,
-            paragraphs: Vec::new(),
-        };
+        let empty = |_| Cell { columns: 1, paragraphs: Vec::new() };
         let mut all: Vec<Cell> = (0..before).map(empty).collect();
         for cell in parts_of(row, "tc") {
             let mut paragraphs = Vec::new();

@@ -19,11 +19,7 @@ fn style(id: &str, base: &str, list: Option<u8>, level: Option<u8>) -> String {
         value.map_or_else(String::new, |value| format!(r#"<w:{name} w:val="{value}"/>"#))
     };
     let numbering = value("ilvl", level) + &value("numId", list);
-    let numbering = if numbering.is_empty() {
-        numbering
-    } else {
-        format!("<w:numPr>{numbering}</w:numPr>")
-    };
+    let numbering = if numbering.is_empty() { numbering } else { format!("<w:numPr>{numbering}</w:numPr>") };
     format!(
         r#"<w:style w:type="paragraph" w:styleId="{id}"><w:name w:val="{id}"/><w:basedOn w:val="{base}"/><w:pPr>{numbering}</w:pPr></w:style>"#
     )
@@ -32,10 +28,7 @@ fn style(id: &str, base: &str, list: Option<u8>, level: Option<u8>) -> String {
 /// Imports a document whose paragraphs are each given as text, style and extra properties.
 fn numbered(paragraphs: &[(&str, &str, &str)], styles: &str, lists: &str) -> FileText {
     let paragraph = |(text, style, more): &(&str, &str, &str)| {
-        format!(
-            r#"<w:p><w:pPr><w:pStyle w:val="{style}"/>{more}</w:pPr>{}</w:p>"#,
-            run(text)
-        )
+        format!(r#"<w:p><w:pPr><w:pStyle w:val="{style}"/>{more}</w:pPr>{}</w:p>"#, run(text))
     };
     let part = |name: &str, content: String| (name.to_owned(), content);
     let file = archive(&[
@@ -87,30 +80,17 @@ fn clauses_are_numbered_by_style() {
 
 #[test]
 fn parent_number_in_different_format_is_reported() {
-    let lists = levels(
-        1,
-        &[
-            ("upperRoman", "%1", ""),
-            ("decimal", "%1.%2", "<w:isLgl/>"),
-            ("lowerLetter", "%1.%2(%3)", ""),
-        ],
-    ) + &list(1, 1, "");
+    let lists =
+        levels(1, &[("upperRoman", "%1", ""), ("decimal", "%1.%2", "<w:isLgl/>"), ("lowerLetter", "%1.%2(%3)", "")])
+            + &list(1, 1, "");
     let at = |level: u8| format!(r#"<w:numPr><w:ilvl w:val="{level}"/><w:numId w:val="1"/></w:numPr>"#);
     let found = numbered(&[("A", "", &at(0)), ("B", "", &at(1)), ("C", "", &at(2))], "", &lists);
     assert_eq!(found.text, "I A\n\n1.1 B\n\nI.1(a) C");
-    assert!(
-        found.remarks.concat().contains("“I.1(a)” under “1.1”"),
-        "{:?}",
-        found.remarks
-    );
+    assert!(found.remarks.concat().contains("“I.1(a)” under “1.1”"), "{:?}", found.remarks);
     let unknown = levels(1, &[("vietnameseCounting", "%1.", "")]) + &list(1, 1, "");
     let found = numbered(&[("A", "", &at(0))], "", &unknown);
     assert_eq!(found.text, "1. A");
-    assert!(
-        found.remarks.concat().contains("vietnameseCounting"),
-        "{:?}",
-        found.remarks
-    );
+    assert!(found.remarks.concat().contains("vietnameseCounting"), "{:?}", found.remarks);
 }
 
 #[test]
@@ -130,13 +110,7 @@ fn level_applies_only_to_its_linked_style() {
     ]
     .concat();
     let found = numbered(
-        &[
-            ("A", "Heading1", ""),
-            ("B", "Heading2", ""),
-            ("C", "Other", ""),
-            ("D", "Narrow", ""),
-            ("E", "Heading1", ""),
-        ],
+        &[("A", "Heading1", ""), ("B", "Heading2", ""), ("C", "Other", ""), ("D", "Narrow", ""), ("E", "Heading1", "")],
         &styles,
         &lists,
     );
@@ -153,14 +127,7 @@ fn levels_restart_as_list_definition_specifies() {
     ];
     let linked = r#"<w:abstractNum w:abstractNumId="2"><w:numStyleLink w:val="Legal"/></w:abstractNum>"#;
     let changed = r#"<w:lvlOverride w:ilvl="0"><w:lvl w:ilvl="0"><w:lvlText w:val="No. %1"/></w:lvl></w:lvlOverride>"#;
-    let lists = [
-        levels(1, &forms),
-        linked.into(),
-        list(1, 1, ""),
-        list(2, 2, ""),
-        list(3, 1, changed),
-    ]
-    .concat();
+    let lists = [levels(1, &forms), linked.into(), list(1, 1, ""), list(2, 2, ""), list(3, 1, changed)].concat();
     let styles = r#"<w:style w:type="numbering" w:styleId="Legal"><w:pPr><w:numPr><w:numId w:val="1"/></w:numPr></w:pPr></w:style>"#;
     let at = |list: u8, level: u8| format!(r#"<w:numPr><w:ilvl w:val="{level}"/><w:numId w:val="{list}"/></w:numPr>"#);
     let places = [(1, 0), (1, 1), (1, 2), (1, 0), (1, 1), (1, 2), (2, 0), (3, 0)];
@@ -178,14 +145,6 @@ fn heading_with_hidden_paragraph_mark_joins_next_paragraph() {
     let hidden = "<w:vanish/><w:specVanish/>";
     let words = format!("<w:p>{}</w:p>", run(" Ada is the hospital."));
     let secret = "<w:r><w:rPr><w:vanish/></w:rPr><w:t>secret</w:t></w:r>";
-    let body = [
-        item(1, hidden, &run("Terms.")),
-        words,
-        item(1, "<w:vanish/>", secret),
-        item(1, "", &run("Data")),
-    ];
-    assert_eq!(
-        read(&document(&body.concat(), &lists)).unwrap().text,
-        "1. Terms. Ada is the hospital.\n\n2. Data"
-    );
+    let body = [item(1, hidden, &run("Terms.")), words, item(1, "<w:vanish/>", secret), item(1, "", &run("Data"))];
+    assert_eq!(read(&document(&body.concat(), &lists)).unwrap().text, "1. Terms. Ada is the hospital.\n\n2. Data");
 }

@@ -110,9 +110,7 @@ impl Image {
     /// # Errors
     /// Returns an [`Error`] if the file contains no images or is corrupt.
     pub fn is_in(path: &Path, name: &str) -> Result<bool> {
-        Ok(ImageCandidate::all(&Store::open(path)?)?
-            .iter()
-            .any(|image| image.matches_name(name)))
+        Ok(ImageCandidate::all(&Store::open(path)?)?.iter().any(|image| image.matches_name(name)))
     }
 
     /// Returns the hex-encoded dm-verity root hash of each layer, base layer first.
@@ -153,9 +151,7 @@ fn measure_all(store: &Store, names: &[String], diff_ids: &[String]) -> Result<V
     let mut layers: Vec<(usize, Result<LayerMeasurement>)> = thread::scope(|scope| {
         let workers: Vec<_> = (1..workers).map(|_| scope.spawn(work)).collect();
         let own = work();
-        own.into_iter()
-            .chain(workers.into_iter().flat_map(|worker| worker.join().unwrap_or_default()))
-            .collect()
+        own.into_iter().chain(workers.into_iter().flat_map(|worker| worker.join().unwrap_or_default())).collect()
     });
     layers.sort_by_key(|(at, _)| *at);
     let layers = layers.into_iter().map(|(_, layer)| layer).collect::<Result<Vec<_>>>()?;
@@ -170,10 +166,7 @@ fn measure_layer(store: &Store, name: &str, diff_id: &str) -> Result<LayerMeasur
     let measured = measure(store.open_file(name)?)?;
     let found = format!("sha256:{}", hex::encode(measured.diff_id));
     if found != diff_id {
-        return Err(Error::image(
-            name,
-            format!("the content has the digest {found}, expected {diff_id}"),
-        ));
+        return Err(Error::image(name, format!("the content has the digest {found}, expected {diff_id}")));
     }
     Ok(measured)
 }
@@ -220,10 +213,7 @@ fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
 // Access to the files of an image, in an archive or a directory.
 
 enum Store {
-    Archive {
-        path: PathBuf,
-        files: HashMap<Vec<u8>, FileLocation>,
-    },
+    Archive { path: PathBuf, files: HashMap<Vec<u8>, FileLocation> },
     Directory(PathBuf),
 }
 
@@ -244,15 +234,9 @@ impl Store {
         }
         let mut file = File::open(path).map_err(Error::read(&place))?;
         let mut start = Vec::new();
-        file.by_ref()
-            .take(4)
-            .read_to_end(&mut start)
-            .map_err(Error::read(&place))?;
+        file.by_ref().take(4).read_to_end(&mut start).map_err(Error::read(&place))?;
         if matches!(start.as_slice(), [0x1f, 0x8b, ..] | [0x28, 0xb5, 0x2f, 0xfd]) {
-            return Err(Error::image(
-                place,
-                "the archive is compressed. Decompress it first with gunzip or unzstd",
-            ));
+            return Err(Error::image(place, "the archive is compressed. Decompress it first with gunzip or unzstd"));
         }
         file.rewind().map_err(Error::read(&place))?;
         let mut archive = Archive::new(BufReader::new(file));
@@ -260,10 +244,7 @@ impl Store {
         while let Some(entry) = archive.next_entry()? {
             let offset = archive.offset();
             let found = match entry.kind {
-                EntryKind::File => FileLocation::At {
-                    offset,
-                    size: entry.size,
-                },
+                EntryKind::File => FileLocation::At { offset, size: entry.size },
                 EntryKind::HardLink => FileLocation::Link(normalise_path(&entry.target)),
                 EntryKind::SymbolicLink => {
                     let folder = entry.name.rsplitn(2, |byte| *byte == b'/').nth(1).unwrap_or_default();
@@ -279,10 +260,7 @@ impl Store {
                 ));
             }
         }
-        Ok(Self::Archive {
-            path: path.to_path_buf(),
-            files,
-        })
+        Ok(Self::Archive { path: path.to_path_buf(), files })
     }
 
     fn has(&self, name: &str) -> bool {
@@ -297,23 +275,14 @@ impl Store {
         match self {
             Self::Archive { path, files } => {
                 let (offset, size) = find(files, name)?;
-                let unreadable = |source| Error::Read {
-                    place: path.display().to_string(),
-                    source,
-                };
+                let unreadable = |source| Error::Read { place: path.display().to_string(), source };
                 let mut file = File::open(path).map_err(unreadable)?;
                 file.seek(SeekFrom::Start(offset)).map_err(unreadable)?;
-                Ok(Box::new(ExactLengthReader {
-                    source: file,
-                    left: size,
-                }))
+                Ok(Box::new(ExactLengthReader { source: file, left: size }))
             }
             Self::Directory(directory) => {
                 if !name.split('/').all(is_safe_component) {
-                    return Err(Error::image(
-                        quote_name(name.as_bytes()),
-                        "invalid file name for an image",
-                    ));
+                    return Err(Error::image(quote_name(name.as_bytes()), "invalid file name for an image"));
                 }
                 let path = directory.join(name);
                 let file = File::open(&path).map_err(Error::read(path.display().to_string()))?;
@@ -328,10 +297,7 @@ impl Store {
         let read = self.open_file(name)?.take(MAX_JSON_BYTES + 1).read_to_end(&mut text);
         read.map_err(Error::read(name))?;
         if text.len() as u64 > MAX_JSON_BYTES {
-            return Err(Error::image(
-                name,
-                format!("the file is larger than {} MiB", MAX_JSON_BYTES >> 20),
-            ));
+            return Err(Error::image(name, format!("the file is larger than {} MiB", MAX_JSON_BYTES >> 20)));
         }
         if let Some(digest) = name.strip_prefix("blobs/sha256/")
             && digest != hex::encode(sha256(&text))
@@ -355,10 +321,7 @@ fn find(files: &HashMap<Vec<u8>, FileLocation>, name: &str) -> Result<(u64, u64)
             None => break,
         }
     }
-    Err(Error::image(
-        quote_name(name.as_bytes()),
-        "this image file is missing from the archive",
-    ))
+    Err(Error::image(quote_name(name.as_bytes()), "this image file is missing from the archive"))
 }
 
 /// Normalises a path by resolving its `.` and `..` components.

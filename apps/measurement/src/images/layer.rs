@@ -33,18 +33,12 @@ pub struct LayerMeasurement {
 /// Returns an [`Error`] with the name of the entry that cannot be measured.
 pub fn measure(source: impl Read) -> Result<LayerMeasurement> {
     let mut source = BufReader::with_capacity(64 << 10, source);
-    let unreadable = |source| Error::Read {
-        place: "the layer".into(),
-        source,
-    };
+    let unreadable = |source| Error::Read { place: "the layer".into(), source };
     // One `fill_buf` is enough to detect the compression format. The source is a file or a buffer, so the first read
     // returns the whole magic number.
     let start = io::BufRead::fill_buf(&mut source).map_err(unreadable)?;
     if start.is_empty() {
-        return Err(Error::Archive {
-            offset: 0,
-            why: "the archive is empty".into(),
-        });
+        return Err(Error::Archive { offset: 0, why: "the archive is empty".into() });
     }
     if is_zstd(start) {
         measure_archive(ZstdDecoder::new(source))
@@ -56,11 +50,7 @@ pub fn measure(source: impl Read) -> Result<LayerMeasurement> {
 }
 
 fn measure_archive(source: impl Read) -> Result<LayerMeasurement> {
-    let source = HashingReader {
-        source,
-        digest: Hasher::default(),
-        size: 0,
-    };
+    let source = HashingReader { source, digest: Hasher::default(), size: 0 };
     let mut archive = Archive::new(Stream(source));
     let mut system = FileSystem::new()?;
     while let Some(entry) = archive.next_entry()? {
@@ -69,17 +59,10 @@ fn measure_archive(source: impl Read) -> Result<LayerMeasurement> {
     // The `diff_id` also covers any bytes after the end-of-archive marker.
     let mut source = archive.into_source().0;
     let rest = io::copy(&mut source, &mut io::sink());
-    rest.map_err(|source| Error::Read {
-        place: "the end of the layer".into(),
-        source,
-    })?;
+    rest.map_err(|source| Error::Read { place: "the end of the layer".into(), source })?;
     let diff_id = source.digest.finish();
     let size = source.size;
-    Ok(LayerMeasurement {
-        root_hash: system.finish()?,
-        diff_id,
-        size,
-    })
+    Ok(LayerMeasurement { root_hash: system.finish()?, diff_id, size })
 }
 
 /// A reader that hashes and counts the bytes passing through it.

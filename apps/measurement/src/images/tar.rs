@@ -63,11 +63,7 @@ impl<R: Read> Read for Stream<R> {
 impl<R: Read> Skip for Stream<R> {
     fn skip(&mut self, bytes: u64) -> io::Result<()> {
         let skipped = io::copy(&mut self.0.by_ref().take(bytes), &mut io::sink())?;
-        if skipped == bytes {
-            Ok(())
-        } else {
-            Err(io::ErrorKind::UnexpectedEof.into())
-        }
+        if skipped == bytes { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
 }
 
@@ -83,12 +79,7 @@ pub(crate) struct Archive<R> {
 
 impl<R: Skip> Archive<R> {
     pub(crate) fn new(source: R) -> Self {
-        Self {
-            source,
-            offset: 0,
-            left: 0,
-            padding: 0,
-        }
+        Self { source, offset: 0, left: 0, padding: 0 }
     }
 
     /// Returns the offset of the next unread byte.
@@ -122,10 +113,7 @@ impl<R: Skip> Archive<R> {
                     // `tar2ext4`.
                     let records =
                         PaxRecords::parse(&self.read_extension(&block)?).map_err(|why| self.malformed(why))?;
-                    let mut entry = TarEntry {
-                        name: block.name().to_vec(),
-                        ..TarEntry::default()
-                    };
+                    let mut entry = TarEntry { name: block.name().to_vec(), ..TarEntry::default() };
                     if let Some(name) = records.name() {
                         entry.name = name;
                     }
@@ -136,9 +124,7 @@ impl<R: Skip> Archive<R> {
                 TypeFlag::LongTarget => target = Some(truncate_at_nul(self.read_extension(&block)?)),
                 TypeFlag::Entry(kind) => {
                     let mut entry = block.entry().map_err(|why| self.malformed(why))?;
-                    records
-                        .apply(&mut entry)
-                        .map_err(|why| Error::entry(&entry.name, why))?;
+                    records.apply(&mut entry).map_err(|why| Error::entry(&entry.name, why))?;
                     entry.name = name.unwrap_or(entry.name);
                     entry.target = target.unwrap_or(entry.target);
                     entry.kind = match kind {
@@ -217,10 +203,7 @@ impl<R: Skip> Archive<R> {
             return Ok(None);
         };
         if !first.is_empty() {
-            return first
-                .verify_checksum()
-                .map(|()| Some(first))
-                .map_err(|why| self.malformed(why));
+            return first.verify_checksum().map(|()| Some(first)).map_err(|why| self.malformed(why));
         }
         match self.read_block()? {
             Some(second) if !second.is_empty() => Err(self.malformed("unexpected data after an empty block".into())),
@@ -250,19 +233,13 @@ impl<R: Skip> Archive<R> {
     }
 
     fn malformed(&self, why: String) -> Error {
-        Error::Archive {
-            offset: self.offset,
-            why,
-        }
+        Error::Archive { offset: self.offset, why }
     }
 
     fn unreadable(&self, source: io::Error) -> Error {
         match source.kind() {
             io::ErrorKind::UnexpectedEof => self.malformed("the archive is truncated".into()),
-            _ => Error::Read {
-                place: format!("the archive at byte {}", self.offset),
-                source,
-            },
+            _ => Error::Read { place: format!("the archive at byte {}", self.offset), source },
         }
     }
 }
@@ -296,10 +273,7 @@ impl PaxRecords {
 
     /// Returns a record's value. An empty value counts as absent, so that the header's value applies.
     fn get(&self, name: &str) -> Option<&[u8]> {
-        self.0
-            .get(name.as_bytes())
-            .map(Vec::as_slice)
-            .filter(|value| !value.is_empty())
+        self.0.get(name.as_bytes()).map(Vec::as_slice).filter(|value| !value.is_empty())
     }
 
     fn name(&self) -> Option<Vec<u8>> {
@@ -319,12 +293,8 @@ impl PaxRecords {
         }
         let number = |name: &str| {
             let Some(value) = self.get(name) else { return Ok(None) };
-            let number = std::str::from_utf8(value)
-                .ok()
-                .and_then(|text| text.parse::<i64>().ok());
-            number
-                .map(Some)
-                .ok_or_else(|| format!("the PAX record {name} is not a number"))
+            let number = std::str::from_utf8(value).ok().and_then(|text| text.parse::<i64>().ok());
+            number.map(Some).ok_or_else(|| format!("the PAX record {name} is not a number"))
         };
         if let Some(owner) = number("uid")? {
             entry.owner = id(owner, "owner")?;
@@ -335,11 +305,9 @@ impl PaxRecords {
         if let Some(size) = number("size")? {
             entry.size = u64::try_from(size).map_err(|_| "the entry size is negative")?;
         }
-        for (name, time) in [
-            ("mtime", &mut entry.modified),
-            ("atime", &mut entry.accessed),
-            ("ctime", &mut entry.changed),
-        ] {
+        for (name, time) in
+            [("mtime", &mut entry.modified), ("atime", &mut entry.accessed), ("ctime", &mut entry.changed)]
+        {
             if let Some(value) = self.get(name) {
                 *time = Some(parse_time(value).ok_or_else(|| format!("the PAX record {name} is not a timestamp"))?);
             }
@@ -388,10 +356,9 @@ fn parse_time(text: &[u8]) -> Option<Time> {
     let nanoseconds: u32 = digits.parse().ok()?;
     Some(match nanoseconds {
         // The minus sign of a negative timestamp also applies to its fraction.
-        1.. if whole.starts_with('-') => Time {
-            seconds: seconds.checked_sub(1)?,
-            nanoseconds: 1_000_000_000 - nanoseconds,
-        },
+        1.. if whole.starts_with('-') => {
+            Time { seconds: seconds.checked_sub(1)?, nanoseconds: 1_000_000_000 - nanoseconds }
+        }
         _ => Time { seconds, nanoseconds },
     })
 }

@@ -24,13 +24,7 @@ const GUEST_ADDRESS: u64 = 0xFFFF_FFFF_F000;
 /// Returns the launch digest of a guest on EC2.
 pub(super) fn launch_digest(arguments: SnpMeasurementArgs<'_>) -> Result<SnpLaunchDigest, MeasurementError> {
     let reset_address = OVMF::new(arguments.ovmf_file.clone())?.sev_es_reset_eip()?;
-    let state = VMSA::new(
-        reset_address.into(),
-        arguments.vcpu_type,
-        VMMType::EC2,
-        None,
-        arguments.guest_features,
-    );
+    let state = VMSA::new(reset_address.into(), arguments.vcpu_type, VMMType::EC2, None, arguments.guest_features);
     let save_areas = state.pages(arguments.vcpus as usize)?;
     // The vCPUs are measured last, so a guest without any yields the digest of the memory alone.
     let mut digest: Vec<u8> = snp_calc_launch_digest(SnpMeasurementArgs { vcpus: 0, ..arguments })?.try_into()?;

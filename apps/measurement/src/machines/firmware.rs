@@ -8,13 +8,11 @@ const BYTES_AFTER_TABLE: usize = 32;
 /// Size of the length and GUID fields that end each GUID table entry.
 const ENTRY_TRAILER_SIZE: usize = 18;
 /// GUID 96b582de-1fb2-45f7-baea-a366c55a082d, which marks the end of the GUID table.
-const TABLE_FOOTER_GUID: [u8; 16] = [
-    0xde, 0x82, 0xb5, 0x96, 0xb2, 0x1f, 0xf7, 0x45, 0xba, 0xea, 0xa3, 0x66, 0xc5, 0x5a, 0x08, 0x2d,
-];
+const TABLE_FOOTER_GUID: [u8; 16] =
+    [0xde, 0x82, 0xb5, 0x96, 0xb2, 0x1f, 0xf7, 0x45, 0xba, 0xea, 0xa3, 0x66, 0xc5, 0x5a, 0x08, 0x2d];
 /// GUID dc886566-984a-4798-a75e-5585a7bf67cc, which identifies the entry that holds the SEV metadata offset.
-const SEV_METADATA_GUID: [u8; 16] = [
-    0x66, 0x65, 0x88, 0xdc, 0x4a, 0x98, 0x98, 0x47, 0xa7, 0x5e, 0x55, 0x85, 0xa7, 0xbf, 0x67, 0xcc,
-];
+const SEV_METADATA_GUID: [u8; 16] =
+    [0x66, 0x65, 0x88, 0xdc, 0x4a, 0x98, 0x98, 0x47, 0xa7, 0x5e, 0x55, 0x85, 0xa7, 0xbf, 0x67, 0xcc];
 /// Sizes of the SEV metadata header and of each section descriptor, in bytes.
 const METADATA_HEADER_SIZE: usize = 16;
 const METADATA_SECTION_SIZE: usize = 12;
@@ -27,10 +25,7 @@ pub(crate) fn check(image: &[u8]) -> Result<(), String> {
         return Err("the file is larger than 64 MiB".to_owned());
     }
     if image.is_empty() || !image.len().is_multiple_of(PAGE_SIZE) {
-        return Err(format!(
-            "the file is {} bytes long, which is not a multiple of the page size",
-            image.len()
-        ));
+        return Err(format!("the file is {} bytes long, which is not a multiple of the page size", image.len()));
     }
     let offset = metadata_offset(image).ok_or("the SEV metadata table is missing")?;
     let sections = sections(image, offset).ok_or("the SEV metadata is malformed")?;
@@ -38,11 +33,7 @@ pub(crate) fn check(image: &[u8]) -> Result<(), String> {
         read_u32_le(section, 8).is_some_and(|kind| kind & 0xff == KERNEL_HASHES)
             && read_u32_le(section, 4) != Some(4096)
     });
-    if odd.is_some() {
-        Err("the kernel hashes section is not exactly one page".into())
-    } else {
-        Ok(())
-    }
+    if odd.is_some() { Err("the kernel hashes section is not exactly one page".into()) } else { Ok(()) }
 }
 
 /// Returns the offset of the SEV metadata, counted back from the end of the image.

@@ -76,10 +76,7 @@ impl Guest {
             Hypervisor::Qemu | Hypervisor::Krun => snp_calc_launch_digest(arguments),
         };
         let file = self.firmware.display().to_string();
-        digest.map(|digest| digest.get_hex_ld()).map_err(|why| Error::Firmware {
-            file,
-            why: why.to_string(),
-        })
+        digest.map(|digest| digest.get_hex_ld()).map_err(|why| Error::Firmware { file, why: why.to_string() })
     }
 
     fn check(&self) -> Result<()> {
@@ -94,10 +91,7 @@ impl Guest {
             return Err(Error::Setting(why.into()));
         }
         let image = read_firmware(&self.firmware).map_err(|source| Error::unreadable(&self.firmware, source))?;
-        firmware::check(&image).map_err(|why| Error::Firmware {
-            file: self.firmware.display().to_string(),
-            why,
-        })?;
+        firmware::check(&image).map_err(|why| Error::Firmware { file: self.firmware.display().to_string(), why })?;
         for file in self.kernel.iter().chain(&self.initrd) {
             if exceeds_size(file, MAX_BOOT_BYTES).map_err(|source| Error::unreadable(file, source))? {
                 let file = file.display();
@@ -131,9 +125,7 @@ fn exceeds_size(file: &Path, most: u64) -> io::Result<bool> {
 
 fn unknown_model(model: &str) -> Error {
     let known = "EPYC, EPYC-v1 to EPYC-v4, EPYC-Rome, EPYC-Milan, EPYC-Genoa, EPYC-Turin and their versions";
-    Error::Setting(format!(
-        "unknown processor model {model:?}. Supported models are {known}"
-    ))
+    Error::Setting(format!("unknown processor model {model:?}. Supported models are {known}"))
 }
 
 #[cfg(test)]
@@ -164,21 +156,9 @@ mod tests {
     /// The expected values come from `sev-snp-measure`, as described in the README next to the firmware.
     #[test]
     fn measurements_match_other_tools() {
-        let with_features = Guest {
-            features: 0x21,
-            ..guest()
-        };
-        let on_ec2 = Guest {
-            command_line: None,
-            hypervisor: Hypervisor::Ec2,
-            ..guest()
-        };
-        let larger_on_ec2 = Guest {
-            kernel: None,
-            initrd: None,
-            processors: 4,
-            ..on_ec2.clone()
-        };
+        let with_features = Guest { features: 0x21, ..guest() };
+        let on_ec2 = Guest { command_line: None, hypervisor: Hypervisor::Ec2, ..guest() };
+        let larger_on_ec2 = Guest { kernel: None, initrd: None, processors: 4, ..on_ec2.clone() };
         let expected = [
             "2524edec80b7db43bfb15e5a2080be45768e43b4446e8d44d62adf8d456d120fecda26b0908caa59229337bbb1a8d84d",
             "3495d74775874eb0f5ddc3666c4a63b51cb37d2e00e85f8d9e3149a554847304f3337b15d12c3b7d43e4736f56bd4c89",
@@ -196,26 +176,11 @@ mod tests {
         fs::write(&other, "x").unwrap();
         let base = guest().measurement().unwrap();
         for changed in [
-            Guest {
-                kernel: Some(other.clone()),
-                ..guest()
-            },
-            Guest {
-                initrd: Some(other),
-                ..guest()
-            },
-            Guest {
-                command_line: Some("debug".into()),
-                ..guest()
-            },
-            Guest {
-                processors: 2,
-                ..guest()
-            },
-            Guest {
-                model: "EPYC-Genoa".into(),
-                ..guest()
-            },
+            Guest { kernel: Some(other.clone()), ..guest() },
+            Guest { initrd: Some(other), ..guest() },
+            Guest { command_line: Some("debug".into()), ..guest() },
+            Guest { processors: 2, ..guest() },
+            Guest { model: "EPYC-Genoa".into(), ..guest() },
         ] {
             assert_ne!(changed.measurement().unwrap(), base, "{changed:?}");
         }
@@ -225,48 +190,12 @@ mod tests {
     fn invalid_settings_and_files_are_rejected_by_name() {
         let gone = PathBuf::from("/nonexistent/file");
         for (guest, part) in [
-            (
-                Guest {
-                    processors: 0,
-                    ..guest()
-                },
-                "1024, but is 0",
-            ),
-            (
-                Guest {
-                    model: "Xeon".into(),
-                    ..guest()
-                },
-                "unknown processor model \"Xeon\"",
-            ),
-            (
-                Guest {
-                    kernel: None,
-                    ..guest()
-                },
-                "together with a kernel",
-            ),
-            (
-                Guest {
-                    kernel: Some(gone.clone()),
-                    ..guest()
-                },
-                "/nonexistent/file",
-            ),
-            (
-                Guest {
-                    firmware: gone,
-                    ..guest()
-                },
-                "/nonexistent/file",
-            ),
-            (
-                Guest {
-                    firmware: "/dev/null".into(),
-                    ..guest()
-                },
-                "0 bytes",
-            ),
+            (Guest { processors: 0, ..guest() }, "1024, but is 0"),
+            (Guest { model: "Xeon".into(), ..guest() }, "unknown processor model \"Xeon\""),
+            (Guest { kernel: None, ..guest() }, "together with a kernel"),
+            (Guest { kernel: Some(gone.clone()), ..guest() }, "/nonexistent/file"),
+            (Guest { firmware: gone, ..guest() }, "/nonexistent/file"),
+            (Guest { firmware: "/dev/null".into(), ..guest() }, "0 bytes"),
         ] {
             let error = guest.measurement().unwrap_err().to_string();
             assert!(error.contains(part), "{error:?}, not {part:?}");
@@ -278,18 +207,12 @@ mod tests {
         let endless = Path::new("/dev/zero");
         assert_eq!(read_firmware(endless).unwrap().len(), firmware::MAX_BYTES + 1);
         let refused = |guest: Guest| guest.measurement().unwrap_err().to_string();
-        let error = refused(Guest {
-            firmware: endless.into(),
-            ..guest()
-        });
+        let error = refused(Guest { firmware: endless.into(), ..guest() });
         assert!(error.ends_with("the file is larger than 64 MiB"), "{error}");
         let place = tempfile::tempdir().unwrap();
         let large = place.path().join("large");
         File::create(&large).unwrap().set_len(MAX_BOOT_BYTES + 1).unwrap();
-        let error = refused(Guest {
-            initrd: Some(large),
-            ..guest()
-        });
+        let error = refused(Guest { initrd: Some(large), ..guest() });
         assert!(error.contains("large is larger than 2 GiB"), "{error}");
         assert!(exceeds_size(endless, 1 << 20).unwrap() && !exceeds_size(Path::new("/dev/null"), 0).unwrap());
     }

@@ -92,10 +92,7 @@ impl GuestImage {
     /// Returns [`Error::Read`] if a file cannot be read, and [`Error::Manifest`] if the manifest is invalid or does not
     /// match a file.
     pub fn open(manifest: &Path) -> Result<Self> {
-        let invalid = |why: String| Error::Manifest {
-            file: manifest.display().to_string(),
-            why,
-        };
+        let invalid = |why: String| Error::Manifest { file: manifest.display().to_string(), why };
         if manifest.is_dir() {
             return Err(invalid(
                 "expected a manifest, but this is a directory. Specify the .guest.json file in it".into(),
@@ -230,9 +227,7 @@ impl Manifest {
         };
         let ManifestHeader { format } = serde_json::from_slice(bytes).map_err(malformed)?;
         if format != FORMAT {
-            return Err(format!(
-                "the manifest has format {format}, but this version of cgs reads format {FORMAT}"
-            ));
+            return Err(format!("the manifest has format {format}, but this version of cgs reads format {FORMAT}"));
         }
         let manifest: Self = serde_json::from_slice(bytes).map_err(malformed)?;
         manifest.check()?;
@@ -250,10 +245,8 @@ impl Manifest {
             return Err(format!("{file:?} is not the name of a file beside the manifest"));
         }
         let digests = boot_files.iter().map(|boot_file| &boot_file.sha256);
-        if let Some(digest) = digests
-            .chain(self.programs.values())
-            .chain(&self.environment)
-            .find(|digest| !crypto::is_sha256(digest))
+        if let Some(digest) =
+            digests.chain(self.programs.values()).chain(&self.environment).find(|digest| !crypto::is_sha256(digest))
         {
             return Err(format!("{digest:?} is not a SHA-256 digest"));
         }
@@ -292,9 +285,7 @@ fn file_digest(file: &Path) -> Result<String> {
         }
         crypto::sha256_of(File::open(file)?)
     });
-    digest
-        .map(hex::encode)
-        .map_err(|source| Error::unreadable(file, source))
+    digest.map(hex::encode).map_err(|source| Error::unreadable(file, source))
 }
 
 #[cfg(test)]

@@ -44,9 +44,8 @@ impl Pod {
     /// # Errors
     /// Returns [`Error::Pod`] if the manifest has no policy annotation, or has several that differ.
     pub fn read(manifest: &str) -> Result<Self> {
-        let (mut parameters, mut policies): (Vec<_>, Vec<_>) = annotations(manifest)?
-            .into_iter()
-            .partition(|(name, _)| *name == KERNEL_PARAMETERS);
+        let (mut parameters, mut policies): (Vec<_>, Vec<_>) =
+            annotations(manifest)?.into_iter().partition(|(name, _)| *name == KERNEL_PARAMETERS);
         parameters.dedup();
         policies.dedup();
         let pod = match policies.as_slice() {
@@ -58,9 +57,7 @@ impl Pod {
                 )));
             }
             _ => {
-                return Err(Error::Pod(
-                    "the pods have different policies. Process each pod separately".into(),
-                ));
+                return Err(Error::Pod("the pods have different policies. Process each pod separately".into()));
             }
         };
         let kernel_parameters = match parameters.as_slice() {
@@ -72,10 +69,7 @@ impl Pod {
                 )));
             }
         };
-        Ok(Self {
-            kernel_parameters,
-            ..pod
-        })
+        Ok(Self { kernel_parameters, ..pod })
     }
 
     /// Returns the policy that controls which programs can run, or `None` if the guest uses only the policy built into
@@ -85,15 +79,9 @@ impl Pod {
         match self.platform {
             Platform::VirtualNode => Some(&self.text),
             Platform::Kata => self.text.match_indices("policy.rego").find_map(|(at, name)| {
-                let rest = self
-                    .text
-                    .get(at + name.len()..)?
-                    .trim_start_matches(['"', '\''])
-                    .trim_start();
+                let rest = self.text.get(at + name.len()..)?.trim_start_matches(['"', '\'']).trim_start();
                 let value = rest.strip_prefix('=')?.trim_start();
-                let quote = ["'''", "\"\"\"", "'", "\""]
-                    .into_iter()
-                    .find(|quote| value.starts_with(quote))?;
+                let quote = ["'''", "\"\"\"", "'", "\""].into_iter().find(|quote| value.starts_with(quote))?;
                 value.strip_prefix(quote)?.split_once(quote).map(|(policy, _)| policy)
             }),
         }
@@ -124,9 +112,7 @@ fn annotations(manifest: &str) -> Result<Vec<(&'static str, String)>> {
 
 fn decode(name: &str, value: &str) -> Result<Vec<u8>> {
     let digits: String = value.split_ascii_whitespace().collect();
-    STANDARD
-        .decode(digits)
-        .map_err(|why| Error::Pod(format!("the annotation {name} is not valid base64: {why}")))
+    STANDARD.decode(digits).map_err(|why| Error::Pod(format!("the annotation {name} is not valid base64: {why}")))
 }
 
 fn parse_virtual_node_annotation(value: &str) -> Result<Pod> {
@@ -134,12 +120,7 @@ fn parse_virtual_node_annotation(value: &str) -> Result<Pod> {
     let host_data = sha256(&policy);
     let text = String::from_utf8(policy)
         .map_err(|_| Error::Pod(format!("the annotation {VIRTUAL_NODE_ANNOTATION} is not valid UTF-8")))?;
-    Ok(Pod {
-        platform: Platform::VirtualNode,
-        host_data,
-        text,
-        kernel_parameters: Vec::new(),
-    })
+    Ok(Pod { platform: Platform::VirtualNode, host_data, text, kernel_parameters: Vec::new() })
 }
 
 fn parse_kata_annotation(value: &str) -> Result<Pod> {
@@ -159,31 +140,19 @@ fn parse_kata_annotation(value: &str) -> Result<Pod> {
         Some("sha384") => Curve::P384.hash(text.as_bytes()),
         Some("sha512") => Curve::P521.hash(text.as_bytes()),
         Some(other) => {
-            return Err(odd(&format!(
-                "uses the unsupported algorithm {other:?}. Use sha256, sha384 or sha512"
-            )));
+            return Err(odd(&format!("uses the unsupported algorithm {other:?}. Use sha256, sha384 or sha512")));
         }
         None => return Err(odd("does not specify an algorithm")),
     };
     // The host data field holds 32 bytes, so Kata truncates longer digests.
     let host_data = digest.first_chunk().copied().ok_or_else(|| odd("has no digest"))?;
-    Ok(Pod {
-        platform: Platform::Kata,
-        host_data,
-        text,
-        kernel_parameters: Vec::new(),
-    })
+    Ok(Pod { platform: Platform::Kata, host_data, text, kernel_parameters: Vec::new() })
 }
 
 /// Returns the value of a top-level string key in a TOML document, that is, a key before the first table header.
 fn top_level_string(toml: &str, name: &str) -> Option<String> {
-    let lines = toml
-        .lines()
-        .map(str::trim)
-        .filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let mut pairs = lines
-        .take_while(|line| !line.starts_with('['))
-        .map_while(|line| line.split_once('='));
+    let lines = toml.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let mut pairs = lines.take_while(|line| !line.starts_with('[')).map_while(|line| line.split_once('='));
     let (_, value) = pairs.find(|(key, _)| key.trim().trim_matches('"') == name)?;
     let value = value.trim();
     let quote = value.chars().next().filter(|quote| matches!(quote, '"' | '\''))?;
@@ -225,10 +194,7 @@ mod tests {
         );
         for text in [manifest(KATA_INIT_DATA_ANNOTATION, &value), folded, json, twice] {
             let pod = Pod::read(&text).unwrap();
-            assert_eq!(
-                (pod.platform, pod.host_data, &*pod.text),
-                (Platform::Kata, sha256(TOML.as_bytes()), TOML)
-            );
+            assert_eq!((pod.platform, pod.host_data, &*pod.text), (Platform::Kata, sha256(TOML.as_bytes()), TOML));
             assert_eq!(pod.policy().map(str::trim), Some("package agent_policy"));
         }
     }
@@ -242,21 +208,13 @@ mod tests {
         assert_eq!(pod.kernel_parameters, ["agent.guest_components_rest_api=all", "quiet"]);
         assert_eq!(pod.policy(), None, "the guest has that of its image");
         let other = text.replace("quiet", "debug");
-        assert!(
-            Pod::read(&format!("{text}---\n{other}"))
-                .unwrap_err()
-                .to_string()
-                .contains("kernel_params")
-        );
+        assert!(Pod::read(&format!("{text}---\n{other}")).unwrap_err().to_string().contains("kernel_params"));
     }
 
     #[test]
     fn virtual_node_host_data_is_digest_of_policy() {
         let pod = Pod::read(&manifest(VIRTUAL_NODE_ANNOTATION, &STANDARD.encode("package policy"))).unwrap();
-        assert_eq!(
-            (pod.platform, pod.host_data),
-            (Platform::VirtualNode, sha256(b"package policy"))
-        );
+        assert_eq!((pod.platform, pod.host_data), (Platform::VirtualNode, sha256(b"package policy")));
     }
 
     #[test]
@@ -264,11 +222,7 @@ mod tests {
         for (algorithm, curve) in [("sha384", Curve::P384), ("sha512", Curve::P521)] {
             let text = TOML.replace("sha256", algorithm);
             let pod = Pod::read(&manifest(KATA_INIT_DATA_ANNOTATION, &annotation(&text))).unwrap();
-            assert_eq!(
-                pod.host_data.as_slice(),
-                &curve.hash(text.as_bytes())[..32],
-                "{algorithm}"
-            );
+            assert_eq!(pod.host_data.as_slice(), &curve.hash(text.as_bytes())[..32], "{algorithm}");
         }
     }
 
@@ -278,22 +232,13 @@ mod tests {
         for (text, part) in [
             (manifest("other", "x"), "the pod has neither"),
             (manifest(KATA_INIT_DATA_ANNOTATION, "'*'"), "not valid base64"),
-            (
-                manifest(KATA_INIT_DATA_ANNOTATION, "eHh4eA=="),
-                "could not be decompressed as text",
-            ),
+            (manifest(KATA_INIT_DATA_ANNOTATION, "eHh4eA=="), "could not be decompressed as text"),
             (kata(&TOML.replace("sha256", "md5")), "\"md5\""),
             (kata(&TOML.replace("0.1.0", "9")), "version"),
             (kata("[data]\nversion = \"0.1.0\"\n"), "version"),
-            (
-                kata(&TOML.replace("algorithm = 'sha256'\n", "")),
-                "does not specify an algorithm",
-            ),
+            (kata(&TOML.replace("algorithm = 'sha256'\n", "")), "does not specify an algorithm"),
             (kata(&" ".repeat(17 << 20)), "larger than 16 MiB"),
-            (
-                format!("{}---\n{}", kata(TOML), kata(&format!("{TOML}#"))),
-                "have different policies",
-            ),
+            (format!("{}---\n{}", kata(TOML), kata(&format!("{TOML}#"))), "have different policies"),
             ("a: [".to_owned(), "invalid YAML"),
         ] {
             let error = Pod::read(&text).unwrap_err().to_string();

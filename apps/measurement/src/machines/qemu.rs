@@ -53,10 +53,7 @@ impl FromStr for PortForward {
                 [address, host_port, guest_port] => (address.parse().ok()?, host_port, guest_port),
                 _ => return None,
             };
-            Some(Self {
-                host: SocketAddrV4::new(address, port(host_port)?),
-                guest_port: port(guest_port)?,
-            })
+            Some(Self { host: SocketAddrV4::new(address, port(host_port)?), guest_port: port(guest_port)? })
         };
         parse()
             .ok_or_else(|| "expected PORT:GUEST_PORT or IPV4_ADDRESS:PORT:GUEST_PORT, such as 0.0.0.0:443:8080".into())
@@ -82,17 +79,11 @@ impl QemuLaunch {
         };
         let with_values = [
             ("-accel", "kvm".to_owned()),
-            (
-                "-machine",
-                "q35,vmport=off,memory-backend=ram,confidential-guest-support=sev".to_owned(),
-            ),
+            ("-machine", "q35,vmport=off,memory-backend=ram,confidential-guest-support=sev".to_owned()),
             ("-cpu", CPU_MODEL.to_owned()),
             ("-smp", self.processors.to_string()),
             ("-m", format!("{memory}M")),
-            (
-                "-object",
-                format!("memory-backend-memfd,id=ram,size={memory}M,share=on"),
-            ),
+            ("-object", format!("memory-backend-memfd,id=ram,size={memory}M,share=on")),
             (
                 "-object",
                 format!(
@@ -107,10 +98,7 @@ impl QemuLaunch {
             ("-drive", format!("if=none,id=data,format=raw,file={disk}{access}")),
             ("-device", format!("virtio-blk-pci,drive=data,{VIRTIO_OPTIONS}")),
             ("-netdev", format!("user,id=net{forwards}")),
-            (
-                "-device",
-                format!("virtio-net-pci,netdev=net,{VIRTIO_OPTIONS},romfile="),
-            ),
+            ("-device", format!("virtio-net-pci,netdev=net,{VIRTIO_OPTIONS},romfile=")),
             ("-serial", "stdio".to_owned()),
             ("-display", "none".to_owned()),
         ];
@@ -137,16 +125,7 @@ mod tests {
         let host = |text: &str| text.parse::<PortForward>().unwrap().host.to_string();
         assert_eq!(host("443:8080"), "127.0.0.1:443");
         assert_eq!(host("0.0.0.0:443:8080"), "0.0.0.0:443");
-        for invalid in [
-            "",
-            "8080",
-            "0:1",
-            "1:0",
-            "1:65536",
-            "host.example:1:2",
-            "1:2,smb=/",
-            "::1:1:2",
-        ] {
+        for invalid in ["", "8080", "0:1", "1:0", "1:65536", "host.example:1:2", "1:2,smb=/", "::1:1:2"] {
             assert!(invalid.parse::<PortForward>().is_err(), "{invalid}");
         }
     }

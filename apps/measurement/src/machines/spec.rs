@@ -155,19 +155,12 @@ fn parse_millicores(value: &Value) -> Result<u64> {
     if whole.is_empty() && part.is_empty() || !is_number(whole) || !is_number(part) {
         return Err(odd());
     }
-    let whole: u64 = if whole.is_empty() {
-        0
-    } else {
-        whole.parse().map_err(|_| odd())?
-    };
+    let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().map_err(|_| odd())? };
     let kept: String = part.chars().chain("000".chars()).take(3).collect();
     let rest = part.get(3..).unwrap_or_default();
     let more = u64::from(rest.bytes().any(|digit| digit != b'0'));
     let part = kept.parse::<u64>().map_err(|_| odd())? + more;
-    whole
-        .checked_mul(MILLICORES_PER_CPU)
-        .and_then(|whole| whole.checked_add(part))
-        .ok_or_else(odd)
+    whole.checked_mul(MILLICORES_PER_CPU).and_then(|whole| whole.checked_add(part)).ok_or_else(odd)
 }
 
 /// A YAML reader that keeps every scalar as a string, because `"1"` and `1` are the same Kubernetes quantity.
@@ -216,9 +209,7 @@ mod tests {
     fn processors(class: &str, rest: &str) -> String {
         let text = format!("kind: Pod\nspec:\n  runtimeClassName: {class}\n{rest}");
         match PodSpec::read_all(&text).unwrap().as_slice() {
-            [pod] => pod
-                .vcpu_count()
-                .map_or_else(|why| why.to_string(), |count| count.to_string()),
+            [pod] => pod.vcpu_count().map_or_else(|why| why.to_string(), |count| count.to_string()),
             other => panic!("{other:?}"),
         }
     }
@@ -254,20 +245,12 @@ mod tests {
     fn init_containers_count_as_in_kubernetes() {
         let sidecar = container("200m").replace("- ", "- restartPolicy: Always\n      ");
         let spec = |before: &str, limit: &str| {
-            format!(
-                "  initContainers:\n{before}{}  containers:\n{}",
-                container(limit),
-                container("1")
-            )
+            format!("  initContainers:\n{before}{}  containers:\n{}", container(limit), container("1"))
         };
         assert_eq!(processors("kata-qemu-snp", &spec(&sidecar, "100m")), "3", "1 + 1 + 0.2");
         assert_eq!(processors("kata-qemu-snp", &spec(&sidecar, "3")), "5", "1 + 3 + 0.2");
         let whole = format!("  resources: {{limits: {{cpu: 2}}}}\n{}", spec(&sidecar, "3"));
-        assert_eq!(
-            processors("kata-qemu-snp", &whole),
-            "3",
-            "the limit of the pod comes first"
-        );
+        assert_eq!(processors("kata-qemu-snp", &whole), "3", "the limit of the pod comes first");
     }
 
     #[test]

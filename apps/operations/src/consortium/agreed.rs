@@ -120,10 +120,10 @@ fn contract(id: &str, known: &CurrentContract) -> WantedContract {
         purpose: known.text.purpose,
         terms: terms.filter(|terms| *terms != json!({})),
         policy: policy.by_kind(),
-        next_policy: known.next_policy.as_ref().map(|next| ScheduledPolicy {
-            from: next.from.clone(),
-            claims: next.claims.clone(),
-        }),
+        next_policy: known
+            .next_policy
+            .as_ref()
+            .map(|next| ScheduledPolicy { from: next.from.clone(), claims: next.claims.clone() }),
         options: known.options.iter().cloned().collect(),
     }
 }

@@ -113,15 +113,7 @@ impl<'a, P: Proposer> Applier<'a, P> {
                 reporter.note(format!("warning: {warning}"));
             }
         }
-        Ok(Self {
-            planned,
-            proposals: EquivalentProposals::new(&planned.plan),
-            me,
-            votes,
-            service,
-            proposer,
-            reporter,
-        })
+        Ok(Self { planned, proposals: EquivalentProposals::new(&planned.plan), me, votes, service, proposer, reporter })
     }
 
     /// Applies each entry on which the caller has a say. The results are added to `applied`, so that they remain
@@ -137,10 +129,7 @@ impl<'a, P: Proposer> Applier<'a, P> {
             }
             let result = self.apply(entry).await.transpose();
             applied.extend(result.map(|result| AppliedEntry { entry, result }));
-            if applied
-                .last()
-                .is_some_and(|last| last.result.as_ref().is_err_and(ends_run))
-            {
+            if applied.last().is_some_and(|last| last.result.as_ref().is_err_and(ends_run)) {
                 break;
             }
         }
@@ -210,10 +199,8 @@ async fn write(entry: &PlannedEntry, planned: &Comparison, proposer: &impl Propo
     let id = entry.name.as_str();
     let (kind, data, details) = if entry.kind == EntryKind::Document {
         let wanted = planned.wanted.documents.iter().find(|document| document.id == id);
-        let details = DraftDetails {
-            contract: wanted.map(|document| document.contract.clone()),
-            ..DraftDetails::default()
-        };
+        let details =
+            DraftDetails { contract: wanted.map(|document| document.contract.clone()), ..DraftDetails::default() };
         (TextKind::Document, wanted.map(|document| &document.data), details)
     } else {
         let wanted = planned.wanted.contracts.iter().find(|contract| contract.id == id);
@@ -228,22 +215,14 @@ async fn write(entry: &PlannedEntry, planned: &Comparison, proposer: &impl Propo
     };
     let below = entry.below.as_ref().map(|below| &below.text);
     let data = data.unwrap_or(&Value::Null);
-    let draft = WantedDraft {
-        kind,
-        id,
-        data,
-        details,
-    };
+    let draft = WantedDraft { kind, id, data, details };
     let now = match proposer.ensure_draft(&draft, below).await {
         // Another member may just have written the same draft. Without a version, nothing is overwritten.
         Err(why) if why.exit() == Exit::Conflict => proposer.ensure_draft(&draft, None).await?,
         now => now?,
     };
-    let changed = || {
-        CliError::Conflict(format!(
-            "{id} was not proposed, because it changed while the command was running"
-        ))
-    };
+    let changed =
+        || CliError::Conflict(format!("{id} was not proposed, because it changed while the command was running"));
     let is_planned = |action: &Action| now.state == ContractState::Draft && entry.has(action);
     now.action().filter(is_planned).ok_or_else(changed)
 }

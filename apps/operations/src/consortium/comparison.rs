@@ -50,18 +50,9 @@ impl Comparison {
             let deciders = service.deciders(&entry.actions).await?;
             let voters = members.iter().filter(|member| member.decides());
             let ids = deciders.among(voters.map(|member| member.id.as_str()));
-            approvers.push(Approvers {
-                deciders,
-                ids: ids.into_iter().collect(),
-            });
+            approvers.push(Approvers { deciders, ids: ids.into_iter().collect() });
         }
-        Ok(Self {
-            drift: agreed::drift(&wanted, &present, service).await?,
-            wanted,
-            plan,
-            people,
-            approvers,
-        })
+        Ok(Self { drift: agreed::drift(&wanted, &present, service).await?, wanted, plan, people, approvers })
     }
 
     /// Returns all entries of the plan, each with the IDs of the members who must approve it.
@@ -79,11 +70,6 @@ impl Comparison {
     pub fn open_entries(&self, member: &str) -> impl Iterator<Item = (&PlannedEntry, bool)> {
         let all = self.plan.entries.iter().zip(&self.approvers);
         let open = all.filter(|(entry, _)| entry.step != Step::Nothing);
-        open.map(move |(entry, approvers)| {
-            (
-                entry,
-                approvers.deciders.includes(member) && !entry.needs_other_proposer,
-            )
-        })
+        open.map(move |(entry, approvers)| (entry, approvers.deciders.includes(member) && !entry.needs_other_proposer))
     }
 }

@@ -39,31 +39,18 @@ pub struct Export {
 impl Export {
     /// Converts a consortium to files that parse back to the same values.
     pub fn new(agreed: &Consortium) -> Result<Self> {
-        let mut export = Self {
-            taken: BTreeSet::from([NAME.to_owned()]),
-            ..Self::default()
-        };
+        let mut export = Self { taken: BTreeSet::from([NAME.to_owned()]), ..Self::default() };
         let people = text::with_names(&MemberDirectory::new(Vec::new()), &agreed.members)?;
-        let members = agreed
-            .members
-            .iter()
-            .map(|member| (member.name.clone(), json!(member.id)));
+        let members = agreed.members.iter().map(|member| (member.name.clone(), json!(member.id)));
         let members: Map<String, Value> = members.collect();
         let issuers = agreed.issuers.iter().map(|issuer| export.issuer(issuer)).collect();
         let contracts = agreed.contracts.iter();
         let contracts = contracts.map(|contract| export.contract(contract, &people)).collect();
-        let documents = agreed
-            .documents
-            .iter()
-            .map(|document| export.document(document))
-            .collect();
+        let documents = agreed.documents.iter().map(|document| export.document(document)).collect();
         let mut document = json!({ "cgs": FORMAT_VERSION });
-        for (section, entries) in [
-            ("members", members),
-            ("jwt-issuers", issuers),
-            ("contracts", contracts),
-            ("documents", documents),
-        ] {
+        for (section, entries) in
+            [("members", members), ("jwt-issuers", issuers), ("contracts", contracts), ("documents", documents)]
+        {
             if !entries.is_empty() {
                 files::extend(&mut document, "", json!({ section: entries }));
             }
@@ -72,9 +59,7 @@ impl Export {
             let service = json!({ "recovery-threshold": threshold.to_string() });
             files::extend(&mut document, "", json!({ "service": service }));
         }
-        export
-            .files
-            .push((NAME.to_owned(), format!("{HEAD}{}", yaml::write(&document))));
+        export.files.push((NAME.to_owned(), format!("{HEAD}{}", yaml::write(&document))));
         Ok(export)
     }
 
@@ -92,10 +77,8 @@ impl Export {
             files::extend(&mut entry, "", json!({ "ca-bundle": file }));
         }
         let audiences = issuer.audiences.as_ref().filter(|audiences| !audiences.is_empty());
-        let audience = audiences.map_or_else(
-            || json!({ "any-audience": true }),
-            |audiences| json!({ "audience": audiences }),
-        );
+        let audience =
+            audiences.map_or_else(|| json!({ "any-audience": true }), |audiences| json!({ "audience": audiences }));
         files::extend(&mut entry, "", audience);
         (issuer.url.clone(), entry)
     }
@@ -123,11 +106,7 @@ impl Export {
         }
         if let Some(next) = &contract.next_policy {
             let file = self.json_file(&format!("{id}-next-policy"), &next.claims.clone().into());
-            files::extend(
-                &mut entry,
-                "",
-                json!({ "next-policy": file, "next-policy-from": next.from }),
-            );
+            files::extend(&mut entry, "", json!({ "next-policy": file, "next-policy-from": next.from }));
         }
         if !contract.options.is_empty() {
             files::extend(&mut entry, "", json!({ "option": contract.options }));
@@ -157,11 +136,7 @@ impl Export {
         }
         let file = self.file(id, extension, content.clone());
         let is_same = files::document(Path::new(&file), &content).is_ok_and(|read| read == *document);
-        if is_same {
-            json!({ "file": file })
-        } else {
-            json!({ "file": file, "text": true })
-        }
+        if is_same { json!({ "file": file }) } else { json!({ "file": file, "text": true }) }
     }
 
     /// Adds a file, and returns the unique file name derived from `name`.
@@ -217,11 +192,7 @@ fn round_trip_terms(terms: &Value, people: &MemberDirectory) -> Option<Value> {
     let parse = |terms: Value| {
         let mut terms = TermsDocument::read(&terms)?;
         // The YAML form lists a budget's owners by name, so sort the owners before comparing terms.
-        let owners = terms
-            .known
-            .budgets
-            .iter_mut()
-            .filter_map(|budget| budget.owners.as_mut());
+        let owners = terms.known.budgets.iter_mut().filter_map(|budget| budget.owners.as_mut());
         owners.for_each(|owners| owners.sort());
         Some(terms)
     };
@@ -231,7 +202,6 @@ fn round_trip_terms(terms: &Value, people: &MemberDirectory) -> Option<Value> {
     let names = [people.names(), &ids];
     names.into_iter().map(|names| keys(&wanted.known, names)).find(|entry| {
         let read = text::read_terms(entry, people).ok().flatten();
-        read.and_then(parse)
-            .is_some_and(|read| read.normalize() == wanted.normalize())
+        read.and_then(parse).is_some_and(|read| read.normalize() == wanted.normalize())
     })
 }

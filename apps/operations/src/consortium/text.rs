@@ -53,18 +53,9 @@ const KEYS: [&str; 6] = ["cgs", "members", "jwt-issuers", "contracts", "document
 const EXTENSION_PREFIX: &str = "x-";
 /// Top-level keys that users may expect but that are unsupported, each with an explanation.
 const UNSUPPORTED_KEYS: [(&str, &str); 4] = [
-    (
-        "users",
-        "personal names and addresses do not belong in a repository. See `cgs user --help`",
-    ),
-    (
-        "invitations",
-        "personal names and addresses do not belong in a repository. See `cgs user invitation --help`",
-    ),
-    (
-        "secrets",
-        "secrets do not belong in a repository. See `cgs secret --help`",
-    ),
+    ("users", "personal names and addresses do not belong in a repository. See `cgs user --help`"),
+    ("invitations", "personal names and addresses do not belong in a repository. See `cgs user invitation --help`"),
+    ("secrets", "secrets do not belong in a repository. See `cgs secret --help`"),
     ("issuers", "use jwt-issuers instead"),
 ];
 
@@ -115,9 +106,7 @@ pub fn read(dir: &Path, people: &MemberDirectory, reporter: &Reporter) -> Result
     let text = files::text(&path)?;
     let within = |why: CliError| argument!("{}: {why}", path.display());
     if let Some(key) = ExposedKey::find(text.as_bytes()) {
-        return Err(within(usage!(
-            "the file contains {key}, which anyone who reads the file could use"
-        )));
+        return Err(within(usage!("the file contains {key}, which anyone who reads the file could use")));
     }
     let document = yaml::read_as_strings(&text).map_err(|why| within(CliError::usage(why)))?;
     parse(&document, dir, people, reporter).map_err(within)
@@ -135,29 +124,17 @@ fn parse(document: &Value, dir: &Path, people: &MemberDirectory, reporter: &Repo
     match document.get("cgs").map(Value::as_str) {
         Some(Some(FORMAT_VERSION)) => {}
         None => {
-            return Err(argument!(
-                "the format version is missing. Add the line `cgs: {FORMAT_VERSION}`"
-            ));
+            return Err(argument!("the format version is missing. Add the line `cgs: {FORMAT_VERSION}`"));
         }
         Some(_) => {
-            return Err(argument!(
-                "cgs: unsupported format version; only version {FORMAT_VERSION} is supported"
-            ));
+            return Err(argument!("cgs: unsupported format version; only version {FORMAT_VERSION} is supported"));
         }
     }
     let folder = Folder::open(dir)?;
-    let known = EntryContext {
-        folder: Some(&folder),
-        people,
-    };
-    let wanted = entries(document, "members", |name, entry| {
-        read_member(name, entry, &known, reporter)
-    })?;
+    let known = EntryContext { folder: Some(&folder), people };
+    let wanted = entries(document, "members", |name, entry| read_member(name, entry, &known, reporter))?;
     let people = with_names(people, &wanted)?;
-    let around = EntryContext {
-        folder: Some(&folder),
-        people: &people,
-    };
+    let around = EntryContext { folder: Some(&folder), people: &people };
     let service: Option<ServiceEntry> = document
         .get("service")
         .map(|entry| around.read(entry))
@@ -165,12 +142,8 @@ fn parse(document: &Value, dir: &Path, people: &MemberDirectory, reporter: &Repo
         .map_err(|why| argument!("service: {why}"))?;
     Ok(Consortium {
         members: wanted,
-        issuers: entries(document, "jwt-issuers", |url, entry| {
-            read_issuer(url, entry, &around, reporter)
-        })?,
-        contracts: entries(document, "contracts", |id, entry| {
-            read_contract(id, entry, &around, reporter)
-        })?,
+        issuers: entries(document, "jwt-issuers", |url, entry| read_issuer(url, entry, &around, reporter))?,
+        contracts: entries(document, "contracts", |id, entry| read_contract(id, entry, &around, reporter))?,
         documents: entries(document, "documents", |id, entry| read_document(id, entry, &around))?,
         recovery_threshold: service.and_then(|service| service.recovery_threshold),
     })
@@ -188,11 +161,7 @@ fn entries<T>(document: &Value, section: &str, read: impl Fn(&str, &Value) -> Re
 
 fn read_member(name: &str, entry: &Value, around: &EntryContext<'_>, reporter: &Reporter) -> Result<WantedMember> {
     if let Some(id) = entry.as_str().filter(|id| is_sha256(id) || id.starts_with(DID_PREFIX)) {
-        return Ok(WantedMember {
-            name: name.to_owned(),
-            id: id.to_owned(),
-            admission: None,
-        });
+        return Ok(WantedMember { name: name.to_owned(), id: id.to_owned(), admission: None });
     }
     if entry.is_string() {
         return Err(argument!(
@@ -203,20 +172,12 @@ fn read_member(name: &str, entry: &Value, around: &EntryContext<'_>, reporter: &
     let entry: MemberEntry = around.read(entry)?;
     let certificate = key_files::read_member_certificate(&entry.cert, reporter)?;
     let admission = entry.admission(name, entry.given_share_file()?, &certificate, reporter)?;
-    if let Some(address) = admission
-        .args
-        .as_ref()
-        .and_then(|args| find_email_address(args.get("member_data")?))
-    {
+    if let Some(address) = admission.args.as_ref().and_then(|args| find_email_address(args.get("member_data")?)) {
         return Err(argument!(
             "data: {address:?} is an email address, and would be stored permanently in the public ledger"
         ));
     }
-    Ok(WantedMember {
-        name: name.to_owned(),
-        id: certificate.member_id(),
-        admission: Some(admission),
-    })
+    Ok(WantedMember { name: name.to_owned(), id: certificate.member_id(), admission: Some(admission) })
 }
 
 /// Returns the first string in a document that looks like an email address.
@@ -238,11 +199,7 @@ fn find_email_address(document: &Value) -> Option<&str> {
 pub fn with_names(people: &MemberDirectory, wanted: &[WantedMember]) -> Result<MemberDirectory> {
     for (at, member) in wanted.iter().enumerate() {
         if let Some(other) = wanted.iter().take(at).find(|other| other.id == member.id) {
-            return Err(argument!(
-                "members: {} and {} are the same member",
-                other.name,
-                member.name
-            ));
+            return Err(argument!("members: {} and {} are the same member", other.name, member.name));
         }
         if let Some(other) = conflicting_member(member, people) {
             return Err(argument!(
@@ -334,9 +291,7 @@ fn read_contract(id: &str, entry: &Value, around: &EntryContext<'_>, reporter: &
         purpose: chosen.unwrap_or(in_file),
         terms,
         policy: entry.policy.parts(reporter)?,
-        next_policy: next_policy
-            .map(|(file, from)| read_next_policy(file, from))
-            .transpose()?,
+        next_policy: next_policy.map(|(file, from)| read_next_policy(file, from)).transpose()?,
         options: entry.options,
     })
 }
@@ -357,11 +312,7 @@ pub fn read_terms(entry: &Value, people: &MemberDirectory) -> Result<Option<Valu
 
 fn read_document(id: &str, entry: &Value, around: &EntryContext<'_>) -> Result<WantedDocument> {
     let entry: DocumentEntry = around.read(entry)?;
-    Ok(WantedDocument {
-        id: id.to_owned(),
-        contract: entry.contract,
-        data: entry.source.read()?,
-    })
+    Ok(WantedDocument { id: id.to_owned(), contract: entry.contract, data: entry.source.read()? })
 }
 
 #[cfg(test)]
@@ -392,10 +343,7 @@ mod tests {
         for (name, content) in [
             ("a.md", "# Sepsis\n"),
             ("a.json", "{\"price\": 1.5}"),
-            (
-                "policy.json",
-                "{\"pcr4\": [\"ab\"], \"x-ms-sevsnpvm-hostdata\": [\"cd\"]}",
-            ),
+            ("policy.json", "{\"pcr4\": [\"ab\"], \"x-ms-sevsnpvm-hostdata\": [\"cd\"]}"),
             ("sealed.json", "{\"sealed\": true}"),
             ("people.json", "{\"contact\": [\"jo@helio.example\"]}"),
             ("helio_cert.pem", &certificate.to_pem()),
@@ -432,13 +380,8 @@ service: {recovery-threshold: 2}
         let read = read_text(text).unwrap();
         let helio = &read.members[0];
         let admission: &Action = helio.admission.as_ref().unwrap();
-        assert_eq!(
-            admission.args.as_ref().unwrap()["member_data"],
-            json!({"identifier": "Helio Labs"})
-        );
-        let [contract] = read.contracts.as_slice() else {
-            panic!("{read:#?}")
-        };
+        assert_eq!(admission.args.as_ref().unwrap()["member_data"], json!({"identifier": "Helio Labs"}));
+        let [contract] = read.contracts.as_slice() else { panic!("{read:#?}") };
         assert_eq!((contract.id.as_str(), &contract.data), ("no", &json!("# Sepsis\n")));
         let terms = json!({
             "parties": [ADA, helio.id],
@@ -450,17 +393,11 @@ service: {recovery-threshold: 2}
             ]},
         });
         assert_eq!(contract.terms.as_ref(), Some(&terms));
-        let kinds: Vec<(&str, Operation)> = contract
-            .policy
-            .iter()
-            .map(|part| (part.kind.as_str(), part.operation))
-            .collect();
+        let kinds: Vec<(&str, Operation)> =
+            contract.policy.iter().map(|part| (part.kind.as_str(), part.operation)).collect();
         assert_eq!(kinds, [("snp-cvm", Operation::Add), ("snp-caci", Operation::Add)]);
         assert_eq!(contract.options, ["logging"]);
-        assert_eq!(
-            (read.documents[0].id.as_str(), read.recovery_threshold),
-            ("vitals-1.20", Some(2))
-        );
+        assert_eq!((read.documents[0].id.as_str(), read.recovery_threshold), ("vitals-1.20", Some(2)));
     }
 
     #[test]
@@ -475,9 +412,7 @@ service: {recovery-threshold: 2}
     fn example_consortium_is_valid() {
         let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/consortium");
         let read = super::read(&example, &MemberDirectory::new(Vec::new()), &Reporter::silent()).unwrap();
-        let [contract] = read.contracts.as_slice() else {
-            panic!("{read:#?}")
-        };
+        let [contract] = read.contracts.as_slice() else { panic!("{read:#?}") };
         let ids: Vec<&str> = read.members.iter().map(|member| member.id.as_str()).collect();
         assert_eq!(contract.terms.as_ref().unwrap()["parties"], json!(ids));
         assert_eq!((contract.policy.len(), read.documents.len()), (1, 1));
@@ -507,51 +442,27 @@ service: {recovery-threshold: 2}
         for (text, says) in [
             ("members: {}".to_owned(), "the format version is missing"),
             ("cgs: 2".to_owned(), "only version 1 is supported"),
-            (
-                "cgs: 1\ncontract: {}".to_owned(),
-                "unknown key \"contract\". Valid keys are cgs, members, ",
-            ),
+            ("cgs: 1\ncontract: {}".to_owned(), "unknown key \"contract\". Valid keys are cgs, members, "),
             ("cgs: 1\nusers: {}".to_owned(), "names and addresses do not belong"),
             ("cgs: 1\ncontracts: [a]".to_owned(), "contracts: expected a mapping"),
             (
                 "cgs: 1\nservice: {recovery-threshold: two}".to_owned(),
                 "service: recovery-threshold: invalid value \"two\"",
             ),
-            (
-                contract("untill: x"),
-                "contracts: trial: unknown key \"untill\". Valid keys are file, text, party, ",
-            ),
+            (contract("untill: x"), "contracts: trial: unknown key \"untill\". Valid keys are file, text, party, "),
             (contract("untill: x"), "Did you mean until?"),
             (contract("until: soon"), "contracts: trial: invalid date \"soon\""),
-            (
-                contract("until: [a, b]"),
-                "until: expected a single string, but found a list",
-            ),
+            (contract("until: [a, b]"), "until: expected a single string, but found a list"),
             (contract("limit: \"moons: 5\""), "invalid limit \"moons: 5\""),
-            (
-                contract("limit: \"secret key: 5\""),
-                "secret \"key\" is unknown. Specify it as OWNER/key",
-            ),
+            (contract("limit: \"secret key: 5\""), "secret \"key\" is unknown. Specify it as OWNER/key"),
             (contract("party: adda"), "trial: party: member \"adda\" not found"),
             (contract("party: []"), "trial: party: the list is empty"),
-            (
-                "cgs: 1\njwt-issuers: {a: {jwks: a.json, audience: []}}".to_owned(),
-                "a: audience: the list is empty",
-            ),
+            ("cgs: 1\njwt-issuers: {a: {jwks: a.json, audience: []}}".to_owned(), "a: audience: the list is empty"),
             (contract("next-policy: policy.json"), "trial: missing: next-policy-from"),
             (contract("reviewer: ada"), "trial: missing: party, recipient"),
-            (
-                contract("policy: policy.json, host-data: ab"),
-                "policy cannot be used with host-data",
-            ),
-            (
-                contract("policy: ../policy.json"),
-                "trial: policy: \"../policy.json\" is outside",
-            ),
-            (
-                contract("text: maybe"),
-                "text: expected true or false, but found \"maybe\"",
-            ),
+            (contract("policy: policy.json, host-data: ab"), "policy cannot be used with host-data"),
+            (contract("policy: ../policy.json"), "trial: policy: \"../policy.json\" is outside"),
+            (contract("text: maybe"), "text: expected true or false, but found \"maybe\""),
             (
                 contract("option: execution"),
                 "option: invalid value \"execution\". Possible values are logging, telemetry",
@@ -560,14 +471,8 @@ service: {recovery-threshold: 2}
             (contract("terms: sealed.json"), "would disclose its text"),
             (member("ada"), "members: helio: expected a member ID"),
             (member("{data: people.json}"), "helio: missing: cert"),
-            (
-                member("{cert: helio_cert.pem, data: people.json}"),
-                "\"jo@helio.example\" is an email address",
-            ),
-            (
-                member("{cert: helio_cert.pem}, h: HELIO"),
-                "members: helio and h are the same member",
-            ),
+            (member("{cert: helio_cert.pem, data: people.json}"), "\"jo@helio.example\" is an email address"),
+            (member("{cert: helio_cert.pem}, h: HELIO"), "members: helio and h are the same member"),
         ] {
             let error = read_text(&text).unwrap_err();
             assert!(error.contains(says), "{text}\n{error}");

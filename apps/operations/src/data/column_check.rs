@@ -31,9 +31,7 @@ pub fn warn(path: &Path, reporter: &Reporter) -> bool {
     } else {
         vec![path.to_owned()]
     };
-    let tables = files
-        .iter()
-        .filter(|file| has_format(&file.to_string_lossy(), &TABLE_FORMATS));
+    let tables = files.iter().filter(|file| has_format(&file.to_string_lossy(), &TABLE_FORMATS));
     if tables.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>() >= SLOW_BYTES {
         reporter.note(format!("checking the columns of {}", path.display()));
     }
@@ -74,10 +72,7 @@ fn check<'a>(files: impl IntoIterator<Item = (String, Source<'a>)>) -> Vec<Strin
             failures.push(format!("could not check the columns of {name:?}: {why}"));
         }
     }
-    let mut all = survey
-        .into_mixed_columns()
-        .map(|column| column.to_string())
-        .chain(failures);
+    let mut all = survey.into_mixed_columns().map(|column| column.to_string()).chain(failures);
     let mut warnings: Vec<String> = all.by_ref().take(MAX_WARNINGS).collect();
     let more = all.count();
     warnings.extend((more > 0).then(|| format!("and {more} more")));

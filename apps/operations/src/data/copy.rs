@@ -25,11 +25,7 @@ pub enum IoLocation {
 impl IoLocation {
     /// Interprets a path argument, where `-` means the standard stream called `stream`.
     pub fn from_path(path: &Path, stream: &'static str) -> Self {
-        if path == Path::new("-") {
-            Self::Stream(stream)
-        } else {
-            Self::File(path.to_owned())
-        }
+        if path == Path::new("-") { Self::Stream(stream) } else { Self::File(path.to_owned()) }
     }
 
     /// Returns a function that converts an I/O error at this location into a CLI error.
@@ -92,9 +88,7 @@ impl<'a> Progress<'a> {
             if read == 0 {
                 return Ok(self.done - start);
             }
-            target
-                .write_all(self.buffer.get(..read).unwrap_or_default())
-                .map_err(to.error_mapper())?;
+            target.write_all(self.buffer.get(..read).unwrap_or_default()).map_err(to.error_mapper())?;
             self.add(read)?;
         }
     }
@@ -111,8 +105,7 @@ impl<'a> Progress<'a> {
 
     /// Like [`Self::add`], for a reader that reports its own progress.
     pub fn add_or_stop(&mut self, bytes: usize) -> io::Result<()> {
-        self.add(bytes)
-            .map_err(|_| io::Error::other("the command was interrupted"))
+        self.add(bytes).map_err(|_| io::Error::other("the command was interrupted"))
     }
 
     /// Clears the progress line.

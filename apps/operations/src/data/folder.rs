@@ -40,11 +40,7 @@ impl Folder {
     /// Scans all entries, so that problems are reported before anything is written.
     pub fn new(path: &Path, follows_links: bool) -> Result<Self> {
         let path = path.canonicalize().map_err(CliError::file(path))?;
-        let mut folder = Self {
-            path,
-            follows_links,
-            size: 0,
-        };
+        let mut folder = Self { path, follows_links, size: 0 };
         let mut size = 0;
         let mut faults = Vec::new();
         folder.walk(&mut |path, found| {
@@ -64,10 +60,7 @@ impl Folder {
         if more > 0 {
             faults.push(format!("and {more} more"));
         }
-        Err(usage!(
-            "nothing was encrypted, because these entries cannot be archived:\n  {}",
-            faults.join("\n  ")
-        ))
+        Err(usage!("nothing was encrypted, because these entries cannot be archived:\n  {}", faults.join("\n  ")))
     }
 
     pub fn path(&self) -> &Path {
@@ -76,9 +69,7 @@ impl Folder {
 
     /// Returns the folder's name, which is the top-level directory in the archive.
     pub fn name(&self) -> String {
-        self.path
-            .file_name()
-            .map_or("data".into(), |name| name.to_string_lossy().into_owned())
+        self.path.file_name().map_or("data".into(), |name| name.to_string_lossy().into_owned())
     }
 
     /// Returns the paths of all files, relative to the folder.
@@ -103,10 +94,7 @@ impl Folder {
         if !path.canonicalize().is_ok_and(|path| path.starts_with(&self.path)) {
             return Ok(());
         }
-        Err(usage!(
-            "{what} would be included in the encrypted data. Keep it outside {}",
-            self.path.display()
-        ))
+        Err(usage!("{what} would be included in the encrypted data. Keep it outside {}", self.path.display()))
     }
 
     /// Calls `visit` for each entry, directories before their contents, passing either its metadata or the reason why
@@ -118,11 +106,8 @@ impl Folder {
     }
 
     fn enter(&self, folder: &Path, above: &mut Vec<(u64, u64)>, visit: &mut Visit) -> Result {
-        let names = fs::read_dir(folder).and_then(|entries| {
-            entries
-                .map(|entry| Ok(entry?.file_name()))
-                .collect::<io::Result<Vec<OsString>>>()
-        });
+        let names = fs::read_dir(folder)
+            .and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<OsString>>>());
         let mut names = match names {
             Ok(names) => names,
             Err(why) => return visit(folder, Err(why.to_string())),
@@ -156,9 +141,7 @@ impl Folder {
             if !self.follows_links {
                 return Err("a symbolic link; use --follow-links to include its target".into());
             }
-            found = path
-                .metadata()
-                .map_err(|why| format!("a symbolic link whose target cannot be read: {why}"))?;
+            found = path.metadata().map_err(|why| format!("a symbolic link whose target cannot be read: {why}"))?;
         }
         if !found.is_dir() && !found.is_file() {
             return Err("a socket, pipe or device; remove it from the directory".into());
@@ -209,18 +192,11 @@ pub fn pack(folder: &Folder, (output, to): (&mut impl Write, &IoLocation), work:
     let mut progress = Progress::new(Some(folder.size), work);
     let prefix = folder.name();
     let mut size = 0;
-    write_extension(
-        (output, to),
-        EntryType::XGlobalHeader,
-        "pax_global_header",
-        FOLDER_MARKER,
-    )?;
+    write_extension((output, to), EntryType::XGlobalHeader, "pax_global_header", FOLDER_MARKER)?;
     folder.walk(&mut |path, found| {
         let from = IoLocation::File(path.to_owned());
         let found = found.map_err(|why| {
-            CliError::Conflict(format!(
-                "{from} changed during encryption and can no longer be archived: {why}"
-            ))
+            CliError::Conflict(format!("{from} changed during encryption and can no longer be archived: {why}"))
         })?;
         let inner = path.strip_prefix(&folder.path).unwrap_or(path);
         let mut name = Path::new(&prefix).join(inner).into_os_string().into_vec();
@@ -254,12 +230,7 @@ fn write_header((output, to): (&mut impl Write, &IoLocation), mut header: Header
     header.set_size(size);
     let field = &mut header.as_old_mut().name;
     if name.len() > field.len() {
-        write_extension(
-            (output, to),
-            EntryType::GNULongName,
-            "././@LongLink",
-            &[name, b"\0"].concat(),
-        )?;
+        write_extension((output, to), EntryType::GNULongName, "././@LongLink", &[name, b"\0"].concat())?;
     }
     field.iter_mut().zip(name).for_each(|(to, from)| *to = *from);
     header.set_cksum();
@@ -273,11 +244,7 @@ fn write_extension(
     name: &str,
     content: &[u8],
 ) -> Result {
-    let mut header = if kind.is_pax_global_extensions() {
-        Header::new_ustar()
-    } else {
-        Header::new_gnu()
-    };
+    let mut header = if kind.is_pax_global_extensions() { Header::new_ustar() } else { Header::new_gnu() };
     header.set_entry_type(kind);
     header.set_mode(0o644);
     write_header((output, to), header, name.as_bytes(), content.len() as u64)?;
@@ -288,16 +255,12 @@ fn write_extension(
 /// Pads an entry's content to a whole number of blocks.
 fn pad((output, to): (&mut impl Write, &IoLocation), length: u64) -> Result {
     let rest = usize::try_from(length.next_multiple_of(BLOCK as u64) - length).unwrap_or_default();
-    output
-        .write_all([0; BLOCK].get(..rest).unwrap_or_default())
-        .map_err(to.error_mapper())
+    output.write_all([0; BLOCK].get(..rest).unwrap_or_default()).map_err(to.error_mapper())
 }
 
 /// Returns `true` if the first two blocks of decrypted data identify a packed folder.
 pub fn is_packed(start: &[u8]) -> bool {
-    start
-        .get(BLOCK..)
-        .is_some_and(|record| record.starts_with(FOLDER_MARKER))
+    start.get(BLOCK..).is_some_and(|record| record.starts_with(FOLDER_MARKER))
 }
 
 /// Extracts an archive into a new folder, stripping the top-level directory, and returns the total size of the files in
@@ -318,9 +281,7 @@ pub fn unpack(
         }
         if kind.is_gnu_longname() {
             let mut name = Vec::new();
-            Read::take(&mut entry, MAX_PATH + 1)
-                .read_to_end(&mut name)
-                .map_err(from.error_mapper())?;
+            Read::take(&mut entry, MAX_PATH + 1).read_to_end(&mut name).map_err(from.error_mapper())?;
             long_name = Some(name);
             continue;
         }
@@ -344,15 +305,9 @@ pub fn unpack(
             let mut file = file.map_err(to.error_mapper())?;
             size += progress.copy((&mut entry, from), (&mut file, &to))?;
             // An out-of-range modification time is ignored rather than failing the extraction.
-            let _ = UNIX_EPOCH
-                .checked_add(Duration::from_secs(modified))
-                .map(|time| file.set_modified(time));
+            let _ = UNIX_EPOCH.checked_add(Duration::from_secs(modified)).map(|time| file.set_modified(time));
         } else {
-            return Err(unexpected_entry(
-                from,
-                name,
-                "it is neither a regular file nor a directory",
-            ));
+            return Err(unexpected_entry(from, name, "it is neither a regular file nor a directory"));
         }
     }
     // Read the source to its end, which verifies that it was not truncated.
@@ -376,10 +331,7 @@ fn inner_path(name: &[u8]) -> Option<PathBuf> {
     let is_plain = |component: &Component<'_>| matches!(component, Component::Normal(_));
     components.next().filter(is_plain)?;
     let inner = components.as_path();
-    inner
-        .components()
-        .all(|component| is_plain(&component))
-        .then(|| inner.to_owned())
+    inner.components().all(|component| is_plain(&component)).then(|| inner.to_owned())
 }
 
 #[cfg(test)]
@@ -390,13 +342,7 @@ mod tests {
     fn unpacked(room: &Path, kind: EntryType, name: &str) -> Result<(), String> {
         let place = IoLocation::Stream("an archive");
         let mut archive = Vec::new();
-        write_extension(
-            (&mut archive, &place),
-            EntryType::XGlobalHeader,
-            "pax_global_header",
-            FOLDER_MARKER,
-        )
-        .unwrap();
+        write_extension((&mut archive, &place), EntryType::XGlobalHeader, "pax_global_header", FOLDER_MARKER).unwrap();
         assert!(is_packed(&archive));
         let mut header = Header::new_gnu();
         header.set_entry_type(kind);
@@ -406,9 +352,7 @@ mod tests {
         archive.extend([0; 2 * BLOCK]);
         let work = InterruptibleWork::default();
         let fill = |folder: &Path| unpack((&mut &*archive, &place), folder, &mut Progress::new(None, &work));
-        work.make_folder(&room.join("data"), fill)
-            .map(drop)
-            .map_err(|why| why.to_string())
+        work.make_folder(&room.join("data"), fill).map(drop).map_err(|why| why.to_string())
     }
 
     #[test]
@@ -423,21 +367,9 @@ mod tests {
             (EntryType::Regular, "/tmp/stray", "points outside"),
             (EntryType::Directory, "..", "points outside"),
             (EntryType::Regular, &long, "points outside"),
-            (
-                EntryType::Symlink,
-                "patients/link",
-                "neither a regular file nor a directory",
-            ),
-            (
-                EntryType::Link,
-                "patients/link",
-                "neither a regular file nor a directory",
-            ),
-            (
-                EntryType::Char,
-                "patients/device",
-                "neither a regular file nor a directory",
-            ),
+            (EntryType::Symlink, "patients/link", "neither a regular file nor a directory"),
+            (EntryType::Link, "patients/link", "neither a regular file nor a directory"),
+            (EntryType::Char, "patients/device", "neither a regular file nor a directory"),
             (EntryType::Regular, "patients", "data"),
         ] {
             let said = unpacked(&room, kind, name).unwrap_err();
@@ -447,10 +379,7 @@ mod tests {
         assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 1);
         // The archive of a data set with parts has no entries for directories.
         unpacked(&room, EntryType::Regular, "patients/implied/file").unwrap();
-        assert_eq!(
-            room.join("data/implied/file").metadata().unwrap().permissions().mode() & 0o7777,
-            0o700
-        );
+        assert_eq!(room.join("data/implied/file").metadata().unwrap().permissions().mode() & 0o7777, 0o700);
     }
 
     #[test]
@@ -462,10 +391,7 @@ mod tests {
         let place = IoLocation::File(path.clone());
         let before = file.metadata().unwrap();
         check_unchanged(&file, &before, 4, &place).unwrap();
-        assert!(
-            check_unchanged(&file, &before, 3, &place).is_err(),
-            "it was truncated and written again"
-        );
+        assert!(check_unchanged(&file, &before, 3, &place).is_err(), "it was truncated and written again");
         fs::write(&path, "row\nrow\n").unwrap();
         let said = check_unchanged(&file, &before, 4, &place).unwrap_err().to_string();
         assert!(said.contains("growing.csv changed while it was being read"), "{said}");

@@ -37,12 +37,7 @@ impl ImportedTable {
         let plan = typed::inspect(&original.input(), options, &mut |bytes| advance(&mut progress, bytes));
         progress.end();
         let plan = plan?;
-        Ok(Self {
-            is_header_doubtful: !plan.is_header_certain(),
-            plan,
-            original,
-            shares_columns: false,
-        })
+        Ok(Self { is_header_doubtful: !plan.is_header_certain(), plan, original, shares_columns: false })
     }
 
     /// Returns the columns as the parties would see them.
@@ -62,9 +57,7 @@ impl ImportedTable {
         output: &mut (dyn Write + Send),
         progress: &mut Progress<'_>,
     ) -> Result {
-        let written = self
-            .plan
-            .write_part(index, output, &mut |bytes| advance(progress, bytes));
+        let written = self.plan.write_part(index, output, &mut |bytes| advance(progress, bytes));
         progress.work.check()?;
         written.map_err(|why| to_cli_error(&why, &self.original))
     }
@@ -95,15 +88,8 @@ pub fn merge_choices(choices: impl IntoIterator<Item = (String, ColumnChoice)>) 
 
 /// Says where a question arises and why, without the options that answer it.
 pub fn describe_question(question: &Question) -> String {
-    let part = question
-        .part
-        .as_ref()
-        .map(|part| format!(" of {part:?}"))
-        .unwrap_or_default();
-    format!(
-        "Column {:?}, line {}{part}: {}",
-        question.column, question.line, question.explanation
-    )
+    let part = question.part.as_ref().map(|part| format!(" of {part:?}")).unwrap_or_default();
+    format!("Column {:?}, line {}{part}: {}", question.column, question.line, question.explanation)
 }
 
 /// Converts an error of the importer to one that names the file.
@@ -115,25 +101,14 @@ pub fn to_cli_error(why: &ImportError, original: &Original) -> CliError {
 /// The sample must fit the `columns` that the owner shares.
 pub fn sample(path: &Path, columns: Option<&[SharedColumn]>, to: &Path, reporter: &Reporter) -> Result<PathBuf> {
     let original = Original::from_path(path, true)?;
-    let options = Options {
-        agreed: columns.map(schema_of).transpose()?,
-        ..Options::default()
-    };
+    let options = Options { agreed: columns.map(schema_of).transpose()?, ..Options::default() };
     let work = InterruptibleWork::default();
     let table = ImportedTable::read(original.clone(), &options, &work).map_err(|why| to_cli_error(&why, &original))?;
     reporter.note(format!("{}: {}", path.display(), table.plan.report()));
     let is_folder = table.plan.is_folder();
-    let result = to.join(if is_folder {
-        "sample".to_owned()
-    } else {
-        format!("sample.{FILE_FORMAT}")
-    });
+    let result = to.join(if is_folder { "sample".to_owned() } else { format!("sample.{FILE_FORMAT}") });
     for (index, part) in table.plan.parts().iter().enumerate() {
-        let file = if is_folder {
-            result.join(&part.path)
-        } else {
-            result.clone()
-        };
+        let file = if is_folder { result.join(&part.path) } else { result.clone() };
         make_directory(directory(&file))?;
         let mut output = BufWriter::new(File::create_new(&file).map_err(CliError::file(&file))?);
         table.write_part(index, &mut output, &mut Progress::new(None, &work))?;
@@ -149,16 +124,11 @@ pub(super) fn schema_of(columns: &[SharedColumn]) -> Result<Schema> {
         let kind = kind.map_err(|_| usage!("this cgs version does not know the type {:?}", column.kind))?;
         Ok((column.name.clone(), kind))
     };
-    Ok(Schema::from_columns(
-        columns.iter().map(parse).collect::<Result<Vec<_>>>()?,
-    ))
+    Ok(Schema::from_columns(columns.iter().map(parse).collect::<Result<Vec<_>>>()?))
 }
 
 pub(super) fn columns_of(schema: &Schema) -> Vec<SharedColumn> {
-    let shared = |(name, kind): (&str, ValueType)| SharedColumn {
-        name: name.to_owned(),
-        kind: kind.to_string(),
-    };
+    let shared = |(name, kind): (&str, ValueType)| SharedColumn { name: name.to_owned(), kind: kind.to_string() };
     schema.columns().map(shared).collect()
 }
 
@@ -173,9 +143,7 @@ mod tests {
     #[test]
     fn choices_can_contain_equals_signs_and_add_up() {
         let parsed = ["a=b=decimal", "a=b=missing:x=y", "c=date", "c=text"].map(|text| parse_choice(text).unwrap());
-        let merged = merge_choices(parsed)
-            .into_iter()
-            .map(|(name, choice)| format!("{name} {choice}"));
+        let merged = merge_choices(parsed).into_iter().map(|(name, choice)| format!("{name} {choice}"));
         assert_eq!(merged.collect::<Vec<_>>(), ["a=b decimal+missing:x=y", "c text"]);
         assert!(parse_choice("amount").is_err() && parse_choice("amount=money").is_err());
     }

@@ -42,12 +42,7 @@ impl<'a> LabelledFile<'a> {
                 .map_err(|why| place.error_mapper()(why.into()))?;
         }
         drop(opened);
-        Ok(Self {
-            path,
-            file,
-            place,
-            label,
-        })
+        Ok(Self { path, file, place, label })
     }
 
     /// Reads the whole file and returns its version.
@@ -62,10 +57,7 @@ impl<'a> LabelledFile<'a> {
             Some(label) => label.format(),
             None => format_of(name.strip_suffix(".age").unwrap_or(&name)),
         };
-        Ok(InputVersion {
-            version: Arc::new(version.map_err(self.place.error_mapper())?),
-            format,
-        })
+        Ok(InputVersion { version: Arc::new(version.map_err(self.place.error_mapper())?), format })
     }
 
     /// Returns the file's version, or `None` if the file is a pipe or is too large to have one.
@@ -99,9 +91,7 @@ impl<'a> InterruptibleReader<'a> {
 
 impl Read for InterruptibleReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.work
-            .check()
-            .map_err(|_| io::Error::other("the command was interrupted"))?;
+        self.work.check().map_err(|_| io::Error::other("the command was interrupted"))?;
         self.file.read(buffer)
     }
 }

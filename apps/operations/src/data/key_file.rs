@@ -103,12 +103,7 @@ pub async fn grant(request: KeyRequest<'_>, choices: ServiceChoices, owner: &Own
     for warning in grant.warnings() {
         owner.reporter.note(warning);
     }
-    Ok(GrantedKey {
-        secret_id,
-        files: grant.files,
-        services,
-        missing,
-    })
+    Ok(GrantedKey { secret_id, files: grant.files, services, missing })
 }
 
 /// A description and a key that have passed every check, and of which nothing has been stored yet.
@@ -156,11 +151,7 @@ impl<'a> KeyPublication<'a> {
                 ));
             }
         };
-        Ok(Self {
-            publication,
-            grant,
-            services,
-        })
+        Ok(Self { publication, grant, services })
     }
 
     /// Returns the version number of the granted file, or `None` if no file has been encrypted yet.
@@ -209,12 +200,7 @@ impl<'a> KeyGrant<'a> {
             description: description_digest(table),
         });
         let (files, input) = selection::select(&request, table, &record, is_signing).await?;
-        Ok(Self {
-            request,
-            files,
-            input,
-            record,
-        })
+        Ok(Self { request, files, input, record })
     }
 
     fn data(&self) -> GrantedData<'_> {
@@ -285,8 +271,5 @@ fn unknown_name_warning(name: &str, record: &KeyRecord) -> String {
     }
     let listed: Vec<String> = names.iter().take(MAX_LISTED).map(|name| format!("{name:?}")).collect();
     let more = if names.len() > MAX_LISTED { ", …" } else { "" };
-    format!(
-        "{warning}. Files encrypted on this machine: {}{more}",
-        listed.join(", ")
-    )
+    format!("{warning}. Files encrypted on this machine: {}{more}", listed.join(", "))
 }

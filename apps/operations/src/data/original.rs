@@ -46,14 +46,7 @@ impl Original {
                 path.display()
             ));
         };
-        Ok(Self {
-            name,
-            size: Some(size),
-            location: Location::Path {
-                path: path.to_owned(),
-                follows_links,
-            },
-        })
+        Ok(Self { name, size: Some(size), location: Location::Path { path: path.to_owned(), follows_links } })
     }
 
     /// Describes a file that the web UI has received.
@@ -61,11 +54,7 @@ impl Original {
         name: &str,
         open: impl Fn() -> Result<Source<'static>, FileError> + Send + Sync + 'static,
     ) -> Self {
-        Self {
-            name: name.to_owned(),
-            size: None,
-            location: Location::Upload(Arc::new(open)),
-        }
+        Self { name: name.to_owned(), size: None, location: Location::Upload(Arc::new(open)) }
     }
 
     /// Returns whether the data has a table's format, unlike a model or an image.

@@ -30,8 +30,7 @@ pub struct AgentFiles {
 impl Owner<'_> {
     /// Returns the profile's store.
     pub fn store(&self) -> Result<Option<ProfileStore>> {
-        self.profile
-            .map_or(Ok(None), |(profiles, name)| Ok(ProfileStore::load(profiles, name)?))
+        self.profile.map_or(Ok(None), |(profiles, name)| Ok(ProfileStore::load(profiles, name)?))
     }
 
     /// Returns the ID of the owner's secret `name`. A user with a token does not know its own ID.
@@ -58,8 +57,7 @@ impl Owner<'_> {
         file: &str,
         change: impl FnOnce(&mut T),
     ) -> Result {
-        self.profile
-            .map_or(Ok(()), |(profiles, name)| update_profile(profiles, name, file, change))
+        self.profile.map_or(Ok(()), |(profiles, name)| update_profile(profiles, name, file, change))
     }
 }
 

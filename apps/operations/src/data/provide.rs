@@ -152,9 +152,9 @@ pub fn provide<'a>(
         let gives_consent = matches!(&content, Content::Table(table) if table.gives_consent);
         let granted = next.grant(content, publication.as_ref(), &mut journal).await?;
         if let Err(why) = next.finish(journal).await {
-            owner.reporter.note(format!(
-                "warning: the data is granted, but its earlier versions were not cleaned up: {why}"
-            ));
+            owner
+                .reporter
+                .note(format!("warning: the data is granted, but its earlier versions were not cleaned up: {why}"));
         }
         if let Some(publication) = &publication {
             publication.accept(granted.proposal.as_deref(), owner.service).await?;
@@ -301,11 +301,7 @@ impl<'a> NextVersion<'a> {
             Ok(proposal)
         };
         match storing.await {
-            Ok(proposal) => Ok(GrantedVersion {
-                input: sent.input,
-                parts: sent.parts,
-                proposal,
-            }),
+            Ok(proposal) => Ok(GrantedVersion { input: sent.input, parts: sent.parts, proposal }),
             Err(CliError::Client(why)) if why.is_outcome_unknown() => {
                 journal.assume_granted();
                 Err(why.into())
@@ -341,9 +337,7 @@ impl<'a> NextVersion<'a> {
         let transaction = match self.kept_key {
             Some(_) => journal.granted().and_then(|granted| granted.transaction.clone()),
             // Without the transaction, the next refresh asks before it replaces the grant.
-            None => last_change(self.request.contract, &self.secret_id, self.owner.service)
-                .await
-                .unwrap_or_default(),
+            None => last_change(self.request.contract, &self.secret_id, self.owner.service).await.unwrap_or_default(),
         };
         journal.commit(transaction).await
     }
@@ -351,16 +345,11 @@ impl<'a> NextVersion<'a> {
 
 /// Returns the grant of the file with this label, and of later files for the same key.
 fn since(label: &DataLabel) -> GrantedFiles {
-    GrantedFiles::Since {
-        first: DataLabel::new(&label.name, label.number),
-        is_asked: true,
-    }
+    GrantedFiles::Since { first: DataLabel::new(&label.name, label.number), is_asked: true }
 }
 
 fn contract_in_name(contract: &str) -> String {
-    let plain = contract
-        .chars()
-        .map(|c| if c.is_ascii_alphanumeric() { c } else { '-' });
+    let plain = contract.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' });
     plain.take(MAX_CONTRACT_CHARS).collect()
 }
 

@@ -150,8 +150,7 @@ impl KeyRecord {
     pub fn inherit(&mut self, replaced: &[String], name: &str) {
         for contract in replaced {
             let input = self.granted_input(contract, name);
-            self.inherited
-                .extend(self.granted(contract, name).map(|files| (files, input)));
+            self.inherited.extend(self.granted(contract, name).map(|files| (files, input)));
             self.granted.remove(&grant_id(contract, name));
         }
     }
@@ -170,24 +169,14 @@ impl KeyRecord {
 
     /// Returns the label of the newest file encrypted for the data called `name`.
     pub fn newest(&self, name: &str) -> Option<DataLabel> {
-        let labels = self
-            .encrypted
-            .iter()
-            .map(|(name, number)| DataLabel::new(name, *number));
-        labels
-            .filter(|label| label.is_of(name))
-            .max_by_key(|label| label.number)
+        let labels = self.encrypted.iter().map(|(name, number)| DataLabel::new(name, *number));
+        labels.filter(|label| label.is_of(name)).max_by_key(|label| label.number)
     }
 
     /// Returns `label` with a version number above all previous versions, even if the clock was set back.
     pub fn next_label(&self, label: DataLabel) -> DataLabel {
-        let after = self
-            .newest(&label.name)
-            .map_or(0, |newest| newest.number.saturating_add(1));
-        DataLabel {
-            number: label.number.max(after),
-            ..label
-        }
+        let after = self.newest(&label.name).map_or(0, |newest| newest.number.saturating_add(1));
+        DataLabel { number: label.number.max(after), ..label }
     }
 
     /// Returns the default file for granting a table to a contract, which is never older than the previously granted
@@ -265,10 +254,9 @@ impl KeyRecord {
                 contract: contract.to_owned(),
                 description: description.clone(),
             }),
-            None => GrantedFiles::Since {
-                first: DataLabel::new(&granted.name, granted.since),
-                is_asked: granted.is_asked,
-            },
+            None => {
+                GrantedFiles::Since { first: DataLabel::new(&granted.name, granted.since), is_asked: granted.is_asked }
+            }
         })
     }
 
@@ -287,11 +275,7 @@ impl KeyRecord {
 
     /// Records that `keys` were granted, either wrapped by a key service or stored in the service.
     pub fn set_custody(&mut self, keys: &[Identity], is_wrapped: bool) {
-        let holders = if is_wrapped {
-            &mut self.in_key_service
-        } else {
-            &mut self.in_service
-        };
+        let holders = if is_wrapped { &mut self.in_key_service } else { &mut self.in_service };
         holders.extend(fingerprints(keys));
     }
 
@@ -343,8 +327,7 @@ pub fn version_now() -> u64 {
 /// Formats a file label's version number, which is its encryption time, as a UTC timestamp.
 pub fn file_time(number: u64) -> String {
     let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(number) * 1_000_000).ok();
-    time.and_then(|time| time.format(&Rfc3339).ok())
-        .unwrap_or_else(|| number.to_string())
+    time.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_else(|| number.to_string())
 }
 
 /// Identifies keys by the digests of their public keys.
@@ -399,10 +382,7 @@ mod tests {
         grant(&mut record, "study", 2);
         assert_eq!(default(&record, "other"), GrantedTo("study".into()));
         encrypt(&mut record, 3, "d1", Some("study"));
-        assert_eq!(
-            (default(&record, "study"), default(&record, "other")),
-            (Number(3), Unknown)
-        );
+        assert_eq!((default(&record, "study"), default(&record, "other")), (Number(3), Unknown));
         // Simulate granting a newer file that was encrypted on another machine.
         grant(&mut record, "study", 9);
         assert_eq!(default(&record, "study"), Number(9));
@@ -416,10 +396,7 @@ mod tests {
         let mut record = KeyRecord::default();
         grant(&mut record, "study", 1);
         encrypt(&mut record, 2, "d1", None);
-        assert_eq!(
-            (granting(&record, "study"), signing(&record, "other")),
-            (Number(2), Number(2))
-        );
+        assert_eq!((granting(&record, "study"), signing(&record, "other")), (Number(2), Number(2)));
         // The table for contract `other` was signed on another machine.
         assert_eq!(granting(&record, "other"), SharedWith("study".into()));
         grant(&mut record, "other", 2);
@@ -430,10 +407,7 @@ mod tests {
         assert_eq!(granting(&record, "other"), SharedWith("study".into()));
         encrypt(&mut record, 4, "d1", Some("study"));
         encrypt(&mut record, 5, "d1", Some("other"));
-        assert_eq!(
-            (granting(&record, "study"), granting(&record, "other")),
-            (Number(4), Number(5))
-        );
+        assert_eq!((granting(&record, "study"), granting(&record, "other")), (Number(4), Number(5)));
         record.add(&DataLabel::new("patients", 6));
         assert_eq!(granting(&record, "study"), SharedWith("other".into()));
     }
@@ -448,10 +422,7 @@ mod tests {
         let text = r#"{"encrypted": {"patients": 7}, "granted": {"study/patients": {"name": "patients", "since": 7, "is_asked": false}}}"#;
         let record: KeyRecord = serde_json::from_str(text).unwrap();
         assert!(record.was_in_service(&[Identity::generate().unwrap()]));
-        assert_eq!(
-            record.default_file("study", "patients", "d1", false),
-            DefaultFile::Number(7)
-        );
+        assert_eq!(record.default_file("study", "patients", "d1", false), DefaultFile::Number(7));
     }
 
     #[test]
@@ -470,12 +441,7 @@ mod tests {
         let key = folder.path().join("data.key");
         std::fs::write(&key, "").unwrap();
         assert!(KeyRecord::load(&key).newest("adults").is_none());
-        let versions = [
-            ("adults.csv", 5),
-            ("adults.csv", 7),
-            ("adults.parquet", 6),
-            ("children", 9),
-        ];
+        let versions = [("adults.csv", 5), ("adults.csv", 7), ("adults.parquet", 6), ("children", 9)];
         std::thread::scope(|threads| {
             for (name, number) in versions {
                 let key = &key;
@@ -483,10 +449,7 @@ mod tests {
                     .spawn(move || KeyRecord::update(key, |record| record.add(&DataLabel::new(name, number))).unwrap());
             }
         });
-        let files = GrantedFiles::Since {
-            first: DataLabel::new("adults", 7),
-            is_asked: true,
-        };
+        let files = GrantedFiles::Since { first: DataLabel::new("adults", 7), is_asked: true };
         KeyRecord::update(&key, |record| record.set_granted("trial", "adults", &files)).unwrap();
         let mut record = KeyRecord::load(&key);
         assert_eq!(record.newest("adults"), Some(DataLabel::new("adults.csv", 7)));

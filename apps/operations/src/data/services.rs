@@ -85,15 +85,11 @@ impl ServiceChoices {
         let needs_tokens = store.as_ref().is_some_and(|store| store.audience().is_some());
         let kek = self.key.kek.as_ref().or(previous_kek);
         if needs_tokens || kek.is_some() {
-            require_owner_tokens(service, data.contract)
-                .await
-                .map_err(|why| token_error(why, owner.reporter))?;
+            require_owner_tokens(service, data.contract).await.map_err(|why| token_error(why, owner.reporter))?;
         }
         let wrapped = same_key.and_then(|previous| previous.key_service.as_ref());
-        if let Some(current) = current_grants(data.contract, service)
-            .await?
-            .iter()
-            .find(|grant| grant.name == data.name)
+        if let Some(current) =
+            current_grants(data.contract, service).await?.iter().find(|grant| grant.name == data.name)
         {
             self.check_nothing_dropped(current, kek.is_some(), store.is_some())?;
         }
@@ -101,9 +97,7 @@ impl ServiceChoices {
 
         let own_id = owner.secret_id(data.name);
         let secret_id = own_id.or_else(|| previous.map(|previous| previous.secret_id.clone()));
-        let allows_trusted_host = self
-            .allows_trusted_host(data.contract, secret_id.as_ref(), service)
-            .await?;
+        let allows_trusted_host = self.allows_trusted_host(data.contract, secret_id.as_ref(), service).await?;
         if allows_trusted_host && matches!(kek, Some(Kek::Azure(_))) {
             return Err(argument!(
                 "Azure Key Vault releases keys only to confidential hardware, so a trusted host cannot use this grant. \
@@ -220,25 +214,17 @@ pub fn token_error(why: OwnerTokenError, reporter: &Reporter) -> CliError {
 
 /// Returns whether the owner keeps other keys in a key service, and so may not expect the service to hold a new one.
 pub(super) async fn uses_key_service(contract: &str, owner: &Owner<'_>) -> Result<bool> {
-    let has_setup = owner
-        .profile
-        .map(|(profiles, name)| workflows::key_services::has_any(profiles, name));
+    let has_setup = owner.profile.map(|(profiles, name)| workflows::key_services::has_any(profiles, name));
     Ok(previous::has_used_key_service(owner)?
         || has_setup.transpose()? == Some(true)
-        || current_grants(contract, owner.service)
-            .await?
-            .iter()
-            .any(|grant| grant.has_key_service))
+        || current_grants(contract, owner.service).await?.iter().any(|grant| grant.has_key_service))
 }
 
 /// Returns what the service knows about the owner's grants that name a key service or storage.
 async fn current_grants(contract: &str, service: &Service) -> Result<Vec<OwnGrant>> {
     let mut identity = service.owner_identity(contract).await;
     // A contract that is not accepted yet will inherit the grants of the contract that it replaces.
-    if identity
-        .as_ref()
-        .is_err_and(|why| why.code() == Some("ContractNotFound"))
-    {
+    if identity.as_ref().is_err_and(|why| why.code() == Some("ContractNotFound")) {
         let terms = TextKind::Contract.read(service, contract).await?.terms;
         if let Some(replaced) = terms.and_then(|terms| Terms::from_json_lossy(&terms).replaces) {
             identity = service.owner_identity(&replaced).await;
@@ -313,10 +299,7 @@ impl ChosenServices {
             // A grant of exactly one file is replaced only with `--replace`, so that the next grant cannot widen it.
             let transaction = match data.files {
                 GrantedFiles::Only(_) => None,
-                _ => last_change(data.contract, secret_id, owner.service)
-                    .await
-                    .ok()
-                    .flatten(),
+                _ => last_change(data.contract, secret_id, owner.service).await.ok().flatten(),
             };
             grant = Some(PreviousGrant {
                 secret_id: secret_id.to_owned(),
@@ -356,12 +339,12 @@ impl ChosenServices {
     /// Lists what must still happen before a clean room of the contract can receive the key.
     pub async fn missing_steps(&self, contract: &str, service: &Service) -> Result<Vec<String>> {
         let mut steps = Vec::from_iter(match service.contract(contract).await?.state {
-            ContractState::Draft => Some(format!(
-                "the contract is still a draft. To propose it, run: cgs contract propose {contract}"
-            )),
-            ContractState::Proposed => Some(format!(
-                "the contract is still open for voting. To review it, run: cgs contract show {contract}"
-            )),
+            ContractState::Draft => {
+                Some(format!("the contract is still a draft. To propose it, run: cgs contract propose {contract}"))
+            }
+            ContractState::Proposed => {
+                Some(format!("the contract is still open for voting. To review it, run: cgs contract show {contract}"))
+            }
             ContractState::Accepted => None,
         });
         if self.hosts.operators.is_empty() && service.policy(contract).await?.claims.is_empty() {

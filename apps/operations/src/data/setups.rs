@@ -50,11 +50,7 @@ pub async fn includes(store: &Store, contract: &str, owner: &Owner<'_>) -> Resul
     let records: BTreeMap<String, SetupRecord> = owner.recall(FILE)?;
     let replaced = replaced_contracts(owner.service, contract).await?;
     let mut versions = replaced.iter().map(String::as_str).chain([contract]);
-    Ok(versions.any(|version| {
-        records
-            .get(version)
-            .is_some_and(|setup| setup.store.as_ref() == Some(store))
-    }))
+    Ok(versions.any(|version| records.get(version).is_some_and(|setup| setup.store.as_ref() == Some(store))))
 }
 
 fn load_all(profiles: &Profiles, profile: &str) -> client::Result<BTreeMap<String, SetupRecord>> {

@@ -18,9 +18,8 @@ impl TrustedHosts {
         let mut hosts = Self::from_policy(&policy);
         if found.state == ContractState::Proposed {
             let actions = service.proposal_actions(&found.proposal_id).await?.into_iter();
-            let changes = actions
-                .filter(|action| action.name == "set_clean_room_policy")
-                .filter_map(|action| action.args);
+            let changes =
+                actions.filter(|action| action.name == "set_clean_room_policy").filter_map(|action| action.args);
             for change in changes.filter(|change| change.get("contractId").is_some_and(|id| id == contract)) {
                 if let Some(Value::Object(claims)) = change.get("claims") {
                     hosts.add(claims);
@@ -74,16 +73,8 @@ impl TrustedHosts {
     }
 
     pub(super) fn names(&self) -> String {
-        let names: Vec<String> = self
-            .operators
-            .iter()
-            .map(|operator| format!("{:?}", operator.name))
-            .collect();
-        if names.is_empty() {
-            "none yet".to_owned()
-        } else {
-            one_line(&names.join(", ")).into_owned()
-        }
+        let names: Vec<String> = self.operators.iter().map(|operator| format!("{:?}", operator.name)).collect();
+        if names.is_empty() { "none yet".to_owned() } else { one_line(&names.join(", ")).into_owned() }
     }
 }
 

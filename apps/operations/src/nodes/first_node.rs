@@ -31,11 +31,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// the node could not be started or reached.
 pub fn is_configured(node: &NewNode<'_>, founder: &FounderName, own_certificate: &Path) -> Result<bool> {
     let published = node.published_address;
-    if published.ends_with(":0")
-        || published
-            .parse()
-            .is_ok_and(|address: SocketAddr| address.ip().is_unspecified())
-    {
+    if published.ends_with(":0") || published.parse().is_ok_and(|address: SocketAddr| address.ip().is_unspecified()) {
         return Err(argument!(
             "members cannot connect to {published}. Pass the address that they use as --published-address HOST:PORT"
         ));
@@ -127,13 +123,7 @@ pub async fn start_again(directory: &Path) -> Result<(String, bool)> {
                 "another program is listening on {address}, which the node needs. If that is this node, something else has started it"
             );
         }
-        start(&NewNode {
-            directory,
-            address,
-            published_address,
-            require_tee: false,
-        })
-        .await?;
+        start(&NewNode { directory, address, published_address, require_tee: false }).await?;
     }
     Ok((format!("https://{published_address}"), is_stopped))
 }
@@ -190,11 +180,7 @@ pub async fn start(node: &NewNode<'_>) -> Result {
     if is_in_use(node.address)? {
         // The login that follows checks that the listener is this service.
         let has_started = node.directory.join(SERVICE_CERT_FILE).exists();
-        return if has_started {
-            Ok(())
-        } else {
-            Err(address_in_use(node.address))
-        };
+        return if has_started { Ok(()) } else { Err(address_in_use(node.address)) };
     }
     // A node forbids core dumps, so only root can read its working directory. The absolute path identifies it instead.
     let file = node.directory.canonicalize()?.join(CONFIG_FILE);
@@ -203,11 +189,8 @@ pub async fn start(node: &NewNode<'_>) -> Result {
     if let Some(id) = process.id() {
         write(&node.directory.join(PID_FILE), format!("{id}\n"))?;
     }
-    let mut running = LocalNode {
-        directory: node.directory.to_owned(),
-        address: node.published_address.to_owned(),
-        process,
-    };
+    let mut running =
+        LocalNode { directory: node.directory.to_owned(), address: node.published_address.to_owned(), process };
     if running.wait_until_ready().await.is_err() {
         bail!(
             "the node did not respond at {}. Check that this machine can reach that address, and run the command \
@@ -224,9 +207,7 @@ fn is_in_use(address: &str) -> Result<bool> {
     match TcpListener::bind(address) {
         Ok(_) => Ok(false),
         Err(why) if why.kind() == io::ErrorKind::AddrInUse => Ok(true),
-        Err(why) => Err(usage!(
-            "cannot listen on {address}: {why}. Pass an --address of this machine"
-        )),
+        Err(why) => Err(usage!("cannot listen on {address}: {why}. Pass an --address of this machine")),
     }
 }
 

@@ -29,10 +29,7 @@ pub fn is_meant(offer: &Offer, who: &str) -> bool {
 #[must_use]
 pub fn describe(offer: &Offer) -> String {
     let origin = &offer.key.origin;
-    let program = origin
-        .binding
-        .as_ref()
-        .map_or("no TEE".into(), |binding| binding.program.to_string());
+    let program = origin.binding.as_ref().map_or("no TEE".into(), |binding| binding.program.to_string());
     one_line(&format!("node {} at {} ({program})", short(&origin.node), offer.url)).into_owned()
 }
 
@@ -83,21 +80,13 @@ pub fn completion(node: &str, backup: &str) -> String {
 /// Returns the ID of the node `new` if it took over in the latest handover, and the node `old` is gone.
 pub async fn completed(service: &Service, old: &str, new: &str, profile: &ActiveProfile<'_>) -> Result<Option<String>> {
     let (nodes, follow_up) = (service.nodes().await?, profile.reporter.follow_up());
-    let (Err(CliError::Usage(_)), Ok(new)) = (
-        lookup::find_leaving(&nodes, old, follow_up),
-        lookup::find(&nodes, new, follow_up),
-    ) else {
+    let (Err(CliError::Usage(_)), Ok(new)) =
+        (lookup::find_leaving(&nodes, old, follow_up), lookup::find(&nodes, new, follow_up))
+    else {
         return Ok(None);
     };
-    let key = service
-        .recoveries()
-        .await?
-        .recoveries
-        .pop()
-        .and_then(|recovery| recovery.key);
-    Ok(key
-        .filter(|key| key.origin.is_handover() && key.origin.node == new)
-        .map(|key| key.origin.node))
+    let key = service.recoveries().await?.recoveries.pop().and_then(|recovery| recovery.key);
+    Ok(key.filter(|key| key.origin.is_handover() && key.origin.node == new).map(|key| key.origin.node))
 }
 
 fn has_key_of(service: &Service, offer: &Offer) -> bool {
@@ -107,10 +96,7 @@ fn has_key_of(service: &Service, offer: &Offer) -> bool {
 
 /// Describes what a handover to this successor changes.
 pub async fn consequences(service: &Service, offer: &Offer) -> Result<String> {
-    let mut text = format!(
-        "{} will replace all nodes, with a new service certificate",
-        describe(offer)
-    );
+    let mut text = format!("{} will replace all nodes, with a new service certificate", describe(offer));
     if offer.key.origin.binding.is_some() && Witnesses::of(service).await?.binding.is_none() {
         text += "\nthe service will be strict, and its new key will be bound. The token, signing and event keys will be \
                  replaced, and each CA will be reported as stale until you rotate it";
@@ -187,8 +173,5 @@ async fn follow(offer: &Offer, profile: &ActiveProfile<'_>) -> Result {
 }
 
 fn not_yet(text: &str) -> CliError {
-    CliError::Done {
-        text: text.to_owned(),
-        exit: Exit::NotYet,
-    }
+    CliError::Done { text: text.to_owned(), exit: Exit::NotYet }
 }

@@ -31,11 +31,7 @@ impl ClusterStatus {
         // nodes may be lagging, or unaware that they have been removed.
         let nodes = service.nodes().await?;
         let outage = Outage::find(service, &nodes, &consensus).await?;
-        Ok(Self {
-            nodes,
-            consensus,
-            outage,
-        })
+        Ok(Self { nodes, consensus, outage })
     }
 
     /// Returns the nodes that respond to this client during an outage, or `None` if a primary has reported on their
@@ -76,10 +72,7 @@ impl ClusterStatus {
 
     /// Returns the IDs of the nodes that replicate the ledger.
     pub fn members(&self) -> impl Iterator<Item = &str> {
-        self.nodes
-            .iter()
-            .map(|node| node.id.as_str())
-            .filter(|id| self.role(id).is_some())
+        self.nodes.iter().map(|node| node.id.as_str()).filter(|id| self.role(id).is_some())
     }
 
     /// Returns the IDs of the nodes that are known not to be responding.
@@ -115,11 +108,8 @@ impl ClusterStatus {
 
     /// Returns the reasons why trusted nodes are not yet voters, excluding nodes already reported as unresponsive.
     pub fn waiting(&self) -> impl Iterator<Item = &str> {
-        let is_silent = |why: &str| {
-            self.nodes
-                .iter()
-                .any(|node| self.is_unresponsive(&node.id) && why.contains(&node.id))
-        };
+        let is_silent =
+            |why: &str| self.nodes.iter().any(|node| self.is_unresponsive(&node.id) && why.contains(&node.id));
         let waiting = self.consensus.waiting.iter().map(String::as_str);
         waiting.filter(move |why| self.outage.is_none() && !is_silent(why))
     }
@@ -127,25 +117,13 @@ impl ClusterStatus {
     /// Returns whether a node is not responding to the primary.
     fn is_unresponsive(&self, id: &str) -> bool {
         let answer = self.consensus.acks.get(id);
-        answer.is_some_and(|answer| {
-            answer
-                .last_received_ms
-                .is_none_or(|silence| silence >= SILENCE_THRESHOLD_MS)
-        })
+        answer.is_some_and(|answer| answer.last_received_ms.is_none_or(|silence| silence >= SILENCE_THRESHOLD_MS))
     }
 
     /// Describes an unresponsive node, including the address at which the primary tries to reach it.
     fn describe_unresponsive(&self, node: &NodeRecord) -> String {
-        let known = self
-            .consensus
-            .acks
-            .get(&node.id)
-            .and_then(|answer| answer.last_received_ms);
-        let asked = self
-            .consensus
-            .address(&node.id)
-            .or_else(|| addresses(node).first().copied())
-            .unwrap_or("-");
+        let known = self.consensus.acks.get(&node.id).and_then(|answer| answer.last_received_ms);
+        let asked = self.consensus.address(&node.id).or_else(|| addresses(node).first().copied()).unwrap_or("-");
         let id = short(&node.id);
         let place = format!("at {} (network.node_to_node_interface)", one_line(asked));
         if known.is_none() && self.consensus.role(&node.id) == Some(NodeRole::Learner) {
@@ -154,10 +132,9 @@ impl ClusterStatus {
                  joining. If it does not respond within a minute, check the node and its address"
             );
         }
-        let since = known.map_or(
-            "has not responded to the current primary's requests".into(),
-            |silence| format!("has not responded for {} s to the primary's requests", silence / 1000),
-        );
+        let since = known.map_or("has not responded to the current primary's requests".into(), |silence| {
+            format!("has not responded for {} s to the primary's requests", silence / 1000)
+        });
         format!(
             "{id} {since} {place}. Check the node and its address. If the node is permanently lost, run `cgs node \
              replace`"
@@ -209,13 +186,10 @@ pub fn health(id: &str, group: &Consensus) -> NodeHealth {
         None if group.primary_id.as_deref() != Some(id) => NodeHealth::Unknown,
         None if group.has_quorum == Some(false) => NodeHealth::NoQuorum,
         None => NodeHealth::UpToDate,
-        Some(Acknowledgement {
-            last_received_ms: None, ..
-        }) => NodeHealth::NoResponse,
-        Some(Acknowledgement {
-            last_received_ms: Some(silence),
-            ..
-        }) if *silence >= SILENCE_THRESHOLD_MS => NodeHealth::Silent(Duration::from_millis(*silence)),
+        Some(Acknowledgement { last_received_ms: None, .. }) => NodeHealth::NoResponse,
+        Some(Acknowledgement { last_received_ms: Some(silence), .. }) if *silence >= SILENCE_THRESHOLD_MS => {
+            NodeHealth::Silent(Duration::from_millis(*silence))
+        }
         Some(ack) if ack.cannot_reach_primary => NodeHealth::CannotReachPrimary,
         Some(Acknowledgement { lag: Some(lag), .. }) if *lag < LAG_THRESHOLD => NodeHealth::UpToDate,
         Some(Acknowledgement { lag: Some(lag), .. }) => NodeHealth::Behind { entries: *lag },
@@ -249,17 +223,7 @@ mod tests {
         }))
         .unwrap();
         let shown = ["a", "b", "c", "d", "e", "f"].map(|id| health(id, &group).to_string());
-        assert_eq!(
-            shown,
-            [
-                "ok",
-                "ok",
-                "no response",
-                "5000 entries behind",
-                "no response for 35 s",
-                "-"
-            ]
-        );
+        assert_eq!(shown, ["ok", "ok", "no response", "5000 entries behind", "no response for 35 s", "-"]);
     }
 
     #[test]
@@ -273,16 +237,10 @@ mod tests {
             "configs": [{ "nodes": { "a": { "address": "10.0.0.5:8090" }, "b": {}, "c": {} } }],
         });
         let group = group(consensus, None);
-        assert_eq!(
-            ["b", "c"].map(|id| group.health(id)),
-            [NodeHealth::UpToDate, NodeHealth::CannotReachPrimary]
-        );
+        assert_eq!(["b", "c"].map(|id| group.health(id)), [NodeHealth::UpToDate, NodeHealth::CannotReachPrimary]);
         let faults = group.faults();
         assert_eq!(faults.len(), 1, "{faults:?}");
-        assert!(
-            faults[0].starts_with("c cannot connect to the primary at 10.0.0.5:8090 "),
-            "{faults:?}"
-        );
+        assert!(faults[0].starts_with("c cannot connect to the primary at 10.0.0.5:8090 "), "{faults:?}");
     }
 
     #[test]
@@ -330,10 +288,7 @@ mod tests {
             "primary_id": "a", "leadership_state": "Follower", "configs": [{ "nodes": { "a": {} } }], "learners": { "b": {} },
         });
         let group = group(consensus, Some(Outage::from_responding(["b".to_owned()])));
-        assert_eq!(
-            ["a", "b", "c"].map(|id| group.health(id).to_string()),
-            ["no response", "responding", "-"]
-        );
+        assert_eq!(["a", "b", "c"].map(|id| group.health(id).to_string()), ["no response", "responding", "-"]);
         assert_eq!(group.role("a"), Some(NodeRole::Backup));
         assert_eq!(group.summary().as_deref(), Some("2, 1 not responding"));
     }

@@ -73,19 +73,14 @@ impl NewNode<'_> {
     pub fn write_founding(&self, founder: &FounderName, kind: ServiceKind) -> Result<FoundingFiles> {
         let stem = founder.file_stem();
         let mut configuration = with_founder(published_at(self.address, self.published_address), &stem);
-        if let Some(start) = configuration
-            .pointer_mut("/command/start")
-            .and_then(Value::as_object_mut)
-        {
+        if let Some(start) = configuration.pointer_mut("/command/start").and_then(Value::as_object_mut) {
             start.insert("members_only_governance".into(), (kind != ServiceKind::Public).into());
         }
         if kind == ServiceKind::Strict {
             make_strict(&mut configuration);
         }
         let text = self.render(configuration);
-        let readme = README
-            .replace("ADDRESS", self.published_address)
-            .replace("FOUNDER", &stem);
+        let readme = README.replace("ADDRESS", self.published_address).replace("FOUNDER", &stem);
         let member = json!({ "identifier": founder.name }).to_string() + "\n";
         let data = data_file(&stem);
         let files = [
@@ -107,10 +102,7 @@ impl NewNode<'_> {
         let stem = founder.file_stem();
         write_files(
             self.directory,
-            &[
-                (&certificate_file(&stem), certificate),
-                (&encryption_key_file(&stem), encryption_key),
-            ],
+            &[(&certificate_file(&stem), certificate), (&encryption_key_file(&stem), encryption_key)],
         )
     }
 
@@ -127,11 +119,7 @@ impl NewNode<'_> {
         }
         let text = self.render(configuration);
         let readme = JOINING_README.replace("TARGET", target);
-        let files = [
-            (CONFIG_FILE, text.as_str()),
-            (SERVICE_CERT_FILE, service_certificate),
-            ("README.md", &readme),
-        ];
+        let files = [(CONFIG_FILE, text.as_str()), (SERVICE_CERT_FILE, service_certificate), ("README.md", &readme)];
         write_files(self.directory, &files)?;
         Ok(files.map(|(name, _)| name).into())
     }
@@ -177,10 +165,7 @@ fn write_files(directory: &Path, files: &[(&str, &str)]) -> Result {
         found.trim_end() == content.trim_end()
             || certificate(&found).is_some_and(|found| Some(found) == certificate(content))
     };
-    if let Some((name, _)) = files
-        .iter()
-        .find(|(name, content)| is_there(name) && !is_same(name, content))
-    {
+    if let Some((name, _)) = files.iter().find(|(name, content)| is_there(name) && !is_same(name, content)) {
         bail!(
             "{} already exists with different contents, so nothing was written. Move the file or choose another \
              directory",
@@ -220,20 +205,13 @@ mod tests {
         let files = [("node.json", "{}\n"), ("service_cert.pem", "a\n"), ("README.md", "b\n")];
         let write = || write_files(scratch.path(), &files).map_err(|why| why.to_string());
         std::fs::write(scratch.path().join("README.md"), "mine").unwrap();
-        assert!(
-            write()
-                .unwrap_err()
-                .contains("README.md already exists with different contents")
-        );
+        assert!(write().unwrap_err().contains("README.md already exists with different contents"));
         assert_eq!(std::fs::read_dir(scratch.path()).unwrap().count(), 1);
         std::fs::remove_file(scratch.path().join("README.md")).unwrap();
         // Add a byte order mark and CRLF, as a Windows editor would.
         std::fs::write(scratch.path().join("service_cert.pem"), "\u{feff}a\r\n").unwrap();
         assert_eq!((write(), write()), (Ok(()), Ok(())));
-        assert_eq!(
-            std::fs::read_to_string(scratch.path().join("node.json")).unwrap(),
-            "{}\n"
-        );
+        assert_eq!(std::fs::read_to_string(scratch.path().join("node.json")).unwrap(), "{}\n");
     }
 
     #[test]
@@ -241,10 +219,7 @@ mod tests {
         assert!(FounderName::parse("a\u{1b}[2K").is_err() && FounderName::parse(" ").is_err());
         let founder = FounderName::parse("Öko Bank").unwrap();
         let configuration = with_founder(published_at("127.0.0.1:1", "127.0.0.1:1"), &founder.file_stem());
-        assert_eq!(
-            configuration["command"]["start"]["members"][0]["certificate_file"],
-            "ko-Bank_cert.pem"
-        );
+        assert_eq!(configuration["command"]["start"]["members"][0]["certificate_file"], "ko-Bank_cert.pem");
     }
 
     #[test]
@@ -252,13 +227,8 @@ mod tests {
         let text = joining_configuration("10.0.0.6:8080", "10.0.0.6:8080", "10.0.0.5:8080").to_string();
         let config = Config::parse(&text).unwrap();
         assert!(config.warnings.is_empty(), "{:?}", config.warnings);
-        assert_eq!(
-            config.command.service_certificate_file,
-            PathBuf::from(SERVICE_CERT_FILE)
-        );
-        let CommandKind::Join(join) = config.command.kind else {
-            panic!("not a join")
-        };
+        assert_eq!(config.command.service_certificate_file, PathBuf::from(SERVICE_CERT_FILE));
+        let CommandKind::Join(join) = config.command.kind else { panic!("not a join") };
         assert_eq!(join.target_rpc_address, "10.0.0.5:8080");
         assert_eq!(config.network.node_to_node.published, "10.0.0.6:8090");
     }

@@ -13,17 +13,13 @@ pub const LIST_COMMAND: &str = "cgs node list";
 
 pub fn addresses(node: &NodeRecord) -> Vec<&str> {
     let interfaces = node.rpc_interfaces.as_object().into_iter().flatten();
-    interfaces
-        .filter_map(|(_, interface)| interface.get("publishedAddress")?.as_str())
-        .collect()
+    interfaces.filter_map(|(_, interface)| interface.get("publishedAddress")?.as_str()).collect()
 }
 
 /// Finds a node by its ID, an ID prefix, or the address or host name at which clients reach it.
 pub fn find<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp) -> Result<&'a str> {
-    let found: Vec<&NodeRecord> = nodes
-        .iter()
-        .filter(|node| node.status != "Retired" && matches_address(node, who))
-        .collect();
+    let found: Vec<&NodeRecord> =
+        nodes.iter().filter(|node| node.status != "Retired" && matches_address(node, who)).collect();
     match found[..] {
         [node] => Ok(&node.id),
         [] => members::find_id("node", LIST_COMMAND, nodes.iter().map(|node| node.id.as_str()), who),
@@ -42,10 +38,7 @@ pub fn find_leaving<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp
         (Err(CliError::Usage(_)), Some(node), None) => Ok(node),
         (found, ..) => {
             let id = found?;
-            nodes
-                .iter()
-                .find(|node| node.id == id)
-                .ok_or_else(|| usage!("node not found. See `{LIST_COMMAND}`"))
+            nodes.iter().find(|node| node.id == id).ok_or_else(|| usage!("node not found. See `{LIST_COMMAND}`"))
         }
     }
 }
@@ -56,9 +49,7 @@ pub fn only_pending(nodes: &[NodeRecord]) -> Result<&str> {
     match (pending.next(), pending.next()) {
         (Some(node), None) => Ok(&node.id),
         (None, _) => Err(usage!("no node is waiting to join. See `{LIST_COMMAND}`")),
-        _ => Err(usage!(
-            "more than one node is waiting to join. Specify one of the nodes shown by `{LIST_COMMAND}`"
-        )),
+        _ => Err(usage!("more than one node is waiting to join. Specify one of the nodes shown by `{LIST_COMMAND}`")),
     }
 }
 
@@ -110,44 +101,23 @@ mod tests {
         ];
         let follow_up = FollowUp::new(None, None);
         let find = |nodes: &[NodeRecord], who: &str| find(nodes, who, &follow_up).map(str::to_owned);
-        for (who, id) in [
-            ("aaaa", "aaaa1"),
-            ("10.0.0.5", "aaaa1"),
-            ("10.0.0.6:8080", "cccc1"),
-            ("bbbb1", "bbbb1"),
-        ] {
+        for (who, id) in [("aaaa", "aaaa1"), ("10.0.0.5", "aaaa1"), ("10.0.0.6:8080", "cccc1"), ("bbbb1", "bbbb1")] {
             assert_eq!(find(&nodes, who).unwrap(), id);
         }
         assert!(find(&nodes, "10.0.0.7").is_err());
-        let leaving = |nodes: &[NodeRecord]| {
-            find_leaving(nodes, "10.0.0.6", &follow_up)
-                .map(|node| node.id.clone())
-                .ok()
-        };
-        assert_eq!(
-            (leaving(&nodes), leaving(&nodes[..2])),
-            (Some("cccc1".into()), Some("bbbb1".into()))
-        );
+        let leaving =
+            |nodes: &[NodeRecord]| find_leaving(nodes, "10.0.0.6", &follow_up).map(|node| node.id.clone()).ok();
+        assert_eq!((leaving(&nodes), leaving(&nodes[..2])), (Some("cccc1".into()), Some("bbbb1".into())));
         assert!(find(&nodes[..2], "10.0.0.6").is_err());
         assert_eq!(only_pending(&nodes).unwrap(), "cccc1");
-        assert!(
-            only_pending(&nodes[..2])
-                .unwrap_err()
-                .to_string()
-                .contains("no node is waiting")
-        );
+        assert!(only_pending(&nodes[..2]).unwrap_err().to_string().contains("no node is waiting"));
     }
     #[test]
     fn ambiguous_address_lists_command_for_each_node() {
         let nodes = [node("aaaa1", "Trusted", "h:1"), node("bbbb1", "Pending", "h:2")];
         let command = |typed: &str, id: &str| with_id(typed.split(' ').map(str::to_owned).collect(), "h", id).join(" ");
-        assert_eq!(
-            command("node replace h --with h", "aaaa1"),
-            "node replace aaaa1 --with h"
-        );
-        let error = ambiguous_address_error(&nodes.iter().collect::<Vec<_>>(), "h", |id| {
-            command("node remove h", id)
-        });
+        assert_eq!(command("node replace h --with h", "aaaa1"), "node replace aaaa1 --with h");
+        let error = ambiguous_address_error(&nodes.iter().collect::<Vec<_>>(), "h", |id| command("node remove h", id));
         let expected = "2 nodes have the address h. Choose one:\n  node remove aaaa1\n      Trusted, h:1\n  node remove bbbb1\n      \
                         Pending, h:2";
         assert_eq!(error.to_string(), expected);

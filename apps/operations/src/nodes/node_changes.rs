@@ -116,10 +116,7 @@ impl<'a> NodeChange<'a> {
             sleep(POLL_INTERVAL).await;
         }
         let text = self.incomplete(last.unwrap_or(PendingStep::Primary), &reasons, begin.elapsed());
-        Err(CliError::Done {
-            text: reporter.complete(&text),
-            exit: Exit::NotYet,
-        })
+        Err(CliError::Done { text: reporter.complete(&text), exit: Exit::NotYet })
     }
 
     fn node(self) -> &'a str {
@@ -154,20 +151,15 @@ impl<'a> NodeChange<'a> {
 
     fn incomplete(self, step: PendingStep, reasons: &[String], waited: Duration) -> String {
         let (verb, advice) = match self {
-            Self::Join(_) => (
-                "joined",
-                "Check the node's log, and that the nodes can connect to each other",
-            ),
+            Self::Join(_) => ("joined", "Check the node's log, and that the nodes can connect to each other"),
             Self::Leave(_) => (
                 "left",
                 "Keep the node running and keep its directories until it stops automatically, because the service may \
                  still need it. Check that the other nodes are running",
             ),
         };
-        let reasons: String = reasons
-            .iter()
-            .map(|reason| format!("\n  the primary reports: {}", one_line(reason)))
-            .collect();
+        let reasons: String =
+            reasons.iter().map(|reason| format!("\n  the primary reports: {}", one_line(reason))).collect();
         format!(
             "the proposal was accepted, but node {} has not {verb} the cluster after {} s of waiting for {step}. \
              {advice}. The change continues without another vote. To follow it, run `cgs node list`{reasons}",
@@ -253,11 +245,7 @@ mod tests {
             (json!({}), false, Some(PendingStep::Response)),
             (json!({ "is_starting": true }), false, Some(PendingStep::Startup)),
             (json!({ "last_received_ms": 5 }), false, Some(PendingStep::Startup)),
-            (
-                json!({ "lag": 500, "last_received_ms": 5 }),
-                false,
-                Some(PendingStep::Replication(500)),
-            ),
+            (json!({ "lag": 500, "last_received_ms": 5 }), false, Some(PendingStep::Replication(500))),
             (
                 json!({ "lag": 0, "last_received_ms": 5, "cannot_reach_primary": true }),
                 false,
@@ -268,10 +256,7 @@ mod tests {
         ] {
             assert_eq!(pending_join_step("b", &group(&ack, is_changing)), expected, "{ack}");
         }
-        assert_eq!(
-            pending_join_step("b", &Consensus::default()),
-            Some(PendingStep::Primary)
-        );
+        assert_eq!(pending_join_step("b", &Consensus::default()), Some(PendingStep::Primary));
     }
 
     #[test]

@@ -27,10 +27,7 @@ pub fn make_strict(configuration: &mut Value) -> bool {
 
 /// Sets the founding member's file names in the configuration, matching those that `cgs member keygen` writes.
 pub fn with_founder(mut configuration: Value, founder: &str) -> Value {
-    if let Some(member) = configuration
-        .pointer_mut("/command/start/members/0")
-        .and_then(Value::as_object_mut)
-    {
+    if let Some(member) = configuration.pointer_mut("/command/start/members/0").and_then(Value::as_object_mut) {
         member.insert("certificate_file".into(), certificate_file(founder).into());
         member.insert("encryption_public_key_file".into(), encryption_key_file(founder).into());
         member.insert("data_json_file".into(), data_file(founder).into());
@@ -51,22 +48,15 @@ pub fn data_file(founder: &str) -> String {
 }
 
 pub fn published_at(address: &str, published: &str) -> Value {
-    let host = |address: &str| {
-        address
-            .rsplit_once(':')
-            .map_or(address, |(host, _)| host)
-            .trim_matches(['[', ']'])
-            .to_owned()
-    };
+    let host =
+        |address: &str| address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']).to_owned();
     let name = |host: String| match host.parse::<IpAddr>() {
         Ok(ip) => format!("iPAddress:{ip}"),
         Err(_) => format!("dNSName:{host}"),
     };
     // Omit wildcard addresses such as 0.0.0.0 from the node's subject alternative names, because clients cannot connect
     // to them.
-    let hosts = [host(address), host(published)]
-        .into_iter()
-        .filter(|host| !is_unspecified(host));
+    let hosts = [host(address), host(published)].into_iter().filter(|host| !is_unspecified(host));
     let mut names: Vec<String> = hosts.map(name).collect();
     names.extend(["iPAddress:127.0.0.1", "dNSName:localhost"].map(str::to_owned));
     names.sort_unstable();
@@ -84,10 +74,7 @@ pub fn published_at(address: &str, published: &str) -> Value {
         let addresses = json!({ "bind_address": at(address), "published_address": at(published) });
         network.insert("node_to_node_interface".into(), addresses);
     }
-    if let Some(start) = configuration
-        .pointer_mut("/command/start")
-        .and_then(Value::as_object_mut)
-    {
+    if let Some(start) = configuration.pointer_mut("/command/start").and_then(Value::as_object_mut) {
         // Without `constitution_files`, the node uses the default constitution.
         start.remove("constitution_files");
     }
@@ -101,16 +88,10 @@ pub fn published_at(address: &str, published: &str) -> Value {
 /// because several services may run on one machine.
 fn node_port(address: &str) -> u16 {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));
-    let is_local = host
-        .trim_matches(['[', ']'])
-        .parse::<IpAddr>()
-        .is_ok_and(|ip| ip.is_loopback())
-        || host == "localhost";
+    let is_local =
+        host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) || host == "localhost";
     let port = port.parse::<u16>().ok().filter(|port| *port > 0 && !is_local);
-    port.map_or(0, |port| {
-        port.checked_add(NODE_PORT_OFFSET)
-            .unwrap_or_else(|| port - NODE_PORT_OFFSET)
-    })
+    port.map_or(0, |port| port.checked_add(NODE_PORT_OFFSET).unwrap_or_else(|| port - NODE_PORT_OFFSET))
 }
 
 fn is_unspecified(host: &str) -> bool {
@@ -119,15 +100,8 @@ fn is_unspecified(host: &str) -> bool {
 
 /// Returns the admin address: the loopback interface, on the port after the client port.
 pub(super) fn admin_address(address: &str) -> String {
-    let port = address
-        .rsplit_once(':')
-        .and_then(|(_, port)| port.parse::<u16>().ok())
-        .unwrap_or_default();
-    let next = if port == 0 {
-        0
-    } else {
-        port.checked_add(1).unwrap_or(port - 1)
-    };
+    let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok()).unwrap_or_default();
+    let next = if port == 0 { 0 } else { port.checked_add(1).unwrap_or(port - 1) };
     format!("127.0.0.1:{next}")
 }
 
@@ -140,54 +114,31 @@ mod tests {
     #[test]
     fn node_certificate_includes_address_in_sans() {
         let names = |address| configuration(address)["node_certificate"]["subject_alt_names"].clone();
-        assert_eq!(
-            names("10.0.0.5:1"),
-            json!(["dNSName:localhost", "iPAddress:10.0.0.5", "iPAddress:127.0.0.1"])
-        );
-        assert_eq!(
-            names("127.0.0.1:1"),
-            json!(["dNSName:localhost", "iPAddress:127.0.0.1"])
-        );
+        assert_eq!(names("10.0.0.5:1"), json!(["dNSName:localhost", "iPAddress:10.0.0.5", "iPAddress:127.0.0.1"]));
+        assert_eq!(names("127.0.0.1:1"), json!(["dNSName:localhost", "iPAddress:127.0.0.1"]));
         assert_eq!(
             names("node.example:1"),
             json!(["dNSName:localhost", "dNSName:node.example", "iPAddress:127.0.0.1"])
         );
-        assert_eq!(
-            names("[::1]:1"),
-            json!(["dNSName:localhost", "iPAddress:127.0.0.1", "iPAddress:::1"])
-        );
+        assert_eq!(names("[::1]:1"), json!(["dNSName:localhost", "iPAddress:127.0.0.1", "iPAddress:::1"]));
     }
 
     #[test]
     fn node_to_node_interface_uses_separate_port() {
         let of = |address, published| published_at(address, published)["network"]["node_to_node_interface"].clone();
         let addresses = |bind: &str, published: &str| json!({ "bind_address": bind, "published_address": published });
-        assert_eq!(
-            of("0.0.0.0:8080", "cgs.example.com:443"),
-            addresses("0.0.0.0:8090", "cgs.example.com:8090")
-        );
-        assert_eq!(
-            of("10.0.0.5:65535", "10.0.0.5:65535"),
-            addresses("10.0.0.5:65525", "10.0.0.5:65525")
-        );
-        assert_eq!(
-            of("127.0.0.1:8080", "cgs.example.com:443"),
-            addresses("127.0.0.1:0", "127.0.0.1:0")
-        );
+        assert_eq!(of("0.0.0.0:8080", "cgs.example.com:443"), addresses("0.0.0.0:8090", "cgs.example.com:8090"));
+        assert_eq!(of("10.0.0.5:65535", "10.0.0.5:65535"), addresses("10.0.0.5:65525", "10.0.0.5:65525"));
+        assert_eq!(of("127.0.0.1:8080", "cgs.example.com:443"), addresses("127.0.0.1:0", "127.0.0.1:0"));
     }
 
     #[test]
     fn published_address_is_included_in_certificate() {
         let configuration = published_at("0.0.0.0:8080", "cgs.example.com:443");
         let names = &configuration["node_certificate"]["subject_alt_names"];
-        assert_eq!(
-            *names,
-            json!(["dNSName:cgs.example.com", "dNSName:localhost", "iPAddress:127.0.0.1"])
-        );
+        assert_eq!(*names, json!(["dNSName:cgs.example.com", "dNSName:localhost", "iPAddress:127.0.0.1"]));
         let warnings = |configuration: &Value| {
-            node::config::Config::parse(&configuration.to_string())
-                .unwrap()
-                .unverifiable_addresses()
+            node::config::Config::parse(&configuration.to_string()).unwrap().unverifiable_addresses()
         };
         assert!(warnings(&configuration).is_empty());
         assert!(warnings(&published_at("0.0.0.0:8080", "0.0.0.0:8080"))[0].contains("wildcard address"));
@@ -200,9 +151,7 @@ mod tests {
         assert!(config.warnings.is_empty(), "{:?}", config.warnings);
         assert_eq!(config.node_certificate.initial_validity_days, 90);
         assert_eq!(config.admin_address.as_deref(), Some("127.0.0.1:8081"));
-        let CommandKind::Start(start) = config.command.kind else {
-            panic!("not a start")
-        };
+        let CommandKind::Start(start) = config.command.kind else { panic!("not a start") };
         assert_eq!(start.initial_service_certificate_validity_days, 365);
         assert_eq!(admin_address("[::]:0"), "127.0.0.1:0");
         assert_eq!(admin_address("h:65535"), "127.0.0.1:65534");

@@ -62,11 +62,7 @@ pub struct Replacement<'a, D> {
 impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
     /// `describe` words the state of a proposal for the note that follows the caller's vote.
     pub fn new(service: &'a Service, profile: ActiveProfile<'a>, describe: D) -> Self {
-        Self {
-            service,
-            profile,
-            describe,
-        }
+        Self { service, profile, describe }
     }
 
     /// Adds the new node unless it is a successor, and returns it with the old node's record.
@@ -79,10 +75,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         {
             return Ok((old.clone(), successor));
         }
-        let new = request
-            .new
-            .map(|who| self.find_replacement(&before, &old.id, who))
-            .transpose()?;
+        let new = request.new.map(|who| self.find_replacement(&before, &old.id, who)).transpose()?;
         if new.as_ref() == Some(&old.id) {
             bail!("a node cannot replace itself. Specify a different node with --with");
         }
@@ -91,16 +84,9 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         }
         // Every voting member runs the same command for a handover, so the vote may be over.
         if let Some(measurement) = request.measurement
-            && !SnpJoinPolicy::fetch(self.service)
-                .await?
-                .measurements
-                .contains(measurement)
+            && !SnpJoinPolicy::fetch(self.service).await?.measurements.contains(measurement)
         {
-            self.require_accepted(Action::new(
-                "add_snp_measurement",
-                json!({ "measurement": measurement }),
-            ))
-            .await?;
+            self.require_accepted(Action::new("add_snp_measurement", json!({ "measurement": measurement }))).await?;
         }
         let new = match new {
             Some(new) => new,
@@ -148,12 +134,9 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
                 ));
             })?;
             self.wait_for_client_discovery(&remaining).await;
-            self.require_accepted(Action::new("remove_node", json!({ "node_id": old.id })))
-                .await?;
+            self.require_accepted(Action::new("remove_node", json!({ "node_id": old.id }))).await?;
         }
-        NodeChange::Leave(&old.id)
-            .wait(self.service, self.profile.reporter)
-            .await?;
+        NodeChange::Leave(&old.id).wait(self.service, self.profile.reporter).await?;
         self.update_profile_url(old)?;
         // Update the join policy before deleting the old node's record. The record holds the evidence that identifies
         // the node's software, which is needed if this step must be retried.
@@ -191,18 +174,14 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
     /// If the new node will be the only node, waits until running clients have had time to discover its address.
     async fn wait_for_client_discovery(&self, remaining: &[NodeRecord]) {
         if remaining.len() <= 1 {
-            self.profile
-                .reporter
-                .note("waiting for clients to discover the new node's address …");
+            self.profile.reporter.note("waiting for clients to discover the new node's address …");
             tokio::time::sleep(NODES_INTERVAL + POLL_INTERVAL).await;
         }
     }
 
     /// Proposes removing the old node's software from the join policy, if no trusted node still runs it.
     async fn remove_software_from_join_policy(&self, old: &NodeRecord) -> Result {
-        let actions = SnpJoinPolicy::fetch(self.service)
-            .await?
-            .removal_actions(old, &self.service.nodes().await?);
+        let actions = SnpJoinPolicy::fetch(self.service).await?.removal_actions(old, &self.service.nodes().await?);
         if actions.is_empty() {
             return Ok(());
         }
@@ -241,26 +220,16 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
             }
             let nodes = self.service.nodes().await?;
             let is_new = |node: &NodeRecord| before.iter().all(|known| known.id != node.id);
-            Ok(nodes
-                .into_iter()
-                .find(is_new)
-                .map(|node| Newcomer::Joined(Some(node.id))))
+            Ok(nodes.into_iter().find(is_new).map(|node| Newcomer::Joined(Some(node.id))))
         })
         .await
     }
 
     async fn trust(&self, new: &str) -> Result {
         let nodes = self.service.nodes().await?;
-        match nodes
-            .iter()
-            .find(|node| node.id == new)
-            .and_then(|node| NodeStatus::from_name(&node.status))
-        {
+        match nodes.iter().find(|node| node.id == new).and_then(|node| NodeStatus::from_name(&node.status)) {
             Some(NodeStatus::Trusted) => Ok(()),
-            Some(NodeStatus::Pending) => {
-                self.require_accepted(ValidityArgs::default().trust_node_action(new)?)
-                    .await
-            }
+            Some(NodeStatus::Pending) => self.require_accepted(ValidityArgs::default().trust_node_action(new)?).await,
             _ => Err(usage!("node {} has been removed. See `{LIST_COMMAND}`", short(new))),
         }
     }
@@ -271,14 +240,8 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         match closed.state.as_str() {
             "Accepted" => Ok(()),
             state => {
-                let show = self
-                    .profile
-                    .reporter
-                    .command(&format!("proposal show {}", short(&closed.id)));
-                Err(usage!(
-                    "{} is {state}, so the node was not replaced. For details, run: {show}",
-                    action.name
-                ))
+                let show = self.profile.reporter.command(&format!("proposal show {}", short(&closed.id)));
+                Err(usage!("{} is {state}, so the node was not replaced. For details, run: {show}", action.name))
             }
         }
     }
@@ -292,11 +255,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         };
         let me = self.service.connection().identity().map_or("", Identity::id);
         let votes = made.is_open() && self.service.ballot(&made.id, me).await?.is_none();
-        let voted = if votes {
-            self.service.vote(&made.id, &Ballot::Accept).await?
-        } else {
-            made
-        };
+        let voted = if votes { self.service.vote(&made.id, &Ballot::Accept).await? } else { made };
         let outcome = (self.describe)(voted.clone()).await?;
         self.profile.reporter.note(format!("{}: {outcome}", names(actions)));
         let id = voted.id.clone();
@@ -315,10 +274,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         let subject = |action: &Action| {
             let args = action.args.clone().unwrap_or_default();
             let named = ["node_id", "measurement", "host_data"];
-            (
-                action.name.clone(),
-                named.map(|name| args.get(name).cloned().unwrap_or(Value::Null)),
-            )
+            (action.name.clone(), named.map(|name| args.get(name).cloned().unwrap_or(Value::Null)))
         };
         let is_same = |open: &[Action]| open.iter().map(subject).eq(actions.iter().map(subject));
         proposals::find_open(self.service, is_same).await
@@ -349,16 +305,10 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         let profiles = self.profile.profiles;
         let url = profiles.load(&self.profile.name)?.url;
         let current = self.service.connection().url();
-        let is_of = |url: &str| {
-            addresses(removed)
-                .iter()
-                .any(|address| url.ends_with(&format!("//{address}")))
-        };
+        let is_of = |url: &str| addresses(removed).iter().any(|address| url.ends_with(&format!("//{address}")));
         if is_of(&url) && !is_of(current) {
             profiles.set_address(&self.profile.name, current)?;
-            self.profile
-                .reporter
-                .note(format!("updated this profile's address to {current}"));
+            self.profile.reporter.note(format!("updated this profile's address to {current}"));
         }
         Ok(())
     }
@@ -367,12 +317,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
 /// Describes the wait for a new node. If the service has several trusted nodes, the new node may be one of them.
 fn waiting_message(nodes: &[NodeRecord]) -> String {
     let start = "waiting for the new node. Start it now, with command.type set to Join in its configuration";
-    if nodes
-        .iter()
-        .filter(|node| node.status == NodeStatus::Trusted.name())
-        .count()
-        > 1
-    {
+    if nodes.iter().filter(|node| node.status == NodeStatus::Trusted.name()).count() > 1 {
         format!("{start}. If the new node is already trusted, press Ctrl-C and select it with --with")
     } else {
         start.to_owned()
@@ -381,11 +326,7 @@ fn waiting_message(nodes: &[NodeRecord]) -> String {
 
 /// Joins the actions' names with "and".
 fn names(actions: &[Action]) -> String {
-    actions
-        .iter()
-        .map(|action| &*action.name)
-        .collect::<Vec<_>>()
-        .join(" and ")
+    actions.iter().map(|action| &*action.name).collect::<Vec<_>>().join(" and ")
 }
 
 // The software that SEV-SNP nodes run, and the software that the join policy still admits.
@@ -404,10 +345,7 @@ impl NodeSoftware {
         let text = |name: &str| node.quote_info.get(name).and_then(Value::as_str);
         let report = text("quote").filter(|_| text("format") == Some("AMD_SEV_SNP_v1"))?;
         let report = Report::parse(&STANDARD.decode(report).ok()?, &mut Trail::new()).ok()?;
-        Some(Self {
-            measurement: hex::encode(report.measurement()),
-            host_data: hex::encode(report.host_data()),
-        })
+        Some(Self { measurement: hex::encode(report.measurement()), host_data: hex::encode(report.host_data()) })
     }
 }
 
@@ -428,10 +366,7 @@ struct JoinPolicy {
 impl SnpJoinPolicy {
     /// Fetches the SEV-SNP part of the service's join policy.
     async fn fetch(service: &Service) -> client::Result<Self> {
-        let answer = service
-            .connection()
-            .get(&format!("/gov/service/join-policy?{API_VERSION}"))
-            .await?;
+        let answer = service.connection().get(&format!("/gov/service/join-policy?{API_VERSION}")).await?;
         answer.json::<JoinPolicy>("the join policy").map(|policy| policy.snp)
     }
 
@@ -451,18 +386,12 @@ impl SnpJoinPolicy {
         if self.measurements.contains(&old.measurement)
             && others.iter().all(|software| software.measurement != old.measurement)
         {
-            actions.push(Action::new(
-                "remove_snp_measurement",
-                json!({ "measurement": old.measurement }),
-            ));
+            actions.push(Action::new("remove_snp_measurement", json!({ "measurement": old.measurement })));
         }
         if self.host_data.contains_key(&old.host_data)
             && others.iter().all(|software| software.host_data != old.host_data)
         {
-            actions.push(Action::new(
-                "remove_snp_host_data",
-                json!({ "host_data": old.host_data }),
-            ));
+            actions.push(Action::new("remove_snp_host_data", json!({ "host_data": old.host_data })));
         }
         actions
     }
@@ -484,59 +413,36 @@ mod tests {
     fn admitted(measurements: &[u8], host_data: &[u8]) -> SnpJoinPolicy {
         SnpJoinPolicy {
             measurements: measurements.iter().map(|byte| hex::encode([*byte; 48])).collect(),
-            host_data: host_data
-                .iter()
-                .map(|byte| (hex::encode([*byte; 32]), Value::Null))
-                .collect(),
+            host_data: host_data.iter().map(|byte| (hex::encode([*byte; 32]), Value::Null)).collect(),
         }
     }
 
     #[test]
     fn software_leaves_join_policy_once_no_trusted_node_runs_it() {
         let names = |actions: Vec<Action>| actions.into_iter().map(|action| action.name).collect::<Vec<_>>();
-        let old = NodeRecord {
-            status: "Retired".into(),
-            ..node("old", 1, 1)
-        };
+        let old = NodeRecord { status: "Retired".into(), ..node("old", 1, 1) };
         let policy = admitted(&[1, 2], &[1, 2]);
         let upgraded = node("new", 2, 1);
         let other_policy = node("third", 1, 2);
         let actions = policy.removal_actions(&old, &[old.clone(), upgraded.clone()]);
         assert_eq!(actions[0].args, Some(json!({ "measurement": hex::encode([1; 48]) })));
         assert_eq!(names(actions), ["remove_snp_measurement"]);
-        assert_eq!(
-            names(policy.removal_actions(&old, std::slice::from_ref(&other_policy))),
-            ["remove_snp_host_data"]
-        );
+        assert_eq!(names(policy.removal_actions(&old, std::slice::from_ref(&other_policy))), ["remove_snp_host_data"]);
         assert!(policy.removal_actions(&old, &[upgraded, other_policy]).is_empty());
-        let retired = NodeRecord {
-            status: "Retired".into(),
-            ..node("left", 1, 1)
-        };
+        let retired = NodeRecord { status: "Retired".into(), ..node("left", 1, 1) };
         let both = ["remove_snp_measurement", "remove_snp_host_data"];
         assert_eq!(names(policy.removal_actions(&old, &[node("new", 2, 2), retired])), both);
         // If the join policy does not list the old node's digests, there is nothing to remove. Either the members
         // already removed them, or they were never listed because Microsoft's UVM endorsement admits the node's system.
-        assert!(
-            admitted(&[2], &[2])
-                .removal_actions(&old, &[node("new", 2, 2)])
-                .is_empty()
-        );
+        assert!(admitted(&[2], &[2]).removal_actions(&old, &[node("new", 2, 2)]).is_empty());
     }
 
     #[test]
     fn join_policy_is_unchanged_if_node_software_is_unknown() {
         let quote = json!({ "format": "Insecure_Virtual", "details": { "hostData": "aa" } });
-        let unproven = |id: &str| NodeRecord {
-            quote_info: quote.clone(),
-            ..node(id, 1, 1)
-        };
+        let unproven = |id: &str| NodeRecord { quote_info: quote.clone(), ..node(id, 1, 1) };
         let policy = admitted(&[1], &[1]);
         assert!(policy.removal_actions(&unproven("old"), &[unproven("new")]).is_empty());
-        assert!(
-            policy
-                .removal_actions(&node("old", 1, 1), &[unproven("new")])
-                .is_empty()
-        );
+        assert!(policy.removal_actions(&node("old", 1, 1), &[unproven("new")]).is_empty());
     }
 }

@@ -36,13 +36,8 @@ impl ValidityArgs {
     /// the current certificate immediately, so a period that does not include `now` is rejected.
     fn arguments_at(self, now: i64, node: Option<&str>) -> Result<Value> {
         let from = self.from.map(|date| date.midnight().assume_utc());
-        let end = from
-            .zip(self.days)
-            .map(|(from, days)| from.unix_timestamp() + i64::from(days) * SECONDS_PER_DAY);
-        if let Some(date) = self
-            .from
-            .filter(|_| from.is_some_and(|from| from.unix_timestamp() > now))
-        {
+        let end = from.zip(self.days).map(|(from, days)| from.unix_timestamp() + i64::from(days) * SECONDS_PER_DAY);
+        if let Some(date) = self.from.filter(|_| from.is_some_and(|from| from.unix_timestamp() > now)) {
             bail!(
                 "--from {date} is in the future. The new certificate replaces the current one immediately, and \
                  clients would reject it until 00:00 UTC on that date"
@@ -66,11 +61,7 @@ fn backdate(now: i64) -> OffsetDateTime {
 fn utc_time(at: OffsetDateTime) -> String {
     let (year, month, day) = at.to_calendar_date();
     let (hour, minute, second) = at.to_hms();
-    format!(
-        "{:02}{:02}{day:02}{hour:02}{minute:02}{second:02}Z",
-        year.rem_euclid(100),
-        u8::from(month)
-    )
+    format!("{:02}{:02}{day:02}{hour:02}{minute:02}{second:02}Z", year.rem_euclid(100), u8::from(month))
 }
 
 fn parse_date(text: &str) -> Result<time::Date, String> {
@@ -80,10 +71,7 @@ fn parse_date(text: &str) -> Result<time::Date, String> {
     else {
         return Err(wrong());
     };
-    let month = u8::try_from(month)
-        .ok()
-        .and_then(|month| time::Month::try_from(month).ok())
-        .ok_or_else(wrong)?;
+    let month = u8::try_from(month).ok().and_then(|month| time::Month::try_from(month).ok()).ok_or_else(wrong)?;
     if !(1950..2050).contains(&year) {
         return Err(format!("{text:?} must be between 1950 and 2049"));
     }
@@ -96,25 +84,12 @@ mod tests {
 
     #[test]
     fn dates_are_converted_to_utc_time() {
-        let validity = ValidityArgs {
-            days: Some(90),
-            from: Some(parse_date("2026-02-03").unwrap()),
-        };
+        let validity = ValidityArgs { days: Some(90), from: Some(parse_date("2026-02-03").unwrap()) };
         let at = |date: &str| parse_date(date).unwrap().midnight().assume_utc().unix_timestamp();
         let arguments = validity.arguments_at(at("2026-02-10"), None).unwrap();
-        assert_eq!(
-            arguments,
-            json!({"valid_from": "260203000000Z", "validity_period_days": 90})
-        );
+        assert_eq!(arguments, json!({"valid_from": "260203000000Z", "validity_period_days": 90}));
         for (now, says) in [("2026-02-02", "in the future"), ("2026-05-04", "already have expired")] {
-            assert!(
-                validity
-                    .arguments_at(at(now), None)
-                    .unwrap_err()
-                    .to_string()
-                    .contains(says),
-                "{now}"
-            );
+            assert!(validity.arguments_at(at(now), None).unwrap_err().to_string().contains(says), "{now}");
         }
         let at = OffsetDateTime::from_unix_timestamp(1_700_000_000).unwrap();
         assert_eq!(utc_time(at), "231114221320Z");

@@ -46,11 +46,7 @@ pub async fn contribute(request: ContributionRequest<'_>, profile: &ActiveProfil
         approve_key(&recovery, profile).await?;
         recovery.accept_loss(&state).await?;
         confirm(profile).await?;
-        return Ok(Contribution {
-            state,
-            pin: None,
-            is_share_submitted: false,
-        });
+        return Ok(Contribution { state, pin: None, is_share_submitted: false });
     }
     recovery.recovering.check_recipient().await?;
     let pin = recovery.check_pin().await?;
@@ -61,21 +57,14 @@ pub async fn contribute(request: ContributionRequest<'_>, profile: &ActiveProfil
         recovery.accept_loss(&state).await?;
         state = recovery.state().await?;
         if state.awaits_votes() && !request.waits {
-            return Ok(Contribution {
-                state,
-                pin,
-                is_share_submitted: false,
-            });
+            return Ok(Contribution { state, pin, is_share_submitted: false });
         }
         state = recovery.follow(|state| !state.awaits_votes()).await?;
     }
     recovery.withdraw_surplus(&state).await?;
     let me = recovery.me()?.to_owned();
     let is_mine = |list: &[String]| list.contains(&me);
-    let has_share = state
-        .shares
-        .as_ref()
-        .is_some_and(|shares| is_mine(&shares.holders) || is_mine(&shares.owners));
+    let has_share = state.shares.as_ref().is_some_and(|shares| is_mine(&shares.holders) || is_mine(&shares.owners));
     let is_given = state.shares.as_ref().is_some_and(|shares| is_mine(&shares.submitted));
     let mut gives = has_share && !is_given && state.takes_shares();
     if gives {
@@ -92,20 +81,13 @@ pub async fn contribute(request: ContributionRequest<'_>, profile: &ActiveProfil
     if state.is_open() {
         confirm(profile).await?;
     }
-    Ok(Contribution {
-        state,
-        pin,
-        is_share_submitted: gives || is_given,
-    })
+    Ok(Contribution { state, pin, is_share_submitted: gives || is_given })
 }
 
 async fn approve_key(recovery: &Recovery<'_>, profile: &ActiveProfile<'_>) -> Result {
     let approved = recovery.recovering.approve_key(profile.pin).await?;
     if let Some(binding) = approved.and_then(|origin| origin.binding) {
-        profile.reporter.note(format!(
-            "you have approved the new service key, which is bound to {}",
-            binding.program
-        ));
+        profile.reporter.note(format!("you have approved the new service key, which is bound to {}", binding.program));
     }
     Ok(())
 }
@@ -116,9 +98,7 @@ async fn confirm(profile: &ActiveProfile<'_>) -> Result {
     let service = Service::open(profile.profiles, &profile.name, PinPolicy::Enforce).await?;
     rollback_notice::print_report(service.report_rollback().await?, profile);
     if service.confirm_recovery().await? {
-        profile
-            .reporter
-            .note("you have acknowledged the recovered service, so your data can be released again");
+        profile.reporter.note("you have acknowledged the recovered service, so your data can be released again");
     } else if profile.pin == PinPolicy::Enforce {
         rollback_notice::remind(&service, profile.reporter).await;
     }

@@ -47,13 +47,9 @@ impl RecoveryDrills {
     /// Lists the share holders with the dates of their last recovery drills, for example
     /// `ada on 2027-03-12; none yet for cedar`.
     pub fn text(&self) -> String {
-        let dated = self
-            .holders
-            .iter()
-            .filter_map(|holder| Some((holder, holder.rehearsed?)));
-        let dated: Vec<String> = dated
-            .map(|(holder, at)| format!("{} on {}", one_line(&holder.name), date(at)))
-            .collect();
+        let dated = self.holders.iter().filter_map(|holder| Some((holder, holder.rehearsed?)));
+        let dated: Vec<String> =
+            dated.map(|(holder, at)| format!("{} on {}", one_line(&holder.name), date(at))).collect();
         let never = self.holders.iter().filter(|holder| holder.rehearsed.is_none());
         let never: Vec<_> = never.map(|holder| one_line(&holder.name)).collect();
         match (dated.is_empty(), never.is_empty()) {
@@ -95,11 +91,8 @@ mod tests {
 
     fn rehearsals(dates: [Option<i64>; 3]) -> RecoveryDrills {
         let names = ["ada", "birch", "cedar"].into_iter();
-        let holders = names.zip(dates).map(|(name, rehearsed)| ShareHolder {
-            name: name.into(),
-            is_owner: false,
-            rehearsed,
-        });
+        let holders =
+            names.zip(dates).map(|(name, rehearsed)| ShareHolder { name: name.into(), is_owner: false, rehearsed });
         RecoveryDrills::new(2, holders.collect())
     }
 
@@ -114,12 +107,7 @@ mod tests {
     #[test]
     fn drill_time_is_set_by_the_oldest_drill_that_is_needed() {
         let [participant, owner] = [RecoveryRole::Participant, RecoveryRole::Owner];
-        let drills = [
-            (participant, 10),
-            (participant, 30),
-            (RecoveryRole::NonParticipant, 40),
-            (participant, 20),
-        ];
+        let drills = [(participant, 10), (participant, 30), (RecoveryRole::NonParticipant, 40), (participant, 20)];
         let since = [1, 2, 3, 4].map(|threshold| enough_rehearsed_since(threshold, &drills));
         assert_eq!(since, [Some(30), Some(20), Some(10), None]);
         assert_eq!(enough_rehearsed_since(2, &[(participant, 30), (owner, 5)]), Some(5));

@@ -49,9 +49,8 @@ impl HostNames {
     /// Returns a warning if the certificate of a node with this configuration and published address would lack one of
     /// the DNS names. An existing configuration is not corrected, because its operator may have removed the name.
     pub(super) fn warning(&self, configuration: &Value, published: &str) -> Option<String> {
-        let mut configured: Vec<_> = configured_names(configuration)
-            .map(|name| name.strip_prefix("dNSName:").unwrap_or(name))
-            .collect();
+        let mut configured: Vec<_> =
+            configured_names(configuration).map(|name| name.strip_prefix("dNSName:").unwrap_or(name)).collect();
         if configured.is_empty() {
             // Without configured names, the node certificate lists the published host.
             configured.extend(published.rsplit_once(':').map(|(host, _)| host));

@@ -38,17 +38,9 @@ impl LedgerCopy {
         }
         let below = directory.join("ledger");
         let is_below = below.is_dir() && files::check_ledger(directory).is_err();
-        let ledger = if is_below || files::check_ledger(&below).is_ok() {
-            below
-        } else {
-            client::backup::ledger_in(directory)
-        };
-        Ok(Self {
-            snapshots: ledger.with_file_name("snapshots"),
-            ledger,
-            node: None,
-            notes: Vec::new(),
-        })
+        let ledger =
+            if is_below || files::check_ledger(&below).is_ok() { below } else { client::backup::ledger_in(directory) };
+        Ok(Self { snapshots: ledger.with_file_name("snapshots"), ledger, node: None, notes: Vec::new() })
     }
 
     fn in_node_directory(directory: &Path, mut config: Config, external: ExternalPaths) -> Result<Self> {
@@ -114,9 +106,7 @@ pub fn read_node_config(directory: &Path) -> Result<Option<(serde_json::Value, C
 /// its closest existing ancestor.
 fn is_inside(path: &Path, directory: &Path) -> bool {
     let resolved = path.ancestors().find_map(|ancestor| ancestor.canonicalize().ok());
-    resolved
-        .zip(directory.canonicalize().ok())
-        .is_some_and(|(path, directory)| path.starts_with(directory))
+    resolved.zip(directory.canonicalize().ok()).is_some_and(|(path, directory)| path.starts_with(directory))
 }
 
 /// Finds the copy of `original` in `directory`, which is the longest suffix of the path that exists there.

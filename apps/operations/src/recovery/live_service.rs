@@ -19,11 +19,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(8);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Comparison {
     /// The service's ledger begins with the copy, and has `missing` more transactions.
-    Contained {
-        last: TxId,
-        missing: u64,
-        first_missing: Option<MissingTransaction>,
-    },
+    Contained { last: TxId, missing: u64, first_missing: Option<MissingTransaction> },
     /// The service's ledger does not contain the copy's last transaction.
     Diverged { last: TxId },
     /// No node responded as this service, or the responses do not show the service's current state.

@@ -46,9 +46,7 @@ impl DataLoss {
     }
 
     pub fn text(&self, comparison: Comparison) -> String {
-        let age = self
-            .seconds
-            .map(|seconds| format!(" from the last {}", format_duration(seconds)));
+        let age = self.seconds.map(|seconds| format!(" from the last {}", format_duration(seconds)));
         let age = age.unwrap_or_default();
         match comparison {
             Comparison::Contained { missing: 0, .. } => "nothing".to_owned(),
@@ -90,10 +88,7 @@ mod tests {
         Comparison::Contained {
             last: TxId::new(2, 12),
             missing: 2,
-            first_missing: Some(MissingTransaction {
-                id: TxId::new(2, 11),
-                signed_at: Some(time),
-            }),
+            first_missing: Some(MissingTransaction { id: TxId::new(2, 11), signed_at: Some(time) }),
         }
     }
 

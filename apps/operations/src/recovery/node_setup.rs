@@ -74,35 +74,20 @@ impl NodeSetup {
         };
         let interface = config.network.rpc_interfaces.first();
         let address = interface.map(|interface| interface.address.clone());
-        let (bind, published) = address
-            .map(|address| (address.bind, address.published))
-            .unwrap_or_default();
+        let (bind, published) = address.map(|address| (address.bind, address.published)).unwrap_or_default();
         let directories = NodeDirectories {
             ledger: directory.join(&config.ledger.directory),
             snapshots: directory.join(&config.snapshots.directory),
-            read_only_snapshots: config
-                .snapshots
-                .read_only_directory
-                .as_ref()
-                .map(|path| directory.join(path)),
+            read_only_snapshots: config.snapshots.read_only_directory.as_ref().map(|path| directory.join(path)),
             state: directory.join(&config.state_directory),
         };
         let in_place = Config {
-            ledger: Ledger {
-                directory: directories.ledger.clone(),
-                ..config.ledger.clone()
-            },
+            ledger: Ledger { directory: directories.ledger.clone(), ..config.ledger.clone() },
             state_directory: directories.state.clone(),
             ..config
         };
         let returns = node::returns_to_others(&in_place);
-        Ok(Some(Self {
-            text,
-            directories,
-            returns,
-            bind,
-            published,
-        }))
+        Ok(Some(Self { text, directories, returns, bind, published }))
     }
 
     /// Returns whether anything is listening on the node's bind address.
@@ -208,10 +193,7 @@ pub fn prepare(
 /// Checks the ledger that the node would recover, and copies it to the node's directories if it comes from `--from`.
 /// The check comes first, so that a ledger that the node would refuse never reaches those directories.
 fn check_and_copy(request: SetupRequest<'_>, node: &NodeDirectories, reporter: &Reporter) -> Result<RecoverableState> {
-    let expected = request
-        .service_cert
-        .map(key_files::read_service_certificate)
-        .transpose()?;
+    let expected = request.service_cert.map(key_files::read_service_certificate).transpose()?;
     let expected = request.service_cert.zip(expected.as_ref());
     let source = find_source(request, &node.ledger, reporter)?;
     let remains = match &source {

@@ -50,21 +50,11 @@ impl RecoverableState {
     /// changing them. `expected` is the expected service certificate and the file that it came from.
     pub fn read(files: RecoveryFiles<'_>, snapshots: &Path, expected: Option<(&Path, &Certificate)>) -> Result<Self> {
         let directory = files.ledger;
-        let options = Options {
-            incomplete_tail: true,
-            ..Options::default()
-        };
+        let options = Options { incomplete_tail: true, ..Options::default() };
         let mut line = ProgressLine::for_directory(directory);
-        let others = if snapshots.exists() {
-            vec![snapshots]
-        } else {
-            Vec::new()
-        };
+        let others = if snapshots.exists() { vec![snapshots] } else { Vec::new() };
         let report = verify_directories(directory, &others, options, &mut |progress| {
-            line.show(
-                progress.bytes,
-                format_args!("verified (transaction {})", progress.seqno),
-            );
+            line.show(progress.bytes, format_args!("verified (transaction {})", progress.seqno));
         });
         line.end();
         let report = report.map_err(verification_error)?;
@@ -85,9 +75,7 @@ impl RecoverableState {
                 members.push((name, members::recovery_role(&mut tx, &id, &info)));
             }
         }
-        let threshold = governance::service::configuration(&mut tx)
-            .map_err(damaged)?
-            .recovery_threshold;
+        let threshold = governance::service::configuration(&mut tx).map_err(damaged)?.recovery_threshold;
         Ok(Self {
             service,
             last,
@@ -104,11 +92,7 @@ impl RecoverableState {
 
     fn with_shares(&self) -> Vec<&str> {
         let holds = |role: RecoveryRole| role != RecoveryRole::NonParticipant;
-        self.members
-            .iter()
-            .filter(|(_, role)| holds(*role))
-            .map(|(name, _)| name.as_str())
-            .collect()
+        self.members.iter().filter(|(_, role)| holds(*role)).map(|(name, _)| name.as_str()).collect()
     }
 
     pub fn last(&self) -> String {
@@ -140,13 +124,8 @@ impl RecoverableState {
         let names = |names: Vec<&str>| one_line(&names.join(", ")).into_owned();
         let status = self.report.services.last().map_or("", |seen| &seen.status);
         table.pair("service", format!("{}, {}", self.service.id(), status));
-        let signed = self
-            .signed_at
-            .map(|time| format!(", signed on {} at {}", date(time), time_of_day(time)));
-        table.pair(
-            "recovered",
-            format!("up to transaction {}{}", self.last(), signed.unwrap_or_default()),
-        );
+        let signed = self.signed_at.map(|time| format!(", signed on {} at {}", date(time), time_of_day(time)));
+        table.pair("recovered", format!("up to transaction {}{}", self.last(), signed.unwrap_or_default()));
         if self.is_signed_in_future {
             table.pair(
                 "WARNING",
@@ -164,14 +143,8 @@ impl RecoverableState {
                 ),
             );
         }
-        table.pair(
-            "members",
-            names(self.members.iter().map(|(name, _)| name.as_str()).collect()),
-        );
-        table.pair(
-            "shares",
-            format!("{} needed, held by {}", self.threshold, names(self.with_shares())),
-        );
+        table.pair("members", names(self.members.iter().map(|(name, _)| name.as_str()).collect()));
+        table.pair("shares", format!("{} needed, held by {}", self.threshold, names(self.with_shares())));
         let dns_names = names(HostNames::from_state(&self.state).dns_names());
         if !dns_names.is_empty() {
             table.pair("DNS names", format!("{dns_names} (must resolve to the recovered node)"));

@@ -61,10 +61,7 @@ impl<'a> Recovery<'a> {
         if let Some(text) = renewed_keys::explain_to_member(recovering.service(), &profile).await {
             if profile.pin == PinPolicy::Forget {
                 // The service would refuse every signed request, so stop before the profile records a rollback.
-                return Err(CliError::Done {
-                    text,
-                    exit: Exit::Refused,
-                });
+                return Err(CliError::Done { text, exit: Exit::Refused });
             }
             // Continue, so that the check of the pinned receipt reports the missing transactions.
             profile.reporter.note(format!("warning: {text}"));
@@ -90,9 +87,7 @@ impl<'a> Recovery<'a> {
     pub async fn check_pin(&self) -> Result<Option<TxId>> {
         self.recovering.check_key().await?;
         if self.profile.pin == PinPolicy::Forget {
-            self.profile
-                .reporter
-                .note("warning: skipped the check for missing transactions (--accept-rollback)");
+            self.profile.reporter.note("warning: skipped the check for missing transactions (--accept-rollback)");
             rollback_notice::print_report(self.recovering.accept_rollback().await?, &self.profile);
             return Ok(None);
         }
@@ -151,9 +146,7 @@ impl<'a> Recovery<'a> {
             votes: Vec::new(),
             missing_votes: 0,
             awaits_me: false,
-            shares: last
-                .and_then(|last| last.shares.clone())
-                .filter(|_| status == "WaitingForRecoveryShares"),
+            shares: last.and_then(|last| last.shares.clone()).filter(|_| status == "WaitingForRecoveryShares"),
             holders: Vec::new(),
             private: recoveries.private,
             url: service.connection().url().to_owned(),
@@ -220,10 +213,7 @@ impl<'a> Recovery<'a> {
             false => proposal,
         };
         match voted.failure {
-            Some(why) => Err(usage!(
-                "the service cannot be opened: {}",
-                proposals::failure_reason(&why)
-            )),
+            Some(why) => Err(usage!("the service cannot be opened: {}", proposals::failure_reason(&why))),
             None => Ok(()),
         }
     }
@@ -320,9 +310,7 @@ impl RecoveryState {
         let named = |name: &str| action.args.as_ref()?.get(name)?.as_str();
         let same = |name: &str, pem: &str| {
             let certificate = |pem: &str| Certificate::from_pem(pem).ok();
-            named(name)
-                .and_then(certificate)
-                .is_some_and(|named| Some(named) == certificate(pem))
+            named(name).and_then(certificate).is_some_and(|named| Some(named) == certificate(pem))
         };
         let (previous, next) = match &self.identities {
             Some(identities) => identities,

@@ -13,9 +13,7 @@ use toolkit::error::{CliError, Result};
 /// Checks that the latest service identity in a verified ledger matches the certificate read from `file`.
 pub fn check_service(report: &Report, file: &Path, service: &Certificate, directory: &Path) -> Result {
     report.check_signers()?;
-    report
-        .check_service(service)
-        .map_err(|wrong| wrong_service(&wrong, file, service, directory))
+    report.check_service(service).map_err(|wrong| wrong_service(&wrong, file, service, directory))
 }
 
 /// Returns the error for a certificate that is not the ledger's current service certificate. Passing the wrong
@@ -39,28 +37,19 @@ pub fn wrong_service(wrong: &WrongService, file: &Path, given: &Certificate, dir
 
 /// Searches the ledger for a member, user or node that owns `certificate`, and returns the kind of owner.
 fn owner(directory: &Path, certificate: &Certificate) -> Option<&'static str> {
-    const OWNERS: [(&str, &str); 3] = [
-        (tables::MEMBERS_CERTS, "a member"),
-        (tables::USERS_CERTS, "a user"),
-        (tables::NODES_INFO, "a node"),
-    ];
+    const OWNERS: [(&str, &str); 3] =
+        [(tables::MEMBERS_CERTS, "a member"), (tables::USERS_CERTS, "a user"), (tables::NODES_INFO, "a node")];
     let key = certificate.public_key().map(|key| key.id()).unwrap_or_default();
     let is_its = |write: &Write| {
         let value = write.value.as_ref().map(ToString::to_string).unwrap_or_default();
         Certificate::from_pem(&value).is_ok_and(|found| found == *certificate) || write.key.to_string() == key
     };
     let is_wanted = |name: &str| OWNERS.iter().any(|(table, _)| *table == name);
-    let filter = Filter {
-        table: Some(&is_wanted),
-        ..Filter::default()
-    };
+    let filter = Filter { table: Some(&is_wanted), ..Filter::default() };
     let mut found = None;
     let read = show_directory(directory, &filter, |record| {
         for table in record.tables.iter().filter(|table| table.writes.iter().any(is_its)) {
-            found = OWNERS
-                .iter()
-                .find(|(name, _)| *name == table.name)
-                .map(|(_, owner)| *owner);
+            found = OWNERS.iter().find(|(name, _)| *name == table.name).map(|(_, owner)| *owner);
         }
     });
     read.ok().and(found)

@@ -26,9 +26,7 @@ impl ShareKey {
         };
 
         let pem = key_files::read_share_decryption_key(&file)?;
-        active
-            .profiles
-            .check_recovery_key_is_unshared(&active.name, &RecoveryKey::from_private_pem(&file, &pem)?)?;
+        active.profiles.check_recovery_key_is_unshared(&active.name, &RecoveryKey::from_private_pem(&file, &pem)?)?;
         Ok(Self { file, pem })
     }
 

@@ -59,19 +59,11 @@ pub struct LedgerSource {
 impl LedgerSource {
     /// Locates the ledger files in a ledger copy, a backup or a stopped node's directory. Changes nothing.
     pub fn open(from: &Path, external: ExternalPaths, reporter: &Reporter) -> Result<Self> {
-        let LedgerCopy {
-            ledger,
-            snapshots,
-            node,
-            notes,
-        } = LedgerCopy::locate(from, external)?;
+        let LedgerCopy { ledger, snapshots, node, notes } = LedgerCopy::locate(from, external)?;
         for note in notes {
             reporter.note(format!("note: {note}"));
         }
-        let lock = node
-            .as_ref()
-            .map(|node| lock_stopped_node(node, reporter))
-            .transpose()?;
+        let lock = node.as_ref().map(|node| lock_stopped_node(node, reporter)).transpose()?;
         let state = node.map(|node| node.state_directory);
         Ok(Self {
             // Read the manifest before the ledger, because a concurrent backup extends the ledger first.
@@ -174,10 +166,7 @@ impl LedgerSource {
 fn lock_stopped_node(node: &node::config::Config, reporter: &Reporter) -> Result<Option<fs::File>> {
     let state = &node.state_directory;
     let lock = fs::OpenOptions::new().write(true).open(state.join("lock")).ok();
-    if lock
-        .as_ref()
-        .is_some_and(|file| matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)))
-    {
+    if lock.as_ref().is_some_and(|file| matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock))) {
         bail!("{} is in use. Stop that node first", state.display());
     }
     if SEALED_KEY_FILES.iter().all(|file| state.join(file).exists()) && !node::returns_to_others(node) {
@@ -259,16 +248,11 @@ fn copy(from: &Path, to: &Path, is_wanted: impl Fn(&str) -> bool) -> Result {
     }
     let parent = to.parent().unwrap_or(Path::new("."));
     make_directory(parent)?;
-    let partial = tempfile::Builder::new()
-        .prefix(".copy")
-        .tempdir_in(parent)
-        .map_err(CliError::file(parent))?;
+    let partial = tempfile::Builder::new().prefix(".copy").tempdir_in(parent).map_err(CliError::file(parent))?;
     for name in files::names(from)?.iter().filter(|name| is_wanted(name)) {
         let target = partial.path().join(name);
         fs::copy(from.join(name), &target).map_err(CliError::file(&target))?;
-        fs::File::open(&target)
-            .and_then(|file| file.sync_all())
-            .map_err(CliError::file(&target))?;
+        fs::File::open(&target).and_then(|file| file.sync_all()).map_err(CliError::file(&target))?;
     }
     // Remove the target if it is an empty directory, so that the rename can succeed.
     let _ = fs::remove_dir(to);

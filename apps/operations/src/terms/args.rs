@@ -75,10 +75,7 @@ impl ResultArgs {
         }
         let reviewers = people.ids(&self.reviewers)?;
         let recipient = |who: &String| match who.strip_prefix("user:") {
-            Some(user) => Ok(Principal {
-                id: user.to_owned(),
-                kind: PrincipalKind::User,
-            }),
+            Some(user) => Ok(Principal { id: user.to_owned(), kind: PrincipalKind::User }),
             None => people.id(who).map(Principal::member),
         };
         let recipients = self.recipients.iter().map(recipient).collect::<Result<Vec<_>>>()?;
@@ -150,14 +147,9 @@ impl ExpiryAndLimitArgs {
     /// If the expiry is a date without a time, returns a note that the contract expires at the start of that day. Many
     /// users expect that day to be included.
     pub fn remark(&self) -> Option<String> {
-        let until = self
-            .until
-            .as_deref()
-            .filter(|until| until.len() == "2027-06-30".len())?;
+        let until = self.until.as_deref().filter(|until| until.len() == "2027-06-30".len())?;
         let last = parse::day_before(until)?;
-        Some(format!(
-            "note: the contract expires at 00:00 UTC on {until}, so its last day is {last}"
-        ))
+        Some(format!("note: the contract expires at 00:00 UTC on {until}, so its last day is {last}"))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -220,11 +212,7 @@ fn with_ids(mut terms: Value, people: &MemberDirectory) -> Result<Value> {
         let members = terms.pointer_mut(&place).and_then(Value::as_array_mut);
         for member in members.into_iter().flatten() {
             let is_user = member.get("idType").is_some_and(|kind| kind != "member");
-            let id = if member.is_object() {
-                member.get_mut("id")
-            } else {
-                Some(member)
-            };
+            let id = if member.is_object() { member.get_mut("id") } else { Some(member) };
             if let Some(Value::String(id)) = id.filter(|_| !is_user)
                 && !crypto::is_sha256(id)
             {
@@ -265,12 +253,7 @@ pub fn keys(terms: &Terms, names: &Names) -> Value {
     });
     if let Some(results) = results {
         let needed = Some(results.needed()).filter(|needed| *needed != results.reviewers.len());
-        let ResultTerms {
-            reviewers,
-            recipients,
-            first_reviewers,
-            needs: _,
-        } = results;
+        let ResultTerms { reviewers, recipients, first_reviewers, needs: _ } = results;
         let recipient = |principal: &Principal| {
             if *principal == Principal::member(&principal.id) {
                 names.of(&principal.id).to_owned()
@@ -310,17 +293,11 @@ mod tests {
             assert_eq!(found["results"][reviewers], json!(["aaaa1111"]));
         }
         assert_eq!(
-            (
-                &found["results"]["recipients"][0]["id"],
-                &found["results"]["recipients"][1]["id"]
-            ),
+            (&found["results"]["recipients"][0]["id"], &found["results"]["recipients"][1]["id"]),
             (&json!("aaaa1111"), &json!("ada"))
         );
         assert!(
-            with_ids(json!({"parties": ["adda"]}), &people())
-                .unwrap_err()
-                .to_string()
-                .ends_with("Did you mean ada?")
+            with_ids(json!({"parties": ["adda"]}), &people()).unwrap_err().to_string().ends_with("Did you mean ada?")
         );
     }
 }

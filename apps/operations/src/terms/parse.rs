@@ -62,9 +62,7 @@ pub fn parse_budget(text: &str, people: &MemberDirectory) -> Result<Budget> {
     let mut budget = Budget::new(name.trim(), total);
     budget.unit = in_rho.map(|_| BudgetUnit::Rho);
     for part in parts {
-        let share = part
-            .strip_prefix("warning at ")
-            .and_then(|share| share.strip_suffix('%'));
+        let share = part.strip_prefix("warning at ").and_then(|share| share.strip_suffix('%'));
         if let Some(share) = share {
             budget.warn_at = Some(share.parse().map_err(|_| wrong())?);
         } else if let Some(owners) = part.strip_prefix("protects ") {
@@ -133,10 +131,7 @@ fn secret_id(name: &str, me: Option<&str>, people: &MemberDirectory) -> Result<S
     if let Some((owner, name)) = name.rsplit_once('/') {
         return Ok(format!("{}_{name}", people.find(owner.trim())?.id));
     }
-    if people
-        .iter()
-        .any(|member| name.strip_prefix(&member.id).is_some_and(|rest| rest.starts_with('_')))
-    {
+    if people.iter().any(|member| name.strip_prefix(&member.id).is_some_and(|rest| rest.starts_with('_'))) {
         return Ok(name.to_owned());
     }
     let me = me.ok_or_else(|| argument!("the owner of the secret {name:?} is unknown. Specify it as OWNER/{name}"))?;
@@ -156,25 +151,13 @@ mod tests {
         let people = people();
         let parse = |text: &str| parse_limit(text, Some("bbbb"), &people).unwrap();
         let of = |text: &str| {
-            let Limit {
-                kind,
-                item,
-                most,
-                per_seconds,
-            } = parse(text);
+            let Limit { kind, item, most, per_seconds } = parse(text);
             (kind.name().to_owned(), item.unwrap_or_default(), most, per_seconds)
         };
-        assert_eq!(
-            of("secret key: 20 releases"),
-            ("secret".into(), "bbbb_key".into(), 20, None)
-        );
+        assert_eq!(of("secret key: 20 releases"), ("secret".into(), "bbbb_key".into(), 20, None));
         assert_eq!(of("secret ada/key: 20").1, "aaaa1111_key");
         assert_eq!(of("secret aaaa1111_key: 20").1, "aaaa1111_key");
-        assert_eq!(
-            of("secret birch (aaaa2222)/key: 20").1,
-            "aaaa2222_key",
-            "names can have blanks"
-        );
+        assert_eq!(of("secret birch (aaaa2222)/key: 20").1, "aaaa2222_key", "names can have blanks");
         assert_eq!(of("Tokens: 1 an hour"), ("token".into(), String::new(), 1, Some(3600)));
         assert_eq!(of("tokens: 5 per 10 minutes").3, Some(600));
         for text in [
@@ -199,10 +182,7 @@ mod tests {
             ("certificates: 3 a week", "3 certificates a week"),
             ("secret ada/key: 1", "1 release of secret key of ada"),
         ] {
-            assert_eq!(
-                workflows::terms::limit(&parse(text), None, people.names()).to_string(),
-                shown
-            );
+            assert_eq!(workflows::terms::limit(&parse(text), None, people.names()).to_string(), shown);
         }
     }
 
@@ -234,14 +214,8 @@ mod tests {
     #[test]
     fn bare_date_means_midnight_utc() {
         assert_eq!(parse_moment("2027-06-30").unwrap().to_string(), "2027-06-30T00:00:00Z");
-        assert_eq!(
-            parse_moment("2027-06-30 12:30Z").unwrap().to_string(),
-            "2027-06-30T12:30:00Z"
-        );
-        assert_eq!(
-            parse_moment("2027-06-30T12:30:15Z").unwrap().to_string(),
-            "2027-06-30T12:30:15Z"
-        );
+        assert_eq!(parse_moment("2027-06-30 12:30Z").unwrap().to_string(), "2027-06-30T12:30:00Z");
+        assert_eq!(parse_moment("2027-06-30T12:30:15Z").unwrap().to_string(), "2027-06-30T12:30:15Z");
         for text in ["30.6.2027", "2027-02-30", "tomorrow", "2027-06-30T12:30:15+02:00"] {
             assert!(parse_moment(text).is_err(), "{text}");
         }

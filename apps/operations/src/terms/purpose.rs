@@ -64,10 +64,7 @@ pub fn complete_terms(purpose: Purpose, terms: &mut Option<Value>, is_epsilon: b
             let (Some(Value::Object(terms)), Some(budget)) = (terms, budget) else {
                 return Err(argument!("a contract for queries needs a privacy budget. Add --budget"));
             };
-            if terms
-                .get(key::BUDGETS)
-                .is_some_and(|budgets| !budgets.is_null() && *budgets != json!([]))
-            {
+            if terms.get(key::BUDGETS).is_some_and(|budgets| !budgets.is_null() && *budgets != json!([])) {
                 return Err(argument!("the budgets in the terms are not valid"));
             }
             terms.insert(key::BUDGETS.into(), json!([budget.to_json()]));

@@ -37,11 +37,7 @@ pub(super) struct ConvertedValue {
 
 impl ConvertedValue {
     fn missing(assumption: Option<Assumption>) -> Self {
-        Self {
-            is_missing: true,
-            assumptions: [assumption, None, None, None],
-            ..Self::default()
-        }
+        Self { is_missing: true, assumptions: [assumption, None, None, None], ..Self::default() }
     }
 }
 
@@ -88,50 +84,28 @@ struct TextConverter<'a> {
 impl<'a> ColumnConverter<'a> {
     pub(super) fn new(name: &str, column: &'a Column) -> Result<Self, InvalidTable> {
         let values = match column {
-            Column::Date {
-                least,
-                most,
-                clamp,
-                written,
-                time_zone,
-                ..
-            } => ColumnValues::Dates(DateConverter {
+            Column::Date { least, most, clamp, written, time_zone, .. } => ColumnValues::Dates(DateConverter {
                 least: parse_date_bound(name, least)?,
                 most: parse_date_bound(name, most)?,
                 clamp: *clamp,
                 written: *written,
-                zone: time_zone
-                    .as_deref()
-                    .map(|zone| parse_time_zone(name, zone))
-                    .transpose()?,
+                zone: time_zone.as_deref().map(|zone| parse_time_zone(name, zone)).transpose()?,
                 has_time: column.has_time(),
                 is_open_ended: column.is_open_ended(),
             }),
-            Column::Integer {
-                least,
-                most,
-                decimals,
-                clamp,
-                written,
-                missing,
-                ..
-            } => ColumnValues::Numbers(NumberConverter {
-                least: i128::from(*least) * i128::from(decimal_scale(*decimals)),
-                most: i128::from(*most) * i128::from(decimal_scale(*decimals)),
-                decimals: *decimals,
-                clamp: *clamp,
-                written: *written,
-                missing_numbers: missing
-                    .iter()
-                    .map(|code| WrittenNumber::read(code, *written).ok())
-                    .collect(),
-            }),
+            Column::Integer { least, most, decimals, clamp, written, missing, .. } => {
+                ColumnValues::Numbers(NumberConverter {
+                    least: i128::from(*least) * i128::from(decimal_scale(*decimals)),
+                    most: i128::from(*most) * i128::from(decimal_scale(*decimals)),
+                    decimals: *decimals,
+                    clamp: *clamp,
+                    written: *written,
+                    missing_numbers: missing.iter().map(|code| WrittenNumber::read(code, *written).ok()).collect(),
+                })
+            }
             Column::Text { choices, other, .. } => ColumnValues::Text(TextConverter::new(choices, other.as_deref())),
         };
-        Ok(Self {
-            missing_codes: column.missing_codes(),
-            values,
-        })
+        Ok(Self { missing_codes: column.missing_codes(), values })
     }
 
     /// Validates a trimmed value and appends it to `line` in the output format. Appends nothing for a missing value.
@@ -213,10 +187,7 @@ impl DateConverter {
             TimeOfDay::Instant(_) => Some(Assumption::OffsetIgnored),
         };
         let form = day.form.map(|written| Assumption::DateFormat { written });
-        Ok(ConvertedValue {
-            assumptions: [form, century, time, unknown_time],
-            ..value
-        })
+        Ok(ConvertedValue { assumptions: [form, century, time, unknown_time], ..value })
     }
 }
 
@@ -238,10 +209,7 @@ impl NumberConverter {
         if is_outside && !self.clamp {
             return Err(Reason::NumberOutside);
         }
-        let clamped = FixedPoint {
-            scaled: scaled.clamp(self.least, self.most),
-            decimals: self.decimals,
-        };
+        let clamped = FixedPoint { scaled: scaled.clamp(self.least, self.most), decimals: self.decimals };
         write!(line, "{clamped}").map_err(|_| Reason::NoNumber)?;
         let form = self.written.filter(|_| number.is_ambiguous);
         Ok(ConvertedValue {
@@ -262,16 +230,9 @@ impl<'a> TextConverter<'a> {
     fn new(choices: &'a [String], other: Option<&'a str>) -> Self {
         let mut by_lower_case = HashMap::new();
         for (at, choice) in choices.iter().enumerate() {
-            by_lower_case
-                .entry(choice.to_lowercase())
-                .and_modify(|shared| *shared = None)
-                .or_insert(Some(at));
+            by_lower_case.entry(choice.to_lowercase()).and_modify(|shared| *shared = None).or_insert(Some(at));
         }
-        Self {
-            choices: choices.iter().map(String::as_str).collect(),
-            by_lower_case,
-            other,
-        }
+        Self { choices: choices.iter().map(String::as_str).collect(), by_lower_case, other }
     }
 
     fn write_choice(
@@ -296,10 +257,7 @@ impl<'a> TextConverter<'a> {
             return self.write_choice(at, None, line);
         }
         line.extend_from_slice(self.other.ok_or(Reason::NoChoice)?.as_bytes());
-        Ok(ConvertedValue {
-            adjustment: Some(Adjustment::for_unlisted(text)),
-            ..ConvertedValue::default()
-        })
+        Ok(ConvertedValue { adjustment: Some(Adjustment::for_unlisted(text)), ..ConvertedValue::default() })
     }
 }
 

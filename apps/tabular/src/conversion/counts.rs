@@ -88,8 +88,7 @@ impl<'a> ColumnCounts<'a> {
     /// Returns a warning if the column has so many adjustments that the file probably does not match the description.
     pub(super) fn excessive_adjustments(&self) -> Option<TableWarning> {
         let is_number = matches!(self.column, Column::Integer { .. });
-        self.adjustment_warning()
-            .filter(|_| self.adjusted.are_excessive(self.filled, is_number))
+        self.adjustment_warning().filter(|_| self.adjusted.are_excessive(self.filled, is_number))
     }
 
     pub(super) fn summary(&self) -> ColumnSummary {
@@ -116,26 +115,18 @@ impl<'a> ColumnCounts<'a> {
 
     pub(super) fn warnings(&self) -> impl Iterator<Item = TableWarning> {
         let column = || self.header().to_owned();
-        let invalid = self
-            .first_invalid
-            .clone()
-            .map(|(line, reason)| TableWarning::InvalidValues {
-                column: column(),
-                values: self.invalid,
-                line,
-                reason,
-            });
-        let common = self.adjusted.common_unlisted_values();
-        let new_values = (common > 0).then(|| TableWarning::NewValues {
+        let invalid = self.first_invalid.clone().map(|(line, reason)| TableWarning::InvalidValues {
             column: column(),
-            values: common,
+            values: self.invalid,
+            line,
+            reason,
         });
+        let common = self.adjusted.common_unlisted_values();
+        let new_values = (common > 0).then(|| TableWarning::NewValues { column: column(), values: common });
         let rounded = match *self.column {
-            Column::Integer { decimals, .. } if self.rounded > 0 => Some(TableWarning::Rounded {
-                column: column(),
-                values: self.rounded,
-                decimals,
-            }),
+            Column::Integer { decimals, .. } if self.rounded > 0 => {
+                Some(TableWarning::Rounded { column: column(), values: self.rounded, decimals })
+            }
             _ => None,
         };
         let mixed_order = [DateForm::DayFirst, DateForm::MonthFirst]
@@ -168,9 +159,7 @@ impl<'a> ColumnCounts<'a> {
         let values = self.adjusted.values;
         let column = (values > 0).then(|| self.header().to_owned())?;
         match self.column {
-            Column::Text { other, .. } => other
-                .clone()
-                .map(|other| TableWarning::Folded { column, values, other }),
+            Column::Text { other, .. } => other.clone().map(|other| TableWarning::Folded { column, values, other }),
             Column::Date { least, most, .. } => {
                 let range = format!("{least} to {most}");
                 Some(TableWarning::DatesDropped { column, values, range })

@@ -40,9 +40,7 @@ impl<'a> ConversionReport<'a> {
         let columns = table.columns.iter();
         Self {
             table,
-            columns: columns
-                .map(|(name, column)| ColumnCounts::new(name, column, table.columns.len()))
-                .collect(),
+            columns: columns.map(|(name, column)| ColumnCounts::new(name, column, table.columns.len())).collect(),
             rows: RowCounts::new(MAX_TRACKED_PEOPLE),
             people: Repeats::new(PEOPLE_SAMPLE),
             hasher: RandomState::new(),

@@ -50,15 +50,11 @@ impl<'a> DelimitedText<'a> {
         let marked = Encoding::for_bom(&first).map(|(marked, _)| marked);
         let note = encoding
             .filter(|encoding| marked.is_none() && *encoding != UTF_8 && resembles_utf8(&first))
-            .map(|encoding| FileNote::ProbablyUtf8 {
-                encoding: encoding.name(),
-            });
+            .map(|encoding| FileNote::ProbablyUtf8 { encoding: encoding.name() });
         let encoding = match first.as_slice() {
             [1..=0x7f, 0, ..] => Some(UTF_16LE),
             [0, 1..=0x7f, ..] => Some(UTF_16BE),
-            _ => marked
-                .filter(|marked| *marked != UTF_8 || encoding.is_some())
-                .or(encoding),
+            _ => marked.filter(|marked| *marked != UTF_8 || encoding.is_some()).or(encoding),
         };
         let text = DecodeReaderBytesBuilder::new()
             .encoding(encoding)
@@ -66,10 +62,7 @@ impl<'a> DelimitedText<'a> {
             .strip_bom(true)
             .build_with_buffer(source, vec![0; BUFFER])
             .map_err(FileError::Read)?;
-        let text = LineEndingNormaliser {
-            source: BufReader::with_capacity(BUFFER, text),
-            is_after_return: false,
-        };
+        let text = LineEndingNormaliser { source: BufReader::with_capacity(BUFFER, text), is_after_return: false };
         let mut rest = BufReader::with_capacity(BUFFER, text);
         let mut beginning = read_beginning(&mut rest).map_err(FileError::from_read)?;
         if beginning.contains(&0) {
@@ -140,10 +133,7 @@ fn read_beginning(text: &mut impl BufRead) -> io::Result<Vec<u8>> {
 /// Returns whether the start of a file is valid UTF-8 with characters beyond ASCII, which is rare in other encodings.
 fn resembles_utf8(start: &[u8]) -> bool {
     // The last character can be cut off.
-    !start.is_ascii()
-        && std::str::from_utf8(start)
-            .err()
-            .is_none_or(|why| why.error_len().is_none())
+    !start.is_ascii() && std::str::from_utf8(start).err().is_none_or(|why| why.error_len().is_none())
 }
 
 /// The records of a text file.
@@ -176,13 +166,10 @@ impl<'a> Records<'a> {
 
     /// Reads the next record, and returns `false` at the end of the file.
     pub(super) fn read(&mut self, record: &mut Record) -> Result<bool, FileError> {
-        let has_more = self
-            .0
-            .read_byte_record(&mut record.fields)
-            .map_err(|why| match why.into_kind() {
-                csv::ErrorKind::Io(why) => FileError::from_read(why),
-                why => FileError::Read(io::Error::other(format!("{why:?}"))),
-            })?;
+        let has_more = self.0.read_byte_record(&mut record.fields).map_err(|why| match why.into_kind() {
+            csv::ErrorKind::Io(why) => FileError::from_read(why),
+            why => FileError::Read(io::Error::other(format!("{why:?}"))),
+        })?;
         record.line = self.0.position().line().saturating_sub(1 + line_breaks(&record.fields));
         Ok(has_more)
     }
@@ -191,11 +178,7 @@ impl<'a> Records<'a> {
 fn line_breaks(fields: &ByteRecord) -> u64 {
     let text = fields.as_slice();
     // The search is much faster than the count, and almost always finds nothing.
-    if memchr::memchr(b'\n', text).is_some() {
-        text.split(|byte| *byte == b'\n').count() as u64 - 1
-    } else {
-        0
-    }
+    if memchr::memchr(b'\n', text).is_some() { text.split(|byte| *byte == b'\n').count() as u64 - 1 } else { 0 }
 }
 
 fn builder(separator: u8) -> ReaderBuilder {

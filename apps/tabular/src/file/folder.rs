@@ -23,11 +23,8 @@ const MAX_COMMIT_BYTES: u64 = 32 << 20;
 const NULL_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// The directories in which table formats record which of their files are current.
-const LOGS: [(&str, &str); 3] = [
-    ("_delta_log", "Delta Lake"),
-    (".hoodie", "Hudi"),
-    ("_spark_metadata", "Spark streaming"),
-];
+const LOGS: [(&str, &str); 3] =
+    [("_delta_log", "Delta Lake"), (".hoodie", "Hudi"), ("_spark_metadata", "Spark streaming")];
 const UNFINISHED_PREFIXES: [&str; 4] = ["_temporary", ".spark-staging", ".hive-staging", "__magic"];
 const UNFINISHED_SUFFIXES: [&str; 6] = [".tmp", ".part", ".partial", ".crdownload", ".inprogress", "._COPYING_"];
 const MARKERS: [&str; 4] = ["_SUCCESS", "_metadata", "_common_metadata", ".DS_Store"];
@@ -71,10 +68,7 @@ impl PartFolder {
     }
 
     pub(crate) fn open_with_links(root: &Path, follows_links: bool) -> Result<Self, FileError> {
-        let disk = |root: &Path| Storage::Disk {
-            root: root.to_owned(),
-            follows_links,
-        };
+        let disk = |root: &Path| Storage::Disk { root: root.to_owned(), follows_links };
         let root = root.canonicalize().map_err(FileError::Read)?;
         // The log also governs a single partition of a table, and Iceberg's `data` directory.
         for directory in root.ancestors() {
@@ -90,10 +84,7 @@ impl PartFolder {
     /// Returns whether a folder has data files, and `is_table` accepts each of them. The layout is not checked, so that
     /// [`Self::open`] can explain what is wrong with it.
     pub(crate) fn holds_only(root: &Path, is_table: impl Fn(&Path) -> bool) -> bool {
-        let storage = Storage::Disk {
-            root: root.to_owned(),
-            follows_links: true,
-        };
+        let storage = Storage::Disk { root: root.to_owned(), follows_links: true };
         let mut directories = vec![String::new()];
         let (mut entries, mut has_table) = (0, false);
         while let Some(prefix) = directories.pop().filter(|_| entries <= MAX_ENTRIES) {
@@ -134,18 +125,10 @@ impl PartFolder {
     }
 
     fn new(storage: Storage) -> Result<Self, FileError> {
-        let mut folder = Self {
-            storage,
-            parts: Vec::new(),
-            skipped: Vec::new(),
-        };
+        let mut folder = Self { storage, parts: Vec::new(), skipped: Vec::new() };
         folder.add_directory("", &Arc::default(), &mut 0)?;
         let first = folder.parts.first().ok_or(FolderProblem::NoParts)?;
-        if let Some(other) = folder
-            .parts
-            .iter()
-            .find(|part| part.partition.columns != first.partition.columns)
-        {
+        if let Some(other) = folder.parts.iter().find(|part| part.partition.columns != first.partition.columns) {
             return Err(FolderProblem::OtherPartitions(first.name.clone()).at(&other.name));
         }
         Ok(folder)
@@ -179,13 +162,9 @@ impl PartFolder {
         }
         for (name, &entry) in &listed {
             let path = format!("{prefix}{name}");
-            let is_uncommitted = name
-                .strip_prefix("_started_")
-                .is_some_and(|id| !exists(&format!("_committed_{id}")));
+            let is_uncommitted = name.strip_prefix("_started_").is_some_and(|id| !exists(&format!("_committed_{id}")));
             if !matches!(entry, Entry::File(_)) && !name.starts_with('.') && name.contains('=') {
-                let inner = partition
-                    .with(name)
-                    .ok_or_else(|| FolderProblem::NoPartition.at(&path))?;
+                let inner = partition.with(name).ok_or_else(|| FolderProblem::NoPartition.at(&path))?;
                 if entry == Entry::Special {
                     return Err(FolderProblem::NoFile.at(&path));
                 }
@@ -205,11 +184,7 @@ impl PartFolder {
             } else if replaced.contains(name) || name.strip_suffix(".gz").is_some_and(exists) {
                 return Err(FolderProblem::Superseded.at(&path));
             } else if let Entry::File(length @ 1..) = entry {
-                self.parts.push(Part {
-                    name: path,
-                    length,
-                    partition: Arc::clone(partition),
-                });
+                self.parts.push(Part { name: path, length, partition: Arc::clone(partition) });
             } else if has_affix(name, &[], &[".parquet", ".parq", ".pq", ".gz"]) {
                 // These formats take some bytes even without rows.
                 return Err(FolderProblem::Unfinished.at(&path));
@@ -222,20 +197,12 @@ impl PartFolder {
 impl Partition {
     /// Returns the partition of a subdirectory, or `None` if its name does not add a column.
     fn with(&self, directory: &str) -> Option<Self> {
-        let unescape = |text| {
-            Some(
-                decode(percent_decode_str(text).decode_utf8().ok()?.as_bytes())
-                    .trim()
-                    .to_owned(),
-            )
-        };
+        let unescape = |text| Some(decode(percent_decode_str(text).decode_utf8().ok()?.as_bytes()).trim().to_owned());
         let (column, value) = directory.split_once('=')?;
         let column = unescape(column).filter(|column| !column.is_empty() && !self.columns.contains(column))?;
         let mut inner = self.clone();
         inner.columns.push(column);
-        inner
-            .values
-            .push(unescape(if value == NULL_PARTITION { "" } else { value })?);
+        inner.values.push(unescape(if value == NULL_PARTITION { "" } else { value })?);
         (inner.columns.len() <= MAX_PARTITION_COLUMNS).then_some(inner)
     }
 }

@@ -25,15 +25,8 @@ pub(super) struct GzipReader<R> {
 
 impl<R: Read> GzipReader<R> {
     pub(super) fn new(source: R) -> Self {
-        let source = CountingReader {
-            source,
-            bytes: 0,
-            has_failed: false,
-        };
-        Self {
-            decoder: MultiGzDecoder::new(source),
-            expanded: 0,
-        }
+        let source = CountingReader { source, bytes: 0, has_failed: false };
+        Self { decoder: MultiGzDecoder::new(source), expanded: 0 }
     }
 }
 

@@ -29,11 +29,7 @@ pub(super) fn header_candidate(record: &Record) -> Result<Vec<String>, FileError
     if record.fields.len() > MAX_FILE_COLUMNS {
         return Err(FileError::TooManyColumns(MAX_FILE_COLUMNS));
     }
-    Ok(record
-        .fields
-        .iter()
-        .map(|field| decode(field).trim().to_owned())
-        .collect())
+    Ok(record.fields.iter().map(|field| decode(field).trim().to_owned()).collect())
 }
 
 /// Finds the separator and header row under which the file contains all described columns.
@@ -45,15 +41,9 @@ pub(crate) fn find_header(readings: &[Reading], described: &[&str]) -> Result<La
             // Prefer the candidate header row that contains the most described columns, and then the row with the most
             // fields. The tie-break is needed because a single described column can match under every separator.
             let rank = |found: usize, headers: &[String]| (found, headers.len());
-            let is_better = best
-                .as_ref()
-                .is_none_or(|(most, layout)| rank(found, row) > rank(*most, &layout.headers));
+            let is_better = best.as_ref().is_none_or(|(most, layout)| rank(found, row) > rank(*most, &layout.headers));
             if found > 0 && is_better {
-                let layout = Layout {
-                    separator: *separator,
-                    at,
-                    headers: row.clone(),
-                };
+                let layout = Layout { separator: *separator, at, headers: row.clone() };
                 best = Some((found, layout));
             }
         }
@@ -61,10 +51,7 @@ pub(crate) fn find_header(readings: &[Reading], described: &[&str]) -> Result<La
     let Some((matched, layout)) = best else {
         let has_rows = readings.iter().any(|(_, rows)| !rows.is_empty());
         return Err(match described.first() {
-            Some(missing) if has_rows => FileError::MissingColumn {
-                missing: (*missing).to_owned(),
-                found: Vec::new(),
-            },
+            Some(missing) if has_rows => FileError::MissingColumn { missing: (*missing).to_owned(), found: Vec::new() },
             _ => FileError::NoHeader,
         });
     };
@@ -91,16 +78,8 @@ pub(crate) fn positions(row: &[String], described: &[&str]) -> Vec<Option<usize>
     let mut folded: HashMap<String, Option<usize>> = HashMap::new();
     for (at, header) in row.iter().enumerate() {
         exact.entry(header).or_insert(at);
-        folded
-            .entry(header.to_lowercase())
-            .and_modify(|position| *position = None)
-            .or_insert(Some(at));
+        folded.entry(header.to_lowercase()).and_modify(|position| *position = None).or_insert(Some(at));
     }
-    let position = |header: &&str| {
-        exact
-            .get(header)
-            .copied()
-            .or_else(|| *folded.get(&header.to_lowercase())?)
-    };
+    let position = |header: &&str| exact.get(header).copied().or_else(|| *folded.get(&header.to_lowercase())?);
     described.iter().map(position).collect()
 }

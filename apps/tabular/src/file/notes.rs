@@ -20,11 +20,7 @@ const UNREADABLE_TYPES: &str = "The time zones and units that the Parquet file r
 #[expect(missing_docs, reason = "the comment of each variant explains its fields")]
 pub enum FileNote {
     /// Only the sheet `read` is imported. The `others` contain data too, and `hidden` of those are hidden.
-    Sheets {
-        read: String,
-        others: Vec<String>,
-        hidden: usize,
-    },
+    Sheets { read: String, others: Vec<String>, hidden: usize },
     /// The workbook lacks the `described` sheet, so its only visible sheet with data was `read`.
     RenamedSheet { described: String, read: String },
     /// The file was decoded with the described `encoding`, although it seems to be UTF-8.
@@ -38,11 +34,7 @@ pub enum FileNote {
     /// Quoted values contain lines that look like `rows` of the table. The first such value is in the row on `line`.
     QuotedRows { rows: u64, line: u64 },
     /// Some `cells` under the header `column` were subject to a `change`.
-    Cells {
-        column: String,
-        change: CellChange,
-        cells: u64,
-    },
+    Cells { column: String, change: CellChange, cells: u64 },
     /// A folder's `files` are read as one table, and the `columns` are taken from its directory names.
     Parts { files: u64, columns: Vec<String> },
     /// The parts contain these partition `columns` too, so the values in the directory names are ignored.
@@ -151,11 +143,7 @@ impl fmt::Display for FileNote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Sheets { read, others, hidden } => {
-                let hidden = if *hidden > 0 {
-                    format!(" ({hidden} hidden)")
-                } else {
-                    String::new()
-                };
+                let hidden = if *hidden > 0 { format!(" ({hidden} hidden)") } else { String::new() };
                 write!(
                     f,
                     "Only the sheet {read:?} is read. The workbook also has data in {}{hidden}. To read a different \

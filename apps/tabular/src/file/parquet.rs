@@ -211,12 +211,7 @@ struct TypedColumn<T: DataType> {
 
 impl<T: DataType<T: Cell>> TypedColumn<T> {
     fn boxed(reader: ColumnReaderImpl<T>, is_optional: bool) -> Box<dyn Column> {
-        Box::new(Self {
-            reader,
-            is_optional,
-            levels: Vec::new(),
-            values: Vec::new(),
-        })
+        Box::new(Self { reader, is_optional, levels: Vec::new(), values: Vec::new() })
     }
 }
 

@@ -47,20 +47,14 @@ impl<'a> Parts<'a> {
     pub(super) fn added_columns(&self, headers: &[String]) -> Vec<String> {
         let columns: Vec<&str> = self.partition_columns().iter().map(String::as_str).collect();
         let found = columns.iter().zip(positions(headers, &columns));
-        found
-            .filter(|(_, at)| at.is_none())
-            .map(|(column, _)| (*column).to_owned())
-            .collect()
+        found.filter(|(_, at)| at.is_none()).map(|(column, _)| (*column).to_owned()).collect()
     }
 
     pub(super) fn notes(&self, headers: &[String]) -> Vec<FileNote> {
         let added = self.added_columns(headers);
         let mut columns = self.partition_columns().to_vec();
         columns.retain(|column| !added.contains(column));
-        let mut notes = vec![FileNote::Parts {
-            files: self.folder.parts.len() as u64,
-            columns: added,
-        }];
+        let mut notes = vec![FileNote::Parts { files: self.folder.parts.len() as u64, columns: added }];
         notes.extend((!columns.is_empty()).then_some(FileNote::StoredPartitions { columns }));
         let names = self.folder.skipped.clone();
         notes.extend((!names.is_empty()).then_some(FileNote::SkippedFiles { names }));
@@ -105,10 +99,7 @@ impl<'a> Parts<'a> {
         let fields: HashMap<&String, usize> = own.iter().zip(0..).collect();
         let value = |header: &String| {
             let partition = &self.current()?.partition;
-            partition
-                .values
-                .get(partition.columns.iter().position(|column| column == header)?)
-                .cloned()
+            partition.values.get(partition.columns.iter().position(|column| column == header)?).cloned()
         };
         let slot = |(at, header): (usize, &String)| match fields.get(header) {
             _ if own.get(at) == Some(header) => Slot::Field(at),
@@ -142,10 +133,7 @@ fn continue_table<'a>(start: FileStart<'a>, previous: &FileReader<'_>) -> Result
     let reader = FileReader::new(start, layout, Some(previous))?;
     let units: HashMap<_, _> = previous.headers.iter().zip(&previous.types).collect();
     for (header, kind) in reader.headers.iter().zip(&reader.types) {
-        if units
-            .get(header)
-            .is_some_and(|other| other.duration_unit() != kind.duration_unit())
-        {
+        if units.get(header).is_some_and(|other| other.duration_unit() != kind.duration_unit()) {
             return Err(FolderProblem::OtherUnit(header.clone()).into());
         }
     }
@@ -164,18 +152,10 @@ fn find_same_header(readings: &[Reading], previous: &FileReader<'_>) -> Result<L
     let reading = readings.iter().find(|(other, _)| *other == separator);
     let rows = reading.map(|(_, rows)| rows.as_slice()).unwrap_or_default();
     if let Some((at, row)) = rows.iter().enumerate().find(|(_, row)| sorted(row) == expected) {
-        return Ok(Layout {
-            separator,
-            at,
-            headers: row.clone(),
-        });
+        return Ok(Layout { separator, at, headers: row.clone() });
     }
     // The first row of a text file can be a person's record, which messages must not quote.
-    let found = sorted(
-        rows.first()
-            .filter(|_| previous.format.is_some())
-            .ok_or(FolderProblem::OtherHeader)?,
-    );
+    let found = sorted(rows.first().filter(|_| previous.format.is_some()).ok_or(FolderProblem::OtherHeader)?);
     let is_shared = |name: &&String| found.binary_search(name).is_ok() && expected.binary_search(name).is_ok();
     let differing = expected.iter().chain(&found).filter(|name| !is_shared(name));
     Err(FolderProblem::OtherColumns(differing.cloned().collect()))

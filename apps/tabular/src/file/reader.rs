@@ -153,10 +153,7 @@ impl<'a> FileReader<'a> {
     ) -> Result<Self, FileError> {
         let (preamble, rows) = match start.rows {
             RowSource::Text(mut text) => {
-                let preamble = Preamble {
-                    note: text.note.take(),
-                    ..Preamble::default()
-                };
+                let preamble = Preamble { note: text.note.take(), ..Preamble::default() };
                 let mut records = Box::new(text.into_records(layout.separator, start.is_exact));
                 let previous = previous.map(|previous| &previous.rows);
                 let follows_escapes = matches!(previous, Some(RowSource::Text(previous)) if previous.uses_escapes());
@@ -203,10 +200,7 @@ impl<'a> FileReader<'a> {
         for range in preamble.merged {
             let covered = u64::from(range.end.0.saturating_sub(range.start.0));
             if covered > 0 && u64::from(range.start.0) >= file.record.line {
-                *file
-                    .changes
-                    .entry((range.start.1 as usize, CellChange::Merged))
-                    .or_default() += covered;
+                *file.changes.entry((range.start.1 as usize, CellChange::Merged)).or_default() += covered;
             }
         }
         file.count_encoding_problems();
@@ -248,10 +242,7 @@ impl<'a> FileReader<'a> {
             notes.extend(records.notes(self.line_offset));
         }
         notes.extend(self.headers.iter().zip(&self.types).filter_map(|(column, kind)| {
-            Some(FileNote::Type {
-                reading: kind.reading.clone()?,
-                column: column.clone(),
-            })
+            Some(FileNote::Type { reading: kind.reading.clone()?, column: column.clone() })
         }));
         if self.repeated_headers > 0 {
             let rows = self.repeated_headers;
@@ -283,9 +274,7 @@ impl<'a> FileReader<'a> {
                 self.empty_rows += 1;
             },
             RowSource::Typed(worker, first) => {
-                let next = first
-                    .pop_front()
-                    .map_or_else(|| worker.next_record(), |record| Ok(Some(record)));
+                let next = first.pop_front().map_or_else(|| worker.next_record(), |record| Ok(Some(record)));
                 let Some(record) = next? else { return Ok(false) };
                 self.empty_rows += record.line.saturating_sub(self.record.line + 1);
                 self.record = record;
@@ -302,16 +291,10 @@ impl<'a> FileReader<'a> {
         let fields = &self.record.fields;
         let is_same = |(field, header): (&[u8], &String)| {
             let field = field.strip_prefix("\u{feff}".as_bytes()).unwrap_or(field);
-            if field.is_ascii() {
-                field.trim_ascii() == header.as_bytes()
-            } else {
-                decode(field).trim() == header
-            }
+            if field.is_ascii() { field.trim_ascii() == header.as_bytes() } else { decode(field).trim() == header }
         };
         let cells = fields.iter().zip(&self.headers).enumerate();
-        let mut decoded = cells
-            .filter(|(at, _)| self.record.kinds.get(*at) != Some(&CellKind::Skipped))
-            .peekable();
+        let mut decoded = cells.filter(|(at, _)| self.record.kinds.get(*at) != Some(&CellKind::Skipped)).peekable();
         fields.len() == self.headers.len() && decoded.peek().is_some() && decoded.all(|(_, cell)| is_same(cell))
     }
 

@@ -40,10 +40,7 @@ pub(crate) enum CellKind {
 
 impl Record {
     pub(super) fn new(line: u64) -> Self {
-        Self {
-            line,
-            ..Self::default()
-        }
+        Self { line, ..Self::default() }
     }
 
     pub(super) fn with_capacity(line: u64, bytes: usize, fields: usize) -> Self {
@@ -57,12 +54,7 @@ impl Record {
 
     /// Returns whether there is a non-empty field beyond the first `columns` fields.
     pub(super) fn has_extra_fields(&self, columns: usize) -> bool {
-        self.fields.len() > columns
-            && self
-                .fields
-                .iter()
-                .skip(columns)
-                .any(|field| !field.trim_ascii().is_empty())
+        self.fields.len() > columns && self.fields.iter().skip(columns).any(|field| !field.trim_ascii().is_empty())
     }
 
     pub(super) fn has_value(&self) -> bool {
@@ -148,9 +140,5 @@ pub(crate) fn decode(field: &[u8]) -> Cow<'_, str> {
         Ok(text) => Cow::Borrowed(text),
         Err(_) => WINDOWS_1252.decode_without_bom_handling(field).0,
     };
-    if is_nfc_quick(text.chars()) == IsNormalized::Yes {
-        text
-    } else {
-        text.nfc().collect::<String>().into()
-    }
+    if is_nfc_quick(text.chars()) == IsNormalized::Yes { text } else { text.nfc().collect::<String>().into() }
 }

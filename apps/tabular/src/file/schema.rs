@@ -65,9 +65,7 @@ impl DescribedColumns {
             };
             (column.header(name).to_owned(), usage)
         }));
-        let folded = columns
-            .iter()
-            .map(|(header, usage)| (header.to_lowercase(), usage.clone()));
+        let folded = columns.iter().map(|(header, usage)| (header.to_lowercase(), usage.clone()));
         Self {
             uses: folded.chain(columns.iter().cloned()).collect(),
             headers: columns.into_iter().map(|(header, _)| header).collect(),

@@ -70,14 +70,7 @@ impl<'a, R: Read + 'a> From<R> for Source<'a> {
 
 impl<'a> Source<'a> {
     fn new(input: Input<'a>) -> Self {
-        Self {
-            input,
-            progress: None,
-            sheet: None,
-            encoding: None,
-            is_exact: false,
-            checksum: None,
-        }
+        Self { input, progress: None, sheet: None, encoding: None, is_exact: false, checksum: None }
     }
 
     /// Creates a source that reads a Parquet file in place, so that the file can have any size.
@@ -105,11 +98,7 @@ impl<'a> Source<'a> {
     pub fn size(&self) -> Option<u64> {
         match &self.input {
             Input::Stream(_) => None,
-            Input::File(file) => file
-                .metadata()
-                .ok()
-                .filter(|found| found.is_file())
-                .map(|found| found.len()),
+            Input::File(file) => file.metadata().ok().filter(|found| found.is_file()).map(|found| found.len()),
             Input::Folder(folder) => Some(folder.size()),
         }
     }
@@ -138,8 +127,7 @@ impl<'a> Source<'a> {
 
     /// Applies the sheet and encoding of a description.
     pub(crate) fn described_by(self, table: &Table) -> Self {
-        self.with_sheet(table.sheet.clone())
-            .with_encoding(table.encoding.clone())
+        self.with_sheet(table.sheet.clone()).with_encoding(table.encoding.clone())
     }
 
     pub(crate) fn as_folder(&self) -> Option<Arc<PartFolder>> {
@@ -172,10 +160,7 @@ impl<'a> Source<'a> {
                 // A pipe cannot be read at an offset, and is then treated like any other stream.
                 if file.read_exact_at(&mut magic, 0).is_ok() && detect(&magic) == Some(FileFormat::Parquet) {
                     let length = file.metadata().map_err(FileError::Read)?.len();
-                    return Ok(Content::Parquet(
-                        RandomAccess::File(Arc::new(file), length),
-                        self.progress,
-                    ));
+                    return Ok(Content::Parquet(RandomAccess::File(Arc::new(file), length), self.progress));
                 }
                 Box::new(file)
             }
@@ -259,9 +244,7 @@ struct ChecksumReader<'a> {
 impl Read for ChecksumReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.stream.read(buffer)?;
-        self.checksum
-            .borrow_mut()
-            .update(buffer.get(..read).unwrap_or_default());
+        self.checksum.borrow_mut().update(buffer.get(..read).unwrap_or_default());
         Ok(read)
     }
 }

@@ -52,10 +52,7 @@ impl Storage {
         match self {
             Self::Disk { root, follows_links } => {
                 let entries = fs::read_dir(root.join(prefix)).map_err(FileError::Read)?;
-                entries
-                    .take(MAX_ENTRIES + 1)
-                    .map(|entry| read_entry(entry, *follows_links))
-                    .collect()
+                entries.take(MAX_ENTRIES + 1).map(|entry| read_entry(entry, *follows_links)).collect()
             }
             Self::Upload(files, _) => {
                 let entries = files.range(prefix.to_owned()..).map_while(|(path, size)| {

@@ -44,9 +44,7 @@ pub(super) fn read(
     let mut workbook = open()?;
     let (sheet, note) = choose_sheet(&survey(&mut workbook)?, chosen)?;
     // The ranges follow the cells, so listing them takes another pass. They only explain why cells are empty.
-    let merged = (1..=MAX_MERGED_RANGES)
-        .contains(&merge_tags)
-        .then(|| workbook.merge_cells_by_sheet_name(&sheet));
+    let merged = (1..=MAX_MERGED_RANGES).contains(&merge_tags).then(|| workbook.merge_cells_by_sheet_name(&sheet));
     rows.begin(Preamble {
         note,
         types: Vec::new(),
@@ -54,10 +52,7 @@ pub(super) fn read(
             .and_then(Result::ok)
             .unwrap_or_default()
             .into_iter()
-            .map(|range| CellRange {
-                start: range.start,
-                end: range.end,
-            })
+            .map(|range| CellRange { start: range.start, end: range.end })
             .collect(),
     })?;
     let mut cells = workbook.worksheet_cells_reader(&sheet).map_err(|_| DAMAGED)?;
@@ -67,10 +62,7 @@ pub(super) fn read(
     let styles = copy.as_mut().map(|copy| copy.worksheet_cells_reader(&sheet));
     let mut styles = styles.transpose().map_err(|_| DAMAGED)?;
 
-    let new_record = |line| Record {
-        is_exact,
-        ..Record::new(line)
-    };
+    let new_record = |line| Record { is_exact, ..Record::new(line) };
     let mut record = new_record(0);
     while let Some(cell) = cells.next_cell_with_formula_metadata().map_err(|_| DAMAGED)? {
         let style = styles.as_mut().map(XlsxCellReader::next_cell_with_style_id);
@@ -115,11 +107,7 @@ fn survey(workbook: &mut Workbook<'_>) -> Result<Vec<Sheet>, FileError> {
         {
             cells += usize::from(*cell.get_value() != DataRef::Empty);
         }
-        sheets.push(Sheet {
-            name: sheet.name,
-            is_hidden: sheet.visible != SheetVisible::Visible,
-            cells,
-        });
+        sheets.push(Sheet { name: sheet.name, is_hidden: sheet.visible != SheetVisible::Visible, cells });
     }
     Ok(sheets)
 }
@@ -130,25 +118,15 @@ fn choose_sheet(sheets: &[Sheet], chosen: Option<&str>) -> Result<(String, Optio
     let visible: Vec<&Sheet> = filled().filter(|sheet| !sheet.is_hidden).collect();
     let sheet = match chosen {
         // `max_by_key` returns the last of equal elements.
-        None => visible
-            .iter()
-            .rev()
-            .max_by_key(|sheet| sheet.cells)
-            .copied()
-            .or_else(|| filled().next()),
-        Some(chosen) => sheets
-            .iter()
-            .find(|sheet| sheet.name.to_lowercase() == chosen.to_lowercase()),
+        None => visible.iter().rev().max_by_key(|sheet| sheet.cells).copied().or_else(|| filled().next()),
+        Some(chosen) => sheets.iter().find(|sheet| sheet.name.to_lowercase() == chosen.to_lowercase()),
     };
     let sheet = match (sheet, chosen, visible.as_slice()) {
         (Some(sheet), ..) => sheet,
         (None, None, _) => return Err(FileError::NoHeader),
         // A signed description cannot change, but the sheet of a monthly export is often named after the month.
         (None, Some(described), [only]) => {
-            let note = FileNote::RenamedSheet {
-                described: described.to_owned(),
-                read: only.name.clone(),
-            };
+            let note = FileNote::RenamedSheet { described: described.to_owned(), read: only.name.clone() };
             return Ok((only.name.clone(), Some(note)));
         }
         (None, Some(chosen), _) => {
@@ -204,11 +182,7 @@ fn format_moment(moment: &ExcelDateTime, is_exact: bool) -> Option<(String, Cell
     }
     if moment.is_duration() || serial < 1.0 {
         let milliseconds = (serial * 86_400_000.0).round();
-        let seconds = if is_exact {
-            (milliseconds / 1000.0).floor()
-        } else {
-            (serial * 86_400.0).round()
-        };
+        let seconds = if is_exact { (milliseconds / 1000.0).floor() } else { (serial * 86_400.0).round() };
         let hours = (seconds / 3600.0).floor();
         let minutes = (seconds / 60.0).floor() % 60.0;
         let mut text = format!("{hours:02}:{minutes:02}:{:02}", seconds % 60.0);

@@ -74,28 +74,15 @@ impl<'a> Worker<'a> {
         let (sender, messages) = sync_channel(QUEUE);
         let run = move || {
             IS_DECODER.set(true);
-            let mut rows = RowSender {
-                format,
-                sender,
-                batch: Vec::new(),
-                batch_cost: 0,
-                allowance: 0,
-                width: 0,
-                bytes_read: 0,
-            };
+            let mut rows =
+                RowSender { format, sender, batch: Vec::new(), batch_cost: 0, allowance: 0, width: 0, bytes_read: 0 };
             let result = decode(&mut rows).and_then(|()| rows.flush());
             // The reader may have gone, in which case nobody needs the result.
             let _ = rows.send(Message::End(result));
         };
         let thread = thread::Builder::new().name("table decoder".into());
         thread.spawn(run).map_err(FileError::Read)?;
-        Ok(Self {
-            format,
-            messages: Some(messages),
-            batch: Vec::new().into_iter(),
-            progress,
-            preamble: Box::default(),
-        })
+        Ok(Self { format, messages: Some(messages), batch: Vec::new().into_iter(), progress, preamble: Box::default() })
     }
 
     pub(super) fn next_record(&mut self) -> Result<Option<Record>, FileError> {

@@ -153,10 +153,7 @@ impl ColumnStatistics {
         let is_number = is_typed && self.numbers.fits();
         let is_named_code = is_number && topics::suggests_codes(source.name);
         let is_id = is_number && !is_named_code && self.has_numeric_ids(source.name);
-        let dates = self
-            .dates
-            .written_format()
-            .or_else(|| self.dates.number_format(source).filter(|_| !is_id));
+        let dates = self.dates.written_format().or_else(|| self.dates.number_format(source).filter(|_| !is_id));
         if let Some(dates) = dates.filter(|_| is_typed && !is_named_code) {
             return dates.propose(source, self.placeholders.codes());
         }
@@ -169,18 +166,14 @@ impl ColumnStatistics {
             doubts.extend(maybe_dates);
             return (proposal, doubts);
         }
-        let codes = is_number.then(|| TableWarning::Codes {
-            column: source.header.to_owned(),
-        });
+        let codes = is_number.then(|| TableWarning::Codes { column: source.header.to_owned() });
         (self.propose_choices(source.from()), Vec::from_iter(codes))
     }
 
     /// Returns the choices that the column could have as a text column, whichever type is proposed for it.
     pub(super) fn common_values(&self) -> Vec<String> {
         let words = self.words.as_ref();
-        words
-            .map(|words| ChoiceProposal::new(words).choices())
-            .unwrap_or_default()
+        words.map(|words| ChoiceProposal::new(words).choices()).unwrap_or_default()
     }
 
     fn has_numeric_ids(&self, name: &str) -> bool {

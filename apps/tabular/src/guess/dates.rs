@@ -65,11 +65,7 @@ struct DateReading {
 impl DateReading {
     /// Returns whether the times of day vary, and enough people have them for the description to say so.
     fn has_real_times(&self) -> bool {
-        let fixed = if self.has_instants {
-            self.clocks.fixed_in_some_zone()
-        } else {
-            self.clocks.fixed()
-        };
+        let fixed = if self.has_instants { self.clocks.fixed_in_some_zone() } else { self.clocks.fixed() };
         fixed.is_none() && self.timed.people() >= MIN_PEOPLE
     }
 }
@@ -123,11 +119,7 @@ impl DateStatistics {
                     reading.timed.add(person);
                 }
                 // The range includes the following year, so it fits both UTC and the time zone of the file.
-                Ok(i64::from(if day.has_century {
-                    year.min(day.year)
-                } else {
-                    year % 100 - 100
-                }))
+                Ok(i64::from(if day.has_century { year.min(day.year) } else { year % 100 - 100 }))
             });
         }
     }
@@ -150,11 +142,7 @@ impl DateStatistics {
             (true, true) => (None, day_first),
             (false, false) => return None,
         };
-        Some(DateFormat {
-            written,
-            is_ambiguous: written.is_none() && !is_plain,
-            reading,
-        })
+        Some(DateFormat { written, is_ambiguous: written.is_none() && !is_plain, reading })
     }
 
     /// Returns the column's format if its numbers are probably Unix times or spreadsheet serial numbers.
@@ -174,9 +162,7 @@ impl DateStatistics {
     /// Returns a warning if a column that is proposed as numbers may hold spreadsheet serial numbers.
     pub(super) fn doubt_about_numbers(&self, source: &SourceColumn<'_>) -> Option<TableWarning> {
         let is_recent = self.possible_number_format(source)?.is_recent(source);
-        is_recent.then(|| TableWarning::MaybeDates {
-            column: source.header.to_owned(),
-        })
+        is_recent.then(|| TableWarning::MaybeDates { column: source.header.to_owned() })
     }
 
     fn possible_number_format(&self, source: &SourceColumn<'_>) -> Option<DateFormat<'_>> {
@@ -187,11 +173,7 @@ impl DateStatistics {
         let (written, reading) = readings.find(|(form, reading)| {
             form.is_some_and(DateForm::is_number) && reading.values.odd(self.filled).is_some()
         })?;
-        Some(DateFormat {
-            written,
-            is_ambiguous: false,
-            reading,
-        })
+        Some(DateFormat { written, is_ambiguous: false, reading })
     }
 }
 
@@ -215,10 +197,9 @@ impl DateFormat<'_> {
             open_ended: false,
             missing,
         });
-        let ambiguous = self.is_ambiguous.then(|| TableWarning::Ambiguous {
-            column: source.header.to_owned(),
-            why: Reason::DayTwoWays,
-        });
+        let ambiguous = self
+            .is_ambiguous
+            .then(|| TableWarning::Ambiguous { column: source.header.to_owned(), why: Reason::DayTwoWays });
         (proposal.ok_or(LeftOut::FewPeople), Vec::from_iter(ambiguous))
     }
 
@@ -239,11 +220,7 @@ impl DateFormat<'_> {
         let full_year = |year| if year < 0 { year_up_to(latest, year) } else { year };
         let (first, last) = Histogram::default().with(histogram, full_year).years()?;
         // Leave no room for later dates in a long range, because the room would capture the earliest dates.
-        let last = if latest - first > CENTURY_GAP {
-            last.min(latest)
-        } else {
-            last
-        };
+        let last = if latest - first > CENTURY_GAP { last.min(latest) } else { last };
         Some((first.max(last - 99), last)).filter(|(first, last)| first <= last)
     }
 }
@@ -291,12 +268,7 @@ mod tests {
                 let person = PersonHash::new(&hasher, &person.to_string());
                 statistics.add(&format!("3/15/{:02}", year % 100), Some(person));
             }
-            let source = SourceColumn {
-                header: name,
-                name,
-                separator: b',',
-                this_year: 2026,
-            };
+            let source = SourceColumn { header: name, name, separator: b',', this_year: 2026 };
             let proposed = statistics.written_format().unwrap().years(&source);
             assert_eq!(proposed, Some(expected), "{name} {years:?}");
         }

@@ -62,11 +62,7 @@ impl Evidence {
         }
         // Where other values occur only once, the first row can hold such a value too.
         let repeats = counts.len() * 4 <= values.len() && counts.values().all(|count| *count > 1);
-        if repeats && values.len() >= MIN_CATEGORY_VALUES {
-            Self::OutsideCategories
-        } else {
-            Self::None
-        }
+        if repeats && values.len() >= MIN_CATEGORY_VALUES { Self::OutsideCategories } else { Self::None }
     }
 }
 
@@ -113,8 +109,5 @@ impl Form {
 
 pub(super) fn is_number(text: &str) -> bool {
     let forms = [NumberForm::DecimalPoint, NumberForm::DecimalComma];
-    is_digits(text)
-        || forms
-            .into_iter()
-            .any(|form| WrittenNumber::read(text, Some(form)).is_ok())
+    is_digits(text) || forms.into_iter().any(|form| WrittenNumber::read(text, Some(form)).is_ok())
 }

@@ -35,9 +35,8 @@ pub(crate) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileEr
         let is_unused = |at: &usize| rows.iter().all(|row| row.get(*at).is_none_or(String::is_empty));
         let used = columns - (0..columns).take_while(is_unused).count();
         // A separator at the end of each data row, or a note beside the table, adds columns that have no name.
-        let regular: Vec<usize> = (0..columns)
-            .filter(|at| rows.iter().filter(|row| has_value(row, *at)).count() > 1)
-            .collect();
+        let regular: Vec<usize> =
+            (0..columns).filter(|at| rows.iter().filter(|row| has_value(row, *at)).count() > 1).collect();
         let names_all = |row: &[String]| regular.len() > 1 && regular.iter().all(|at| has_value(row, *at));
         // Skip title lines, which have fewer fields than the header row.
         let header = rows.iter().enumerate().position(|(at, row)| {
@@ -52,11 +51,7 @@ pub(crate) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileEr
         // the file does that.
         let rank = if columns == 1 { (0, 1) } else { (same, columns) };
         if best.as_ref().is_none_or(|(most, _)| rank > *most) {
-            let layout = Layout {
-                separator: *separator,
-                at,
-                headers: row.clone(),
-            };
+            let layout = Layout { separator: *separator, at, headers: row.clone() };
             best = Some((rank, layout));
         }
     }
@@ -69,10 +64,7 @@ pub(super) fn find_publishable(readings: &[Reading], person: Option<&str>) -> Re
     if doubtful_title(&layout, readings).is_none() {
         return Ok(layout);
     }
-    let has_id = layout
-        .headers
-        .iter()
-        .any(|field| names_people(field) || suggests_ids(field) || person == Some(field));
+    let has_id = layout.headers.iter().any(|field| names_people(field) || suggests_ids(field) || person == Some(field));
     match weigh(&layout, readings) {
         Evidence::Names => Ok(layout),
         Evidence::None | Evidence::OutsideCategories if has_id => Ok(layout),
@@ -87,8 +79,7 @@ pub(crate) fn doubtful_title(layout: &Layout, readings: &[Reading]) -> Option<us
     let mut above = rows_of(layout, readings).iter().take(layout.at);
     // The rows can also be a table with one column, or with another separator.
     let is_table = |(_, rows): &Reading| {
-        rows.get(..layout.at)
-            .is_some_and(|rows| rows.len() > 1 && rows.iter().all(|row| filled(row) > 1))
+        rows.get(..layout.at).is_some_and(|rows| rows.len() > 1 && rows.iter().all(|row| filled(row) > 1))
     };
     above
         .position(|row| filled(row) > 1 || row.iter().any(is_value))
@@ -156,10 +147,7 @@ fn is_title(row: &[String], next: Option<&Vec<String>>) -> bool {
 fn is_space_aligned(header: &str, rows: &[Vec<String>]) -> bool {
     let names = header.split_whitespace().count();
     let has_columns = |line: &&String| {
-        let has_number = line
-            .split_whitespace()
-            .skip(1)
-            .any(|field| field.starts_with(|c: char| c.is_ascii_digit()));
+        let has_number = line.split_whitespace().skip(1).any(|field| field.starts_with(|c: char| c.is_ascii_digit()));
         let is_parallel = line.split_whitespace().count() == names && has_number;
         line.contains("  ")
             || (is_parallel && (names > 2 || header.split_whitespace().next().is_some_and(suggests_ids)))

@@ -124,10 +124,7 @@ struct RepeatSearch {
 
 impl RepeatSearch {
     fn new() -> Self {
-        Self {
-            seen: Repeats::new(MAX_REMEMBERED_KEYS),
-            is_found: false,
-        }
+        Self { seen: Repeats::new(MAX_REMEMBERED_KEYS), is_found: false }
     }
 
     fn add(&mut self, hash: PersonHash) {
@@ -161,24 +158,14 @@ impl KeyProposal {
             }
         }
         let declared = declared.filter(|key| key.kind.family() == kind.family());
-        let matching = Matching {
-            region,
-            ..declared.map(|key| key.matching.clone()).unwrap_or_default()
-        };
-        let key = JoinKey {
-            kind,
-            matching: matching.restricted_to(kind),
-        };
+        let matching = Matching { region, ..declared.map(|key| key.matching.clone()).unwrap_or_default() };
+        let key = JoinKey { kind, matching: matching.restricted_to(kind) };
         if kind.is_hashed() {
             notes.push(KeyNote::AssumedHash { key: key.clone() });
         }
-        let others = [
-            (shapes.emails, PersonKind::Email),
-            (shapes.hashes, PersonKind::EmailSha256),
-        ];
-        let mixed = others
-            .into_iter()
-            .filter(|(rows, _)| kind == PersonKind::Id && *rows > 0 && !shapes.is_most(*rows));
+        let others = [(shapes.emails, PersonKind::Email), (shapes.hashes, PersonKind::EmailSha256)];
+        let mixed =
+            others.into_iter().filter(|(rows, _)| kind == PersonKind::Id && *rows > 0 && !shapes.is_most(*rows));
         notes.extend(mixed.map(|(rows, kind)| KeyNote::MixedKinds { rows, kind }));
         Ok(Self {
             reader: KeyReader(key),

@@ -68,9 +68,7 @@ impl NumberStatistics {
             });
         }
         self.has_leading_zeros |= has_leading_zeros(text);
-        let is_year = text
-            .parse::<i64>()
-            .is_ok_and(|year| (YEARS.0..=YEARS.1).contains(&year));
+        let is_year = text.parse::<i64>().is_ok_and(|year| (YEARS.0..=YEARS.1).contains(&year));
         if let Some(person) = person.filter(|_| !is_year) {
             self.outside_years.add(person);
         }
@@ -97,10 +95,7 @@ impl NumberStatistics {
         let mut doubts = Vec::new();
         let mut candidates: Vec<_> = self.candidates().collect();
         if candidates.len() > 1 {
-            doubts.push(TableWarning::Ambiguous {
-                column: column(),
-                why: Reason::NumberTwoWays,
-            });
+            doubts.push(TableWarning::Ambiguous { column: column(), why: Reason::NumberTwoWays });
         }
         // Programs separate fields with semicolons in locales with a decimal comma.
         let written = match (candidates.as_slice(), source.separator) {
@@ -120,11 +115,7 @@ impl NumberStatistics {
             }
             ordinary.merge(step(code), tally);
             if is_apart {
-                doubts.push(TableWarning::MaybeMissingCode {
-                    column: column(),
-                    code,
-                    values: tally.values,
-                });
+                doubts.push(TableWarning::MaybeMissingCode { column: column(), code, values: tally.values });
             }
         }
         // If the number format is ambiguous, propose a range that covers both interpretations.

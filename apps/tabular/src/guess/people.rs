@@ -32,11 +32,8 @@ pub(super) fn find(columns: &[NamedColumn<'_>], contract: Option<&ContractKey>) 
     let is_possible =
         |column: &&NamedColumn<'_>| column.may_identify() || (!ids.is_empty() && column.may_number_people());
     let possible: Vec<&NamedColumn<'_>> = others.into_iter().filter(is_possible).collect();
-    let recognised: Vec<&NamedColumn<'_>> = possible
-        .iter()
-        .filter(|column| column.kind() != PersonKind::Id)
-        .copied()
-        .collect();
+    let recognised: Vec<&NamedColumn<'_>> =
+        possible.iter().filter(|column| column.kind() != PersonKind::Id).copied().collect();
     let proposed = match (ids.as_slice(), possible.as_slice()) {
         ([only], _) if only.is_unmistakable() => Some(only),
         // The only ID-like column is not clearly a person ID. It might just number the rows, while another column with
@@ -68,16 +65,10 @@ fn follow_contract<'a, 'b>(
         .filter(|column| !suggests_event_or_staff(column.name))
         .collect();
     let letters = |name: &str| name.replace('_', "").to_lowercase();
-    let namesake = fitting
-        .iter()
-        .find(|column| letters(column.name) == letters(&contract.column));
+    let namesake = fitting.iter().find(|column| letters(column.name) == letters(&contract.column));
     // Any column can hold IDs, so only its name shows that it holds people's IDs.
-    let mut plausible = fitting
-        .iter()
-        .filter(|column| family != PersonKind::Id || suggests_person_id(column.name));
-    namesake
-        .or_else(|| plausible.next().filter(|_| plausible.next().is_none()))
-        .copied()
+    let mut plausible = fitting.iter().filter(|column| family != PersonKind::Id || suggests_person_id(column.name));
+    namesake.or_else(|| plausible.next().filter(|_| plausible.next().is_none())).copied()
 }
 
 /// Returns whether a column certainly identifies people. Looking like a hash is not enough, because anything can be

@@ -81,10 +81,7 @@ impl Placeholders {
 
     /// Returns whether a date or number column with `filled` values can tolerate the words that are too rare to list.
     pub(super) fn are_tolerable(&self, filled: u64) -> bool {
-        let rare = self
-            .0
-            .iter()
-            .filter(|(text, tally)| tally.people() < MIN_PEOPLE && !is_date(text));
+        let rare = self.0.iter().filter(|(text, tally)| tally.people() < MIN_PEOPLE && !is_date(text));
         rare.map(|(_, tally)| tally.values).sum::<u64>() <= max_odd_values(filled)
     }
 }

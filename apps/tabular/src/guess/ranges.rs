@@ -101,10 +101,7 @@ mod tests {
         for (people, rows, limit) in [(21, 1096, 2000), (20, 1096, 1000), (21, 7, 1000), (21, 10_001, 10_000)] {
             let lines = (0..people * rows).map(|row| format!("p{}@example.org\n", row % people));
             let file = "email\n".to_owned() + &lines.collect::<String>();
-            let table = crate::guess(file.as_bytes(), u64::MAX, Some("email"))
-                .unwrap()
-                .table("a/b", "c")
-                .unwrap();
+            let table = crate::guess(file.as_bytes(), u64::MAX, Some("email")).unwrap().table("a/b", "c").unwrap();
             assert_eq!(table.most_rows, (limit > 1000).then_some(limit), "{people} × {rows}");
         }
     }

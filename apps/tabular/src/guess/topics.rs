@@ -51,41 +51,11 @@ const CATEGORIES: [&str; 14] = [
     "plan",
 ];
 const COUNT_WORDS: [&str; 4] = ["n", "num", "number", "anzahl"];
-const BIRTH_WORDS: [&str; 7] = [
-    "dob",
-    "born",
-    "birth",
-    "birthday",
-    "birthdate",
-    "geburtstag",
-    "geburtsdatum",
-];
+const BIRTH_WORDS: [&str; 7] = ["dob", "born", "birth", "birthday", "birthdate", "geburtstag", "geburtsdatum"];
 const DATE_WORDS: [&str; 6] = ["date", "day", "dt", "datum", "admitted", "discharged"];
-const TIME_WORDS: [&str; 13] = [
-    "time",
-    "timestamp",
-    "datetime",
-    "ts",
-    "epoch",
-    "unix",
-    "at",
-    "on",
-    "when",
-    "created",
-    "updated",
-    "start",
-    "end",
-];
-const DEADLINE_WORDS: [&str; 8] = [
-    "expiry",
-    "expires",
-    "expiration",
-    "exp",
-    "due",
-    "until",
-    "maturity",
-    "renewal",
-];
+const TIME_WORDS: [&str; 13] =
+    ["time", "timestamp", "datetime", "ts", "epoch", "unix", "at", "on", "when", "created", "updated", "start", "end"];
+const DEADLINE_WORDS: [&str; 8] = ["expiry", "expires", "expiration", "exp", "due", "until", "maturity", "renewal"];
 
 /// Returns whether a column name indicates codes, as `icd9`, `zipcode` and `gender_concept_id` do.
 pub(super) fn suggests_codes(name: &str) -> bool {
@@ -134,10 +104,5 @@ pub(super) fn suggests_deadlines(name: &str) -> bool {
 
 /// Returns whether a column name indicates prices, for which 999 is an ordinary value.
 pub(super) fn suggests_price(name: &str) -> bool {
-    has_any_word(
-        name,
-        &[
-            "price", "amount", "cost", "total", "spend", "revenue", "preis", "betrag",
-        ],
-    )
+    has_any_word(name, &["price", "amount", "cost", "total", "spend", "revenue", "preis", "betrag"])
 }

@@ -18,15 +18,7 @@ const PEOPLE: [&str; 12] = [
 
 /// Abbreviated and inflected words for people. They match only as whole words, because `pat`, for example, also occurs
 /// in `pathway`.
-const PEOPLE_FORMS: [&str; 7] = [
-    "pat",
-    "cust",
-    "bene",
-    "beneficiary",
-    "patienten",
-    "kunden",
-    "versicherten",
-];
+const PEOPLE_FORMS: [&str; 7] = ["pat", "cust", "bene", "beneficiary", "patienten", "kunden", "versicherten"];
 
 /// Words that denote a person identifier on their own.
 const PERSON_IDS: [&str; 8] = ["email", "mail", "mrn", "nhs", "ssn", "pid", "pseudonym", "usubjid"];
@@ -67,29 +59,11 @@ const EVENTS: [&str; 22] = [
 ];
 
 /// Prefixes of words for staff, who are not the people that a table is about.
-const STAFF: [&str; 8] = [
-    "doctor",
-    "physician",
-    "nurse",
-    "provider",
-    "arzt",
-    "agent",
-    "rep",
-    "manager",
-];
+const STAFF: [&str; 8] = ["doctor", "physician", "nurse", "provider", "arzt", "agent", "rep", "manager"];
 
 /// Words for roles that only a person can have, unlike `provider` and `agent`.
-const ROLES: [&str; 9] = [
-    "doctor",
-    "physician",
-    "surgeon",
-    "nurse",
-    "arzt",
-    "rep",
-    "salesperson",
-    "manager",
-    "employee",
-];
+const ROLES: [&str; 9] =
+    ["doctor", "physician", "surgeon", "nurse", "arzt", "rep", "salesperson", "manager", "employee"];
 
 /// Qualifiers that turn `name` into a personal name, as in `surname` and `name_first`.
 const NAME_PARTS: [&str; 15] = [
@@ -101,17 +75,8 @@ const NAME_PARTS: [&str; 15] = [
 const SHORT_NAMES: [&str; 6] = ["first", "last", "maiden", "fname", "lname", "initials"];
 
 /// Suffixes of column names that denote contact details.
-const CONTACT_DETAILS: [&str; 9] = [
-    "address",
-    "addr",
-    "street",
-    "adresse",
-    "anschrift",
-    "strasse",
-    "phone",
-    "telefon",
-    "iban",
-];
+const CONTACT_DETAILS: [&str; 9] =
+    ["address", "addr", "street", "adresse", "anschrift", "strasse", "phone", "telefon", "iban"];
 
 /// Words for measured quantities, whose values do not identify anyone.
 const QUANTITIES: [&str; 22] = [
@@ -136,13 +101,7 @@ pub(super) fn suggests_ids(name: &str) -> bool {
 pub(super) fn suggests_person_id(name: &str) -> bool {
     let joined = words(name).concat();
     let joined = joined.strip_prefix("hashed").unwrap_or(&joined);
-    let is_id = |word: &str| {
-        IDS.iter()
-            .chain(&ID_ENDINGS)
-            .chain(&ID_FORMS)
-            .chain(&PERSON_IDS)
-            .any(|id| *id == word)
-    };
+    let is_id = |word: &str| IDS.iter().chain(&ID_ENDINGS).chain(&ID_FORMS).chain(&PERSON_IDS).any(|id| *id == word);
     let subjects = PEOPLE.iter().chain(&PEOPLE_FORMS).chain(&PERSON_IDS);
     let mut endings = subjects.filter_map(|subject| joined.strip_prefix(subject));
     endings.any(|ending| ending.is_empty() || is_id(ending))
@@ -192,9 +151,7 @@ pub(super) fn suggests_email(name: &str) -> bool {
 /// Returns whether a column name indicates phone numbers. `mobile_id` does not, because it identifies a device.
 pub(super) fn suggests_phone(name: &str) -> bool {
     let lower = name.to_lowercase();
-    let is_named = ["phone", "telefon", "msisdn", "rufnummer", "handy"]
-        .iter()
-        .any(|part| lower.contains(part));
+    let is_named = ["phone", "telefon", "msisdn", "rufnummer", "handy"].iter().any(|part| lower.contains(part));
     is_named || (has_any_word(name, &["tel", "mobile", "mobil", "cell"]) && !has_any_word(name, &["id"]))
 }
 
@@ -209,10 +166,7 @@ pub(super) fn has_any_word(name: &str, wanted: &[&str]) -> bool {
 
 /// Returns a column name in lower case, without separators or a trailing number.
 fn stem(name: &str) -> String {
-    words(name)
-        .concat()
-        .trim_end_matches(|c: char| c.is_ascii_digit())
-        .to_owned()
+    words(name).concat().trim_end_matches(|c: char| c.is_ascii_digit()).to_owned()
 }
 
 /// Splits a name in snake case or camel case into lower-case words.

@@ -88,22 +88,14 @@ impl KeyCensus {
         let kind = self.reader.0.kind;
         let hash = self.hasher.hash_one(self.reader.comparable(key));
         // The notations of a hash cannot merge different people.
-        let spelling = if kind.is_hashed() {
-            hash
-        } else {
-            self.hasher.hash_one(text)
-        };
+        let spelling = if kind.is_hashed() { hash } else { self.hasher.hash_one(text) };
         if let Some(tracked) = self.keys.get_mut(&hash) {
             tracked.rows += 1;
             if tracked.spelling.take_if(|first| *first != spelling).is_some() {
                 self.collisions.get_or_insert((0, line)).0 += 1;
             }
         } else if self.keys.len() < MAX_TRACKED_KEYS {
-            let tracked = TrackedKey {
-                spelling: Some(spelling),
-                rows: 1,
-                first_line: line,
-            };
+            let tracked = TrackedKey { spelling: Some(spelling), rows: 1, first_line: line };
             self.keys.insert(hash, tracked);
             let is_number = kind == PersonKind::Id && is_digits(key);
             let excess = key.trim_start_matches('0').get(SPREADSHEET_DIGITS..);
@@ -141,11 +133,6 @@ impl KeyCensus {
         };
         let frequent = self.keys.values().filter(is_frequent);
         let most = frequent.clone().max_by_key(|key| (key.rows, key.first_line))?;
-        Some(KeyNote::FrequentKeys {
-            keys: frequent.count() as u64,
-            rows: most.rows,
-            line: most.first_line,
-            usual,
-        })
+        Some(KeyNote::FrequentKeys { keys: frequent.count() as u64, rows: most.rows, line: most.first_line, usual })
     }
 }

@@ -16,20 +16,10 @@ pub enum KeyNote {
     Totals { rows: u64, line: u64 },
     /// Some `people` have several spellings of their identifier, first on `line`. Unless `is_exact` is set, the number
     /// is a lower bound.
-    Collisions {
-        people: u64,
-        line: u64,
-        kind: PersonKind,
-        is_exact: bool,
-    },
+    Collisions { people: u64, line: u64, kind: PersonKind, is_exact: bool },
     /// Some `keys` have far more than the `usual` number of rows. The most frequent key has `rows` rows, and first
     /// occurs on `line`.
-    FrequentKeys {
-        keys: u64,
-        rows: u64,
-        line: u64,
-        usual: u64,
-    },
+    FrequentKeys { keys: u64, rows: u64, line: u64, usual: u64 },
     /// All long numeric IDs end in zeros after the fifteenth digit.
     RoundedIds,
     /// The proposal keeps the letter case, because some IDs differ in nothing else.
@@ -64,12 +54,7 @@ impl fmt::Display for KeyNote {
                 "{} a label such as \"Total\" in the person column, first on line {line}. Summary rows are omitted.",
                 pluralise(*rows, "row has", "rows have")
             ),
-            Self::Collisions {
-                people,
-                line,
-                kind,
-                is_exact,
-            } => {
+            Self::Collisions { people, line, kind, is_exact } => {
                 let at_least = if *is_exact { "" } else { "At least " };
                 let people = pluralise(*people, "identifier is", "identifiers are");
                 let fix = if *kind == PersonKind::Id {
@@ -84,12 +69,7 @@ impl fmt::Display for KeyNote {
                      {line}. Colliding spellings count as one person.{fix}"
                 )
             }
-            Self::FrequentKeys {
-                keys,
-                rows,
-                line,
-                usual,
-            } => write!(
+            Self::FrequentKeys { keys, rows, line, usual } => write!(
                 f,
                 "{} unusually frequent in the person column: the identifier on line {line} occurs in {rows} rows, \
                  while a typical person has {usual}. If it is a placeholder or a shared account, several people count \

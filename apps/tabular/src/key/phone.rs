@@ -29,10 +29,7 @@ impl PhoneShape {
     /// Reads a value that consists only of digits and the punctuation of phone numbers.
     pub(crate) fn read(text: &str) -> Option<Self> {
         // Spreadsheets keep a plus sign from starting a formula by putting an apostrophe before it.
-        let text = text
-            .strip_prefix("tel:")
-            .unwrap_or(text)
-            .trim_start_matches(['\'', '(']);
+        let text = text.strip_prefix("tel:").unwrap_or(text).trim_start_matches(['\'', '(']);
         let rest = text.strip_prefix('+');
         let is_punctuation =
             |c: char| c.is_whitespace() || matches!(c, '-' | '.' | '/' | '(' | ')' | '~' | '\u{2010}'..='\u{2015}');
@@ -41,10 +38,7 @@ impl PhoneShape {
             return None;
         }
         let digits: String = number.chars().filter(char::is_ascii_digit).collect();
-        DIGITS.contains(&digits.len()).then_some(Self {
-            digits,
-            is_international: rest.is_some(),
-        })
+        DIGITS.contains(&digits.len()).then_some(Self { digits, is_international: rest.is_some() })
     }
 }
 

@@ -43,9 +43,8 @@ const PLACEHOLDERS: [&str; 26] = [
     "#div/0!",
 ];
 /// Local parts of addresses that are entered to satisfy a mandatory field.
-const PLACEHOLDER_MAILBOXES: [&str; 9] = [
-    "none", "null", "unknown", "noemail", "no-email", "no_email", "nomail", "noreply", "no-reply",
-];
+const PLACEHOLDER_MAILBOXES: [&str; 9] =
+    ["none", "null", "unknown", "noemail", "no-email", "no_email", "nomail", "noreply", "no-reply"];
 /// Labels of the summary rows that spreadsheets and reports add, in lower case.
 const TOTALS: [&str; 11] = [
     "total",
@@ -64,9 +63,7 @@ const TOTALS: [&str; 11] = [
 /// The hashes that result from hashing a column with missing values.
 static PLACEHOLDER_HASHES: LazyLock<HashSet<String>> = LazyLock::new(|| {
     let others = ["", " ", "-", "0", "None", "NaN", "\\N"].map(str::to_owned);
-    let words = PLACEHOLDERS
-        .iter()
-        .flat_map(|word| [(*word).to_owned(), word.to_uppercase()]);
+    let words = PLACEHOLDERS.iter().flat_map(|word| [(*word).to_owned(), word.to_uppercase()]);
     let hashes = words.chain(others).map(|word| crypto::sha256(word.as_bytes()));
     hashes.chain([[0; 32]]).map(hex::encode).collect()
 });
@@ -115,11 +112,7 @@ impl KeyReader {
     /// Returns a key in the form in which clean rooms compare it.
     pub(crate) fn comparable<'a>(&self, key: &'a str) -> Cow<'a, str> {
         let is_lower_case = key.is_ascii() && !key.bytes().any(|byte| byte.is_ascii_uppercase());
-        if is_lower_case || self.0.matching.case == LetterCase::Keep {
-            key.into()
-        } else {
-            key.to_lowercase().into()
-        }
+        if is_lower_case || self.0.matching.case == LetterCase::Keep { key.into() } else { key.to_lowercase().into() }
     }
 
     fn read_id<'a>(&self, text: &'a str) -> Result<Cow<'a, str>, Reason> {
@@ -164,9 +157,7 @@ fn without_person(text: &str) -> Option<Identifier<'static>> {
     let is_placeholder = is_among(&PLACEHOLDERS, text)
         || text.chars().all(is_filler)
         || is_zeros
-        || text
-            .split_once('@')
-            .is_some_and(|(local, _)| is_among(&PLACEHOLDER_MAILBOXES, local))
+        || text.split_once('@').is_some_and(|(local, _)| is_among(&PLACEHOLDER_MAILBOXES, local))
         || read_hash(text).is_some_and(|hash| PLACEHOLDER_HASHES.contains(&hash));
     is_placeholder.then_some(Identifier::Placeholder)
 }
@@ -176,11 +167,7 @@ fn without_person(text: &str) -> Option<Identifier<'static>> {
 fn whole_id(text: &str) -> Result<Cow<'_, str>, Reason> {
     let is_whole = |digits: &&str| !digits.is_empty() && is_digits(digits);
     if let Some(whole) = text.strip_suffix(".0").filter(is_whole) {
-        return if whole.len() > MAX_FLOAT_DIGITS {
-            Err(Reason::Shortened)
-        } else {
-            Ok(whole.into())
-        };
+        return if whole.len() > MAX_FLOAT_DIGITS { Err(Reason::Shortened) } else { Ok(whole.into()) };
     }
     if !text.contains('+') {
         return Ok(text.into());
@@ -204,9 +191,7 @@ pub(crate) fn is_email(text: &str) -> bool {
 /// mail. Returns `None` if the rule does not change the address.
 pub(crate) fn apply_gmail_rule(address: &str) -> Option<String> {
     let (local, host) = address.split_once('@')?;
-    let is_gmail = ["gmail.com", "googlemail.com"]
-        .iter()
-        .any(|gmail| gmail.eq_ignore_ascii_case(host));
+    let is_gmail = ["gmail.com", "googlemail.com"].iter().any(|gmail| gmail.eq_ignore_ascii_case(host));
     let mailbox = local.split('+').next().filter(|_| is_gmail)?.replace('.', "");
     (mailbox != local && !mailbox.is_empty()).then(|| format!("{mailbox}@{host}"))
 }
@@ -223,13 +208,7 @@ mod tests {
 
     #[test]
     fn malformed_person_identifiers_are_rejected() {
-        for text in [
-            "ann",
-            "@ada.example",
-            "ann@ada",
-            "Ann <ann@ada.example>",
-            "a@b.example;c@d.example",
-        ] {
+        for text in ["ann", "@ada.example", "ann@ada", "Ann <ann@ada.example>", "a@b.example;c@d.example"] {
             assert_eq!(read(text, PersonKind::Email), Err(Reason::NoEmail), "{text}");
         }
         for text in ["4,91522E+12", "1.2345678901234568e+17", "123456789012345677.0"] {

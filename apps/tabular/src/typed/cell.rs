@@ -52,11 +52,7 @@ pub(super) enum Number {
 
 impl<'a> Cell<'a> {
     pub(super) fn written(text: &'a str) -> Self {
-        if text.is_empty() {
-            Self::Null
-        } else {
-            Self::Written(text)
-        }
+        if text.is_empty() { Self::Null } else { Self::Written(text) }
     }
 
     pub(super) fn text(self) -> Option<&'a str> {

@@ -7,10 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::value_type::ValueType;
 use crate::{DateForm, NumberForm};
 
-const NUMBER_FORMS: [(NumberForm, &str); 2] = [
-    (NumberForm::DecimalPoint, "decimal-point"),
-    (NumberForm::DecimalComma, "decimal-comma"),
-];
+const NUMBER_FORMS: [(NumberForm, &str); 2] =
+    [(NumberForm::DecimalPoint, "decimal-point"), (NumberForm::DecimalComma, "decimal-comma")];
 const DATE_FORMS: [(DateForm, &str); 4] = [
     (DateForm::DayFirst, "day-first"),
     (DateForm::MonthFirst, "month-first"),
@@ -135,19 +133,13 @@ impl From<ValueType> for ColumnChoice {
 
 impl From<ChosenType> for ColumnChoice {
     fn from(kind: ChosenType) -> Self {
-        Self {
-            kind: Some(kind),
-            ..Self::default()
-        }
+        Self { kind: Some(kind), ..Self::default() }
     }
 }
 
 impl From<Flag> for ColumnChoice {
     fn from(flag: Flag) -> Self {
-        Self {
-            flags: 1 << flag as u8,
-            ..Self::default()
-        }
+        Self { flags: 1 << flag as u8, ..Self::default() }
     }
 }
 

@@ -43,12 +43,7 @@ impl<'a> PartColumns<'a> {
                 partition.push(value.as_str());
             }
         }
-        Self {
-            names: unique_names(&headers),
-            headers,
-            partition,
-            stored_partitions,
-        }
+        Self { names: unique_names(&headers), headers, partition, stored_partitions }
     }
 
     fn stored(&self) -> usize {
@@ -72,10 +67,7 @@ impl<'a> PartColumns<'a> {
     pub(super) fn differences(&self, table: &[Column]) -> Vec<String> {
         let own: HashSet<&String> = self.names.iter().collect();
         let expected: HashSet<&String> = table.iter().map(|column| &column.source).collect();
-        let mut names: Vec<String> = own
-            .symmetric_difference(&expected)
-            .map(|name| (*name).clone())
-            .collect();
+        let mut names: Vec<String> = own.symmetric_difference(&expected).map(|name| (*name).clone()).collect();
         names.sort_unstable();
         names
     }
@@ -135,11 +127,7 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
         if header.is_empty() {
             normalisations.state(Code::Renamed, 1, "The column has no name in the file.".to_owned());
         } else if *header != name {
-            normalisations.state(
-                Code::Renamed,
-                1,
-                format!("The column is called {header:?} in the file."),
-            );
+            normalisations.state(Code::Renamed, 1, format!("The column is called {header:?} in the file."));
         }
         if at >= part.stored() {
             normalisations.state(Code::Partition, 1, "The directory names supply the values.".to_owned());
@@ -169,25 +157,13 @@ pub(super) fn unique_names(headers: &[String]) -> Vec<String> {
     let mut names: Vec<String> = headers.iter().map(tidy).collect();
     // The first use of each header keeps its name, so that a generated name never displaces a real one.
     let mut taken = HashSet::new();
-    let is_kept: Vec<bool> = names
-        .iter()
-        .map(|name| !name.is_empty() && taken.insert(name.to_lowercase()))
-        .collect();
+    let is_kept: Vec<bool> = names.iter().map(|name| !name.is_empty() && taken.insert(name.to_lowercase())).collect();
     let mut suffixes: HashMap<String, std::ops::RangeFrom<u64>> = HashMap::new();
     for ((name, number), _) in names.iter_mut().zip(1..).zip(is_kept).filter(|(_, is_kept)| !is_kept) {
-        let base = if name.is_empty() {
-            format!("column_{number}")
-        } else {
-            name.clone()
-        };
-        let numbered = suffixes
-            .entry(base.to_lowercase())
-            .or_insert(2..)
-            .map(|suffix| format!("{base}_{suffix}"));
+        let base = if name.is_empty() { format!("column_{number}") } else { name.clone() };
+        let numbered = suffixes.entry(base.to_lowercase()).or_insert(2..).map(|suffix| format!("{base}_{suffix}"));
         let mut candidates = std::iter::once(base.clone()).chain(numbered);
-        *name = candidates
-            .find(|name| taken.insert(name.to_lowercase()))
-            .unwrap_or_default();
+        *name = candidates.find(|name| taken.insert(name.to_lowercase())).unwrap_or_default();
     }
     names
 }

@@ -222,10 +222,7 @@ pub(super) fn option(column: &str, choice: &str) -> String {
 fn list(questions: &[Question]) -> String {
     let mut lines: Vec<String> = questions.iter().take(MAX_LISTED).map(Question::to_string).collect();
     if questions.len() > MAX_LISTED {
-        lines.push(format!(
-            "Further columns that need a choice: {}.",
-            questions.len() - MAX_LISTED
-        ));
+        lines.push(format!("Further columns that need a choice: {}.", questions.len() - MAX_LISTED));
     }
     lines.join("\n")
 }

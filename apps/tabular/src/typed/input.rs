@@ -23,15 +23,8 @@ pub struct Input(Origin);
 
 #[derive(Clone)]
 enum Origin {
-    Path {
-        path: Arc<Path>,
-        follows_links: bool,
-    },
-    Opener {
-        name: Arc<str>,
-        size: u64,
-        open: Arc<Opener>,
-    },
+    Path { path: Arc<Path>, follows_links: bool },
+    Opener { name: Arc<str>, size: u64, open: Arc<Opener> },
 }
 
 impl fmt::Debug for Input {
@@ -146,10 +139,7 @@ impl Listing {
         let Origin::Path { path, .. } = &self.input.0 else {
             return None;
         };
-        Some(
-            self.name(part)
-                .map_or_else(|| path.to_path_buf(), |name| path.join(name)),
-        )
+        Some(self.name(part).map_or_else(|| path.to_path_buf(), |name| path.join(name)))
     }
 
     /// Returns the name of a part's output, which depends only on the part's own path.
@@ -158,25 +148,15 @@ impl Listing {
             return "table.parquet".to_owned();
         };
         let file = name.rsplit('/').next().unwrap_or(name);
-        let stem = file
-            .chars()
-            .take_while(|c| c.is_ascii_alphanumeric() || "-_".contains(*c));
+        let stem = file.chars().take_while(|c| c.is_ascii_alphanumeric() || "-_".contains(*c));
         let stem: String = stem.take(MAX_STEM_LENGTH).collect();
-        let stem = if stem.starts_with(|c: char| c.is_ascii_alphanumeric()) {
-            &stem
-        } else {
-            "part"
-        };
+        let stem = if stem.starts_with(|c: char| c.is_ascii_alphanumeric()) { &stem } else { "part" };
         let digest = crypto::sha256(name.as_bytes());
         format!("{stem}-{}.parquet", hex::encode(digest.get(..12).unwrap_or_default()))
     }
 
     pub(super) fn open(&self, part: usize) -> Result<Source<'static>, FileError> {
-        match self
-            .folder
-            .as_ref()
-            .and_then(|folder| Some((folder, folder.parts.get(part)?)))
-        {
+        match self.folder.as_ref().and_then(|folder| Some((folder, folder.parts.get(part)?))) {
             Some((folder, part)) => Source::part(folder, part),
             None => self.input.open().map_err(FileError::Read),
         }

@@ -43,10 +43,7 @@ impl From<ParquetError> for ImportError {
             // The library's own messages can quote a value.
             _ => None,
         };
-        Self::Write(cause.map_or_else(
-            || io::Error::other("the table cannot be encoded as Parquet"),
-            |cause| *cause,
-        ))
+        Self::Write(cause.map_or_else(|| io::Error::other("the table cannot be encoded as Parquet"), |cause| *cause))
     }
 }
 
@@ -58,11 +55,7 @@ pub(super) fn start_file(
     let properties = WriterProperties::builder()
         .set_compression(Compression::SNAPPY)
         .set_dictionary_page_size_limit(DICTIONARY_BYTES)
-        .set_statistics_enabled(if is_wide {
-            EnabledStatistics::None
-        } else {
-            EnabledStatistics::Chunk
-        })
+        .set_statistics_enabled(if is_wide { EnabledStatistics::None } else { EnabledStatistics::Chunk })
         .set_offset_index_disabled(true);
     let schema = Type::group_type_builder("schema").with_fields(fields).build()?;
     SerializedFileWriter::new(output, Arc::new(schema), Arc::new(properties.build()))
@@ -119,12 +112,7 @@ pub(super) struct ColumnBuffer {
 
 impl ColumnBuffer {
     pub(super) fn new(kind: ValueType) -> Self {
-        Self {
-            levels: Vec::new(),
-            bytes: Vec::new(),
-            lengths: Vec::new(),
-            physical: physical_type(kind),
-        }
+        Self { levels: Vec::new(), bytes: Vec::new(), lengths: Vec::new(), physical: physical_type(kind) }
     }
 
     /// Appends a value that has been converted to the column's type, and returns the memory that it takes.
@@ -160,16 +148,10 @@ impl ColumnBuffer {
             ColumnWriter::DoubleColumnWriter(writer) => write(writer, &levels, values(&bytes, f64::from_ne_bytes)),
             ColumnWriter::ByteArrayColumnWriter(writer) => {
                 let mut rest = bytes;
-                write(
-                    writer,
-                    &levels,
-                    lengths.iter().map(|length| rest.split_to(*length as usize).into()),
-                )
+                write(writer, &levels, lengths.iter().map(|length| rest.split_to(*length as usize).into()))
             }
             ColumnWriter::FixedLenByteArrayColumnWriter(writer) => {
-                let decimals = bytes
-                    .chunks(size_of::<i128>())
-                    .map(|decimal| ByteArray::from(bytes.slice_ref(decimal)));
+                let decimals = bytes.chunks(size_of::<i128>()).map(|decimal| ByteArray::from(bytes.slice_ref(decimal)));
                 write(writer, &levels, decimals.map(FixedLenByteArray::from))
             }
             ColumnWriter::Int96ColumnWriter(_) => Err(ParquetError::General("INT96 is never written".into())),

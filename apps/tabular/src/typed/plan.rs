@@ -79,21 +79,11 @@ pub(super) struct Findings {
 
 impl Plan {
     pub(super) fn new(listing: Listing, findings: Findings, agreed: Option<&Schema>) -> Result<Self, ImportError> {
-        let Findings {
-            mut schema,
-            mut columns,
-            mut normalisations,
-            ..
-        } = findings;
+        let Findings { mut schema, mut columns, mut normalisations, .. } = findings;
         let all = columns.len();
         columns.retain(|column| !(column.is_dispensable && column.survey.is_empty()));
         let empty = (all - columns.len()) as u64;
-        normalisations.count(
-            Code::EmptyColumns,
-            empty,
-            "column",
-            "left out for lack of both a name and a value",
-        );
+        normalisations.count(Code::EmptyColumns, empty, "column", "left out for lack of both a name and a value");
         if columns.is_empty() {
             return Err(ImportError::Empty);
         }
@@ -111,9 +101,7 @@ impl Plan {
                 }
             };
             if agreed.is_some() && column.agreed.is_none() {
-                column
-                    .normalisations
-                    .state(Code::NewColumn, 1, "The column is new.".to_owned());
+                column.normalisations.state(Code::NewColumn, 1, "The column is new.".to_owned());
             }
             column.normalisations.0.extend(verdict.normalisations.0);
             reports.push(ColumnReport {
@@ -146,12 +134,7 @@ impl Plan {
                 "read from the files instead of the directory names",
             ),
         ] {
-            normalisations.count(
-                code,
-                names.len() as u64,
-                noun,
-                format_args!("{rest}: {}", format_names(names)),
-            );
+            normalisations.count(code, names.len() as u64, noun, format_args!("{rest}: {}", format_names(names)));
         }
         let parts = findings.parts.iter().enumerate().map(|(at, facts)| Part {
             source: listing.source_path(at),
@@ -168,9 +151,7 @@ impl Plan {
                 columns: reports,
                 normalisations: normalisations.0,
             },
-            changes: agreed
-                .map(|agreed| describe_changes(agreed, &schema))
-                .unwrap_or_default(),
+            changes: agreed.map(|agreed| describe_changes(agreed, &schema)).unwrap_or_default(),
             parts: parts.collect(),
             mixed_units: findings.mixed_units,
             listing,
@@ -229,9 +210,7 @@ fn ask(doubt: Doubt, column: String, chosen: &super::ColumnChoice, listing: &Lis
         part: listing.name(doubt.place.part).map(str::to_owned),
         line: doubt.place.line,
         explanation: doubt.explanation,
-        choices: choices
-            .map(|(choice, meaning)| (chosen.clone().merged(&choice), meaning))
-            .collect(),
+        choices: choices.map(|(choice, meaning)| (chosen.clone().merged(&choice), meaning)).collect(),
     }
 }
 

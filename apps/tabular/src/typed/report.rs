@@ -138,8 +138,6 @@ impl fmt::Display for Report {
                 write!(f, "\n      {}", normalisation.text)?;
             }
         }
-        self.normalisations
-            .iter()
-            .try_for_each(|normalisation| write!(f, "\n{}", normalisation.text))
+        self.normalisations.iter().try_for_each(|normalisation| write!(f, "\n{}", normalisation.text))
     }
 }

@@ -106,11 +106,7 @@ fn read_parts(
             }
             evidence = evidence.max(found.evidence(start.readings()));
             let layout = found.layout;
-            let watched = if evidence < Evidence::LikeValues {
-                layout.headers.clone()
-            } else {
-                Vec::new()
-            };
+            let watched = if evidence < Evidence::LikeValues { layout.headers.clone() } else { Vec::new() };
             let own = PartColumns::new(layout.headers.clone(), listing.partition(part));
             if is_first {
                 known.clone_from(&layout.headers);
@@ -128,19 +124,10 @@ fn read_parts(
             let (count, has_header_value) = survey(&mut rows, &slots, &mut findings.columns, &watched, part)?;
             if has_header_value {
                 // A single column cannot tell a value from a repeated header row.
-                evidence = if watched.len() > 1 {
-                    Evidence::LikeValues
-                } else {
-                    Evidence::None
-                };
+                evidence = if watched.len() > 1 { Evidence::LikeValues } else { Evidence::None };
             }
             notes.add(&rows.reader, rows.decoder.assumed, listing.name(part));
-            Ok(PartFacts {
-                rows: count,
-                checksum: rows.reader.checksum(),
-                layout: Some(position),
-                is_unchanged: false,
-            })
+            Ok(PartFacts { rows: count, checksum: rows.reader.checksum(), layout: Some(position), is_unchanged: false })
         })?;
         findings.parts.push(facts);
     }
@@ -153,10 +140,7 @@ fn read_parts(
 
 fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<Column>, ImportError> {
     let columns = columns::resolve(part, options)?;
-    match columns
-        .iter()
-        .find(|column| column.survey.goal == Goal::Exactly(ValueType::Nested))
-    {
+    match columns.iter().find(|column| column.survey.goal == Goal::Exactly(ValueType::Nested)) {
         Some(nested) => Err(ImportError::NestedColumn(nested.name.clone())),
         None => Ok(columns),
     }
@@ -174,10 +158,7 @@ fn survey(
     let (mut count, mut has_header_value) = (0, false);
     while rows.advance()? {
         count += 1;
-        let place = Place {
-            part,
-            line: rows.reader.line(),
-        };
+        let place = Place { part, line: rows.reader.line() };
         let row = fields::Row::new(&rows.reader);
         let label = row.first_filled();
         for (slot, Column { survey, .. }) in slots.iter().zip(&mut *columns) {
@@ -192,18 +173,12 @@ fn survey(
             survey.trimmed += u64::from(field.is_trimmed);
             survey.recomposed += u64::from(field.is_recomposed);
             survey.line_breaks += u64::from(rows.is_text && row.has_line_break && field.text.contains('\n'));
-            has_header_value |= watched
-                .get(at)
-                .is_some_and(|header| !header.is_empty() && *header == field.text);
+            has_header_value |= watched.get(at).is_some_and(|header| !header.is_empty() && *header == field.text);
             match field.kind {
                 CellKind::Unusable(CellChange::FormulaError) => survey.formula_errors += 1,
                 CellKind::Unusable(_) => survey.unreadable.add_if(true, place),
                 CellKind::Number => {
-                    let digits = field
-                        .text
-                        .trim_start_matches(['-', '0'])
-                        .bytes()
-                        .take_while(u8::is_ascii_digit);
+                    let digits = field.text.trim_start_matches(['-', '0']).bytes().take_while(u8::is_ascii_digit);
                     survey.long_numbers.add_if(digits.count() > SPREADSHEET_DIGITS, place);
                 }
                 _ if label == Some(at) && slots.len() > 1 => survey.totals.add_if(is_total(field.text.trim()), place),
@@ -283,9 +258,7 @@ fn start<'a>(
     meter: &'a mut Meter<'_>,
 ) -> Result<ExactStart<'a>, ImportError> {
     let source: crate::Source<'a> = listing.open(part)?;
-    let source = source
-        .with_sheet(settings.sheet.clone())
-        .with_encoding(settings.encoding.clone());
+    let source = source.with_sheet(settings.sheet.clone()).with_encoding(settings.encoding.clone());
     let start = ExactStart::read(source.on_progress(|bytes| meter.add(bytes as u64)))?;
     match start.format() {
         Some(FileFormat::Workbook) if !listing.is_folder() => Ok(start),

@@ -55,10 +55,7 @@ impl Schema {
             reading: ColumnChoice::default(),
             unit: None,
         });
-        Self {
-            columns: columns.collect(),
-            ..Self::default()
-        }
+        Self { columns: columns.collect(), ..Self::default() }
     }
 
     /// Returns the name and type of each column, in order.

@@ -101,9 +101,7 @@ fn read_types(
         types.resize_with(findings.columns.len(), StoredTypes::default);
     }
     if !file.has_readable_types && findings.normalisations.0.is_empty() {
-        findings
-            .normalisations
-            .state(Code::UnreadableTypes, 1, FileNote::UnreadableTypes.to_string());
+        findings.normalisations.state(Code::UnreadableTypes, 1, FileNote::UnreadableTypes.to_string());
     }
     let slots = own.slots(findings.columns.iter().map(|column| &column.source));
     let Some(slots) = slots.filter(|slots| slots.len() == own.names.len()) else {
@@ -147,10 +145,7 @@ impl StoredTypes {
             (StoredKind::Flat(kind), None) => {
                 let [other, milliseconds] = &mut self.units;
                 *(if stored.has_milliseconds { milliseconds } else { other }) = true;
-                match self
-                    .common
-                    .map_or(Some(Goal::Exactly(*kind)), |common| widen(common, *kind))
-                {
+                match self.common.map_or(Some(Goal::Exactly(*kind)), |common| widen(common, *kind)) {
                     Some(common) => self.common = Some(common),
                     None => self.conflict = self.conflict.or(Some(part)),
                 }
@@ -172,11 +167,7 @@ impl StoredTypes {
             *goal = self.common.unwrap_or(Goal::Exactly(ValueType::Text));
             if let Some(part) = self.conflict {
                 let explanation = "The column has another kind of type than in the previous parts.";
-                column.doubt = Some(Doubt::new(
-                    QuestionKind::PartTypes,
-                    Place { part, line: 1 },
-                    explanation,
-                ));
+                column.doubt = Some(Doubt::new(QuestionKind::PartTypes, Place { part, line: 1 }, explanation));
             }
         }
         Ok(())
@@ -235,9 +226,7 @@ fn survey(
     meter: &mut Meter<'_>,
 ) -> Result<PartFacts, ImportError> {
     let (file, own) = open(listing, part)?;
-    let slots = own
-        .slots(columns.iter().map(|column| &column.source))
-        .ok_or(ImportError::Changed)?;
+    let slots = own.slots(columns.iter().map(|column| &column.source)).ok_or(ImportError::Changed)?;
     let checksum = file.read_blocks(|_| meter.add(0).map_err(FileError::Read))?;
     let rows = file.groups().map(|(_, rows)| rows).sum();
     // A gzipped file has another size.
@@ -265,9 +254,7 @@ fn survey(
             }
             let take = |bytes: &[u8], cell_kind| {
                 place.line += 1;
-                survey
-                    .unreadable
-                    .add_if(matches!(cell_kind, CellKind::Unusable(_)), place);
+                survey.unreadable.add_if(matches!(cell_kind, CellKind::Unusable(_)), place);
                 let cell = cell(bytes, cell_kind, stored, kind);
                 let is_trimmed = !matches!(cell, Cell::Bytes(_)) && cell.text().map_or(0, str::len) < bytes.len();
                 survey.trimmed += u64::from(is_trimmed);
@@ -280,12 +267,7 @@ fn survey(
             types.converted += if is_copied { 0 } else { rows - nulls };
         }
     }
-    Ok(PartFacts {
-        rows,
-        checksum,
-        layout: None,
-        is_unchanged,
-    })
+    Ok(PartFacts { rows, checksum, layout: None, is_unchanged })
 }
 
 /// Writes a part, and returns the checksum of its source.
@@ -360,20 +342,16 @@ fn renamed(field: &TypePtr, name: &str) -> Result<TypePtr, ImportError> {
     let info = field.get_basic_info();
     let renamed = match field.as_ref() {
         _ if field.name() == name => return Ok(Arc::clone(field)),
-        Type::PrimitiveType {
-            physical_type,
-            type_length,
-            scale,
-            precision,
-            ..
-        } => Type::primitive_type_builder(name, *physical_type)
-            .with_repetition(info.repetition())
-            .with_converted_type(info.converted_type())
-            .with_logical_type(info.logical_type_ref().cloned())
-            .with_length(*type_length)
-            .with_precision(*precision)
-            .with_scale(*scale)
-            .build(),
+        Type::PrimitiveType { physical_type, type_length, scale, precision, .. } => {
+            Type::primitive_type_builder(name, *physical_type)
+                .with_repetition(info.repetition())
+                .with_converted_type(info.converted_type())
+                .with_logical_type(info.logical_type_ref().cloned())
+                .with_length(*type_length)
+                .with_precision(*precision)
+                .with_scale(*scale)
+                .build()
+        }
         Type::GroupType { fields, .. } => Type::group_type_builder(name)
             .with_repetition(info.repetition())
             .with_converted_type(info.converted_type())

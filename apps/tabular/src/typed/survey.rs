@@ -239,9 +239,7 @@ impl Survey {
         let Some(text) = cell.text().filter(|text| times::may_be_time(text)) else {
             return false;
         };
-        self.times
-            .get_or_insert_default()
-            .add(text, place, self.goal, &self.reading)
+        self.times.get_or_insert_default().add(text, place, self.goal, &self.reading)
     }
 
     fn add_other(&mut self, cell: Cell<'_>, place: Place) {
@@ -281,28 +279,18 @@ impl Survey {
             verdict.kind = ValueType::Boolean;
         } else if self.goal == Goal::Any && (has_codes || !self.is_mostly(numbers.max(times))) {
             let why = "kept as text, because the column seems to hold codes, such as numbers with leading zeros";
-            verdict
-                .normalisations
-                .values(Code::KeptAsText, if has_codes { numbers } else { 0 }, why);
+            verdict.normalisations.values(Code::KeptAsText, if has_codes { numbers } else { 0 }, why);
         } else if is_times {
             self.check_others("dates", self.numbers.as_ref().and_then(|numbers| numbers.first))?;
             let times = self.times.as_deref().cloned().unwrap_or_default();
             times.conclude(self.goal, &mut verdict)?;
         } else {
             self.check_others("numbers", self.times.as_ref().and_then(|times| times.first))?;
-            if let Some(numbers) = self
-                .numbers
-                .as_ref()
-                .filter(|_| self.goal == Goal::Any && suggests_times(name))
-            {
+            if let Some(numbers) = self.numbers.as_ref().filter(|_| self.goal == Goal::Any && suggests_times(name)) {
                 numbers.check_not_dates()?;
             }
             if self.goal.exactly().is_none_or(ValueType::is_number) {
-                let numbers = self
-                    .numbers
-                    .as_deref()
-                    .cloned()
-                    .unwrap_or_else(|| NumberSurvey::new(verdict.unit));
+                let numbers = self.numbers.as_deref().cloned().unwrap_or_else(|| NumberSurvey::new(verdict.unit));
                 numbers.conclude(name, self.goal, self.agreed.map(|(kind, _)| kind), &mut verdict)?;
             }
         }
@@ -323,19 +311,12 @@ impl Survey {
             let doubt = Doubt::new(QuestionKind::ShortenedNumbers, place, explanation);
             return Err(doubt.or(ChosenType::Decimal, "Read the values as numbers."));
         }
-        match self
-            .unreadable
-            .first()
-            .filter(|_| !self.reading.has(Flag::MissingWords))
-        {
+        match self.unreadable.first().filter(|_| !self.reading.has(Flag::MissingWords)) {
             Some(place) => {
                 let explanation = "The cell holds a date outside the calendar, or a formula without a stored result. \
                                    To compute formulas, open the workbook in a spreadsheet program and save it.";
                 let doubt = Doubt::new(QuestionKind::UnreadableCells, place, explanation);
-                Err(doubt.only(
-                    Flag::MissingWords,
-                    "Read such cells, and words among numbers or dates, as missing.",
-                ))
+                Err(doubt.only(Flag::MissingWords, "Read such cells, and words among numbers or dates, as missing."))
             }
             None => Ok(()),
         }
@@ -365,10 +346,7 @@ impl Survey {
         };
         doubt.explanation += " To read one particular value as missing, use the choice missing:VALUE.";
         if self.are_others_words && rival.is_none() && !self.reading.has(Flag::MissingWords) {
-            let meaning = format!(
-                "Read every value without a digit as missing ({} now).",
-                self.others.count
-            );
+            let meaning = format!("Read every value without a digit as missing ({} now).", self.others.count);
             doubt = doubt.or(Flag::MissingWords, meaning);
         }
         Err(doubt)
@@ -377,28 +355,12 @@ impl Survey {
     fn report(&self, verdict: &mut Verdict) {
         let notes = &mut verdict.normalisations;
         if matches!(verdict.kind, ValueType::Text | ValueType::Binary) {
-            notes.values(
-                Code::UnicodeForm,
-                self.recomposed,
-                "converted to the composed form of Unicode (NFC)",
-            );
-            notes.values(
-                Code::LineBreaks,
-                self.line_breaks,
-                "stored with \\n for each line break",
-            );
+            notes.values(Code::UnicodeForm, self.recomposed, "converted to the composed form of Unicode (NFC)");
+            notes.values(Code::LineBreaks, self.line_breaks, "stored with \\n for each line break");
         } else {
             verdict.missing += self.missing_words;
-            let words = if self.reading.has(Flag::MissingWords) {
-                "words"
-            } else {
-                "words such as NA and NULL"
-            };
-            notes.values(
-                Code::MissingWords,
-                self.missing_words,
-                format_args!("read as missing ({words})"),
-            );
+            let words = if self.reading.has(Flag::MissingWords) { "words" } else { "words such as NA and NULL" };
+            notes.values(Code::MissingWords, self.missing_words, format_args!("read as missing ({words})"));
         }
         notes.values(Code::DeclaredMissing, self.declared, "declared as missing");
         notes.values(Code::Padding, self.trimmed, "trimmed of surrounding spaces");

@@ -38,11 +38,7 @@ impl Clock {
 
     /// Returns the time of day in `zone` at a Unix time in seconds.
     pub(super) fn in_zone(instant: i64, zone: &TimeZone) -> Option<Self> {
-        let offset_at = |instant| {
-            Some(i64::from(
-                zone.to_offset(Timestamp::from_second(instant).ok()?).seconds(),
-            ))
-        };
+        let offset_at = |instant| Some(i64::from(zone.to_offset(Timestamp::from_second(instant).ok()?).seconds()));
         let offset = offset_at(instant)?;
         let seconds = (instant + offset).rem_euclid(SECONDS_PER_DAY);
         let repeated = offset_at(instant - LONGEST_REPETITION)? - offset;

@@ -15,15 +15,7 @@ use crate::DateForm;
 const UNIX_EPOCH_SERIAL: i64 = 25_569;
 /// The serial number of 1900-03-01. Excel and LibreOffice disagree about earlier dates.
 const MIN_SERIAL: i64 = 61;
-const WEEKDAYS: [&str; 7] = [
-    "Monday",
-    "Tuesday",
-    "Wednesday",
-    "Thursday",
-    "Friday",
-    "Saturday",
-    "Sunday",
-];
+const WEEKDAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 
 /// A date as written in a file, whose year may lack a century.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,16 +55,9 @@ impl WrittenDay {
             [b'T' | b' ', h1, h2, b':', m1, m2, b':', s1, s2, ref zone @ ..] if matches!(zone, [] | [b'Z']) => {
                 let at_most = |tens, ones, most| pair(tens, ones).filter(|number| *number <= most).map(i64::from);
                 let seconds = (at_most(h1, h2, 23)? * 60 + at_most(m1, m2, 59)?) * 60;
-                let reading = WrittenTime {
-                    seconds,
-                    micros: at_most(s1, s2, 59)? * MICROS_PER_SECOND,
-                    is_truncated: false,
-                };
-                let time = if zone.is_empty() {
-                    TimeOfDay::Local
-                } else {
-                    TimeOfDay::Instant(seconds)
-                };
+                let reading =
+                    WrittenTime { seconds, micros: at_most(s1, s2, 59)? * MICROS_PER_SECOND, is_truncated: false };
+                let time = if zone.is_empty() { TimeOfDay::Local } else { TimeOfDay::Instant(seconds) };
                 (time, Some(reading))
             }
             _ => return None,
@@ -271,11 +256,7 @@ fn time_in_number(number: i64, fraction: &str, form: DateForm) -> Option<Written
         ),
         _ => (number.rem_euclid(SECONDS_PER_DAY), leading_digits(fraction, 6)),
     };
-    Some(WrittenTime {
-        seconds,
-        micros,
-        is_truncated: false,
-    })
+    Some(WrittenTime { seconds, micros, is_truncated: false })
 }
 
 /// Splits a compact date such as `20250131` into year, month and day.
@@ -319,10 +300,7 @@ fn named_month(text: &str) -> Option<Month> {
 
 /// Returns whether `text` is `name`, or at least its first three letters.
 fn abbreviates(text: &str, name: &str) -> bool {
-    text.len() >= 3
-        && name
-            .get(..text.len())
-            .is_some_and(|start| start.eq_ignore_ascii_case(text))
+    text.len() >= 3 && name.get(..text.len()).is_some_and(|start| start.eq_ignore_ascii_case(text))
 }
 
 #[cfg(test)]
@@ -405,29 +383,10 @@ mod tests {
 
     #[test]
     fn fast_path_agrees_with_general_parser() {
-        for date in [
-            "2024-02-29",
-            "2025-02-29",
-            "0000-01-01",
-            "9999-12-31",
-            "2025-13-01",
-            "2025-1x-01",
-        ] {
-            for time in [
-                "",
-                "T00:00:00",
-                " 23:59:59Z",
-                "T24:00:00",
-                "T10:60:00",
-                "T23:59:60Z",
-                "T10:00:00z",
-            ] {
+        for date in ["2024-02-29", "2025-02-29", "0000-01-01", "9999-12-31", "2025-13-01", "2025-1x-01"] {
+            for time in ["", "T00:00:00", " 23:59:59Z", "T24:00:00", "T10:60:00", "T23:59:60Z", "T10:00:00z"] {
                 let text = format!("{date}{time}");
-                assert_eq!(
-                    WrittenDay::read(&text, None),
-                    WrittenDay::read_text(&text, None),
-                    "{text}"
-                );
+                assert_eq!(WrittenDay::read(&text, None), WrittenDay::read_text(&text, None), "{text}");
             }
         }
     }

@@ -52,11 +52,7 @@ impl ExactNumber {
         let kept = significant.get(..MAX_DIGITS).unwrap_or(significant);
         let length = |text: &str| i32::try_from(text.len()).map_err(|_| Reason::NoNumber);
         let shift = i32::from(parts.exponent.unwrap_or(0)) - length(parts.fraction)?;
-        let magnitude = if kept.is_empty() {
-            0
-        } else {
-            length(from_first)? + shift
-        };
+        let magnitude = if kept.is_empty() { 0 } else { length(from_first)? + shift };
         Ok(Self {
             is_negative: parts.is_negative,
             digits: kept.parse().unwrap_or(0),
@@ -148,9 +144,7 @@ impl ExactNumber {
         let written = self.digits.to_string();
         let written = written.trim_end_matches('0');
         let has_digits = |printed: String| {
-            let digits = printed
-                .split_once('e')
-                .map(|(digits, _)| digits.replace(['-', '.'], ""));
+            let digits = printed.split_once('e').map(|(digits, _)| digits.replace(['-', '.'], ""));
             digits.is_some_and(|digits| digits.trim_end_matches('0') == written)
         };
         let places = written.len().saturating_sub(1);

@@ -257,10 +257,7 @@ fn without_groups(text: &str, decimal: Option<char>) -> Result<String, Reason> {
     let Some(separator) = text.chars().find(|c| !c.is_ascii_digit()) else {
         return Ok(text.to_owned());
     };
-    let is_separator = matches!(
-        separator,
-        ',' | '.' | '\'' | '\u{2019}' | ' ' | '\u{a0}' | '\u{202f}' | '\u{2009}'
-    );
+    let is_separator = matches!(separator, ',' | '.' | '\'' | '\u{2019}' | ' ' | '\u{a0}' | '\u{202f}' | '\u{2009}');
     let mut groups = text.split(separator);
     let first = groups.next().unwrap_or_default();
     // No program groups a number that starts with zero, so `0,125` can only be a fraction.

@@ -54,14 +54,7 @@ fn parse_time(hours: &str, rest: &str) -> Option<(TimeOfDay, Option<WrittenTime>
     };
     let seconds = (hours * 60 + minutes) * 60;
     let micros = parse_seconds(clock.trim_start_matches(|c: char| c.is_ascii_digit()));
-    Some((
-        time,
-        micros.map(|(micros, is_truncated)| WrittenTime {
-            seconds,
-            micros,
-            is_truncated,
-        }),
-    ))
+    Some((time, micros.map(|(micros, is_truncated)| WrittenTime { seconds, micros, is_truncated })))
 }
 
 /// Parses the text after the minutes, such as `:05.25`, as microseconds. Also returns whether that omits any digits.

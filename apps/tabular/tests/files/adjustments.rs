@@ -50,12 +50,7 @@ fn file_beyond_date_range_is_rejected_and_dates_are_not_clamped() {
 
 #[test]
 fn adjustment_affecting_over_fifty_people_is_rejected() {
-    for values in [
-        "2024-12-31,900,heart",
-        "2027-01-01,900,heart",
-        "2025-03-01,-1,heart",
-        "2025-03-01,1001,heart",
-    ] {
+    for values in ["2024-12-31,900,heart", "2027-01-01,900,heart", "2025-03-01,-1,heart", "2025-03-01,1001,heart"] {
         let refused = |changed| excessive(&table(), &claims(300, changed, |_| values.into())).len();
         assert_eq!((refused(50), refused(51)), (0, 1), "{values}");
     }
@@ -69,10 +64,7 @@ fn next_months_file_with_new_category_is_accepted() {
     assert!(
         matches!(
             warnings.as_slice(),
-            [
-                TableWarning::Folded { values: 450, .. },
-                TableWarning::NewValues { values: 1, .. }
-            ]
+            [TableWarning::Folded { values: 450, .. }, TableWarning::NewValues { values: 1, .. }]
         ),
         "{warnings:?}"
     );
@@ -81,10 +73,7 @@ fn next_months_file_with_new_category_is_accepted() {
 #[test]
 fn large_file_can_have_more_outliers() {
     let file = |changed| claims(6000, changed, |_| "2025-03-01,1001,heart".into());
-    assert_eq!(
-        [60, 61].map(|changed| excessive(&table(), &file(changed)).len()),
-        [0, 1]
-    );
+    assert_eq!([60, 61].map(|changed| excessive(&table(), &file(changed)).len()), [0, 1]);
 }
 
 #[test]
@@ -100,10 +89,7 @@ fn column_of_mostly_unlisted_values_is_rejected() {
 fn misfits_and_excessive_changes_are_reported_together() {
     let file = claims(100, 100, |_| "2027-01-03,900,heart".into()) + "7,soon,900,heart\n";
     let said = misfits(&table(), &file).to_string();
-    assert!(
-        said.contains("line 302") && said.contains("300 dates are outside"),
-        "{said}"
-    );
+    assert!(said.contains("line 302") && said.contains("300 dates are outside"), "{said}");
 }
 
 #[test]

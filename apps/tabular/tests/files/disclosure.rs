@@ -33,9 +33,7 @@ fn conversion_warnings(table: &Table, file: &str) -> Vec<TableWarning> {
 #[test]
 fn calendar_years_get_a_fixed_range() {
     for (first, expected) in [(2023, json!([1900, 2100])), (1, json!([0, 5]))] {
-        let file = file("email,year", 90, |row| {
-            format!("p{row}@ada.example,{}", first + row % 3)
-        });
+        let file = file("email,year", 90, |row| format!("p{row}@ada.example,{}", first + row % 3));
         let year = column(&proposed(&file), "year");
         assert_eq!(json!([year["least"], year["most"]]), expected);
     }
@@ -56,15 +54,8 @@ fn choice_is_proposed_only_if_twenty_people_share_it() {
     let table = proposed(&file);
     let expected = json!({ "drug": { "type": "text", "choices": ["aspirin", "insulin", "other"], "other": "other" } });
     assert_eq!(table.to_document()["table"]["columns"], expected);
-    let names = TableWarning::LeftOut {
-        column: "name".into(),
-        why: LeftOut::PersonalDetails,
-    };
-    let folded = TableWarning::Folded {
-        column: "drug".into(),
-        values: 570,
-        other: "other".into(),
-    };
+    let names = TableWarning::LeftOut { column: "name".into(), why: LeftOut::PersonalDetails };
+    let folded = TableWarning::Folded { column: "drug".into(), values: 570, other: "other".into() };
     assert_eq!(guessed(&file).warnings(), [names]);
     assert_eq!(conversion_warnings(&table, &file), [folded]);
     let text = converted(&table, file.as_bytes()).unwrap();
@@ -73,26 +64,16 @@ fn choice_is_proposed_only_if_twenty_people_share_it() {
 
 #[test]
 fn email_address_is_never_proposed_as_choice() {
-    let file = file("patient_id,contact", 90, |row| {
-        format!("{row},{}", ["ann@ada.example", "desk", "nobody"][row % 3])
-    });
-    assert_eq!(
-        column(&proposed(&file), "contact")["choices"],
-        json!(["desk", "nobody", "other"])
-    );
+    let file =
+        file("patient_id,contact", 90, |row| format!("{row},{}", ["ann@ada.example", "desk", "nobody"][row % 3]));
+    assert_eq!(column(&proposed(&file), "contact")["choices"], json!(["desk", "nobody", "other"]));
 }
 
 #[test]
 fn error_for_file_without_header_quotes_no_record() {
-    for file in [
-        "ann@ada.example;31.01.2025;Bonn;1\n",
-        "ann@ada.example;31.01.2025;email;1\n",
-    ] {
+    for file in ["ann@ada.example;31.01.2025;Bonn;1\n", "ann@ada.example;31.01.2025;email;1\n"] {
         let error = converted(&super::payments(), file.as_bytes()).unwrap_err().to_string();
-        assert!(
-            error.contains("starts with a header row") && !error.contains("ann@"),
-            "{error}"
-        );
+        assert!(error.contains("starts with a header row") && !error.contains("ann@"), "{error}");
     }
 }
 
@@ -104,10 +85,7 @@ fn rows_without_person_do_not_make_value_common() {
     });
     let table = proposed(&file);
     assert_eq!(column(&table, "ward")["choices"], json!(["heart", "other"]));
-    assert_eq!(
-        conversion_warnings(&table, &file),
-        [TableWarning::WithoutPerson { rows: 40 }]
-    );
+    assert_eq!(conversion_warnings(&table, &file), [TableWarning::WithoutPerson { rows: 40 }]);
 }
 
 #[test]
@@ -122,27 +100,13 @@ fn twenty_outliers_do_not_change_description() {
     let file = with_outliers(20);
     let table = proposed(&file);
     assert_eq!(table, proposed(&with_outliers(0)));
-    assert_eq!(
-        column(&table, "amount"),
-        json!({ "type": "integer", "least": 0, "most": 1000, "clamp": true })
-    );
+    assert_eq!(column(&table, "amount"), json!({ "type": "integer", "least": 0, "most": 1000, "clamp": true }));
     let warnings = [
-        TableWarning::Clamped {
-            column: "amount".into(),
-            values: 200,
-            range: "0 to 1000".into(),
-        },
-        TableWarning::DatesDropped {
-            column: "day".into(),
-            values: 200,
-            range: "2025-01-01 to 2026-12-31".into(),
-        },
+        TableWarning::Clamped { column: "amount".into(), values: 200, range: "0 to 1000".into() },
+        TableWarning::DatesDropped { column: "day".into(), values: 200, range: "2025-01-01 to 2026-12-31".into() },
     ];
     let said = warnings[0].to_string();
-    assert!(
-        said.contains("make sums too low") && said.contains("widen the column's range"),
-        "{said}"
-    );
+    assert!(said.contains("make sums too low") && said.contains("widen the column's range"), "{said}");
     assert_eq!(conversion_warnings(&table, &file), warnings);
     let text = converted(&table, file.as_bytes()).unwrap();
     assert!(text.contains("\n0\t1000\t\theart\n") && text.contains("\n0\t0\t\theart\n"));
@@ -156,9 +120,7 @@ fn twenty_outliers_do_not_change_description() {
 
 #[test]
 fn no_range_is_proposed_for_twenty_people() {
-    let found = guessed(&file("patient_id,age,day", 200, |row| {
-        format!("{},{},2025-01-01", row % 20, row % 90)
-    }));
+    let found = guessed(&file("patient_id,age,day", 200, |row| format!("{},{},2025-01-01", row % 20, row % 90)));
     assert_eq!(found.columns[1].values, Err(LeftOut::FewPeople));
     assert_eq!(found.columns[2].values, Err(LeftOut::FewPeople));
 }
@@ -203,9 +165,7 @@ fn person_column_is_proposed_only_if_obvious() {
         ("pat_no,name", "kn", Some(0)),
         ("patient_age", "a", None),
     ] {
-        let file = file(header, 360, |row| {
-            kinds.chars().map(|kind| value(kind, row)).collect::<Vec<_>>().join(",")
-        });
+        let file = file(header, 360, |row| kinds.chars().map(|kind| value(kind, row)).collect::<Vec<_>>().join(","));
         let found = guessed(&file);
         assert_eq!(found.person, expected, "{header}");
         let has_values = found.columns.iter().any(|column| column.values.is_ok());
@@ -224,10 +184,7 @@ fn guessed_person_column_is_first_warning() {
         ("nhs_number", 300, None),
     ] {
         let file = file(&format!("{header},ward"), 300, |row| format!("{},heart", row % people));
-        let expected = is_unique.map(|is_unique| TableWarning::GuessedPerson {
-            column: header.into(),
-            is_unique,
-        });
+        let expected = is_unique.map(|is_unique| TableWarning::GuessedPerson { column: header.into(), is_unique });
         assert_eq!(guessed(&file).warnings(), Vec::from_iter(expected), "{header}");
         assert_eq!(guess(file.as_bytes(), u64::MAX, Some(header)).unwrap().warnings(), []);
     }
@@ -236,9 +193,7 @@ fn guessed_person_column_is_first_warning() {
 #[test]
 fn personal_details_are_omitted_even_with_wrong_person_column() {
     let values = |header: &str| {
-        let file = file(&format!("visit_id,{header}"), 600, |row| {
-            format!("{row},Word {}", row % 15)
-        });
+        let file = file(&format!("visit_id,{header}"), 600, |row| format!("{row},Word {}", row % 15));
         let mut found = guess(file.as_bytes(), u64::MAX, Some("visit_id")).unwrap();
         found.columns.remove(1).values
     };
@@ -274,17 +229,11 @@ fn person_column_can_be_chosen_by_name() {
     });
     assert_eq!(guessed(&file).candidates, [0, 1]);
     for name in ["MRN (local)", "mrn_local"] {
-        let table = guess(file.as_bytes(), u64::MAX, Some(name))
-            .unwrap()
-            .table("ada/visits", "privacy")
-            .unwrap();
+        let table = guess(file.as_bytes(), u64::MAX, Some(name)).unwrap().table("ada/visits", "privacy").unwrap();
         assert_eq!(column(&table, "drug")["choices"], json!(["common", "other"]));
     }
     let warning = |name| guess(file.as_bytes(), u64::MAX, Some(name)).unwrap().person_warning();
-    let unique = TableWarning::UniquePerson {
-        column: "visit_id".into(),
-        other: "MRN (local)".into(),
-    };
+    let unique = TableWarning::UniquePerson { column: "visit_id".into(), other: "MRN (local)".into() };
     assert_eq!((warning("visit_id"), warning("mrn_local")), (Some(unique), None));
     let unknown = guess(file.as_bytes(), u64::MAX, Some("patient"));
     assert!(matches!(unknown, Err(FileError::UnknownPerson { .. })), "{unknown:?}");
@@ -296,13 +245,7 @@ fn first_data_row_is_not_mistaken_for_header() {
         |row| format!("{:064x}", row + 0xabc),
         |row| format!("{row:08x}-1f0c-4b6e-9a77-5c1d2e3f4a5b,heart"),
         |row| format!("patient-{row},word{}", "s".repeat(row)),
-        |row| {
-            format!(
-                "{}{}=",
-                char::from(b'A' + u8::try_from(row % 26).unwrap()),
-                "xY".repeat(21)
-            )
-        },
+        |row| format!("{}{}=", char::from(b'A' + u8::try_from(row % 26).unwrap()), "xY".repeat(21)),
         |row| format!("Ann {},Bonn", "B".repeat(row + 1)),
         |row| format!("Ann {},{}.5", "B".repeat(row + 1), row + 40),
         |row| format!("{},heart", row + 1001),
@@ -313,9 +256,7 @@ fn first_data_row_is_not_mistaken_for_header() {
         assert!(matches!(found, Err(FileError::NoHeader)), "{}", row(0));
     }
     // Genuine column names can resemble values.
-    let file = file("patient_id,smoker,2024,hba1c", 50, |row| {
-        format!("{row},smoker,{row},{row}")
-    });
+    let file = file("patient_id,smoker,2024,hba1c", 50, |row| format!("{row},smoker,{row},{row}"));
     assert_eq!(proposed(&file).columns.len(), 3);
 }
 
@@ -330,15 +271,8 @@ fn conversion_reports_rare_choices_and_excess_rows() {
         1001..2001 => "B,heart".into(),
         _ => format!("{row},heart"),
     });
-    let rare = TableWarning::RareChoices {
-        column: "ward".into(),
-        choices: vec!["isolation".into()],
-    };
-    let above = |people, most| TableWarning::TooManyRows {
-        people,
-        most,
-        is_exact: true,
-    };
+    let rare = TableWarning::RareChoices { column: "ward".into(), choices: vec!["isolation".into()] };
+    let above = |people, most| TableWarning::TooManyRows { people, most, is_exact: true };
     assert_eq!(conversion_warnings(&table, &file), [rare.clone(), above(1, 1000)]);
     table.most_rows = Some(10);
     assert_eq!(conversion_warnings(&table, &file), [rare, above(2, 10)]);

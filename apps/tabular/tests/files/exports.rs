@@ -51,13 +51,8 @@ fn folder_is_one_table_with_its_partition_columns() {
     ];
     let root = folder(files);
     let notes = vec![
-        FileNote::Parts {
-            files: 5,
-            columns: vec!["region".into()],
-        },
-        FileNote::SkippedFiles {
-            names: vec!["_metadata_old.csv".into()],
-        },
+        FileNote::Parts { files: 5, columns: vec!["region".into()] },
+        FileNote::SkippedFiles { names: vec!["_metadata_old.csv".into()] },
         FileNote::RepeatedHeaders { rows: 2 },
     ];
     let expected = ("A\t1\t\nB\t2\ta/b+ü\nC\t3\tnorth\n".to_owned(), notes);
@@ -65,9 +60,7 @@ fn folder_is_one_table_with_its_partition_columns() {
     let found = guess(source(&root), u64::MAX, None).unwrap();
     assert_eq!((found.rows, found.columns[2].header.as_str()), (3, "region"));
 
-    let sizes = files
-        .iter()
-        .map(|(name, bytes)| ((*name).to_owned(), bytes.len() as u64));
+    let sizes = files.iter().map(|(name, bytes)| ((*name).to_owned(), bytes.len() as u64));
     let uploaded = PartFolder::from_uploads(sizes.collect(), move |name| {
         Ok(Box::new(Cursor::new(fs::read(root.path().join(name))?)))
     });
@@ -76,42 +69,24 @@ fn folder_is_one_table_with_its_partition_columns() {
 
 #[test]
 fn invalid_rows_are_located_in_their_part() {
-    let root = folder(&[
-        ("region=north/0.csv", b"id,n\nA,1\n"),
-        ("region=north/1.csv", b"id,n\nB\nC,1,north\n"),
-    ]);
+    let root = folder(&[("region=north/0.csv", b"id,n\nA,1\n"), ("region=north/1.csv", b"id,n\nB\nC,1,north\n")]);
     let Err(FileError::Misfits(misfits)) = convert(&regions(), source(&root), Vec::new()) else {
         panic!("invalid rows were accepted")
     };
     let part = "region=north/1.csv".to_owned();
-    let found = misfits
-        .first
-        .into_iter()
-        .map(|misfit| (misfit.part.unwrap(), misfit.line, misfit.reason));
-    assert_eq!(
-        Vec::from_iter(found),
-        [(part.clone(), 2, Reason::ShortRow), (part.clone(), 3, Reason::LongRow)]
-    );
+    let found = misfits.first.into_iter().map(|misfit| (misfit.part.unwrap(), misfit.line, misfit.reason));
+    assert_eq!(Vec::from_iter(found), [(part.clone(), 2, Reason::ShortRow), (part.clone(), 3, Reason::LongRow)]);
     let report = convert_leaving_out(&regions(), source(&root), Vec::new()).unwrap();
-    let note = FileNote::LineInPart {
-        line: 4,
-        part,
-        part_line: 2,
-    };
+    let note = FileNote::LineInPart { line: 4, part, part_line: 2 };
     assert!(report.warnings.contains(&TableWarning::File(note)));
 }
 
 fn problem(folder: Result<PartFolder, FileError>) -> FolderProblem {
-    let error = match folder
-        .and_then(|folder| guess(Source::folder(folder), u64::MAX, None))
-        .unwrap_err()
-    {
+    let error = match folder.and_then(|folder| guess(Source::folder(folder), u64::MAX, None)).unwrap_err() {
         FileError::Part(_, error) => *error,
         error => error,
     };
-    let FileError::Folder(problem) = error else {
-        panic!("{error}")
-    };
+    let FileError::Folder(problem) = error else { panic!("{error}") };
     problem
 }
 
@@ -138,10 +113,7 @@ fn folders_with_missing_extra_or_foreign_rows_are_rejected() {
         assert_eq!(problem(PartFolder::open(root.path())), expected, "{name}");
     }
     let root = folder(&[("data/a=1/0.csv", rows), ("metadata/v1.metadata.json", b"")]);
-    assert_eq!(
-        problem(PartFolder::open(&root.path().join("data/a=1"))),
-        FolderProblem::Managed("Iceberg")
-    );
+    assert_eq!(problem(PartFolder::open(&root.path().join("data/a=1"))), FolderProblem::Managed("Iceberg"));
 
     let root = folder(&[("0", &parquet("nested")), ("1", &parquet("snappy"))]);
     let listed = || PartFolder::open(root.path());
@@ -177,10 +149,7 @@ fn recorded_zones_periods_and_units_are_applied() {
     }
     for name in ["spark", "fastparquet"] {
         let columns = json!({ "n": { "type": "integer", "least": 0, "most": 99, "from": "stay (seconds)" } });
-        assert_eq!(
-            read(&described("id", "id", &columns), parquet(name).as_slice()).0,
-            "1\t90\n"
-        );
+        assert_eq!(read(&described("id", "id", &columns), parquet(name).as_slice()).0, "1\t90\n");
     }
 }
 
@@ -192,31 +161,16 @@ fn descriptions_that_ignore_recorded_types_keep_their_meaning() {
     coded["timeZone"] = json!("UTC");
     coded["missing"] = json!(["2025-01-31T23:00:00Z"]);
     for (column, kind, cell, reading) in [
-        (
-            "stay",
-            &number,
-            "172800000",
-            Some(TypeReading::Duration("milliseconds")),
-        ),
+        ("stay", &number, "172800000", Some(TypeReading::Duration("milliseconds"))),
         ("day", &number, "20120", Some(TypeReading::Stored)),
-        (
-            "seen",
-            &date,
-            "2025-01-31",
-            Some(TypeReading::UnusedZone("Europe/Berlin".into())),
-        ),
+        ("seen", &date, "2025-01-31", Some(TypeReading::UnusedZone("Europe/Berlin".into()))),
         ("seen", &coded, "", None),
     ] {
-        let (rows, notes) = read(
-            &described("email", "email", &json!({ column: kind })),
-            parquet("recorded").as_slice(),
-        );
+        let (rows, notes) =
+            read(&described("email", "email", &json!({ column: kind })), parquet("recorded").as_slice());
         assert!(rows.starts_with(&format!("p0@ada.example\t{cell}\n")), "{rows}");
         let column = column.to_owned();
-        assert_eq!(
-            notes,
-            Vec::from_iter(reading.map(|reading| FileNote::Type { column, reading }))
-        );
+        assert_eq!(notes, Vec::from_iter(reading.map(|reading| FileNote::Type { column, reading })));
     }
 }
 
@@ -237,10 +191,7 @@ fn deeply_nested_schema_is_rejected_before_it_is_decoded() {
     let footer = [b"\x29\xfc\x80\x80\x01".to_vec(), b"\x55\x02\0".repeat(16_384)].concat();
     let length = u32::try_from(footer.len()).unwrap().to_le_bytes();
     let file = [&b"PAR1\x15"[..], &footer, &length, b"PAR1"].concat();
-    assert!(matches!(
-        guess(file.as_slice(), u64::MAX, None),
-        Err(FileError::Expansion(_))
-    ));
+    assert!(matches!(guess(file.as_slice(), u64::MAX, None), Err(FileError::Expansion(_))));
 }
 
 #[test]
@@ -256,17 +207,10 @@ fn backslash_escapes_are_recognised_or_reported() {
         (r#""a\""b""#, r#"a\"b"#, &None),
         (r#""a\\b""#, r"a\\b", &doubt),
         (r#"5\""#, r#"5\""#, &doubt),
-        (
-            r#""Ann" Birch"#,
-            "Ann Birch",
-            &Some(FileNote::TextAfterQuote { values: 2, line: 2 }),
-        ),
+        (r#""Ann" Birch"#, "Ann Birch", &Some(FileNote::TextAfterQuote { values: 2, line: 2 })),
     ] {
         let found = read(&table(value), format!("id,v\nA,{field}\nB,{field}\n").as_bytes());
-        assert_eq!(
-            found,
-            (format!("A\t{value}\nB\t{value}\n"), Vec::from_iter(note.clone()))
-        );
+        assert_eq!(found, (format!("A\t{value}\nB\t{value}\n"), Vec::from_iter(note.clone())));
     }
     // The first escape comes late in the file, at the edge of a buffer.
     for padding in (320 << 10) - 14..(320 << 10) - 11 {
@@ -307,10 +251,7 @@ fn ignored_directory_values_are_reported() {
 #[test]
 fn time_zone_is_proposed_despite_empty_parts_and_columns() {
     let zones = |source: Source<'_>| {
-        let table = guess(source, u64::MAX, None)
-            .unwrap()
-            .table("ada/t", "privacy")
-            .unwrap();
+        let table = guess(source, u64::MAX, None).unwrap().table("ada/t", "privacy").unwrap();
         ["start", "end"].map(|name| table.to_document()["table"]["columns"][name]["timeZone"].clone())
     };
     let root = folder(&[("0", &parquet("untyped")), ("1", &parquet("zoned"))]);

@@ -48,9 +48,8 @@ pub(super) fn workbook(sheets: &[(&str, &str, &[&[&str]])]) -> Vec<u8> {
         listed += &format!(r#"<sheet name="{name}" state="{state}" r:id="r{at}"/>"#);
         links += &format!(r#"<Relationship Id="r{at}" Type="{TYPES}/worksheet" Target="sheet{at}.xml"/>"#);
         let merged = rows.iter().zip(0..).filter(|(row, _)| row.first() == Some(&MERGED));
-        let merged: String = merged
-            .map(|(_, above)| format!(r#"<mergeCell ref="A{above}:A{}"/>"#, above + 1))
-            .collect();
+        let merged: String =
+            merged.map(|(_, above)| format!(r#"<mergeCell ref="A{above}:A{}"/>"#, above + 1)).collect();
         let rows: String = rows.iter().map(row).collect();
         parts.push((
             format!("xl/sheet{at}.xml"),
@@ -62,14 +61,8 @@ pub(super) fn workbook(sheets: &[(&str, &str, &[&[&str]])]) -> Vec<u8> {
         <cellXfs><xf numFmtId="0"/><xf numFmtId="14"/><xf numFmtId="164"/></cellXfs></styleSheet>"#;
     parts.extend([
         ("_rels/.rels".into(), format!("<Relationships>{root}</Relationships>")),
-        (
-            "xl/workbook.xml".into(),
-            format!("<workbook><sheets>{listed}</sheets></workbook>"),
-        ),
-        (
-            "xl/_rels/workbook.xml.rels".into(),
-            format!("<Relationships>{links}</Relationships>"),
-        ),
+        ("xl/workbook.xml".into(), format!("<workbook><sheets>{listed}</sheets></workbook>")),
+        ("xl/_rels/workbook.xml.rels".into(), format!("<Relationships>{links}</Relationships>")),
         ("xl/styles.xml".into(), styles.into()),
     ]);
     archive(&parts, CompressionMethod::Stored)
@@ -88,12 +81,7 @@ fn archive(parts: &[(String, String)], method: CompressionMethod) -> Vec<u8> {
 const PAYMENTS: &[&[&str]] = &[
     &["Payments 2025"],
     &["email", "day", "Ort", "Betrag (EUR)"],
-    &[
-        "ann@ada.example",
-        r#"s="1"><v>45688.75</v>"#,
-        "Köln",
-        "><f>2469/2</f><v>1234.5</v>",
-    ],
+    &["ann@ada.example", r#"s="1"><v>45688.75</v>"#, "Köln", "><f>2469/2</f><v>1234.5</v>"],
     &["bob@ada.example", "01.02.2025", ">", "><v>7</v>"],
 ];
 
@@ -124,11 +112,9 @@ fn cells(column: &str, change: CellChange, cells: u64) -> FileNote {
 #[test]
 fn gzip_and_workbook_convert_like_csv() {
     let (first, second) = FILE.as_bytes().split_at(50);
-    for file in [
-        gzip(FILE.as_bytes()),
-        [gzip(first), gzip(second)].concat(),
-        workbook(&[("Data", "visible", PAYMENTS)]),
-    ] {
+    for file in
+        [gzip(FILE.as_bytes()), [gzip(first), gzip(second)].concat(), workbook(&[("Data", "visible", PAYMENTS)])]
+    {
         assert_eq!(converted(&payments(), &file).unwrap(), TEXT);
         let found = guess(file.as_slice(), u64::MAX, None).unwrap();
         assert_eq!((found.person, found.rows), (Some(0), 2));
@@ -139,35 +125,16 @@ fn gzip_and_workbook_convert_like_csv() {
 fn header_rows_of_concatenated_files_are_not_people() {
     let file = [gzip(b"id\nA1\n"), gzip("\u{feff}id\nA2\n".as_bytes())].concat();
     let (rows, notes) = read(&described("id", "id", &json!({})), file.as_slice());
-    assert_eq!(
-        (rows.as_str(), notes),
-        ("A1\nA2\n", vec![FileNote::RepeatedHeaders { rows: 1 }])
-    );
+    assert_eq!((rows.as_str(), notes), ("A1\nA2\n", vec![FileNote::RepeatedHeaders { rows: 1 }]));
 }
 
 #[test]
 fn rows_that_are_lost_or_shifted_are_reported() {
-    let table = described(
-        "id",
-        "id",
-        &json!({ "n": { "type": "integer", "least": 0, "most": 9 } }),
-    );
+    let table = described("id", "id", &json!({ "n": { "type": "integer", "least": 0, "most": 9 } }));
     for (file, rows, note) in [
-        (
-            "A,1\nB,2\n\nid,n\nx,3\n",
-            "x\t3\n",
-            Some(FileNote::AboveHeader { rows: 2, line: 4 }),
-        ),
-        (
-            "id,n,note\nA,1,\"\nB,2,\nC,3,\"\n",
-            "A\t1\n",
-            Some(FileNote::QuotedRows { rows: 2, line: 2 }),
-        ),
-        (
-            "id,n,note\nA,1,\nB,2,500,\n",
-            "A\t1\nB\t2\n",
-            Some(FileNote::ExtraSeparators { rows: 1, line: 3 }),
-        ),
+        ("A,1\nB,2\n\nid,n\nx,3\n", "x\t3\n", Some(FileNote::AboveHeader { rows: 2, line: 4 })),
+        ("id,n,note\nA,1,\"\nB,2,\nC,3,\"\n", "A\t1\n", Some(FileNote::QuotedRows { rows: 2, line: 2 })),
+        ("id,n,note\nA,1,\nB,2,500,\n", "A\t1\nB\t2\n", Some(FileNote::ExtraSeparators { rows: 1, line: 3 })),
         ("id,n\nA,1,\nB,2,\n", "A\t1\nB\t2\n", None),
         ("id,n,note\nA,1,\"a, b\nc\"\n", "A\t1\n", None),
     ] {
@@ -177,11 +144,7 @@ fn rows_that_are_lost_or_shifted_are_reported() {
 
 #[test]
 fn header_row_is_found_below_titles_and_beside_notes() {
-    let beside: &[&[&str]] = &[
-        &["email", "n"],
-        &["a@ada.example", "1", ">", ">", "check"],
-        &["b@ada.example", "2"],
-    ];
+    let beside: &[&[&str]] = &[&["email", "n"], &["a@ada.example", "1", ">", ">", "check"], &["b@ada.example", "2"]];
     for file in [
         b"Exported by,Ann Birch,\nemail,n,ward\na@ada.example,1,heart\nb@ada.example,2,heart\n".to_vec(),
         b"email,n\na@ada.example,1,\nb@ada.example,2,\n".to_vec(),
@@ -196,18 +159,11 @@ fn header_row_is_found_below_titles_and_beside_notes() {
 fn column_without_values_is_reported_with_its_cause() {
     let rows: &[&[&str]] = &[&["email", "total"], &["ann@ada.example", "><f>1+1</f>"]];
     let found = guess(workbook(&[("Data", "visible", rows)]).as_slice(), u64::MAX, None).unwrap();
-    let omitted = TableWarning::LeftOut {
-        column: "total".into(),
-        why: LeftOut::Empty,
-    };
+    let omitted = TableWarning::LeftOut { column: "total".into(), why: LeftOut::Empty };
     let cause = TableWarning::File(cells("total", CellChange::NoFormulaResult, 1));
     assert_eq!(found.warnings(), [cause, omitted]);
 
-    let rows: &[&[&str]] = &[
-        &["ward", "email"],
-        &["heart", "a@ada.example"],
-        &[MERGED, "b@ada.example"],
-    ];
+    let rows: &[&[&str]] = &[&["ward", "email"], &["heart", "a@ada.example"], &[MERGED, "b@ada.example"]];
     let found = guess(workbook(&[("Data", "visible", rows)]).as_slice(), u64::MAX, None).unwrap();
     assert_eq!(found.columns[0].values, Err(LeftOut::MergedCells));
     assert_eq!(found.notes, [TableWarning::File(cells("ward", CellChange::Merged, 1))]);
@@ -217,17 +173,8 @@ fn column_without_values_is_reported_with_its_cause() {
 fn workbook_cells_keep_their_meaning_or_are_reported() {
     let rows: &[&[&str]] = &[
         &["id", "amount", "day", "paid"],
-        &[
-            r#"s="2"><v>123</v>"#,
-            "><v>1.234</v>",
-            r#"s="1"><v>-5</v>"#,
-            r#"t="b"><v>1</v>"#,
-        ],
-        &[
-            "><v>999999999999999</v>",
-            "><v>0.30000000000000004</v>",
-            r#"t="e"><v>#DIV/0!</v>"#,
-        ],
+        &[r#"s="2"><v>123</v>"#, "><v>1.234</v>", r#"s="1"><v>-5</v>"#, r#"t="b"><v>1</v>"#],
+        &["><v>999999999999999</v>", "><v>0.30000000000000004</v>", r#"t="e"><v>#DIV/0!</v>"#],
         &["><v>7</v>", "><f>1+1</f>", r#"s="1"><v>61</v>"#],
     ];
     let columns = json!({
@@ -237,10 +184,7 @@ fn workbook_cells_keep_their_meaning_or_are_reported() {
     });
     let table = described("id", "id", &columns);
     let (text, notes) = read(&table, workbook(&[("Data", "visible", rows)]).as_slice());
-    assert_eq!(
-        text,
-        "000123\t1.234\t\ttrue\n999999999999999\t0.300\t\t\n7\t\t1900-03-01\t\n"
-    );
+    assert_eq!(text, "000123\t1.234\t\ttrue\n999999999999999\t0.300\t\t\n7\t\t1900-03-01\t\n");
     let expected = [
         cells("amount", CellChange::NoFormulaResult, 1),
         cells("day", CellChange::FormulaError, 1),
@@ -249,13 +193,8 @@ fn workbook_cells_keep_their_meaning_or_are_reported() {
     assert_eq!(notes, expected);
 
     let rounded = workbook(&[("Data", "visible", &[rows[0], &[], &["><v>4111111111111110</v>"]])]);
-    let Err(FileError::Misfits(misfits)) = converted(&table, &rounded) else {
-        panic!("a rounded ID was accepted")
-    };
-    assert_eq!(
-        (misfits.first[0].line, &misfits.first[0].reason),
-        (3, &Reason::Shortened)
-    );
+    let Err(FileError::Misfits(misfits)) = converted(&table, &rounded) else { panic!("a rounded ID was accepted") };
+    assert_eq!((misfits.first[0].line, &misfits.first[0].reason), (3, &Reason::Shortened));
 }
 
 #[test]
@@ -268,11 +207,7 @@ fn choice_of_sheet_is_reported_and_recorded() {
         ("Empty", "visible", &[]),
     ]);
     let found = guess(file.as_slice(), u64::MAX, None).unwrap();
-    let note = FileNote::Sheets {
-        read: "Data".into(),
-        others: vec!["Old".into(), "Cover".into()],
-        hidden: 1,
-    };
+    let note = FileNote::Sheets { read: "Data".into(), others: vec!["Old".into(), "Cover".into()], hidden: 1 };
     assert!(found.warnings().contains(&TableWarning::File(note)));
     assert_eq!(found.table("ada/t", "privacy").unwrap().sheet.as_deref(), Some("Data"));
 
@@ -280,10 +215,7 @@ fn choice_of_sheet_is_reported_and_recorded() {
     table.sheet = Some("old".into());
     assert_eq!(read(&table, file.as_slice()).0.lines().count(), 4);
     assert_ne!(table.file_schema(), payments().file_schema());
-    let renamed = FileNote::RenamedSheet {
-        described: "old".into(),
-        read: "May".into(),
-    };
+    let renamed = FileNote::RenamedSheet { described: "old".into(), read: "May".into() };
     assert_eq!(
         read(&table, workbook(&[("May", "visible", PAYMENTS)]).as_slice()).1,
         [renamed, FileNote::AboveHeader { rows: 1, line: 2 }]
@@ -308,10 +240,7 @@ fn parquet_values_keep_their_meaning() {
     let expected = "18446744073709551615\t1969-12-31\t2025-02-28\t1969-12-31\t1.234\t0.100\ttrue\tKöln\n\
                     2\t\t\t\t-0.050\t1001.000\tfalse\tBad Ems\n\
                     3\t\t2025-03-01\t2025-03-01\t\t\t\t\n";
-    let notes = vec![
-        cells("day", CellChange::InvalidDate, 1),
-        cells("ward", CellChange::LineBreak, 1),
-    ];
+    let notes = vec![cells("day", CellChange::InvalidDate, 1), cells("ward", CellChange::LineBreak, 1)];
     for codec in ["snappy", "gzip", "zstd", "brotli", "lz4"] {
         let in_place = Source::file(File::open(parquet_path(codec)).unwrap());
         assert_eq!(read(&typed_table(), in_place), (expected.to_owned(), notes.clone()));
@@ -320,19 +249,10 @@ fn parquet_values_keep_their_meaning() {
 
     let file = parquet("snappy");
     let mut text = Vec::new();
-    let summary = convert(
-        &described("email_hash", "email-sha256", &json!({})),
-        file.as_slice(),
-        &mut text,
-    )
-    .unwrap();
+    let summary = convert(&described("email_hash", "email-sha256", &json!({})), file.as_slice(), &mut text).unwrap();
     let ann = hex::encode(crypto::sha256(b"ann@ada.example"));
     assert_eq!(String::from_utf8(text).unwrap().lines().nth(1), Some(ann.as_str()));
-    assert!(
-        summary
-            .warnings
-            .contains(&TableWarning::Key(KeyNote::Placeholders { rows: 1 }))
-    );
+    assert!(summary.warnings.contains(&TableWarning::Key(KeyNote::Placeholders { rows: 1 })));
     let Err(FileError::Misfits(misfits)) = converted(&described("rounded", "id", &json!({})), &file) else {
         panic!("a rounded ID was accepted")
     };
@@ -358,10 +278,7 @@ fn unsupported_files_and_bombs_are_rejected() {
         (expanding, FileFormat::Gzip),
     ] {
         let error = error(&file);
-        assert!(
-            matches!(error, FileError::Expansion(found) if found == format),
-            "{error}"
-        );
+        assert!(matches!(error, FileError::Expansion(found) if found == format), "{error}");
     }
 }
 
@@ -416,33 +333,17 @@ fn damaged_files_are_rejected() {
 #[test]
 fn legacy_encoding_is_stated_or_chosen() {
     let file = [&b"email,city\n"[..], b"ann@ada.example,\xa3\xf3d\x9f\n"].concat();
-    let mut table = described(
-        "email",
-        "email",
-        &json!({ "city": { "type": "text", "choices": ["Łódź", "£ódŸ"] } }),
-    );
+    let mut table = described("email", "email", &json!({ "city": { "type": "text", "choices": ["Łódź", "£ódŸ"] } }));
     let assumed = vec![cells("city", CellChange::AssumedEncoding, 1)];
-    assert_eq!(
-        read(&table, file.as_slice()),
-        ("ann@ada.example\t£ódŸ\n".into(), assumed)
-    );
+    assert_eq!(read(&table, file.as_slice()), ("ann@ada.example\t£ódŸ\n".into(), assumed));
 
     let source = Source::from(file.as_slice()).with_encoding(Some("windows-1250".into()));
-    table.encoding = guess(source, u64::MAX, None)
-        .unwrap()
-        .table("ada/t", "privacy")
-        .unwrap()
-        .encoding;
+    table.encoding = guess(source, u64::MAX, None).unwrap().table("ada/t", "privacy").unwrap().encoding;
     let right = ("ann@ada.example\tŁódź\n".to_owned(), Vec::new());
     assert_eq!(read(&table, file.as_slice()), right);
-    assert_eq!(
-        read(&table, "\u{feff}email,city\nann@ada.example,Łódź\n".as_bytes()),
-        right
-    );
+    assert_eq!(read(&table, "\u{feff}email,city\nann@ada.example,Łódź\n".as_bytes()), right);
     let unmarked = convert_leaving_out(&table, "email,city\nann@ada.example,Łódź\n".as_bytes(), Vec::new());
-    let doubt = FileNote::ProbablyUtf8 {
-        encoding: "windows-1250",
-    };
+    let doubt = FileNote::ProbablyUtf8 { encoding: "windows-1250" };
     assert!(unmarked.unwrap().warnings.contains(&TableWarning::File(doubt)));
     table.encoding = Some("polish".into());
     assert_eq!(table.check().unwrap_err().field, "table.encoding");
@@ -458,10 +359,7 @@ fn columns_aligned_with_spaces_are_rejected() {
         let refused = guess(file.as_bytes(), u64::MAX, None);
         assert!(matches!(refused, Err(FileError::SpaceAligned)), "{file}");
     }
-    for file in [
-        "full name\nAnn Birch\nBob Cedar\n",
-        "nhs number\n943 476 5919\n943 476 5870\n",
-    ] {
+    for file in ["full name\nAnn Birch\nBob Cedar\n", "nhs number\n943 476 5919\n943 476 5870\n"] {
         assert_eq!(guess(file.as_bytes(), u64::MAX, None).unwrap().rows, 2);
     }
 }
@@ -482,10 +380,7 @@ fn very_wide_files_are_read_and_described_within_the_column_limit() {
     // This header row is longer than the part of a file that is normally searched for it.
     let file = header(20_000) + &row(0, 20_000);
     let last = json!({ "measurement_19999": { "type": "text", "choices": ["a"] } });
-    assert_eq!(
-        read(&described("email", "email", &last), file.as_bytes()).0,
-        "p0@ada.example\ta\n"
-    );
+    assert_eq!(read(&described("email", "email", &last), file.as_bytes()).0, "p0@ada.example\ta\n");
 }
 
 #[test]

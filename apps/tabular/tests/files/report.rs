@@ -37,10 +37,6 @@ fn report_counts_rows_people_and_changed_values() {
 fn invalid_rows_are_distinguished_from_rows_without_a_person() {
     let file = "email;day;Ort;Betrag (EUR)\nann@ada.example;;;1\n;;;2\nbob;;;3\ncem@ada.example;;;4;5\n";
     let report = convert_leaving_out(&super::payments(), file.as_bytes(), Vec::new()).unwrap();
-    let invalid = TableWarning::InvalidRows {
-        rows: 2,
-        line: 4,
-        reason: Reason::NoEmail,
-    };
+    let invalid = TableWarning::InvalidRows { rows: 2, line: 4, reason: Reason::NoEmail };
     assert_eq!(report.warnings, [invalid, TableWarning::WithoutPerson { rows: 1 }]);
 }

@@ -23,19 +23,13 @@ fn import(table: &Table, values: &[&str]) -> (Vec<String>, Vec<TableWarning>) {
     let report = convert_leaving_out(table, source.as_bytes(), &mut text).unwrap();
     let text = String::from_utf8(text).unwrap();
     let mut lines = text.lines().map(|line| line.split_once('\t').unwrap().1.to_owned());
-    let header = if table.columns[0].has_time() {
-        "at\tat.time"
-    } else {
-        "at"
-    };
+    let header = if table.columns[0].has_time() { "at\tat.time" } else { "at" };
     assert_eq!(lines.next().unwrap(), header);
     (lines.collect(), report.warnings)
 }
 
 fn guessed(headers: &str, row: impl Fn(usize) -> String) -> Guess {
-    let source = file(&format!("email,{headers}"), 120, |at| {
-        format!("p{at}@ada.example,{}", row(at))
-    });
+    let source = file(&format!("email,{headers}"), 120, |at| format!("p{at}@ada.example,{}", row(at)));
     let found = guess(source.as_bytes(), u64::MAX, None).unwrap();
     convert(&proposal(&found), source.as_bytes(), Vec::new()).unwrap();
     found
@@ -61,11 +55,7 @@ fn time_is_kept_to_the_microsecond_without_changing_the_date() {
         (Some("spreadsheet"), "45688", "0"),
     ] {
         let table = |time| described(json!({ "time": time, "timeZone": "Europe/Berlin", "written": written }));
-        assert_eq!(
-            import(&table(true), &[value]).0,
-            [format!("2025-01-31\t{time}")],
-            "{value}"
-        );
+        assert_eq!(import(&table(true), &[value]).0, [format!("2025-01-31\t{time}")], "{value}");
         assert_eq!(import(&table(false), &[value]).0, ["2025-01-31"], "{value}");
     }
     let zoneless = described(json!({ "time": true }));
@@ -111,9 +101,7 @@ fn time_is_proposed_only_if_it_varies() {
         let table = proposal(&guessed(header, |row| format!("2025-01-31{}", times[row % 2])));
         assert_eq!(table.columns[0].has_time(), expected, "{header} {times:?}");
     }
-    let few = guessed("seen", |row| {
-        format!("2025-01-31 00:{:02}", 19_usize.saturating_sub(row))
-    });
+    let few = guessed("seen", |row| format!("2025-01-31 00:{:02}", 19_usize.saturating_sub(row)));
     assert!(!proposal(&few).columns[0].has_time());
 }
 
@@ -124,10 +112,7 @@ fn wrong_time_zone_is_reported() {
     let local = ["2025-01-01T00:00+01:00", "2025-07-01T00:00+02:00"];
     let utc = ["2024-12-31T23:00Z", "2025-06-30T22:00Z"];
     assert_eq!(warnings("UTC", local), [TableWarning::DaysMoved { column: column() }]);
-    assert_eq!(
-        warnings("UTC", utc),
-        [TableWarning::MidnightElsewhere { column: column() }]
-    );
+    assert_eq!(warnings("UTC", utc), [TableWarning::MidnightElsewhere { column: column() }]);
     assert_eq!(warnings("Europe/Berlin", local), []);
     assert_eq!(warnings("Europe/Berlin", utc), []);
 }
@@ -142,19 +127,9 @@ fn dropped_end_does_not_look_open() {
 
 #[test]
 fn end_column_is_proposed_however_few_periods_have_ended() {
-    for (ended, open) in [
-        (120, ""),
-        (30, ""),
-        (3, ""),
-        (0, ""),
-        (3, "9999-12-31"),
-        (0, "9999-12-31"),
-    ] {
+    for (ended, open) in [(120, ""), (30, ""), (3, ""), (0, ""), (3, "9999-12-31"), (0, "9999-12-31")] {
         let table = proposal(&guessed("born,start,paid,end,ship_to", |row| {
-            format!(
-                "1980-01-01,2024-01-01,2024-02-01,{},",
-                if row < ended { "2025-01-01" } else { open }
-            )
+            format!("1980-01-01,2024-01-01,2024-02-01,{},", if row < ended { "2025-01-01" } else { open })
         }));
         let flags: Vec<bool> = table.columns.values().map(tabular::Column::is_open_ended).collect();
         assert_eq!(flags, [false, false, false, true], "{ended} {open}");

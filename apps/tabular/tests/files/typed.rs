@@ -23,9 +23,7 @@ pub(super) fn upload(bytes: impl AsRef<[u8]>) -> Input {
 pub(super) fn choices(text: &str) -> Options {
     let pairs = text.split_whitespace().map(|pair| pair.split_once('=').unwrap());
     Options {
-        columns: pairs
-            .map(|(name, choice)| (name.into(), choice.parse().unwrap()))
-            .collect(),
+        columns: pairs.map(|(name, choice)| (name.into(), choice.parse().unwrap())).collect(),
         ..Options::default()
     }
 }
@@ -33,10 +31,7 @@ pub(super) fn choices(text: &str) -> Options {
 /// Returns the options for a refresh, with a schema that has been stored and read again.
 pub(super) fn after(plan: &Plan, chosen: &str) -> Options {
     let stored = serde_json::to_string(plan.schema()).unwrap();
-    Options {
-        agreed: Some(serde_json::from_str(&stored).unwrap()),
-        ..choices(chosen)
-    }
+    Options { agreed: Some(serde_json::from_str(&stored).unwrap()), ..choices(chosen) }
 }
 
 pub(super) fn plan(input: &Input, options: &Options) -> Result<Plan, ImportError> {
@@ -123,38 +118,23 @@ fn values_keep_their_exact_meaning() {
         ("$1,200.50|($3)|7", "decimal(18,2) 1200.50 -3.00 7.00"),
         ("45%|4.5 %", "decimal(18,1) 45.0 4.5"),
         ("1e+05|2", "integer 100000 2"),
-        (
-            "12345678901234567890.12|1",
-            "decimal(38,2) 12345678901234567890.12 1.00",
-        ),
+        ("12345678901234567890.12|1", "decimal(38,2) 12345678901234567890.12 1.00"),
         ("0.30000000000000004|1.5", "double 0.30000000000000004 1.5"),
-        (
-            "1.234567890123456789012|1",
-            "decimal(38,21) 1.234567890123456789012 1.000000000000000000000",
-        ),
+        ("1.234567890123456789012|1", "decimal(38,21) 1.234567890123456789012 1.000000000000000000000"),
         ("1e-300|-inf", "double 1e-300 -inf"),
         ("007|7|NA", "text 007 7 NA"),
         ("9223372036854775808|1", "text 9223372036854775808 1"),
         ("+4930123456|+12025550100", "text +4930123456 +12025550100"),
         ("1e5|2E3", "text 1e5 2E3"),
-        (
-            "192.168.100.200|172.116.100.101",
-            "text 192.168.100.200 172.116.100.101",
-        ),
+        ("192.168.100.200|172.116.100.101", "text 192.168.100.200 172.116.100.101"),
         ("NA|DE|None", "text NA DE None"),
         ("TRUE|false|NA", "boolean true false ~"),
         ("10:30|23:59:01", "text 10:30 23:59:01"),
         ("|", "text ~ ~"),
         ("01/02/2026|12/31/2025", "date 2026-01-02 2025-12-31"),
         ("01/02/2026|31/12/2025", "date 2026-02-01 2025-12-31"),
-        (
-            "01.02.2026|31 Jan 2024|9999-12-31",
-            "date 2026-02-01 2024-01-31 9999-12-31",
-        ),
-        (
-            "2025-01-31|1969-12-31 23:59:59.000001",
-            "timestamp 2025-01-31T00:00:00 1969-12-31T23:59:59.000001",
-        ),
+        ("01.02.2026|31 Jan 2024|9999-12-31", "date 2026-02-01 2024-01-31 9999-12-31"),
+        ("2025-01-31|1969-12-31 23:59:59.000001", "timestamp 2025-01-31T00:00:00 1969-12-31T23:59:59.000001"),
         ("2025-01-31T10:00:00.1234560Z", "timestamptz 2025-01-31T10:00:00.123456"),
         ("2025-01-01T01:30:05+02:00", "timestamptz 2024-12-31T23:30:05"),
     ] {
@@ -168,81 +148,31 @@ fn ambiguous_column_raises_a_question_whose_every_answer_settles_it() {
         ("7.5|pending|2", Kind::MixedValues, 3, "decimal(18,1) 7.5 ~ 2.0"),
         ("pending|pending|open|17", Kind::MixedValues, 2, "integer ~ ~ ~ 17"),
         ("2025-01-31|soon", Kind::MixedValues, 3, "date 2025-01-31 ~"),
-        (
-            "2025-01-31|2025-02-30",
-            Kind::MixedValues,
-            3,
-            "text 2025-01-31 2025-02-30",
-        ),
+        ("2025-01-31|2025-02-30", Kind::MixedValues, 3, "text 2025-01-31 2025-02-30"),
         ("1.5|2,5", Kind::MixedValues, 3, "text 1.5 2,5"),
-        (
-            "13/01/2025|01/13/2025",
-            Kind::MixedValues,
-            3,
-            "text 13/01/2025 01/13/2025",
-        ),
+        ("13/01/2025|01/13/2025", Kind::MixedValues, 3, "text 13/01/2025 01/13/2025"),
         ("17|8.765", Kind::NumberForm, 3, "decimal(18,3) 17.000 8.765"),
         ("8,765", Kind::NumberForm, 2, "integer 8765"),
-        (
-            "11/30/2025|01.02.2026",
-            Kind::DateOrder,
-            3,
-            "date 2025-11-30 2026-01-02",
-        ),
+        ("11/30/2025|01.02.2026", Kind::DateOrder, 3, "date 2025-11-30 2026-01-02"),
         ("$15|€16", Kind::Units, 3, "integer 15 16"),
         ("45%|0.5", Kind::Units, 3, "decimal(18,1) 45.0 0.5"),
         ("250.01|008.45", Kind::LeadingZeros, 3, "decimal(18,2) 250.01 8.45"),
         ("4.91522E+12", Kind::ShortenedNumbers, 2, "integer 4915220000000"),
-        (
-            "1e+40|0.12345678901234567890123",
-            Kind::TooManyDigits,
-            3,
-            "double 1e40 0.12345678901234568",
-        ),
-        (
-            "02/02/2024|01/02/2024",
-            Kind::DateOrder,
-            3,
-            "date 2024-02-02 2024-02-01",
-        ),
-        (
-            "31.01.25|01.05.31",
-            Kind::TwoDigitYears,
-            2,
-            "date 2025-01-31 1931-05-01",
-        ),
-        (
-            "2025-01-31 10:00Z|2025-01-31 11:00",
-            Kind::Offsets,
-            3,
-            "timestamptz 2025-01-31T10:00:00 2025-01-31T11:00:00",
-        ),
-        (
-            "2025-01-31 10:00:00.1234567",
-            Kind::Nanoseconds,
-            2,
-            "timestamp 2025-01-31T10:00:00.123456",
-        ),
+        ("1e+40|0.12345678901234567890123", Kind::TooManyDigits, 3, "double 1e40 0.12345678901234568"),
+        ("02/02/2024|01/02/2024", Kind::DateOrder, 3, "date 2024-02-02 2024-02-01"),
+        ("31.01.25|01.05.31", Kind::TwoDigitYears, 2, "date 2025-01-31 1931-05-01"),
+        ("2025-01-31 10:00Z|2025-01-31 11:00", Kind::Offsets, 3, "timestamptz 2025-01-31T10:00:00 2025-01-31T11:00:00"),
+        ("2025-01-31 10:00:00.1234567", Kind::Nanoseconds, 2, "timestamp 2025-01-31T10:00:00.123456"),
     ] {
         let why = refusal(column(file), &Options::default());
         let message = why.to_string();
         assert!(matches!(why, ImportError::Ambiguous(_)), "{file}");
-        assert!(
-            file.split('|')
-                .all(|value| !message.contains(value) || value.len() == 1),
-            "{message}"
-        );
-        assert!(
-            message.contains(&format!("column \"v\", line {line}:")),
-            "{file}: {message}"
-        );
+        assert!(file.split('|').all(|value| !message.contains(value) || value.len() == 1), "{message}");
+        assert!(message.contains(&format!("column \"v\", line {line}:")), "{file}: {message}");
         assert!(message.contains("--column v=text"), "{message}");
         let question = questions(why).remove(0);
         assert_eq!(question.kind, kind, "{file}");
-        let answers = question
-            .choices
-            .iter()
-            .map(|(choice, _)| values(file, &choices(&format!("v={choice}"))));
+        let answers = question.choices.iter().map(|(choice, _)| values(file, &choices(&format!("v={choice}"))));
         assert_eq!(answers.collect::<Vec<_>>()[0], first_answer);
     }
 }
@@ -270,15 +200,8 @@ fn every_change_of_notation_is_counted() {
 fn serial_numbers_under_the_name_of_a_date_raise_a_question() {
     let file = "day,start_time,salary\n45688,45688.75,45688\n";
     let asked = questions(refusal(file, &Options::default()));
-    assert_eq!(
-        asked.iter().map(|question| question.kind).collect::<Vec<_>>(),
-        [Kind::SpreadsheetDates; 2]
-    );
-    let first = plan(
-        &upload(file),
-        &choices("day=spreadsheet-dates start_time=spreadsheet-dates"),
-    )
-    .unwrap();
+    assert_eq!(asked.iter().map(|question| question.kind).collect::<Vec<_>>(), [Kind::SpreadsheetDates; 2]);
+    let first = plan(&upload(file), &choices("day=spreadsheet-dates start_time=spreadsheet-dates")).unwrap();
     let expected = "day date, start_time timestamp, salary integer / 2025-01-31|2025-01-31T18:00:00|45688";
     assert_eq!(content(&first), expected);
     assert_eq!(import(file, &after(&first, "")), expected);
@@ -288,10 +211,7 @@ fn serial_numbers_under_the_name_of_a_date_raise_a_question() {
 fn all_questions_come_from_one_pass_over_every_row() {
     let file = format!("a,b,c\n{}1,01/02/2024,pending\n", "1,01/02/2024,5\n".repeat(30_000));
     let asked = questions(refusal(&file, &Options::default()));
-    let places: Vec<_> = asked
-        .iter()
-        .map(|question| (&*question.column, question.line))
-        .collect();
+    let places: Vec<_> = asked.iter().map(|question| (&*question.column, question.line)).collect();
     assert_eq!(places, [("b", 2), ("c", 30_002)]);
 }
 
@@ -309,32 +229,23 @@ fn choices_combine_and_never_lose_digits_silently() {
         assert_eq!(choice.parse::<ColumnChoice>().unwrap().to_string(), choice);
         assert_eq!(values(file, &choices(&format!("v={choice}"))), expected);
     }
-    for (file, choice) in [
-        ("1.5", "integer"),
-        ("1.55", "decimal(5,1)"),
-        ("100", "decimal(3,1)"),
-        ("2025-01-31 10:00", "date"),
-    ] {
+    for (file, choice) in
+        [("1.5", "integer"), ("1.55", "decimal(5,1)"), ("100", "decimal(3,1)"), ("2025-01-31 10:00", "date")]
+    {
         let why = refusal(column(file), &choices(&format!("v={choice}")));
         assert!(matches!(why, ImportError::Misfits(_)), "{why}");
     }
     for choice in ["", "number", "decimal(39,0)", "nested", "missing:", "text+"] {
         assert!(choice.parse::<ColumnChoice>().is_err(), "{choice}");
     }
-    assert!(matches!(
-        refusal(column("1"), &choices("w=text")),
-        ImportError::UnknownColumn { .. }
-    ));
+    assert!(matches!(refusal(column("1"), &choices("w=text")), ImportError::UnknownColumn { .. }));
 }
 
 #[test]
 fn files_are_read_as_people_save_them() {
     let plain = "city,amount\nKöln,1.5\n\"a \"\"b\"\", c\",2\n";
     let expected = "city text, amount decimal(18,1) / Köln|1.5 / a \"b\", c|2.0";
-    let utf16 = format!("\u{feff}{plain}")
-        .encode_utf16()
-        .flat_map(u16::to_le_bytes)
-        .collect();
+    let utf16 = format!("\u{feff}{plain}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     let latin = plain.chars().map(|c| c as u8).collect();
     let text = |text: &str| text.as_bytes().to_vec();
     for (file, reported) in [
@@ -342,10 +253,7 @@ fn files_are_read_as_people_save_them() {
         (gzip(plain.as_bytes()), vec![]),
         (utf16, vec![]),
         (latin, vec![(Code::Encoding, 1)]),
-        (
-            text(&format!("Payments\n\n{}", plain.replace('\n', "\r\n"))),
-            vec![(Code::TitleRows, 1)],
-        ),
+        (text(&format!("Payments\n\n{}", plain.replace('\n', "\r\n"))), vec![(Code::TitleRows, 1)]),
         (text(&plain.replace("\"\"", "\\\"")), vec![(Code::Quoting, 1)]),
         (
             text(&plain.replace("1.5\n", "1.5\n\n,\ncity,amount\n")),
@@ -354,19 +262,13 @@ fn files_are_read_as_people_save_them() {
         (text(&plain.replace('\n', ",\n")), vec![(Code::EmptyColumns, 1)]),
         (text(&plain.replace(",1.5\n", ",  1.5 \n  ")), vec![(Code::Padding, 1)]),
         (text(&plain.replace('ö', "o\u{308}")), vec![(Code::UnicodeForm, 1)]),
-        (
-            text("city;amount\nKöln;1,5\n\"a \"\"b\"\", c\";2\n"),
-            vec![(Code::DecimalComma, 1)],
-        ),
+        (text("city;amount\nKöln;1,5\n\"a \"\"b\"\", c\";2\n"), vec![(Code::DecimalComma, 1)]),
     ] {
         let plan = plan(&upload(&file), &Options::default()).unwrap();
         assert_eq!((&*content(&plan), counts(&plan)), (expected, reported));
     }
     for (file, expected) in [
-        (
-            ",a,A,a_2\n0,x,y,z\n1,u,v,w\n",
-            "column_1 integer, a text, A_3 text, a_2 text / 0|x|y|z / 1|u|v|w",
-        ),
+        (",a,A,a_2\n0,x,y,z\n1,u,v,w\n", "column_1 integer, a text, A_3 text, a_2 text / 0|x|y|z / 1|u|v|w"),
         ("a,\"b\nc\"\n1,\"x\n y\"\n", "a integer, b c text / 1|x\n y"),
         ("a,b\n", "a text, b text"),
         ("kind\nx\n\"\"\nkind\n", "kind text / x / ~ / kind"),
@@ -379,35 +281,17 @@ fn files_are_read_as_people_save_them() {
 fn doubtful_rows_and_encodings_are_refused() {
     let none = Options::default();
     assert!(matches!(refusal("\n", &none), ImportError::Empty));
-    assert!(matches!(
-        refusal("a,b\n1,2\n3,4,5\n6,7\n", &none),
-        ImportError::LongRow(3)
-    ));
-    assert!(matches!(
-        refusal("a,b\n1,2\n3,4\n(2 rows)\n", &none),
-        ImportError::ShortRow(4)
-    ));
-    assert!(matches!(
-        refusal(b"a,b\n1,K\xc3\xb6ln\n2,K\xf6ln\n", &none),
-        ImportError::Encoding(3)
-    ));
+    assert!(matches!(refusal("a,b\n1,2\n3,4,5\n6,7\n", &none), ImportError::LongRow(3)));
+    assert!(matches!(refusal("a,b\n1,2\n3,4\n(2 rows)\n", &none), ImportError::ShortRow(4)));
+    assert!(matches!(refusal(b"a,b\n1,K\xc3\xb6ln\n2,K\xf6ln\n", &none), ImportError::Encoding(3)));
 
     let cyrillic = b"a,b\n1,\xca\xe8\xe5\xe2\n";
     assert!(matches!(refusal(cyrillic, &none), ImportError::Encoding(2)));
-    let encoding = |name: &str| Options {
-        encoding: Some(name.into()),
-        ..Options::default()
-    };
-    assert!(matches!(
-        refusal(cyrillic, &encoding("utf-8")),
-        ImportError::Encoding(2)
-    ));
+    let encoding = |name: &str| Options { encoding: Some(name.into()), ..Options::default() };
+    assert!(matches!(refusal(cyrillic, &encoding("utf-8")), ImportError::Encoding(2)));
     let first = plan(&upload(cyrillic), &encoding("windows-1251")).unwrap();
     assert_eq!(import(cyrillic, &after(&first, "")), "a integer, b text / 1|Киев");
-    assert!(matches!(
-        refusal("a,b\n1,Киев\n", &after(&first, "")),
-        ImportError::OtherEncoding(_)
-    ));
+    assert!(matches!(refusal("a,b\n1,Киев\n", &after(&first, "")), ImportError::OtherEncoding(_)));
 
     let totals = "ward,beds\nnorth,1\nsouth,2\nTotal:,3\n";
     let question = questions(refusal(totals, &none)).remove(0);
@@ -418,10 +302,7 @@ fn doubtful_rows_and_encodings_are_refused() {
     let kept = plan(&upload(totals), &choices(&format!("ward={}", question.choices[0].0))).unwrap();
     assert!(content(&kept).ends_with("Total:|3"));
     assert_eq!(counts(&kept), [(Code::Totals, 1)]);
-    assert_eq!(
-        counts(&plan(&upload(totals), &after(&kept, "")).unwrap()),
-        [(Code::Totals, 1)]
-    );
+    assert_eq!(counts(&plan(&upload(totals), &after(&kept, "")).unwrap()), [(Code::Totals, 1)]);
     let as_text = plan(&upload("ward,beds\nnorth,1\n"), &choices("ward=text")).unwrap();
     assert_eq!(questions(refusal(totals, &after(&as_text, "")))[0].kind, Kind::Totals);
 }
@@ -430,20 +311,15 @@ fn doubtful_rows_and_encodings_are_refused() {
 fn file_without_header_row_needs_names_and_keeps_its_first_row() {
     let file = "ann@ada.example,1\nbob@ada.example,2\n";
     assert!(matches!(refusal(file, &Options::default()), ImportError::NoHeader));
-    let named = |names: &str| Options {
-        header: Some(names.split(',').map(Into::into).collect()),
-        ..Options::default()
-    };
+    let named =
+        |names: &str| Options { header: Some(names.split(',').map(Into::into).collect()), ..Options::default() };
     let first = plan(&upload(file), &named("email,n")).unwrap();
     let expected = "email text, n integer / ann@ada.example|1 / bob@ada.example|2";
     assert_eq!(content(&first), expected);
     assert_eq!(import(file, &after(&first, "")), expected);
     assert_eq!(import("0,1\n5,6\n", &named("0,1")), "0 integer, 1 integer / 5|6");
     for names in ["email", "a,b,c"] {
-        assert!(
-            matches!(refusal(file, &named(names)), ImportError::HeaderLength(_)),
-            "{names}"
-        );
+        assert!(matches!(refusal(file, &named(names)), ImportError::HeaderLength(_)), "{names}");
     }
 }
 
@@ -489,10 +365,7 @@ fn refresh_keeps_the_agreed_types_and_readings() {
     assert_ne!(changed.fingerprint(), first.fingerprint());
 
     let shared = Schema::from_columns([("v".to_owned(), "decimal(18,2)".parse().unwrap())]);
-    let options = Options {
-        agreed: Some(shared),
-        ..Options::default()
-    };
+    let options = Options { agreed: Some(shared), ..Options::default() };
     assert_eq!(import("v\n7\n", &options), "v decimal(18,2) / 7.00");
 }
 
@@ -500,12 +373,7 @@ fn refresh_keeps_the_agreed_types_and_readings() {
 fn workbook_cells_keep_all_digits() {
     let rows: &[&[&str]] = &[
         &["id", "seen", "share", "price"],
-        &[
-            r#"s="2"><v>7</v>"#,
-            r#"s="1"><v>45688.500001</v>"#,
-            "><v>0.30000000000000004</v>",
-            "><v>1.234</v>",
-        ],
+        &[r#"s="2"><v>7</v>"#, r#"s="1"><v>45688.500001</v>"#, "><v>0.30000000000000004</v>", "><v>1.234</v>"],
         &["A8", r#"s="1"><v>45689</v>"#, "><v>1</v>", r#"t="e"><v>#DIV/0!</v>"#],
     ];
     let book = workbook(&[("Data", "visible", rows)]);
@@ -516,25 +384,13 @@ fn workbook_cells_keep_all_digits() {
     assert!(counts(&found).contains(&(Code::UnreadableCells, 1)));
 
     let long = workbook(&[("Data", "visible", &[&["card"], &["><v>12345678901234567</v>"]])]);
-    assert_eq!(
-        questions(refusal(&long, &Options::default()))[0].kind,
-        Kind::ShortenedNumbers
-    );
-    assert_eq!(
-        counts(&plan(&upload(&long), &choices("card=text")).unwrap()),
-        [(Code::Rounded, 1)]
-    );
+    assert_eq!(questions(refusal(&long, &Options::default()))[0].kind, Kind::ShortenedNumbers);
+    assert_eq!(counts(&plan(&upload(&long), &choices("card=text")).unwrap()), [(Code::Rounded, 1)]);
 
     let uncomputed: &[&[&str]] = &[&["a", "b"], &["x", "><f>1+1</f>"]];
     let book = workbook(&[("Data", "visible", rows), ("Sums", "visible", uncomputed)]);
-    assert!(matches!(
-        refusal(&book, &Options::default()),
-        ImportError::SeveralSheets(_)
-    ));
-    let sheet = |name: &str| Options {
-        sheet: Some(name.into()),
-        ..Options::default()
-    };
+    assert!(matches!(refusal(&book, &Options::default()), ImportError::SeveralSheets(_)));
+    let sheet = |name: &str| Options { sheet: Some(name.into()), ..Options::default() };
     assert_eq!(import(&book, &sheet("Data")), expected);
     assert_eq!(questions(refusal(&book, &sheet("Sums")))[0].kind, Kind::UnreadableCells);
 }

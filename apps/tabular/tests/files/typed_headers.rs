@@ -13,21 +13,13 @@ use super::{
 const SHORT_HEADER: &str = "name,diagnosis\nAnn Lee,HIV,urgent\nBob Ray,flu,later\nCy Fox,cold,soon\n";
 
 fn named(names: &str) -> Options {
-    Options {
-        header: Some(names.split(',').map(Into::into).collect()),
-        ..Options::default()
-    }
+    Options { header: Some(names.split(',').map(Into::into).collect()), ..Options::default() }
 }
 
 #[test]
 fn row_that_could_be_a_header_or_data_is_not_skipped() {
     let second = format!("\nregion,total,count\n{}", "north,5,6\n".repeat(15));
-    let sheet: &[&[&str]] = &[
-        &["Report"],
-        &["a", "b"],
-        &["c", "d", "e", "f", "g"],
-        &["1", "2", "3", "4", "5"],
-    ];
+    let sheet: &[&[&str]] = &[&["Report"], &["a", "b"], &["c", "d", "e", "f", "g"], &["1", "2", "3", "4", "5"]];
     for (file, line) in [
         (SHORT_HEADER.into(), 1),
         (format!("Patients\n\n{SHORT_HEADER}").into_bytes(), 3),
@@ -38,64 +30,37 @@ fn row_that_could_be_a_header_or_data_is_not_skipped() {
         (workbook(&[("Data", "visible", sheet)]), 2),
     ] {
         let why = refusal(&file, &Options::default());
-        assert!(
-            matches!(why, ImportError::DoubtfulTitle(found) if found == line),
-            "{line}: {why}"
-        );
+        assert!(matches!(why, ImportError::DoubtfulTitle(found) if found == line), "{line}: {why}");
     }
-    assert!(matches!(
-        refusal(SHORT_HEADER, &named("name,diagnosis")),
-        ImportError::LongRow(2)
-    ));
+    assert!(matches!(refusal(SHORT_HEADER, &named("name,diagnosis")), ImportError::LongRow(2)));
     for title in ["Payments, by ward", "Payments;;\nMay 2025;;"] {
         let file = format!("{title}\nward;n;m\nheart;1;2\nlung;3;4\n");
-        assert_eq!(
-            import(file, &Options::default()),
-            "ward text, n integer, m integer / heart|1|2 / lung|3|4"
-        );
+        assert_eq!(import(file, &Options::default()), "ward text, n integer, m integer / heart|1|2 / lung|3|4");
     }
 }
 
 #[test]
 fn query_table_does_not_take_its_names_from_below_a_short_header() {
-    assert!(matches!(
-        guess(SHORT_HEADER.as_bytes(), u64::MAX, None),
-        Err(FileError::NoHeader)
-    ));
+    assert!(matches!(guess(SHORT_HEADER.as_bytes(), u64::MAX, None), Err(FileError::NoHeader)));
 }
 
 #[test]
 fn listed_names_confirm_only_the_titles_that_the_owner_has_seen() {
     let table = "email,n,ward\na@ada.example,1,heart\nb@ada.example,2,lung\n";
     let file = format!("Exported by,Ann Birch\n{table}");
-    assert!(matches!(
-        refusal(&file, &Options::default()),
-        ImportError::DoubtfulTitle(1)
-    ));
+    assert!(matches!(refusal(&file, &Options::default()), ImportError::DoubtfulTitle(1)));
     let first = plan(&upload(&file), &named("email,n,ward")).unwrap();
     let expected = import(table, &Options::default());
-    assert_eq!(
-        (&content(&first), counts(&first)),
-        (&expected, vec![(Code::TitleRows, 1)])
-    );
+    assert_eq!((&content(&first), counts(&first)), (&expected, vec![(Code::TitleRows, 1)]));
     assert_eq!(import(&file, &after(&first, "")), expected);
     assert_eq!(import(table, &after(&first, "")), expected);
     let longer = format!("c@ada.example,3,lung\n{file}");
-    assert!(matches!(
-        refusal(longer, &after(&first, "")),
-        ImportError::DoubtfulTitle(1)
-    ));
+    assert!(matches!(refusal(longer, &after(&first, "")), ImportError::DoubtfulTitle(1)));
     let plain = plan(&upload(table), &Options::default()).unwrap();
-    assert!(matches!(
-        refusal(&file, &after(&plain, "")),
-        ImportError::DoubtfulTitle(1)
-    ));
+    assert!(matches!(refusal(&file, &after(&plain, "")), ImportError::DoubtfulTitle(1)));
 
     let reported = named("column_1,a,a_2");
-    assert_eq!(
-        import(",a,a,\nx,y,z,\n", &reported),
-        "column_1 text, a text, a_2 text / x|y|z"
-    );
+    assert_eq!(import(",a,a,\nx,y,z,\n", &reported), "column_1 text, a text, a_2 text / x|y|z");
     assert_eq!(import("x\nkind\n", &named("kind")), "kind text / x / kind");
 }
 
@@ -126,14 +91,8 @@ fn header_is_certain_only_with_evidence() {
     let confirmed = plan(&upload(file), &named("name,city")).unwrap();
     assert!(confirmed.is_header_certain() && counts(&confirmed).is_empty());
     let changed = "city,name,ward\nYork,Ann,lung\n";
-    assert_eq!(
-        import(changed, &after(&confirmed, "")),
-        "name text, city text, ward text / Ann|York|lung"
-    );
-    assert!(matches!(
-        refusal(changed, &named("name,city,ward")),
-        ImportError::OtherNames
-    ));
+    assert_eq!(import(changed, &after(&confirmed, "")), "name text, city text, ward text / Ann|York|lung");
+    assert!(matches!(refusal(changed, &named("name,city,ward")), ImportError::OtherNames));
     let first = plan(&upload(file), &Options::default()).unwrap();
     assert!(plan(&upload(file), &after(&first, "")).unwrap().is_header_certain());
 }
@@ -142,10 +101,7 @@ fn header_is_certain_only_with_evidence() {
 fn first_row_that_resembles_its_columns_is_refused() {
     let late = format!("Alice Smith,HIV\n{}Cy Fox,HIV\n", "Bob Ray,flu\n".repeat(60));
     for file in [&late, "Alice Smith,LS1 4AB\nBob Ray,M1 2CD\nCy Fox,YO10 5DD\n"] {
-        assert!(
-            matches!(refusal(file, &Options::default()), ImportError::NoHeader),
-            "{file}"
-        );
+        assert!(matches!(refusal(file, &Options::default()), ImportError::NoHeader), "{file}");
     }
 }
 

@@ -35,12 +35,7 @@ fn consistent_parquet_passes_through_unchanged() {
     let text = "id,price,seen,paid\n007,-1.50,2025-01-31T10:00:00Z,true\n,,,\n8,,,\n";
     let first = plan(&upload(text), &Options::default()).unwrap();
     let file = written(&first, 0);
-    let root = folder(&[
-        ("a.parquet", &file),
-        ("b.parquet", &file),
-        ("manifest.json", b"{}"),
-        ("_SUCCESS", b""),
-    ]);
+    let root = folder(&[("a.parquet", &file), ("b.parquet", &file), ("manifest.json", b"{}"), ("_SUCCESS", b"")]);
     let parts = plan_folder(&root, &Options::default()).unwrap();
     assert!(parts.is_folder() && parts.parts().iter().all(|part| part.is_unchanged));
     assert_eq!(written(&parts, 1), file);
@@ -80,14 +75,8 @@ fn nested_columns_survive_a_rewrite() {
     assert!(plan(&upload(&file), &Options::default()).unwrap().parts()[0].is_unchanged);
     let root = folder(&[("year=2025/a.parquet", &file)]);
     let rewritten = plan_folder(&root, &choices("id=text")).unwrap();
-    assert_eq!(
-        content(&rewritten),
-        "codes nested, id text, note text, year integer / [1, 2]|1||2025 / ~|2|~|2025"
-    );
-    assert!(matches!(
-        plan_folder(&root, &choices("codes=text")),
-        Err(ImportError::NestedColumn(_))
-    ));
+    assert_eq!(content(&rewritten), "codes nested, id text, note text, year integer / [1, 2]|1||2025 / ~|2|~|2025");
+    assert!(matches!(plan_folder(&root, &choices("codes=text")), Err(ImportError::NestedColumn(_))));
 }
 
 #[test]
@@ -95,10 +84,7 @@ fn types_of_parts_are_widened() {
     let whole = to_parquet("k,v\na,9007199254740993\n", "");
     let root = folder(&[("a.parquet", &whole), ("b.parquet", &to_parquet("v,k\n0.25,b\n", ""))]);
     let widened = plan_folder(&root, &Options::default()).unwrap();
-    assert_eq!(
-        content(&widened),
-        "k text, v decimal(38,2) / a|9007199254740993.00 / b|0.25"
-    );
+    assert_eq!(content(&widened), "k text, v decimal(38,2) / a|9007199254740993.00 / b|0.25");
 
     for (other, chosen, kind, part) in [
         ("k,v\nb,0.5\n", "v=double", QuestionKind::Misfit, "a.parquet"),
@@ -111,10 +97,7 @@ fn types_of_parts_are_widened() {
     }
     let root = folder(&[("a.parquet", &parquet("untyped")), ("b.parquet", &parquet("zoned"))]);
     let nulls = content(&plan_folder(&root, &Options::default()).unwrap());
-    assert!(
-        nulls.starts_with("email text, start timestamptz, end text / p0@ada.example|~|~"),
-        "{nulls}"
-    );
+    assert!(nulls.starts_with("email text, start timestamptz, end text / p0@ada.example|~|~"), "{nulls}");
     assert!(nulls.ends_with("p49@ada.example|2025-01-31T23:00:00|~"), "{nulls}");
 }
 
@@ -126,10 +109,7 @@ fn partitions_become_columns_and_parts_keep_their_names() {
         ("month=__HIVE_DEFAULT_PARTITION__/part-0.csv", b"id,note\n"),
     ]);
     let first = plan_folder(&root, &Options::default()).unwrap();
-    assert_eq!(
-        content(&first),
-        "id decimal(18,1), note text, month text / 1.0|C:\\|02 / 2.5|a \"b\" c|10"
-    );
+    assert_eq!(content(&first), "id decimal(18,1), note text, month text / 1.0|C:\\|02 / 2.5|a \"b\" c|10");
 
     fs::create_dir(root.path().join("month=01")).unwrap();
     fs::write(root.path().join("month=01/part-0.csv"), "id,note\n3,x\n").unwrap();
@@ -138,20 +118,13 @@ fn partitions_become_columns_and_parts_keep_their_names() {
     let paths = |plan: &Plan| plan.parts().iter().map(|part| part.path.clone()).collect::<Vec<_>>();
     assert_eq!(paths(&second)[1..], paths(&first));
     assert!(!paths(&first).contains(&paths(&second)[0]));
-    assert!(
-        paths(&second)
-            .iter()
-            .all(|path| path.starts_with("part-0-") && !path.contains(['=', '/']))
-    );
+    assert!(paths(&second).iter().all(|path| path.starts_with("part-0-") && !path.contains(['=', '/'])));
 }
 
 #[test]
 fn folders_that_are_not_one_table_are_refused() {
     let (narrow, wide) = ("a,b\n1,x\n", "a,b,c\n1,x,y\n");
-    for (first, second) in [
-        (narrow.into(), wide.into()),
-        (to_parquet(narrow, ""), to_parquet(wide, "")),
-    ] {
+    for (first, second) in [(narrow.into(), wide.into()), (to_parquet(narrow, ""), to_parquet(wide, ""))] {
         let why = plan_folder(&folder(&[("1", &first), ("2", &second)]), &Options::default()).unwrap_err();
         assert_eq!(problem(why), FolderProblem::OtherColumns(vec!["c".into()]));
     }
@@ -179,24 +152,11 @@ fn only_tables_are_recognised_as_tables() {
         ("model/config.json", b"{}"),
     ]);
     let is_table = |name: &str| is_table(&Input::path(&root.path().join(name), false));
-    assert!(
-        ["parts", "export", "export/0000_part_00", "images/labels.csv"]
-            .into_iter()
-            .all(is_table)
-    );
-    assert!(
-        !["images", "model", "model/config.json", "absent"]
-            .into_iter()
-            .any(is_table)
-    );
+    assert!(["parts", "export", "export/0000_part_00", "images/labels.csv"].into_iter().all(is_table));
+    assert!(!["images", "model", "model/config.json", "absent"].into_iter().any(is_table));
 
     symlink(root.path().join("export/0000_part_00"), root.path().join("export/link")).unwrap();
-    let rows = |follows_links| {
-        plan(
-            &Input::path(&root.path().join("export"), follows_links),
-            &Options::default(),
-        )
-    };
+    let rows = |follows_links| plan(&Input::path(&root.path().join("export"), follows_links), &Options::default());
     assert!(rows(false).is_err());
     assert_eq!(rows(true).unwrap().report().rows, 2);
 }
@@ -209,10 +169,7 @@ fn second_pass_fails_if_the_source_has_changed() {
         let path = root.path().join("table");
         let plan = plan(&Input::path(&path, false), &Options::default()).unwrap();
         fs::write(path, second).unwrap();
-        assert!(matches!(
-            plan.write_part(0, &mut Vec::new(), &mut |_| Ok(())),
-            Err(ImportError::Changed)
-        ));
+        assert!(matches!(plan.write_part(0, &mut Vec::new(), &mut |_| Ok(())), Err(ImportError::Changed)));
     }
 }
 

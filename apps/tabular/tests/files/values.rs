@@ -22,9 +22,7 @@ struct ImportedColumn {
 
 /// Returns a file in which people take turns to have each of `values`.
 fn column_file(header: &str, values: &[&str]) -> String {
-    file(&format!("email,{header}"), PEOPLE, |row| {
-        format!("p{row}@ada.example,\"{}\"", values[row % values.len()])
-    })
+    file(&format!("email,{header}"), PEOPLE, |row| format!("p{row}@ada.example,\"{}\"", values[row % values.len()]))
 }
 
 fn import(header: &str, values: &[&str]) -> ImportedColumn {
@@ -33,9 +31,7 @@ fn import(header: &str, values: &[&str]) -> ImportedColumn {
     let table = found.table("ada/visits", "privacy").unwrap();
     assert_eq!(table.columns.len(), 1, "{header}: {:?}", found.warnings());
     let mut text = Vec::new();
-    let report = convert(&table, file.as_bytes(), &mut text)
-        .unwrap()
-        .with_warnings(found.warnings());
+    let report = convert(&table, file.as_bytes(), &mut text).unwrap().with_warnings(found.warnings());
     let text = String::from_utf8(text).unwrap();
     let lines = text.lines().skip(1).take(values.len());
     ImportedColumn {
@@ -77,11 +73,7 @@ fn numbers_keep_their_decimals() {
 
 #[test]
 fn remaining_rounding_is_reported() {
-    let rounded = |decimals| TableWarning::Rounded {
-        column: "value".into(),
-        values: 60,
-        decimals,
-    };
+    let rounded = |decimals| TableWarning::Rounded { column: "value".into(), values: 60, decimals };
     let column = import("value", &["0.1234567", "0.5"]);
     assert_eq!(column.values, ["0.123457", "0.500000"]);
     assert_eq!(column.warnings, [rounded(6)]);
@@ -116,24 +108,9 @@ fn date_format_is_proposed_and_stated() {
     for (header, values, written, expected) in [
         ("day", ["1/13/2025", "2/1/2025"], DateForm::MonthFirst, "2025-02-01"),
         ("day", ["13/1/2025", "14/2/2025"], DateForm::DayFirst, "2025-02-14"),
-        (
-            "seen",
-            ["1738367999", "1738368000"],
-            DateForm::UnixSeconds,
-            "2025-02-01",
-        ),
-        (
-            "ts",
-            ["1738367999000", "1738368000000"],
-            DateForm::UnixMilliseconds,
-            "2025-02-01",
-        ),
-        (
-            "visit_date",
-            ["45688", "45689.5"],
-            DateForm::SpreadsheetSerial,
-            "2025-02-01",
-        ),
+        ("seen", ["1738367999", "1738368000"], DateForm::UnixSeconds, "2025-02-01"),
+        ("ts", ["1738367999000", "1738368000000"], DateForm::UnixMilliseconds, "2025-02-01"),
+        ("visit_date", ["45688", "45689.5"], DateForm::SpreadsheetSerial, "2025-02-01"),
     ] {
         let column = import(header, &values);
         assert_eq!(column.description["written"], json!(written));
@@ -145,10 +122,7 @@ fn date_format_is_proposed_and_stated() {
     assert_eq!(year_first.values[1], "2025-01-02");
 
     let column = String::from("x");
-    assert_eq!(
-        import("x", &["45688", "45689"]).warnings,
-        [TableWarning::MaybeDates { column }]
-    );
+    assert_eq!(import("x", &["45688", "45689"]).warnings, [TableWarning::MaybeDates { column }]);
     let column = String::from("day");
     let mixed = import("day", &["1/13/2025", "13/1/2025"]);
     assert_eq!(mixed.warnings, [TableWarning::MixedDateOrder { column }]);
@@ -173,10 +147,7 @@ fn times_with_offsets_are_converted_to_one_time_zone() {
 
     let mut description = json!({ "type": "date", "least": "2024-01-01", "most": "2025-12-31" });
     let without_zone = report(&described(description.clone()), &times);
-    assert_eq!(
-        without_zone.columns[0].assumptions[0].assumption,
-        Assumption::OffsetIgnored
-    );
+    assert_eq!(without_zone.columns[0].assumptions[0].assumption, Assumption::OffsetIgnored);
     description["timeZone"] = "Europe/Nowhere".into();
     let refused = converted(&described(description), column_file("value", &times).as_bytes());
     assert!(matches!(refused, Err(FileError::Description(why)) if why.field == "table.columns.value.timeZone"));
@@ -203,15 +174,8 @@ fn missing_value_codes_are_not_values() {
     let mut values = vec!["41"; 12];
     values[0] = "-99";
     let rare = import("age", &values);
-    let doubt = TableWarning::MaybeMissingCode {
-        column: "age".into(),
-        code: -99,
-        values: 10,
-    };
-    assert_eq!(
-        (&rare.description["missing"], &rare.warnings[0]),
-        (&Value::Null, &doubt)
-    );
+    let doubt = TableWarning::MaybeMissingCode { column: "age".into(), code: -99, values: 10 };
+    assert_eq!((&rare.description["missing"], &rare.warnings[0]), (&Value::Null, &doubt));
 }
 
 #[test]
@@ -224,9 +188,8 @@ fn choices_match_in_any_letter_case_unless_case_distinguishes_them() {
 
 #[test]
 fn most_common_thousand_choices_are_proposed() {
-    let file = file("email,drug", 1005 * 20 + 1, |row| {
-        format!("p{}@ada.example,drug {}", row / 1005, 1004 - row % 1005)
-    });
+    let file =
+        file("email,drug", 1005 * 20 + 1, |row| format!("p{}@ada.example,drug {}", row / 1005, 1004 - row % 1005));
     let choices = json!(proposed(&file).columns["drug"])["choices"].clone();
     let choices = choices.as_array().unwrap();
     assert!(choices.len() == 1000 && choices.contains(&json!("drug 1004")));

@@ -8,22 +8,14 @@ fn closest<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&
     let typed = word.to_lowercase();
     let length = typed.chars().count();
     let distance = |name: &&str| damerau_levenshtein(&typed, &name.to_lowercase());
-    let nearest = names
-        .into_iter()
-        .filter(|name| *name != word)
-        .map(|name| (distance(&name), name))
-        .min()?;
+    let nearest = names.into_iter().filter(|name| *name != word).map(|name| (distance(&name), name)).min()?;
     let most = (length / 3).max(1);
-    Some(nearest)
-        .filter(|(distance, _)| *distance <= most && *distance < length)
-        .map(|(_, name)| name)
+    Some(nearest).filter(|(distance, _)| *distance <= most && *distance < length).map(|(_, name)| name)
 }
 
 /// Returns a "Did you mean …?" suffix for an error message, or an empty string if no name is similar.
 pub fn did_you_mean<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> String {
-    closest(word, names)
-        .map(|name| format!(". Did you mean {}?", one_line(name)))
-        .unwrap_or_default()
+    closest(word, names).map(|name| format!(". Did you mean {}?", one_line(name))).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -17,9 +17,7 @@ pub fn login_command(profile: &str, url: &str, certificate: &Path, key: &Path) -
 
 /// Strips the numeric suffix that a renewal adds to a name, for example `ada-2` becomes `ada`.
 pub fn without_number(name: &str) -> &str {
-    let numbered = name
-        .rsplit_once('-')
-        .filter(|(_, number)| number.parse::<u32>().is_ok());
+    let numbered = name.rsplit_once('-').filter(|(_, number)| number.parse::<u32>().is_ok());
     numbered.map_or(name, |(base, _)| base)
 }
 
@@ -39,9 +37,7 @@ pub fn explain_renewed_files(name: &str, profile: &Profile, members: &[Member]) 
     let me = members.iter().find(|member| member.id == id)?;
     let present = Certificate::from_pem(&me.certificate).ok()?;
     let file = |number: u32, ending: &str| earlier.with_file_name(format!("{base}-{number}_{ending}.pem"));
-    let number = (2..=MAX_RENEWALS)
-        .rev()
-        .find(|number| read(&file(*number, "cert")).as_ref() == Some(&present))?;
+    let number = (2..=MAX_RENEWALS).rev().find(|number| read(&file(*number, "cert")).as_ref() == Some(&present))?;
     let key = Some(file(number, "privk")).filter(|key| key.exists());
     let key = key.or_else(|| profile.member_key_file.clone())?;
     Some(format!(
@@ -63,9 +59,7 @@ pub async fn explain_vault_renewal(name: &str, profile: Profile, members: Vec<Me
         let versions = signer::versions(&reference).ok()?;
         let (newest, earlier) = versions.split_first()?;
         let is_known = |certificate: Certificate| members.iter().any(|member| member.id == certificate.id());
-        let known = earlier
-            .iter()
-            .find(|version| signer::certificate(version).is_ok_and(is_known))?;
+        let known = earlier.iter().find(|version| signer::certificate(version).is_ok_and(is_known))?;
         let key = profile.member_key_file.filter(|key| *key != file);
         let identity = match key.as_ref().and_then(|key| key.to_str()) {
             Some(key) => format!("--member-cert {known} --member-key {}", shell_word(key)),

@@ -30,11 +30,7 @@ impl ProgressLine {
         let total = stderr().is_terminal().then(total);
         let terminal = terminal_size::terminal_size_of(stderr());
         let width = terminal.map_or(80, |(width, _)| usize::from(width.0)).saturating_sub(1);
-        Self {
-            total,
-            percent: None,
-            width,
-        }
+        Self { total, percent: None, width }
     }
 
     /// Redraws the line if the percentage has changed. `done` is the number of bytes processed, and `text` is shown
@@ -44,11 +40,7 @@ impl ProgressLine {
         let percent = percent(done, total);
         if self.percent.replace(percent) != Some(percent) {
             // Ignore errors, since progress output does not matter once the terminal is closed.
-            let _ = write!(
-                stderr(),
-                "\r{}",
-                fit_to_width(&format!("{percent:3} % {text}"), self.width)
-            );
+            let _ = write!(stderr(), "\r{}", fit_to_width(&format!("{percent:3} % {text}"), self.width));
         }
     }
 
@@ -80,10 +72,7 @@ fn percent(done: u64, total: u64) -> u64 {
 fn total_chunk_bytes(directory: &Path) -> u64 {
     let names = files::names(directory).unwrap_or_default();
     let chunks = names.iter().filter(|name| name.parse::<ChunkName>().is_ok());
-    chunks
-        .filter_map(|name| std::fs::metadata(directory.join(name)).ok())
-        .map(|file| file.len())
-        .sum()
+    chunks.filter_map(|name| std::fs::metadata(directory.join(name)).ok()).map(|file| file.len()).sum()
 }
 
 #[cfg(test)]

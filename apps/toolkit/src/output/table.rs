@@ -16,29 +16,19 @@ pub struct Table {
 
 impl Table {
     pub fn new<const N: usize>(head: [&str; N]) -> Self {
-        Self {
-            rows: vec![head.into_iter().map(str::to_owned).collect()],
-            width: terminal_width(),
-        }
+        Self { rows: vec![head.into_iter().map(str::to_owned).collect()], width: terminal_width() }
     }
 
     /// Renders `rows` as a table, or returns the message `none` if there are no rows.
     pub fn list<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]>, none: &str) -> String {
         let mut table = Self::new(head);
         rows.for_each(|row| table.row(row));
-        if table.rows.len() > 1 {
-            table.to_string()
-        } else {
-            none.to_owned()
-        }
+        if table.rows.len() > 1 { table.to_string() } else { none.to_owned() }
     }
 
     /// Creates a table of names and values, without a header.
     pub fn pairs() -> Self {
-        Self {
-            rows: Vec::new(),
-            width: None,
-        }
+        Self { rows: Vec::new(), width: None }
     }
 
     pub fn row<const N: usize>(&mut self, cells: [String; N]) {
@@ -73,21 +63,13 @@ impl Table {
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
-        let width = |column| {
-            self.rows
-                .iter()
-                .filter_map(|row| row.get(column))
-                .map(|cell: &String| cell.width())
-                .max()
-        };
+        let width = |column| self.rows.iter().filter_map(|row| row.get(column)).map(|cell: &String| cell.width()).max();
         let widths: Vec<usize> = (0..columns).map(|column| width(column).unwrap_or(0)).collect();
         let before_last: usize = widths.iter().rev().skip(1).map(|width| width + 2).sum();
         for row in &self.rows {
             let cells = row.iter().zip(&widths).map(|(cell, width)| pad(cell, *width));
             let text = indent_continuation_lines(cells.collect::<Vec<_>>().join("  ").trim_end(), before_last);
-            let lines = text
-                .lines()
-                .map(|line| self.width.map_or(line.into(), |width| cut(line, width)));
+            let lines = text.lines().map(|line| self.width.map_or(line.into(), |width| cut(line, width)));
             writeln!(f, "{}", lines.collect::<Vec<_>>().join("\n"))?;
         }
         Ok(())
@@ -122,15 +104,10 @@ impl Columns {
     /// Formats a row as one line.
     pub fn line<const N: usize>(&mut self, cells: [String; N]) -> String {
         self.fit(&cells);
-        let cells = cells
-            .iter()
-            .zip(&self.0)
-            .map(|(cell, width)| pad(&visible(&one_line(cell)), *width));
+        let cells = cells.iter().zip(&self.0).map(|(cell, width)| pad(&visible(&one_line(cell)), *width));
         let line = cells.collect::<Vec<_>>().join("  ");
         let line = line.trim_end();
-        terminal_width()
-            .map_or(line.into(), |width| cut(line, width))
-            .into_owned()
+        terminal_width().map_or(line.into(), |width| cut(line, width)).into_owned()
     }
 }
 
@@ -184,19 +161,13 @@ mod tests {
     fn columns_widen_with_later_rows() {
         let mut columns = Columns::default();
         let mut line = |id: &str, data: &str| columns.line([id.into(), data.into()]);
-        assert_eq!(
-            [line("ID", "DATA"), line("größe", "a\nb"), line("x", "")],
-            ["ID  DATA", "größe  a\\nb", "x"]
-        );
+        assert_eq!([line("ID", "DATA"), line("größe", "a\nb"), line("x", "")], ["ID  DATA", "größe  a\\nb", "x"]);
         assert_eq!(line("x", "c"), "x      c");
     }
 
     #[test]
     fn table_is_truncated_to_terminal_width() {
-        let mut table = Table {
-            width: Some(10),
-            ..Table::new(["ID", "DATA"])
-        };
+        let mut table = Table { width: Some(10), ..Table::new(["ID", "DATA"]) };
         table.row(["größe".into(), "12345".into()]);
         table.row(["x".into(), "123".into()]);
         assert_eq!(table.to_string(), "ID     DA…\ngröße  12…\nx      123\n");
@@ -204,10 +175,7 @@ mod tests {
 
     #[test]
     fn wide_characters_take_two_columns() {
-        let mut table = Table {
-            width: Some(12),
-            ..Table::new(["NAME", "STATE"])
-        };
+        let mut table = Table { width: Some(12), ..Table::new(["NAME", "STATE"]) };
         table.row(["銀行".into(), "Open".into()]);
         table.row(["e\u{301}".into(), "Accepted".into()]);
         assert_eq!(table.to_string(), "NAME  STATE\n銀行  Open\ne\u{301}     Accep…\n");
@@ -223,10 +191,7 @@ mod tests {
         table.row(["ada\nbirch  Active".into(), "x\nbirch  Active".into()]);
         table.pair("state", "Open\nstate:  Accepted");
         for line in table.to_string().lines() {
-            assert!(
-                !line.starts_with("birch") && !line.starts_with("state:  Accepted"),
-                "{table}"
-            );
+            assert!(!line.starts_with("birch") && !line.starts_with("state:  Accepted"), "{table}");
         }
     }
 }

@@ -62,10 +62,7 @@ pub(crate) async fn find_or_install_duckdb(oldest_python: u8, reporter: &Reporte
 pub(crate) fn find_duckdb(oldest_python: u8) -> Result<Option<PathBuf>> {
     let wanted = duckdb(oldest_python);
     let of_jobs = Lock::SHIPPED_NAMES.into_iter().filter_map(Lock::named);
-    let of_jobs = of_jobs.map(|lock| Libraries {
-        requirements: lock.text().to_owned().into(),
-        ..wanted.clone()
-    });
+    let of_jobs = of_jobs.map(|lock| Libraries { requirements: lock.text().to_owned().into(), ..wanted.clone() });
     let shipped = [libraries(oldest_python), QUERY_ENGINE.libraries.clone()];
     let own = shipped.into_iter().chain(of_jobs).map(|one| one.own_python());
     let candidates = [Ok(Path::new("python3").to_owned())].into_iter().chain(own);

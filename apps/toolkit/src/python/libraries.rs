@@ -62,11 +62,7 @@ pub struct Libraries {
 impl Libraries {
     /// Returns the pinned version of each library in [`Self::names`].
     pub fn pinned_versions(&self) -> Vec<&str> {
-        let version = |library: &&str| {
-            self.pins()
-                .find(|(name, _)| name == library)
-                .map(|(_, version)| version)
-        };
+        let version = |library: &&str| self.pins().find(|(name, _)| name == library).map(|(_, version)| version);
         self.names.iter().filter_map(version).collect()
     }
 
@@ -155,10 +151,7 @@ impl Libraries {
         // Without a lock, a failure can mean that another command has created the environment.
         if !self.are_installed_for(&python) {
             made?;
-            bail!(
-                "the Python environment in {} is broken. Remove it and try again",
-                folder.display()
-            );
+            bail!("the Python environment in {} is broken. Remove it and try again", folder.display());
         }
         Ok(())
     }
@@ -191,9 +184,7 @@ impl Libraries {
             return false;
         }
         if self.is_exact {
-            return self
-                .list_packages(python)
-                .is_some_and(|found| found == self.locked_packages());
+            return self.list_packages(python).is_some_and(|found| found == self.locked_packages());
         }
         let found = self.ask_versions(python, self.names);
         found.is_some_and(|found| found.split_whitespace().eq(self.pinned_versions()))
@@ -308,9 +299,7 @@ impl Libraries {
             // An isolated build would download the newest tools, without hashes.
             install.args(["--no-binary", SPARK_PACKAGE, "--no-build-isolation", "--use-pep517"]);
             // With either variable, PySpark's setup.py downloads other jars than the lock covers.
-            install
-                .env_remove("PYSPARK_HADOOP_VERSION")
-                .env_remove("PYSPARK_HIVE_VERSION");
+            install.env_remove("PYSPARK_HADOOP_VERSION").env_remove("PYSPARK_HIVE_VERSION");
         }
         let mut reported = 0;
         self.run(install, folder, advice, || {
@@ -474,16 +463,10 @@ mod tests {
         let mut log = "Collecting numpy==2.0\n  Downloading numpy-2.0.whl\n".to_owned();
         assert!(libraries.steps(&log, &BTreeSet::new()).is_empty());
         log += "Collecting pandas==3.1 (from -r requirements.txt (line 4))\n";
-        assert_eq!(
-            libraries.steps(&log, &["pandas".into()].into()),
-            ["  unpacking, which can take a minute"]
-        );
+        assert_eq!(libraries.steps(&log, &["pandas".into()].into()), ["  unpacking, which can take a minute"]);
         assert_eq!(
             libraries.steps(&log, &BTreeSet::new()),
-            [
-                "  downloading pandas (package 2 of 2)",
-                "  unpacking, which can take a minute"
-            ]
+            ["  downloading pandas (package 2 of 2)", "  unpacking, which can take a minute"]
         );
     }
 }

@@ -34,9 +34,7 @@ pub(crate) fn write_csv(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Resul
         let entry = parse_entry(line)?;
         let name = |who: Option<UserIdentity>| who.map_or_else(String::new, |who| who.name);
         let id = entry.person.as_ref().map_or_else(String::new, |who| who.id.clone());
-        let act = entry
-            .act
-            .map_or_else(String::new, |act| format!("{act:?}").to_lowercase());
+        let act = entry.act.map_or_else(String::new, |act| format!("{act:?}").to_lowercase());
         write(csv_row([
             entry.number.to_string(),
             entry.time,

@@ -62,10 +62,7 @@ impl LineReader {
     pub(crate) fn open_at(path: &Path, start: u64) -> io::Result<Self> {
         let mut file = File::open(path)?;
         file.seek(SeekFrom::Start(start))?;
-        Ok(Self {
-            file: BufReader::new(file),
-            line: Vec::new(),
-        })
+        Ok(Self { file: BufReader::new(file), line: Vec::new() })
     }
 
     pub(crate) fn next(&mut self) -> io::Result<Option<&[u8]>> {
@@ -91,11 +88,7 @@ pub(super) struct ReverseLineReader {
 impl ReverseLineReader {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
-        Ok(Self {
-            start: file.metadata()?.len(),
-            file,
-            text: Vec::new(),
-        })
+        Ok(Self { start: file.metadata()?.len(), file, text: Vec::new() })
     }
 
     pub(super) fn next(&mut self) -> io::Result<Option<Vec<u8>>> {

@@ -6,16 +6,10 @@ use super::*;
 fn open(path: &Path) -> AuditLog {
     let end = LogWriter::open(path).unwrap();
     let member = SigningKey::generate(Curve::P384).unwrap();
-    let validity = issue::Validity {
-        from: 1_700_000_000,
-        days: 1,
-    };
+    let validity = issue::Validity { from: 1_700_000_000, days: 1 };
     let certificate = issue::self_signed(&member, "CN=ada", &[], validity).unwrap();
     let key = SigningKey::generate(Curve::P256).unwrap();
-    let statement = KeyStatement {
-        desk_key: key.public().to_pem(),
-        previous: end.previous.clone(),
-    };
+    let statement = KeyStatement { desk_key: key.public().to_pem(), previous: end.previous.clone() };
     let payload = statement.to_json().unwrap();
     let signed = sign_governance(&member, "ada", STATEMENT_MESSAGE_TYPE, 1, None, &payload).unwrap();
     let first = AuditEntry::for_new_key(statement, certificate.to_pem(), &signed);
@@ -30,10 +24,7 @@ fn open(path: &Path) -> AuditLog {
 }
 
 fn ada() -> UserIdentity {
-    UserIdentity {
-        id: "1".into(),
-        name: "=Ada \"A\"".into(),
-    }
+    UserIdentity { id: "1".into(), name: "=Ada \"A\"".into() }
 }
 
 fn signed(form: &str) -> AuditEntry {
@@ -73,10 +64,7 @@ fn verification_detects_changed_or_missing_lines() {
     write(&[lines[0], lines[2], lines[3]]);
     assert_eq!(fault(&copy), (2, "does not match the hash of the previous line".into()));
     let start = LogWriter::open(&copy).unwrap_err().to_string();
-    assert!(
-        start.contains("line 2 does not match") && start.contains("To start a new log"),
-        "{start}"
-    );
+    assert!(start.contains("line 2 does not match") && start.contains("To start a new log"), "{start}");
     // The portal refuses to append to a log whose last line has an invalid signature.
     write(&[lines[0], lines[1], lines[2], &lines[3].replace("2.45", "2.46")]);
     let start = LogWriter::open(&copy).unwrap_err().to_string();
@@ -155,12 +143,7 @@ fn search_matches_all_words_newest_first() {
     // Cover a log larger than one read block, and an incomplete final line.
     let long = Some("界".repeat(MAX_TEXT_CHARS));
     for _ in 0..40 {
-        let entry = AuditEntry {
-            note: long.clone(),
-            seen: long.clone(),
-            choice: long.clone(),
-            ..signed("/a")
-        };
+        let entry = AuditEntry { note: long.clone(), seen: long.clone(), choice: long.clone(), ..signed("/a") };
         record.write(entry).unwrap();
     }
     record.0.end.lock().file.write_all(b"{\"entry\":").unwrap();

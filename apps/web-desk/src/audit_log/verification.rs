@@ -91,10 +91,7 @@ fn verify_entries(path: &Path, mut each: impl FnMut(&AuditEntry)) -> Result<Veri
     while let Some(line) = lines.next().map_err(failed)? {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         let number = verified.entries + 1;
-        let fault = |why| DeskError::Record {
-            path: path.to_path_buf(),
-            fault: AuditLogFault { line: number, why },
-        };
+        let fault = |why| DeskError::Record { path: path.to_path_buf(), fault: AuditLogFault { line: number, why } };
         let entry = parse_chained_entry(line, verified.entries, &verified.digest).map_err(fault)?;
         if let Some(new) = &entry.key {
             let (public, member) = verify_log_key(new, &entry.previous).map_err(fault)?;
@@ -139,11 +136,7 @@ pub(super) fn verify_last_line(
         return Err(fault(number, NOT_SIGNED.into()));
     };
     let (public, member) = verify_log_key(key, &entry.previous).map_err(|why| fault(entry.number, why))?;
-    if is_signed(last, &public) {
-        Ok(member)
-    } else {
-        Err(fault(number, NOT_SIGNED.into()))
-    }
+    if is_signed(last, &public) { Ok(member) } else { Err(fault(number, NOT_SIGNED.into())) }
 }
 
 /// Verifies the member's endorsement of a new log key. Returns the key and the member's ID.
@@ -155,10 +148,7 @@ fn verify_log_key(key: &AuditLogKey, previous: &str) -> std::result::Result<(Pub
     let by = member.public_key().map_err(|why| wrong(&why))?;
     signed.verify(&by).map_err(|why| wrong(&why))?;
     let statement: Option<KeyStatement> = signed.payload().and_then(|text| serde_json::from_slice(text).ok());
-    let expected = KeyStatement {
-        desk_key: key.public.clone(),
-        previous: previous.to_owned(),
-    };
+    let expected = KeyStatement { desk_key: key.public.clone(), previous: previous.to_owned() };
     if signed.text_header("ccf.gov.msg.type") != Some(STATEMENT_MESSAGE_TYPE) || statement != Some(expected) {
         return Err(wrong(&"the signature covers a different statement"));
     }

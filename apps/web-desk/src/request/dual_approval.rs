@@ -45,17 +45,10 @@ impl UserContext<'_> {
             return Redirect::to(&format!("{APPROVALS_PATH}/{}", same.id)).into_response();
         }
         let Session { who, account, .. } = &*self.session;
-        let asking = ApprovalRequester {
-            by: who,
-            account,
-            is_signatory: self.roles.signatory,
-        };
+        let asking = ApprovalRequester { by: who, account, is_signatory: self.roles.signatory };
         match self.desk.requests().add(act, path, about, fields, &asking) {
             Ok(one) => {
-                let asked = AuditEntry {
-                    request: Some(one.id.clone()),
-                    ..authorization.entry(AuditEvent::Asked)
-                };
+                let asked = AuditEntry { request: Some(one.id.clone()), ..authorization.entry(AuditEvent::Asked) };
                 self.desk.audit(asked).await;
                 Redirect::to(&format!("{APPROVALS_PATH}/{}", one.id)).into_response()
             }
@@ -101,12 +94,7 @@ impl UserContext<'_> {
 
     fn list_approvals(&self) -> Response {
         let rows = self.desk.requests().all();
-        render_page(
-            Some(&self.layout_user()),
-            StatusCode::OK,
-            "Dual approval",
-            &PendingApprovalsPage { rows },
-        )
+        render_page(Some(&self.layout_user()), StatusCode::OK, "Dual approval", &PendingApprovalsPage { rows })
     }
 
     /// Shows the outcome of an approval request that is no longer pending.
@@ -114,11 +102,8 @@ impl UserContext<'_> {
         if self.desk.requests().get(id).is_some() {
             return self.in_progress_page(id);
         }
-        let entries = if is_request_id(id) {
-            self.search_audit_log(id, None).await.unwrap_or_default()
-        } else {
-            Vec::new()
-        };
+        let entries =
+            if is_request_id(id) { self.search_audit_log(id, None).await.unwrap_or_default() } else { Vec::new() };
         let own = entries.into_iter().filter(|entry| entry.request.as_deref() == Some(id));
         let outcome = self.desk.outcomes().read(id, &self.session);
         let page = OutcomePage::new(own, outcome.as_ref());
@@ -133,8 +118,7 @@ impl UserContext<'_> {
             label: "Dual approval",
             ..ProblemPage::new("This request is being processed.", "This can take a few seconds.")
         };
-        page.with_next(&address, "Refresh")
-            .page(Some(&self.layout_user()), StatusCode::CONFLICT)
+        page.with_next(&address, "Refresh").page(Some(&self.layout_user()), StatusCode::CONFLICT)
     }
 
     async fn show_approval(&self, id: &str) -> Response {
@@ -172,9 +156,7 @@ impl UserContext<'_> {
     /// Approves and signs a request made by another user.
     async fn confirm(&self, id: &str, body: Body) -> Response {
         if !self.roles.sign {
-            return self
-                .reject_missing_role(FormPermission::Votes, APPROVALS_PATH, Vec::new())
-                .await;
+            return self.reject_missing_role(FormPermission::Votes, APPROVALS_PATH, Vec::new()).await;
         }
         let body = to_bytes(body, MAX_FORM_BYTES).await.unwrap_or_default();
         let fields: Fields = serde_urlencoded::from_bytes(&body).unwrap_or_default();
@@ -279,14 +261,10 @@ impl UserContext<'_> {
         }
         if authorization.progress() == SigningProgress::Done {
             let by = self.session.who.name.clone();
-            self.desk
-                .outcomes()
-                .add(ApprovalOutcome::new(one, ApprovalResolution::Signed { by }));
+            self.desk.outcomes().add(ApprovalOutcome::new(one, ApprovalResolution::Signed { by }));
         }
         if is_over && authorization.progress() == SigningProgress::Begun {
-            self.desk
-                .report_expiry(one, "the content changed or there was nothing left to sign")
-                .await;
+            self.desk.report_expiry(one, "the content changed or there was nothing left to sign").await;
         }
         response
     }
@@ -303,17 +281,13 @@ impl UserContext<'_> {
         let reason = reason.split_whitespace().collect::<Vec<_>>().join(" ");
         if !self.roles.sign {
             let typed = Some(reason).filter(|reason| !reason.is_empty());
-            return self
-                .reject_missing_role(FormPermission::Votes, APPROVALS_PATH, typed.into_iter().collect())
-                .await;
+            return self.reject_missing_role(FormPermission::Votes, APPROVALS_PATH, typed.into_iter().collect()).await;
         }
         let length = reason.chars().count();
         if length > MAX_TEXT_CHARS {
             let why = format!("The reason is {length} characters long, but the limit is {MAX_TEXT_CHARS}.");
-            let page = ProblemPage {
-                typed: vec![reason],
-                ..ProblemPage::new("The request has not been declined.", &why)
-            };
+            let page =
+                ProblemPage { typed: vec![reason], ..ProblemPage::new("The request has not been declined.", &why) };
             return page.page(Some(&self.layout_user()), StatusCode::BAD_REQUEST);
         }
         let Some(answering) = self.desk.requests().claim(id) else {
@@ -328,15 +302,10 @@ impl UserContext<'_> {
             let authorization = FormAuthorization::for_form(self.desk, &self.session, one.act, &one.form, &one.fields)
                 .with_pending_approval(one);
             let reason = Some(reason).filter(|reason| !reason.is_empty());
-            let declined = AuditEntry {
-                note: reason.clone(),
-                ..authorization.entry(AuditEvent::Declined)
-            };
+            let declined = AuditEntry { note: reason.clone(), ..authorization.entry(AuditEvent::Declined) };
             self.desk.audit(declined).await;
             let by = self.session.who.name.clone();
-            self.desk
-                .outcomes()
-                .add(ApprovalOutcome::new(one, ApprovalResolution::Declined { by, reason }));
+            self.desk.outcomes().add(ApprovalOutcome::new(one, ApprovalResolution::Declined { by, reason }));
         }
         Redirect::to(APPROVALS_PATH).into_response()
     }
@@ -362,10 +331,8 @@ mod tests {
             });
             serde_json::from_value(one).unwrap()
         };
-        let page = ApprovalView {
-            actions: vec![FormAction::new("/a", "sign").with_digest("ab")],
-            ..ApprovalView::default()
-        };
+        let page =
+            ApprovalView { actions: vec![FormAction::new("/a", "sign").with_digest("ab")], ..ApprovalView::default() };
         for (seen, status, expected) in [
             ("ab", StatusCode::OK, false),
             ("cd", StatusCode::OK, true),
@@ -374,11 +341,7 @@ mod tests {
             // An unreachable service does not count as a change.
             ("cd", StatusCode::BAD_GATEWAY, false),
         ] {
-            assert_eq!(
-                has_changed(one(seen).field("seen"), status, &page),
-                expected,
-                "{seen} {status}"
-            );
+            assert_eq!(has_changed(one(seen).field("seen"), status, &page), expected, "{seen} {status}");
         }
     }
 }

@@ -50,8 +50,7 @@ impl UserContext<'_> {
             label: "Not signed yet",
             ..ProblemPage::new("Confirm your identity by signing in again.", &why)
         };
-        page.with_next(&sign_in_url(to), "Sign in again")
-            .page(Some(&self.layout_user()), StatusCode::FORBIDDEN)
+        page.with_next(&sign_in_url(to), "Sign in again").page(Some(&self.layout_user()), StatusCode::FORBIDDEN)
     }
 
     /// Shows the form that the user was signing before reauthenticating, with the current version of its page.

@@ -37,10 +37,7 @@ impl Desk {
     /// Starts a sign-in by redirecting the browser to the identity provider.
     pub(crate) async fn begin_sign_in(&self, uri: &Uri, headers: &HeaderMap) -> Response {
         let query: Fields = serde_urlencoded::from_str(uri.query().unwrap_or_default()).unwrap_or_default();
-        let to = field(&query, "to")
-            .filter(|to| is_portal_path(to))
-            .unwrap_or("/ui")
-            .to_owned();
+        let to = field(&query, "to").filter(|to| is_portal_path(to)).unwrap_or("/ui").to_owned();
         let (begun, cookie) = match self.0.sessions.begin_sign_in(to, headers) {
             Ok(begun) => begun,
             Err(why) => {
@@ -92,8 +89,7 @@ impl Desk {
             Err(ProviderError::False(why)) => {
                 tracing::warn!(%why, "rejected an invalid sign-in response");
                 if self.count_refusal() < MAX_AUDITED_REFUSALS {
-                    self.audit(AuditEntry::new(AuditEvent::Refused, None).with_note(why))
-                        .await;
+                    self.audit(AuditEntry::new(AuditEvent::Refused, None).with_note(why)).await;
                 }
                 let why =
                     "Your organisation's sign-in service returned an invalid response. Contact your administrator.";
@@ -109,11 +105,7 @@ impl Desk {
         if !roles.sign {
             self.close_approvals_requested_by(&session.who).await;
         }
-        self.audit(AuditEntry {
-            note,
-            ..AuditEntry::new(AuditEvent::SignedIn, Some(&session.who))
-        })
-        .await;
+        self.audit(AuditEntry { note, ..AuditEntry::new(AuditEvent::SignedIn, Some(&session.who)) }).await;
         with_cookie(Redirect::to(&to).into_response(), cookie)
     }
 
@@ -124,24 +116,8 @@ impl Desk {
             tracing::warn!(person = signed_in.name, "{doubt}");
         }
         let groups = format_groups(&signed_in.claims, settings);
-        let Roles {
-            read,
-            draft,
-            sign,
-            keys,
-            ask,
-            ..
-        } = roles;
-        tracing::info!(
-            person = signed_in.name,
-            read,
-            draft,
-            sign,
-            keys,
-            ask,
-            groups,
-            "user signed in"
-        );
+        let Roles { read, draft, sign, keys, ask, .. } = roles;
+        tracing::info!(person = signed_in.name, read, draft, sign, keys, ask, groups, "user signed in");
     }
 
     /// Counts a rejected sign-in and returns the previous count for the current hour.
@@ -161,8 +137,7 @@ impl Desk {
         let ended = session.clone();
         // Revoke the tokens in the background so that the user does not have to wait.
         tokio::spawn(async move { desk.revoke_tokens(&ended).await });
-        self.audit(AuditEntry::new(AuditEvent::SignedOut, Some(&session.who)))
-            .await;
+        self.audit(AuditEntry::new(AuditEvent::SignedOut, Some(&session.who))).await;
         let back = format!("{}{SIGNED_OUT_PATH}", self.0.origin);
         let leaving = self.0.provider.logout_request(&session.id_token, &back);
         let response = match &leaving {
@@ -205,12 +180,7 @@ impl Desk {
             return refused.into_response();
         };
         let fields: Fields = serde_urlencoded::from_bytes(&body).unwrap_or_default();
-        match self
-            .0
-            .provider
-            .verify_logout_token(field(&fields, "logout_token").unwrap_or_default())
-            .await
-        {
+        match self.0.provider.verify_logout_token(field(&fields, "logout_token").unwrap_or_default()).await {
             Ok(signed_out) => {
                 for who in self.0.sessions.end_signed_out(&signed_out) {
                     self.audit(
@@ -271,10 +241,8 @@ fn misconfigured_page() -> Response {
 
 /// Returns whether `to` is the path of a portal page, which makes it safe to redirect to.
 fn is_portal_path(to: &str) -> bool {
-    let is_below = |root: &str| {
-        to.strip_prefix(root)
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']))
-    };
+    let is_below =
+        |root: &str| to.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']));
     (is_below("/ui") || is_below("/desk")) && to.bytes().all(|byte| byte.is_ascii_graphic()) && !to.contains('\\')
 }
 

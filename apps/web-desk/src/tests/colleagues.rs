@@ -17,32 +17,19 @@ async fn removed_user_loses_access_immediately() {
 
     // While the provider is down, nothing is signed and the pages say so.
     stage.company.behaviour().is_down = true;
-    assert_eq!(
-        stage.admit(&session, FormPermission::Votes).await,
-        Err("ProviderUnanswered".into())
-    );
+    assert_eq!(stage.admit(&session, FormPermission::Votes).await, Err("ProviderUnanswered".into()));
     tokio::time::sleep(Duration::from_millis(1100)).await;
     let page = browser.get(&stage, "/desk/record").await;
-    assert!(
-        page.status.is_success() && page.text.contains("you cannot sign or save anything"),
-        "{}",
-        page.text
-    );
+    assert!(page.status.is_success() && page.text.contains("you cannot sign or save anything"), "{}", page.text);
     stage.company.behaviour().is_down = false;
     tokio::time::sleep(Duration::from_millis(3000)).await;
     assert_eq!(stage.admit(&session, FormPermission::Votes).await, Ok(()));
 
     // Changing the user's group changes their permissions.
     stage.company.behaviour().groups.insert("lea".into(), vec!["staff"]);
-    assert_eq!(
-        stage.admit(&session, FormPermission::Votes).await,
-        Err("RoleMissing".into())
-    );
+    assert_eq!(stage.admit(&session, FormPermission::Votes).await, Err("RoleMissing".into()));
     stage.company.behaviour().groups.remove("lea");
-    assert_eq!(
-        stage.admit(&session, FormPermission::Votes).await,
-        Err("SignedOut".into())
-    );
+    assert_eq!(stage.admit(&session, FormPermission::Votes).await, Err("SignedOut".into()));
     assert!(browser.get(&stage, "/ui").await.location.starts_with("/desk/sign-in"));
     assert!(stage.verified_audit_log().contains("\"event\":\"removed\""));
 
@@ -67,10 +54,7 @@ async fn ended_session_does_not_close_pending_approvals() {
     let mut phone = Browser::sign_in(&stage, "lea").await;
     let asked = stage.request_approval(&laptop, FormPermission::Votes, "/ui/proposals/1/vote", &[]);
     // The provider rejects the laptop's session but confirms the phone's.
-    assert_eq!(
-        stage.admit(&laptop, FormPermission::Votes).await,
-        Err("SignedOut".into())
-    );
+    assert_eq!(stage.admit(&laptop, FormPermission::Votes).await, Err("SignedOut".into()));
     assert_eq!(phone.get(&stage, "/desk/record").await.status, StatusCode::OK);
     assert!(stage.desk.requests().get(&asked.id).is_some());
     // Let the remaining session expire through inactivity.
@@ -98,20 +82,14 @@ async fn expired_tokens_do_not_imply_user_removal() {
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
     stage.company.behaviour().loses_answers = true;
-    assert_eq!(
-        stage.admit(&lea, FormPermission::Votes).await,
-        Err("ProviderUnanswered".into())
-    );
+    assert_eq!(stage.admit(&lea, FormPermission::Votes).await, Err("ProviderUnanswered".into()));
     stage.company.behaviour().loses_answers = false;
     tokio::time::sleep(Duration::from_millis(3200)).await;
     assert_eq!(stage.admit(&lea, FormPermission::Votes).await, Err("SignedOut".into()));
 
     assert!(stage.desk.requests().get(&asked.id).is_some());
     let record = stage.verified_audit_log();
-    assert!(
-        !record.contains("\"event\":\"removed\"") && record.contains("invalid_grant: Look it up"),
-        "{record}"
-    );
+    assert!(!record.contains("\"event\":\"removed\"") && record.contains("invalid_grant: Look it up"), "{record}");
 }
 
 #[tokio::test]
@@ -125,10 +103,7 @@ async fn groups_missing_after_refresh_do_not_remove_roles() {
         provider.lies = json!({"groups": ["legal"]});
     }
     let mut browser = Browser::sign_in(&stage, "lea").await;
-    assert_eq!(
-        stage.admit(&stage.session("lea"), FormPermission::Votes).await,
-        Err("ProviderUnanswered".into())
-    );
+    assert_eq!(stage.admit(&stage.session("lea"), FormPermission::Votes).await, Err("ProviderUnanswered".into()));
     let page = browser.get(&stage, "/desk/record").await;
     assert_eq!(page.status, StatusCode::OK, "{}", page.text);
     assert!(!stage.verified_audit_log().contains("\"event\":\"removed\""));
@@ -146,16 +121,9 @@ async fn groups_are_refreshed_from_id_tokens() {
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
     assert_eq!(stage.admit(&lea, FormPermission::Votes).await, Ok(()));
-    assert_eq!(
-        stage.admit(&lea, FormPermission::Votes).await,
-        Ok(()),
-        "with the renewed token"
-    );
+    assert_eq!(stage.admit(&lea, FormPermission::Votes).await, Ok(()), "with the renewed token");
     stage.company.behaviour().lies = json!({"groups": ["staff"]});
-    assert_eq!(
-        stage.admit(&lea, FormPermission::Votes).await,
-        Err("RoleMissing".into())
-    );
+    assert_eq!(stage.admit(&lea, FormPermission::Votes).await, Err("RoleMissing".into()));
 }
 
 #[tokio::test]
@@ -199,10 +167,7 @@ async fn frequent_saves_stay_within_provider_rate_limit() {
     stage.company.behaviour().renewals_left = Some(0);
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
-    assert_eq!(
-        stage.admit(&lea, FormPermission::Votes).await,
-        Err("ProviderUnanswered".into())
-    );
+    assert_eq!(stage.admit(&lea, FormPermission::Votes).await, Err("ProviderUnanswered".into()));
     assert!(stage.desk.session_of(&lea.who).is_some());
     assert!(!stage.verified_audit_log().contains("\"event\":\"removed\""));
 }
@@ -240,27 +205,12 @@ async fn dual_approval_requires_one_signatory() {
     .await;
     let groups = |person: &str, groups| drop(stage.company.behaviour().groups.insert(person.into(), groups));
     Browser::sign_in(&stage, "lea").await;
-    let asked = stage.request_approval(
-        &stage.session("lea"),
-        FormPermission::Votes,
-        "/ui/proposals/1/vote",
-        &[],
-    );
+    let asked = stage.request_approval(&stage.session("lea"), FormPermission::Votes, "/ui/proposals/1/vote", &[]);
     let confirm = format!("/desk/requests/{}/confirm", asked.id);
     let digest = format!("digest={}", asked.digest());
-    let refused = Browser::sign_in(&stage, "lou")
-        .await
-        .post(&stage, &confirm, &digest)
-        .await;
-    assert!(
-        refused.text.contains("must be an authorised signatory"),
-        "{}",
-        refused.text
-    );
+    let refused = Browser::sign_in(&stage, "lou").await.post(&stage, &confirm, &digest).await;
+    assert!(refused.text.contains("must be an authorised signatory"), "{}", refused.text);
     groups("lou", vec!["board"]);
     let mut lou = Browser::sign_in(&stage, "lou").await;
-    assert!(
-        lou.post(&stage, &confirm, &digest).await.status.is_server_error(),
-        "the service does not answer"
-    );
+    assert!(lou.post(&stage, &confirm, &digest).await.status.is_server_error(), "the service does not answer");
 }

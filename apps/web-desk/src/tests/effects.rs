@@ -35,10 +35,7 @@ async fn start_portal(two_people: &[FormPermission]) -> TestPortal {
 }
 
 fn view_listing(form: &str) -> ApprovalView {
-    ApprovalView {
-        actions: vec![FormAction::new(form, "sign")],
-        ..ApprovalView::default()
-    }
+    ApprovalView { actions: vec![FormAction::new(form, "sign")], ..ApprovalView::default() }
 }
 
 /// Requests authorisation as a handler would, then counts the binding service requests that the filter allows.
@@ -55,20 +52,11 @@ async fn binding_requests_require_sign_role_on_every_form() {
     for (form, act) in stage.desk.pages().forms.iter() {
         for person in ["eve", "kim"] {
             let authorization = FormAuthorization::for_form(&stage.desk, &stage.session(person), act, form, &[]);
-            assert_eq!(
-                count_allowed_binding_requests(&authorization).await,
-                0,
-                "{person}: {form}"
-            );
+            assert_eq!(count_allowed_binding_requests(&authorization).await, 0, "{person}: {form}");
         }
     }
-    let consent = FormAuthorization::for_form(
-        &stage.desk,
-        &stage.session("lea"),
-        FormPermission::Consent,
-        "/ui/a/consent",
-        &[],
-    );
+    let consent =
+        FormAuthorization::for_form(&stage.desk, &stage.session("lea"), FormPermission::Consent, "/ui/a/consent", &[]);
     assert!(consent.check(&Method::POST, CONSENT_PATH).is_err(), "not admitted yet");
     consent.before().await.unwrap();
     consent.check(&Method::POST, CONSENT_PATH).unwrap();
@@ -83,11 +71,7 @@ async fn confirmation_requires_approval_view_that_lists_the_form() {
         FormAuthorization::for_form(&stage.desk, &stage.session("lou"), FormPermission::Votes, form, &[])
             .confirming(&request, view.as_ref())
     };
-    for view in [
-        None,
-        Some(ApprovalView::default()),
-        Some(view_listing("/ui/proposals/2/vote")),
-    ] {
+    for view in [None, Some(ApprovalView::default()), Some(view_listing("/ui/proposals/2/vote"))] {
         let authorization = confirm(view);
         assert_eq!(count_allowed_binding_requests(&authorization).await, 0);
         assert_eq!(authorization.progress(), SigningProgress::Delayed);
@@ -97,12 +81,7 @@ async fn confirmation_requires_approval_view_that_lists_the_form() {
 
 #[tokio::test]
 async fn no_form_bypasses_dual_approval() {
-    let stage = start_portal(&[
-        FormPermission::Votes,
-        FormPermission::Proposals,
-        FormPermission::Consent,
-    ])
-    .await;
+    let stage = start_portal(&[FormPermission::Votes, FormPermission::Proposals, FormPermission::Consent]).await;
     let lea = stage.session("lea");
     // With `to=off`, a consent form is authorised without a second approver.
     let fields = [("to".to_owned(), "off".to_owned())];
@@ -142,11 +121,7 @@ async fn drafting_form_cannot_store_key() {
         FormAuthorization::for_form(&stage.desk, &session, FormPermission::Draft, "/ui/drafts/new", &[]);
     authorization.before().await.unwrap();
     authorization.check(&Method::PUT, "/app/contracts/a/text").unwrap();
-    assert!(
-        authorization
-            .check(&Method::PUT, "/app/contracts/a/secrets/key")
-            .is_err()
-    );
+    assert!(authorization.check(&Method::PUT, "/app/contracts/a/secrets/key").is_err());
 }
 
 #[tokio::test]
@@ -156,9 +131,7 @@ async fn keys_role_can_store_key_but_not_grant_consent() {
     let authorization =
         FormAuthorization::for_form(&stage.desk, &stage.session("kim"), FormPermission::Keys, form, &[]);
     authorization.before().await.unwrap();
-    authorization
-        .check(&Method::PUT, "/app/contracts/a/secrets/patients")
-        .unwrap();
+    authorization.check(&Method::PUT, "/app/contracts/a/secrets/patients").unwrap();
 
     let key = SigningKey::generate(Curve::P256).unwrap();
     let certificate = issue::self_signed(&key, "CN=service", &[], issue::Validity { from: 0, days: 1 }).unwrap();

@@ -33,10 +33,7 @@ async fn invalid_id_tokens_are_rejected() {
         let back = browser.callback(&stage, "lea").await;
         let answer = browser.get(&stage, &back).await;
         assert_eq!(answer.status, StatusCode::FORBIDDEN, "{what}: {}", answer.text);
-        assert!(
-            !browser.cookies.iter().any(|(name, _)| name == "__Host-cgs-desk"),
-            "{what}"
-        );
+        assert!(!browser.cookies.iter().any(|(name, _)| name == "__Host-cgs-desk"), "{what}");
     };
     for lie in lies {
         stage.company.behaviour().lies = lie.clone();
@@ -79,11 +76,7 @@ async fn sign_in_completes_once_and_only_in_same_browser() {
     let mut browser = Browser::default();
     let back = browser.callback(&stage, "lea").await;
     let mut other = Browser::default();
-    assert_eq!(
-        other.get(&stage, &back).await.status,
-        StatusCode::BAD_REQUEST,
-        "another browser"
-    );
+    assert_eq!(other.get(&stage, &back).await.status, StatusCode::BAD_REQUEST, "another browser");
     let own = browser.get(&stage, &back).await;
     assert_eq!(own.status, StatusCode::SEE_OTHER, "nobody else can use it up");
     let again = browser.get(&stage, &back).await.text;
@@ -92,11 +85,7 @@ async fn sign_in_completes_once_and_only_in_same_browser() {
     let mut browser = Browser::default();
     let back = browser.callback(&stage, "lea").await;
     let from_another = back.replace("iss=http", "iss=https");
-    assert_eq!(
-        browser.get(&stage, &from_another).await.status,
-        StatusCode::FORBIDDEN,
-        "another issuer (RFC 9207)"
-    );
+    assert_eq!(browser.get(&stage, &from_another).await.status, StatusCode::FORBIDDEN, "another issuer (RFC 9207)");
 
     let back = browser.callback(&stage, "lea").await;
     assert_eq!(browser.get(&stage, &back).await.status, StatusCode::SEE_OTHER);
@@ -116,29 +105,14 @@ async fn sign_out_invalidates_session() {
     assert_eq!(stolen.get(&stage, "/desk/record").await.status, StatusCode::OK);
     let session = stage.session("lea");
     let foreign = Request::post("/desk/sign-out").header("origin", "https://evil.example");
-    assert_eq!(
-        browser.send(&stage, foreign, String::new()).await.status,
-        StatusCode::FORBIDDEN
-    );
+    assert_eq!(browser.send(&stage, foreign, String::new()).await.status, StatusCode::FORBIDDEN);
     let answer = browser.post(&stage, "/desk/sign-out", "").await;
     assert!(answer.text.contains("/end?id_token_hint="), "{}", answer.text);
-    assert!(
-        stolen
-            .get(&stage, "/desk/record")
-            .await
-            .location
-            .starts_with("/desk/sign-in")
-    );
-    assert_eq!(
-        stolen.post(&stage, "/ui/propose", "").await.status,
-        StatusCode::UNAUTHORIZED
-    );
+    assert!(stolen.get(&stage, "/desk/record").await.location.starts_with("/desk/sign-in"));
+    assert_eq!(stolen.post(&stage, "/ui/propose", "").await.status, StatusCode::UNAUTHORIZED);
     let fields = "text=Three+days&passphrase=of+the+key";
     let refused = stolen.post(&stage, "/ui/contracts/trial/edit", fields).await.text;
-    assert!(
-        refused.contains("Three days</textarea>") && !refused.contains("of the key"),
-        "{refused}"
-    );
+    assert!(refused.contains("Three days</textarea>") && !refused.contains("of the key"), "{refused}");
     assert_eq!(
         stage.admit(&session, FormPermission::Votes).await,
         Err("SignedOut".into()),
@@ -148,21 +122,10 @@ async fn sign_out_invalidates_session() {
     // Signing in again in the same browser replaces the previous session.
     let mut browser = Browser::sign_in(&stage, "lea").await;
     let mut earlier = browser.clone();
-    let back = stage
-        .company
-        .sign_in(&browser.get(&stage, "/desk/sign-in").await.location, "lea");
-    assert_eq!(
-        browser.get(&stage, &format!("/desk/callback?{back}")).await.location,
-        "/ui"
-    );
+    let back = stage.company.sign_in(&browser.get(&stage, "/desk/sign-in").await.location, "lea");
+    assert_eq!(browser.get(&stage, &format!("/desk/callback?{back}")).await.location, "/ui");
     assert_eq!(browser.get(&stage, "/desk/record").await.status, StatusCode::OK);
-    assert!(
-        earlier
-            .get(&stage, "/desk/record")
-            .await
-            .location
-            .starts_with("/desk/sign-in")
-    );
+    assert!(earlier.get(&stage, "/desk/record").await.location.starts_with("/desk/sign-in"));
 
     // The provider ends a session through back-channel logout.
     let mut browser = Browser::sign_in(&stage, "lou").await;
@@ -175,10 +138,7 @@ async fn sign_out_invalidates_session() {
         let body = format!("logout_token={}", stage.company.sign_token(&claims));
         let message =
             Request::post("/desk/back-channel-logout").header("content-type", "application/x-www-form-urlencoded");
-        assert_eq!(
-            Browser::default().send(&stage, message, body).await.status.as_u16(),
-            expected
-        );
+        assert_eq!(Browser::default().send(&stage, message, body).await.status.as_u16(), expected);
     }
     assert!(browser.get(&stage, "/ui").await.location.starts_with("/desk/sign-in"));
 
@@ -191,10 +151,7 @@ async fn sign_out_invalidates_session() {
     all["sub"] = json!("lou");
     let body = format!("logout_token={}", stage.company.sign_token(&all));
     let message = Request::post("/desk/back-channel-logout");
-    assert_eq!(
-        Browser::default().send(&stage, message, body).await.status,
-        StatusCode::OK
-    );
+    assert_eq!(Browser::default().send(&stage, message, body).await.status, StatusCode::OK);
     assert!(browser.get(&stage, "/ui").await.location.starts_with("/desk/sign-in"));
 }
 
@@ -277,11 +234,7 @@ async fn key_rotation_and_new_client_secret_need_no_restart() {
     let mut browser = Browser::default();
     let back = browser.callback(&stage, "lea").await;
     let answer = browser.get(&stage, &back).await;
-    assert!(
-        answer.text.contains("Sign-in is not set up correctly"),
-        "{}",
-        answer.text
-    );
+    assert!(answer.text.contains("Sign-in is not set up correctly"), "{}", answer.text);
     stage.company.behaviour().lies = json!({});
     stage.company.behaviour().has_groups = true;
 
@@ -322,15 +275,11 @@ async fn signing_requires_recent_authentication() {
     stage.company.behaviour().lies = json!({"auth_time": client::now() - 610});
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
-    assert_eq!(
-        stage.admit(&lea, FormPermission::Votes).await,
-        Err("SignInAgain".into())
-    );
+    assert_eq!(stage.admit(&lea, FormPermission::Votes).await, Err("SignInAgain".into()));
     // Cancelling a run only stops processing, so it does not wait for a new sign-in.
-    for (form, is_admitted) in [
-        ("/ui/contracts/a/questions/r/cancel", true),
-        ("/ui/contracts/a/jobs/cancel/ask", false),
-    ] {
+    for (form, is_admitted) in
+        [("/ui/contracts/a/questions/r/cancel", true), ("/ui/contracts/a/jobs/cancel/ask", false)]
+    {
         assert_eq!(stage.desk.pages().forms.permission_for(form), Some(FormPermission::Ask));
         let authorization = FormAuthorization::for_form(&stage.desk, &lea, FormPermission::Ask, form, &[]);
         assert_eq!(authorization.before().await.is_ok(), is_admitted, "{form}");
@@ -379,8 +328,5 @@ async fn long_id_token_is_posted_in_logout_form() {
     let mut browser = Browser::sign_in(&stage, "lea").await;
     let page = browser.post(&stage, "/desk/sign-out", "").await.text;
     let form = format!("action=\"{}/end\"", stage.company.issuer);
-    assert!(
-        page.contains(&form) && page.contains("name=\"id_token_hint\""),
-        "{page}"
-    );
+    assert!(page.contains(&form) && page.contains("name=\"id_token_hint\""), "{page}");
 }

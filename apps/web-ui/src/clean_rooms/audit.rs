@@ -74,9 +74,7 @@ struct FinishedAudit {
 impl AuditSlot {
     fn stage_for(&self, contract: &str) -> Option<AuditStage> {
         let last = self.0.lock();
-        last.as_ref()
-            .filter(|audit| audit.contract == contract)
-            .map(|audit| audit.stage.clone())
+        last.as_ref().filter(|audit| audit.contract == contract).map(|audit| audit.stage.clone())
     }
 
     /// Starts an audit. Returns false if an audit of this contract is already running.
@@ -85,23 +83,17 @@ impl AuditSlot {
     /// Fails if an audit of another contract is running.
     fn begin(&self, contract: &str) -> Result<bool> {
         let mut last = self.0.lock();
-        if let Some(audit) = last
-            .as_ref()
-            .filter(|audit| !matches!(audit.stage, AuditStage::Ready(_) | AuditStage::Failed(_)))
+        if let Some(audit) =
+            last.as_ref().filter(|audit| !matches!(audit.stage, AuditStage::Ready(_) | AuditStage::Failed(_)))
         {
             if audit.contract == contract {
                 return Ok(false);
             }
-            let why = format!(
-                "A report for {} is still being generated. Try again when it has finished.",
-                audit.contract
-            );
+            let why =
+                format!("A report for {} is still being generated. Try again when it has finished.", audit.contract);
             return Err(Refusal::new(StatusCode::CONFLICT, "The report was not started.", why));
         }
-        *last = Some(Audit {
-            contract: contract.to_owned(),
-            stage: AuditStage::Copying(0),
-        });
+        *last = Some(Audit { contract: contract.to_owned(), stage: AuditStage::Copying(0) });
         Ok(true)
     }
 
@@ -146,11 +138,7 @@ pub(super) async fn show(
     Path(contract): Path<String>,
 ) -> Result {
     let stage = part(&visit.site, &audits, &contract)?.html();
-    Ok(page(&RoomsAuditPage {
-        frame: visit.frame(Section::Contracts),
-        contract: &contract,
-        stage,
-    }))
+    Ok(page(&RoomsAuditPage { frame: visit.frame(Section::Contracts), contract: &contract, stage }))
 }
 
 /// Responds to a poll with the audit's stage if it has changed.
@@ -168,19 +156,9 @@ pub(super) async fn poll(
 fn part(site: &Site, audits: &AuditSlot, contract: &str) -> Result<LiveFragment> {
     let address = address(contract);
     let stage = audits.stage_for(contract);
-    let headline = stage
-        .as_ref()
-        .map_or("Verify the ledger yourself.", AuditStage::headline);
-    let shown = StagePart {
-        address: &address,
-        form_token: site.form_token(),
-        headline: Safe(headline),
-        stage,
-    };
-    let news = Announcement {
-        key: headline.to_owned(),
-        html: headline.to_owned(),
-    };
+    let headline = stage.as_ref().map_or("Verify the ledger yourself.", AuditStage::headline);
+    let shown = StagePart { address: &address, form_token: site.form_token(), headline: Safe(headline), stage };
+    let news = Announcement { key: headline.to_owned(), html: headline.to_owned() };
     Ok(LiveFragment::new(&format!("{address}/live"), &shown)?.with_announcements(LIVE_REGION_ID, vec![news]))
 }
 
@@ -219,13 +197,8 @@ pub(super) async fn download(
     Extension(audits): Extension<AuditSlot>,
     Path((contract, form)): Path<(String, String)>,
 ) -> Result {
-    let missing = || {
-        Refusal::new(
-            StatusCode::NOT_FOUND,
-            "Report not found.",
-            "Generate the report before you download it.",
-        )
-    };
+    let missing =
+        || Refusal::new(StatusCode::NOT_FOUND, "Report not found.", "Generate the report before you download it.");
     let Some(AuditStage::Ready(ready)) = audits.stage_for(&contract) else {
         return Err(missing());
     };
@@ -273,10 +246,7 @@ async fn generate_report(
         })
     });
     let report = auditing.await.map_err(|why| why.to_string())??;
-    Ok(FinishedAudit {
-        at: client::now(),
-        report,
-    })
+    Ok(FinishedAudit { at: client::now(), report })
 }
 
 /// Returns the total size of the files in a directory.

@@ -69,10 +69,7 @@ pub(crate) async fn on_overview(view: ContractContext<'_>) -> Result<ConsentSect
         return Ok(ConsentSection::default());
     };
     consent.seen.clear();
-    Ok(ConsentSection {
-        withdrawn: consent.withdrawn(),
-        form: consent.section(view).await?,
-    })
+    Ok(ConsentSection { withdrawn: consent.withdrawn(), form: consent.section(view).await? })
 }
 
 /// Renders the switch for the Agreement tab, if the member can give consent again or a second approver is reading.
@@ -108,11 +105,7 @@ pub(super) async fn poll(
 ) -> Result {
     let view = ContractContext::new(&context, &contract);
     let now = load(view).await?.ok_or_else(|| not_accepted(&contract))?;
-    let consent = ConsentSwitch {
-        seen: shown.seen,
-        read_at: shown.read_at,
-        ..now
-    };
+    let consent = ConsentSwitch { seen: shown.seen, read_at: shown.read_at, ..now };
     // The form's precondition is a ledger position, which changes with every transaction. Compare using the page's old
     // precondition, and fetch a new one only if the switch has to be replaced anyway.
     let response = polling::respond_to_poll(&consent.poll_url(view), &known, &consent)?;
@@ -135,9 +128,7 @@ impl ConsentSwitch {
 
     fn withdrawn(&self) -> Vec<String> {
         let others = self.others.iter().map(|name| crate::text::name(name));
-        others
-            .chain((self.mine == Some(false)).then(|| "you".to_owned()))
-            .collect()
+        others.chain((self.mine == Some(false)).then(|| "you".to_owned())).collect()
     }
 
     /// Describes what submitting the consent switch signs, or returns `None` if the member's consent is not needed.
@@ -222,11 +213,7 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
         service.secrets(contract),
         service.policy(contract)
     );
-    let Consent {
-        status,
-        disabled_by: withdrawn,
-        ..
-    } = consent?;
+    let Consent { status, disabled_by: withdrawn, .. } = consent?;
     if status.reason.as_ref().is_some_and(|reason| reason.code == NOT_ACCEPTED) {
         return Ok(None);
     }
@@ -236,23 +223,13 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
     let seen = seen(&basis(terms.as_ref(), policy.as_ref()));
     let parties = terms.and_then(|terms| terms.known.parties);
     let me = view.my_record();
-    let is_asked = me.filter(|me| {
-        parties
-            .as_ref()
-            .map_or_else(|| me.is_counted(), |parties| parties.contains(&me.id))
-    });
-    let others = view
-        .members
-        .iter()
-        .filter(|other| Some(&other.id) != me.map(|me| &me.id));
+    let is_asked = me.filter(|me| parties.as_ref().map_or_else(|| me.is_counted(), |parties| parties.contains(&me.id)));
+    let others = view.members.iter().filter(|other| Some(&other.id) != me.map(|me| &me.id));
     let prefix = me.map(|me| format!("{}_", me.id)).unwrap_or_default();
     // The switch works without the list of the member's secrets, so treat a failure to fetch that list as an empty
     // list.
-    let secrets: Vec<String> = secrets
-        .unwrap_or_default()
-        .iter()
-        .filter_map(|id| Some(id.strip_prefix(&prefix)?.to_owned()))
-        .collect();
+    let secrets: Vec<String> =
+        secrets.unwrap_or_default().iter().filter_map(|id| Some(id.strip_prefix(&prefix)?.to_owned())).collect();
     Ok(Some(ConsentSwitch {
         contract: view.contract.to_owned(),
         action: view.part_url("consent"),
@@ -260,14 +237,8 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
         seen,
         read_at: None,
         mine: is_asked.map(|me| !withdrawn.contains(&me.id)),
-        others: others
-            .filter(|member| withdrawn.contains(&member.id))
-            .map(|member| name(view, &member.id))
-            .collect(),
-        obstacle: status
-            .reason
-            .filter(|reason| reason.code != WITHDRAWN)
-            .map(|reason| reason.message),
+        others: others.filter(|member| withdrawn.contains(&member.id)).map(|member| name(view, &member.id)).collect(),
+        obstacle: status.reason.filter(|reason| reason.code != WITHDRAWN).map(|reason| reason.message),
         // If the policy could not be read, do not claim that there is none.
         has_policy: policy.is_none_or(|policy| !policy.claims.is_empty()),
         secrets: secrets.len(),
@@ -330,17 +301,11 @@ mod tests {
                 ..Default::default()
             };
             let fields: Vec<_> = choices.iter().map(|to| ("to".to_owned(), (*to).to_owned())).collect();
-            view.intent("/ui/contracts/a/consent", &fields)
-                .map(|intent| intent.wants.clone())
+            view.intent("/ui/contracts/a/consent", &fields).map(|intent| intent.wants.clone())
         };
         assert_eq!(describe(true, &["off"]).unwrap(), "withdraw consent for a");
         assert_eq!(describe(false, &["on"]).unwrap(), "give consent for a");
-        for (is_on, choices) in [
-            (true, &["on"][..]),
-            (false, &["off"]),
-            (true, &["on", "off"]),
-            (true, &[]),
-        ] {
+        for (is_on, choices) in [(true, &["on"][..]), (false, &["off"]), (true, &["on", "off"]), (true, &[])] {
             assert_eq!(describe(is_on, choices), None, "{is_on} {choices:?}");
         }
     }

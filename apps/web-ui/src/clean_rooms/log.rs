@@ -65,10 +65,7 @@ pub(crate) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
 /// Returns the live fragment with the runs since sequence number `from`, newest first.
 fn live(view: ContractContext<'_>, from: u64, runs: &[Run]) -> Result<LiveFragment> {
     let lines = runs.iter().rev().flat_map(|run| &run.lines);
-    let news = lines.map(|line| Announcement {
-        key: line.transaction.clone(),
-        html: line.phrase.sentence().0,
-    });
+    let news = lines.map(|line| Announcement { key: line.transaction.clone(), html: line.phrase.sentence().0 });
     let part = LiveFragment::new(&view.part_url(&format!("log/live?from={from}")), &LiveRuns { runs })?;
     Ok(part.with_announcements(LIVE_REGION_ID, news.collect()))
 }
@@ -104,12 +101,7 @@ pub(super) async fn show_earlier_runs(
 ) -> Result {
     let (runs, more) = load(ContractContext::new(&visit, &contract), to).await?;
     let frame = visit.frame(Section::Contracts);
-    Ok(page(&EarlierRunsPage {
-        frame,
-        contract: &contract,
-        runs: &runs,
-        more,
-    }))
+    Ok(page(&EarlierRunsPage { frame, contract: &contract, runs: &runs, more }))
 }
 
 /// The detailed records that log entries refer to.
@@ -148,9 +140,7 @@ async fn load(view: ContractContext<'_>, to: Option<u64>) -> Result<(Vec<Run>, O
         }
     }
     entries.reverse();
-    let first = entries
-        .first()
-        .and_then(|entry: &LogEntry| seqno(&entry.transaction_id));
+    let first = entries.first().and_then(|entry: &LogEntry| seqno(&entry.transaction_id));
     let records = records(view, &entries, Range { from: first, to }).await?;
     let mut runs = RunsBuilder::default();
     for entry in &entries {
@@ -173,11 +163,8 @@ async fn load(view: ContractContext<'_>, to: Option<u64>) -> Result<(Vec<Run>, O
 pub(super) async fn phrases(view: ContractContext<'_>, entries: &[LogEntry]) -> Result<Vec<LogPhrase>> {
     let at = entries.first().and_then(|entry| seqno(&entry.transaction_id));
     let is_of_rooms = entries.iter().any(is_shown);
-    let records = if is_of_rooms {
-        records(view, entries, Range { from: at, to: at }).await?
-    } else {
-        LogRecords::default()
-    };
+    let records =
+        if is_of_rooms { records(view, entries, Range { from: at, to: at }).await? } else { LogRecords::default() };
     let phrase = |entry: &LogEntry| {
         if is_shown(entry) {
             return describe(entry, &records, &view.names).map(|(phrase, _)| phrase);
@@ -188,10 +175,7 @@ pub(super) async fn phrases(view: ContractContext<'_>, entries: &[LogEntry]) -> 
 }
 
 fn is_shown(entry: &LogEntry) -> bool {
-    matches!(
-        entry.kind.as_str(),
-        "release" | "charge" | "result" | "event" | "consent" | "delegation"
-    )
+    matches!(entry.kind.as_str(), "release" | "charge" | "result" | "event" | "consent" | "delegation")
 }
 
 async fn records(view: ContractContext<'_>, entries: &[LogEntry], range: Range) -> Result<LogRecords> {
@@ -207,10 +191,7 @@ async fn records(view: ContractContext<'_>, entries: &[LogEntry], range: Range) 
         service.results_with_ids(view.contract, &result_ids)
     );
     Ok(LogRecords {
-        releases: releases?
-            .into_iter()
-            .map(|details| (details.release.transaction_id.clone(), details))
-            .collect(),
+        releases: releases?.into_iter().map(|details| (details.release.transaction_id.clone(), details)).collect(),
         events: events?.into_iter().map(|event| (event.seqno, event)).collect(),
         results: results?.into_iter().map(|result| (result.id.clone(), result)).collect(),
     })
@@ -218,18 +199,13 @@ async fn records(view: ContractContext<'_>, entries: &[LogEntry], range: Range) 
 
 /// Fetches the events whose text is sealed and therefore missing from the log.
 async fn events(view: ContractContext<'_>, entries: &[LogEntry], range: Range) -> Result<Vec<Event>> {
-    let sealed = entries
-        .iter()
-        .filter(|entry| entry.kind == "event" && entry.text.is_none());
+    let sealed = entries.iter().filter(|entry| entry.kind == "event" && entry.text.is_none());
     let mut ids: Vec<&str> = sealed.filter_map(|entry| entry.subject.as_deref()).collect();
     ids.sort_unstable();
     ids.dedup();
     let mut events = Vec::new();
     for id in ids.into_iter().take(MAX_EVENT_IDS) {
-        let which = Events {
-            id: Some(id),
-            scope: None,
-        };
+        let which = Events { id: Some(id), scope: None };
         events.extend(collect_pages(view.service().events(view.contract, which, range)?).await?);
     }
     Ok(events)
@@ -261,10 +237,7 @@ fn describe(entry: &LogEntry, records: &LogRecords, names: &Names) -> Option<(Lo
         },
         "charge" => phrase::charge(entry),
         "event" => phrase::event(&records.event_data(entry)),
-        _ => LogPhrase::Fact(format!(
-            "policy for {subject}: {}",
-            entry.text.as_deref().unwrap_or_default()
-        )),
+        _ => LogPhrase::Fact(format!("policy for {subject}: {}", entry.text.as_deref().unwrap_or_default())),
     };
     Some((phrase, None))
 }

@@ -35,27 +35,19 @@ impl LogPhrase {
 }
 
 pub(super) fn release(kind: &str, item: &str, details: Option<&ReleaseDetails>) -> LogPhrase {
-    let access = details
-        .and_then(|details| details.access.as_deref())
-        .map(describe_access);
+    let access = details.and_then(|details| details.access.as_deref()).map(describe_access);
     let details = details.map(|details| &details.release);
     let subject = details.and_then(|details| details.subject.as_deref());
     LogPhrase::Fact(match (kind, subject) {
         ("consent", _) => "confirmed that all parties consent".into(),
         ("document-consent", _) => format!("confirmed that it has consent to use {item}"),
         ("secret", _) => match access {
-            Some(access) => format!(
-                "received access to {} at its owner’s services ({access})",
-                secret_name(item)
-            ),
+            Some(access) => format!("received access to {} at its owner’s services ({access})", secret_name(item)),
             None => format!("received the key for {}", secret_name(item)),
         },
         (RENEWAL_KIND, _) => {
             let access = access.map_or_else(String::new, |access| format!(" ({access})"));
-            format!(
-                "renewed its access to {} at its owner’s services{access}",
-                secret_name(item)
-            )
+            format!("renewed its access to {} at its owner’s services{access}", secret_name(item))
         }
         ("token", Some(subject)) => match details.and_then(|details| details.audience.as_deref()) {
             Some(audience) => format!("received a token for {audience} with the subject {subject}"),
@@ -125,9 +117,7 @@ pub(super) fn event(data: &Value) -> LogPhrase {
         }
         (other, _) => match ExecutionEvent::deserialize(other) {
             Ok(ExecutionEvent::Started { workload }) => format!("starting {workload}"),
-            Ok(ExecutionEvent::Ended {
-                exit_code: Some(code), ..
-            }) => {
+            Ok(ExecutionEvent::Ended { exit_code: Some(code), .. }) => {
                 return LogPhrase::Fact(format!("reported that its workload exited with code {code}"));
             }
             Ok(ExecutionEvent::Ended { .. }) => {
@@ -141,9 +131,7 @@ pub(super) fn event(data: &Value) -> LogPhrase {
 
 /// Returns a secret's name without the owner's member ID that prefixes it.
 fn secret_name(id: &str) -> &str {
-    id.split_once('_')
-        .filter(|(owner, _)| owner.len() == 64)
-        .map_or(id, |(_, name)| name)
+    id.split_once('_').filter(|(owner, _)| owner.len() == 64).map_or(id, |(_, name)| name)
 }
 
 fn actor_name(entry: &LogEntry, names: &Names) -> String {
@@ -171,10 +159,7 @@ mod tests {
     fn key_release_shows_secret_name_without_owner_id() {
         let owner = "a".repeat(64);
         let got = |item: &str| release("secret", item, None);
-        assert_eq!(
-            got(&format!("{owner}_vitals_2025")),
-            LogPhrase::Fact("received the key for vitals_2025".into())
-        );
+        assert_eq!(got(&format!("{owner}_vitals_2025")), LogPhrase::Fact("received the key for vitals_2025".into()));
         assert_eq!(got("db_key"), LogPhrase::Fact("received the key for db_key".into()));
     }
 
@@ -187,11 +172,7 @@ mod tests {
                 "wrapped-key kek data",
                 "received access to vitals at its owner’s services (wrapped key, KEK and data)",
             ),
-            (
-                RENEWAL_KIND,
-                "data",
-                "renewed its access to vitals at its owner’s services (data)",
-            ),
+            (RENEWAL_KIND, "data", "renewed its access to vitals at its owner’s services (data)"),
         ] {
             let record = json!({
                 "seqno": 1, "transactionId": "2.1", "kind": kind, "item": item, "subject": "urn:cgs:owner:a:c",
@@ -204,16 +185,11 @@ mod tests {
 
     #[test]
     fn event_text_is_quoted_and_truncated() {
-        assert_eq!(
-            event(&json!({"source": "x", "message": "done"})),
-            LogPhrase::Quoted("done".into())
-        );
+        assert_eq!(event(&json!({"source": "x", "message": "done"})), LogPhrase::Quoted("done".into()));
         let started = json!({"execution": "started", "workload": "the query engine"});
         assert_eq!(event(&started), LogPhrase::Quoted("starting the query engine".into()));
         assert_eq!(event(&json!({"rows": 2})), LogPhrase::Quoted(r#"{"rows":2}"#.into()));
-        let LogPhrase::Quoted(long) = event(&json!("ü".repeat(2 * MAX_CHARS))) else {
-            panic!("not quoted")
-        };
+        let LogPhrase::Quoted(long) = event(&json!("ü".repeat(2 * MAX_CHARS))) else { panic!("not quoted") };
         assert_eq!(long.chars().count(), MAX_CHARS + 1);
         assert!(matches!(event(&Value::Null), LogPhrase::Fact(_)));
     }
@@ -224,10 +200,7 @@ mod tests {
             let entry = json!({"transactionId": "2.1", "kind": "consent", "by": by, "text": "withdrawn"});
             consent(&serde_json::from_value(entry).unwrap(), &Names::default())
         };
-        assert_eq!(
-            change(Some("4f2a")),
-            Some(LogPhrase::Act("4f2a".into(), "withdrew consent".into()))
-        );
+        assert_eq!(change(Some("4f2a")), Some(LogPhrase::Act("4f2a".into(), "withdrew consent".into())));
         assert_eq!(change(None), None);
     }
 
@@ -240,10 +213,7 @@ mod tests {
             entry(&serde_json::from_value(members).unwrap(), &names)
         };
         let act = |done: &str| Some(LogPhrase::Act("4f2a".into(), done.into()));
-        assert_eq!(
-            said(json!({"kind": "ballot", "by": "4f2a", "text": "accept"})),
-            act("voted yes on a proposal")
-        );
+        assert_eq!(said(json!({"kind": "ballot", "by": "4f2a", "text": "accept"})), act("voted yes on a proposal"));
         let drafted = json!({"kind": "draft", "by": "4f2a", "contract": "trial"});
         assert_eq!(said(drafted), act("wrote a draft of trial"));
         assert_eq!(said(json!({"kind": "of tomorrow"})), None);

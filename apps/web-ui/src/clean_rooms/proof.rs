@@ -49,9 +49,7 @@ pub(super) async fn download_statement(
     let service = session.service();
     let accepted = service.contract(&contract).await?;
     let proposal = accepted.proposal_id;
-    let statement = session
-        .signed(|service| async move { service.decision_statement(&proposal).await })
-        .await?;
+    let statement = session.signed(|service| async move { service.decision_statement(&proposal).await }).await?;
     receipts::verify(statement.clone(), service.connection().service()).map_err(|why| {
         let why = format!("The statement returned by the service failed verification: {why}.");
         Refusal::new(StatusCode::BAD_GATEWAY, "The statement could not be downloaded.", why)

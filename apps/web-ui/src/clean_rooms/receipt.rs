@@ -31,19 +31,13 @@ struct ReceiptPage<'a> {
 pub(super) async fn show(visit: PageContext, Path(transaction): Path<String>) -> Result {
     let transaction = parse(&transaction)?;
     let service = visit.service();
-    let (proof, entries) = tokio::join!(
-        client::receipts::fetch(service, transaction),
-        service.transaction_log(transaction)
-    );
+    let (proof, entries) =
+        tokio::join!(client::receipts::fetch(service, transaction), service.transaction_log(transaction));
     let proof = proof?;
     let entries = entries?;
     let facts = proof.content().map(|content| content.facts()).unwrap_or_default();
     let contract = entries.iter().find_map(|entry| entry.contract.clone());
-    let told = log::phrases(
-        ContractContext::new(&visit, contract.as_deref().unwrap_or_default()),
-        &entries,
-    )
-    .await?;
+    let told = log::phrases(ContractContext::new(&visit, contract.as_deref().unwrap_or_default()), &entries).await?;
     Ok(page(&ReceiptPage {
         frame: visit.frame(Section::Contracts),
         transaction,
@@ -68,16 +62,8 @@ fn label(name: &str) -> String {
 /// Replaces the member ID in a vote fact with the member's name.
 fn with_names(mut fact: Fact, visit: &PageContext) -> Fact {
     let is_vote = ["yes", "no", "voted"].contains(&fact.name);
-    if let Some(member) = visit
-        .members
-        .iter()
-        .find(|member| is_vote && fact.text.starts_with(&member.id))
-    {
-        fact.text = format!(
-            "{}, key {}…",
-            visit.names.of(&member.id),
-            crate::text::short(&member.id)
-        );
+    if let Some(member) = visit.members.iter().find(|member| is_vote && fact.text.starts_with(&member.id)) {
+        fact.text = format!("{}, key {}…", visit.names.of(&member.id), crate::text::short(&member.id));
     }
     fact
 }

@@ -81,11 +81,7 @@ impl RunsBuilder {
                 self.withdrawn.push(party.clone());
             }
         }
-        let line = LogLine {
-            at: entry.time,
-            transaction: entry.transaction_id.clone(),
-            phrase,
-        };
+        let line = LogLine { at: entry.time, transaction: entry.transaction_id.clone(), phrase };
         let is_of_member = matches!(line.phrase, LogPhrase::Act(..));
         // One run can renew its tokens for an owner's services any number of times.
         let is_renewal = entry.kind == "release" && entry.text.as_deref() == Some(RENEWAL_KIND);
@@ -93,28 +89,20 @@ impl RunsBuilder {
         let evidence = details.release.map(|details| &details.release.evidence_digest);
         let is_next = self.runs.last().is_none_or(|run| {
             let last = run.lines.iter().rev().find_map(|line| line.at);
-            let has_paused = last
-                .zip(line.at)
-                .is_some_and(|(last, at)| at.saturating_sub(last) > RUN_GAP_SECONDS);
+            let has_paused = last.zip(line.at).is_some_and(|(last, at)| at.saturating_sub(last) > RUN_GAP_SECONDS);
             let is_same_room = run.is_executing && evidence.is_some() && evidence == run.evidence.as_ref();
             let is_repeated = item.as_ref().is_some_and(|item| run.items.contains(item));
             run.is_over || has_paused || (is_repeated && !is_same_room)
         });
         if is_next && !is_of_member {
-            self.runs.push(Run {
-                withdrawn: self.withdrawn.clone(),
-                ..Run::default()
-            });
+            self.runs.push(Run { withdrawn: self.withdrawn.clone(), ..Run::default() });
         }
         // Member actions before the first run do not belong to any run.
         let Some(run) = self.runs.last_mut() else { return };
         run.is_over |= entry.kind == "consent";
         run.is_proven |= item.is_some() || is_renewal || entry.kind == "charge";
         run.items.extend(item);
-        if let Some(ReleaseDetails {
-            release, trusted_host, ..
-        }) = details.release
-        {
+        if let Some(ReleaseDetails { release, trusted_host, .. }) = details.release {
             run.evidence = Some(release.evidence_digest.clone());
             run.is_on_trusted_host = run.is_on_trusted_host.max(Some(trusted_host.is_some()));
         }
@@ -165,12 +153,7 @@ mod tests {
 
     #[test]
     fn repeated_release_starts_new_run() {
-        let one = [
-            ("release", "consent", 0),
-            ("event", "opens", 1),
-            ("release", "key", 2),
-            ("event", "trained", 9000),
-        ];
+        let one = [("release", "consent", 0), ("event", "opens", 1), ("release", "key", 2), ("event", "trained", 9000)];
         let twice = runs(&[one, one].concat());
         assert_eq!(lengths(&twice), [4, 4]);
         assert!(twice.iter().all(|run| run.is_proven));
@@ -195,16 +178,9 @@ mod tests {
                     "policy": "contract", "policyVersion": "", "trustedHost": "Elm",
                 });
                 let release: ReleaseDetails = serde_json::from_value(release).unwrap();
-                let details = EntryDetails {
-                    result: None,
-                    release: execution.is_none().then_some(&release),
-                    execution,
-                };
-                runs.add(
-                    &serde_json::from_value(entry).unwrap(),
-                    LogPhrase::Fact(String::new()),
-                    details,
-                );
+                let details =
+                    EntryDetails { result: None, release: execution.is_none().then_some(&release), execution };
+                runs.add(&serde_json::from_value(entry).unwrap(), LogPhrase::Fact(String::new()), details);
             }
         }
         let runs = runs.finish();
@@ -222,45 +198,23 @@ mod tests {
     fn opening_earlier_result_keeps_current_run_state() {
         let entry: LogEntry = serde_json::from_value(json!({ "transactionId": "2.1", "kind": "result" })).unwrap();
         let mut runs = RunsBuilder::default();
-        let with_state = |state| EntryDetails {
-            result: Some(state),
-            ..EntryDetails::default()
-        };
-        runs.add(
-            &entry,
-            LogPhrase::Fact("announced".into()),
-            with_state(ResultState::Pending),
-        );
-        runs.add(
-            &entry,
-            LogPhrase::Act("Birch".into(), "opened".into()),
-            with_state(ResultState::Approved),
-        );
+        let with_state = |state| EntryDetails { result: Some(state), ..EntryDetails::default() };
+        runs.add(&entry, LogPhrase::Fact("announced".into()), with_state(ResultState::Pending));
+        runs.add(&entry, LogPhrase::Act("Birch".into(), "opened".into()), with_state(ResultState::Approved));
         assert_eq!(runs.finish()[0].result, Some(ResultState::Pending));
     }
 
     #[test]
     fn run_after_consent_withdrawal_lists_party() {
-        let runs = runs(&[
-            ("release", "key", 0),
-            ("consent", "withdrawn", 1),
-            ("event", "was refused", 2),
-        ]);
+        let runs = runs(&[("release", "key", 0), ("consent", "withdrawn", 1), ("event", "was refused", 2)]);
         assert_eq!(lengths(&runs), [1, 2]);
-        assert_eq!(
-            (runs[0].is_proven, &runs[0].withdrawn),
-            (false, &vec!["Ada".to_owned()])
-        );
+        assert_eq!((runs[0].is_proven, &runs[0].withdrawn), (false, &vec!["Ada".to_owned()]));
         assert!(runs[1].withdrawn.is_empty());
     }
 
     #[test]
     fn run_ends_after_idle_day_and_ignores_earlier_actions() {
-        let runs = runs(&[
-            ("consent", "given", 0),
-            ("event", "a", 1),
-            ("event", "b", 2 + RUN_GAP_SECONDS),
-        ]);
+        let runs = runs(&[("consent", "given", 0), ("event", "a", 1), ("event", "b", 2 + RUN_GAP_SECONDS)]);
         assert_eq!(lengths(&runs), [1, 1]);
     }
 }

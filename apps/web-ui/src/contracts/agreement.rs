@@ -158,10 +158,7 @@ pub(super) async fn page(visit: &PageContext, annexes: &AnnexCache, now: &Curren
         header: header::html(now, Tab::Agreement)?,
         now,
         status: status.as_ref(),
-        since: log
-            .iter()
-            .find(|entry| entry.kind == "decision")
-            .and_then(|entry| entry.time),
+        since: log.iter().find(|entry| entry.kind == "decision").and_then(|entry| entry.time),
         author: TransactionAuthors::draft_author(visit, draft.as_ref()).await,
         draft: draft.as_ref(),
         purpose: purpose(&now.data),
@@ -203,10 +200,7 @@ impl ApprovalPage for AgreementPage<'_> {
 
     fn actions(&self) -> Vec<FormAction> {
         let sections = [&self.consent.form, &self.next];
-        sections
-            .into_iter()
-            .flat_map(|section| section.actions.clone())
-            .collect()
+        sections.into_iter().flat_map(|section| section.actions.clone()).collect()
     }
 }
 
@@ -239,17 +233,8 @@ async fn terms_html(now: &CurrentText, status: Option<&TermsStatus>, visit: &Pag
     } else {
         Vec::new()
     };
-    let privacy_budgets: Vec<&str> = tables
-        .iter()
-        .map(|description| description.table.budget.as_str())
-        .collect();
-    Ok(terms::html(
-        now.purpose,
-        now.terms.as_ref(),
-        status,
-        &privacy_budgets,
-        &visit.names,
-    )?)
+    let privacy_budgets: Vec<&str> = tables.iter().map(|description| description.table.budget.as_str()).collect();
+    Ok(terms::html(now.purpose, now.terms.as_ref(), status, &privacy_budgets, &visit.names)?)
 }
 
 impl AgreedPolicy {
@@ -289,9 +274,7 @@ pub(crate) fn signatures(
     visit: &PageContext,
 ) -> Vec<Signature> {
     let signature = |vote: &Vote| {
-        let ballot = log
-            .iter()
-            .find(|entry| entry.kind == "ballot" && entry.by.as_deref() == Some(&vote.member_id));
+        let ballot = log.iter().find(|entry| entry.kind == "ballot" && entry.by.as_deref() == Some(&vote.member_id));
         Signature {
             name: visit.names.of(&vote.member_id).to_owned(),
             is_me: visit.session.member_id() == Some(&vote.member_id),
@@ -308,9 +291,7 @@ pub(crate) fn signatures(
 
 /// Extracts the purpose that the parties wrote in a JSON contract, if it is short enough to quote.
 fn purpose(data: &Value) -> Option<String> {
-    let text = ["purpose", "title", "description"]
-        .into_iter()
-        .find_map(|name| data.text(name))?;
+    let text = ["purpose", "title", "description"].into_iter().find_map(|name| data.text(name))?;
     let is_short = text.chars().count() <= MAX_PURPOSE_CHARS && !text.trim().is_empty();
     is_short.then(|| text.trim().trim_end_matches('.').to_owned())
 }
@@ -333,10 +314,7 @@ mod tests {
 
     #[test]
     fn purpose_is_quoted_only_if_short() {
-        assert_eq!(
-            purpose(&json!({"purpose": " Train a model. "})).as_deref(),
-            Some("Train a model")
-        );
+        assert_eq!(purpose(&json!({"purpose": " Train a model. "})).as_deref(), Some("Train a model"));
         assert_eq!(purpose(&json!({"purpose": "x".repeat(201)})), None);
         assert_eq!(purpose(&json!("purpose")), None);
     }

@@ -43,19 +43,14 @@ impl AnnexCache {
             service.changes(ChangeKind::AcceptedDocuments),
             service.changes(ChangeKind::AcceptedUserDocuments)
         );
-        let mut accepted: Vec<(TextKind, Change)> = documents?
-            .into_iter()
-            .map(|entry| (TextKind::Document, entry))
-            .collect();
+        let mut accepted: Vec<(TextKind, Change)> =
+            documents?.into_iter().map(|entry| (TextKind::Document, entry)).collect();
         accepted.extend(of_users?.into_iter().map(|entry| (TextKind::UserDocument, entry)));
         let missing: Vec<&(TextKind, Change)> = {
             let mut known = self.0.lock();
             let url = service.connection().url();
             if known.url != url {
-                *known = AnnexCacheState {
-                    url: url.to_owned(),
-                    ..AnnexCacheState::default()
-                };
+                *known = AnnexCacheState { url: url.to_owned(), ..AnnexCacheState::default() };
             }
             let is_known = |(kind, change): &&(TextKind, Change)| {
                 let annex = known.documents.get(&(*kind, change.id.clone()));

@@ -51,10 +51,8 @@ pub(super) async fn read(
     if all.len() > MAX_CONTRACTS {
         return Ok(None);
     }
-    let (drafts, accepted) = tokio::join!(
-        service.changes(ChangeKind::Contracts),
-        service.changes(ChangeKind::AcceptedContracts)
-    );
+    let (drafts, accepted) =
+        tokio::join!(service.changes(ChangeKind::Contracts), service.changes(ChangeKind::AcceptedContracts));
     // Accepted contracts come last in the chain, so that in the map a contract's acceptance replaces its last draft
     // change. Nothing changes a contract after acceptance.
     let changes = drafts?.into_iter().chain(accepted?);
@@ -62,10 +60,7 @@ pub(super) async fn read(
     let mut texts = contents.0.lock().await;
     let url = service.connection().url();
     if texts.url != url {
-        *texts = ContractTextState {
-            url: url.to_owned(),
-            ..ContractTextState::default()
-        };
+        *texts = ContractTextState { url: url.to_owned(), ..ContractTextState::default() };
     }
     let is_known = |id: &String| {
         let known = texts.contracts.get(id);
@@ -73,15 +68,9 @@ pub(super) async fn read(
     };
     let missing: Vec<&String> = all.keys().filter(|id| !is_known(id)).collect();
     for some in missing.chunks(MAX_CONCURRENT_FETCHES) {
-        let read = some
-            .iter()
-            .map(|id| SearchableContract::fetch(service, id, changed.get(*id)));
+        let read = some.iter().map(|id| SearchableContract::fetch(service, id, changed.get(*id)));
         let read = join_all(read.collect::<Vec<_>>()).await;
-        texts.contracts.extend(
-            some.iter()
-                .zip(read)
-                .map(|(id, content)| ((*id).clone(), Arc::new(content))),
-        );
+        texts.contracts.extend(some.iter().zip(read).map(|(id, content)| ((*id).clone(), Arc::new(content))));
     }
     texts.contracts.retain(|id, _| all.contains_key(id));
     Ok(Some(texts.contracts.clone()))

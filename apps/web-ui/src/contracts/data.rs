@@ -64,11 +64,8 @@ pub(super) struct DataNotice {
 pub(super) async fn page(visit: &PageContext, now: &CurrentText, notice: &DataNotice) -> Result {
     let service = visit.service();
     let id = &now.id;
-    let (status, policy, secrets) = tokio::try_join!(
-        terms::status(service, id),
-        service.policy_status(id),
-        service.secrets(id)
-    )?;
+    let (status, policy, secrets) =
+        tokio::try_join!(terms::status(service, id), service.policy_status(id), service.secrets(id))?;
     let (tables, data_sets, own, risks, host, outputs) = tokio::join!(
         tables::sections(visit, id, status.as_ref()),
         data_sets::section(visit, now),
@@ -124,8 +121,6 @@ impl ApprovalPage for DataPage<'_> {
         let provide = FormAction::new(format!("{}/data", self.address), "provide this data");
         let sections = [&self.tables.list, &self.tables.upload, &self.own];
         let actions = sections.into_iter().flat_map(|section| section.actions.clone());
-        actions
-            .chain([store_key, provide].into_iter().filter(|_| self.is_member))
-            .collect()
+        actions.chain([store_key, provide].into_iter().filter(|_| self.is_member)).collect()
     }
 }

@@ -35,11 +35,7 @@ pub(super) async fn section(visit: &PageContext, now: &CurrentText) -> Result<Sa
         _ => Vec::new(),
     };
     all.retain(|data| !matches!(data.kind, DataKind::QueryTable { .. }));
-    Ok(Safe(render(&DataSetsSection {
-        contract: &now.id,
-        all: &all,
-        names: &visit.names,
-    })?))
+    Ok(Safe(render(&DataSetsSection { contract: &now.id, all: &all, names: &visit.names })?))
 }
 
 #[cfg(test)]
@@ -56,20 +52,10 @@ mod tests {
             kind: DataKind::File { format: "<u>".into() },
             size: None,
             granted_at: None,
-            columns: Some(vec![SharedColumn {
-                name: "<u>".into(),
-                kind: "<u>".into(),
-            }]),
+            columns: Some(vec![SharedColumn { name: "<u>".into(), kind: "<u>".into() }]),
         };
-        let section = DataSetsSection {
-            contract: "study",
-            all: &[data],
-            names: &Names::default(),
-        };
+        let section = DataSetsSection { contract: "study", all: &[data], names: &Names::default() };
         let html = section.render().unwrap();
-        assert_eq!(
-            (html.matches("<u>").count(), html.matches("&#60;u&#62;").count()),
-            (0, 5)
-        );
+        assert_eq!((html.matches("<u>").count(), html.matches("&#60;u&#62;").count()), (0, 5));
     }
 }

@@ -41,11 +41,7 @@ impl AgreedImages {
         images.dedup();
         let more_images = images.len().saturating_sub(MAX_IMAGES);
         images.truncate(MAX_IMAGES);
-        Self {
-            images,
-            more_images,
-            proposals: deployment.proposal_ids,
-        }
+        Self { images, more_images, proposals: deployment.proposal_ids }
     }
 }
 
@@ -97,11 +93,7 @@ impl DeploymentChecks {
             })
         };
         let plans = deployment::plans(service, contract).await?;
-        let plans = plans
-            .into_iter()
-            .filter(|plan| !plan.is_empty())
-            .map(shown)
-            .collect::<Result<_>>()?;
+        let plans = plans.into_iter().filter(|plan| !plan.is_empty()).map(shown).collect::<Result<_>>()?;
         Ok(Self { plans })
     }
 }
@@ -109,10 +101,8 @@ impl DeploymentChecks {
 /// Shows the deployment check results on a separate page.
 pub(super) async fn show(visit: PageContext, Path(id): Path<String>) -> Result {
     let service = visit.service();
-    let (now, judged) = tokio::join!(
-        TextKind::Contract.read(service, &id),
-        DeploymentChecks::for_contract(service, &id)
-    );
+    let (now, judged) =
+        tokio::join!(TextKind::Contract.read(service, &id), DeploymentChecks::for_contract(service, &id));
     let now = now?;
     Ok(page(&DeploymentPage {
         may_propose: now.state == ContractState::Accepted

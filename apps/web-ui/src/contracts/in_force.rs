@@ -35,14 +35,10 @@ const OUTPUTS: [(&str, &str); 2] = [("logging", "logs"), ("telemetry", "telemetr
 /// Returns the outputs other than results, such as `logs`, that may leave an accepted contract's clean rooms.
 pub(super) async fn outputs(service: &Service, now: &CurrentText) -> client::Result<Vec<String>> {
     let [logging, telemetry] = OUTPUTS;
-    let (logs, numbers) = tokio::join!(
-        service.contract_option(&now.id, logging.0),
-        service.contract_option(&now.id, telemetry.0)
-    );
+    let (logs, numbers) =
+        tokio::join!(service.contract_option(&now.id, logging.0), service.contract_option(&now.id, telemetry.0));
     let options = [(logs?, logging.1), (numbers?, telemetry.1)];
-    let enabled = options
-        .into_iter()
-        .filter(|(status, _)| status.status == Switch::Enabled);
+    let enabled = options.into_iter().filter(|(status, _)| status.status == Switch::Enabled);
     Ok(enabled.map(|(_, words)| words.to_owned()).collect())
 }
 

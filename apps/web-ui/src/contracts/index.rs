@@ -53,10 +53,7 @@ pub(super) async fn list_contracts(
     let now = service.connection().highest_seen();
     let kept = index.0.lock().kept.clone().filter(|kept| kept.url == url);
     let Some(kept) = kept.filter(|kept| kept.at == now || kept.contracts.len() >= BACKGROUND_REFRESH_THRESHOLD) else {
-        return Ok(ListedContracts {
-            contracts: refresh_list(index, service).await?,
-            is_old: false,
-        });
+        return Ok(ListedContracts { contracts: refresh_list(index, service).await?, is_old: false });
     };
     let is_old = kept.at != now;
     if is_old && index.try_begin_refresh() {
@@ -76,33 +73,20 @@ pub(super) async fn list_contracts(
             index.0.lock().is_reading = false;
         });
     }
-    Ok(ListedContracts {
-        contracts: kept.contracts,
-        is_old,
-    })
+    Ok(ListedContracts { contracts: kept.contracts, is_old })
 }
 
 async fn refresh_list(index: &ContractListCache, service: &Service) -> client::Result<Arc<Contracts>> {
     let url = service.connection().url().to_owned();
     let at = service.connection().highest_seen();
     let of = async |state: ContractState| service.contracts(Some(state)).await.map(|ids| (state, ids));
-    let (drafts, proposed, accepted) = tokio::join!(
-        of(ContractState::Draft),
-        of(ContractState::Proposed),
-        of(ContractState::Accepted)
-    );
+    let (drafts, proposed, accepted) =
+        tokio::join!(of(ContractState::Draft), of(ContractState::Proposed), of(ContractState::Accepted));
     // The three lists are fetched separately, so a contract whose state changes meanwhile can appear in two of them.
     // Collecting them in this order keeps the more advanced state.
     let all = [drafts?, proposed?, accepted?];
-    let contracts = all
-        .into_iter()
-        .flat_map(|(state, ids)| ids.into_iter().map(move |id| (id, state)))
-        .collect();
+    let contracts = all.into_iter().flat_map(|(state, ids)| ids.into_iter().map(move |id| (id, state))).collect();
     let contracts = Arc::new(contracts);
-    index.0.lock().kept = Some(CachedContracts {
-        url,
-        at,
-        contracts: Arc::clone(&contracts),
-    });
+    index.0.lock().kept = Some(CachedContracts { url, at, contracts: Arc::clone(&contracts) });
     Ok(contracts)
 }

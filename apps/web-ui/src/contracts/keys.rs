@@ -69,9 +69,8 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
     let choice = host.choose(form.text(host_permission::FIELD));
     let value = secret_value(&form);
     let is_table = value.as_ref().is_ok_and(|value| looks_like_rows(value));
-    let is_unpinned = value
-        .as_ref()
-        .is_ok_and(|value| DataGrant::read(value).is_ok_and(|grant| grant.files == GrantedFiles::Any));
+    let is_unpinned =
+        value.as_ref().is_ok_and(|value| DataGrant::read(value).is_ok_and(|grant| grant.files == GrantedFiles::Any));
     let risks = deposit_notice(&visit, &id).await?;
     let again = |problem: String, is_taken: bool, is_private_key: bool| {
         let storing = ContractsKeysPage {
@@ -130,9 +129,7 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
     let contract = id.clone();
     let stored = name.clone();
     crate::user::describe_signature(&format!("store the key {name} in {id}{}", host.intent_suffix()));
-    let options = SecretOptions::default()
-        .replace(is_replacing)
-        .allow_trusted_host(host.is_allowed);
+    let options = SecretOptions::default().replace(is_replacing).allow_trusted_host(host.is_allowed);
     let sent = visit
         .session
         .signed(|service| async move { service.put_secret_with(&contract, &stored, &value, options).await });
@@ -141,11 +138,9 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
             let back = format!("{}/data?stored={}", TextKind::Contract.address(&id), segment(&name));
             Ok(redirect_to(&back))
         }
-        Err(why) if why.code().as_deref() == Some("SecretExists") => again(
-            replacement_warning(&own_grant(visit.service(), &id, &name).await?),
-            true,
-            may_be_private_key,
-        ),
+        Err(why) if why.code().as_deref() == Some("SecretExists") => {
+            again(replacement_warning(&own_grant(visit.service(), &id, &name).await?), true, may_be_private_key)
+        }
         Err(why) => {
             stop_if_blocked(&why, &id)?;
             again(user_message(&why), false, may_be_private_key)

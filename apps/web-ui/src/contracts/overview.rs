@@ -77,12 +77,7 @@ pub(super) async fn page(visit: &PageContext, now: &CurrentText) -> Result {
     let status = status.as_ref();
     let (tasks, consent, results, allowances, rules) = tokio::join!(
         async {
-            checklist::panel(
-                visit,
-                contract,
-                tables::undelivered_tables(visit, contract).await.ok().as_deref(),
-            )
-            .await
+            checklist::panel(visit, contract, tables::undelivered_tables(visit, contract).await.ok().as_deref()).await
         },
         consent::on_overview(view),
         results::latest(view),
@@ -131,18 +126,8 @@ async fn allowances(visit: &PageContext, contract: &str, status: Option<&TermsSt
     if !status.is_some_and(is_usable) {
         return Ok(Vec::new());
     }
-    let (answers, runs) = tokio::join!(
-        questions::answers_left(visit, contract),
-        jobs::runs_left(visit, contract)
-    );
-    let allowance = |noun| {
-        move |(title, address, left)| Allowance {
-            title,
-            address,
-            left,
-            noun,
-        }
-    };
+    let (answers, runs) = tokio::join!(questions::answers_left(visit, contract), jobs::runs_left(visit, contract));
+    let allowance = |noun| move |(title, address, left)| Allowance { title, address, left, noun };
     let answers = answers?.into_iter().map(allowance("answer"));
     Ok(answers.chain(runs?.into_iter().map(allowance("run"))).collect())
 }

@@ -45,10 +45,5 @@ pub(super) fn html(
         None => warnings.push("Some of the rules in force could not be loaded.".into()),
     }
     let (shown, more) = warnings.split_at(limit.min(warnings.len()));
-    Ok(Safe(render(&PolicyNotice {
-        contract,
-        shown,
-        more: more.len(),
-        is_unsafe,
-    })?))
+    Ok(Safe(render(&PolicyNotice { contract, shown, more: more.len(), is_unsafe })?))
 }

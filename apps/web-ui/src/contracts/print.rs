@@ -26,9 +26,7 @@ pub(crate) fn stylesheet_url(now: &CurrentText) -> String {
 /// string.
 pub(super) async fn style(Query(printed): Query<PrintFooter>) -> Response {
     let PrintFooter { name, digest } = printed;
-    let is_name = name
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "._-~:@+,".contains(c));
+    let is_name = name.chars().all(|c| c.is_ascii_alphanumeric() || "._-~:@+,".contains(c));
     if !is_name || digest.len() != 64 || !digest.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return StatusCode::BAD_REQUEST.into_response();
     }

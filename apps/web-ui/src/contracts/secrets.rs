@@ -31,10 +31,7 @@ impl SecretRow {
 
     fn new(id: &str, names: &Names) -> Self {
         let (owner, name) = terms::secret(id, names);
-        Self {
-            owner: owner.map(Safe),
-            name: Safe(name),
-        }
+        Self { owner: owner.map(Safe), name: Safe(name) }
     }
 }
 

@@ -34,10 +34,7 @@ pub(super) async fn html(service: &Service, id: &str, status: Option<&TermsStatu
         Err(ClientError::NotYet { .. }) => Vec::new(),
         charges => charges?,
     };
-    let charges = charges
-        .into_iter()
-        .map(|charge| ChargeRow::new(charge, status))
-        .collect();
+    let charges = charges.into_iter().map(|charge| ChargeRow::new(charge, status)).collect();
     Ok(Safe(render(&SpendingSection { charges })?))
 }
 

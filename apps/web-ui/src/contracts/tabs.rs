@@ -73,10 +73,7 @@ pub(super) async fn agreement(
     Query(note): Query<PageNote>,
 ) -> Result {
     let visit = &visit;
-    with_contract(visit, &id, |now| async move {
-        agreement::page(visit, &annexes, &now, &note).await
-    })
-    .await
+    with_contract(visit, &id, |now| async move { agreement::page(visit, &annexes, &now, &note).await }).await
 }
 
 /// Serves the released URL of a page whose sections are now on the tabs.

@@ -45,11 +45,7 @@ impl ClauseItem {
     pub(super) fn new(clause: &Clause<'_>, role: Role, words: String) -> Self {
         Self {
             // A title is never numbered, even when the other clauses are numbered automatically.
-            number: if role == Role::Title {
-                String::new()
-            } else {
-                clause.number.clone()
-            },
+            number: if role == Role::Title { String::new() } else { clause.number.clone() },
             direction: direction(clause),
             class: Vec::new(),
             id: None,
@@ -104,10 +100,7 @@ impl ClauseItem {
 pub(super) fn sheet(text: &str) -> String {
     let clauses = split(text);
     let items = clauses.iter().zip(roles(&clauses));
-    list(
-        text,
-        items.map(|(clause, role)| ClauseItem::new(clause, role, escape(clause.text))),
-    )
+    list(text, items.map(|(clause, role)| ClauseItem::new(clause, role, escape(clause.text))))
 }
 
 /// Renders clauses as a list with the overall writing direction of `text`. Clauses without letters inherit that
@@ -129,9 +122,7 @@ pub(super) fn list_with_frame(text: &str, items: impl Iterator<Item = ClauseItem
     };
     let items: String = items.map(render).collect();
     let language = attributes(text);
-    let direction = is_right_to_left
-        .then_some(Direction::RightToLeft)
-        .map_or("", Direction::attribute);
+    let direction = is_right_to_left.then_some(Direction::RightToLeft).map_or("", Direction::attribute);
     let class = match frame {
         SheetFrame::Own => "sheet clauses",
         SheetFrame::Shared => "clauses",
@@ -155,11 +146,7 @@ impl Direction {
 }
 
 fn direction(clause: &Clause<'_>) -> Option<Direction> {
-    Some(if text_diff::is_right_to_left(clause.text)? {
-        Direction::RightToLeft
-    } else {
-        Direction::LeftToRight
-    })
+    Some(if text_diff::is_right_to_left(clause.text)? { Direction::RightToLeft } else { Direction::LeftToRight })
 }
 
 /// A fully rendered document in which the changes since another version are marked.
@@ -203,9 +190,7 @@ impl<'a, 'b> ClausePair<'a, 'b> {
             escape(clause.text)
         } else {
             let text = |clause: Option<&Clause<'_>>| {
-                clause
-                    .map(|clause| clause_text(clause, self.is_renumbered))
-                    .unwrap_or_default()
+                clause.map(|clause| clause_text(clause, self.is_renumbered)).unwrap_or_default()
             };
             inline(&text(self.before), &text(self.after), limit)
         };
@@ -320,9 +305,7 @@ pub(crate) fn identities(data: &Value) -> Vec<String> {
     let clauses = split(text);
     let counted = sequential_flags(&clauses);
     let clauses = clauses.iter().zip(counted);
-    clauses
-        .map(|(clause, is_counted)| clause_text(clause, !is_counted))
-        .collect()
+    clauses.map(|(clause, is_counted)| clause_text(clause, !is_counted)).collect()
 }
 
 /// Renders a document, marking in full each clause whose [identity](identities) is new.
@@ -330,27 +313,17 @@ pub(crate) fn mark_new_clauses(data: &Value, is_new: impl Fn(&str) -> bool) -> M
     let identities = identities(data);
     let changes = identities.iter().filter(|identity| is_new(identity)).count();
     let Value::String(text) = data else {
-        return MarkedDocument {
-            html: Safe(json::sheet(data)),
-            changes,
-        };
+        return MarkedDocument { html: Safe(json::sheet(data)), changes };
     };
     let clauses = split(text);
     let items = clauses.iter().zip(roles(&clauses)).zip(&identities);
     let items = items.map(|((clause, role), identity)| marked_item(clause, role, is_new(identity)));
-    MarkedDocument {
-        html: Safe(list(text, items)),
-        changes,
-    }
+    MarkedDocument { html: Safe(list(text, items)), changes }
 }
 
 /// Returns a list item for a clause, marked in full as an insertion if `is_new` is set.
 pub(super) fn marked_item(clause: &Clause<'_>, role: Role, is_new: bool) -> ClauseItem {
-    let words = if is_new {
-        mark("ins", clause.text)
-    } else {
-        escape(clause.text)
-    };
+    let words = if is_new { mark("ins", clause.text) } else { escape(clause.text) };
     ClauseItem::new(clause, role, words)
 }
 
@@ -379,12 +352,7 @@ pub(super) fn difference(before: &str, after: &str, limit: TimeLimit) -> Differe
     };
     let render = |rows: Vec<_>| Safe(list(all, rows.into_iter().filter_map(item)));
     let rest = (!far.is_empty()).then(|| render(far));
-    Difference {
-        changed: render(near),
-        rest,
-        changes,
-        total,
-    }
+    Difference { changed: render(near), rest, changes, total }
 }
 
 /// Returns, for each clause, whether it is initially visible. Changed clauses and their neighbours are visible. If only
@@ -417,22 +385,14 @@ mod tests {
             html.starts_with(r#"<ol class="sheet clauses" lang="" translate="no" dir="rtl"><li data-n="1" dir="rtl">"#),
             "{html}"
         );
-        assert!(
-            html.contains(r#"<li data-n="2" dir="ltr">"#) && html.contains(r#"<li data-n="3"><p>"#),
-            "{html}"
-        );
+        assert!(html.contains(r#"<li data-n="2" dir="ltr">"#) && html.contains(r#"<li data-n="3"><p>"#), "{html}");
     }
 
     #[test]
     fn changed_clause_is_shown_with_neighbours() {
         let text = |program: &str| {
             (1..=8)
-                .map(|n| {
-                    format!(
-                        "{n}. Clause {n} of the text runs {}.\n",
-                        if n == 4 { program } else { "on" }
-                    )
-                })
+                .map(|n| format!("{n}. Clause {n} of the text runs {}.\n", if n == 4 { program } else { "on" }))
                 .collect()
         };
         let before: String = text("1.4");
@@ -444,15 +404,9 @@ mod tests {
             changed.contains(r#"<li data-n="4"><p>Clause 4 of the text runs <del>1.4.</del> <ins>1.5.</ins></p></li>"#),
             "{changed}"
         );
-        assert!(
-            changed.contains(r#"<li data-n="3" class="same">"#) && !changed.contains("Clause 2"),
-            "{changed}"
-        );
+        assert!(changed.contains(r#"<li data-n="3" class="same">"#) && !changed.contains("Clause 2"), "{changed}");
         let rest = found.rest.unwrap().0;
-        assert!(
-            rest.contains("Clause 1") && rest.contains("Clause 8") && !rest.contains("Clause 4"),
-            "{rest}"
-        );
+        assert!(rest.contains("Clause 1") && rest.contains("Clause 8") && !rest.contains("Clause 4"), "{rest}");
     }
 
     #[test]
@@ -461,10 +415,7 @@ mod tests {
         let found = difference(&text("30"), &text("3"));
         assert_eq!((found.changes, found.total), (1, 2));
         let changed = found.changed.0;
-        assert!(
-            changed.contains("<del>30.</del> <ins>3.</ins> The parties agree."),
-            "{changed}"
-        );
+        assert!(changed.contains("<del>30.</del> <ins>3.</ins> The parties agree."), "{changed}");
         // A change to the number that starts a line is marked even if clauses are also inserted before that line.
         let longer = "1. Purpose\n2. Law\n3. Notice in days:\n28. The parties agree.\n";
         let changed = difference(&text("30"), longer).changed.0;
@@ -488,11 +439,7 @@ mod tests {
         let known = identities(&text("30"));
         let found = mark_new_clauses(&text("3"), |clause| !known.iter().any(|identity| identity == clause));
         assert_eq!(found.changes, 1);
-        assert!(
-            found.html.0.contains("<ins>Data stay 3 days.</ins>"),
-            "{}",
-            found.html.0
-        );
+        assert!(found.html.0.contains("<ins>Data stay 3 days.</ins>"), "{}", found.html.0);
         // Inserting a clause does not mark the later, renumbered clauses as new.
         let longer = json!("1. New\n2. Purpose\n3. Data stay 30 days.\n4. Law\n");
         let found = mark_new_clauses(&longer, |clause| !known.iter().any(|identity| identity == clause));
@@ -501,25 +448,14 @@ mod tests {
 
     #[test]
     fn inserted_clause_leaves_later_clauses_unchanged() {
-        let found = difference(
-            "1. One two three\n2. Four five\n",
-            "1. One two three\n2. New\n3. Four five\n",
-        );
+        let found = difference("1. One two three\n2. Four five\n", "1. One two three\n2. New\n3. Four five\n");
         assert_eq!((found.changes, found.total), (1, 3));
-        assert!(
-            found.changed.0.contains(r#"<li data-n="2"><p><ins>New</ins></p></li>"#),
-            "{}",
-            found.changed.0
-        );
+        assert!(found.changed.0.contains(r#"<li data-n="2"><p><ins>New</ins></p></li>"#), "{}", found.changed.0);
     }
 
     #[test]
     fn long_unrelated_documents_diff_in_bounded_time() {
-        let text = |step: usize| {
-            (0..20_000)
-                .map(|n| format!("{}\n\n", n * step % 20_011))
-                .collect::<String>()
-        };
+        let text = |step: usize| (0..20_000).map(|n| format!("{}\n\n", n * step % 20_011)).collect::<String>();
         let one = text(7);
         let other = text(8_611);
         let cpu_time = || ClockId::CLOCK_THREAD_CPUTIME_ID.now().unwrap();

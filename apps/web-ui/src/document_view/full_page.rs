@@ -57,10 +57,7 @@ impl DocumentView {
     ) -> Self {
         let limit = TimeLimit::new();
         let Value::String(text) = data else {
-            return Self {
-                html: render_json_document(data, since, signatures, limit),
-                headings: None,
-            };
+            return Self { html: render_json_document(data, since, signatures, limit), headings: None };
         };
         let clauses = split(text);
         let (shown, words): (Vec<ShownClause>, _) = match since {
@@ -69,11 +66,7 @@ impl DocumentView {
                 let before = split(&before);
                 let rows = pair_clauses(&before, &clauses, limit);
                 let shown = rows.iter().filter_map(|row| {
-                    Some(ShownClause {
-                        is_changed: !row.is_same(),
-                        at: row.at,
-                        item: row.item(limit)?,
-                    })
+                    Some(ShownClause { is_changed: !row.is_same(), at: row.at, item: row.item(limit)? })
                 });
                 (shown.collect(), words.as_str())
             }
@@ -88,11 +81,7 @@ impl DocumentView {
                 let items = clauses.iter().zip(roles(&clauses)).enumerate();
                 let shown = items.map(|(at, (clause, role))| {
                     let is_changed = is_new(at, &identities);
-                    ShownClause {
-                        is_changed,
-                        at: Some(at),
-                        item: marked_item(clause, role, is_changed),
-                    }
+                    ShownClause { is_changed, at: Some(at), item: marked_item(clause, role, is_changed) }
                 });
                 (shown.collect(), "")
             }
@@ -151,11 +140,7 @@ pub(super) fn sides(left: (&str, &str), right: (&str, &str), limit: TimeLimit) -
     let one = split(left.1);
     let other = split(right.1);
     let shown = pair_clauses(&one, &other, limit).into_iter().filter_map(|row| {
-        Some(ShownClause {
-            is_changed: !row.is_same(),
-            at: row.at,
-            item: row.sides((left.0, right.0), limit)?,
-        })
+        Some(ShownClause { is_changed: !row.is_same(), at: row.at, item: row.sides((left.0, right.0), limit)? })
     });
     let shown: Vec<ShownClause> = shown.collect();
     let changes = shown.iter().filter(|shown| shown.is_changed).count();
@@ -189,12 +174,8 @@ impl FoldedDocument {
     fn new(text: &str, shown: Vec<ShownClause>, beside: &ClauseAnnotations, note: &str, frame: SheetFrame) -> Self {
         let is_open = expanded_clauses(&shown, beside);
         let ids = anchor_ids(&shown);
-        let changed: Vec<String> = ids
-            .iter()
-            .zip(&shown)
-            .filter(|(_, one)| one.is_changed)
-            .map(|(id, _)| id.clone())
-            .collect();
+        let changed: Vec<String> =
+            ids.iter().zip(&shown).filter(|(_, one)| one.is_changed).map(|(id, _)| id.clone()).collect();
         let mut next = changed.iter().cycle().skip(1);
         let mut items = Vec::with_capacity(shown.len());
         let mut hidden = 0;
@@ -265,10 +246,7 @@ fn expanded_clauses(shown: &[ShownClause], beside: &ClauseAnnotations) -> Vec<bo
         if let Some(open) = is_open.get_mut(place) {
             *open |= has_comments;
         }
-        if let Some(open) = heading
-            .filter(|_| one.is_changed)
-            .and_then(|heading| is_open.get_mut(heading))
-        {
+        if let Some(open) = heading.filter(|_| one.is_changed).and_then(|heading| is_open.get_mut(heading)) {
             *open = true;
         }
     }
@@ -297,11 +275,7 @@ pub(crate) fn clause_id(at: usize) -> String {
 fn render_comments(at: Option<usize>, number: &str, beside: &ClauseAnnotations) -> String {
     let Some(at) = at else { return String::new() };
     let link = |address: &String| {
-        let number = if number.is_empty() {
-            "this clause".to_owned()
-        } else {
-            format!("clause {}", escape(number))
-        };
+        let number = if number.is_empty() { "this clause".to_owned() } else { format!("clause {}", escape(number)) };
         let id = clause_id(at);
         format!(
             r##"<a class="say" href="{address}?on={at}#{id}"><span>Comment</span><span class="unseen"> on {number}</span></a>"##
@@ -320,15 +294,8 @@ pub(crate) fn headings(text: &str, page: &str) -> Option<Safe<String>> {
     let mut found: Vec<(usize, usize, String)> = found
         .filter_map(|(at, (clause, role))| match role {
             Role::Heading { level } => {
-                let number = clause
-                    .own_number()
-                    .map(|number| format!("{number} "))
-                    .unwrap_or_default();
-                Some((
-                    at,
-                    *level,
-                    number + super::typeset::split_heading_mark(first_line(clause.text)).1,
-                ))
+                let number = clause.own_number().map(|number| format!("{number} ")).unwrap_or_default();
+                Some((at, *level, number + super::typeset::split_heading_mark(first_line(clause.text)).1))
             }
             _ => None,
         })
@@ -344,10 +311,7 @@ pub(crate) fn headings(text: &str, page: &str) -> Option<Safe<String>> {
         format!(r##"<li{class}><a href="{page}#{id}">{}</a></li>"##, escape(&words))
     };
     let items: String = found.iter().map(item).collect();
-    let list = format!(
-        r#"<ol class="headings"{}>{items}</ol>"#,
-        super::language::attributes(text)
-    );
+    let list = format!(r#"<ol class="headings"{}>{items}</ol>"#, super::language::attributes(text));
     (found.len() > 1).then_some(Safe(list))
 }
 
@@ -380,13 +344,7 @@ mod tests {
             r#"<li data-n="150" id="clause-149"><p>Clause 150 <del>has</del> <ins>lacks</ins> some words.</p></li>"#
         ));
         // The unchanged clauses are collapsed but still present, in their original order.
-        assert_eq!(
-            (
-                html.matches("<li data-n").count(),
-                html.matches(r#"class="far""#).count()
-            ),
-            (202, 197)
-        );
+        assert_eq!((html.matches("<li data-n").count(), html.matches(r#"class="far""#).count()), (202, 197));
         assert!(html.contains(
             r#"<li data-n="" class="gap"><p>148 unchanged clauses</p></li><li data-n="149" id="clause-148">"#
         ));
@@ -394,23 +352,12 @@ mod tests {
 
     #[test]
     fn each_change_links_to_next_change() {
-        let html = since_version(
-            &text(&[], ""),
-            &text(&[7, 90, 150], "lacks"),
-            &ClauseAnnotations::default(),
-        );
-        let links: Vec<&str> = html
-            .split(r#"class="next" href=""#)
-            .skip(1)
-            .filter_map(|rest| rest.split('<').next())
-            .collect();
+        let html = since_version(&text(&[], ""), &text(&[7, 90, 150], "lacks"), &ClauseAnnotations::default());
+        let links: Vec<&str> =
+            html.split(r#"class="next" href=""#).skip(1).filter_map(|rest| rest.split('<').next()).collect();
         assert_eq!(
             links,
-            [
-                r##"#clause-89">Next change"##,
-                r##"#clause-149">Next change"##,
-                r##"#clause-6">First change"##
-            ]
+            [r##"#clause-89">Next change"##, r##"#clause-149">Next change"##, r##"#clause-6">First change"##]
         );
     }
 
@@ -437,24 +384,11 @@ mod tests {
     #[test]
     fn side_by_side_view_folds_unchanged_clauses() {
         let [one, other] = [text(&[], ""), text(&[3, 150], "lacks")];
-        let html = sides(
-            ("2.1", one.as_str().unwrap()),
-            ("2.2", other.as_str().unwrap()),
-            TimeLimit::new(),
-        );
-        assert!(
-            html.contains("2 of 200 clauses differ. ") && html.contains(r#"class="same far""#),
-            "{html:.400}"
-        );
+        let html = sides(("2.1", one.as_str().unwrap()), ("2.2", other.as_str().unwrap()), TimeLimit::new());
+        assert!(html.contains("2 of 200 clauses differ. ") && html.contains(r#"class="same far""#), "{html:.400}");
         let html = sides(("Theirs", "Same\n\nMore"), ("Yours <b>", "Same"), TimeLimit::new());
-        assert!(
-            html.contains("Not in this version") && html.contains("Yours &#60;b&#62;"),
-            "{html}"
-        );
-        assert!(
-            html.contains(r#"<li data-n="1" class="same" id="clause-0"><p>Same</p></li>"#),
-            "{html}"
-        );
+        assert!(html.contains("Not in this version") && html.contains("Yours &#60;b&#62;"), "{html}");
+        assert!(html.contains(r#"<li data-n="1" class="same" id="clause-0"><p>Same</p></li>"#), "{html}");
     }
 
     #[test]
@@ -469,14 +403,9 @@ mod tests {
         );
         assert!(headings("Lease\n\n1. Data\n\nThey stay.", "").is_none());
         assert!(
-            DocumentView::new(
-                &json!({"a": 1}),
-                &ComparisonBaseline::Nothing,
-                &ClauseAnnotations::default(),
-                &[]
-            )
-            .headings
-            .is_none()
+            DocumentView::new(&json!({"a": 1}), &ComparisonBaseline::Nothing, &ClauseAnnotations::default(), &[])
+                .headings
+                .is_none()
         );
     }
 }

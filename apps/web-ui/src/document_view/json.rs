@@ -61,9 +61,9 @@ fn highlight_line(line: &str) -> String {
     while let Some(first) = rest.chars().next() {
         let length = match first {
             '"' => end_of_string(rest),
-            c if c.is_ascii_alphanumeric() || c == '-' => rest
-                .find(|c: char| !(c.is_ascii_alphanumeric() || "+-.".contains(c)))
-                .unwrap_or(rest.len()),
+            c if c.is_ascii_alphanumeric() || c == '-' => {
+                rest.find(|c: char| !(c.is_ascii_alphanumeric() || "+-.".contains(c))).unwrap_or(rest.len())
+            }
             c => c.len_utf8(),
         };
         let (token, after) = rest.split_at_checked(length).unwrap_or((rest, ""));
@@ -79,11 +79,7 @@ fn highlight_line(line: &str) -> String {
 
 /// Highlights a JSON string. A right-to-left string is isolated so that it does not reorder the surrounding tokens.
 fn highlight_string(token: &str) -> String {
-    let direction = if text_diff::is_right_to_left(token) == Some(true) {
-        r#" dir="rtl""#
-    } else {
-        ""
-    };
+    let direction = if text_diff::is_right_to_left(token) == Some(true) { r#" dir="rtl""# } else { "" };
     format!("<i{direction}>{}</i>", escape(token))
 }
 
@@ -164,10 +160,7 @@ fn mark_changed_lines(old: &[String], new: &[String], limit: TimeLimit) -> Vec<S
         let text = line.trim_start();
         format!("{}<{tag}>{}</{tag}>", " ".repeat(line.len() - text.len()), escape(text))
     };
-    old.iter()
-        .map(|line| whole("del", line))
-        .chain(new.iter().map(|line| whole("ins", line)))
-        .collect()
+    old.iter().map(|line| whole("del", line)).chain(new.iter().map(|line| whole("ins", line))).collect()
 }
 
 /// Shows two documents side by side.
@@ -188,27 +181,17 @@ pub(super) fn sides(left: (&str, &Value), right: (&str, &Value), limit: TimeLimi
         for at in 0..one.len().max(other.len()) {
             let [one, other] = match (one.get(at), other.get(at)) {
                 (Some(one), Some(other)) => side_by_side(one, other, limit),
-                (one, other) => [one, other].map(|line| {
-                    line.map(|line| format!("<mark>{}</mark>", escape(line)))
-                        .unwrap_or_default()
-                }),
+                (one, other) => [one, other]
+                    .map(|line| line.map(|line| format!("<mark>{}</mark>", escape(line))).unwrap_or_default()),
             };
             marked_one.push(one);
             marked_other.push(other);
         }
     }
     let side = |name: &str, lines: Vec<String>| {
-        format!(
-            "<div><small>{}</small> <pre lang=\"\" translate=\"no\">{}</pre></div>",
-            escape(name),
-            lines.join("\n")
-        )
+        format!("<div><small>{}</small> <pre lang=\"\" translate=\"no\">{}</pre></div>", escape(name), lines.join("\n"))
     };
-    format!(
-        r#"<div class="sheet sides">{}{}</div>"#,
-        side(left.0, marked_one),
-        side(right.0, marked_other)
-    )
+    format!(r#"<div class="sheet sides">{}{}</div>"#, side(left.0, marked_one), side(right.0, marked_other))
 }
 
 #[cfg(test)]
@@ -249,11 +232,7 @@ mod tests {
     fn long_context_lines_are_truncated_then_shown_in_full() {
         let text = |program: &str| json!({"policy": "ö".repeat(500), "program": program});
         let found = difference(Some(&text("1.4")), Some(&text("1.5")));
-        assert!(
-            found.changed.0.len() < 600 && found.changed.0.contains("ö…"),
-            "{}",
-            found.changed.0
-        );
+        assert!(found.changed.0.len() < 600 && found.changed.0.contains("ö…"), "{}", found.changed.0);
         assert!(found.rest.unwrap().0.contains(&"ö".repeat(500)));
     }
 
@@ -261,11 +240,7 @@ mod tests {
     fn new_document_is_marked_as_inserted() {
         let found = difference(None, Some(&json!({"a": 1})));
         assert_eq!((found.changes, found.rest.is_none()), (3, true));
-        assert!(
-            found.changed.0.contains("  <ins>&#34;a&#34;: 1</ins>"),
-            "{}",
-            found.changed.0
-        );
+        assert!(found.changed.0.contains("  <ins>&#34;a&#34;: 1</ins>"), "{}", found.changed.0);
     }
 
     #[test]

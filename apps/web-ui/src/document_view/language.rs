@@ -19,9 +19,7 @@ pub(crate) fn language(text: &str) -> &'static str {
     match found.lang() {
         Lang::Cmn if beginning.chars().filter(|c| c.is_alphabetic()).count() < MIN_CHINESE_LETTERS => "",
         Lang::Cmn => "zh",
-        lang => Language::from_639_3(lang.code())
-            .and_then(|language| language.to_639_1())
-            .unwrap_or(lang.code()),
+        lang => Language::from_639_3(lang.code()).and_then(|language| language.to_639_1()).unwrap_or(lang.code()),
     }
 }
 
@@ -38,18 +36,9 @@ mod tests {
     fn language_is_reported_only_when_reliable() {
         let chinese = "双方同意数据保留在苏黎世。".repeat(8);
         for (text, expected) in [
-            (
-                "Die Parteien vereinbaren, dass die Daten der Studie nur im geschützten Raum ausgewertet werden.",
-                "de",
-            ),
-            (
-                "The parties agree that the data of the study are evaluated in the clean room only.",
-                "en",
-            ),
-            (
-                "Les parties conviennent que les données restent à Zurich, et que chacune peut tout arrêter.",
-                "fr",
-            ),
+            ("Die Parteien vereinbaren, dass die Daten der Studie nur im geschützten Raum ausgewertet werden.", "de"),
+            ("The parties agree that the data of the study are evaluated in the clean room only.", "en"),
+            ("Les parties conviennent que les données restent à Zurich, et que chacune peut tout arrêter.", "fr"),
             (chinese.as_str(), "zh"),
             ("契約", ""),
             ("Data.", ""),

@@ -86,9 +86,7 @@ impl Typesetter {
 /// Splits a heading into its Markdown mark, such as `## `, and its words.
 pub(super) fn split_heading_mark(line: &str) -> (&str, &str) {
     let words = line.trim_start_matches('#').strip_prefix(' ');
-    let length = words
-        .filter(|_| line.starts_with('#'))
-        .map_or(0, |words| line.len() - words.len());
+    let length = words.filter(|_| line.starts_with('#')).map_or(0, |words| line.len() - words.len());
     line.split_at(length)
 }
 
@@ -118,11 +116,7 @@ fn parse_hanging_item(line: &str) -> Option<HangingItem> {
     }
     let mut letters = sign.chars().filter(char::is_ascii_alphabetic);
     let letter = letters.next().filter(|_| letters.next().is_none());
-    Some(HangingItem {
-        html: format!(r#"<span class="n">{sign}</span>{words}"#),
-        level,
-        letter,
-    })
+    Some(HangingItem { html: format!(r#"<span class="n">{sign}</span>{words}"#), level, letter })
 }
 
 /// Renders table rows with aligned columns. A table with many columns scrolls horizontally.
@@ -131,16 +125,9 @@ fn render_table(rows: &[&str]) -> String {
         let cells = cells(line).into_iter().map(|cell| format!("<span>{cell}</span>"));
         format!("<span>{}</span>", cells.collect::<String>())
     };
-    let table = format!(
-        r#"<span class="columns">{}</span>"#,
-        rows.iter().map(row).collect::<String>()
-    );
+    let table = format!(r#"<span class="columns">{}</span>"#, rows.iter().map(row).collect::<String>());
     let is_wide = rows.first().is_some_and(|row| cells(row).len() > MAX_NARROW_COLUMNS);
-    if is_wide {
-        format!(r#"<span class="wide" tabindex="0">{table}</span>"#)
-    } else {
-        table
-    }
+    if is_wide { format!(r#"<span class="wide" tabindex="0">{table}</span>"#) } else { table }
 }
 
 /// Returns `true` if every change-markup element that opens in the HTML fragment also closes in it.
@@ -211,9 +198,7 @@ mod tests {
 
     /// Strips the HTML tags from `html`.
     fn text(html: &str) -> String {
-        html.split('<')
-            .map(|piece| piece.split_once('>').map_or(piece, |(_, text)| text))
-            .collect()
+        html.split('<').map(|piece| piece.split_once('>').map_or(piece, |(_, text)| text)).collect()
     }
 
     #[test]
@@ -248,10 +233,7 @@ mod tests {
     #[test]
     fn letters_are_distinguished_from_roman_numerals() {
         let text = "(g) one\n(h) two\n(i) three\n(i) four\n(j) five";
-        let levels: Vec<_> = typeset(text, Role::Clause)
-            .matches("item in1")
-            .map(str::to_owned)
-            .collect();
+        let levels: Vec<_> = typeset(text, Role::Clause).matches("item in1").map(str::to_owned).collect();
         assert_eq!(levels.len(), 4);
     }
 

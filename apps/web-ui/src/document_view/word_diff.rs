@@ -28,9 +28,7 @@ fn diff_segments(before: &str, after: &str, limit: TimeLimit) -> Option<Vec<Diff
     if limit.is_expired() {
         return None;
     }
-    let difference = TextDiff::configure()
-        .deadline(limit.within(WORDS_TIMEOUT))
-        .diff_words(before, after);
+    let difference = TextDiff::configure().deadline(limit.within(WORDS_TIMEOUT)).diff_words(before, after);
     let mut pieces: Vec<DiffSegment> = Vec::new();
     for change in difference.iter_all_changes() {
         match pieces.last_mut() {
@@ -66,10 +64,7 @@ fn merge_adjacent_changes(pieces: Vec<DiffSegment>) -> Vec<DiffSegment> {
 }
 
 fn flush_changes(all: &mut Vec<DiffSegment>, removed: &mut String, added: &mut String) {
-    for (tag, text) in [
-        (ChangeTag::Delete, std::mem::take(removed)),
-        (ChangeTag::Insert, std::mem::take(added)),
-    ] {
+    for (tag, text) in [(ChangeTag::Delete, std::mem::take(removed)), (ChangeTag::Insert, std::mem::take(added))] {
         if !text.trim().is_empty() || (tag == ChangeTag::Insert && !text.is_empty()) {
             all.push((tag, text));
         }
@@ -80,15 +75,9 @@ fn flush_changes(all: &mut Vec<DiffSegment>, removed: &mut String, added: &mut S
 pub(super) fn inline(before: &str, after: &str, limit: TimeLimit) -> String {
     let whole = || {
         let one = |tag: &str, text: &str| {
-            if text.is_empty() {
-                String::new()
-            } else {
-                mark(tag, text)
-            }
+            if text.is_empty() { String::new() } else { mark(tag, text) }
         };
-        format!("{} {}", one("del", before), one("ins", after))
-            .trim()
-            .to_owned()
+        format!("{} {}", one("del", before), one("ins", after)).trim().to_owned()
     };
     let Some(pieces) = diff_segments(before, after, limit) else {
         return whole();
@@ -117,14 +106,7 @@ pub(super) fn side_by_side(left: &str, right: &str, limit: TimeLimit) -> [String
     };
     let side = |other: ChangeTag| {
         let own = pieces.iter().filter(|(tag, _)| *tag != other);
-        own.map(|(tag, text)| {
-            if *tag == ChangeTag::Equal {
-                escape(text)
-            } else {
-                mark("mark", text)
-            }
-        })
-        .collect()
+        own.map(|(tag, text)| if *tag == ChangeTag::Equal { escape(text) } else { mark("mark", text) }).collect()
     };
     [side(ChangeTag::Insert), side(ChangeTag::Delete)]
 }
@@ -159,44 +141,24 @@ mod tests {
             "The clean room runs trainer <del>1.4</del> <ins>1.5</ins> and nothing else."
         );
         assert_eq!(inline("a b c d", "a x y d"), "a <del>b c</del> <ins>x y</ins> d");
-        assert_eq!(
-            inline("a b c", "a b c d"),
-            "a b c<ins>d</ins>".replace("c<ins>", "c <ins>")
-        );
+        assert_eq!(inline("a b c", "a b c d"), "a b c<ins>d</ins>".replace("c<ins>", "c <ins>"));
         assert_eq!(inline("same", "same"), "same");
     }
 
     #[test]
     fn unrelated_strings_are_replaced_in_full() {
-        assert_eq!(
-            inline("one two three", "vier fünf"),
-            "<del>one two three</del> <ins>vier fünf</ins>"
-        );
-        assert_eq!(
-            (inline("", "new"), inline("old", "")),
-            ("<ins>new</ins>".into(), "<del>old</del>".into())
-        );
+        assert_eq!(inline("one two three", "vier fünf"), "<del>one two three</del> <ins>vier fünf</ins>");
+        assert_eq!((inline("", "new"), inline("old", "")), ("<ins>new</ins>".into(), "<del>old</del>".into()));
     }
 
     #[test]
     fn side_by_side_marks_words_unique_to_each_side() {
         let [left, right] = side_by_side("fewer than 10 people.", "fewer than 20 people.", TimeLimit::new());
-        assert_eq!(
-            (&*left, &*right),
-            (
-                "fewer than <mark>10</mark> people.",
-                "fewer than <mark>20</mark> people."
-            )
-        );
+        assert_eq!((&*left, &*right), ("fewer than <mark>10</mark> people.", "fewer than <mark>20</mark> people."));
     }
 
     #[test]
     fn html_in_input_is_escaped() {
-        assert!(
-            !inline("<b>a</b> x y", "<i>a</i> x y")
-                .replace("<del>", "")
-                .replace("<ins>", "")
-                .contains("<b>")
-        );
+        assert!(!inline("<b>a</b> x y", "<i>a</i> x y").replace("<del>", "").replace("<ins>", "").contains("<b>"));
     }
 }

@@ -119,13 +119,8 @@ pub(super) async fn list_comments(contract: &str, service: &Service) -> client::
     for change in service.changes(ChangeKind::Documents).await? {
         written.entry(change.id.clone()).or_insert(change);
     }
-    let mut listed: Vec<ListedComment> = ids
-        .into_iter()
-        .map(|id| ListedComment {
-            change: written.remove(&id),
-            id,
-        })
-        .collect();
+    let mut listed: Vec<ListedComment> =
+        ids.into_iter().map(|id| ListedComment { change: written.remove(&id), id }).collect();
     listed.sort_by_key(|comment| comment.change.as_ref().and_then(transaction));
     Ok(listed)
 }
@@ -148,9 +143,7 @@ pub(super) async fn read(
         Some((change.by.as_deref()?, change.transaction_id.as_str()))
     });
     let (documents, authors) = tokio::join!(join_all(documents), TransactionAuthors::look_up(visit, made));
-    let latest = listed
-        .last()
-        .and_then(|comment| Some(comment.change.as_ref()?.transaction_id.clone()));
+    let latest = listed.last().and_then(|comment| Some(comment.change.as_ref()?.transaction_id.clone()));
     let seen = latest.and_then(|latest| seen_before(now, &latest, visit));
     let mut comments = Vec::new();
     for (ListedComment { id, change }, document) in listed.into_iter().zip(documents) {
@@ -162,9 +155,8 @@ pub(super) async fn read(
         let by = change.as_ref().and_then(|change| change.by.as_deref());
         let is_mine = by.is_some() && by == visit.session.member_id();
         let written = change.as_ref().and_then(transaction);
-        let author = change
-            .as_ref()
-            .and_then(|change| Some(authors.get(change.by.as_deref()?, &change.transaction_id)));
+        let author =
+            change.as_ref().and_then(|change| Some(authors.get(change.by.as_deref()?, &change.transaction_id)));
         comments.push(CommentView {
             is_new: !is_mine && seen.is_some_and(|seen| written > Some(seen)),
             author: author.unwrap_or("Someone").to_owned(),
@@ -229,9 +221,7 @@ pub(super) async fn write(visit: PageContext, Path(id): Path<String>, Form(new):
         return refused("The comment is empty.".into());
     }
     if length > MAX_CHARS {
-        return refused(format!(
-            "The comment is {length} characters long, but the limit is {MAX_CHARS}."
-        ));
+        return refused(format!("The comment is {length} characters long, but the limit is {MAX_CHARS}."));
     }
     let service = visit.service();
     let now = TextKind::Contract.read(service, &id).await?;
@@ -246,27 +236,17 @@ pub(super) async fn write(visit: PageContext, Path(id): Path<String>, Form(new):
             None => return refused("The comment that you are replying to has been removed.".into()),
         }
     };
-    let stored = StoredComment {
-        comment: comment.to_owned(),
-        settled,
-        ..about
-    };
+    let stored = StoredComment { comment: comment.to_owned(), settled, ..about };
     // Derive the ID from the content, so that submitting the form twice creates only one comment.
     let content = json!([visit.session.member_id(), stored, new.after]).to_string();
     let digest = hex::encode(crypto::sha256(content.as_bytes()));
     let document = prefix_of(&id) + digest.get(..12).unwrap_or_default();
     let clauses = now.data.as_str().map(text_diff::clauses).unwrap_or_default();
-    let place = stored
-        .locate_clause(&clauses)
-        .map_or_else(|| "comments".to_owned(), |(at, _)| clause_id(at));
+    let place = stored.locate_clause(&clauses).map_or_else(|| "comments".to_owned(), |(at, _)| clause_id(at));
     let contract = id.clone();
     let written = visit
         .session
-        .signed(|service| async move {
-            service
-                .put_member_document(&contract, &document, &json!(stored), None)
-                .await
-        })
+        .signed(|service| async move { service.put_member_document(&contract, &document, &json!(stored), None).await })
         .await;
     match written {
         Err(why) if why.code().as_deref() != Some("DocumentAlreadyExists") => Err(why.into()),
@@ -330,10 +310,7 @@ pub(super) struct RemoveCommentForm {
 /// Removes one of the viewer's own comments.
 pub(super) async fn remove(visit: PageContext, Path(id): Path<String>, Form(named): Form<RemoveCommentForm>) -> Result {
     if !named.comment.starts_with(&prefix_of(&id)) {
-        return Err(Refusal::invalid(
-            "Nothing was removed.",
-            "That comment does not belong to this contract.",
-        ));
+        return Err(Refusal::invalid("Nothing was removed.", "That comment does not belong to this contract."));
     }
     remove_one(&visit, &id, &named.comment).await?;
     Ok(redirect_to(&format!("{}#comments", TextKind::Contract.address(&id))))
@@ -345,10 +322,7 @@ async fn remove_one(visit: &PageContext, contract: &str, comment: &str) -> Resul
     visit
         .session
         .signed(|service| async move {
-            let draft = DraftId::MemberDocument {
-                contract: &contract,
-                id: &comment,
-            };
+            let draft = DraftId::MemberDocument { contract: &contract, id: &comment };
             match service.delete_draft(draft, None).await {
                 // The comment is already gone, so the form was submitted twice.
                 Err(ClientError::Refused { status: 404, .. }) => Ok(()),
@@ -389,11 +363,8 @@ struct DraftAttachments {
 
 impl DraftAttachments {
     async fn fetch(contract: &str, service: &Service) -> client::Result<Self> {
-        let (secrets, of_members, of_users) = tokio::join!(
-            service.secrets(contract),
-            service.member_documents(),
-            service.user_documents(None)
-        );
+        let (secrets, of_members, of_users) =
+            tokio::join!(service.secrets(contract), service.member_documents(), service.user_documents(None));
         let prefix = prefix_of(contract);
         let may_belong = |id: &String| !is_comment(id) || id.starts_with(&prefix);
         let of_members = of_members?.into_iter().filter(may_belong);
@@ -459,10 +430,7 @@ mod tests {
     #[test]
     fn older_comment_format_is_still_readable() {
         let stored: StoredComment = serde_json::from_value(json!({"comment": "Why?", "clause": "2"})).unwrap();
-        assert_eq!(
-            (stored.comment.as_str(), stored.to, stored.settled),
-            ("Why?", None, None)
-        );
+        assert_eq!((stored.comment.as_str(), stored.to, stored.settled), ("Why?", None, None));
         let stored = serde_json::to_value(StoredComment::default()).unwrap();
         assert_eq!(stored, json!({"comment": "", "clause": "", "words": "", "version": ""}));
     }

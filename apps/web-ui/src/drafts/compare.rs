@@ -48,17 +48,9 @@ struct ListedVersion {
 impl ListedVersion {
     /// Returns a plain-text label for this version in a drop-down list.
     fn label(&self) -> String {
-        let author = self
-            .author
-            .as_ref()
-            .map(|author| format!(", {author}"))
-            .unwrap_or_default();
+        let author = self.author.as_ref().map(|author| format!(", {author}")).unwrap_or_default();
         let time = self.time.map(|time| format!(", {}", plain(time))).unwrap_or_default();
-        format!(
-            "{}{}{author}{time}",
-            self.id,
-            if self.is_agreed { ", agreed" } else { "" }
-        )
+        format!("{}{}{author}{time}", self.id, if self.is_agreed { ", agreed" } else { "" })
     }
 }
 
@@ -88,23 +80,12 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
         .map(|draft| ListedVersion {
             id: draft.version.clone(),
             time: draft.time,
-            author: draft
-                .by
-                .as_ref()
-                .map(|by| authors.get(&by.id, &draft.version).to_owned()),
+            author: draft.by.as_ref().map(|by| authors.get(&by.id, &draft.version).to_owned()),
             is_agreed: false,
         })
         .collect();
     if now.state == ContractState::Accepted {
-        versions.insert(
-            0,
-            ListedVersion {
-                id: now.version.clone(),
-                time: None,
-                author: None,
-                is_agreed: true,
-            },
-        );
+        versions.insert(0, ListedVersion { id: now.version.clone(), time: None, author: None, is_agreed: true });
     }
     let total = versions.len();
     versions.truncate(MAX_VERSIONS);
@@ -120,10 +101,7 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
             "The service may still be indexing its ledger. Try again shortly.",
         ));
     };
-    let (one, other) = tokio::join!(
-        version_text(&now, &left.id, &visit),
-        version_text(&now, &right.id, &visit)
-    );
+    let (one, other) = tokio::join!(version_text(&now, &left.id, &visit), version_text(&now, &right.id, &visit));
     let (one, left_purpose) = one?;
     let (other, right_purpose) = other?;
     // The service keeps only the latest version of sealed text, so show that version alone instead of a comparison.

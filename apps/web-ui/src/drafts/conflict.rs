@@ -80,11 +80,7 @@ pub(super) async fn resolve_conflicts(
     let parsed = |name: &str| fields.get(name).and_then(|text| parse(text, is_json).ok());
     let incomplete = || Refusal::invalid("Not saved.", "The form is incomplete. Reload the page and try again.");
     let data = parsed("text").ok_or_else(incomplete)?;
-    let mine = TextChange {
-        data,
-        version: field("version").into(),
-        before: parsed("before"),
-    };
+    let mine = TextChange { data, version: field("version").into(), before: parsed("before") };
     let service = visit.service();
     let mut theirs = kind.read(service, id).await?;
     let base = match &mine.before {
@@ -122,32 +118,15 @@ pub(super) async fn resolve_conflicts(
     match decided {
         Ok(data) if problem.is_none() => {
             let (text, _) = text_diff::editable(&data);
-            let change = TextChange {
-                data,
-                version: theirs.version.clone(),
-                before: Some(theirs.data),
-            };
+            let change = TextChange { data, version: theirs.version.clone(), before: Some(theirs.data) };
             let before = change.before.as_ref().map(|before| text_diff::editable(before).0);
-            let edit = EditedText {
-                text,
-                version: theirs.version,
-                json: is_json,
-                before,
-                ..EditedText::default()
-            };
+            let edit = EditedText { text, version: theirs.version, json: is_json, before, ..EditedText::default() };
             Ok(MergeOutcome::Saves { edit, change })
         }
         _ => {
             let (_, conflicts) = merge(&base, &mine.data, &theirs.data);
-            let found = EditConflict {
-                base,
-                mine,
-                theirs,
-                conflicts,
-            };
-            Ok(MergeOutcome::Asks(
-                render_conflict_page(visit, &found, fields, problem).await,
-            ))
+            let found = EditConflict { base, mine, theirs, conflicts };
+            Ok(MergeOutcome::Asks(render_conflict_page(visit, &found, fields, problem).await))
         }
     }
 }
@@ -158,21 +137,14 @@ async fn render_conflict_page(
     fields: &MergeFields,
     problem: Option<String>,
 ) -> Response {
-    let EditConflict {
-        base,
-        mine,
-        theirs,
-        conflicts,
-    } = found;
+    let EditConflict { base, mine, theirs, conflicts } = found;
     let written = theirs.current_draft_record(visit.service()).await;
     let other = TransactionAuthors::draft_author(visit, written.as_ref()).await;
     let is_sealed = theirs.seal != Seal::None;
     let kept = |data: &Value| is_sealed.then(|| text_diff::editable(data).0);
     let limit = TimeLimit::new();
-    let places = (1..)
-        .zip(conflicts)
-        .map(|(number, conflict)| ConflictView::new(number, conflict, fields, limit))
-        .collect();
+    let places =
+        (1..).zip(conflicts).map(|(number, conflict)| ConflictView::new(number, conflict, fields, limit)).collect();
     let (text, is_text) = text_diff::editable(&mine.data);
     let their_name = format!("{}, {}", other.as_deref().unwrap_or("Theirs"), theirs.version);
     let asking = DraftsConflictPage {
@@ -198,15 +170,7 @@ async fn render_conflict_page(
 
 impl ConflictView {
     fn new(number: usize, conflict: &Conflict, fields: &MergeFields, limit: TimeLimit) -> Self {
-        let Conflict {
-            path,
-            clause,
-            before,
-            mine,
-            theirs,
-            gap,
-            ..
-        } = conflict;
+        let Conflict { path, clause, before, mine, theirs, gap, .. } = conflict;
         let name = match clause.as_deref().filter(|_| path.is_empty()) {
             Some(clause) if !clause.is_empty() && before.is_some() => format!("Clause {clause}"),
             Some(clause) if !clause.is_empty() => format!("After clause {clause}"),
@@ -215,11 +179,7 @@ impl ConflictView {
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
         let changed = |after: &Option<String>| document_view::words(&text(before), &text(after), limit);
         let both = || [text(theirs), text(mine)].join(if gap.is_empty() { "\n" } else { gap });
-        let proposed = if before.is_none() {
-            ("Keep both", both())
-        } else {
-            ("Other wording", text(mine))
-        };
+        let proposed = if before.is_none() { ("Keep both", both()) } else { ("Other wording", text(mine)) };
         let written = fields.get(&format!("other-{number}")).cloned();
         Self {
             name,
@@ -236,10 +196,7 @@ impl ConflictView {
 /// Returns a headline that summarises the conflicts.
 fn headline(conflicts: &[Conflict]) -> String {
     let changed = |conflict: &Conflict| {
-        let clause = conflict
-            .clause
-            .clone()
-            .filter(|clause| !clause.is_empty() && conflict.path.is_empty())?;
+        let clause = conflict.clause.clone().filter(|clause| !clause.is_empty() && conflict.path.is_empty())?;
         conflict.before.is_some().then_some(clause)
     };
     let clauses: Option<Vec<String>> = conflicts.iter().map(changed).collect();
@@ -269,38 +226,21 @@ mod tests {
     fn headline_lists_conflicting_clauses() {
         let text = |a: &str, b: &str| json!(format!("1. Purpose\n2. {a}\n3. Data\n4. {b}\n"));
         let base = text("five", "b");
-        assert_eq!(
-            headline_of(&base, &text("ten", "b"), &text("six", "b")),
-            "You both changed clause 2."
-        );
-        assert_eq!(
-            headline_of(&base, &text("ten", "c"), &text("six", "d")),
-            "You both changed clauses 2 and 4."
-        );
+        assert_eq!(headline_of(&base, &text("ten", "b"), &text("six", "b")), "You both changed clause 2.");
+        assert_eq!(headline_of(&base, &text("ten", "c"), &text("six", "d")), "You both changed clauses 2 and 4.");
         let all = |word: &str| json!((1..=30).map(|at| format!("{at}. {word}\n")).collect::<String>());
-        assert_eq!(
-            headline_of(&all("a"), &all("b"), &all("c")),
-            "You both changed 30 clauses."
-        );
+        assert_eq!(headline_of(&all("a"), &all("b"), &all("c")), "You both changed 30 clauses.");
         let more = |clause: &str| json!(format!("a\n\nb\n\n{clause}"));
-        assert_eq!(
-            headline_of(&json!("a\n\nb"), &more("c"), &more("d")),
-            "You both added text in the same place."
-        );
+        assert_eq!(headline_of(&json!("a\n\nb"), &more("c"), &more("d")), "You both added text in the same place.");
         let of = |days: u32| json!({ "days": days });
-        assert_eq!(
-            headline_of(&of(1), &of(2), &of(3)),
-            "You both changed the same passage."
-        );
+        assert_eq!(headline_of(&of(1), &of(2), &of(3)), "You both changed the same passage.");
     }
 
     #[test]
     fn conflict_view_preserves_user_choice() {
         let (_, conflicts) = merge(&json!("a b c\n\nd"), &json!("a b <x>\n\nd"), &json!("a b y\n\nd"));
-        let fields = MergeFields::from([
-            ("choice-1".into(), "other".into()),
-            ("other-1".into(), "mine & theirs".into()),
-        ]);
+        let fields =
+            MergeFields::from([("choice-1".into(), "other".into()), ("other-1".into(), "mine & theirs".into())]);
         let place = ConflictView::new(1, &conflicts[0], &fields, TimeLimit::new());
         assert_eq!((place.name.as_str(), place.choice.as_str()), ("Clause 1", "other"));
         assert_eq!(place.other, ("Other wording", "mine & theirs".into()));

@@ -128,13 +128,7 @@ impl Discussions {
         let discussions = group_into_threads(comments, &clauses);
         let form_token = visit.site.form_token();
         let html = |discussion: &Discussion, is_at_clause: bool| {
-            let one = DiscussionView {
-                now,
-                discussion,
-                is_at_clause,
-                may_write,
-                form_token,
-            };
+            let one = DiscussionView { now, discussion, is_at_clause, may_write, form_token };
             one.render()
         };
         let mut below: BTreeMap<usize, String> = BTreeMap::new();
@@ -152,12 +146,7 @@ impl Discussions {
         }
         let choices = clause_choices(&now.data);
         let on = on.filter(|on| may_write && *on < choices.len());
-        let new = NewComment {
-            now,
-            clauses: &choices,
-            on,
-            form_token,
-        };
+        let new = NewComment { now, clauses: &choices, on, form_token };
         let new = if may_write { Some(new.render()?) } else { None };
         let new = match on {
             Some(on) => {
@@ -166,19 +155,10 @@ impl Discussions {
             }
             None => new,
         };
-        let section = CommentsSection {
-            elsewhere,
-            here,
-            earlier,
-            new: new.map(Safe),
-            may_write,
-        };
+        let section = CommentsSection { elsewhere, here, earlier, new: new.map(Safe), may_write };
         Ok(Self {
             section: Some(Safe(section.render()?)),
-            beside: ClauseAnnotations {
-                comments_at: may_write.then(|| now.address()),
-                below,
-            },
+            beside: ClauseAnnotations { comments_at: may_write.then(|| now.address()), below },
             may_write,
         })
     }
@@ -214,9 +194,7 @@ fn clause_choices(data: &Value) -> Vec<ClauseChoice> {
     let clauses = data.as_str().map(text_diff::clauses).unwrap_or_default();
     let clause = |(at, clause): (usize, &text_diff::Clause<'_>)| ClauseChoice {
         at,
-        label: format!("{} {}", clause.number, first_words(clause.text))
-            .trim()
-            .to_owned(),
+        label: format!("{} {}", clause.number, first_words(clause.text)).trim().to_owned(),
     };
     clauses.iter().enumerate().map(clause).collect()
 }
@@ -248,19 +226,11 @@ mod tests {
 
     #[test]
     fn clause_labels_show_number_and_opening_words() {
-        let text = json!(format!(
-            "1. Purpose\n2. {}\n3. {}",
-            "x".repeat(90),
-            "The data stay here. ".repeat(9)
-        ));
+        let text = json!(format!("1. Purpose\n2. {}\n3. {}", "x".repeat(90), "The data stay here. ".repeat(9)));
         let labels: Vec<String> = clause_choices(&text).into_iter().map(|clause| clause.label).collect();
         assert_eq!(
             labels,
-            [
-                "1 Purpose".to_owned(),
-                format!("2 {}", "x".repeat(80)),
-                "3 The data stay here. …".to_owned()
-            ]
+            ["1 Purpose".to_owned(), format!("2 {}", "x".repeat(80)), "3 The data stay here. …".to_owned()]
         );
         assert!(clause_choices(&json!({"a": 1})).is_empty());
     }
@@ -268,10 +238,7 @@ mod tests {
     #[test]
     fn replies_are_threaded_and_track_resolution() {
         let comment = |id: &str, to: Option<&str>, settled: Option<bool>| {
-            let mut shown = CommentView {
-                id: id.into(),
-                ..CommentView::default()
-            };
+            let mut shown = CommentView { id: id.into(), ..CommentView::default() };
             shown.stored.to = to.map(str::to_owned);
             shown.stored.settled = settled;
             shown

@@ -85,10 +85,7 @@ async fn save_and_respond(
     change: TextChange,
 ) -> Result {
     let named = id.to_owned();
-    let outcome = visit
-        .session
-        .signed(|service| async move { save_draft(&service, kind, &named, change).await })
-        .await;
+    let outcome = visit.session.signed(|service| async move { save_draft(&service, kind, &named, change).await }).await;
     Ok(match outcome {
         Ok(SaveOutcome::Saved { merged: None, version }) => {
             // After a file upload, highlight what the user changed outside the web UI.
@@ -97,10 +94,7 @@ async fn save_and_respond(
             }
             redirect_to(&kind.address(id))
         }
-        Ok(SaveOutcome::Saved {
-            merged: Some(theirs),
-            version,
-        }) => {
+        Ok(SaveOutcome::Saved { merged: Some(theirs), version }) => {
             if let Some(version) = version {
                 highlight_changes_since(kind, visit, id, (&edit.version, version));
             }
@@ -134,13 +128,7 @@ pub(super) fn render_editor(
     edit: &EditedText,
     problem: Option<&str>,
 ) -> Response {
-    let editing = DraftsEditPage {
-        frame: visit.frame(Section::Contracts),
-        kind,
-        id,
-        edit,
-        problem,
-    };
+    let editing = DraftsEditPage { frame: visit.frame(Section::Contracts), kind, id, edit, problem };
     form_page(&editing, problem)
 }
 
@@ -209,9 +197,9 @@ fn validate_reason(typed: &str, seal: Seal) -> Result<String> {
         _ if seal != Seal::None => {
             refused("The text is sealed, but a reason would be visible to everyone. Leave the reason blank.".into())
         }
-        length if length > MAX_REASON_CHARS => refused(format!(
-            "The reason is {length} characters long, but the limit is {MAX_REASON_CHARS}."
-        )),
+        length if length > MAX_REASON_CHARS => {
+            refused(format!("The reason is {length} characters long, but the limit is {MAX_REASON_CHARS}."))
+        }
         _ => Ok(reason),
     }
 }
@@ -219,17 +207,10 @@ fn validate_reason(typed: &str, seal: Seal) -> Result<String> {
 /// Proposes a user document to its approvers.
 async fn propose_to_approvers(visit: &PageContext, now: &CurrentText) -> Result {
     let Some(document) = now.user_document.clone() else {
-        return Err(ClientError::Malformed {
-            what: "the document",
-            why: "it has no approvers".into(),
-        }
-        .into());
+        return Err(ClientError::Malformed { what: "the document", why: "it has no approvers".into() }.into());
     };
     let approvers = approvers(now, visit).await?;
-    visit
-        .session
-        .signed(|service| async move { service.propose_user_document(&document, &approvers).await })
-        .await?;
+    visit.session.signed(|service| async move { service.propose_user_document(&document, &approvers).await }).await?;
     Ok(redirect_to(&now.address()))
 }
 

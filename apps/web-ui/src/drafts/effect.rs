@@ -26,12 +26,7 @@ impl UploadPreview {
     /// Compares the current text with the text that would be saved.
     pub(super) fn new(before: &Value, after: &Value) -> Self {
         let difference = document_view::difference(Some(before), Some(after), TimeLimit::new());
-        let Difference {
-            changes,
-            total,
-            ref changed,
-            ..
-        } = difference;
+        let Difference { changes, total, ref changed, .. } = difference;
         Self {
             count: match changes {
                 0 => "The file matches the current text, so nothing will change".to_owned(),
@@ -55,23 +50,13 @@ mod tests {
     #[test]
     fn upload_of_unrelated_text_is_flagged() {
         let text = |word: &str, changed: usize| {
-            let clause = |n: usize| {
-                format!(
-                    "{n}. Clause {n} is about {}.\n\n",
-                    if n <= changed { word } else { "data" }
-                )
-            };
+            let clause =
+                |n: usize| format!("{n}. Clause {n} is about {}.\n\n", if n <= changed { word } else { "data" });
             Value::from((1..=10).map(clause).collect::<String>())
         };
         let effect = |changed: usize| UploadPreview::new(&text("data", 0), &text("leases", changed));
-        assert_eq!(
-            (effect(1).count.as_str(), effect(1).is_other_text),
-            ("1 of 10 clauses changed", false)
-        );
-        assert_eq!(
-            (effect(9).count.as_str(), effect(9).is_other_text),
-            ("9 of 10 clauses changed", true)
-        );
+        assert_eq!((effect(1).count.as_str(), effect(1).is_other_text), ("1 of 10 clauses changed", false));
+        assert_eq!((effect(9).count.as_str(), effect(9).is_other_text), ("9 of 10 clauses changed", true));
         assert!(effect(0).changed.is_none() && effect(0).count.starts_with("The file matches the current text"));
     }
 }

@@ -25,13 +25,8 @@ const LIMIT_KINDS: [(LimitedKind, &str, &str); 4] = [
 
 /// Time windows offered for a release limit, as `(seconds, label)`. A limit without a window applies to all runs
 /// combined.
-const WINDOWS: [(&str, &str); 5] = [
-    ("", "in total"),
-    ("3600", "per hour"),
-    ("86400", "per day"),
-    ("604800", "per week"),
-    ("2592000", "per 30 days"),
-];
+const WINDOWS: [(&str, &str); 5] =
+    [("", "in total"), ("3600", "per hour"), ("86400", "per day"), ("604800", "per week"), ("2592000", "per 30 days")];
 
 /// The contract terms that can be edited in the form.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -98,10 +93,7 @@ impl TermFields {
     }
 
     pub(super) fn from_form(form: &[(String, String)]) -> Self {
-        let mut fields = Self {
-            budget: BudgetFields::from_form(form),
-            ..Self::default()
-        };
+        let mut fields = Self { budget: BudgetFields::from_form(form), ..Self::default() };
         for (name, value) in form {
             let value = value.trim().to_owned();
             match name.as_str() {
@@ -142,28 +134,12 @@ impl TermFields {
     pub(super) fn from_draft(version: &str, terms: Option<&Value>, purpose: Option<Purpose>) -> Self {
         let terms = terms.map(Terms::from_json_lossy).unwrap_or_default();
         let budget = BudgetFields::from_terms(&terms, purpose);
-        let Terms {
-            parties,
-            sealed,
-            valid_until,
-            limits,
-            budgets: _,
-            results,
-            replaces,
-            private_outputs,
-            spark,
-        } = terms;
-        let ResultTerms {
-            reviewers,
-            needs,
-            recipients,
-            first_reviewers,
-        } = results.unwrap_or_default();
+        let Terms { parties, sealed, valid_until, limits, budgets: _, results, replaces, private_outputs, spark } =
+            terms;
+        let ResultTerms { reviewers, needs, recipients, first_reviewers } = results.unwrap_or_default();
         let reviewers: BTreeSet<String> = reviewers.into_iter().collect();
         let needs = Some(needs).filter(|needs| *needs != reviewers.len() as u64);
-        let members = recipients
-            .into_iter()
-            .filter(|recipient| recipient.kind == PrincipalKind::Member);
+        let members = recipients.into_iter().filter(|recipient| recipient.kind == PrincipalKind::Member);
         let text = |number: Option<u64>| number.map(|number| number.to_string()).unwrap_or_default();
         let limits = LIMIT_KINDS.map(|(kind, _, _)| {
             let found = limits.iter().find(|limit| has_field(limit, &kind));
@@ -195,11 +171,7 @@ impl TermFields {
     /// is dropped.
     pub(super) fn for_replacement(earlier: &CurrentText) -> Self {
         let mut fields = Self::from_draft("", earlier.terms.as_ref(), earlier.purpose);
-        if earlier
-            .known_terms()
-            .valid_until
-            .is_some_and(|end| end.0 <= client::now())
-        {
+        if earlier.known_terms().valid_until.is_some_and(|end| end.0 <= client::now()) {
             fields.until.clear();
         }
         fields.replaces.clone_from(&earlier.id);
@@ -208,11 +180,7 @@ impl TermFields {
 
     /// Returns the terms for a new sealed contract with the same parties as `other`.
     pub(super) fn sealed_for_parties_of(other: &CurrentText) -> Self {
-        Self {
-            parties: Self::from_terms("", other.terms.as_ref()).parties,
-            sealed: true,
-            ..Self::default()
-        }
+        Self { parties: Self::from_terms("", other.terms.as_ref()).parties, sealed: true, ..Self::default() }
     }
 
     /// Returns `terms` updated with the values in these fields.
@@ -243,19 +211,9 @@ impl TermFields {
         };
         set(key::PARTIES, (!self.parties.is_empty()).then(|| json!(self.parties)));
         let end = self.valid_until(&old)?;
-        let is_past = |end: &Value| {
-            end.as_str()
-                .and_then(crate::text::parse)
-                .is_some_and(|end| end <= client::now())
-        };
-        if end
-            .as_ref()
-            .is_some_and(|end| old.get(key::VALID_UNTIL) != Some(end) && is_past(end))
-        {
-            return Err(format!(
-                "The last day, {}, has already passed. Choose a later date.",
-                self.until
-            ));
+        let is_past = |end: &Value| end.as_str().and_then(crate::text::parse).is_some_and(|end| end <= client::now());
+        if end.as_ref().is_some_and(|end| old.get(key::VALID_UNTIL) != Some(end) && is_past(end)) {
+            return Err(format!("The last day, {}, has already passed. Choose a later date.", self.until));
         }
         set(key::VALID_UNTIL, end);
         set(key::LIMITS, self.all_limits(&old)?);
@@ -290,13 +248,7 @@ impl TermFields {
     fn sets_review(&self, old: Option<&Value>, new: &Value) -> bool {
         let roles = |terms: Option<&Value>| {
             let fields = Self::from_terms("", terms);
-            (
-                fields.parties,
-                fields.reviewers,
-                fields.recipients,
-                fields.first,
-                fields.needs,
-            )
+            (fields.parties, fields.reviewers, fields.recipients, fields.first, fields.needs)
         };
         // A new draft has no version, and its old terms are copied from another contract.
         new.get(key::RESULTS).is_some() && (self.version.is_empty() || roles(old) != roles(Some(new)))
@@ -331,20 +283,13 @@ impl TermFields {
         }
         let day = self.until.parse::<Date>().and_then(Date::tomorrow);
         let day = day.map_err(|_| {
-            format!(
-                "{:?} is not a valid date. Enter the last day in the format 2027-06-30.",
-                self.until
-            )
+            format!("{:?} is not a valid date. Enter the last day in the format 2027-06-30.", self.until)
         })?;
         Ok(Some(format!("{day}T00:00:00Z").into()))
     }
 
     fn all_limits(&self, old: &Map<String, Value>) -> Result<Option<Value>, String> {
-        let mut limits: Vec<Value> = old
-            .get(key::LIMITS)
-            .and_then(Value::as_array)
-            .cloned()
-            .unwrap_or_default();
+        let mut limits: Vec<Value> = old.get(key::LIMITS).and_then(Value::as_array).cloned().unwrap_or_default();
         for (limit, (kind, _, words)) in self.limits.iter().zip(LIMIT_KINDS) {
             // Limits on a single key, and additional limits of the same kind, have no form fields and are left
             // unchanged.
@@ -357,12 +302,7 @@ impl TermFields {
             }
             let most = parse_positive_number(&format!("limit for {}", words.to_lowercase()), &limit.most)?;
             let period = (!limit.per.is_empty()).then(|| parse_positive_number("limit period", &limit.per));
-            let new = Limit {
-                kind,
-                item: None,
-                most,
-                per_seconds: period.transpose()?,
-            };
+            let new = Limit { kind, item: None, most, per_seconds: period.transpose()? };
             if new.requires_expiry() && self.until.is_empty() {
                 return Err("A recurring limit requires an end date. Choose a last day for the contract.".into());
             }
@@ -387,9 +327,7 @@ impl TermFields {
         };
         let approve = self.reviewers.len() as u64;
         if needs > approve {
-            return Err(format!(
-                "You cannot require {needs} approvals, because the number of approvers is {approve}."
-            ));
+            return Err(format!("You cannot require {needs} approvals, because the number of approvers is {approve}."));
         }
         let results = ResultTerms {
             reviewers: self.reviewers.iter().cloned().collect(),
@@ -412,17 +350,10 @@ impl TermFields {
             return Err(why.into());
         }
         // The form only lists members, so any other recipient is copied from the previous terms.
-        let previous = old
-            .get(key::RESULTS)
-            .into_iter()
-            .flat_map(|results| results.list(key::RECIPIENTS));
+        let previous = old.get(key::RESULTS).into_iter().flat_map(|results| results.list(key::RECIPIENTS));
         let mut json = results.to_json();
         if let Some(Value::Array(recipients)) = json.get_mut(key::RECIPIENTS) {
-            recipients.extend(
-                previous
-                    .filter(|recipient| recipient_member_id(recipient).is_none())
-                    .cloned(),
-            );
+            recipients.extend(previous.filter(|recipient| recipient_member_id(recipient).is_none()).cloned());
         }
         Ok(Some(json))
     }
@@ -458,10 +389,7 @@ mod tests {
     use super::*;
 
     fn fields(form: &[(&str, &str)]) -> TermFields {
-        let form: Vec<_> = form
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-            .collect();
+        let form: Vec<_> = form.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         TermFields::from_form(&form)
     }
 
@@ -483,10 +411,7 @@ mod tests {
             },
         });
         let read = TermFields::from_terms("2.1", Some(&terms));
-        assert_eq!(
-            (read.until.as_str(), read.limits[0].most.as_str(), read.needs.as_str()),
-            ("2027-06-30", "20", "1")
-        );
+        assert_eq!((read.until.as_str(), read.limits[0].most.as_str(), read.needs.as_str()), ("2027-06-30", "20", "1"));
         assert_eq!((read.limits[1].most.as_str(), read.limits[1].per.as_str()), ("5", "60"));
         assert_eq!(read.limits[1].windows().last().unwrap().1, "per 60 seconds");
         assert_eq!(read.apply(Some(&terms)).unwrap(), terms);
@@ -497,13 +422,8 @@ mod tests {
         let old =
             json!({"validUntil": "2027-06-30T00:00:00Z", "limits": [{"kind": "secret", "most": 1}], "sealed": true});
         assert_eq!(fields(&[("version", "2.1")]).apply(Some(&old)).unwrap(), json!({}));
-        let new = fields(&[
-            ("until", "2028-01-31"),
-            ("party", "ada"),
-            ("party", "birch"),
-            ("most", "7"),
-        ])
-        .apply(Some(&old));
+        let new =
+            fields(&[("until", "2028-01-31"), ("party", "ada"), ("party", "birch"), ("most", "7")]).apply(Some(&old));
         let expected = json!({
             "validUntil": "2028-02-01T00:00:00Z", "limits": [{"kind": "secret", "most": 7}], "parties": ["ada", "birch"],
         });
@@ -512,24 +432,13 @@ mod tests {
 
     #[test]
     fn contract_for_questions_gets_budget_reviewers_and_recipients() {
-        let form = [
-            ("party", "ada"),
-            ("party", "birch"),
-            ("purpose", "queries"),
-            ("budget", "1"),
-        ];
+        let form = [("party", "ada"), ("party", "birch"), ("purpose", "queries"), ("budget", "1")];
         let terms = fields(&form).apply(None).unwrap();
-        assert_eq!(
-            terms["budgets"],
-            json!([{"name": "privacy of people", "most": 1000, "unit": "rho"}])
-        );
+        assert_eq!(terms["budgets"], json!([{"name": "privacy of people", "most": 1000, "unit": "rho"}]));
         let results = Terms::parse(&terms).unwrap().results.unwrap();
         assert_eq!((results.needs, results.recipients.len()), (2, 2));
         assert!(results.is_reviewable());
-        assert_eq!(
-            TermFields::from_terms("2.1", Some(&terms)).apply(Some(&terms)).unwrap(),
-            terms
-        );
+        assert_eq!(TermFields::from_terms("2.1", Some(&terms)).apply(Some(&terms)).unwrap(), terms);
 
         assert_eq!(fields(&form).apply(Some(&terms)).unwrap(), terms);
 
@@ -544,12 +453,7 @@ mod tests {
             chosen.apply(None).unwrap()["results"],
             json!({"reviewers": ["ada"], "needs": 1, "recipients": [{"id": "birch", "idType": "member"}]})
         );
-        assert!(
-            fields(&form[2..])
-                .apply(None)
-                .unwrap_err()
-                .contains("Select the parties")
-        );
+        assert!(fields(&form[2..]).apply(None).unwrap_err().contains("Select the parties"));
     }
 
     #[test]
@@ -558,12 +462,7 @@ mod tests {
         let terms = Terms::parse(&fields(&form).apply(None).unwrap()).unwrap();
         assert_eq!(fields(&form).purpose, Some(Purpose::Jobs));
         assert!(terms.budgets.is_empty() && terms.results.unwrap().reviewers == ["ada"]);
-        assert!(
-            fields(&form[..2])
-                .apply(None)
-                .unwrap_err()
-                .contains("Select the parties")
-        );
+        assert!(fields(&form[..2]).apply(None).unwrap_err().contains("Select the parties"));
     }
 
     #[test]
@@ -612,11 +511,7 @@ mod tests {
         ] {
             assert!(form(more).apply(old).unwrap_err().contains("who hosts"), "{more:?}");
         }
-        assert!(
-            form(&[unanswered, draft, ("until", "2099-06-30")])
-                .apply(Some(&old))
-                .is_ok()
-        );
+        assert!(form(&[unanswered, draft, ("until", "2099-06-30")]).apply(Some(&old)).is_ok());
         assert!(fields(&[parties[0], parties[1], unanswered]).apply(None).is_ok());
     }
 
@@ -637,12 +532,7 @@ mod tests {
     #[test]
     fn private_outputs_and_spark_need_reviewers() {
         for (field, term) in [("private-outputs", "privateOutputs"), ("spark", "spark")] {
-            let form = [
-                ("party", "ada"),
-                (field, "yes"),
-                ("reviewer", "ada"),
-                ("recipient", "ada"),
-            ];
+            let form = [("party", "ada"), (field, "yes"), ("reviewer", "ada"), ("recipient", "ada")];
             assert_eq!(fields(&form).apply(None).unwrap()[term], true);
             assert!(fields(&form[..2]).apply(None).unwrap_err().starts_with("To allow"));
         }
@@ -664,62 +554,27 @@ mod tests {
     fn each_release_kind_has_separate_limit() {
         let limits = |form: &[(&str, &str)]| fields(form).apply(None).map(|terms| terms["limits"].clone());
         assert_eq!(
-            limits(&[
-                ("most-token", "3"),
-                ("per-token", "3600"),
-                ("most", "9"),
-                ("per", ""),
-                ("until", "2100-01-31")
-            ]),
+            limits(&[("most-token", "3"), ("per-token", "3600"), ("most", "9"), ("per", ""), ("until", "2100-01-31")]),
             Ok(json!([{"kind": "secret", "most": 9}, {"kind": "token", "most": 3, "perSeconds": 3600}]))
         );
-        assert!(
-            limits(&[("most-token", "3"), ("per-token", "3600")])
-                .unwrap_err()
-                .contains("last day")
-        );
+        assert!(limits(&[("most-token", "3"), ("per-token", "3600")]).unwrap_err().contains("last day"));
         assert!(limits(&[("most", "0")]).unwrap_err().contains("at least 1"));
     }
 
     #[test]
     fn errors_describe_invalid_field() {
-        assert!(
-            fields(&[("most", "many")])
-                .apply(None)
-                .unwrap_err()
-                .contains("\"many\"")
-        );
+        assert!(fields(&[("most", "many")]).apply(None).unwrap_err().contains("\"many\""));
         assert!(
             fields(&[("party", "ada"), ("reviewer", "ada")])
                 .apply(None)
                 .unwrap_err()
                 .contains("who approves results and who receives them")
         );
-        let two = [
-            ("party", "ada"),
-            ("reviewer", "ada"),
-            ("recipient", "ada"),
-            ("needs", "2"),
-        ];
-        assert!(
-            fields(&two)
-                .apply(None)
-                .unwrap_err()
-                .contains("cannot require 2 approvals")
-        );
+        let two = [("party", "ada"), ("reviewer", "ada"), ("recipient", "ada"), ("needs", "2")];
+        assert!(fields(&two).apply(None).unwrap_err().contains("cannot require 2 approvals"));
         assert_eq!(fields(&[("replaces", "Lease 2026")]).replaces, "Lease-2026");
-        assert!(
-            fields(&[("until", "2020-01-31")])
-                .apply(None)
-                .unwrap_err()
-                .contains("has already passed")
-        );
-        assert!(
-            fields(&[("sealed", "yes")])
-                .apply(None)
-                .unwrap_err()
-                .contains("Select the parties")
-        );
+        assert!(fields(&[("until", "2020-01-31")]).apply(None).unwrap_err().contains("has already passed"));
+        assert!(fields(&[("sealed", "yes")]).apply(None).unwrap_err().contains("Select the parties"));
     }
 
     #[test]
@@ -735,14 +590,7 @@ mod tests {
         ];
         let said = |more: &[(&str, &str)]| fields(&[&both[..], more].concat()).apply(None);
         assert!(said(&[]).unwrap_err().contains("Select who reviews first"));
-        assert_eq!(
-            said(&[("first", "ada")]).unwrap()["results"]["firstReviewers"],
-            json!(["ada"])
-        );
-        assert!(
-            said(&[("first", "cedar")])
-                .unwrap_err()
-                .contains("must also be an approver")
-        );
+        assert_eq!(said(&[("first", "ada")]).unwrap()["results"]["firstReviewers"], json!(["ada"]));
+        assert!(said(&[("first", "cedar")]).unwrap_err().contains("must also be an approver"));
     }
 }

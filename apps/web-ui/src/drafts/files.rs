@@ -42,11 +42,7 @@ pub(super) async fn download(kind: TextKind, visit: PageContext, id: String, for
         "docx" => {
             let written = docx::write(&id, &text, &version_marker(&now));
             let failed = |why: docx::ZipError| {
-                Refusal::new(
-                    StatusCode::INTERNAL_SERVER_ERROR,
-                    "The file could not be created.",
-                    why.to_string(),
-                )
+                Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "The file could not be created.", why.to_string())
             };
             (written.map_err(failed)?, docx::DOCX)
         }
@@ -64,17 +60,13 @@ fn version_marker(now: &CurrentText) -> String {
 
 /// Returns the base file name for a draft, without the version.
 fn file_stem(id: &str) -> String {
-    id.chars()
-        .filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c))
-        .collect()
+    id.chars().filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c)).collect()
 }
 
 /// Returns the version from which a file was created, using its embedded marker or its file name, such as
 /// `trial-2.31 (1).docx`.
 fn source_version(now: &CurrentText, read: &docx::FileText, name: &str) -> Option<TxId> {
-    let marked = read
-        .mark
-        .strip_prefix(&format!("{} {} ", now.kind.collection(), now.id));
+    let marked = read.mark.strip_prefix(&format!("{} {} ", now.kind.collection(), now.id));
     let named = || {
         let (_, rest) = name.split_once(&format!("{}-", file_stem(&now.id)))?;
         let is_part = |c: char| c.is_ascii_digit() || c == '.';
@@ -89,9 +81,7 @@ fn source_version(now: &CurrentText, read: &docx::FileText, name: &str) -> Optio
 async fn find_nearest_version(now: &CurrentText, service: &Service, text: &str) -> client::Result<TxId> {
     let versions = service.draft_versions(now.draft())?.all().await?;
     let versions = versions.iter().rev().filter(|version| version.version != now.version);
-    let earlier = versions
-        .take(MAX_COMPARED)
-        .map(|version| now.earlier(service, &version.version));
+    let earlier = versions.take(MAX_COMPARED).map(|version| now.earlier(service, &version.version));
     let earlier = join_all(earlier.collect::<Vec<_>>()).await;
     let earlier = earlier.into_iter().flatten().map(|draft| (draft.version, draft.data));
     let mut versions = vec![(now.version.clone(), now.data.clone())];
@@ -108,9 +98,7 @@ async fn find_nearest_version(now: &CurrentText, service: &Service, text: &str) 
 fn most_similar_version<'a>(text: &str, versions: &'a [(String, Value)]) -> Option<&'a str> {
     let of_file: BTreeSet<String> = lines::normalized_lines(text).into_iter().collect();
     let difference = |data: &Value| {
-        let of_version = lines::normalized_lines(&text_diff::editable(data).0)
-            .into_iter()
-            .collect();
+        let of_version = lines::normalized_lines(&text_diff::editable(data).0).into_iter().collect();
         of_file.symmetric_difference(&of_version).count()
     };
     let (_, oldest) = versions.iter().rev().min_by_key(|(_, data)| difference(data))?;
@@ -131,13 +119,7 @@ pub(super) async fn upload(kind: TextKind, visit: PageContext, id: String, form:
     }
     let present = EditedText::from_current(&now);
     let Some(file) = form.file("file") else {
-        return Ok(edit::render_editor(
-            &visit,
-            kind,
-            &id,
-            &present,
-            Some("Choose a file first."),
-        ));
+        return Ok(edit::render_editor(&visit, kind, &id, &present, Some("Choose a file first.")));
     };
     let mut read = match docx::read(&file.content) {
         Ok(read) => read,
@@ -170,21 +152,14 @@ pub(super) async fn upload(kind: TextKind, visit: PageContext, id: String, form:
     let version = version.map_or(now.version.clone(), |version| version.to_string());
     let mut effect = None;
     if now.data.is_string() {
-        let base = if version == now.version {
-            now.data.clone()
-        } else {
-            merge_base(visit.service(), &now, &version).await?
-        };
+        let base =
+            if version == now.version { now.data.clone() } else { merge_base(visit.service(), &now, &version).await? };
         if read.mark.is_empty() {
             read.text = lines::restore_spacing(&text_diff::editable(&base).0, &read.text);
         }
         // For the preview, first merge in any edits that others have saved since the file's version.
         let mine = Value::from(read.text.as_str());
-        let after = if version == now.version {
-            mine
-        } else {
-            merge(&base, &mine, &now.data).0
-        };
+        let after = if version == now.version { mine } else { merge(&base, &mine, &now.data).0 };
         effect = Some(UploadPreview::new(&now.data, &after));
     }
     let changed = EditedText {
@@ -210,19 +185,13 @@ pub(super) async fn upload_new(visit: PageContext, form: MultipartForm) -> Resul
     if new.id.is_empty() {
         let name = file.name.rsplit_once('.').map_or(file.name.as_str(), |(name, _)| name);
         let is_plain = |c: &char| c.is_ascii_alphanumeric() || " ._-".contains(*c);
-        new.id = name
-            .chars()
-            .filter(is_plain)
-            .collect::<String>()
-            .trim_start_matches('.')
-            .to_owned();
+        new.id = name.chars().filter(is_plain).collect::<String>().trim_start_matches('.').to_owned();
     }
     match docx::read(&file.content) {
         Ok(read) => {
             new.remarks = read.remarks;
             if !new.text.trim().is_empty() && new.text != read.text {
-                new.remarks
-                    .push("The imported text has replaced the text that you had entered.".into());
+                new.remarks.push("The imported text has replaced the text that you had entered.".into());
                 let before = Value::from(new.text.as_str());
                 new.effect = Some(UploadPreview::new(&before, &Value::from(read.text.as_str())));
             }
@@ -255,25 +224,12 @@ mod tests {
             whole: Value::Null,
         };
         let version = |mark: &str, name: &str| {
-            let read = docx::FileText {
-                text: String::new(),
-                mark: mark.into(),
-                remarks: Vec::new(),
-            };
+            let read = docx::FileText { text: String::new(), mark: mark.into(), remarks: Vec::new() };
             source_version(&now, &read, name).map(|version| version.to_string())
         };
         assert_eq!(version(&version_marker(&now), "a.docx").as_deref(), Some("2.40"));
-        for name in [
-            "trial7-2.31.docx",
-            "Copy of trial7-2.31 (1).docx",
-            "trial7-2.31.txt",
-            "trial7-2.31, Lea.txt",
-        ] {
-            assert_eq!(
-                version("/ui/contracts other 2.5", name).as_deref(),
-                Some("2.31"),
-                "{name}"
-            );
+        for name in ["trial7-2.31.docx", "Copy of trial7-2.31 (1).docx", "trial7-2.31.txt", "trial7-2.31, Lea.txt"] {
+            assert_eq!(version("/ui/contracts other 2.5", name).as_deref(), Some("2.31"), "{name}");
         }
         assert_eq!(version("", "contract-2026.docx"), None);
     }
@@ -281,11 +237,7 @@ mod tests {
     #[test]
     fn unversioned_file_does_not_overwrite_later_edits() {
         let text = |clause: &str| format!("Purpose.\n\n{clause}\n\nSupervision.");
-        let versions = [
-            ("2.40", "Data go after 14 days."),
-            ("2.31", "Data stay."),
-            ("2.30", "Data stay."),
-        ];
+        let versions = [("2.40", "Data go after 14 days."), ("2.31", "Data stay."), ("2.30", "Data stay.")];
         let versions = versions.map(|(version, clause)| (version.to_owned(), Value::from(text(clause))));
         let found = |clause: &str| most_similar_version(&text(clause), &versions);
         assert_eq!(found("Nobody keeps them."), Some("2.31"));

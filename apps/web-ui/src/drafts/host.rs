@@ -43,10 +43,8 @@ impl NodeHost {
         } else if results.needed() < results.reviewers.len() {
             Err("Every reviewer must approve before the host reads a result. Leave the number of approvals blank.")
         } else if results.looks_early(&Principal::member(host)) {
-            Err(
-                "The host of the nodes would read results before the other reviewers approve them. For the host, \
-                 clear “Reviews first”, and select “Approves results” only together with “Receives results”.",
-            )
+            Err("The host of the nodes would read results before the other reviewers approve them. For the host, \
+                 clear “Reviews first”, and select “Approves results” only together with “Receives results”.")
         } else {
             Ok(())
         }

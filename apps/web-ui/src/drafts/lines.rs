@@ -33,9 +33,7 @@ fn lines(text: &str) -> Vec<Line<'_>> {
 
 /// Returns each non-empty line with its whitespace normalised.
 pub(super) fn normalized_lines(text: &str) -> Vec<String> {
-    let words = lines(text)
-        .into_iter()
-        .map(|line| line.text.split_whitespace().collect::<Vec<_>>().join(" "));
+    let words = lines(text).into_iter().map(|line| line.text.split_whitespace().collect::<Vec<_>>().join(" "));
     words.collect()
 }
 
@@ -48,29 +46,17 @@ pub(super) fn restore_spacing(earlier: &str, text: &str) -> String {
     let mut gaps: Vec<&str> = after.iter().map(|line| line.gap).collect();
     for op in capture_diff_slices(Algorithm::Patience, &normalized_lines(earlier), &normalized_lines(text)) {
         let (old, new) = match op {
-            DiffOp::Equal {
-                old_index,
-                new_index,
-                len,
-            } => (old_index..old_index + len, new_index..new_index + len),
-            DiffOp::Replace {
-                old_index,
-                old_len,
-                new_index,
-                new_len,
-            } => (old_index..old_index + old_len, new_index..new_index + new_len),
+            DiffOp::Equal { old_index, new_index, len } => (old_index..old_index + len, new_index..new_index + len),
+            DiffOp::Replace { old_index, old_len, new_index, new_len } => {
+                (old_index..old_index + old_len, new_index..new_index + new_len)
+            }
             DiffOp::Delete { .. } => continue,
             // An inserted line takes the spacing of the line that follows it.
-            DiffOp::Insert {
-                old_index,
-                new_index,
-                new_len,
-            } => (old_index..old_index + 1, new_index..new_index + new_len),
+            DiffOp::Insert { old_index, new_index, new_len } => {
+                (old_index..old_index + 1, new_index..new_index + new_len)
+            }
         };
-        let last = before
-            .get(old.end.saturating_sub(1))
-            .or(before.last())
-            .map(|line| line.gap);
+        let last = before.get(old.end.saturating_sub(1)).or(before.last()).map(|line| line.gap);
         for (place, index) in new.enumerate() {
             let gap = before.get(old.start + place).filter(|_| old.start + place < old.end);
             let gap = gap.map(|line| line.gap).or(last);
@@ -94,9 +80,7 @@ mod tests {
         let text = "Lease\n\n1. Data\n1.1 Ada gives them.\n(a) Without names.\n\n2. Fees\nNone.\n";
         let file = |text: &str| text.replace("\n\n", "\n").replace('\n', "\n\n");
         assert_eq!(restore_spacing(text, &file(text)), text);
-        let changed = text
-            .replace("gives", "lends")
-            .replace("None.\n", "None.\n2.1 Taxes are extra.\n");
+        let changed = text.replace("gives", "lends").replace("None.\n", "None.\n2.1 Taxes are extra.\n");
         assert_eq!(restore_spacing(text, &file(&changed)), changed);
         let shorter = text.replace("(a) Without names.\n", "");
         assert_eq!(restore_spacing(text, &file(&shorter)), shorter);

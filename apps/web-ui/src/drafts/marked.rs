@@ -59,17 +59,16 @@ impl DraftChanges {
         }
         let service = visit.service();
         let past = load_history(now.draft(), service).await?;
-        let ended = past
-            .last_unsuccessful_proposal()
-            .filter(|_| now.state == ContractState::Draft)
-            .map(|decided| UnsuccessfulProposal {
+        let ended = past.last_unsuccessful_proposal().filter(|_| now.state == ContractState::Draft).map(|decided| {
+            UnsuccessfulProposal {
                 against: decided
                     .against
                     .iter()
                     .map(|(id, reason)| (visit.names.of(id).to_owned(), reason.clone()))
                     .collect(),
                 decided,
-            });
+            }
+        });
         let readings = visit.site.readings().for_draft(now.draft(), service);
         let read = readings.last_read(&past, &now.version).await?;
         readings.mark_shown(&now.version);
@@ -78,25 +77,12 @@ impl DraftChanges {
             _ => ReadBaseline::Nothing,
         };
         let Some(read) = read.filter(|_| now.seal != Seal::Closed) else {
-            return Ok(Self {
-                known: sealed,
-                ended,
-                ..Self::default()
-            });
+            return Ok(Self { known: sealed, ended, ..Self::default() });
         };
         let (terms, have_changed) = terms_since(&read, now, visit)?;
         let marks = have_changed.then(|| format!("Changes since {} are highlighted", read.since()));
-        let known = if read.has_text() {
-            ReadBaseline::Version(Box::new(read))
-        } else {
-            sealed
-        };
-        Ok(Self {
-            known,
-            terms: Some(terms),
-            marks,
-            ended,
-        })
+        let known = if read.has_text() { ReadBaseline::Version(Box::new(read)) } else { sealed };
+        Ok(Self { known, terms: Some(terms), marks, ended })
     }
 
     /// Renders the text with its highlighted changes, signatures and comments.
@@ -140,11 +126,7 @@ fn terms_since(read: &LastRead, now: &CurrentText, visit: &PageContext) -> Resul
     let none = Value::Object(serde_json::Map::new());
     let earlier = read.draft.terms.as_ref().unwrap_or(&none);
     let present = now.terms.as_ref().unwrap_or(&none);
-    let terms = change::contract_section(
-        "",
-        Some((read.purpose, earlier)),
-        (now.purpose, Some(present)),
-        &visit.names,
-    )?;
+    let terms =
+        change::contract_section("", Some((read.purpose, earlier)), (now.purpose, Some(present)), &visit.names)?;
     Ok((terms.body, earlier != present || read.purpose != now.purpose))
 }

@@ -38,13 +38,7 @@ impl EditedText {
     pub(super) fn from_current(now: &CurrentText) -> Self {
         let (text, is_text) = text_diff::editable(&now.data);
         let before = (now.seal == Seal::Open).then(|| text.clone());
-        Self {
-            text,
-            version: now.version.clone(),
-            json: !is_text,
-            before,
-            ..Self::default()
-        }
+        Self { text, version: now.version.clone(), json: !is_text, before, ..Self::default() }
     }
 }
 
@@ -64,10 +58,7 @@ pub(super) struct TextChange {
 pub(super) enum SaveOutcome {
     /// The edit was saved. `version` is set if a new version was created, and `merged` is the other author's version
     /// that was merged in, if any.
-    Saved {
-        merged: Option<String>,
-        version: Option<TxId>,
-    },
+    Saved { merged: Option<String>, version: Option<TxId> },
     /// A concurrent version changed the same part of the text.
     Conflict(Box<EditConflict>),
     /// Nothing was saved, for the given reason.
@@ -114,19 +105,10 @@ pub(super) async fn save_draft(
         };
         let (both, conflicts) = merge(&base, &change.data, &now.data);
         if !conflicts.is_empty() {
-            return Ok(SaveOutcome::Conflict(Box::new(EditConflict {
-                base,
-                mine: change,
-                theirs: now,
-                conflicts,
-            })));
+            return Ok(SaveOutcome::Conflict(Box::new(EditConflict { base, mine: change, theirs: now, conflicts })));
         }
         merged = Some(now.version.clone());
-        change = TextChange {
-            data: both,
-            version: now.version,
-            before: Some(now.data),
-        };
+        change = TextChange { data: both, version: now.version, before: Some(now.data) };
     }
     Ok(SaveOutcome::Refused(
         "Your changes could not be merged because others keep saving new versions. Coordinate with them, then save \
@@ -188,9 +170,9 @@ pub(super) fn parse(text: &str, is_json: bool) -> Result<Value, String> {
         Ok(Value::String(text)) if text.is_empty() => Err("The text is empty.".into()),
         Ok(document) => Ok(document),
         Err(StorableJsonError::Json(why)) => Err(format!("The text is not valid JSON: {why}.")),
-        Err(StorableJsonError::Number(number)) => Err(format!(
-            "The service cannot store one of the numbers exactly: {number}."
-        )),
+        Err(StorableJsonError::Number(number)) => {
+            Err(format!("The service cannot store one of the numbers exactly: {number}."))
+        }
     }
 }
 

@@ -13,14 +13,8 @@ const MAX_CHARS: usize = 48;
 const MAX_TRIES: usize = 20;
 
 /// Two-letter transliterations of umlauts, used for German and for unrecognised languages.
-const UMLAUT_TRANSLITERATIONS: [(char, &str); 6] = [
-    ('ä', "ae"),
-    ('ö', "oe"),
-    ('ü', "ue"),
-    ('Ä', "Ae"),
-    ('Ö', "Oe"),
-    ('Ü', "Ue"),
-];
+const UMLAUT_TRANSLITERATIONS: [(char, &str); 6] =
+    [('ä', "ae"), ('ö', "oe"), ('ü', "ue"), ('Ä', "Ae"), ('Ö', "Oe"), ('Ü', "Ue")];
 
 /// Returns whether `name` is a valid name on the service.
 pub(super) fn is_valid_name(kind: TextKind, name: &str, service: &Service) -> bool {
@@ -60,19 +54,12 @@ fn name_from_title(title: &str, text: &str) -> Option<String> {
     let is_german = ["de", ""].contains(&language(text));
     let spelled: String = title
         .chars()
-        .map(|c| {
-            match UMLAUT_TRANSLITERATIONS
-                .iter()
-                .find(|(letter, _)| *letter == c && is_german)
-            {
-                Some((_, letters)) => (*letters).to_owned(),
-                None => any_ascii::any_ascii_char(c).to_owned(),
-            }
+        .map(|c| match UMLAUT_TRANSLITERATIONS.iter().find(|(letter, _)| *letter == c && is_german) {
+            Some((_, letters)) => (*letters).to_owned(),
+            None => any_ascii::any_ascii_char(c).to_owned(),
         })
         .collect();
-    let words = spelled
-        .split(|c: char| !c.is_ascii_alphanumeric())
-        .filter(|word| !word.is_empty());
+    let words = spelled.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let mut name = String::new();
     for word in words {
         if name.len() + word.len() >= MAX_CHARS {
@@ -116,17 +103,11 @@ mod tests {
             assert_eq!(name_from_title(title, "").as_deref(), expected, "{title}");
         }
         let turkish = "Taraflar, çalışma verilerinin yalnızca korunan odada değerlendirileceğini kabul eder.";
-        assert_eq!(
-            name_from_title("Gün sözleşmesi", turkish).as_deref(),
-            Some("gun-sozlesmesi")
-        );
+        assert_eq!(name_from_title("Gün sözleşmesi", turkish).as_deref(), Some("gun-sozlesmesi"));
     }
 
     #[test]
     fn next_name_increments_suffix() {
-        assert_eq!(
-            ["trial", "trial-2", "lease-2026"].map(next_name),
-            ["trial-2", "trial-3", "lease-2026-2"]
-        );
+        assert_eq!(["trial", "trial-2", "lease-2026"].map(next_name), ["trial-2", "trial-3", "lease-2026-2"]);
     }
 }

@@ -151,12 +151,8 @@ impl NewDraftForm {
         purpose: Option<Purpose>,
         terms: Option<Value>,
     ) -> client::Result<TxId> {
-        let details = DraftDetails {
-            contract: Some(self.contract.trim().to_owned()),
-            terms,
-            purpose,
-            ..DraftDetails::default()
-        };
+        let details =
+            DraftDetails { contract: Some(self.contract.trim().to_owned()), terms, purpose, ..DraftDetails::default() };
         self.kind().write(service, &self.name(), data, &details, None).await
     }
 }
@@ -164,12 +160,7 @@ impl NewDraftForm {
 pub(super) async fn form(visit: PageContext, Query(mut new): Query<NewDraftForm>) -> Result {
     if !new.beside.is_empty() {
         let sealed = terms::read_with_current_terms(visit.service(), &new.beside).await?;
-        return Ok(render_form(
-            &visit,
-            &new,
-            &TermFields::sealed_for_parties_of(&sealed),
-            None,
-        ));
+        return Ok(render_form(&visit, &new, &TermFields::sealed_for_parties_of(&sealed), None));
     }
     if !new.again.is_empty()
         && let Some((last, purpose)) = removed::last_version(new.kind(), &new.again, visit.service()).await?
@@ -180,12 +171,7 @@ pub(super) async fn form(visit: PageContext, Query(mut new): Query<NewDraftForm>
             (new.text, _) = text_diff::editable(&last.data);
         }
         new.load_contract_seal(visit.service()).await?;
-        return Ok(render_form(
-            &visit,
-            &new,
-            &TermFields::from_draft("", last.terms.as_ref(), purpose),
-            None,
-        ));
+        return Ok(render_form(&visit, &new, &TermFields::from_draft("", last.terms.as_ref(), purpose), None));
     }
     new.load_contract_seal(visit.service()).await?;
     if new.after.is_empty() {
@@ -194,11 +180,7 @@ pub(super) async fn form(visit: PageContext, Query(mut new): Query<NewDraftForm>
     let earlier = terms::read_with_current_terms(visit.service(), &new.after).await?;
     let fields = TermFields::for_replacement(&earlier);
     let (text, _) = text_diff::editable(&earlier.data);
-    let next = NewDraftForm {
-        id: next_name(&earlier.id),
-        text,
-        ..new
-    };
+    let next = NewDraftForm { id: next_name(&earlier.id), text, ..new };
     Ok(render_form(&visit, &next, &fields, None))
 }
 
@@ -229,10 +211,9 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
     };
     let read = parse(&new.text, is_json).and_then(|data| Ok((data, fields.apply(earlier.as_ref())?)));
     let (data, terms) = match read {
-        Ok((data, terms)) => (
-            data,
-            Some(terms).filter(|terms| terms.as_object().is_some_and(|terms| !terms.is_empty())),
-        ),
+        Ok((data, terms)) => {
+            (data, Some(terms).filter(|terms| terms.as_object().is_some_and(|terms| !terms.is_empty())))
+        }
         Err(why) => return Ok(render_form(&visit, &new, &fields, Some(&why))),
     };
     let name = new.name();
@@ -259,21 +240,14 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
     let written = new.clone();
     let purpose = fields.purpose.filter(|_| new.kind() == TextKind::Contract);
     let sent = (data.clone(), purpose, terms.clone());
-    match visit
-        .session
-        .signed(|service| async move { written.write(&service, &data, purpose, terms).await })
-        .await
-    {
+    match visit.session.signed(|service| async move { written.write(&service, &data, purpose, terms).await }).await {
         Ok(_) => Ok(redirect_to(&new.kind().address(&new.name()))),
         // The form was submitted twice, and the first submission saved the draft.
         Err(why) if why.status() == 409 && new.is_saved(visit.service(), &sent).await => {
             Ok(redirect_to(&new.kind().address(&new.name())))
         }
         Err(why) if why.status() == 409 => {
-            let why = format!(
-                "A {} with this name already exists. Choose another name.",
-                new.kind().noun()
-            );
+            let why = format!("A {} with this name already exists. Choose another name.", new.kind().noun());
             Ok(render_form(&visit, &new, &fields, Some(&why)))
         }
         Err(why) => {
@@ -319,10 +293,7 @@ mod tests {
 
     #[test]
     fn spaces_in_name_become_hyphens() {
-        let new = NewDraftForm {
-            id: " readmissions by  district ".into(),
-            ..NewDraftForm::default()
-        };
+        let new = NewDraftForm { id: " readmissions by  district ".into(), ..NewDraftForm::default() };
         assert_eq!(new.name(), "readmissions-by-district");
     }
 

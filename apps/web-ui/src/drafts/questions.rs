@@ -63,10 +63,7 @@ impl BudgetFields {
             Some(Purpose::Queries) => own.is_none() && !terms.budgets.is_empty(),
             None => false,
         };
-        let others = terms
-            .budgets
-            .iter()
-            .filter(|budget| is_fixed || budget.name != DEFAULT_BUDGET);
+        let others = terms.budgets.iter().filter(|budget| is_fixed || budget.name != DEFAULT_BUDGET);
         Self {
             is_shown: true,
             is_fixed,
@@ -91,11 +88,7 @@ impl BudgetFields {
     }
 
     pub(super) fn total(&self) -> &str {
-        if self.total.is_empty() {
-            default_budget::TOTAL
-        } else {
-            &self.total
-        }
+        if self.total.is_empty() { default_budget::TOTAL } else { &self.total }
     }
 
     pub(super) fn unit_name(&self) -> &'static str {
@@ -131,9 +124,7 @@ impl BudgetFields {
     /// Returns a user-facing message if the total is invalid.
     pub(super) fn apply(&self, old: &Map<String, Value>) -> Result<Option<Value>, String> {
         let mut budgets = old.list(key::BUDGETS).to_vec();
-        let position = budgets
-            .iter()
-            .position(|budget| budget.text("name") == Some(DEFAULT_BUDGET));
+        let position = budgets.iter().position(|budget| budget.text("name") == Some(DEFAULT_BUDGET));
         let known = Terms::from_json_lossy(&old.clone().into());
         if !self.is_shown || self.is_fixed || !(self.is_chosen || is_for_questions(&known)) {
             return Ok(old.get(key::BUDGETS).cloned());
@@ -177,10 +168,7 @@ mod tests {
     use super::*;
 
     fn applied(form: &[(&str, &str)], budgets: &Value) -> Result<Value, String> {
-        let form: Vec<_> = form
-            .iter()
-            .map(|(name, value)| (name.to_string(), value.to_string()))
-            .collect();
+        let form: Vec<_> = form.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
         let old = json!({ "budgets": budgets, "results": {"reviewers": ["ada"], "needs": 1, "recipients": []} });
         let new = BudgetFields::from_form(&form).apply(old.as_object().unwrap());
         new.map(Option::unwrap_or_default)
@@ -202,12 +190,7 @@ mod tests {
     fn existing_budget_keeps_everything_but_its_total() {
         let old =
             json!([{"name": "privacy of people", "most": 1, "exactMost": "0.0005", "warnAt": 50, "owners": ["ada"]}]);
-        let with_total = |total| {
-            applied(
-                &[("purpose", "queries"), ("budget", total), ("budget-unit", "rho")],
-                &old,
-            )
-        };
+        let with_total = |total| applied(&[("purpose", "queries"), ("budget", total), ("budget-unit", "rho")], &old);
         assert_eq!(with_total("0.00050"), Ok(old.clone()));
         assert_eq!(
             with_total("16"),
@@ -220,9 +203,6 @@ mod tests {
     #[test]
     fn default_total_is_explained() {
         let meaning = BudgetFields::default().meaning().unwrap();
-        assert!(
-            meaning.contains("at most 1 (epsilon 7.8") && meaning.contains("76%"),
-            "{meaning}"
-        );
+        assert!(meaning.contains("at most 1 (epsilon 7.8") && meaning.contains("76%"), "{meaning}");
     }
 }

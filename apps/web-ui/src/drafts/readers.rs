@@ -122,9 +122,7 @@ pub(super) fn confirm_disclosure(visit: &PageContext, new: &NewReaders, disclosi
         is_for_all: *new == NewReaders::All,
         readers: named(&present),
         new_readers: named(&new_ids),
-        fields: fields
-            .filter(|(name, _)| name != "form_token" && name != "sealed")
-            .collect(),
+        fields: fields.filter(|(name, _)| name != "form_token" && name != "sealed").collect(),
         disclose: disclosing.disclose,
         keep: disclosing.keep,
     })
@@ -146,10 +144,7 @@ mod tests {
         };
         assert_eq!(of(&two, &open), Some(NewReaders::All));
         assert_eq!(of(&two, &None), Some(NewReaders::All));
-        assert_eq!(
-            of(&two, &sealed(&["birch", "cedar"])),
-            Some(NewReaders::Parties(vec!["cedar".into()]))
-        );
+        assert_eq!(of(&two, &sealed(&["birch", "cedar"])), Some(NewReaders::Parties(vec!["cedar".into()])));
         assert_eq!(of(&two, &sealed(&["ada"])), None);
         assert_eq!(of(&open, &two), None);
         assert_eq!(of(&None, &open), None);

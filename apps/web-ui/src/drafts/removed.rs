@@ -86,9 +86,7 @@ pub(crate) async fn show(kind: TextKind, visit: &PageContext, id: &str, why: Cli
     };
     let removal = find_removal_entry(kind, id, service).await?;
     let made = |by: Option<&str>, transaction: &str| by.map(|by| (by.to_owned(), transaction.to_owned()));
-    let removed = removal
-        .as_ref()
-        .and_then(|entry| made(entry.by.as_deref(), &entry.transaction_id));
+    let removed = removal.as_ref().and_then(|entry| made(entry.by.as_deref(), &entry.transaction_id));
     let written = made(last.by.as_ref().map(|by| by.id.as_str()), &last.version);
     let both = removed.iter().chain(&written);
     let authors = TransactionAuthors::look_up(visit, both.map(|(by, at)| (by.as_str(), at.as_str()))).await;
@@ -101,9 +99,7 @@ pub(crate) async fn show(kind: TextKind, visit: &PageContext, id: &str, why: Cli
             by: named(&removed),
             time: removal.and_then(|entry| entry.time),
             author: named(&written),
-            text: sealed_commitment(&last.data)
-                .is_none()
-                .then(|| document_view::document(&last.data)),
+            text: sealed_commitment(&last.data).is_none().then(|| document_view::document(&last.data)),
             may_write: crate::proposals::create::require_membership(visit).is_ok() && user::may(FormPermission::Draft),
             last: &last,
         },

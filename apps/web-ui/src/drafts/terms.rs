@@ -137,26 +137,16 @@ pub(super) async fn save(
         return Ok(readers::confirm_disclosure(&visit, &readers, disclosing));
     }
     now.purpose = fields.purpose;
-    now.terms = terms
-        .as_object()
-        .is_some_and(|terms| !terms.is_empty())
-        .then_some(terms);
-    let written = visit
-        .session
-        .signed(|service| async move { now.replace(&service, &now.data).await })
-        .await;
+    now.terms = terms.as_object().is_some_and(|terms| !terms.is_empty()).then_some(terms);
+    let written = visit.session.signed(|service| async move { now.replace(&service, &now.data).await }).await;
     if let Err(why) = &written {
         crate::error_page::stop_if_blocked(why, &id)?;
     }
     match written {
         Ok(_) => Ok(redirect_to(&format!("{}#terms", TextKind::Contract.address(&id)))),
-        Err(why) => Ok(render_form(
-            &visit,
-            &id,
-            &fields,
-            has_parties,
-            (None, Some(&crate::error_page::user_message(&why))),
-        )),
+        Err(why) => {
+            Ok(render_form(&visit, &id, &fields, has_parties, (None, Some(&crate::error_page::user_message(&why)))))
+        }
     }
 }
 
@@ -175,26 +165,17 @@ async fn changed_since(version: &str, now: &CurrentText, visit: &PageContext) ->
     if before == after && purpose == now.purpose {
         return Ok(None);
     }
-    Ok(Some(
-        change::contract_section("", Some((purpose, before)), (now.purpose, Some(after)), &visit.names)?.body,
-    ))
+    Ok(Some(change::contract_section("", Some((purpose, before)), (now.purpose, Some(after)), &visit.names)?.body))
 }
 
 fn has_parties(now: &CurrentText) -> bool {
-    now.terms
-        .as_ref()
-        .is_some_and(|terms| terms.get(key::PARTIES).is_some())
+    now.terms.as_ref().is_some_and(|terms| terms.get(key::PARTIES).is_some())
 }
 
 /// Returns the members that can be parties.
 pub(super) fn voters(visit: &PageContext) -> Voters<'_> {
     let is_listed = |member: &&Member| member.decides();
-    visit
-        .members
-        .iter()
-        .filter(is_listed)
-        .map(|member| (&member.id, visit.names.of(&member.id)))
-        .collect()
+    visit.members.iter().filter(is_listed).map(|member| (&member.id, visit.names.of(&member.id))).collect()
 }
 
 fn render_form(

@@ -61,11 +61,7 @@ impl Founder {
             .and_then(|_| node.write_founder_keys(&founder, &certificate, encryption_key))
             .map_err(|why| why.to_string())?;
         let service_certificate = start(&directory, &own_addresses(listen))?;
-        Ok(FoundedService {
-            url: format!("https://{address}"),
-            service_certificate,
-            directory,
-        })
+        Ok(FoundedService { url: format!("https://{address}"), service_certificate, directory })
     }
 }
 
@@ -108,9 +104,7 @@ fn own_addresses(listen: SocketAddr) -> Vec<SocketAddr> {
 /// Returns an unused directory path for the new service.
 fn free_directory(key: &MemberKey) -> Result<PathBuf, String> {
     let profiles = key.file.parent().and_then(Path::parent);
-    let services = profiles
-        .ok_or("The directory that contains your key could not be found.")?
-        .join(SERVICES_DIR);
+    let services = profiles.ok_or("The directory that contains your key could not be found.")?.join(SERVICES_DIR);
     fs::create_dir_all(&services).map_err(|why| format!("{}: {why}", services.display()))?;
     let name = key.file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let name = name.trim_end_matches("_privk.pem");
@@ -119,12 +113,7 @@ fn free_directory(key: &MemberKey) -> Result<PathBuf, String> {
         .chain(numbered)
         .map(|name| services.join(name))
         .find(|directory| !directory.exists())
-        .ok_or_else(|| {
-            format!(
-                "{} already contains too many services with this name.",
-                services.display()
-            )
-        })
+        .ok_or_else(|| format!("{} already contains too many services with this name.", services.display()))
 }
 
 /// Splits a member's PEM text into its certificate and the public key for its recovery share.
@@ -132,10 +121,8 @@ fn split_public_keys(pem: &str) -> Result<(String, &str), &'static str> {
     let end = "-----END CERTIFICATE-----";
     let (certificate, rest) = pem.split_once(end).ok_or("The key does not include a certificate.")?;
     match rest.trim_start() {
-        "" => Err(
-            "Your key does not include a recovery key. Start again with a key created in the \
-             web UI.",
-        ),
+        "" => Err("Your key does not include a recovery key. Start again with a key created in the \
+             web UI."),
         encryption_key => Ok((format!("{certificate}{end}\n"), encryption_key)),
     }
 }
@@ -163,10 +150,7 @@ fn start(directory: &Path, addresses: &[SocketAddr]) -> Result<String, String> {
     }
     // Returning without detaching the node drops it and stops its process, which would otherwise keep running
     // unnoticed.
-    Err(format!(
-        "The service is not responding. Check its log in {}.",
-        directory.display()
-    ))
+    Err(format!("The service is not responding. Check its log in {}.", directory.display()))
 }
 
 #[cfg(test)]
@@ -184,11 +168,7 @@ mod tests {
         ] {
             let listen = listen_address(address).unwrap();
             let reached: Vec<String> = own_addresses(listen).iter().map(ToString::to_string).collect();
-            assert_eq!(
-                (listen.to_string(), reached.join(", ")),
-                (listens.into(), own.into()),
-                "{address}"
-            );
+            assert_eq!((listen.to_string(), reached.join(", ")), (listens.into(), own.into()), "{address}");
         }
     }
 
@@ -205,16 +185,7 @@ mod tests {
 
     #[test]
     fn listen_address_requires_host_and_port() {
-        for address in [
-            "",
-            "8080",
-            ":8080",
-            "10.0.0.5",
-            "10.0.0.5:0",
-            "10.0.0.5:x",
-            "2001:db8::5:8080",
-            "[cgs]:8080",
-        ] {
+        for address in ["", "8080", ":8080", "10.0.0.5", "10.0.0.5:0", "10.0.0.5:x", "2001:db8::5:8080", "[cgs]:8080"] {
             assert_eq!(listen_address(address), None, "{address}");
         }
     }

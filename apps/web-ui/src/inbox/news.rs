@@ -55,10 +55,7 @@ async fn approval_rows(site: &Site, service: &Service, me: Option<&str>) -> Vec<
     let approvals = questions::approval_news(site.agent(), service, me, client::now() - DECISION_SECONDS).await;
     let rows = approvals.into_iter().map(|approval| NewsRow {
         address: approval.address,
-        text: Safe(format!(
-            "Approved: your analysis {}. Run a query",
-            approval.title.html().0
-        )),
+        text: Safe(format!("Approved: your analysis {}. Run a query", approval.title.html().0)),
         time: approval.time,
     });
     rows.collect()
@@ -103,11 +100,7 @@ async fn row(news: &News, service: &Service, names: &Names) -> NewsRow {
         NewsKind::Accepted => format!("{contract} has been agreed. View the signed copy"),
         _ => describe_decision(news, service, names).await,
     };
-    NewsRow {
-        address: agent::news_page(news),
-        text: Safe(text),
-        time: news.time,
-    }
+    NewsRow { address: agent::news_page(news), text: Safe(text), time: news.time }
 }
 
 /// Describes the outcome of one of the member's proposals.

@@ -30,11 +30,8 @@ pub(super) struct SortQuery {
 }
 
 /// The sort options, as `(value, label)`.
-const SORT_ORDERS: [(&str, &str); 3] = [
-    ("", "newest request"),
-    ("answer", "earliest response deadline"),
-    ("end", "earliest contract end date"),
-];
+const SORT_ORDERS: [(&str, &str); 3] =
+    [("", "newest request"), ("answer", "earliest response deadline"), ("end", "earliest contract end date")];
 
 /// An inbox row with the data used to search and sort it.
 struct SearchableItem {
@@ -97,9 +94,7 @@ impl SearchableItem {
             _ => Vec::new(),
         };
         let request = (!actions.is_empty()).then(|| workflows::request(&actions, names).capitalized());
-        let terms = actions
-            .iter()
-            .find_map(|action| action.args.as_ref()?.get("contract")?.get("terms"));
+        let terms = actions.iter().find_map(|action| action.args.as_ref()?.get("contract")?.get("terms"));
         let terms = terms.map(Terms::from_json_lossy).unwrap_or_default();
         let parties = terms.parties.iter().flatten().map(|id| names.of(id).to_owned());
         let ends = terms.valid_until.map(|end| end.0);
@@ -113,17 +108,11 @@ impl SearchableItem {
             .collect();
         let row = waiting_row(
             item,
-            request
-                .as_ref()
-                .map(|request| phrase(request).0)
-                .or(sentence.map(|sentence| sentence.html().0)),
+            request.as_ref().map(|request| phrase(request).0).or(sentence.map(|sentence| sentence.html().0)),
             names,
         );
         Self {
-            row: super::InboxRow {
-                answer_by: visit.site.agent().answer_by(item),
-                ..row
-            },
+            row: super::InboxRow { answer_by: visit.site.agent().answer_by(item), ..row },
             ends,
             words: words.join(" "),
         }

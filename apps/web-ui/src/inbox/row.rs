@@ -21,18 +21,13 @@ impl From<&ListedTask> for InboxRow {
     fn from(ListedTask { contract, task }: &ListedTask) -> Self {
         let text = match contract {
             // A headline can wrap after a name, so keep the colon inside it.
-            Some(contract) => format!(
-                "Your turn in {} {}",
-                name(&format!("{contract}:")),
-                escape(&task.action.instruction())
-            ),
+            Some(contract) => {
+                format!("Your turn in {} {}", name(&format!("{contract}:")), escape(&task.action.instruction()))
+            }
             None if !matches!(task.action, TaskAction::Join { .. }) => {
                 format!("Your turn: {}", escape(&task.action.instruction()))
             }
-            None => format!(
-                "{} has not joined yet. Check that it has its invitation",
-                name(&task.who)
-            ),
+            None => format!("{} has not joined yet. Check that it has its invitation", name(&task.who)),
         };
         Self {
             address: task_url(task, contract.as_deref().unwrap_or_default()),

@@ -84,11 +84,7 @@ pub(crate) async fn show(visit: &PageContext, now: &CurrentText, version: &JobVe
         version,
         proposer: proposer.map(|id| visit.names.of(id)),
         status: polling::part(&status_url(version), &status)?,
-        details: Safe(render(&JobDetails {
-            definition: &version.definition,
-            facts: &facts?,
-            changes: changes?,
-        })?),
+        details: Safe(render(&JobDetails { definition: &version.definition, facts: &facts?, changes: changes? })?),
         signatures: owner_signatures(visit, version),
         decides: status.awaits_me.then(|| seen(&now.signed())),
         next: next?,
@@ -134,12 +130,10 @@ pub(super) async fn poll(
 
 /// Looks up a version of one of a contract's jobs.
 pub(super) async fn find_version(context: &PartContext, contract: &str, document: &str) -> Result<JobVersion> {
-    JobVersion::read(context.service(), contract, document)
-        .await?
-        .ok_or_else(|| {
-            let why = "The link may be incomplete, or the job may belong to a different contract.";
-            Refusal::new(StatusCode::NOT_FOUND, "Job not found.", why)
-        })
+    JobVersion::read(context.service(), contract, document).await?.ok_or_else(|| {
+        let why = "The link may be incomplete, or the job may belong to a different contract.";
+        Refusal::new(StatusCode::NOT_FOUND, "Job not found.", why)
+    })
 }
 
 /// Compares a version with the last approved version, if there is one.

@@ -17,11 +17,7 @@ const DIFF_TIMEOUT: Duration = Duration::from_millis(500);
 /// Renders every line of a script.
 pub(super) fn whole(script: &str) -> Safe<String> {
     let lines = script.lines().zip(1..);
-    list(
-        &lines
-            .map(|(text, number)| line(ChangeTag::Equal, number, text))
-            .collect::<String>(),
-    )
+    list(&lines.map(|(text, number)| line(ChangeTag::Equal, number, text)).collect::<String>())
 }
 
 /// Renders the changed lines with their context, or returns `None` if the scripts have the same lines. A removed line
@@ -55,10 +51,7 @@ fn line(change: ChangeTag, number: usize, text: &str) -> String {
         ChangeTag::Insert => (r#" class="added""#, "ins"),
         ChangeTag::Delete => (r#" class="removed""#, "del"),
     };
-    format!(
-        r#"<li data-n="{number}"{class}><{element}>{}</{element}></li>"#,
-        highlighted(text)
-    )
+    format!(r#"<li data-n="{number}"{class}><{element}>{}</{element}></li>"#, highlighted(text))
 }
 
 /// Escapes a line, and highlights its characters outside ASCII. They can imitate ASCII characters, and the highlight

@@ -23,9 +23,5 @@ struct OutputKeyPage<'a> {
 pub(super) async fn show(visit: PageContext, Path(contract): Path<String>, _: Form<EmptyForm>) -> Result {
     visit.service().contract(&contract).await?;
     let key = visit.service().output_public_key(&contract).await?.to_string();
-    Ok(page(&OutputKeyPage {
-        frame: visit.frame(Section::Contracts),
-        contract: &contract,
-        key,
-    }))
+    Ok(page(&OutputKeyPage { frame: visit.frame(Section::Contracts), contract: &contract, key }))
 }

@@ -144,11 +144,7 @@ impl SignedJob {
             Refusal::invalid("Nothing was signed.", why)
         })?;
         check_seen("The job", &self.seen, &(&self.name, definition.to_document()))?;
-        Ok(NewJob {
-            contract,
-            name: self.name,
-            definition,
-        })
+        Ok(NewJob { contract, name: self.name, definition })
     }
 }
 
@@ -164,9 +160,7 @@ pub(super) async fn show_signed(
 /// Proposes the job to the owners of its inputs.
 pub(super) async fn sign(visit: PageContext, Path(contract): Path<String>, Form(form): Form<SignedJob>) -> Result {
     let job = &form.parse(contract)?;
-    let proposing = visit
-        .session
-        .signed(|service| async move { job.propose(&service).await });
+    let proposing = visit.session.signed(|service| async move { job.propose(&service).await });
     let why = match proposing.await {
         Ok(proposed) => return Ok(redirect_to(&urls::approval(&proposed.version.document.id))),
         Err(why) => why,
@@ -204,11 +198,7 @@ async fn preview(visit: &PageContext, job: &NewJob, notes: &[String]) -> Result 
         job,
         notes,
         owners: member_names(visit, &owners),
-        details: Safe(render(&JobDetails {
-            definition,
-            facts: &facts,
-            changes,
-        })?),
+        details: Safe(render(&JobDetails { definition, facts: &facts, changes })?),
         json: data.to_string(),
         seen: seen(&(&job.name, &data)),
         form: JobForm::html(visit, &job.contract, &fields).await?,

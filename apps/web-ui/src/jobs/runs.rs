@@ -57,10 +57,7 @@ impl RunHeading {
             asker: context.names.of(&question.by).to_owned(),
             time: parse(&question.time),
             script: urls::approval(&question.analysis),
-            again: match serde_urlencoded::to_string(values(question))
-                .unwrap_or_default()
-                .as_str()
-            {
+            again: match serde_urlencoded::to_string(values(question)).unwrap_or_default().as_str() {
                 "" => start,
                 query => format!("{start}?{query}"),
             },
@@ -79,9 +76,7 @@ fn headline(name: &str, number: u32, question: &Question) -> RichText {
     let values: Vec<String> = values.map(|(name, value)| format!("{name} = {value}")).collect();
     match values.is_empty() {
         true => label(name, number),
-        false => label(name, number)
-            .add_text(" ")
-            .add_name(&format!("({})", list(&values))),
+        false => label(name, number).add_text(" ").add_name(&format!("({})", list(&values))),
     }
 }
 
@@ -182,9 +177,7 @@ pub(super) async fn cancel(
         return Err(Refusal::new(StatusCode::FORBIDDEN, REFUSED, why));
     }
     describe_signature(&format!("cancel the run {id} in {contract}"));
-    let cancelling = context
-        .session
-        .signed(|service| async move { run.cancel(&service).await });
+    let cancelling = context.session.signed(|service| async move { run.cancel(&service).await });
     let refusal = |why| Refusal::from_failure(&why, REFUSED).with_next_step(urls::progress(run), "Back to the run");
     cancelling.await.map_err(refusal)?;
     Ok(redirect_to(&urls::progress(run)))
@@ -193,11 +186,7 @@ pub(super) async fn cancel(
 /// Anyone who can start the member's runs can cancel them. Stopping another party's run is an owner's decision, like
 /// withdrawing consent.
 fn cancel_permission(member: Option<&str>, asker: &str) -> FormPermission {
-    if member == Some(asker) {
-        FormPermission::Ask
-    } else {
-        FormPermission::Consent
-    }
+    if member == Some(asker) { FormPermission::Ask } else { FormPermission::Consent }
 }
 
 // Lists of runs.
@@ -243,10 +232,9 @@ impl RunRow {
         let is_me = |id: &String| context.session.member_id() == Some(id);
         let state = match run.stage {
             _ if run.blocked.is_some() => r#"<b class="no">Blocked</b>"#.into(),
-            RunStage::Cancelled => format!(
-                "Cancelled by {}",
-                member_names(context, run.question.cancelled_by.as_slice()).0
-            ),
+            RunStage::Cancelled => {
+                format!("Cancelled by {}", member_names(context, run.question.cancelled_by.as_slice()).0)
+            }
             RunStage::Waiting => "Waiting for the runner".into(),
             RunStage::Running if !countersigners.is_empty() => {
                 format!("Waiting for {} to countersign", member_names(context, countersigners).0)
@@ -260,11 +248,7 @@ impl RunRow {
             RunStage::Expired => r#"<b class="no">Expired</b>"#.into(),
         };
         Self {
-            address: if has_output(run) {
-                urls::output(run)
-            } else {
-                urls::progress(run)
-            },
+            address: if has_output(run) { urls::output(run) } else { urls::progress(run) },
             heading: RunHeading::new(context, run),
             state: Safe(state),
             obstacle: run
@@ -290,11 +274,7 @@ pub(super) async fn poll_rows(
 ) -> Result {
     let view = ContractContext::new(&context, &contract);
     let job = query.job.as_deref();
-    polling::respond_to_poll(
-        &list_url(view, "latest-runs", job, 0),
-        &known,
-        &recent_rows(view, job).await?,
-    )
+    polling::respond_to_poll(&list_url(view, "latest-runs", job, 0), &known, &recent_rows(view, job).await?)
 }
 
 /// Shows one page of runs, newest first.
@@ -327,11 +307,7 @@ async fn recent_rows(view: ContractContext<'_>, job: Option<&str>) -> Result<Run
     let all = || (list_url(view, "runs", job, 0), format!("View all {} runs", runs.len()));
     Ok(RunRows {
         heading: Some("Recent runs"),
-        rows: runs
-            .iter()
-            .take(MAX_ROWS)
-            .map(|run| RunRow::new(&view, run, &countersigners))
-            .collect(),
+        rows: runs.iter().take(MAX_ROWS).map(|run| RunRow::new(&view, run, &countersigners)).collect(),
         more: (runs.len() > MAX_ROWS).then(all),
     })
 }
@@ -342,9 +318,7 @@ async fn awaited_countersigners(view: ContractContext<'_>, runs: &[Run]) -> Vec<
         return Vec::new();
     }
     let chains = view.service().countersigners().await.unwrap_or_default();
-    let own = chains
-        .iter()
-        .filter(|chain| chain.contracts().any(|id| id == view.contract));
+    let own = chains.iter().filter(|chain| chain.contracts().any(|id| id == view.contract));
     own.flat_map(|chain| chain.awaited().cloned()).collect()
 }
 

@@ -81,11 +81,7 @@ pub(super) async fn run(
 ) -> Result {
     let read_at = visit.service().precondition(&contract).await?;
     let version = find_version(&visit, &contract, &document).await?;
-    check_seen(
-        "The job",
-        value_of(&fields, "seen").unwrap_or_default(),
-        &version.digest,
-    )?;
+    check_seen("The job", value_of(&fields, "seen").unwrap_or_default(), &version.digest)?;
     let typed = fields.iter().filter_map(|(name, value)| {
         let name = name.strip_prefix(PARAMETER_PREFIX)?;
         Some((name.to_owned(), value.clone()))
@@ -95,9 +91,7 @@ pub(super) async fn run(
         Ok(values) => {
             let id = value_of(&fields, "id");
             let version = &version;
-            let starting = visit
-                .session
-                .signed(|service| async move { version.run(&service, id, &values).await });
+            let starting = visit.session.signed(|service| async move { version.run(&service, id, &values).await });
             match starting.await {
                 Ok(run) => return Ok(redirect_to(&urls::progress(&run))),
                 // The run may have been stored, so a new form with a new ID could start a second run.
@@ -129,8 +123,7 @@ pub(super) async fn consent(
 ) -> Result {
     let address = urls::start(&contract, &document);
     if fields.to != "on" {
-        site.withdraw(&[client::AccessWithdrawal::document(&contract, &document, "execution")])
-            .await?;
+        site.withdraw(&[client::AccessWithdrawal::document(&contract, &document, "execution")]).await?;
         return Ok(redirect_to(&address));
     }
     let session = site.session().await?;
@@ -171,15 +164,11 @@ impl<'a> StartPage<'a> {
         });
         let versions = versions?;
         let others = versions.iter().rev().filter(|other| other.number != version.number);
-        let fields = version
-            .definition
-            .parameters
-            .iter()
-            .map(|(name, range)| ParameterField {
-                name,
-                range,
-                value: values.get(name).cloned().unwrap_or_default(),
-            });
+        let fields = version.definition.parameters.iter().map(|(name, range)| ParameterField {
+            name,
+            range,
+            value: values.get(name).cloned().unwrap_or_default(),
+        });
         let owners = version.definition.job.owners();
         let me = visit.session.member_id().filter(|me| owners.contains(me));
         let suffix = crypto::random_bytes::<4>().map_err(client::ClientError::from)?;
@@ -212,10 +201,8 @@ impl<'a> StartPage<'a> {
 /// Explains, as HTML, why the viewer cannot start a run.
 async fn obstacle(context: &PartContext, version: &JobVersion) -> client::Result<Option<String>> {
     let service = context.service();
-    let (consent, terms) = tokio::try_join!(
-        service.contract_consent(&version.contract),
-        service.contract_terms(&version.contract)
-    )?;
+    let (consent, terms) =
+        tokio::try_join!(service.contract_consent(&version.contract), service.contract_terms(&version.contract))?;
     let names = |ids: &[String]| member_names(context, ids).0;
     let is_me = |id: &String| context.session.member_id() == Some(id);
     let askers = version.definition.askers.as_deref();
@@ -223,9 +210,7 @@ async fn obstacle(context: &PartContext, version: &JobVersion) -> client::Result
         Some("This job cannot run, because its contract has been replaced. Its owners can carry it over on the new contract's Overview.".into())
     } else if !consent.disabled_by.is_empty() {
         let who = names(&consent.disabled_by);
-        Some(format!(
-            "This job cannot run, because {who} withdrew consent to the contract."
-        ))
+        Some(format!("This job cannot run, because {who} withdrew consent to the contract."))
     } else if !version.paused_by.is_empty() {
         let who = names(&version.paused_by);
         Some(format!("This version cannot run, because {who} paused it."))
@@ -247,10 +232,7 @@ impl ApprovalPage for StartPage<'_> {
             let wants = format!("{verb} the job {}", self.label().plain());
             FormAction::new(format!("{}/{step}", self.address), &wants)
         };
-        let run = self
-            .obstacle
-            .is_none()
-            .then(|| action("ask", "run").with_digest(&self.seen));
+        let run = self.obstacle.is_none().then(|| action("ask", "run").with_digest(&self.seen));
         let consent = self.mine.map(|is_on| match is_on {
             true => action("consent", "pause").with_button("to", "off"),
             false => action("consent", "resume").with_button("to", "on"),

@@ -22,12 +22,8 @@ pub(crate) enum JobStep {
 impl JobStep {
     /// Renders all steps as a list in which this step is marked.
     pub(crate) fn html(self) -> Safe<String> {
-        let steps = [
-            (Self::Propose, "Propose"),
-            (Self::Approve, "Approve"),
-            (Self::Run, "Run"),
-            (Self::Review, "Review"),
-        ];
+        let steps =
+            [(Self::Propose, "Propose"), (Self::Approve, "Approve"), (Self::Run, "Run"), (Self::Review, "Review")];
         crate::text::steps(&steps.map(|(step, name)| (name, step == self)))
     }
 }
@@ -75,10 +71,9 @@ impl VersionRow {
         let awaits_me = context.session.member_id().is_some_and(|me| version.awaits(me));
         let state = match version.state {
             VersionState::Draft => match &version.rejection {
-                Some(rejection) => format!(
-                    r#"<b class="no">Rejected</b> by {}"#,
-                    name(context.names.of(&rejection.by))
-                ),
+                Some(rejection) => {
+                    format!(r#"<b class="no">Rejected</b> by {}"#, name(context.names.of(&rejection.by)))
+                }
                 None => "Not open for approval".into(),
             },
             VersionState::Proposed if awaits_me => "<b>Awaiting your approval</b>".into(),
@@ -121,8 +116,7 @@ impl JobDetails<'_> {
     /// The placement is listed separately, because a signature on the job does not cover it.
     fn facts(&self, is_placement: bool) -> Vec<&Fact> {
         let all = self.facts.facts.iter();
-        all.filter(|fact| (fact.kind == FactKind::Placement) == is_placement)
-            .collect()
+        all.filter(|fact| (fact.kind == FactKind::Placement) == is_placement).collect()
     }
 
     /// Describes the script's language and length.

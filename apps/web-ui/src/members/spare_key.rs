@@ -62,10 +62,7 @@ pub(crate) fn download(site: &Site, me: &str, form: &PassphraseForm) -> Result {
     let headers = [
         (header::CONTENT_TYPE, "application/x-pem-file".to_owned()),
         (header::CACHE_CONTROL, "no-store".to_owned()),
-        (
-            header::CONTENT_DISPOSITION,
-            format!("attachment; filename=\"{}_spare_privk.pem\"", file_name(me)),
-        ),
+        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{}_spare_privk.pem\"", file_name(me))),
     ];
     Ok((headers, file.as_str().to_owned()).into_response())
 }
@@ -88,9 +85,7 @@ pub(crate) async fn register_downloaded(site: &Site, session: &Session) -> Resul
              it first.",
         ));
     };
-    session
-        .signed(|service| async move { service.name_spare_key(me, &spare.key, None).await })
-        .await?;
+    session.signed(|service| async move { service.name_spare_key(me, &spare.key, None).await }).await?;
     site.forget_spare_key();
     Ok(())
 }

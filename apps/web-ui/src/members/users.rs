@@ -81,10 +81,8 @@ impl UserList {
         let wanted = find.trim().to_lowercase();
         let has = |text: &str| text.to_lowercase().contains(&wanted);
         let all = people.len();
-        let found: Vec<UserRow> = people
-            .into_iter()
-            .filter(|row| has(&row.name) || has(&row.id) || has(&row.sign_in))
-            .collect();
+        let found: Vec<UserRow> =
+            people.into_iter().filter(|row| has(&row.name) || has(&row.id) || has(&row.sign_in)).collect();
         let count = found.len();
         let end = after.saturating_add(PAGE_SIZE);
         let next = (end < count).then(|| format!("?find={}&after={end}#users", segment(&find)));
@@ -93,15 +91,7 @@ impl UserList {
         let more_invitations = invitations.len().saturating_sub(PAGE_SIZE);
         invitations.truncate(PAGE_SIZE);
         let shown = found.into_iter().skip(after).take(PAGE_SIZE).collect();
-        Self {
-            find,
-            all,
-            found: count,
-            shown,
-            next,
-            invitations,
-            more_invitations,
-        }
+        Self { find, all, found: count, shown, next, invitations, more_invitations }
     }
 }
 
@@ -133,13 +123,7 @@ impl From<User> for UserRow {
         let name = protocol::given_name(user.data())
             .unwrap_or_else(|| subject.strip_prefix("CN=").unwrap_or(subject))
             .to_owned();
-        Self {
-            name,
-            sign_in: "Certificate".into(),
-            changed: None,
-            removal: "user-removal",
-            id: user.id,
-        }
+        Self { name, sign_in: "Certificate".into(), changed: None, removal: "user-removal", id: user.id }
     }
 }
 
@@ -164,11 +148,7 @@ impl From<UserInvitation> for InvitationRow {
     fn from(invitation: UserInvitation) -> Self {
         let value = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let values = invitation.claims.values().flatten().map(value).collect::<Vec<_>>();
-        Self {
-            claims: values.join(", "),
-            is_accepted: invitation.status == "Accepted",
-            id: invitation.id,
-        }
+        Self { claims: values.join(", "), is_accepted: invitation.status == "Accepted", id: invitation.id }
     }
 }
 
@@ -187,10 +167,7 @@ mod tests {
     #[test]
     fn long_user_list_is_paginated() {
         let page = |find: &str, after| {
-            let search = UserQuery {
-                find: find.into(),
-                after,
-            };
+            let search = UserQuery { find: find.into(), after };
             UserList::page((0..120).map(person).collect(), Vec::new(), search)
         };
         let first = page("ana", 0);
@@ -211,11 +188,7 @@ mod tests {
         };
         let list = vec![invitation("a", "Open"), invitation("b", "Accepted")];
         let users = UserList::page(Vec::new(), list, UserQuery::default());
-        let shown: Vec<_> = users
-            .invitations
-            .iter()
-            .map(|row| (row.id.as_str(), row.claims.as_str()))
-            .collect();
+        let shown: Vec<_> = users.invitations.iter().map(|row| (row.id.as_str(), row.claims.as_str())).collect();
         assert_eq!(shown, [("b", "a@x, 5"), ("a", "a@x, 5")]);
     }
 }

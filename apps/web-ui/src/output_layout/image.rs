@@ -50,16 +50,8 @@ impl Image {
         if content.len() > MAX_BYTES {
             return Err(ImageError::TooLarge);
         }
-        let mut splitter = Splitter {
-            rest: content,
-            image: Self::default(),
-            picture: Vec::new(),
-        };
-        let end = if is_png {
-            splitter.split_png()
-        } else {
-            splitter.split_jpeg()
-        };
+        let mut splitter = Splitter { rest: content, image: Self::default(), picture: Vec::new() };
+        let end = if is_png { splitter.split_png() } else { splitter.split_jpeg() };
         let mut image = splitter.image;
         image.trailing_bytes = splitter.rest.len() as u64;
         if end.is_none() || image.width.min(image.height) == 0 {
@@ -213,10 +205,7 @@ pub(crate) mod tests {
             let (image, served) = Image::parse(&[&file[..], b"rows"].concat()).unwrap();
             assert_eq!(served, picture);
             assert_eq!((image.width, image.height, image.trailing_bytes), (3, 2, 4));
-            assert_eq!(
-                (image.metadata_bytes, image.omitted_metadata_bytes()),
-                (metadata_bytes, omitted)
-            );
+            assert_eq!((image.metadata_bytes, image.omitted_metadata_bytes()), (metadata_bytes, omitted));
             assert!((0..file.len()).all(|end| Image::parse(&file[..end]).is_err()));
         }
     }

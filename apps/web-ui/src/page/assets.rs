@@ -39,15 +39,9 @@ pub(crate) static ICON: LazyLock<String> = LazyLock::new(|| hashed_url("/ui/stat
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
-        .page("/ui/static/style.css", async || {
-            static_file("text/css; charset=utf-8", CSS)
-        })
-        .page("/ui/static/htmx.js", async || {
-            static_file("text/javascript; charset=utf-8", HTMX)
-        })
-        .page("/ui/static/drop.js", async || {
-            static_file("text/javascript; charset=utf-8", DROP_JS)
-        })
+        .page("/ui/static/style.css", async || static_file("text/css; charset=utf-8", CSS))
+        .page("/ui/static/htmx.js", async || static_file("text/javascript; charset=utf-8", HTMX))
+        .page("/ui/static/drop.js", async || static_file("text/javascript; charset=utf-8", DROP_JS))
         .page("/ui/static/icon.svg", async || static_file("image/svg+xml", ICON_SVG))
 }
 
@@ -57,9 +51,5 @@ fn hashed_url(path: &str, content: &str) -> String {
 }
 
 fn static_file(kind: &'static str, content: &'static str) -> Response {
-    (
-        [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, CACHE_FOREVER)],
-        content,
-    )
-        .into_response()
+    ([(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, CACHE_FOREVER)], content).into_response()
 }

@@ -44,13 +44,7 @@ pub(crate) struct ChangeSection {
 
 impl ChangeSection {
     pub(crate) fn new(title: &str, note: impl Into<String>, body: Safe<String>) -> Self {
-        Self {
-            title: title.to_owned(),
-            note: note.into(),
-            body,
-            rest: None,
-            sealed: None,
-        }
+        Self { title: title.to_owned(), note: note.into(), body, rest: None, sealed: None }
     }
 }
 
@@ -94,14 +88,7 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
     parts.extend(policies::without_effect(details, &policies)?);
     parts.extend(earlier?);
     parts.extend(deployments);
-    parts.extend(records::part(
-        details,
-        &texts,
-        &policies,
-        names,
-        (parts.is_empty(), is_explained),
-        limit,
-    )?);
+    parts.extend(records::part(details, &texts, &policies, names, (parts.is_empty(), is_explained), limit)?);
     parts.extend(decision.as_ref().and_then(warnings));
     Ok(parts)
 }
@@ -111,26 +98,16 @@ async fn decision(details: &ProposalDetails, visit: &PageContext) -> Result<Opti
     if !details.proposal.is_open() {
         return Ok(None);
     }
-    Ok(Some(
-        ProposalDecision::read(&details.actions, visit.service(), &visit.members).await?,
-    ))
+    Ok(Some(ProposalDecision::read(&details.actions, visit.service(), &visit.members).await?))
 }
 
 /// Returns a section with the provisions that a replacement removes, and one with those that it adds.
 fn changed_terms(decision: &ProposalDecision) -> Vec<ChangeSection> {
     let replacements = &decision.changes.replacements;
     let section = |title, provisions: fn(&TermChange) -> &[workflows::Phrase]| {
-        let changes = replacements
-            .iter()
-            .flat_map(|replacement| replacement.changes.iter().flatten());
+        let changes = replacements.iter().flat_map(|replacement| replacement.changes.iter().flatten());
         let items = changes.flat_map(|change| {
-            let item = |provision| {
-                format!(
-                    "<li>{}: {}</li>",
-                    escape(&change.label),
-                    crate::text::phrase(provision).0
-                )
-            };
+            let item = |provision| format!("<li>{}: {}</li>", escape(&change.label), crate::text::phrase(provision).0);
             provisions(change).iter().map(item).collect::<Vec<_>>()
         });
         let items: String = items.collect();
@@ -172,14 +149,7 @@ async fn departures(details: &ProposalDetails, service: &Service, names: &Names)
     let mut lines = Vec::new();
     for id in workflows::departing_voters(&details.actions, members.iter()) {
         let contracts = service.contracts_of_member(id).await?;
-        lines.extend(
-            workflows::Departure {
-                name: names.of(id),
-                contracts: &contracts,
-                removed,
-            }
-            .lines(),
-        );
+        lines.extend(workflows::Departure { name: names.of(id), contracts: &contracts, removed }.lines());
     }
     let mut items: String = lines.iter().map(|line| format!("<li>{}</li>", escape(line))).collect();
     for (id, removal) in service.removals().await? {
@@ -220,11 +190,7 @@ async fn deployments(details: &ProposalDetails, service: &Service) -> Result<Vec
     let needs_deployment = |plan: &deployment::Plan| plan.has_template() || !admits_only_trusted_hosts(&plan.policy);
     let is_wrong = |finding: &deployment::DeploymentFinding| finding.level == deployment::Level::Wrong;
     let part = |(_, found): (deployment::Plan, Vec<deployment::DeploymentFinding>)| {
-        Ok(ChangeSection::new(
-            "Deployment",
-            findings::verdict(&found),
-            findings::html(&found)?,
-        ))
+        Ok(ChangeSection::new("Deployment", findings::verdict(&found), findings::html(&found)?))
     };
     plans
         .into_iter()
@@ -248,9 +214,7 @@ impl ChangeSection {
 
 /// Counts the characters outside HTML tags.
 fn visible_chars(html: &str) -> usize {
-    html.split('<')
-        .map(|piece| piece.split_once('>').map_or(piece, |(_, text)| text).chars().count())
-        .sum()
+    html.split('<').map(|piece| piece.split_once('>').map_or(piece, |(_, text)| text).chars().count()).sum()
 }
 
 pub(crate) fn proposal_url(proposal: &str) -> String {
@@ -292,9 +256,7 @@ pub(crate) fn contract_section(
         purpose.into_iter().chain(facts(terms, None, &[], names)).collect()
     };
     let old = before.map(|(purpose, terms)| describe((purpose, Some(terms))));
-    let pairs = pair_up(old.unwrap_or_default(), describe(after), |old, new| {
-        old.label == new.label
-    });
+    let pairs = pair_up(old.unwrap_or_default(), describe(after), |old, new| old.label == new.label);
     let mut changes = 0;
     let mut shown = Vec::new();
     for (earlier, now) in pairs {
@@ -305,11 +267,7 @@ pub(crate) fn contract_section(
         let is_marked = before.is_some() && was != is;
         changes += usize::from(is_marked);
         shown.extend(now.or(earlier).map(|fact| Fact {
-            text: if is_marked {
-                Safe(mark_change(was.as_deref(), is.as_deref()))
-            } else {
-                fact.text
-            },
+            text: if is_marked { Safe(mark_change(was.as_deref(), is.as_deref())) } else { fact.text },
             ..fact
         }));
     }
@@ -318,11 +276,7 @@ pub(crate) fn contract_section(
         (_, 0) => "No changes.",
         _ => "Changes are highlighted.",
     };
-    Ok(ChangeSection::new(
-        title,
-        note,
-        Safe(TermsView { facts: shown }.render()?),
-    ))
+    Ok(ChangeSection::new(title, note, Safe(TermsView { facts: shown }.render()?)))
 }
 
 /// Returns a written record's key if it is a string.
@@ -332,21 +286,13 @@ fn key(write: &Write) -> Option<&str> {
 
 /// Returns sections for the contracts whose terms the proposal extends.
 fn extensions(details: &ProposalDetails, texts: &[ProposedText], names: &Names) -> Result<Vec<ChangeSection>> {
-    let writes = details
-        .writes()
-        .iter()
-        .filter(|write| write.table == CONTRACT_TERMS && write.after.is_some());
+    let writes = details.writes().iter().filter(|write| write.table == CONTRACT_TERMS && write.after.is_some());
     let extended = writes.filter(|write| !texts.iter().any(|text| text.covers(write)));
     let terms = |value: &Option<Value>| value.as_ref().and_then(|value| value.get("terms")).cloned();
     extended
         .map(|write| {
             let title = format!("Terms of {}", key(write).unwrap_or_default());
-            terms_section(
-                &title,
-                terms(&write.before).as_ref(),
-                terms(&write.after).as_ref(),
-                names,
-            )
+            terms_section(&title, terms(&write.before).as_ref(), terms(&write.after).as_ref(), names)
         })
         .collect()
 }
@@ -369,11 +315,7 @@ mod tests {
         let [old, new] = ["2100-06-30T00:00:00Z", "2100-12-31T00:00:00Z"].map(|end| json!({ "validUntil": end }));
         let part = |before: Option<&Value>| terms_section("", before, Some(&new), &Names::default()).ok().unwrap();
         let changed = part(Some(&old));
-        assert!(
-            changed.body.0.contains("<del>") && changed.body.0.contains("<ins>"),
-            "{}",
-            changed.body.0
-        );
+        assert!(changed.body.0.contains("<del>") && changed.body.0.contains("<ins>"), "{}", changed.body.0);
         assert_eq!(changed.body.0.matches("<ins>").count(), 1);
         assert_eq!(part(Some(&new)).note, "No changes.");
         assert!(!part(None).body.0.contains("<ins>"));

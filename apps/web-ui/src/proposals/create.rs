@@ -47,19 +47,9 @@ pub(crate) use members::data_fields;
 pub(crate) fn routes() -> Routes {
     Routes::new()
         .upload("/ui/propose", FormPermission::Proposals, MAX_FILES_BYTES, sign)
-        .upload(
-            "/ui/propose/shown",
-            FormPermission::Look,
-            MAX_FILES_BYTES,
-            show_for_approver,
-        )
+        .upload("/ui/propose/shown", FormPermission::Look, MAX_FILES_BYTES, show_for_approver)
         .page("/ui/propose/{what}", from_query)
-        .upload(
-            "/ui/propose/{what}",
-            FormPermission::Prepare,
-            MAX_FILES_BYTES,
-            from_form,
-        )
+        .upload("/ui/propose/{what}", FormPermission::Prepare, MAX_FILES_BYTES, from_form)
         .page("/ui/propose/kept/{digest}", show_stored_actions)
 }
 
@@ -128,14 +118,10 @@ pub(crate) fn require_membership(visit: &PageContext) -> Result<()> {
     let me = visit.my_record();
     let (headline, detail) = match me {
         Some(me) if me.is_active() => return Ok(()),
-        Some(_) => (
-            "You cannot make proposals yet.",
-            "Join the service first by signing its current state.",
-        ),
-        None => (
-            "You cannot make proposals.",
-            "Only members can make proposals. Ask a member to propose this for you.",
-        ),
+        Some(_) => ("You cannot make proposals yet.", "Join the service first by signing its current state."),
+        None => {
+            ("You cannot make proposals.", "Only members can make proposals. Ask a member to propose this for you.")
+        }
     };
     Err(Refusal::new(StatusCode::FORBIDDEN, headline, detail))
 }
@@ -153,16 +139,8 @@ struct RetryFormPage<'a> {
 }
 
 /// The proposal forms that can be shown again after a validation error.
-const RETRYABLE_FORMS: [&str; 8] = [
-    "member",
-    "member-data",
-    "user",
-    "identity",
-    "invitation",
-    "issuer",
-    "deployment",
-    "trusted-host",
-];
+const RETRYABLE_FORMS: [&str; 8] =
+    ["member", "member-data", "user", "identity", "invitation", "issuer", "deployment", "trusted-host"];
 
 impl<'a> RetryFormPage<'a> {
     async fn response(visit: &PageContext, what: &'a str, fields: ProposalFields, problem: String) -> Result {
@@ -170,23 +148,10 @@ impl<'a> RetryFormPage<'a> {
             return Err(Refusal::invalid("This cannot be proposed.", problem));
         }
         let issuers = match what {
-            "identity" => visit
-                .session
-                .service()
-                .token_issuers()
-                .await?
-                .issuers
-                .into_keys()
-                .collect(),
+            "identity" => visit.session.service().token_issuers().await?.issuers.into_keys().collect(),
             _ => Vec::new(),
         };
-        let again = Self {
-            frame: visit.frame(section(what)),
-            what,
-            fields,
-            problem,
-            issuers,
-        };
+        let again = Self { frame: visit.frame(section(what)), what, fields, problem, issuers };
         Ok(page_with(StatusCode::BAD_REQUEST, &again))
     }
 }
@@ -231,9 +196,7 @@ struct ConfirmProposalPage<'a> {
 
 impl ConfirmProposalPage<'_> {
     fn headline(&self) -> RichText {
-        RichText::from_text("You are proposing to ")
-            .add_phrase(&self.request)
-            .add_text(".")
+        RichText::from_text("You are proposing to ").add_phrase(&self.request).add_text(".")
     }
 
     fn button_label(&self) -> RichText {
@@ -261,19 +224,9 @@ async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Op
     );
     let (words, error) = words?;
     let problem = problem.or(error);
-    let is_of_members = actions
-        .iter()
-        .any(|action| action.name.contains("member") || action.name.contains("user"));
-    let section = if is_of_members {
-        Section::Members
-    } else {
-        Section::Service
-    };
-    let status = if problem.is_some() {
-        StatusCode::BAD_REQUEST
-    } else {
-        StatusCode::OK
-    };
+    let is_of_members = actions.iter().any(|action| action.name.contains("member") || action.name.contains("user"));
+    let section = if is_of_members { Section::Members } else { Section::Service };
+    let status = if problem.is_some() { StatusCode::BAD_REQUEST } else { StatusCode::OK };
     let document = json!(actions);
     // Replace invisible characters with JSON escapes. Otherwise the page's HTML escaper would spell them out, and the
     // form would submit altered actions.
@@ -321,18 +274,9 @@ async fn describe_other_signers(visit: &PageContext, actions: &[Action]) -> clie
     names.sort_unstable();
     let names = first_names(&names, "/ui/members").0;
     // Operators can perform some actions without a vote.
-    let is_operator = visit
-        .members
-        .iter()
-        .any(|member| me == Some(&member.id) && !member.is_counted());
-    let unless = if is_operator {
-        "Unless operators can make this change without a vote, "
-    } else {
-        ""
-    };
-    Ok(Safe(format!(
-        "{unless}{names} will be asked to vote. You can withdraw the proposal until it is decided."
-    )))
+    let is_operator = visit.members.iter().any(|member| me == Some(&member.id) && !member.is_counted());
+    let unless = if is_operator { "Unless operators can make this change without a vote, " } else { "" };
+    Ok(Safe(format!("{unless}{names} will be asked to vote. You can withdraw the proposal until it is decided.")))
 }
 
 /// Returns whether a single party can pass these actions alone, as is the case for actions that stop processing.
@@ -342,11 +286,7 @@ pub(crate) fn needs_one_party(actions: &[Action]) -> bool {
 
 /// Returns the actions to mention in the headline, omitting those that only prepare or restrict another action.
 fn headline_actions(actions: &[Action]) -> Vec<Action> {
-    let issuer: Vec<Action> = actions
-        .iter()
-        .filter(|action| action.name == "set_jwt_issuer")
-        .cloned()
-        .collect();
+    let issuer: Vec<Action> = actions.iter().filter(|action| action.name == "set_jwt_issuer").cloned().collect();
     if issuer.is_empty() { actions.to_vec() } else { issuer }
 }
 
@@ -357,9 +297,7 @@ const MAX_ACTIONS_BYTES: usize = 20_000;
 /// Serves a long proposal's actions verbatim, looked up by digest.
 async fn show_stored_actions(State(site): State<Site>, Path(digest): Path<String>) -> Result {
     let text = site.cached_actions(&digest).ok_or_else(expired_actions_error)?;
-    Ok(proposals::raw_actions_response(
-        &serde_json::from_str::<Vec<Action>>(&text).unwrap_or_default(),
-    ))
+    Ok(proposals::raw_actions_response(&serde_json::from_str::<Vec<Action>>(&text).unwrap_or_default()))
 }
 
 fn expired_actions_error() -> Refusal {
@@ -419,10 +357,7 @@ async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
     if let Some(id) = made.as_ref().filter(|_| !form.form.is_empty()) {
         return Ok(redirect_to(&format!("/ui/proposals/{id}")));
     }
-    let acceptance = match VoteRisks::read(visit.service(), &actions)
-        .await?
-        .acceptance(&form.accept)
-    {
+    let acceptance = match VoteRisks::read(visit.service(), &actions).await?.acceptance(&form.accept) {
         Ok(acceptance) => acceptance,
         Err(problem) => return show(&visit, &actions, &form.reason, Some(problem)).await,
     };
@@ -432,13 +367,7 @@ async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
             Ok(redirect_to(&format!("/ui/proposals/{id}")))
         }
         Err(why) if (400..500).contains(&why.status()) => {
-            show(
-                &visit,
-                &actions,
-                &form.reason,
-                Some(crate::error_page::user_message(&why)),
-            )
-            .await
+            show(&visit, &actions, &form.reason, Some(crate::error_page::user_message(&why))).await
         }
         Err(why) => Err(why.into()),
     }
@@ -451,10 +380,7 @@ async fn submit(
     acceptance: Acceptance,
 ) -> Result<String, Failure> {
     let private = PrivateActions::new(actions)?;
-    let made = visit
-        .session
-        .signed(|service| async move { service.propose_privately(&private).await })
-        .await?;
+    let made = visit.session.signed(|service| async move { service.propose_privately(&private).await }).await?;
     if made.is_open() {
         let id = made.id.clone();
         let reason = reason.to_owned();
@@ -490,13 +416,8 @@ impl SimilarProposal {
     /// Finds the open proposals whose description matches `request`.
     async fn find(request: &Phrase, visit: &PageContext) -> client::Result<Vec<Self>> {
         let service = visit.service();
-        let open: Vec<Proposal> = service
-            .proposals()
-            .await?
-            .into_iter()
-            .filter(Proposal::is_open)
-            .take(MAX_COMPARED)
-            .collect();
+        let open: Vec<Proposal> =
+            service.proposals().await?.into_iter().filter(Proposal::is_open).take(MAX_COMPARED).collect();
         let mut requests = Vec::new();
         for proposal in &open {
             requests.push(service.proposal_actions(&proposal.id));
@@ -507,10 +428,7 @@ impl SimilarProposal {
             if workflows::request(&actions, &visit.names) == *request {
                 let is_mine = visit.session.member_id() == Some(&proposal.proposer_id);
                 let by = (!is_mine).then(|| visit.names.of(&proposal.proposer_id).to_owned());
-                similar.push(Self {
-                    id: proposal.id.clone(),
-                    by,
-                });
+                similar.push(Self { id: proposal.id.clone(), by });
             }
         }
         Ok(similar)

@@ -21,11 +21,7 @@ pub(crate) struct Electorate<'a> {
 
 impl<'a> Electorate<'a> {
     pub(crate) fn new(service: &'a Service, members: &'a [Member]) -> Self {
-        Self {
-            service,
-            members,
-            parties: Mutex::default(),
-        }
+        Self { service, members, parties: Mutex::default() }
     }
 
     pub(crate) fn service(&self) -> &'a Service {

@@ -45,11 +45,8 @@ impl ProposalDetails {
     /// Fetches a proposal and its details by ID.
     pub(crate) async fn load(site: &Site, electorate: &Electorate<'_>, id: &str) -> client::Result<Self> {
         let service = electorate.service();
-        let (proposal, effect, rest) = tokio::join!(
-            service.proposal(id),
-            service.effect(id),
-            Self::load_extras(site, electorate, id)
-        );
+        let (proposal, effect, rest) =
+            tokio::join!(service.proposal(id), service.effect(id), Self::load_extras(site, electorate, id));
         Self::new(proposal?, Some(effect), rest?)
     }
 
@@ -61,13 +58,7 @@ impl ProposalDetails {
         proposal: Proposal,
     ) -> client::Result<Self> {
         let (effect, rest) = tokio::join!(
-            async {
-                if proposal.is_open() {
-                    Some(electorate.service().effect(&proposal.id).await)
-                } else {
-                    None
-                }
-            },
+            async { if proposal.is_open() { Some(electorate.service().effect(&proposal.id).await) } else { None } },
             Self::load_extras(site, electorate, &proposal.id)
         );
         Self::new(proposal, effect, rest?)
@@ -78,9 +69,7 @@ impl ProposalDetails {
         let (actions, log) = tokio::join!(service.proposal_actions(id), service.proposal_log(id));
         let actions = actions?;
         let log = log?;
-        let is_decided = log
-            .iter()
-            .any(|entry| entry.kind == "decision" || entry.kind == "withdrawal");
+        let is_decided = log.iter().any(|entry| entry.kind == "decision" || entry.kind == "withdrawal");
         let deciders = async {
             if is_decided || !site.has_default_constitution(service).await? {
                 return Ok(None);
@@ -93,21 +82,11 @@ impl ProposalDetails {
             Err(ClientError::Refused { status: 401 | 403, .. }) => Vec::new(),
             values => values?,
         };
-        Ok(ProposalExtras {
-            deciders: deciders?,
-            actions,
-            log,
-            personal,
-        })
+        Ok(ProposalExtras { deciders: deciders?, actions, log, personal })
     }
 
     fn new(proposal: Proposal, effect: Option<client::Result<Effect>>, rest: ProposalExtras) -> client::Result<Self> {
-        let ProposalExtras {
-            actions,
-            log,
-            personal,
-            deciders,
-        } = rest;
+        let ProposalExtras { actions, log, personal, deciders } = rest;
         let effect = match effect.filter(|_| proposal.is_open()) {
             None => None,
             Some(Ok(effect)) => Some(Ok(effect)),
@@ -117,14 +96,7 @@ impl ProposalDetails {
             Some(Err(refused @ ClientError::Refused { .. })) => Some(Err(refused.to_string())),
             Some(Err(other)) => return Err(other),
         };
-        Ok(Self {
-            deciders: deciders.filter(|_| proposal.is_open()),
-            proposal,
-            actions,
-            effect,
-            log,
-            personal,
-        })
+        Ok(Self { deciders: deciders.filter(|_| proposal.is_open()), proposal, actions, effect, log, personal })
     }
 
     /// Returns the proposal's effect, if the service could compute it.
@@ -143,10 +115,7 @@ impl ProposalDetails {
 
     /// Returns when the proposal was decided or withdrawn.
     pub(crate) fn decided_at(&self) -> Option<i64> {
-        self.log
-            .iter()
-            .find(|entry| matches!(entry.kind.as_str(), "decision" | "withdrawal"))?
-            .time
+        self.log.iter().find(|entry| matches!(entry.kind.as_str(), "decision" | "withdrawal"))?.time
     }
 
     /// Returns the reason that the proposer gave with its vote.
@@ -156,46 +125,28 @@ impl ProposalDetails {
 
     /// Returns the members that have voted, in voting order, followed by those whose votes are missing.
     pub(crate) fn voters(&self) -> Vec<Voter> {
-        let counted = self
-            .known_effect()
-            .map(|effect| &effect.votes)
-            .or(self.proposal.final_votes.as_ref());
-        let voted = self
-            .log
-            .iter()
-            .rev()
-            .filter(|entry| entry.kind == "ballot")
-            .filter_map(|entry| entry.by.as_deref());
+        let counted = self.known_effect().map(|effect| &effect.votes).or(self.proposal.final_votes.as_ref());
+        let voted =
+            self.log.iter().rev().filter(|entry| entry.kind == "ballot").filter_map(|entry| entry.by.as_deref());
         let mut voters: Vec<Voter> = Vec::new();
         for id in voted.chain(counted.into_iter().flatten().map(|(id, _)| id.as_str())) {
             if voters.iter().any(|voter| voter.id == id) {
                 continue;
             }
             let entry = self.ballot(id);
-            let logged = entry
-                .and_then(|entry| entry.text.as_deref())
-                .map(|text| text == "accept");
+            let logged = entry.and_then(|entry| entry.text.as_deref()).map(|text| text == "accept");
             voters.push(Voter {
                 id: id.to_owned(),
                 vote: counted.and_then(|votes| votes.get(id)).copied().or(logged),
                 time: entry.and_then(|entry| entry.time),
                 reason: entry.and_then(|entry| entry.reason.clone()),
-                is_needed: self
-                    .deciders
-                    .as_ref()
-                    .is_none_or(|deciders| deciders.iter().any(|decider| decider == id)),
+                is_needed: self.deciders.as_ref().is_none_or(|deciders| deciders.iter().any(|decider| decider == id)),
             });
         }
         let missing = self.missing_voters().unwrap_or_default().into_iter();
         let missing: Vec<Voter> = missing
             .filter(|id| voters.iter().all(|voter| voter.id != *id))
-            .map(|id| Voter {
-                id,
-                vote: None,
-                time: None,
-                reason: None,
-                is_needed: true,
-            })
+            .map(|id| Voter { id, vote: None, time: None, reason: None, is_needed: true })
             .collect();
         voters.extend(missing);
         voters
@@ -223,18 +174,14 @@ impl ProposalDetails {
 
     /// Returns a member's vote, if it has voted.
     pub(crate) fn vote_of(&self, member: &str) -> Option<bool> {
-        let logged = self
-            .ballot(member)
-            .map(|ballot| ballot.text.as_deref() != Some("reject"));
+        let logged = self.ballot(member).map(|ballot| ballot.text.as_deref() != Some("reject"));
         // The service's log may not contain the ballot yet, so fall back to the final votes stored with the proposal.
         logged.or_else(|| self.proposal.final_votes.as_ref()?.get(member).copied())
     }
 
     /// Returns a member's first ballot. Later ballots do not count.
     fn ballot(&self, member: &str) -> Option<&LogEntry> {
-        self.log
-            .iter()
-            .rfind(|entry| entry.kind == "ballot" && entry.by.as_deref() == Some(member))
+        self.log.iter().rfind(|entry| entry.kind == "ballot" && entry.by.as_deref() == Some(member))
     }
 
     /// Returns the content that a ballot covers, for hashing with [`crate::form::seen`].
@@ -249,18 +196,12 @@ impl ProposalDetails {
         let effect = self.known_effect();
         let records = effect.into_iter().flat_map(|effect| &effect.writes);
         let records: Vec<_> = records.map(|write| (&write.table, &write.key, &write.before)).collect();
-        (
-            records,
-            effect.map(|effect| (&effect.effects, effect.failure.is_some())),
-        )
+        (records, effect.map(|effect| (&effect.effects, effect.failure.is_some())))
     }
 
     /// Returns an error message unless the service returned every personal value that the proposer signed.
     pub(crate) fn personal_data_error(&self) -> Option<String> {
-        let unknown = self
-            .personal
-            .iter()
-            .find(|value| value.state != PersonalValueState::Verified)?;
+        let unknown = self.personal.iter().find(|value| value.state != PersonalValueState::Verified)?;
         let name = format!("{} of {} {}", unknown.field, unknown.kind, unknown.id);
         Some(match unknown.state {
             PersonalValueState::Forged => {
@@ -281,10 +222,7 @@ pub(crate) mod tests {
     /// `(member, vote, reason)`, oldest first.
     pub(crate) fn details(actions: &Value, effect: &Value, ballots: &[(&str, &str, Option<&str>)]) -> ProposalDetails {
         let mut whole = json!({"proposalId": "p", "wouldBe": "Accepted", "waitingFor": []});
-        whole
-            .as_object_mut()
-            .unwrap()
-            .extend(effect.as_object().unwrap().clone());
+        whole.as_object_mut().unwrap().extend(effect.as_object().unwrap().clone());
         let entry = |(at, (by, vote, reason)): (usize, &(&str, &str, Option<&str>))| {
             let entry =
                 json!({"transactionId": "2.1", "kind": "ballot", "by": by, "text": vote, "reason": reason, "time": at});
@@ -310,23 +248,13 @@ pub(crate) mod tests {
     #[test]
     fn first_ballots_are_listed_before_missing_votes() {
         let effect = json!({"votes": {"a": true, "b": false}, "waitingFor": ["c"]});
-        let ballots = [
-            ("b", "reject", Some("no")),
-            ("a", "accept", None),
-            ("b", "accept", Some("second")),
-        ];
+        let ballots = [("b", "reject", Some("no")), ("a", "accept", None), ("b", "accept", Some("second"))];
         let voters = details(&json!([]), &effect, &ballots).voters();
-        let shown: Vec<_> = voters
-            .iter()
-            .map(|voter| (&*voter.id, voter.vote, voter.time, voter.reason.as_deref()))
-            .collect();
+        let shown: Vec<_> =
+            voters.iter().map(|voter| (&*voter.id, voter.vote, voter.time, voter.reason.as_deref())).collect();
         assert_eq!(
             shown,
-            [
-                ("b", Some(false), Some(0), Some("no")),
-                ("a", Some(true), Some(1), None),
-                ("c", None, None, None)
-            ]
+            [("b", Some(false), Some(0), Some("no")), ("a", Some(true), Some(1), None), ("c", None, None, None)]
         );
     }
 
@@ -335,34 +263,22 @@ pub(crate) mod tests {
         let mut between_two = details(&json!([]), &json!({}), &[("a", "accept", None), ("c", "accept", None)]);
         between_two.deciders = Some(vec!["a".into(), "b".into()]);
         let voters = between_two.voters();
-        let needed: Vec<_> = voters
-            .iter()
-            .map(|voter| (&*voter.id, voter.vote, voter.is_needed))
-            .collect();
-        assert_eq!(
-            needed,
-            [("a", Some(true), true), ("c", Some(true), false), ("b", None, true)]
-        );
+        let needed: Vec<_> = voters.iter().map(|voter| (&*voter.id, voter.vote, voter.is_needed)).collect();
+        assert_eq!(needed, [("a", Some(true), true), ("c", Some(true), false), ("b", None, true)]);
     }
 
     #[test]
     fn proposal_awaits_only_members_with_missing_votes() {
         let of = |effect: Value| details(&json!([]), &effect, &[("a", "accept", None)]);
         let waits = of(json!({"votes": {"a": true}, "waitingFor": ["b"]}));
-        assert_eq!(
-            ["a", "b", "c"].map(|id| waits.awaits(&member(id))),
-            [false, true, false]
-        );
+        assert_eq!(["a", "b", "c"].map(|id| waits.awaits(&member(id))), [false, true, false]);
         // A custom constitution does not report whose votes are missing.
         assert!(of(json!({"waitingFor": null})).awaits(&member("c")));
         // The service also omits `waitingFor` if many votes are missing. Under the default constitution, the missing
         // voters can then be derived from `deciders`.
         let mut between_two = of(json!({"waitingFor": null}));
         between_two.deciders = Some(vec!["a".into(), "b".into()]);
-        assert_eq!(
-            ["a", "b", "c"].map(|id| between_two.awaits(&member(id))),
-            [false, true, false]
-        );
+        assert_eq!(["a", "b", "c"].map(|id| between_two.awaits(&member(id))), [false, true, false]);
         assert_eq!(between_two.missing_voters(), Some(vec!["b".into()]));
         let mut decided = waits;
         decided.proposal.state = "Withdrawn".into();

@@ -29,12 +29,7 @@ pub(crate) struct ProposalViewer<'a> {
 
 impl<'a> ProposalViewer<'a> {
     pub(crate) fn new(context: &'a PartContext, has_shipped_rules: bool) -> Self {
-        Self {
-            me: context.session.member_id(),
-            names: &context.names,
-            members: &context.members,
-            has_shipped_rules,
-        }
+        Self { me: context.session.member_id(), names: &context.names, members: &context.members, has_shipped_rules }
     }
 }
 
@@ -47,10 +42,7 @@ impl<'a> From<&'a PageContext> for ProposalViewer<'a> {
 /// Returns HTML that explains what a proposal still needs, or how it ended.
 pub(crate) fn lead(details: &ProposalDetails, reader: ProposalViewer<'_>) -> String {
     if let Some(failure) = &details.proposal.failure {
-        return format!(
-            "The proposal was accepted, but it failed and made no changes: {}",
-            escape(&reason(failure))
-        );
+        return format!("The proposal was accepted, but it failed and made no changes: {}", escape(&reason(failure)));
     }
     let effect = match &details.effect {
         None => return proposals::summary(details, reader.names) + ".",
@@ -90,10 +82,7 @@ fn outlook(effect: &Effect, details: &ProposalDetails, reader: ProposalViewer<'_
             describe_removal(details, missing, reader)
         }
         ("Accepted" | "Failed", Some(missing)) => {
-            format!(
-                "The proposal takes effect as soon as {} signed.",
-                names_with_have(missing, reader)
-            )
+            format!("The proposal takes effect as soon as {} signed.", names_with_have(missing, reader))
         }
         ("Accepted" | "Failed", None) => "This service's custom rules determine whose signatures are required.".into(),
         _ => describe_obstacle(details, reader),
@@ -128,17 +117,11 @@ fn describe_removal(details: &ProposalDetails, missing: &[String], reader: Propo
     let (removed, others): (Vec<String>, Vec<String>) = missing.iter().cloned().partition(|id| is_removed(details, id));
     let own = match removed.as_slice() {
         [one] if reader.me == Some(one) => "Your signature".to_owned(),
-        removed => format!(
-            "A signature from {}",
-            list(&proposals::member_names(removed, reader.names, reader.me))
-        ),
+        removed => format!("A signature from {}", list(&proposals::member_names(removed, reader.names, reader.me))),
     };
     let when = match others.as_slice() {
         [] => "Everyone else has signed.".to_owned(),
-        others => format!(
-            "The proposal stays open until {} signed.",
-            names_with_have(others, reader)
-        ),
+        others => format!("The proposal stays open until {} signed.", names_with_have(others, reader)),
     };
     format!(
         "{when} {own} is not required. Without it, the removal takes effect {REMOVAL_DAYS} days after everyone else \
@@ -161,30 +144,17 @@ fn describe_obstacle(details: &ProposalDetails, reader: ProposalViewer<'_>) -> S
     if !mine.is_empty() {
         return "It can no longer be accepted, so a new proposal is needed.".into();
     }
-    let invited = reader
-        .members
-        .iter()
-        .filter(|member| member.is_counted() && !member.is_active());
+    let invited = reader.members.iter().filter(|member| member.is_counted() && !member.is_active());
     let invited: Vec<String> = invited.map(|member| member.id.clone()).collect();
     if invited.is_empty() {
         return "The rules would not accept this proposal even if everyone else approved it.".into();
     }
-    let at_most = if reader.has_shipped_rules {
-        format!(" (for up to {INVITED_DAYS} days)")
-    } else {
-        String::new()
-    };
-    format!(
-        "The proposal also waits until {} joined the service{at_most}.",
-        names_with_have(&invited, reader)
-    )
+    let at_most = if reader.has_shipped_rules { format!(" (for up to {INVITED_DAYS} days)") } else { String::new() };
+    format!("The proposal also waits until {} joined the service{at_most}.", names_with_have(&invited, reader))
 }
 
 fn reason(failure: &Value) -> String {
-    failure
-        .get("reason")
-        .and_then(Value::as_str)
-        .map_or_else(|| failure.to_string(), client::plain_reason)
+    failure.get("reason").and_then(Value::as_str).map_or_else(|| failure.to_string(), client::plain_reason)
 }
 
 #[cfg(test)]
@@ -200,23 +170,10 @@ mod tests {
         let details = details(&actions, &json!({"waitingFor": ["ada", "birch"]}), &[]);
         let names = Names::default();
         let said = |me: &str| {
-            let reader = ProposalViewer {
-                me: Some(me),
-                names: &names,
-                members: &[],
-                has_shipped_rules: true,
-            };
+            let reader = ProposalViewer { me: Some(me), names: &names, members: &[], has_shipped_rules: true };
             lead(&details, reader)
         };
-        assert!(
-            said("ada").contains("Your signature is not required"),
-            "{}",
-            said("ada")
-        );
-        assert!(
-            said("birch").contains("A signature from <bdi>ada</bdi> is not required"),
-            "{}",
-            said("birch")
-        );
+        assert!(said("ada").contains("Your signature is not required"), "{}", said("ada"));
+        assert!(said("birch").contains("A signature from <bdi>ada</bdi> is not required"), "{}", said("birch"));
     }
 }

@@ -97,9 +97,7 @@ async fn render(visit: &PageContext, details: &ProposalDetails, draft: &VoteDraf
     change::mark_shown(details, &parts, visit);
     let actions: Vec<Value> = details.actions.iter().map(|action| serde_json::json!(action)).collect();
     let signed = document_view::document(&Value::Array(actions));
-    let answer = visit
-        .my_record()
-        .and_then(|member| VoteForm::new(details, visit, member, draft));
+    let answer = visit.my_record().and_then(|member| VoteForm::new(details, visit, member, draft));
     let risks = match answer {
         Some(_) => VoteRisks::read(visit.service(), &details.actions).await?,
         None => VoteRisks::default(),
@@ -120,11 +118,7 @@ async fn render(visit: &PageContext, details: &ProposalDetails, draft: &VoteDraf
         details,
         error: draft.error.as_deref(),
     };
-    let status = if draft.error.is_some() {
-        StatusCode::CONFLICT
-    } else {
-        StatusCode::OK
-    };
+    let status = if draft.error.is_some() { StatusCode::CONFLICT } else { StatusCode::OK };
     Ok(approval_page(status, &page))
 }
 
@@ -144,18 +138,12 @@ pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given)
     form::check_seen("The proposal", &given.seen, &details.signed_content())?;
     let reason: Vec<&str> = given.reason.split_whitespace().collect();
     let reason = reason.join(" ");
-    let again = |error| VoteDraft {
-        reason: given.reason.clone(),
-        error: Some(error),
-    };
+    let again = |error| VoteDraft { reason: given.reason.clone(), error: Some(error) };
     if let Some(error) = validation_error(&details, &given, &reason) {
         return render(&visit, &details, &again(error)).await;
     }
     let (ballot, risks) = if is_yes {
-        (
-            Ballot::Accept,
-            VoteRisks::read(visit.service(), &details.actions).await?,
-        )
+        (Ballot::Accept, VoteRisks::read(visit.service(), &details.actions).await?)
     } else {
         (Ballot::Reject, VoteRisks::default())
     };
@@ -193,10 +181,7 @@ pub(super) async fn withdraw(
         return Err(decided_meanwhile(&details));
     }
     let proposal = id.clone();
-    visit
-        .session
-        .signed(|service| async move { service.withdraw(&proposal).await })
-        .await?;
+    visit.session.signed(|service| async move { service.withdraw(&proposal).await }).await?;
     Ok(redirect_to(&proposal_url(&id)))
 }
 
@@ -329,9 +314,6 @@ mod tests {
         };
         let html = page.render().unwrap();
         assert!(html.contains("<title>Nothing was signed: Remove Birch"), "{html}");
-        assert!(
-            html.contains(r#"<h1><span class="no">Nothing was signed.</span> Ada asks"#),
-            "{html}"
-        );
+        assert!(html.contains(r#"<h1><span class="no">Nothing was signed.</span> Ada asks"#), "{html}");
     }
 }

@@ -69,10 +69,7 @@ impl VoteForm {
                 "This service's custom rules determine whose signatures are required. You cannot undo your signature."
             }
         };
-        let reject = match (
-            visit.has_shipped_rules,
-            workflows::ends_with_rejection(&details.actions),
-        ) {
+        let reject = match (visit.has_shipped_rules, workflows::ends_with_rejection(&details.actions)) {
             (false, _) => "This service's custom rules determine what happens next. You cannot undo your signature.",
             (true, true) => "This ends the vote for everyone.",
             (true, false) => "This prevents the proposal from being accepted. You cannot undo your signature.",
@@ -81,9 +78,7 @@ impl VoteForm {
             seen: form::seen(&details.signed_content()),
             basis: form::seen(&details.basis()),
             subject: subject(details),
-            approve: details
-                .personal_data_error()
-                .map_or_else(|| Ok(approve.to_owned()), Err),
+            approve: details.personal_data_error().map_or_else(|| Ok(approve.to_owned()), Err),
             reject,
             reason: (!has_sealed_text(details)).then(|| draft.reason.clone()),
         })
@@ -107,20 +102,14 @@ fn subject(details: &ProposalDetails) -> String {
 /// Returns whether a proposal contains sealed text. If so, votes must not give a reason, because reasons are public.
 fn has_sealed_text(details: &ProposalDetails) -> bool {
     let data = |action: &client::Action| action.args.as_ref()?.get("contract")?.get("data").cloned();
-    details
-        .actions
-        .iter()
-        .filter_map(data)
-        .any(|data: Value| sealed_commitment(&data).is_some())
+    details.actions.iter().filter_map(data).any(|data: Value| sealed_commitment(&data).is_some())
 }
 
 /// Returns the reason, if any, why a submitted vote cannot be signed.
 pub(super) fn validation_error(details: &ProposalDetails, given: &VoteSubmission, reason: &str) -> Option<String> {
     let length = reason.chars().count();
     if length > MAX_REASON_CHARS {
-        return Some(format!(
-            "The reason is {length} characters long, but the limit is {MAX_REASON_CHARS}."
-        ));
+        return Some(format!("The reason is {length} characters long, but the limit is {MAX_REASON_CHARS}."));
     }
     if !reason.is_empty() && has_sealed_text(details) {
         return Some("The text is sealed, but a reason would be visible to everyone. Leave the reason blank.".into());
@@ -160,19 +149,11 @@ mod tests {
         };
         let basis = form::seen(&details.basis());
         assert_eq!(validation_error(&details, &given(Vote::Yes, &basis), ""), None);
-        assert!(
-            validation_error(&details, &given(Vote::Yes, "other"), "")
-                .unwrap()
-                .contains("Review it again")
-        );
+        assert!(validation_error(&details, &given(Vote::Yes, "other"), "").unwrap().contains("Review it again"));
         // A vote against the proposal is accepted even if the proposal's effect has changed since the page was shown.
         assert_eq!(validation_error(&details, &given(Vote::No, "other"), ""), None);
         let long = "ü".repeat(MAX_REASON_CHARS + 1);
-        assert!(
-            validation_error(&details, &given(Vote::No, ""), &long)
-                .unwrap()
-                .contains("1001 characters")
-        );
+        assert!(validation_error(&details, &given(Vote::No, ""), &long).unwrap().contains("1001 characters"));
     }
 
     #[test]

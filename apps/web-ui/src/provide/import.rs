@@ -50,10 +50,7 @@ impl ImportFields {
     fn new(form: &[(String, String)], file: &PendingUpload, current: &CurrentData) -> Self {
         let text = |name: &str| value_of(form, name).unwrap_or_default().trim().to_owned();
         let choices = form.iter().filter(|(name, _)| name == "columns" || name == "answer");
-        let lines: Vec<&str> = choices
-            .flat_map(|(_, text)| text.lines())
-            .filter(|line| !line.is_empty())
-            .collect();
+        let lines: Vec<&str> = choices.flat_map(|(_, text)| text.lines()).filter(|line| !line.is_empty()).collect();
         Self {
             columns: lines.join("\n"),
             header: text("header"),
@@ -117,11 +114,7 @@ impl ApprovalPage for ImportPage<'_> {
 
     fn actions(&self) -> Vec<FormAction> {
         let CurrentData { contract, name, .. } = self.current;
-        let sharing = if self.fields.shares_columns {
-            ", show its columns to the parties"
-        } else {
-            ""
-        };
+        let sharing = if self.fields.shares_columns { ", show its columns to the parties" } else { "" };
         let wants = format!(
             "provide the table {name} to {contract}{sharing}{}{}",
             self.host.intent_suffix(),
@@ -175,10 +168,7 @@ impl<'a> ImportDraft<'a> {
             problem: None,
         };
         match draft.fields.options() {
-            Ok(options) => draft
-                .inspect(options)
-                .await
-                .map_err(|why| to_client_error(why, FAILED))?,
+            Ok(options) => draft.inspect(options).await.map_err(|why| to_client_error(why, FAILED))?,
             Err(why) => draft.problem = Some(text_diff::sentence(&why)),
         }
         Ok(draft)

@@ -39,12 +39,8 @@ impl AccuracyFacts {
     ) -> Self {
         let mut accuracy = Accuracy::new(tables, analysis, values, response);
         if accuracy.explanation.is_empty() {
-            accuracy
-                .explanation
-                .push(format!("{}.", analysis.rich_summary(values).plain()));
-            accuracy
-                .explanation
-                .extend(analysis.source().funnel_note().map(str::to_owned));
+            accuracy.explanation.push(format!("{}.", analysis.rich_summary(values).plain()));
+            accuracy.explanation.extend(analysis.source().funnel_note().map(str::to_owned));
         }
         Self { accuracy }
     }
@@ -59,9 +55,7 @@ mod tests {
     fn rendered(language: &str, text: &str, response: Result<&Value, &AnalysisDryRunError>) -> String {
         let data = json!({"analysis": {"language": language, "text": text, "amounts": {"privacy": 500}}});
         let analysis = Analysis::from_document(&data).unwrap();
-        AccuracyFacts::new(&[], &analysis, &Map::new(), response)
-            .render()
-            .unwrap()
+        AccuracyFacts::new(&[], &analysis, &Map::new(), response).render().unwrap()
     }
 
     #[test]
@@ -119,10 +113,7 @@ mod tests {
                 "in advance. The calculation timed out after 10 seconds.",
             ),
             (Ok(json!({"peopleWithin": null})), "may depend on the parameter values"),
-            (
-                Ok(json!({"refused": {"line": 1, "text": "", "wayOut": ""}})),
-                "would reject this analysis",
-            ),
+            (Ok(json!({"refused": {"line": 1, "text": "", "wayOut": ""}})), "would reject this analysis"),
         ] {
             for (language, line) in [("people_1", "sum"), ("people_2", "mean")] {
                 let text = format!("people in a\n{line} total a.b 0 to 9");

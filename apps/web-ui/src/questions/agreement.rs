@@ -63,10 +63,7 @@ fn poll_url(contract: &str, document: &str) -> String {
 /// # Errors
 /// Fails if a request to the service fails.
 pub(super) async fn html(context: &PartContext, contract: &str, document: &str) -> Result<Safe<String>> {
-    polling::part(
-        &poll_url(contract, document),
-        &ApprovalStatus::read(context, document).await?,
-    )
+    polling::part(&poll_url(contract, document), &ApprovalStatus::read(context, document).await?)
 }
 
 /// Responds to a poll with the approval status if it has changed.
@@ -75,9 +72,5 @@ pub(super) async fn poll(
     Path((contract, document)): Path<(String, String)>,
     Query(known): Query<PollQuery>,
 ) -> Result {
-    polling::respond_to_poll(
-        &poll_url(&contract, &document),
-        &known,
-        &ApprovalStatus::read(&context, &document).await?,
-    )
+    polling::respond_to_poll(&poll_url(&contract, &document), &known, &ApprovalStatus::read(&context, &document).await?)
 }

@@ -75,9 +75,7 @@ impl AnalysisHtml for Analysis {
         let is_cut = shown.len() > MAX_SUMMARY_BYTES;
         if is_cut {
             // Cut at whitespace, because a truncated name or number would mean something else.
-            let start = shown
-                .get(..shown.floor_char_boundary(MAX_SUMMARY_BYTES))
-                .unwrap_or_default();
+            let start = shown.get(..shown.floor_char_boundary(MAX_SUMMARY_BYTES)).unwrap_or_default();
             shown = start.rsplit_once(char::is_whitespace).unwrap_or_default().0;
         }
         let mut length = 0;
@@ -130,11 +128,7 @@ impl RangeField for ValueRange {
             Self::Text { choices } => {
                 let options = choices.iter().map(|choice| {
                     let selected = if choice == chosen { " selected" } else { "" };
-                    format!(
-                        r#"<option value="{}"{selected}>{}</option>"#,
-                        value(choice).0,
-                        escape(choice)
-                    )
+                    format!(r#"<option value="{}"{selected}>{}</option>"#, value(choice).0, escape(choice))
                 });
                 let options: String = options.collect();
                 format!(r#"<select class="gap" id="{name}" name="{name}" aria-label="{label}">{options}</select>"#)
@@ -157,18 +151,12 @@ fn render_parameter(analysis: &Analysis, name: &str, values: &Map<String, Value>
             break;
         }
     }
-    placeholder(&if words.is_empty() {
-        name.replace('_', " ")
-    } else {
-        words
-    })
+    placeholder(&if words.is_empty() { name.replace('_', " ") } else { words })
 }
 
 /// Renders `text`, which may be truncated, as one sentence. `place` renders a parameter given its name.
 fn render(analysis: &Analysis, text: &str, mut place: impl FnMut(&str) -> RichText) -> RichText {
-    let mut lines = AnalysisText::new(analysis.language, text, &analysis.parameters)
-        .lines()
-        .peekable();
+    let mut lines = AnalysisText::new(analysis.language, text, &analysis.parameters).lines().peekable();
     let mut sentence = RichText::default();
     let mut is_first = true;
     while let Some(line) = lines.next() {
@@ -196,19 +184,15 @@ fn split_line<'a>(analysis: &Analysis, line: &'a str) -> Vec<LineSegment<'a>> {
     let mut start = 0;
     let offsets: Vec<usize> = match analysis.language {
         Language::People1 | Language::People2 => line.match_indices('$').map(|(index, _)| index).collect(),
-        Language::People3 => workflows::analyses::parameter_uses::in_analysis(line)
-            .into_iter()
-            .map(|(index, _)| index)
-            .collect(),
+        Language::People3 => {
+            workflows::analyses::parameter_uses::in_analysis(line).into_iter().map(|(index, _)| index).collect()
+        }
     };
     for index in offsets {
         let rest = line.get(index + 1..).unwrap_or_default();
         let name = rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next();
         if let Some(name) = name.filter(|name| analysis.parameters.contains_key(*name)) {
-            pieces.extend([
-                LineSegment::Text(line.get(start..index).unwrap_or_default()),
-                LineSegment::Place(name),
-            ]);
+            pieces.extend([LineSegment::Text(line.get(start..index).unwrap_or_default()), LineSegment::Place(name)]);
             start = index + 1 + name.len();
         }
     }
@@ -329,16 +313,9 @@ mod tests {
     fn summary_length_is_bounded() {
         let values = json!({"group": "\"".repeat(200)});
         let values = values.as_object().unwrap();
-        let long = analysis(&format!(
-            "people in a\nwith a.b {}{}",
-            "$group ".repeat(256),
-            "é ".repeat(50_000)
-        ));
+        let long = analysis(&format!("people in a\nwith a.b {}{}", "$group ".repeat(256), "é ".repeat(50_000)));
         let summary = long.summary(values).0;
-        assert!(
-            summary.starts_with("Count people in a, with a.b <b>") && summary.ends_with(" …"),
-            "{summary}"
-        );
+        assert!(summary.starts_with("Count people in a, with a.b <b>") && summary.ends_with(" …"), "{summary}");
         assert!(summary.len() < 2000, "{summary}");
         let short = analysis("people in a\nby $group");
         assert_eq!(short.summary(values).0, short.rich_sentence(values).html().0);

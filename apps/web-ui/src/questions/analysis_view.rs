@@ -74,18 +74,10 @@ pub(super) struct Listing<'a> {
 impl<'a> Listing<'a> {
     fn new(analysis: &'a Analysis, refusal: Option<&AnalysisMistake>) -> Self {
         let Some(mistake) = refusal else {
-            return Self {
-                before: &analysis.text,
-                refused: None,
-                after: "",
-            };
+            return Self { before: &analysis.text, refused: None, after: "" };
         };
         let [before, line, after] = analysis.source().around_line(mistake.line);
-        Self {
-            before,
-            refused: Some((line, mistake.clone())),
-            after,
-        }
+        Self { before, refused: Some((line, mistake.clone())), after }
     }
 }
 
@@ -104,17 +96,9 @@ impl<'a> AnalysisView<'a> {
             let names: Vec<String> = ids.iter().map(|id| visit.names.of(id).to_owned()).collect();
             first_names(&names, "/ui/members")
         };
-        let places = analysis
-            .choices()
-            .into_iter()
-            .map(|(name, range)| (name, range.describe()));
+        let places = analysis.choices().into_iter().map(|(name, range)| (name, range.describe()));
         let has_preview = facts.accuracy.refusal.is_none();
-        let preview = PreviewForm {
-            analysis,
-            trial: dry_run_url(contract),
-            back,
-            form_token: visit.site.form_token(),
-        };
+        let preview = PreviewForm { analysis, trial: dry_run_url(contract), back, form_token: visit.site.form_token() };
         Ok(Self {
             listing: Listing::new(analysis, facts.accuracy.refusal.as_ref()),
             places: places.collect(),

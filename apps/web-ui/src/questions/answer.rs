@@ -166,11 +166,7 @@ impl AnswerOptions {
     }
 
     fn detail(self) -> Detail {
-        if self.unrounded == Some(true) {
-            Detail::Full
-        } else {
-            Detail::Summary
-        }
+        if self.unrounded == Some(true) { Detail::Full } else { Detail::Summary }
     }
 
     fn link(self, address: &str, section: &str) -> String {
@@ -192,18 +188,11 @@ impl AnswerOptions {
             Some(SortOrder::Descending) => (SortOrder::Ascending, Some("descending")),
             None => (first, None),
         };
-        let options = Self {
-            sort: Some(index),
-            order: Some(order),
-            page: None,
-            ..self
-        };
+        let options = Self { sort: Some(index), order: Some(order), page: None, ..self };
         Heading {
             // Allow line breaks between the words of a name such as `patients.admitted_on`.
             html: Safe(escape(text).replace('.', ".<wbr>").replace('_', "_<wbr>")),
-            has_long_word: text
-                .split([' ', '.', '_'])
-                .any(|word| word.chars().count() > MAX_UNBROKEN_CHARS),
+            has_long_word: text.split([' ', '.', '_']).any(|word| word.chars().count() > MAX_UNBROKEN_CHARS),
             caveat: caveat.suffix(),
             link: address.map(|address| options.link(address, "groups")),
             sorted,
@@ -232,11 +221,8 @@ impl AnswerOptions {
 impl<'a> AnswerTable<'a> {
     fn new(report: &'a Report, address: Option<&str>, options: AnswerOptions) -> Self {
         let detail = options.detail();
-        let other_detail = AnswerOptions {
-            unrounded: (detail == Detail::Summary).then_some(true),
-            page: None,
-            ..options
-        };
+        let other_detail =
+            AnswerOptions { unrounded: (detail == Detail::Summary).then_some(true), page: None, ..options };
         let detail_link = address.map(|address| other_detail.link(address, "answer"));
         let mut listed = report.listed_rows(detail);
         listed.sort_by(|first, second| options.compare(first, second));
@@ -245,11 +231,7 @@ impl<'a> AnswerTable<'a> {
         let charted = options.chart.filter(|index| is_shown(*index));
         let charted = charted.unwrap_or_else(|| report.leading_column());
         let plot = Plot::new(report, charted).filter(|_| !report.has_listing() || detail == Detail::Full);
-        let doubted = if is_shown(0) {
-            (0, PROBABLY_TOO_HIGH)
-        } else {
-            (charted, COUNT_TOO_HIGH)
-        };
+        let doubted = if is_shown(0) { (0, PROBABLY_TOO_HIGH) } else { (charted, COUNT_TOO_HIGH) };
         let scale = BarScale::new(report, charted).filter(|_| plot.is_none());
         let cross = CrossView::new(report, charted, scale.as_ref()).filter(|_| detail == Detail::Summary);
         let (skipped, pages) = Pages::new(listed.len(), address, options);
@@ -273,15 +255,9 @@ impl<'a> AnswerTable<'a> {
             ..TableCell::default()
         });
         let chart_choices = report.ordered_columns().map(|(index, column)| {
-            let options = AnswerOptions {
-                chart: Some(index),
-                ..options
-            };
+            let options = AnswerOptions { chart: Some(index), ..options };
             let address = address.filter(|_| index != charted);
-            (
-                column.title.as_str(),
-                address.map(|address| options.link(address, "answer")),
-            )
+            (column.title.as_str(), address.map(|address| options.link(address, "answer")))
         });
         let has_choices = address.is_some() && report.ordered_columns().count() > 1;
         let groupings = report.groupings.iter().enumerate();
@@ -298,12 +274,7 @@ impl<'a> AnswerTable<'a> {
             report,
             groupings: groupings
                 .map(|(index, grouping)| {
-                    options.heading(
-                        index,
-                        (&grouping.title, &grouping.caveat),
-                        SortOrder::Ascending,
-                        address,
-                    )
+                    options.heading(index, (&grouping.title, &grouping.caveat), SortOrder::Ascending, address)
                 })
                 .collect(),
             columns: columns.collect(),
@@ -312,9 +283,7 @@ impl<'a> AnswerTable<'a> {
             cross,
             is_list_open: options.is_review || options.sort.is_some() || options.page.is_some(),
             rows: rows.collect(),
-            bars: scale
-                .and(report.columns.get(charted))
-                .map(|column| column.title.as_str()),
+            bars: scale.and(report.columns.get(charted)).map(|column| column.title.as_str()),
             totals: totals.filter(|_| !report.totals.is_empty()).collect(),
             quantiles,
             omitted_quantiles,
@@ -364,9 +333,7 @@ impl<'a> CrossView<'a> {
             down: table.down.full_title(),
             across: table.across.full_title(),
             headings: table.headings,
-            lines: lines
-                .map(|(label, rows)| (label, rows.into_iter().map(cell).collect()))
-                .collect(),
+            lines: lines.map(|(label, rows)| (label, rows.into_iter().map(cell).collect())).collect(),
             total: TableCell {
                 text: column.text(report.total(index), None, Detail::Summary),
                 is_bold: true,
@@ -383,10 +350,7 @@ impl Pages {
         let page = options.page.unwrap_or(1).clamp(1, last_page);
         let skipped = (page - 1) * ROWS_PER_PAGE;
         let link = |page: usize| {
-            let options = AnswerOptions {
-                page: Some(page),
-                ..options
-            };
+            let options = AnswerOptions { page: Some(page), ..options };
             let address = address.filter(|_| (1..=last_page).contains(&page));
             address.map(|address| options.link(address, "groups"))
         };

@@ -126,15 +126,9 @@ impl ApprovalPage for AskPage<'_> {
 #[must_use]
 pub fn prefilled_question_url(form: &str, fields: &[(String, String)]) -> String {
     let page = form.strip_suffix("/ask").unwrap_or(form);
-    let places = fields
-        .iter()
-        .filter_map(|(name, value)| Some((name.strip_prefix(PARAMETER_PREFIX)?, value)));
+    let places = fields.iter().filter_map(|(name, value)| Some((name.strip_prefix(PARAMETER_PREFIX)?, value)));
     let query = serde_urlencoded::to_string(places.collect::<Vec<_>>()).unwrap_or_default();
-    if query.is_empty() {
-        page.to_owned()
-    } else {
-        format!("{page}?{query}")
-    }
+    if query.is_empty() { page.to_owned() } else { format!("{page}?{query}") }
 }
 
 impl<'a> AskPage<'a> {
@@ -144,11 +138,7 @@ impl<'a> AskPage<'a> {
         approved: &ApprovedAnalysis,
         given: &Map<String, Value>,
     ) -> Result<Self> {
-        let ApprovedAnalysis {
-            document,
-            approvers,
-            analysis,
-        } = approved;
+        let ApprovedAnalysis { document, approvers, analysis } = approved;
         let service = visit.service();
         let read_at = service.precondition(contract).await?;
         let (all, consent, tables) = tokio::join!(
@@ -172,16 +162,10 @@ impl<'a> AskPage<'a> {
         let prefilled = valid_values(analysis, given);
         let mut usual = analysis.default_values();
         usual.extend(prefilled.clone());
-        let replaced = terms
-            .and_then(|terms| terms.replaced_by)
-            .map(|next| describe_replacement(&next));
+        let replaced = terms.and_then(|terms| terms.replaced_by).map(|next| describe_replacement(&next));
         let all = all?;
         let sentence = analysis.sentence_with_fields(|name, range| {
-            let chosen = given
-                .get(name)
-                .or_else(|| usual.get(name))
-                .map(plain)
-                .unwrap_or_default();
+            let chosen = given.get(name).or_else(|| usual.get(name)).map(plain).unwrap_or_default();
             range.field(&format!("{PARAMETER_PREFIX}{name}"), &name.replace('_', " "), &chosen)
         });
         Ok(Self {
@@ -207,9 +191,7 @@ impl<'a> AskPage<'a> {
             problem: None,
             stopped: replaced.or_else(|| describe_withdrawn_consent(visit, &all, &consent)),
             taken_back: withdrawn_tables(analysis, &tables),
-            mine: me
-                .filter(|me| approvers.iter().any(|id| id == me))
-                .map(|me| !has_stopped(me)),
+            mine: me.filter(|me| approvers.iter().any(|id| id == me)).map(|me| !has_stopped(me)),
             read_at,
         })
     }
@@ -226,14 +208,8 @@ fn valid_values(analysis: &Analysis, given: &Map<String, Value>) -> Map<String, 
 
 /// Explains, as HTML, that the contract has been replaced by the contract `next`.
 fn describe_replacement(next: &str) -> Safe<String> {
-    let link = format!(
-        r#"<a href="{}">{}</a>"#,
-        escape(&TextKind::Contract.address(next)),
-        name(next)
-    );
-    Safe(format!(
-        "No queries can be run in this contract, because it has been replaced by {link}"
-    ))
+    let link = format!(r#"<a href="{}">{}</a>"#, escape(&TextKind::Contract.address(next)), name(next));
+    Safe(format!("No queries can be run in this contract, because it has been replaced by {link}"))
 }
 
 /// Explains, as HTML, who has withdrawn consent to the whole contract or else paused the analysis.
@@ -259,9 +235,7 @@ fn describe_withdrawn_consent(visit: &PageContext, contract: &Consent, analysis:
 fn withdrawn_tables(analysis: &Analysis, tables: &[DescribedTable]) -> Safe<String> {
     let no_values = Map::new();
     let words = analysis.source().tables_of_question(&no_values);
-    let missing = tables
-        .iter()
-        .filter(|table| !table.is_allowed && words.contains(table.name.as_str()));
+    let missing = tables.iter().filter(|table| !table.is_allowed && words.contains(table.name.as_str()));
     let names: Vec<String> = missing.map(|table| name(&table.name)).collect();
     Safe(list(&names))
 }
@@ -293,19 +267,11 @@ pub(super) async fn ask(
     let given: Map<String, Value> = given.collect();
     let problem = match parse_parameters(analysis, &fields) {
         Ok(parameters) => {
-            let before = visit
-                .service()
-                .last_identical_question(&contract, &document, &parameters)
-                .await?;
-            let is_meant = before
-                .as_ref()
-                .is_none_or(|before| before.id == id || fields.value("again") == before.id);
+            let before = visit.service().last_identical_question(&contract, &document, &parameters).await?;
+            let is_meant = before.as_ref().is_none_or(|before| before.id == id || fields.value("again") == before.id);
             if let Some(before) = before.filter(|_| !is_meant) {
                 let asked = AskPage {
-                    before: Some((
-                        question_url(&contract, &before.id),
-                        visit.names.of(&before.by).to_owned(),
-                    )),
+                    before: Some((question_url(&contract, &before.id), visit.names.of(&before.by).to_owned())),
                     again: before.id,
                     ..AskPage::new(&visit, &contract, &approved, &given).await?
                 };
@@ -316,9 +282,8 @@ pub(super) async fn ask(
             let of = contract.clone();
             let asked = id.clone();
             let named = document.clone();
-            let asking = visit
-                .session
-                .signed(|service| async move { service.ask(&of, &asked, &named, &parameters).await });
+            let asking =
+                visit.session.signed(|service| async move { service.ask(&of, &asked, &named, &parameters).await });
             match asking.await {
                 Ok(_) => return Ok(redirect_to(&question_url(&contract, &id))),
                 // Show an error page, rather than the form again, if it is unknown whether the question was stored or
@@ -329,10 +294,7 @@ pub(super) async fn ask(
         }
         Err(why) => text_diff::sentence(&why),
     };
-    let refused = AskPage {
-        problem: Some(problem),
-        ..AskPage::new(&visit, &contract, &approved, &given).await?
-    };
+    let refused = AskPage { problem: Some(problem), ..AskPage::new(&visit, &contract, &approved, &given).await? };
     Ok(page_with(StatusCode::CONFLICT, &refused))
 }
 
@@ -351,8 +313,7 @@ pub(super) async fn consent(
 ) -> Result {
     let address = ask_url(&contract, &document);
     if fields.to != "on" {
-        site.withdraw(&[client::AccessWithdrawal::document(&contract, &document, "execution")])
-            .await?;
+        site.withdraw(&[client::AccessWithdrawal::document(&contract, &document, "execution")]).await?;
         return Ok(redirect_to(&address));
     }
     let read_at = fields.read_at;
@@ -373,9 +334,7 @@ pub(super) async fn consent(
 fn parse_parameters(analysis: &Analysis, fields: &Choices) -> Result<Map<String, Value>, String> {
     let choices = analysis.choices().into_iter().map(|(name, range)| {
         let typed = fields.value(&format!("{PARAMETER_PREFIX}{name}"));
-        let value = range
-            .parse(typed)
-            .map_err(|why| format!("{}: {why}.", name.replace('_', " ")))?;
+        let value = range.parse(typed).map_err(|why| format!("{}: {why}.", name.replace('_', " ")))?;
         Ok((name.to_owned(), value))
     });
     choices.collect()
@@ -393,32 +352,18 @@ mod tests {
             {"age_from": {"type": "integer", "least": 40, "most": 70}}}});
         let analysis = Analysis::from_document(&data).unwrap();
         let typed = |value: &str| Choices(vec![(format!("{PARAMETER_PREFIX}age_from"), value.into())]);
-        assert_eq!(
-            Value::from(parse_parameters(&analysis, &typed("60")).unwrap()),
-            json!({"age_from": 60})
-        );
+        assert_eq!(Value::from(parse_parameters(&analysis, &typed("60")).unwrap()), json!({"age_from": 60}));
         let why = parse_parameters(&analysis, &typed("7")).unwrap_err();
         assert_eq!(why, "age from: “7” is not a whole number between 40 and 70.");
-        assert!(
-            parse_parameters(&analysis, &Choices::default())
-                .unwrap_err()
-                .starts_with("age from: choose ")
-        );
+        assert!(parse_parameters(&analysis, &Choices::default()).unwrap_err().starts_with("age from: choose "));
     }
 
     #[test]
     fn question_url_preserves_form_values() {
         let field = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-        let fields = [
-            field("seen", "ab"),
-            field("place.age_from", "60"),
-            field("place.town", "A & B"),
-        ];
+        let fields = [field("seen", "ab"), field("place.age_from", "60"), field("place.town", "A & B")];
         let page = "/ui/contracts/c/analyses/a";
-        assert_eq!(
-            prefilled_question_url(&format!("{page}/ask"), &fields),
-            format!("{page}?age_from=60&town=A+%26+B")
-        );
+        assert_eq!(prefilled_question_url(&format!("{page}/ask"), &fields), format!("{page}?age_from=60&town=A+%26+B"));
         assert_eq!(prefilled_question_url(&format!("{page}/ask"), &[]), page);
     }
 

@@ -168,12 +168,7 @@ impl Budget {
             }
             let from = place(end);
             end = end.plus(amount);
-            cuts.push(BarSegment {
-                words,
-                amount,
-                from,
-                width: place(end).saturating_sub(from),
-            });
+            cuts.push(BarSegment { words, amount, from, width: place(end).saturating_sub(from) });
         }
         BudgetBar {
             name: self.total.name.clone(),
@@ -202,11 +197,8 @@ mod tests {
         });
         let data = json!({"analysis": {"language": "people_1", "text": "people in a", "amounts": {"privacy": 500}}});
         let analysis = Analysis::from_document(&data).unwrap();
-        let approved = [ApprovedAnalysis {
-            document: "wards".into(),
-            approvers: Vec::new(),
-            analysis: analysis.clone(),
-        }];
+        let approved =
+            [ApprovedAnalysis { document: "wards".into(), approvers: Vec::new(), analysis: analysis.clone() }];
         let names = crate::names::display_names(&[]);
         let budgets = Budgets::new(
             serde_json::from_value(status).unwrap(),
@@ -218,19 +210,9 @@ mod tests {
         );
         assert_eq!(budgets.answers_left(&analysis), Some(12));
         let ruler = budgets.0[0].bar();
-        let cuts: Vec<String> = ruler
-            .cuts
-            .iter()
-            .map(|cut| format!("{} {} {}+{}", cut.words, cut.amount, cut.from, cut.width))
-            .collect();
-        assert_eq!(
-            cuts,
-            [
-                "ada 1.000 0+125",
-                "workloads 0.500 125+62",
-                "pending queries 0.500 187+63"
-            ]
-        );
+        let cuts: Vec<String> =
+            ruler.cuts.iter().map(|cut| format!("{} {} {}+{}", cut.words, cut.amount, cut.from, cut.width)).collect();
+        assert_eq!(cuts, ["ada 1.000 0+125", "workloads 0.500 125+62", "pending queries 0.500 187+63"]);
         assert_eq!(ruler.left, "epsilon 6");
     }
 
@@ -240,14 +222,7 @@ mod tests {
                    {"name": "euros", "most": 100_000, "left": 10},
                    {"name": "visits", "most": 1000, "left": 980, "unit": "rho"}]);
         let names = crate::names::display_names(&[]);
-        let budgets = Budgets::new(
-            serde_json::from_value(status).unwrap(),
-            &["people"],
-            &[],
-            &[],
-            &[],
-            &names,
-        );
+        let budgets = Budgets::new(serde_json::from_value(status).unwrap(), &["people"], &[], &[], &[], &names);
         let amounts = json!({"people": 500, "euros": 5000});
         let data = json!({"analysis": {"language": "people_1", "text": "people in a", "amounts": amounts}});
         assert_eq!(
@@ -261,9 +236,6 @@ mod tests {
             "0.02 of the privacy budget “visits”, whose total is 1 (epsilon 7.8 at delta 10⁻⁶)"
         );
         let html = budgets.html().unwrap().0;
-        assert!(
-            html.contains("<b>0.98 left</b> of 1 (epsilon 7.8") && html.contains("right 76%"),
-            "{html}"
-        );
+        assert!(html.contains("<b>0.98 left</b> of 1 (epsilon 7.8") && html.contains("right 76%"), "{html}");
     }
 }

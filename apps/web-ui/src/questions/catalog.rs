@@ -63,10 +63,7 @@ static DOCUMENT_CACHE: LazyLock<Mutex<DocumentCache>> = LazyLock::new(Mutex::def
 /// Fails if a request to the service fails.
 pub(crate) async fn tables(service: &Service, contract: &str) -> client::Result<Vec<DescribedTable>> {
     let (published, mut tables): (Vec<_>, Vec<_>) = published_tables(service, contract).await?.into_iter().unzip();
-    let states: Vec<_> = published
-        .iter()
-        .map(|table| TableState::read(service, contract, table))
-        .collect();
+    let states: Vec<_> = published.iter().map(|table| TableState::read(service, contract, table)).collect();
     for (table, state) in tables.iter_mut().zip(join_all(states).await) {
         let state = state?;
         table.is_allowed = state.has_consent();
@@ -105,13 +102,8 @@ async fn published_tables(service: &Service, contract: &str) -> client::Result<V
     let terms = read_terms(service, contract).await?;
     let published = PublishedTable::all_in(contract, &terms, accepted.iter().map(|agreed| &*agreed.document));
     let describe = |table: PublishedTable| {
-        let first = accepted
-            .iter()
-            .find(|agreed| agreed.document.id == table.first.document);
-        let described = DescribedTable {
-            time: first.and_then(|first| first.time),
-            ..DescribedTable::from(&table)
-        };
+        let first = accepted.iter().find(|agreed| agreed.document.id == table.first.document);
+        let described = DescribedTable { time: first.and_then(|first| first.time), ..DescribedTable::from(&table) };
         (table, described)
     };
     Ok(published.into_iter().map(describe).collect())
@@ -123,10 +115,7 @@ async fn published_tables(service: &Service, contract: &str) -> client::Result<V
 /// # Errors
 /// Fails if a request to the service fails.
 pub(crate) async fn was_read_since(service: &Service, contract: &str, table: &str, time: i64) -> client::Result<bool> {
-    let mut questions = service
-        .newest_questions(contract, MAX_RECENT_QUESTIONS, None)
-        .await?
-        .items;
+    let mut questions = service.newest_questions(contract, MAX_RECENT_QUESTIONS, None).await?.items;
     questions.retain(|question| {
         let begun = question.begun.as_deref().and_then(crate::text::parse);
         question.state == QuestionState::Answered && begun.is_some_and(|begun| begun > time)
@@ -170,18 +159,13 @@ pub(crate) struct PendingAnalysis {
 
 /// Returns the most recent plain-language analyses that have not been accepted yet.
 pub(crate) async fn open_analyses(service: &Service, contract: &str) -> client::Result<Vec<PendingAnalysis>> {
-    let (written, accepted) = tokio::join!(
-        service.changes(ChangeKind::UserDocuments),
-        service.changes(ChangeKind::AcceptedUserDocuments)
-    );
+    let (written, accepted) =
+        tokio::join!(service.changes(ChangeKind::UserDocuments), service.changes(ChangeKind::AcceptedUserDocuments));
     let accepted: BTreeSet<String> = accepted?.into_iter().map(|change| change.id).collect();
     let mut written = written?;
     written.retain(|change| !accepted.contains(&change.id));
     written.sort_by_key(|change| std::cmp::Reverse(change.time));
-    let read = written
-        .iter()
-        .take(MAX_OPEN)
-        .map(|change| service.user_document(&change.id));
+    let read = written.iter().take(MAX_OPEN).map(|change| service.user_document(&change.id));
     let mut found = Vec::new();
     for document in join_all(read.collect::<Vec<_>>()).await {
         let document = match document {
@@ -231,10 +215,7 @@ pub(super) async fn accepted_since(
     changes.truncate(MAX_RECENTLY_ACCEPTED);
     let mut accepted = fetch_accepted(service, changes).await?;
     accepted.sort_by_key(|agreed| std::cmp::Reverse(agreed.time));
-    Ok(accepted
-        .into_iter()
-        .map(|agreed| (agreed.document, agreed.time))
-        .collect())
+    Ok(accepted.into_iter().map(|agreed| (agreed.document, agreed.time)).collect())
 }
 
 async fn fetch_accepted(service: &Service, accepted: Vec<client::Change>) -> client::Result<Vec<AcceptedDocument>> {
@@ -243,10 +224,7 @@ async fn fetch_accepted(service: &Service, accepted: Vec<client::Change>) -> cli
     let missing: Vec<String> = {
         let mut known = DOCUMENT_CACHE.lock();
         if known.url != url {
-            *known = DocumentCache {
-                url: url.clone(),
-                ..DocumentCache::default()
-            };
+            *known = DocumentCache { url: url.clone(), ..DocumentCache::default() };
         }
         let is_missing = |id: &&String| !known.documents.contains_key(*id);
         times.keys().filter(is_missing).cloned().collect()
@@ -267,10 +245,7 @@ async fn fetch_accepted(service: &Service, accepted: Vec<client::Change>) -> cli
     let known = DOCUMENT_CACHE.lock();
     let found = times.iter().filter_map(|(id, time)| {
         let document = known.documents.get(id)?;
-        Some(AcceptedDocument {
-            document: Arc::clone(document),
-            time: *time,
-        })
+        Some(AcceptedDocument { document: Arc::clone(document), time: *time })
     });
     Ok(found.collect())
 }

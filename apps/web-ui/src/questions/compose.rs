@@ -55,13 +55,7 @@ pub(super) fn compose(choices: &Choices, tables: &AvailableTables) -> Result<Ana
     let selection = Selection::new(choices, tables);
     let mut draft = AnalysisBuilder::default();
     write_lines(&mut draft, &selection)?;
-    compose_text(
-        choices,
-        tables,
-        draft.text,
-        draft.parameters,
-        Some(suggest_title(&selection)),
-    )
+    compose_text(choices, tables, draft.text, draft.parameters, Some(suggest_title(&selection)))
 }
 
 /// Builds an analysis from its text and the privacy settings in `choices`.
@@ -128,9 +122,7 @@ fn number<'a>(typed: &'a str, field: &str) -> Result<&'a str, String> {
         return Ok(typed);
     }
     let typed: String = typed.chars().take(60).collect();
-    Err(format!(
-        "{field}: “{typed}” is not a number. Use only digits and a decimal point, as in 6.5."
-    ))
+    Err(format!("{field}: “{typed}” is not a number. Use only digits and a decimal point, as in 6.5."))
 }
 
 fn step_line(step: &FunnelStep<'_>, language: Language) -> Result<String, String> {
@@ -144,10 +136,7 @@ fn step_line(step: &FunnelStep<'_>, language: Language) -> Result<String, String
     if !step.since.is_empty() && Some(step.since.as_str()) != row_date(step.previous) {
         previous += &format!(".{}", step.since);
     }
-    Ok(format!(
-        "then {table} {least} to {most} days after {} {previous}",
-        step.after
-    ))
+    Ok(format!("then {table} {least} to {most} days after {} {previous}", step.after))
 }
 
 fn sum_line(column: ColumnRef<'_>, choices: &Choices) -> Result<String, String> {
@@ -162,11 +151,7 @@ fn sum_line(column: ColumnRef<'_>, choices: &Choices) -> Result<String, String> 
         ));
     }
     let pick = if column.is_total() { "total " } else { "" };
-    Ok(format!(
-        "sum {pick}{name} {} to {}",
-        number(&from, "Lower bound")?,
-        number(&to, "Upper bound")?
-    ))
+    Ok(format!("sum {pick}{name} {} to {}", number(&from, "Lower bound")?, number(&to, "Upper bound")?))
 }
 
 /// Returns the part of an analysis's condition line that gives the column's permitted values. If the author leaves the
@@ -198,17 +183,10 @@ fn condition(
     let to = choices.value_or(&format!("to{index}"), most);
     let full_name = column.full_name();
     if column.has_decimals() && !is_open {
-        return Ok(format!(
-            "{} to {}",
-            number(&from, &full_name)?,
-            number(&to, &full_name)?
-        ));
+        return Ok(format!("{} to {}", number(&from, &full_name)?, number(&to, &full_name)?));
     }
-    let hint = if column.has_decimals() {
-        " A filter that each query can narrow takes only whole numbers."
-    } else {
-        ""
-    };
+    let hint =
+        if column.has_decimals() { " A filter that each query can narrow takes only whole numbers." } else { "" };
     let parse = |typed: &str| all.parse(typed).map_err(|why| format!("{full_name}: {why}.{hint}"));
     let range = all.between(&parse(&from)?, &parse(&to)?);
     let range = range.ok_or_else(|| format!("{full_name}: the start of the range must not be after its end."))?;
@@ -247,9 +225,7 @@ fn grouping(
     if among.is_empty() {
         return Err("Select the groupings that the person asking can choose from.".into());
     }
-    Ok(Some(
-        draft.add_parameter(parameter, &ValueRange::Text { choices: among }),
-    ))
+    Ok(Some(draft.add_parameter(parameter, &ValueRange::Text { choices: among })))
 }
 
 fn grouping_text(grouping: &ColumnGrouping<'_>, selection: &Selection<'_>) -> Result<String, String> {
@@ -287,11 +263,7 @@ pub(super) fn suggest_title(selection: &Selection<'_>) -> String {
     let numbers = 1..=selection.max_groupings();
     let columns: Vec<ColumnGrouping<'_>> = numbers.filter_map(|number| selection.grouping(number)).collect();
     let names: Vec<String> = columns.iter().map(|by| by.column.name.replace('_', " ")).collect();
-    let by = if names.is_empty() {
-        String::new()
-    } else {
-        format!(" by {}", list(&names))
-    };
+    let by = if names.is_empty() { String::new() } else { format!(" by {}", list(&names)) };
     if let Some(last) = selection.steps.last() {
         return match selection.steps.as_slice() {
             [only] if only.table.name == people => format!("Readmission to {people} within {} days{by}", only.most),
@@ -352,35 +324,14 @@ mod tests {
     #[test]
     fn people_2_fields_become_lines() {
         for (query, lines) in [
-            (
-                "table=claims&then1=stays&after1=first&days1=7",
-                "then stays 0 to 7 days after first claims",
-            ),
+            ("table=claims&then1=stays&after1=first&days1=7", "then stays 0 to 7 days after first claims"),
             ("table=claims&by1=claims.kind&pick1=last", "by last claims.kind"),
-            (
-                "table=claims&by1=claims.kind&most_groups=2",
-                "by each claims.kind, up to 2",
-            ),
-            (
-                "table=claims&by1=claims.day&pick1=first&period1=year",
-                "by first claims.day each year",
-            ),
-            (
-                "table=claims&by1=claims.amount&top1=9000",
-                "by total claims.amount each 1000 to 9000",
-            ),
-            (
-                "table=patients&by1=patients.hba1c&each1=0.5",
-                "by patients.hba1c each 0.5",
-            ),
-            (
-                "table=patients&by1=patients.age&by1_of=patients.hba1c&each1=0.5",
-                "by patients.age each 10",
-            ),
-            (
-                "table=patients&where1=patients.hba1c&from1=6.5",
-                "with patients.hba1c 6.5 to 20",
-            ),
+            ("table=claims&by1=claims.kind&most_groups=2", "by each claims.kind, up to 2"),
+            ("table=claims&by1=claims.day&pick1=first&period1=year", "by first claims.day each year"),
+            ("table=claims&by1=claims.amount&top1=9000", "by total claims.amount each 1000 to 9000"),
+            ("table=patients&by1=patients.hba1c&each1=0.5", "by patients.hba1c each 0.5"),
+            ("table=patients&by1=patients.age&by1_of=patients.hba1c&each1=0.5", "by patients.age each 10"),
+            ("table=patients&where1=patients.hba1c&from1=6.5", "with patients.hba1c 6.5 to 20"),
         ] {
             let text = composed_in(Language::People2, query).unwrap().text;
             assert_eq!(text.split_once('\n').unwrap().1, lines, "{query}");
@@ -409,10 +360,7 @@ mod tests {
             "table=claims&table=patients&sum=claims.amount&sum_of=patients.age&sum_from=0&sum_to=99",
         ] {
             let why = composed(query).unwrap_err();
-            assert!(
-                why.starts_with("Enter a lower and an upper bound for each person's total"),
-                "{query}: {why}"
-            );
+            assert!(why.starts_with("Enter a lower and an upper bound for each person's total"), "{query}: {why}");
         }
         let single = composed("table=patients&sum=patients.age").unwrap();
         assert_eq!(single.text, "people in patients\nsum patients.age 0 to 99");
@@ -423,16 +371,10 @@ mod tests {
         let query = "table=patients&where1=patients.age&from1=40&to1=70&open1=on&by1=%3F&among1=patients.ward\
                      &among1=patients.age";
         let analysis = composed(query).unwrap();
-        assert_eq!(
-            analysis.text,
-            "people in patients\nwith patients.age $age_from to $age_to\nby $group"
-        );
+        assert_eq!(analysis.text, "people in patients\nwith patients.age $age_from to $age_to\nby $group");
         let range = json!({"type": "integer", "least": 40, "most": 70});
         let group = json!({"type": "text", "choices": ["patients.ward", "patients.age each 10"]});
-        assert_eq!(
-            Value::from(analysis.parameters),
-            json!({"age_from": range, "age_to": range, "group": group})
-        );
+        assert_eq!(Value::from(analysis.parameters), json!({"age_from": range, "age_to": range, "group": group}));
     }
 
     #[test]
@@ -443,22 +385,10 @@ mod tests {
                 "table=patients&where1=patients.age&from1=120",
                 "patients.age: “120” is not a whole number between 0 and 99.",
             ),
-            (
-                "table=patients&where1=patients.age&from1=70&to1=40",
-                "the start of the range must not be after its end",
-            ),
-            (
-                "table=patients&where1=patients.hba1c&from1=6.5&open1=on",
-                "takes only whole numbers",
-            ),
-            (
-                "table=claims&sum=claims.amount&sum_to=5%0Aby+stays",
-                "Upper bound: “5\nby stays” is not a number",
-            ),
-            (
-                "table=patients&table=claims&then1=claims",
-                "A sequence of steps must start from a single table",
-            ),
+            ("table=patients&where1=patients.age&from1=70&to1=40", "the start of the range must not be after its end"),
+            ("table=patients&where1=patients.hba1c&from1=6.5&open1=on", "takes only whole numbers"),
+            ("table=claims&sum=claims.amount&sum_to=5%0Aby+stays", "Upper bound: “5\nby stays” is not a number"),
+            ("table=patients&table=claims&then1=claims", "A sequence of steps must start from a single table"),
             ("table=patients&amount=0", "The privacy budget for each answer"),
         ] {
             let refused = composed(query).unwrap_err();

@@ -44,10 +44,7 @@ impl OutcomeCache {
 
     fn insert(&mut self, digest: String, now: Instant, outcome: &Outcome) {
         // Do not cache the error that the query engine is not installed, because the user can install it at any time.
-        if matches!(
-            outcome,
-            Err(AnalysisDryRunError::Unavailable(_) | AnalysisDryRunError::TranslatorMissing)
-        ) {
+        if matches!(outcome, Err(AnalysisDryRunError::Unavailable(_) | AnalysisDryRunError::TranslatorMissing)) {
             return;
         }
         if self.0.len() >= MAX_CACHED {
@@ -150,9 +147,7 @@ async fn run(site: &Site, command: Command, request: Value) -> Outcome {
         drop(slot);
         outcome
     });
-    running
-        .await
-        .map_err(|why| AnalysisDryRunError::Failed(why.to_string()))?
+    running.await.map_err(|why| AnalysisDryRunError::Failed(why.to_string()))?
 }
 
 fn cached_outcome(digest: &str) -> Option<Outcome> {
@@ -171,15 +166,8 @@ mod tests {
         let mut known = OutcomeCache::default();
         let timeout = Err(AnalysisDryRunError::TimedOut(Duration::from_secs(10)));
         known.insert("slow".into(), start, &timeout);
-        known.insert(
-            "missing".into(),
-            start,
-            &Err(AnalysisDryRunError::Unavailable("Install it.".into())),
-        );
-        assert_eq!(
-            (known.get("slow", start), known.get("missing", start)),
-            (Some(timeout), None)
-        );
+        known.insert("missing".into(), start, &Err(AnalysisDryRunError::Unavailable("Install it.".into())));
+        assert_eq!((known.get("slow", start), known.get("missing", start)), (Some(timeout), None));
         assert_eq!(known.get("slow", start + FAILURE_LIFETIME), None);
         known.insert("slow".into(), start, &Ok(json!(7)));
         assert_eq!(known.get("slow", start + FAILURE_LIFETIME), Some(Ok(json!(7))));

@@ -169,12 +169,7 @@ impl<'a> EditorPage<'a> {
         parameters: &Map<String, Value>,
     ) -> std::result::Result<String, State<'a>> {
         let none = BTreeMap::new();
-        let mut query = SqlQuery {
-            sql: self.text,
-            bounds: &none,
-            units: &none,
-            parameters,
-        };
+        let mut query = SqlQuery { sql: self.text, bounds: &none, units: &none, parameters };
         let outcome = translate(site, tables, &query).await;
         let mut translation = self.accept(outcome)?;
         self.sql_fields = SqlFields::new(&translation, choices);

@@ -111,16 +111,12 @@ struct GroupingFields {
 impl QueryFields {
     pub(super) fn new(selection: &Selection<'_>) -> Self {
         let choices = selection.choices;
-        let link = [
-            SelectOption::new("and", "all of these tables"),
-            SelectOption::new("or", "at least one of these tables"),
-        ];
+        let link =
+            [SelectOption::new("and", "all of these tables"), SelectOption::new("or", "at least one of these tables")];
         let sum = columns(&selection.columns, "No sum", |column| column.is_number());
         let summed = selection.column("sum").filter(|column| column.is_number());
         let numbers = || 1..=selection.max_groupings();
-        let has_each = numbers()
-            .filter_map(|number| selection.grouping(number))
-            .any(|by| by.pick == EACH);
+        let has_each = numbers().filter_map(|number| selection.grouping(number)).any(|by| by.pick == EACH);
         let tick = |table: &DescribedTable| CheckboxField {
             value: table.name.clone(),
             is_on: choices.has("table", &table.name),
@@ -135,14 +131,8 @@ impl QueryFields {
             groupings: (1..=visible_field_count(choices, "by", selection.max_groupings()))
                 .map(|number| GroupingFields::new(selection, number))
                 .collect(),
-            most_groups: has_each.then(|| {
-                input(
-                    "most_groups",
-                    "Maximum groups per person",
-                    "number",
-                    &selection.most_groups(),
-                )
-            }),
+            most_groups: has_each
+                .then(|| input("most_groups", "Maximum groups per person", "number", &selection.most_groups())),
             sum: (sum.len() > 1).then(|| leading_select("sum", "Column to add up", &sum, choices.value("sum"))),
             bounds: summed.map(|column| BoundFields::new(selection, column)),
         }
@@ -213,20 +203,13 @@ impl ConditionFields {
             Some(range) => (Some(range.bounds()), &[][..]),
             None => (None, &[][..]),
         };
-        let kind = if matches!(range, Some(ValueRange::Date { .. })) {
-            "date"
-        } else {
-            "number"
-        };
+        let kind = if matches!(range, Some(ValueRange::Date { .. })) { "date" } else { "number" };
         let end = |name: &str, label: &str, usual: &str| {
             let field = format!("{name}{number}");
             input(&field, label, kind, &choices.value_or(&field, usual))
         };
         let is_any = texts.iter().all(|text| !choices.has(&value, text));
-        let tick = |text: &String| CheckboxField {
-            value: text.clone(),
-            is_on: is_any || choices.has(&value, text),
-        };
+        let tick = |text: &String| CheckboxField { value: text.clone(), is_on: is_any || choices.has(&value, text) };
         let none = if number == 1 { "No filter" } else { "No further filter" };
         let options = columns(&selection.columns, none, |_| true);
         Self {
@@ -275,26 +258,11 @@ impl WindowFields {
         let starts = window_starts(step.previous);
         Self {
             previous: step.previous.name.clone(),
-            most: input(
-                &field("days"),
-                "Maximum number of days between steps",
-                "number",
-                &step.most,
-            ),
+            most: input(&field("days"), "Maximum number of days between steps", "number", &step.most),
             opening: has_choices.then(|| {
                 (
-                    input(
-                        &field("least"),
-                        "Minimum number of days between steps",
-                        "number",
-                        &step.least,
-                    ),
-                    select(
-                        &field("after"),
-                        "Rows that start the window",
-                        &window_openers(),
-                        &step.after,
-                    ),
+                    input(&field("least"), "Minimum number of days between steps", "number", &step.least),
+                    select(&field("after"), "Rows that start the window", &window_openers(), &step.after),
                 )
             }),
             since: (has_choices && starts.len() > 1)
@@ -306,11 +274,8 @@ impl WindowFields {
 impl GroupingFields {
     fn new(selection: &Selection<'_>, number: usize) -> Self {
         let field = |name: &str| format!("{name}{number}");
-        let (none, label) = if number == 1 {
-            ("No grouping", "Group by")
-        } else {
-            ("No further grouping", "Then group by")
-        };
+        let (none, label) =
+            if number == 1 { ("No grouping", "Group by") } else { ("No further grouping", "Then group by") };
         let mut options = columns(&selection.columns, none, |_| true);
         let tables = selection.presence_tables().into_iter();
         options.extend(tables.map(|table| SelectOption::new(&table.name, format!("in {} or not", table.name))));
@@ -319,12 +284,7 @@ impl GroupingFields {
             value: option.value.clone(),
             is_on: selection.choices.has(&field("among"), &option.value),
         };
-        let among = options
-            .iter()
-            .skip(1)
-            .filter(|_| chosen == ASKER_CHOICE)
-            .map(tick)
-            .collect();
+        let among = options.iter().skip(1).filter(|_| chosen == ASKER_CHOICE).map(tick).collect();
         options.push(SelectOption::new(ASKER_CHOICE, "a column chosen when asking"));
         let mut fields = Self {
             number,
@@ -350,9 +310,7 @@ impl GroupingFields {
             Scale::PowersOfTwo => fields.powers = Some(true),
             Scale::Bands { width, top } => {
                 fields.width = Some(input(&field("each"), "Group width", "number", width));
-                fields.top = top
-                    .as_ref()
-                    .map(|top| input(&field("top"), "Start of the last group", "number", top));
+                fields.top = top.as_ref().map(|top| input(&field("top"), "Start of the last group", "number", top));
                 fields.powers = (selection.language != Language::People1).then_some(false);
             }
         }

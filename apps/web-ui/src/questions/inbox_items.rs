@@ -62,17 +62,10 @@ async fn summary(service: &Service, item: &InboxItem, asked: &BTreeMap<&str, Con
         Some(heading) => ("A job's output", heading),
         None => {
             let approved = approved.iter().find(|entry| entry.document == question.analysis)?;
-            (
-                "An answer",
-                approved.analysis.heading(&approved.document, &question.parameters),
-            )
+            ("An answer", approved.analysis.heading(&approved.document, &question.parameters))
         }
     };
-    let state = if item.kind == InboxKind::Review {
-        "needs your review"
-    } else {
-        "is ready"
-    };
+    let state = if item.kind == InboxKind::Review { "needs your review" } else { "is ready" };
     Some(RichText::from_text(&format!("{noun} {state}: ")).append(&heading))
 }
 

@@ -78,16 +78,10 @@ pub(super) async fn show(
     let tables = AvailableTables::new(visit.service(), &contract, all).await?;
     let Some(first) = tables.all.first() else {
         let why = "An analysis needs at least one table. Parties can add tables on the contract's Data tab.";
-        return Err(Refusal::new(
-            StatusCode::CONFLICT,
-            "This contract has no tables yet.",
-            why,
-        ));
+        return Err(Refusal::new(StatusCode::CONFLICT, "This contract has no tables yet.", why));
     };
     if choices.all("text").next().is_some() {
-        return Ok(page(
-            &EditorPage::load(&visit, &contract, &choices, &tables, &budgets).await?,
-        ));
+        return Ok(page(&EditorPage::load(&visit, &contract, &choices, &tables, &budgets).await?));
     }
     if choices.0.is_empty() {
         let blank = Choices::new(&[("table", &first.name)]);
@@ -103,9 +97,7 @@ pub(super) async fn show(
             blank_text: in_editor(&blank, &tables).unwrap_or_else(in_language).to_query(),
         }));
     }
-    Ok(page(
-        &BuilderPage::new(&visit, &contract, &choices, &tables, &budgets).await?,
-    ))
+    Ok(page(&BuilderPage::new(&visit, &contract, &choices, &tables, &budgets).await?))
 }
 
 impl<'a> BuilderPage<'a> {
@@ -118,9 +110,7 @@ impl<'a> BuilderPage<'a> {
     ) -> Result<Self> {
         let selection = Selection::new(choices, tables);
         let composed = compose(choices, tables);
-        let language = composed
-            .as_ref()
-            .map_or(selection.language, |analysis| analysis.language);
+        let language = composed.as_ref().map_or(selection.language, |analysis| analysis.language);
         let mut builder = Self {
             frame: visit.frame(Section::Contracts),
             contract,

@@ -53,9 +53,7 @@ impl Choices {
     /// After the author selects a different column, the form still submits the values that were entered for the
     /// previous column. The hidden field `NAME_of` holds the previous selection, so that those values can be dropped.
     pub(super) fn from_query(query: Vec<(String, String)>) -> Self {
-        let fields = query
-            .into_iter()
-            .map(|(name, value)| (name, value.replace("\r\n", "\n")));
+        let fields = query.into_iter().map(|(name, value)| (name, value.replace("\r\n", "\n")));
         let mut choices = Self(fields.collect());
         let numbers = (1..=MAX_CONDITIONS).map(|number| number.to_string());
         for number in numbers.chain([String::new()]) {
@@ -98,10 +96,7 @@ impl Choices {
     /// Returns a field's value if it is among the `options`, and otherwise the first option.
     pub(super) fn one_of(&self, name: &str, options: &[SelectOption]) -> String {
         let chosen = options.iter().find(|option| option.value == self.value(name));
-        chosen
-            .or(options.first())
-            .map(|option| option.value.clone())
-            .unwrap_or_default()
+        chosen.or(options.first()).map(|option| option.value.clone()).unwrap_or_default()
     }
 
     pub(super) fn to_query(&self) -> String {
@@ -154,17 +149,9 @@ impl<'a> ColumnRef<'a> {
     /// Returns the column's allowed values.
     pub(super) fn range(self) -> ValueRange {
         match self.column {
-            Column::Date { least, most, .. } => ValueRange::Date {
-                least: least.clone(),
-                most: most.clone(),
-            },
-            Column::Integer { least, most, .. } => ValueRange::Integer {
-                least: *least,
-                most: *most,
-            },
-            Column::Text { choices, .. } => ValueRange::Text {
-                choices: choices.clone(),
-            },
+            Column::Date { least, most, .. } => ValueRange::Date { least: least.clone(), most: most.clone() },
+            Column::Integer { least, most, .. } => ValueRange::Integer { least: *least, most: *most },
+            Column::Text { choices, .. } => ValueRange::Text { choices: choices.clone() },
         }
     }
 
@@ -196,9 +183,7 @@ impl<'a> ColumnRef<'a> {
             ("most", "the person's highest value", true),
         ];
         let possible = picks.into_iter().filter(|(.., is_possible)| *is_possible);
-        possible
-            .map(|(word, words, _)| SelectOption::new(word, words))
-            .collect()
+        possible.map(|(word, words, _)| SelectOption::new(word, words)).collect()
     }
 
     /// Returns the calendar periods by which the column can be grouped, starting with the default. The result is empty
@@ -262,10 +247,7 @@ pub(super) struct SelectOption {
 
 impl SelectOption {
     pub(super) fn new(value: impl Into<String>, words: impl Into<String>) -> Self {
-        Self {
-            value: value.into(),
-            words: words.into(),
-        }
+        Self { value: value.into(), words: words.into() }
     }
 }
 
@@ -273,26 +255,18 @@ impl SelectOption {
 pub(super) fn select(name: &str, label: &str, choices: &[SelectOption], chosen: &str) -> Safe<String> {
     let options = choices.iter().map(|choice| {
         let selected = if choice.value == chosen { " selected" } else { "" };
-        format!(
-            r#"<option value="{}"{selected}>{}</option>"#,
-            value(&choice.value).0,
-            escape(&choice.words)
-        )
+        format!(r#"<option value="{}"{selected}>{}</option>"#, value(&choice.value).0, escape(&choice.words))
     });
     let options: String = options.collect();
     let label = escape(label);
-    Safe(format!(
-        r#"<select class="gap" id="{name}" name="{name}" aria-label="{label}">{options}</select>"#
-    ))
+    Safe(format!(r#"<select class="gap" id="{name}" name="{name}" aria-label="{label}">{options}</select>"#))
 }
 
 /// Renders a drop-down list on which other fields depend. See [`Choices::from_query`].
 pub(super) fn leading_select(name: &str, label: &str, choices: &[SelectOption], chosen: &str) -> Safe<String> {
     let list = select(name, label, choices, chosen).0;
     let chosen = value(chosen).0;
-    Safe(format!(
-        r#"{list}<input type="hidden" name="{name}_of" value="{chosen}">"#
-    ))
+    Safe(format!(r#"{list}<input type="hidden" name="{name}_of" value="{chosen}">"#))
 }
 
 /// Renders an input for a number or date.
@@ -325,10 +299,7 @@ pub(super) fn sample_tables(language: Language, names: &[&str]) -> workflows::an
                 json!({"day": day, "amount": {"type": "integer", "least": 0, "most": 5000},
                        "kind": {"type": "text", "choices": ["drug", "device"]}}),
             ),
-            _ => (
-                json!({"several": "admitted"}),
-                json!({"admitted": day, "discharged": day}),
-            ),
+            _ => (json!({"several": "admitted"}), json!({"admitted": day, "discharged": day})),
         };
         let kind = if *name == "calls" { "phone" } else { "email" };
         let table = json!({
@@ -348,15 +319,8 @@ pub(super) fn sample_tables(language: Language, names: &[&str]) -> workflows::an
     };
     workflows::analyses::AvailableTables {
         lacks_show_lines: false,
-        rho_language: if language == Language::People2 {
-            language
-        } else {
-            Language::People3
-        },
+        rho_language: if language == Language::People2 { language } else { Language::People3 },
         all: names.iter().map(described).collect(),
-        rho_budgets: (language != Language::People1)
-            .then(|| "privacy".to_owned())
-            .into_iter()
-            .collect(),
+        rho_budgets: (language != Language::People1).then(|| "privacy".to_owned()).into_iter().collect(),
     }
 }

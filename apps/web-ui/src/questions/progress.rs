@@ -97,9 +97,7 @@ impl QuestionRow {
             _ => r#"<b class="no">Timed out</b>"#.into(),
         };
         Self {
-            heading: run
-                .unwrap_or_else(|| heading(question, analysis.map(|entry| &entry.analysis)))
-                .html(),
+            heading: run.unwrap_or_else(|| heading(question, analysis.map(|entry| &entry.analysis))).html(),
             address: question_url(view.contract, &question.id),
             state: Safe(state),
             time: parse(&question.time),
@@ -116,10 +114,8 @@ pub(crate) async fn result_titles(view: ContractContext<'_>, ids: &[&str]) -> Re
         return Ok(BTreeMap::new());
     }
     let service = view.service();
-    let (questions, approved) = tokio::join!(
-        service.questions_with_ids(view.contract, ids),
-        super::catalog::analyses(service, view.contract)
-    );
+    let (questions, approved) =
+        tokio::join!(service.questions_with_ids(view.contract, ids), super::catalog::analyses(service, view.contract));
     let questions = super::default_if_missing(questions)?;
     let approved = approved?;
     let title = |question: &Question| {
@@ -197,9 +193,8 @@ impl QuestionProgress {
 
 fn ask_again_url(contract: &str, question: &Question) -> String {
     let values = question.parameters.iter();
-    let values: Vec<String> = values
-        .map(|(name, value)| format!("{}={}", segment(name), segment(&plain(value))))
-        .collect();
+    let values: Vec<String> =
+        values.map(|(name, value)| format!("{}={}", segment(name), segment(&plain(value)))).collect();
     format!("{}?{}", ask_url(contract, &question.analysis), values.join("&"))
 }
 
@@ -214,9 +209,7 @@ async fn is_consent_withdrawn(service: &Service, contract: &str, question: &Ques
     let analysis = approved.iter().find(|entry| entry.document == question.analysis);
     let names = analysis.map(|entry| entry.analysis.source().tables_of_question(&question.parameters));
     let names = names.unwrap_or_default();
-    let is_taken_back = tables
-        .iter()
-        .any(|table| !table.is_allowed && names.contains(table.name.as_str()));
+    let is_taken_back = tables.iter().any(|table| !table.is_allowed && names.contains(table.name.as_str()));
     Ok(is_taken_back || !to_contract.disabled_by.is_empty() || !to_analysis.disabled_by.is_empty())
 }
 
@@ -317,19 +310,15 @@ pub(crate) async fn question_for_result(
     id: &str,
 ) -> Result<Option<AnsweredQuestion>> {
     let service = context.service();
-    let (question, approved) = tokio::join!(
-        service.question(contract, id),
-        super::catalog::analyses(service, contract)
-    );
+    let (question, approved) =
+        tokio::join!(service.question(contract, id), super::catalog::analyses(service, contract));
     let Some(question) = question? else {
         return Ok(None);
     };
     let approved = approved?;
     let analysis = approved.iter().find(|entry| entry.document == question.analysis);
     let analysis = analysis.map(|entry| &entry.analysis);
-    let title = analysis.map_or(question.analysis.as_str(), |analysis| {
-        analysis.title_or(&question.analysis)
-    });
+    let title = analysis.map_or(question.analysis.as_str(), |analysis| analysis.title_or(&question.analysis));
     Ok(Some(AnsweredQuestion {
         sentence: sentence(&question, analysis),
         title: title.to_owned(),
@@ -374,10 +363,7 @@ mod tests {
             "parameters": {"group": "<b>", "low": 0}, "time": "2027-06-30T00:00:00Z",
         });
         let question: Question = serde_json::from_value(question).unwrap();
-        assert_eq!(
-            analysis_with_values(&question),
-            r#"wards with group = "<b>" and low = 0"#
-        );
+        assert_eq!(analysis_with_values(&question), r#"wards with group = "<b>" and low = 0"#);
         let html = sentence(&question, None).html().0;
         assert!(html.contains("low = 0") && !html.contains("<b>"), "{html}");
     }

@@ -88,18 +88,12 @@ pub(super) async fn propose(visit: PageContext, Path(contract): Path<String>, Fo
         let Some(ProposedAnalysis { proposal, approvers }) = checked.propose(&service).await? else {
             return Ok(false);
         };
-        let decides = |id: &String| {
-            approvers
-                .iter()
-                .any(|approver| approver.kind == ApproverKind::Member && approver.id == *id)
-        };
+        let decides =
+            |id: &String| approvers.iter().any(|approver| approver.kind == ApproverKind::Member && approver.id == *id);
         if me.as_ref().is_some_and(decides) {
             // The proposal exists even if this approval fails. Its page then prompts for the approval.
             let decided = service.decide_user_proposal(&proposal, UserBallot::Accepted).await;
-            decided.map_or_else(
-                |why| tracing::warn!(%why, "failed to record the proposer's approval"),
-                drop,
-            );
+            decided.map_or_else(|why| tracing::warn!(%why, "failed to record the proposer's approval"), drop);
         }
         Ok(true)
     });
@@ -114,9 +108,7 @@ pub(super) async fn propose(visit: PageContext, Path(contract): Path<String>, Fo
 pub(super) async fn save(visit: PageContext, Path(contract): Path<String>, Form(new): Form<AnalysisForm>) -> Result {
     let checked = check(&visit, &contract, &new).await?;
     let address = TextKind::UserDocument.address(&checked.id);
-    let saving = visit
-        .session
-        .signed(|service| async move { checked.write(&service).await });
+    let saving = visit.session.signed(|service| async move { checked.write(&service).await });
     saving.await?;
     Ok(redirect_to(&address))
 }
@@ -136,12 +128,7 @@ async fn check(visit: &PageContext, contract: &str, form: &AnalysisForm) -> Resu
         try_out(visit, contract, &analysis).await?;
         (free_name(TextKind::UserDocument, &title, &title, service).await?, None)
     };
-    Ok(NewAnalysis {
-        contract: contract.to_owned(),
-        id,
-        analysis,
-        state,
-    })
+    Ok(NewAnalysis { contract: contract.to_owned(), id, analysis, state })
 }
 
 /// Fails if the query engine refuses the analysis, whose text cannot be changed once it is accepted.
@@ -164,11 +151,7 @@ async fn find_duplicate(
 ) -> Result<Option<(String, ContractState)>> {
     let open = catalog::open_analyses(service, contract).await?;
     if let Some(same) = open.into_iter().find(|open| analysis.is_stored_as(&open.analysis)) {
-        let state = if same.is_proposed {
-            ContractState::Proposed
-        } else {
-            ContractState::Draft
-        };
+        let state = if same.is_proposed { ContractState::Proposed } else { ContractState::Draft };
         return Ok(Some((same.document, state)));
     }
     let mut approved = catalog::analyses(service, contract).await?.into_iter();

@@ -48,18 +48,13 @@ pub(super) async fn show(visit: PageContext, Path(name): Path<String>) -> Result
     Ok(page(&ReferencePage {
         frame: visit.frame(Section::Contracts),
         title: markdown.lines().next().unwrap_or_default().trim_start_matches("# "),
-        sections: headings
-            .map(|heading| (anchor(heading), heading.replace('`', "")))
-            .collect(),
+        sections: headings.map(|heading| (anchor(heading), heading.replace('`', ""))).collect(),
         body: Safe(to_html(markdown)),
     }))
 }
 
 fn find(name: &str) -> Option<&'static str> {
-    PAGES
-        .iter()
-        .find(|(known, _)| *known == name)
-        .map(|(_, markdown)| *markdown)
+    PAGES.iter().find(|(known, _)| *known == name).map(|(_, markdown)| *markdown)
 }
 
 /// Renders a page. Links to the rest of the manual become plain text.
@@ -109,15 +104,9 @@ mod tests {
                 let link = rest.split('"').next().unwrap();
                 let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
                 let html = to_html(find(if target.is_empty() { name } else { target }).unwrap());
-                assert!(
-                    anchor.is_empty() || html.contains(&format!("id=\"{anchor}\"")),
-                    "{name}: {link}"
-                );
+                assert!(anchor.is_empty() || html.contains(&format!("id=\"{anchor}\"")), "{name}: {link}");
             }
         }
-        assert_eq!(
-            to_html("[a](sql.md#b) and [c](../members/jobs.md)"),
-            "<p><a href=\"sql#b\">a</a> and c</p>\n"
-        );
+        assert_eq!(to_html("[a](sql.md#b) and [c](../members/jobs.md)"), "<p><a href=\"sql#b\">a</a> and c</p>\n");
     }
 }

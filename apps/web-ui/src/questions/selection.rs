@@ -65,24 +65,14 @@ impl<'a> Selection<'a> {
     pub(super) fn new(choices: &'a Choices, tables: &'a AvailableTables) -> Self {
         let is_chosen = |table: &&DescribedTable| choices.has("table", &table.name);
         let chosen: Vec<&DescribedTable> = tables.all.iter().filter(is_chosen).collect();
-        let steps = chosen
-            .first()
-            .map(|first| steps(choices, tables, first))
-            .unwrap_or_default();
+        let steps = chosen.first().map(|first| steps(choices, tables, first)).unwrap_or_default();
         let mut read = chosen.clone();
         for step in &steps {
             if read.iter().all(|table| table.name != step.table.name) {
                 read.push(step.table);
             }
         }
-        Self {
-            choices,
-            tables,
-            language: tables.language_for(&chosen),
-            columns: ColumnRef::all(&read),
-            chosen,
-            steps,
-        }
+        Self { choices, tables, language: tables.language_for(&chosen), columns: ColumnRef::all(&read), chosen, steps }
     }
 
     /// Returns the column that is selected in a drop-down list.
@@ -116,9 +106,7 @@ impl<'a> Selection<'a> {
     /// Returns the grouping with the given field suffix, or `None` unless a column is selected for it.
     pub(super) fn grouping(&self, number: usize) -> Option<ColumnGrouping<'a>> {
         let column = self.column(&format!("by{number}"))?;
-        let pick = self
-            .choices
-            .one_of(&format!("pick{number}"), &column.picks(self.language));
+        let pick = self.choices.one_of(&format!("pick{number}"), &column.picks(self.language));
         Some(self.scaled(column, pick, self.choices, number))
     }
 
@@ -153,10 +141,7 @@ impl<'a> Selection<'a> {
 
 /// Returns the options for which rows of the previous step open a window, starting with the default.
 pub(super) fn window_openers() -> [SelectOption; 2] {
-    [
-        SelectOption::new("any", "any row"),
-        SelectOption::new("first", "the first row"),
-    ]
+    [SelectOption::new("any", "any row"), SelectOption::new("first", "the first row")]
 }
 
 /// Returns the date columns from which a window can be measured, starting with the default.

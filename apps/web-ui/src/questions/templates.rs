@@ -79,9 +79,7 @@ fn pair<'a>(
     tables: &AvailableTables,
     among: &[&'a DescribedTable],
 ) -> Option<(&'a DescribedTable, &'a DescribedTable)> {
-    let pairs = among
-        .iter()
-        .flat_map(|&first| among.iter().map(move |&other| (first, other)));
+    let pairs = among.iter().flat_map(|&first| among.iter().map(move |&other| (first, other)));
     let joinable = pairs.filter(|(first, other)| first.name != other.name && tables.can_join(first, other));
     joinable.min_by_key(|(first, other)| first.owner == other.owner)
 }
@@ -100,11 +98,7 @@ fn overlap(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<Choic
 }
 
 fn conversion(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<Choices, &'static str> {
-    let mut dated: Vec<&DescribedTable> = usable
-        .iter()
-        .copied()
-        .filter(|table| row_date(table).is_some())
-        .collect();
+    let mut dated: Vec<&DescribedTable> = usable.iter().copied().filter(|table| row_date(table).is_some()).collect();
     // An event table is the likelier first step, and a table with amounts the likelier second step.
     let has_amount = |table: &DescribedTable| ColumnRef::all(&[table]).iter().any(|column| column.is_number());
     dated.sort_by_key(|table| (table.table.rows == Rows::One, has_amount(table)));
@@ -124,9 +118,7 @@ fn spend_by_segment(tables: &AvailableTables, usable: &[&DescribedTable]) -> Res
     segments.retain(|column| matches!(column.column, Column::Text { .. }));
     segments.sort_by_key(|column| column.table.table.rows != Rows::One);
     let with_segment = |amount: &ColumnRef<'_>| {
-        let segment = segments
-            .iter()
-            .find(|segment| tables.can_join(segment.table, amount.table))?;
+        let segment = segments.iter().find(|segment| tables.can_join(segment.table, amount.table))?;
         Some(Choices::new(&[
             ("table", &amount.table.name),
             ("table", &segment.table.name),
@@ -147,11 +139,7 @@ fn readmission(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<C
     ordered.retain(|table| tables.language(table) != Language::People1);
     let stays = ordered.into_iter().min_by_key(|table| end_date(table).is_none());
     let stays = stays.ok_or(NEEDS_RHO)?;
-    Ok(Choices::new(&[
-        ("table", &stays.name),
-        ("then1", &stays.name),
-        ("since1", end_date(stays).unwrap_or_default()),
-    ]))
+    Ok(Choices::new(&[("table", &stays.name), ("then1", &stays.name), ("since1", end_date(stays).unwrap_or_default())]))
 }
 
 /// Returns the date column whose name suggests the end of a stay.
@@ -181,10 +169,7 @@ mod tests {
     /// Returns each template's name with its title and text, or with the reason why it has none.
     fn outcomes(tables: &AvailableTables) -> Vec<String> {
         let outcome = |template: AnalysisTemplate| {
-            let composed = template
-                .choices
-                .map_err(str::to_owned)
-                .and_then(|choices| compose(&choices, tables));
+            let composed = template.choices.map_err(str::to_owned).and_then(|choices| compose(&choices, tables));
             let said = composed.map(|analysis| format!("{}\n{}", analysis.title.unwrap(), analysis.text));
             format!("{}: {}", template.name, said.unwrap_or_else(|why| why))
         };
@@ -194,10 +179,7 @@ mod tests {
     #[test]
     fn templates_follow_from_descriptions_and_propose_no_bound() {
         assert_eq!(
-            outcomes(&sample_tables(
-                Language::People2,
-                &["calls", "claims", "patients", "stays"]
-            )),
+            outcomes(&sample_tables(Language::People2, &["calls", "claims", "patients", "stays"])),
             [
                 "Overlap: Overlap of patients with claims\npeople in patients\nby claims",
                 "Conversion: Conversion from stays to claims\npeople in stays\n\
@@ -223,10 +205,7 @@ mod tests {
         assert!(outcomes(&tables)[2].starts_with("Overlap: No two tables can be joined."));
         tables.all[0].is_allowed = false;
         let alone = outcomes(&tables);
-        assert!(
-            alone[0].ends_with("by patients.ward\nsum patients.hba1c 0 to 20"),
-            "{alone:?}"
-        );
+        assert!(alone[0].ends_with("by patients.ward\nsum patients.hba1c 0 to 20"), "{alone:?}");
         assert_eq!(alone[1], "Overlap: It needs two tables.");
     }
 }

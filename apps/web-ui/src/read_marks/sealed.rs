@@ -42,10 +42,7 @@ impl SealedClauses {
     /// Computes the clause digests of a contract's text.
     pub(crate) fn new(contract: &str, text: &Value) -> Self {
         let clauses = document_view::identities(text);
-        Self {
-            thing: format!("sealed/{contract}"),
-            digests: clauses.iter().map(|clause| digest(clause)).collect(),
-        }
+        Self { thing: format!("sealed/{contract}"), digests: clauses.iter().map(|clause| digest(clause)).collect() }
     }
 
     /// Compares the text with what the viewer saw previously. Returns `None` on the first viewing.
@@ -113,26 +110,14 @@ mod tests {
         assert!(!compared(&text("30")).is_changed());
         let changed = compared(&text("3"));
         assert!(changed.is_changed() && changed.text.html.0.contains("<ins>Data stay 3 days.</ins>"));
-        assert!(
-            changed.summary().contains("1 clause has changed"),
-            "{}",
-            changed.summary()
-        );
+        assert!(changed.summary().contains("1 clause has changed"), "{}", changed.summary());
         let shorter = compared(&json!("Purpose.\n\nLaw."));
         assert_eq!((shorter.text.changes, shorter.removed), (0, 1));
-        assert!(
-            shorter.summary().starts_with("1 clause has been removed"),
-            "{}",
-            shorter.summary()
-        );
+        assert!(shorter.summary().starts_with("1 clause has been removed"), "{}", shorter.summary());
 
         let known = SealedClauses::new("trial", &json!({"days": 30})).digests;
         let now = json!({"days": 3});
         let changed = SealedClauses::new("trial", &now).compare_with(&known, &now);
-        assert!(
-            changed.summary().starts_with("The text has changed"),
-            "{}",
-            changed.summary()
-        );
+        assert!(changed.summary().starts_with("The text has changed"), "{}", changed.summary());
     }
 }

@@ -46,9 +46,7 @@ where
 {
     let before = previous_state(agent, service, thing, now);
     mark_shown(agent, service, thing, now.clone());
-    before
-        .filter(|(_, age)| *age < HIGHLIGHT_SECONDS)
-        .map(|(before, _)| before)
+    before.filter(|(_, age)| *age < HIGHLIGHT_SECONDS).map(|(before, _)| before)
 }
 
 /// Returns whether [`track_recent_change`] would return a state, for a page that does not show `now`. It records `now`
@@ -74,11 +72,7 @@ where
     if known.as_ref().is_some_and(|known| known.last == now) {
         return;
     }
-    let shown = ShownState {
-        last: now,
-        before: known.map(|known| known.last),
-        at: client::now(),
-    };
+    let shown = ShownState { last: now, before: known.map(|known| known.last), at: client::now() };
     if let Err(why) = agent.save_note(&name, &shown) {
         tracing::warn!(why = why.message(), thing, "failed to record what was viewed");
     }

@@ -30,9 +30,8 @@ pub(super) async fn open(
     let unlocked = unlock(&session, &contract, &id).await?;
     let encrypted = session.service().result_content(&contract, &id).await?;
     let mut content = BoundedBuffer::for_result(&unlocked);
-    let verified = unlocked
-        .decrypt(encrypted.as_slice(), &mut content)
-        .map_err(|_| wrong_file_error(unlocked.result()))?;
+    let verified =
+        unlocked.decrypt(encrypted.as_slice(), &mut content).map_err(|_| wrong_file_error(unlocked.result()))?;
     verified.record_review(session.service())?;
     let result = verified.result;
     if is_inline(&result) {
@@ -74,9 +73,5 @@ async fn export(context: &PartContext, contract: &str, id: &str, format: ExportF
     };
     let content = answer.export(format, provenance);
     let content = content.map_err(|why| Refusal::invalid("The answer cannot be exported.", why.to_string()))?;
-    Ok(download(
-        format.media_type(),
-        attachment(&format!("{id}.{}", format.extension())),
-        content,
-    ))
+    Ok(download(format.media_type(), attachment(&format!("{id}.{}", format.extension())), content))
 }

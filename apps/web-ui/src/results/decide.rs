@@ -90,10 +90,7 @@ impl<'a> ReviewPanel<'a> {
 
     fn with_options(view: ContractContext<'a>, shown: &'a ResultView, options: AnswerOptions) -> Result<Self> {
         let address = result_url(view.contract, &shown.result.id);
-        let decided = polling::part(
-            &poll_url(&address, &shown.choices()),
-            &DecidedResult { shown, changed: None },
-        )?;
+        let decided = polling::part(&poll_url(&address, &shown.choices()), &DecidedResult { shown, changed: None })?;
         let site = &view.context.site;
         // A reviewer must open a released output again. Only then does the service record that the recipient has it,
         // which removes the output from the inbox.
@@ -106,14 +103,7 @@ impl<'a> ReviewPanel<'a> {
                 .map(|answer| interactive_html(&answer, &address, options.for_review(shown.may_reject)))
                 .transpose()?,
         };
-        Ok(Self {
-            answer,
-            shown,
-            address,
-            form_token: view.context.site.form_token(),
-            decided,
-            attempt: None,
-        })
+        Ok(Self { answer, shown, address, form_token: view.context.site.form_token(), decided, attempt: None })
     }
 
     /// Returns the URL of the form that opens the result, or `None` if it is already shown or cannot be opened here.
@@ -129,11 +119,7 @@ impl<'a> ReviewPanel<'a> {
     }
 
     fn actions(&self) -> Vec<FormAction> {
-        let of_run = self
-            .shown
-            .run
-            .as_ref()
-            .map(|run| format!(" of the run {}", run.heading.id));
+        let of_run = self.shown.run.as_ref().map(|run| format!(" of the run {}", run.heading.id));
         let action = |step: &str, verb: &str, consequence: &str| {
             FormAction::new(
                 format!("{}/{step}", self.address),
@@ -174,17 +160,12 @@ impl<'a> ReviewPanel<'a> {
     }
 
     fn is_open(&self, approve: bool) -> bool {
-        self.attempt
-            .as_ref()
-            .is_some_and(|attempt| (attempt.decision == ResultVerdict::Approve) == approve)
+        self.attempt.as_ref().is_some_and(|attempt| (attempt.decision == ResultVerdict::Approve) == approve)
     }
 
     /// Returns the reason that the user entered in the failed submission.
     fn reason(&self, approve: bool) -> &str {
-        self.attempt
-            .as_ref()
-            .filter(|_| self.is_open(approve))
-            .map_or("", |attempt| &attempt.reason)
+        self.attempt.as_ref().filter(|_| self.is_open(approve)).map_or("", |attempt| &attempt.reason)
     }
 }
 
@@ -197,11 +178,8 @@ async fn load_result(view: ContractContext<'_>, id: &str) -> Result<ResultView> 
     let service = view.service();
     let contract = view.contract;
     let (kind, ids) = (ChangeKind::Results(contract.to_owned()), [id]);
-    let (result, terms, changes) = tokio::join!(
-        service.result(contract, id),
-        service.contract_terms(contract),
-        service.changes_to(&kind, &ids)
-    );
+    let (result, terms, changes) =
+        tokio::join!(service.result(contract, id), service.contract_terms(contract), service.changes_to(&kind, &ids));
     let terms = workflows::terms::in_force(&terms?).results.unwrap_or_default();
     let change = changes?.pop();
     let time = change.as_ref().and_then(|change| change.time);
@@ -213,13 +191,7 @@ async fn load_result(view: ContractContext<'_>, id: &str) -> Result<ResultView> 
     let me = view.session.member_id().unwrap_or_default();
     Ok(ResultView {
         transaction: change.map(|change| change.transaction_id),
-        readers: readers_after_approval(
-            &terms,
-            &result,
-            run.as_ref().map(|details| &details.run),
-            me,
-            &view.names,
-        ),
+        readers: readers_after_approval(&terms, &result, run.as_ref().map(|details| &details.run), me, &view.names),
         run,
         ..ResultView::new(view, result, &terms, time)
     })
@@ -335,11 +307,7 @@ pub(super) async fn poll_decisions(
         // input to lose.
         return Ok((StatusCode::OK, [("hx-refresh", "true")]).into_response());
     }
-    polling::respond_to_poll(
-        &poll_url(&address, &choices),
-        &known,
-        &DecidedResult { shown: &shown, changed },
-    )
+    polling::respond_to_poll(&poll_url(&address, &choices), &known, &DecidedResult { shown: &shown, changed })
 }
 
 #[derive(Debug, Deserialize)]
@@ -378,15 +346,8 @@ async fn decide(
             Err(why) => why.message(),
         },
     };
-    let attempt = Some(FailedDecision {
-        decision,
-        reason: fields.reason,
-        why,
-    });
-    let answers = ReviewPanel {
-        attempt,
-        ..ReviewPanel::new(view, &shown)?
-    };
+    let attempt = Some(FailedDecision { decision, reason: fields.reason, why });
+    let answers = ReviewPanel { attempt, ..ReviewPanel::new(view, &shown)? };
     let refused = OneResultPage::new(&visit, view, &shown, answers).await?;
     Ok(page_with(StatusCode::CONFLICT, &refused))
 }
@@ -408,9 +369,7 @@ fn obstacle(
         )));
     }
     if decision == ResultVerdict::Reject {
-        return Ok(reason
-            .is_empty()
-            .then(|| "Enter a reason so that the other parties know what is wrong.".into()));
+        return Ok(reason.is_empty().then(|| "Enter a reason so that the other parties know what is wrong.".into()));
     }
     let has_reviewed = view.service().has_reviewed(view.contract, result)?;
     let how = if result.has_content || workflows::results::is_inline(result) {
@@ -498,10 +457,7 @@ mod tests {
             approval.follows,
             "R&D will be able to open the file once you and 1 more reviewer approve. An approval cannot be undone."
         );
-        assert_eq!(
-            view.intent("/ui/r/reject", &[]).unwrap().wants,
-            "permanently reject model"
-        );
+        assert_eq!(view.intent("/ui/r/reject", &[]).unwrap().wants, "permanently reject model");
         assert_eq!(view.open_form.as_deref(), Some("/ui/r/file"));
         assert_eq!(view.content.matches("<form ").count(), 1, "{}", view.content);
         assert!(view.content.contains(r#"action="/ui/r/file""#), "{}", view.content);

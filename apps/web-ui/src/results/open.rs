@@ -43,11 +43,8 @@ pub(super) async fn open(
     Path((contract, id)): Path<(String, String)>,
     mut form: Multipart,
 ) -> Result {
-    let token = form
-        .next_field()
-        .await
-        .map_err(|why| upload_error(&why))?
-        .filter(|field| field.name() == Some("form_token"));
+    let token =
+        form.next_field().await.map_err(|why| upload_error(&why))?.filter(|field| field.name() == Some("form_token"));
     let token = match token {
         Some(token) => Some(token.text().await.map_err(|why| upload_error(&why))?),
         None => None,
@@ -116,11 +113,7 @@ pub(super) async fn unlock(session: &Session, contract: &str, id: &str) -> Resul
             "The file is {has}, but the web UI can only open files of up to {most}. Use the command line for \
                  larger files."
         );
-        return Err(Refusal::new(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            "The result could not be opened.",
-            why,
-        ));
+        return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "The result could not be opened.", why));
     }
     Ok(unlocked)
 }
@@ -152,10 +145,7 @@ pub(super) fn wrong_file_error(result: &CleanRoomResult) -> Refusal {
         "The file is damaged, incomplete or belongs to a different result. Request a new copy of the encrypted file \
          for {name}."
     );
-    Refusal::invalid(
-        "This file does not match the result that the clean room submitted.",
-        why,
-    )
+    Refusal::invalid("This file does not match the result that the clean room submitted.", why)
 }
 
 fn upload_error(why: &axum::extract::multipart::MultipartError) -> Refusal {
@@ -163,18 +153,11 @@ fn upload_error(why: &axum::extract::multipart::MultipartError) -> Refusal {
         let why = format!("The web UI can only open files of up to {}.", size(MAX_FILE_BYTES));
         return Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "The result could not be opened.", why);
     }
-    Refusal::invalid(
-        "The result could not be opened.",
-        format!("The upload was incomplete: {}.", why.body_text()),
-    )
+    Refusal::invalid("The result could not be opened.", format!("The upload was incomplete: {}.", why.body_text()))
 }
 
 fn decryption_task_error(why: &tokio::task::JoinError) -> Refusal {
-    Refusal::new(
-        StatusCode::INTERNAL_SERVER_ERROR,
-        "The result could not be opened.",
-        why.to_string(),
-    )
+    Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "The result could not be opened.", why.to_string())
 }
 
 /// Adapts the channel of uploaded chunks to a blocking reader.
@@ -208,10 +191,7 @@ pub(super) struct BoundedBuffer {
 
 impl BoundedBuffer {
     pub(super) fn for_result(unlocked: &UnlockedResult) -> Self {
-        Self {
-            bytes: Vec::new(),
-            most: unlocked.description().size,
-        }
+        Self { bytes: Vec::new(), most: unlocked.description().size }
     }
 }
 
@@ -235,15 +215,9 @@ mod tests {
 
     #[test]
     fn download_name_cannot_inject_path_or_header() {
-        assert_eq!(
-            attachment("a b.csv"),
-            "attachment; filename=\"a b.csv\"; filename*=UTF-8''a%20b%2Ecsv"
-        );
+        assert_eq!(attachment("a b.csv"), "attachment; filename=\"a b.csv\"; filename*=UTF-8''a%20b%2Ecsv");
         let hostile = attachment("../x\"\r\nset-cookie: a;é\u{202e}");
-        assert!(
-            hostile.starts_with("attachment; filename=\".._x___set-cookie_ a___\"; "),
-            "{hostile}"
-        );
+        assert!(hostile.starts_with("attachment; filename=\".._x___set-cookie_ a___\"; "), "{hostile}");
         assert!(hostile.is_ascii() && !hostile.contains(['\r', '\n', '/']), "{hostile}");
     }
 
@@ -255,21 +229,13 @@ mod tests {
         }
         drop(sender);
         let mut text = String::new();
-        ChunkReader {
-            receiver,
-            part: Bytes::new(),
-        }
-        .read_to_string(&mut text)
-        .unwrap();
+        ChunkReader { receiver, part: Bytes::new() }.read_to_string(&mut text).unwrap();
         assert_eq!(text, "abcde");
     }
 
     #[test]
     fn content_longer_than_announced_is_rejected() {
-        let mut content = BoundedBuffer {
-            bytes: Vec::new(),
-            most: 3,
-        };
+        let mut content = BoundedBuffer { bytes: Vec::new(), most: 3 };
         io::Write::write_all(&mut content, b"abc").unwrap();
         assert!(io::Write::write_all(&mut content, b"d").is_err());
         assert_eq!(content.bytes, b"abc");

@@ -182,9 +182,5 @@ fn client_error(why: OutputError) -> ClientError {
         ),
         OutputError::Mismatch(_) => why.to_string(),
     };
-    ClientError::Refused {
-        status: 400,
-        code: "InvalidOutput".into(),
-        message,
-    }
+    ClientError::Refused { status: 400, code: "InvalidOutput".into(), message }
 }

@@ -23,10 +23,7 @@ impl VoteRisks {
     /// # Errors
     /// Fails if a request to the service fails.
     pub(crate) async fn read(service: &Service, actions: &[Action]) -> client::Result<Self> {
-        Ok(Self {
-            findings: Box::pin(service.ballot_risks(actions)).await?,
-            is_strict: service.is_strict()?,
-        })
+        Ok(Self { findings: Box::pin(service.ballot_risks(actions)).await?, is_strict: service.is_strict()? })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -64,10 +61,8 @@ impl VoteRisks {
         if self.is_empty() || !self.is_strict {
             return Ok(Acceptance::default());
         }
-        Err(
-            "This change could let others decrypt your keys without you. To approve it anyway, select the \
+        Err("This change could let others decrypt your keys without you. To approve it anyway, select the \
              checkbox that accepts this risk."
-                .into(),
-        )
+            .into())
     }
 }

@@ -42,10 +42,7 @@ impl Confirmation {
 
 /// Returns the assessed state with its transaction ID cleared, so that states read at different times can be compared.
 fn without_transaction_id(judged: &Judged) -> Judged {
-    Judged {
-        transaction_id: String::new(),
-        ..judged.clone()
-    }
+    Judged { transaction_id: String::new(), ..judged.clone() }
 }
 
 #[derive(Debug, Deserialize)]
@@ -58,9 +55,7 @@ pub(super) async fn sign(visit: PageContext, Form(form): Form<StateForm>) -> Res
     let assessment = assess_current_state(visit.service()).await?;
     check_seen("The service", &form.seen, &without_transaction_id(&assessment.judged))?;
     if assessment.verdict() == Verdict::NotAsExpected {
-        return Err(Refusal::changed(
-            "The service does not match what was agreed, so nothing was sent.",
-        ));
+        return Err(Refusal::changed("The service does not match what was agreed, so nothing was sent."));
     }
     let judged = assessment.judged;
     let signed = visit.session.signed(|service| async move {

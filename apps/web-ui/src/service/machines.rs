@@ -52,10 +52,7 @@ struct JoinPolicy {
 impl AdmittedSoftware {
     /// Fetches the SEV-SNP part of the join policy.
     pub(super) async fn fetch(service: &Service) -> client::Result<Self> {
-        let answer = service
-            .connection()
-            .get(&format!("/gov/service/join-policy?{API_VERSION}"))
-            .await;
+        let answer = service.connection().get(&format!("/gov/service/join-policy?{API_VERSION}")).await;
         let policy = answer.and_then(|answer| answer.json::<JoinPolicy>("the join policy"));
         Ok(if_allowed(policy)?.unwrap_or_default().snp)
     }
@@ -87,23 +84,14 @@ impl Machine {
     pub(super) async fn fetch_all(service: &Service) -> client::Result<Vec<Self>> {
         let (nodes, quotes) = tokio::join!(service.nodes(), fetch_quotes(service));
         let quotes = if_allowed(quotes)?.unwrap_or_default().quotes;
-        let here = service
-            .connection()
-            .peer()
-            .and_then(|peer| Some(peer.public_key().ok()?.id()));
+        let here = service.connection().peer().and_then(|peer| Some(peer.public_key().ok()?.id()));
         let trusted = service.trusted_programs()?;
         let mut machines: Vec<Self> = nodes?
             .into_iter()
             .map(|node| {
                 let quote = quotes.iter().find(|quote| quote.node_id == node.id);
-                let measurement = quote
-                    .filter(|quote| !quote.is_virtual())
-                    .and_then(|quote| quote.measurement.clone());
-                Self {
-                    is_here: here.as_ref() == Some(&node.id),
-                    measurement,
-                    ..Self::new(node, &trusted)
-                }
+                let measurement = quote.filter(|quote| !quote.is_virtual()).and_then(|quote| quote.measurement.clone());
+                Self { is_here: here.as_ref() == Some(&node.id), measurement, ..Self::new(node, &trusted) }
             })
             .collect();
         machines.sort_by_key(|machine| (machine.state == MachineState::Retired, !machine.is_here));
@@ -128,10 +116,7 @@ impl Machine {
     fn new(node: NodeRecord, trusted: &TrustedPrograms) -> Self {
         let mut interfaces = node.rpc_interfaces.as_object().into_iter().flatten();
         let address = interfaces.find_map(|(_, interface)| interface.text("publishedAddress"));
-        let certificate = node
-            .certificate
-            .as_deref()
-            .and_then(|pem| Certificate::from_pem(pem).ok());
+        let certificate = node.certificate.as_deref().and_then(|pem| Certificate::from_pem(pem).ok());
         Self {
             name: address.unwrap_or_else(|| crate::text::short(&node.id)).to_owned(),
             state: match NodeStatus::from_name(&node.status) {
@@ -210,12 +195,7 @@ impl Issuers {
 fn trusted_issuers(known: &TokenIssuers, audiences: &BTreeMap<String, Vec<String>>) -> Vec<TrustedIssuer> {
     let keys = |issuer: &String| {
         let has_key = |keys: &Vec<client::TokenKey>| keys.iter().any(|key| key.issuer.as_ref() == Some(issuer));
-        known
-            .keys
-            .iter()
-            .filter(|(_, keys)| has_key(keys))
-            .map(|(id, _)| id.clone())
-            .collect()
+        known.keys.iter().filter(|(_, keys)| has_key(keys)).map(|(id, _)| id.clone()).collect()
     };
     let issuers = known.issuers.iter().map(|(issuer, how)| TrustedIssuer {
         name: issuer.clone(),
@@ -240,9 +220,7 @@ impl ServiceIssuer {
 /// Formats a number of seconds using the largest unit that divides it exactly.
 fn format_duration(seconds: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(86_400, "day"), (3600, "hour"), (60, "minute")];
-    let unit = UNITS
-        .into_iter()
-        .find(|(length, _)| seconds >= *length && seconds.is_multiple_of(*length));
+    let unit = UNITS.into_iter().find(|(length, _)| seconds >= *length && seconds.is_multiple_of(*length));
     let (length, name) = unit.unwrap_or((1, "second"));
     let count = seconds / length;
     format!("{count} {name}{}", if count == 1 { "" } else { "s" })
@@ -258,19 +236,8 @@ mod tests {
     fn admitted_software_is_parsed_from_join_policy() {
         let policy = json!({"sgx": {}, "snp": {"hostData": {"ab": "program"}, "measurements": [], "tcbVersions": {}}});
         let policy: JoinPolicy = serde_json::from_value(policy).unwrap();
-        assert_eq!(
-            (
-                policy.snp.host_data.keys().next().unwrap().as_str(),
-                policy.snp.is_empty()
-            ),
-            ("ab", false)
-        );
-        assert!(
-            serde_json::from_value::<JoinPolicy>(json!({"virtual": {}}))
-                .unwrap()
-                .snp
-                .is_empty()
-        );
+        assert_eq!((policy.snp.host_data.keys().next().unwrap().as_str(), policy.snp.is_empty()), ("ab", false));
+        assert!(serde_json::from_value::<JoinPolicy>(json!({"virtual": {}})).unwrap().snp.is_empty());
     }
 
     #[test]
@@ -281,19 +248,13 @@ mod tests {
             });
             Machine::new(serde_json::from_value(node).unwrap(), &TrustedPrograms::default())
         };
-        let plain = node(
-            json!({"a": {"publishedAddress": "cgs.example:443"}}),
-            "Insecure_Virtual",
-        );
+        let plain = node(json!({"a": {"publishedAddress": "cgs.example:443"}}), "Insecure_Virtual");
         assert_eq!(
             (plain.name.as_str(), plain.state, plain.protection),
             ("cgs.example:443", MachineState::Pending, Protection::None)
         );
         let without_report = node(json!({}), "AMD_SEV_SNP_v1");
-        assert_eq!(
-            (without_report.name.as_str(), without_report.protection),
-            ("abababababab", Protection::None)
-        );
+        assert_eq!((without_report.name.as_str(), without_report.protection), ("abababababab", Protection::None));
     }
 
     #[test]
@@ -304,10 +265,7 @@ mod tests {
         });
         let audiences = [("https://a".to_owned(), vec!["api://cgs".to_owned()])].into();
         let found = trusted_issuers(&serde_json::from_value(known).unwrap(), &audiences);
-        assert_eq!(
-            (found[0].keys.as_slice(), found[0].audiences.len()),
-            (["1".to_owned()].as_slice(), 1)
-        );
+        assert_eq!((found[0].keys.as_slice(), found[0].audiences.len()), (["1".to_owned()].as_slice(), 1));
         assert!(found[1].is_missing_keys() && found[1].audiences.is_empty() && !found[0].is_missing_keys());
     }
 

@@ -76,13 +76,7 @@ fn changed_part<'a>(before: &'a str, after: &'a str) -> (String, String) {
     let same = |pair: &(&&'a str, &&'a str)| pair.0 == pair.1;
     let start = before.iter().zip(&after).take_while(same).count();
     let most = before.len().min(after.len()) - start;
-    let end = before
-        .iter()
-        .rev()
-        .zip(after.iter().rev())
-        .take(most)
-        .take_while(same)
-        .count();
+    let end = before.iter().rev().zip(after.iter().rev()).take(most).take_while(same).count();
     let start = start.saturating_sub(CONTEXT_LINES);
     let end = end.saturating_sub(CONTEXT_LINES);
     let part = |lines: &[&str]| lines.get(start..lines.len() - end).unwrap_or_default().join("\n") + "\n";
@@ -106,10 +100,7 @@ fn render_line(line: &str) -> String {
 /// the name.
 fn action_names(constitution: &str) -> BTreeSet<&str> {
     let is_name = |name: &&str| {
-        name.contains('_')
-            && name
-                .bytes()
-                .all(|c| c == b'_' || c.is_ascii_lowercase() || c.is_ascii_digit())
+        name.contains('_') && name.bytes().all(|c| c == b'_' || c.is_ascii_lowercase() || c.is_ascii_digit())
     };
     let first = constitution.split('[').skip(1).filter_map(|pair| {
         let (name, rest) = pair.trim_start().strip_prefix('"')?.split_once('"')?;
@@ -126,10 +117,7 @@ mod tests {
     fn default_constitution_has_no_diff() {
         assert!(Rules::new(sandbox::DEFAULT_CONSTITUTION).difference.is_none());
         let actions = action_names(sandbox::DEFAULT_CONSTITUTION);
-        assert!(
-            actions.len() > 60 && actions.contains("set_member") && actions.contains("enable_ca"),
-            "{actions:?}"
-        );
+        assert!(actions.len() > 60 && actions.contains("set_member") && actions.contains("enable_ca"), "{actions:?}");
     }
 
     #[test]
@@ -142,11 +130,7 @@ mod tests {
         );
         assert!(difference.removed_lines > 0 && difference.more == 0);
         assert_eq!(difference.added_lines, 2 * difference.removed_lines);
-        assert!(
-            difference.lines.0.contains("<ins>  &#34;expel_member&#34;"),
-            "{}",
-            difference.lines.0
-        );
+        assert!(difference.lines.0.contains("<ins>  &#34;expel_member&#34;"), "{}", difference.lines.0);
     }
 
     #[test]

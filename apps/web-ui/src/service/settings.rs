@@ -19,10 +19,7 @@ impl Settings {
         let delegations = join_all(DELEGATIONS.map(|delegation| if_enabled(service, delegation)));
         let (info, delegations) = tokio::join!(service.service_info(), delegations);
         let enabled = delegations.into_iter().filter_map(Result::transpose);
-        Ok(Self {
-            info: info?,
-            delegations: enabled.collect::<client::Result<_>>()?,
-        })
+        Ok(Self { info: info?, delegations: enabled.collect::<client::Result<_>>()? })
     }
 }
 

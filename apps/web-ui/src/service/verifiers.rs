@@ -78,11 +78,7 @@ mod tests {
             (None, Some("2.43"), 1000, false),
             (None, None, 1000, false),
         ] {
-            assert_eq!(
-                kept(Some("2.41"), until).is_current(decision, now),
-                is_current,
-                "{until:?} {decision:?} {now}"
-            );
+            assert_eq!(kept(Some("2.41"), until).is_current(decision, now), is_current, "{until:?} {decision:?} {now}");
         }
         assert!(!kept(None, None).is_current(None, 1000));
     }

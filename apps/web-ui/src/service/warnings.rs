@@ -62,10 +62,7 @@ pub(super) fn render(
 impl Warnings<'_> {
     /// Returns the number of members who can recover the service alone.
     fn owners(&self) -> usize {
-        self.members
-            .iter()
-            .filter(|member| member.holds_recovery_secret())
-            .count()
+        self.members.iter().filter(|member| member.holds_recovery_secret()).count()
     }
 
     /// Returns the number of members with a recovery share.
@@ -132,11 +129,7 @@ mod tests {
         };
         let warnings = |issuer| warnings(&[], 2, &issuers(vec![issuer])).matches("#issuers").count();
         assert_eq!(
-            (
-                warnings(issuer(&[], &[])),
-                warnings(issuer(&["1"], &[])),
-                warnings(issuer(&["1"], &["x"]))
-            ),
+            (warnings(issuer(&[], &[])), warnings(issuer(&["1"], &[])), warnings(issuer(&["1"], &["x"]))),
             (2, 1, 0)
         );
     }

@@ -110,12 +110,7 @@ pub(super) async fn show_assessment(State(site): State<Site>, Extension(cases): 
     let verification = match &case.outcome {
         Ok(verification) => verification,
         Err(refusal) => {
-            return Ok(page(&ProblemPage {
-                frame,
-                signer,
-                file,
-                refusal,
-            }));
+            return Ok(page(&ProblemPage { frame, signer, file, refusal }));
         }
     };
     let assessment = &verification.assessment;
@@ -126,9 +121,7 @@ pub(super) async fn show_assessment(State(site): State<Site>, Extension(cases): 
         let proposed = Value::from(assessment.constitution.as_str());
         document_view::difference(Some(&shipped), Some(&proposed), TimeLimit::new()).changed
     });
-    let (concerns, other_checks) = assessment::checks(assessment)
-        .into_iter()
-        .partition(PropertyCheck::is_concern);
+    let (concerns, other_checks) = assessment::checks(assessment).into_iter().partition(PropertyCheck::is_concern);
     Ok(page(&AssessmentPage {
         frame,
         signer,
@@ -160,10 +153,7 @@ fn codes(members: &[client::Member]) -> Vec<(String, String)> {
     let names = crate::names::display_names(members);
     let code =
         |member| operations::admission::registered_code(member).map_or_else(|| "none".into(), |code| code.to_string());
-    members
-        .iter()
-        .map(|member| (names.of(&member.id).to_owned(), code(member)))
-        .collect()
+    members.iter().map(|member| (names.of(&member.id).to_owned(), code(member))).collect()
 }
 
 /// Serves the spare key that joining will register.
@@ -221,9 +211,7 @@ pub(super) async fn accept(
     let session = site.session().await?;
     let signed = session.signed(|service| async move {
         let accepted = verification.platform_risks();
-        service
-            .record_verification(assessment, report, invitation, accepted)
-            .await?;
+        service.record_verification(assessment, report, invitation, accepted).await?;
         service.activate_with(&assessment.judged, &options).await
     });
     let signed = Box::pin(signed).await?;
@@ -282,11 +270,8 @@ impl Verification {
 
     /// Returns the blocking findings that the member can accept, apart from those that the condition covers.
     fn further_risks(&self) -> Vec<RiskFinding> {
-        let is_covered = |finding: &RiskFinding| {
-            self.platform_risks()
-                .iter()
-                .any(|risk| finding.concern.is_covered_by(*risk))
-        };
+        let is_covered =
+            |finding: &RiskFinding| self.platform_risks().iter().any(|risk| finding.concern.is_covered_by(*risk));
         let is_further =
             |finding: &&RiskFinding| finding.is_blocking() && finding.risk.is_some() && !is_covered(finding);
         self.report.risks.iter().filter(is_further).cloned().collect()
@@ -323,12 +308,7 @@ struct InvitationAssessment {
 
 impl InvitationAssessment {
     fn new(file: &str, invitation: Option<Invitation>, outcome: Result<Verification>) -> Self {
-        Self {
-            file: file.to_owned(),
-            invitation,
-            at: client::now(),
-            outcome,
-        }
+        Self { file: file.to_owned(), invitation, at: client::now(), outcome }
     }
 
     /// Records the result in the member's profile, if there is one, so that a mismatch stops its deposits until a later
@@ -358,11 +338,7 @@ impl InvitationAssessment {
             Ok(service) => assess_service(&service, Some(&invitation)).await,
             Err(why) => Err(why),
         };
-        Self::new(
-            file,
-            Some(invitation),
-            outcome.map_err(|why| refusal_before_joining(&why)),
-        )
+        Self::new(file, Some(invitation), outcome.map_err(|why| refusal_before_joining(&why)))
     }
 
     /// Assesses the service that the member agent is already configured for.
@@ -391,18 +367,10 @@ fn invalid_invitation() -> Refusal {
 }
 
 async fn assess_service(service: &Service, invitation: Option<&Invitation>) -> Result<Verification, Failure> {
-    let expectations = Expectations {
-        constitution: sandbox::DEFAULT_CONSTITUTION,
-        invitation,
-        build: None,
-    };
+    let expectations = Expectations { constitution: sandbox::DEFAULT_CONSTITUTION, invitation, build: None };
     let trusted = TrustedPrograms::default();
     let (assessment, _, report) = Box::pin(assess_with_custody(service, expectations, &trusted)).await?;
-    Ok(Verification {
-        assessment,
-        report,
-        is_strict: service.is_strict()?,
-    })
+    Ok(Verification { assessment, report, is_strict: service.is_strict()? })
 }
 
 /// Builds the user-facing error for a failure involving a service that the member has not joined yet.

@@ -39,9 +39,7 @@ fn content(plan: &CarryOver) -> impl serde::Serialize {
     let versions = plan.tables.iter().flat_map(|table| &table.versions);
     let tables: Vec<_> = versions.map(|version| (&version.document, &version.digest)).collect();
     let analyses = plan.analyses.iter();
-    let analyses: Vec<_> = analyses
-        .map(|copy| (&copy.document, &copy.data, &copy.approvers))
-        .collect();
+    let analyses: Vec<_> = analyses.map(|copy| (&copy.document, &copy.data, &copy.approvers)).collect();
     (tables, analyses)
 }
 
@@ -56,13 +54,8 @@ pub(super) async fn form(visit: &PageContext, contract: &str) -> Result<FormSect
     }
     let address = format!("{}/carry-over", TextKind::Contract.address(contract));
     let seen = seen(&content(&plan));
-    let form = CarryOverForm {
-        form_token: visit.site.form_token(),
-        contract,
-        address: &address,
-        plan: &plan,
-        seen: &seen,
-    };
+    let form =
+        CarryOverForm { form_token: visit.site.form_token(), contract, address: &address, plan: &plan, seen: &seen };
     let wants = format!("carry tables and analyses over to {contract}");
     let action = (!plan.is_empty()).then(|| FormAction::new(&address, &wants).with_digest(&seen));
     Ok(FormSection::new(render(&form)?, action))
@@ -95,9 +88,6 @@ pub(super) async fn sign(
         return Err(refusal.with_next_step(back, "Back to the contract"));
     }
     let plan = &plan;
-    visit
-        .session
-        .signed(|service| async move { plan.sign(&service).await })
-        .await?;
+    visit.session.signed(|service| async move { plan.sign(&service).await }).await?;
     Ok(redirect_to(&back))
 }

@@ -100,19 +100,14 @@ impl FileStatus {
         Some(match &data.store {
             ProfileStore::Folder(folder) if agent.data_store() == Some(folder) => Self::InSharedFolder { time },
             _ if is_delivered_by_owner(data, agent) => Self::DeliveredByOwner { time },
-            _ => Self::Uploaded {
-                time,
-                address: data.address(),
-            },
+            _ => Self::Uploaded { time, address: data.address() },
         })
     }
 }
 
 /// Returns whether the file is in the agent's own folder, which no clean room reads.
 pub(super) fn is_delivered_by_owner(data: &ProvidedData, agent: &Agent) -> bool {
-    agent
-        .page_files()
-        .is_ok_and(|own| data.store == ProfileStore::Folder(own))
+    agent.page_files().is_ok_and(|own| data.store == ProfileStore::Folder(own))
 }
 
 /// Returns what this machine has recorded about the member's table `name`.
@@ -133,26 +128,17 @@ mod tests {
     #[tokio::test]
     async fn status_follows_the_grant_in_the_service() {
         let directory = tempfile::tempdir().unwrap();
-        let agent = Agent::open(Settings::new(directory.path().join("agent")))
-            .await
-            .unwrap();
+        let agent = Agent::open(Settings::new(directory.path().join("agent"))).await.unwrap();
         let status = |store: &ProfileStore, has_key_service, file: Option<&str>| {
             let data = json!({
                 "name": "patients", "store": store, "object": "patients.1.age", "parts": [], "source": "", "number": 7000,
                 "table": {"sharesKey": false, "hasKeyService": false},
             });
-            let grant = OwnGrant {
-                name: "patients".into(),
-                has_key_service,
-                file: file.map(str::to_owned),
-            };
+            let grant = OwnGrant { name: "patients".into(), has_key_service, file: file.map(str::to_owned) };
             FileStatus::new(Some(&serde_json::from_value(data).unwrap()), &grant, &agent)
         };
         let own = Destination::Unset.store(&agent).unwrap();
-        assert_eq!(
-            status(&own, false, None),
-            Some(FileStatus::DeliveredByOwner { time: 7 })
-        );
+        assert_eq!(status(&own, false, None), Some(FileStatus::DeliveredByOwner { time: 7 }));
         assert_eq!(status(&own, true, None), None);
 
         let remote = Store::from_url("https://data.ada.example/tables", &StoreOptions::default()).unwrap();
@@ -162,9 +148,6 @@ mod tests {
         assert_eq!(status(&remote, false, Some("patients.1.age")), Some(uploaded));
         assert_eq!(status(&remote, false, None), None);
         let file = "patients.age".to_owned();
-        assert_eq!(
-            status(&remote, false, Some(&file)),
-            Some(FileStatus::GrantedElsewhere { file })
-        );
+        assert_eq!(status(&remote, false, Some(&file)), Some(FileStatus::GrantedElsewhere { file }));
     }
 }

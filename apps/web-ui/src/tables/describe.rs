@@ -71,9 +71,7 @@ struct DescribePage<'a> {
 
 impl DescribePage<'_> {
     fn headline(&self) -> RichText {
-        RichText::from_text("Describe the data in ")
-            .add_name(self.file)
-            .add_text(".")
+        RichText::from_text("Describe the data in ").add_name(self.file).add_text(".")
     }
 }
 
@@ -186,21 +184,14 @@ pub(super) async fn unsigned_uploads(
 ) -> Html<String> {
     let link = |file: &Arc<PendingUpload>| {
         let address = escape(&new_table_url(&contract, &file.id));
-        let state = if file.attempt() == Attempt::Running {
-            " (being published)"
-        } else {
-            ""
-        };
+        let state = if file.attempt() == Attempt::Running { " (being published)" } else { "" };
         format!(r#"<a href="{address}">{}</a>{state}"#, name(&file.name))
     };
     let links: Vec<String> = files.for_current_user(&contract, None).iter().map(link).collect();
     Html(if links.is_empty() {
         String::new()
     } else {
-        format!(
-            "<p>You have uploaded {} but have not signed the description yet.</p>",
-            list(&links)
-        )
+        format!("<p>You have uploaded {} but have not signed the description yet.</p>", list(&links))
     })
 }
 
@@ -259,10 +250,7 @@ impl<'a> DescriptionDraft<'a> {
     /// Returns the digest of what the page shows for signing. It covers the trusted hosts that the checkbox lists, but
     /// not the checkbox's state or the table's name, which the browser shows without a new preview.
     fn digest(&self, table: &Table) -> String {
-        let unnamed = Table {
-            data: owner_name(self.visit),
-            ..table.clone()
-        };
+        let unnamed = Table { data: owner_name(self.visit), ..table.clone() };
         seen(&(unnamed.to_document(), self.destination.address(), self.host.digest()))
     }
 
@@ -456,15 +444,8 @@ mod tests {
         let intent = view.intent("/ui/t/describe", &[]).unwrap();
         assert_eq!(intent.wants, "publish the table wards in trial");
         assert!(view.content.contains("<bdi>wards</bdi> contains"), "{}", view.content);
-        assert!(
-            view.content
-                .contains("60 rows read and 0 dropped, which leaves 60 rows for 60 people.")
-        );
-        assert!(
-            !view.content.contains("<form") && !view.content.contains("<input"),
-            "{}",
-            view.content
-        );
+        assert!(view.content.contains("60 rows read and 0 dropped, which leaves 60 rows for 60 people."));
+        assert!(!view.content.contains("<form") && !view.content.contains("<input"), "{}", view.content);
     }
 
     #[test]

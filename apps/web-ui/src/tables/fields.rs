@@ -48,9 +48,7 @@ impl TableFields {
         let repeats = person.is_some_and(|person| person.repeats);
         let is_day = |number: &usize| {
             Some(*number) != guess.person
-                && columns
-                    .get(*number)
-                    .is_some_and(|column| column.kind == ColumnFieldKind::Date)
+                && columns.get(*number).is_some_and(|column| column.kind == ColumnFieldKind::Date)
         };
         let order = (0..columns.len()).find(is_day);
         let rows = match order {
@@ -172,11 +170,7 @@ impl TableFields {
                 return Err(format!("Two columns are named {:?}. Rename one of them.", column.name));
             }
         }
-        let order = self
-            .rows
-            .parse()
-            .ok()
-            .and_then(|number: usize| self.columns.get(number));
+        let order = self.rows.parse().ok().and_then(|number: usize| self.columns.get(number));
         let rows = match order {
             Some(day) if columns.contains_key(&day.name) => Rows::Several(Some(day.name.clone())),
             Some(day) => {
@@ -209,16 +203,9 @@ impl TableFields {
     }
 
     fn row_limit(&self) -> Result<u32, String> {
-        let most = self
-            .most_rows
-            .parse()
-            .ok()
-            .filter(|most| (1..=MAX_ROW_LIMIT).contains(most));
+        let most = self.most_rows.parse().ok().filter(|most| (1..=MAX_ROW_LIMIT).contains(most));
         most.ok_or_else(|| {
-            format!(
-                "{:?} is not a valid row limit. Enter a number between 1 and {MAX_ROW_LIMIT}.",
-                self.most_rows
-            )
+            format!("{:?} is not a valid row limit. Enter a number between 1 and {MAX_ROW_LIMIT}.", self.most_rows)
         })
     }
 }
@@ -249,21 +236,10 @@ mod tests {
     /// Returns a CSV file of sixty people, one of whom is in a rare ward.
     fn file() -> String {
         let row = |number: usize| {
-            let ward = if number == 7 {
-                "Selten"
-            } else {
-                ["Herz", "Lunge"][number % 2]
-            };
-            format!(
-                "p{number}@ada.example;{ward};{};{:02}.02.2025;\r\n",
-                20 + number,
-                number % 28 + 1
-            )
+            let ward = if number == 7 { "Selten" } else { ["Herz", "Lunge"][number % 2] };
+            format!("p{number}@ada.example;{ward};{};{:02}.02.2025;\r\n", 20 + number, number % 28 + 1)
         };
-        format!(
-            "E-Mail;Station;Alter;Aufnahme am;Bemerkung\r\n{}",
-            (0..60).map(row).collect::<String>()
-        )
+        format!("E-Mail;Station;Alter;Aufnahme am;Bemerkung\r\n{}", (0..60).map(row).collect::<String>())
     }
 
     fn fields_by(person: Option<&str>) -> TableFields {
@@ -330,15 +306,8 @@ mod tests {
     fn choices_from_other_person_column_are_discarded() {
         for (counted_by, words) in [("0", "Selten"), ("2", "Herz\nLunge\nother"), ("", "Herz\nLunge\nother")] {
             let mut fields = fields();
-            fields.fill(&form(&[
-                ("counted-by", counted_by),
-                ("choices-1", "Selten"),
-                ("name", "stays"),
-            ]));
-            assert_eq!(
-                (fields.columns[1].choices.as_str(), fields.name.as_str()),
-                (words, "stays")
-            );
+            fields.fill(&form(&[("counted-by", counted_by), ("choices-1", "Selten"), ("name", "stays")]));
+            assert_eq!((fields.columns[1].choices.as_str(), fields.name.as_str()), (words, "stays"));
         }
     }
 
@@ -358,21 +327,9 @@ mod tests {
         let names: Vec<&str> = table.columns.keys().map(String::as_str).collect();
         assert_eq!(names.len(), 2, "{names:?}");
         assert_eq!(table.rows, Rows::Several(Some("day".into())));
-        let Some(Column::Date { most, from, .. }) = table.columns.get("day") else {
-            panic!("{table:?}")
-        };
+        let Some(Column::Date { most, from, .. }) = table.columns.get("day") else { panic!("{table:?}") };
         assert_eq!((most.as_str(), from.as_deref()), ("2026-12-31", Some("Aufnahme am")));
-        assert!(matches!(
-            table.columns.first(),
-            Some((
-                _,
-                Column::Integer {
-                    least: 0,
-                    most: 120,
-                    ..
-                }
-            ))
-        ));
+        assert!(matches!(table.columns.first(), Some((_, Column::Integer { least: 0, most: 120, .. }))));
     }
 
     #[test]
@@ -418,10 +375,7 @@ mod tests {
         let rows: String = (1001..1050).map(|id| format!("{id},heart\n")).collect();
         let found = guess(format!("id,ward\n{rows}").as_bytes(), u64::MAX, None).unwrap();
         let doubts = TableFields::new(&found, "a.csv", &[]).doubts();
-        assert!(
-            doubts[0].contains("\"id\" is only a guess, and its value is different in every row"),
-            "{doubts:?}"
-        );
+        assert!(doubts[0].contains("\"id\" is only a guess, and its value is different in every row"), "{doubts:?}");
     }
 
     #[test]
@@ -432,17 +386,9 @@ mod tests {
         let mut fields = fields_by(Some("Station"));
         fields.fill(&form(&[("rows", "one")]));
         let doubts = fields.doubts();
-        assert!(
-            doubts.iter().any(|doubt| doubt.starts_with("Some values of")),
-            "{doubts:?}"
-        );
+        assert!(doubts.iter().any(|doubt| doubt.starts_with("Some values of")), "{doubts:?}");
         let file = "Name;Ort\nAnna Groß;Bonn\nJörg Klein;Köln\nIda Berg;Köln\nUlf Tal;Bonn\n";
         let fields = TableFields::new(&guess(file.as_bytes(), u64::MAX, None).unwrap(), "a.csv", &[]);
-        assert!(
-            fields
-                .doubts()
-                .iter()
-                .any(|doubt| doubt.starts_with("Name appears to contain names"))
-        );
+        assert!(fields.doubts().iter().any(|doubt| doubt.starts_with("Name appears to contain names")));
     }
 }

@@ -65,10 +65,6 @@ mod tests {
         let path = folder.path().to_str().unwrap();
         assert_eq!(usable_folder(path), Ok(folder.path().canonicalize().unwrap()));
         assert!(usable_folder("tables").unwrap_err().contains("not a full path"));
-        assert!(
-            usable_folder(&format!("{path}/missing"))
-                .unwrap_err()
-                .contains("cannot be written")
-        );
+        assert!(usable_folder(&format!("{path}/missing")).unwrap_err().contains("cannot be written"));
     }
 }

@@ -127,9 +127,7 @@ pub(crate) async fn undelivered_tables(visit: &PageContext, contract: &str) -> R
     let service = visit.service();
     let tables = catalog::tables(service, contract).await?;
     let rows = tables.iter().map(|table| TableRow::new(contract, table, visit));
-    let own: Vec<TableRow> = rows
-        .filter(|row| row.is_mine && row.state == TableState::Available)
-        .collect();
+    let own: Vec<TableRow> = rows.filter(|row| row.is_mine && row.state == TableState::Available).collect();
     let mut names = Vec::new();
     if own.is_empty() {
         return Ok(names);

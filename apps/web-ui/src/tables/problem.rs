@@ -28,11 +28,7 @@ pub(super) struct MisfitGroup<'a> {
 
 impl Problem {
     pub(super) fn new(text: impl Into<String>) -> Self {
-        Self {
-            text: text.into(),
-            misfits: Vec::new(),
-            excessive: Vec::new(),
-        }
+        Self { text: text.into(), misfits: Vec::new(), excessive: Vec::new() }
     }
 
     /// Returns the label of the checkbox with which the owner can accept the file anyway, if that is possible.
@@ -55,20 +51,13 @@ impl Problem {
     /// Fails on disk I/O errors, which the user cannot fix in the form.
     pub(super) fn from_file_error(why: FileError, file: &str) -> Result<Self, Refusal> {
         match why {
-            FileError::Misfits(Misfits {
-                total: 0, excessive, ..
-            }) => Ok(Self {
+            FileError::Misfits(Misfits { total: 0, excessive, .. }) => Ok(Self {
                 excessive,
                 ..Self::new(format!(
                     "More values in {file} fall outside the description than outliers or rare values would explain."
                 ))
             }),
-            FileError::Misfits(Misfits {
-                first,
-                total,
-                excessive,
-                ..
-            }) => {
+            FileError::Misfits(Misfits { first, total, excessive, .. }) => {
                 let total = count(usize::try_from(total).unwrap_or(usize::MAX));
                 let values = if total == "1" { "value" } else { "values" };
                 Ok(Self {
@@ -90,20 +79,9 @@ impl Problem {
     /// Groups the first few mismatched values by column and reason.
     pub(super) fn misfit_groups(&self) -> Vec<MisfitGroup<'_>> {
         let mut found: Vec<(&str, &Reason, Vec<String>)> = Vec::new();
-        for Misfit {
-            column,
-            reason,
-            line,
-            part,
-            ..
-        } in &self.misfits
-        {
-            let line = part
-                .as_ref()
-                .map_or_else(|| line.to_string(), |part| format!("{line} of {part}"));
-            let same = found
-                .iter_mut()
-                .find(|(other, why, _)| *other == column && *why == reason);
+        for Misfit { column, reason, line, part, .. } in &self.misfits {
+            let line = part.as_ref().map_or_else(|| line.to_string(), |part| format!("{line} of {part}"));
+            let same = found.iter_mut().find(|(other, why, _)| *other == column && *why == reason);
             match same {
                 Some((_, _, lines)) => lines.push(line),
                 None => found.push((column.as_str(), reason, vec![line])),

@@ -52,11 +52,7 @@ impl NewVersion<'_> {
             is_named: true,
             store: store.clone(),
             // The form has asked before it moves a key out of the owner's key service.
-            key: KeyChoices {
-                trusted_host: Some(self.allows_trusted_host),
-                in_service: true,
-                kek: None,
-            },
+            key: KeyChoices { trusted_host: Some(self.allows_trusted_host), in_service: true, kek: None },
             job_outputs: None,
             is_replacing: false,
             is_countersigned: self.is_countersigned,
@@ -72,9 +68,7 @@ impl NewVersion<'_> {
         let owner = &AgentOwner::new(agent);
         let signing = visit.session.signed(|service| async move {
             let provided = provide::provide(request, Content::Table(Box::new(table)), &owner.on(&service)).await;
-            provided
-                .map(drop)
-                .map_err(|why| to_client_error(explain(why), UPLOAD_FAILED))
+            provided.map(drop).map_err(|why| to_client_error(explain(why), UPLOAD_FAILED))
         });
         signing.await
     }

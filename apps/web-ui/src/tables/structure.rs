@@ -56,14 +56,7 @@ pub(super) async fn infer_for_table(file: &Arc<PendingUpload>, current: &Table) 
         return Ok(known);
     }
     let person = current.person.header().to_owned();
-    read_structure(
-        file,
-        current.sheet.clone(),
-        current.encoding.clone(),
-        Some(person),
-        Some(own_key(current)),
-    )
-    .await
+    read_structure(file, current.sheet.clone(), current.encoding.clone(), Some(person), Some(own_key(current))).await
 }
 
 async fn read_structure(
@@ -77,11 +70,7 @@ async fn read_structure(
     let declared = contract.clone();
     let read = move || {
         let source = reading.table_source()?;
-        let hints = KeyHints {
-            person: chosen.as_deref(),
-            region: None,
-            contract: declared.as_ref(),
-        };
+        let hints = KeyHints { person: chosen.as_deref(), region: None, contract: declared.as_ref() };
         guess_with_hints(source.with_sheet(sheet).with_encoding(encoding), u64::MAX, hints)
     };
     let found = spawn_blocking(read).await;
@@ -94,10 +83,7 @@ async fn read_structure(
                 file.name
             ),
             FileError::UnknownPerson { chosen, .. } => {
-                let why = format!(
-                    "{} has no column {chosen:?}, which identifies the person in this table.",
-                    file.name
-                );
+                let why = format!("{} has no column {chosen:?}, which identifies the person in this table.", file.name);
                 return Refusal::invalid("This file does not belong to the table.", why);
             }
             why => format!("{}: {why}.", file.name),

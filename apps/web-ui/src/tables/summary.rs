@@ -28,10 +28,7 @@ pub(super) fn describe_table(table: &Table) -> Safe<String> {
         Rows::Several(_) => ", several rows each",
     };
     let people = format!("people identified by {}{rows}", table.person.key());
-    let columns = table
-        .columns
-        .iter()
-        .map(|(name, column)| format!("{}: {}", escape(name), values(column)));
+    let columns = table.columns.iter().map(|(name, column)| format!("{}: {}", escape(name), values(column)));
     Safe(std::iter::once(people).chain(columns).collect::<Vec<_>>().join("; "))
 }
 
@@ -48,39 +45,14 @@ pub(super) fn people(table: &Table) -> String {
 /// Describes a column's allowed values, as HTML.
 fn values(column: &Column) -> String {
     match column {
-        Column::Date {
-            least,
-            most,
-            clamp,
-            time_zone,
-            ..
-        } => {
+        Column::Date { least, most, clamp, time_zone, .. } => {
             let zone = time_zone.as_ref().map(|zone| format!(" in {}", escape(zone)));
-            let outside = if *clamp {
-                " (other dates are treated as missing)"
-            } else {
-                ""
-            };
+            let outside = if *clamp { " (other dates are treated as missing)" } else { "" };
             let time = if column.has_time() { " with the time of day" } else { "" };
-            let open = if column.is_open_ended() {
-                ", or empty if still open"
-            } else {
-                ""
-            };
-            format!(
-                "{} to {}{time}{}{open}{outside}",
-                escape(least),
-                escape(most),
-                zone.unwrap_or_default()
-            )
+            let open = if column.is_open_ended() { ", or empty if still open" } else { "" };
+            format!("{} to {}{time}{}{open}{outside}", escape(least), escape(most), zone.unwrap_or_default())
         }
-        Column::Integer {
-            least,
-            most,
-            decimals,
-            clamp,
-            ..
-        } => {
+        Column::Integer { least, most, decimals, clamp, .. } => {
             let bound = |bound: i64| FixedPoint {
                 scaled: i128::from(bound) * i128::from(decimal_scale(*decimals)),
                 decimals: *decimals,
@@ -100,11 +72,7 @@ fn values(column: &Column) -> String {
                 return list(&named);
             }
             let last = named.pop().unwrap_or_default();
-            if named.is_empty() {
-                last
-            } else {
-                format!("{} or {last}", named.join(", "))
-            }
+            if named.is_empty() { last } else { format!("{} or {last}", named.join(", ")) }
         }
     }
 }
@@ -142,17 +110,11 @@ fn synthetic_person(kind: PersonKind) -> String {
 /// Returns the value that lies `place` percent of the way through the column's range.
 fn value(column: &Column, place: usize) -> String {
     match column {
-        Column::Integer {
-            least, most, decimals, ..
-        } => {
+        Column::Integer { least, most, decimals, .. } => {
             let scale = i128::from(decimal_scale(*decimals));
             let width = (i128::from(*most) - i128::from(*least)) * scale;
             let scaled = i128::from(*least) * scale + width * i128::try_from(place).unwrap_or_default() / 100;
-            FixedPoint {
-                scaled,
-                decimals: *decimals,
-            }
-            .to_string()
+            FixedPoint { scaled, decimals: *decimals }.to_string()
         }
         Column::Text { choices, .. } => {
             let number = choices.len() * place / 100;
@@ -214,10 +176,7 @@ mod tests {
     #[test]
     fn synthetic_examples_match_description() {
         let examples: Vec<String> = columns(&table()).into_iter().map(|column| column.example).collect();
-        assert_eq!(
-            examples,
-            ["ann@mail.example", "<b>heart</b>", "w3", "37.5", "2025-05-15 09:30"]
-        );
+        assert_eq!(examples, ["ann@mail.example", "<b>heart</b>", "w3", "37.5", "2025-05-15 09:30"]);
         let text = format!("email\tward\troom\tage\tday\n{}\n", examples.join("\t"));
         let converted = tabular::convert(&table(), text.as_bytes(), Vec::new()).unwrap();
         assert_eq!(converted.rows, 1);

@@ -44,11 +44,9 @@ pub(super) async fn replace(
     Path((contract, name)): Path<(String, String)>,
     form: Multipart,
 ) -> Result {
-    let (file, found) = join(
-        files.receive(&visit.site, &contract, Some(&name), form),
-        LoadedTable::read(&visit, &contract, &name),
-    )
-    .await;
+    let (file, found) =
+        join(files.receive(&visit.site, &contract, Some(&name), form), LoadedTable::read(&visit, &contract, &name))
+            .await;
     let file = file.map_err(|why| why.with_next_step(table_url(&contract, &name), "Choose another file"))?;
     let found = found.and_then(|found| found.check_owner(&visit).map(|()| found));
     let found = found.inspect_err(|_| files.remove(&file.id))?;
@@ -135,9 +133,7 @@ async fn use_file(
     }
     let report = problem.is_none().then_some(&report);
     let found = LoadedTable::read(visit, contract, name).await?;
-    found
-        .page(visit, files, contract, problem.map(Problem::new), report)
-        .await
+    found.page(visit, files, contract, problem.map(Problem::new), report).await
 }
 
 /// Withdraws a table, along with its key and its encrypted files.

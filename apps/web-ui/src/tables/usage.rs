@@ -52,10 +52,7 @@ impl OpenedFiles {
 }
 
 async fn read_reports(service: &Service, contract: &str) -> BTreeMap<String, String> {
-    let which = Events {
-        id: Some(OPENED_EVENT),
-        scope: None,
-    };
+    let which = Events { id: Some(OPENED_EVENT), scope: None };
     let mut files = BTreeMap::new();
     let Ok(mut pages) = service.events(contract, which, Range::default()) else {
         return files;
@@ -81,10 +78,8 @@ mod tests {
     fn own_report_takes_precedence_over_an_inherited_one() {
         let reports =
             |tables: &[&str], file: &str| tables.iter().map(|table| (table.to_string(), file.into())).collect();
-        let opened = OpenedFiles {
-            own: reports(&["claims"], "new"),
-            inherited: reports(&["claims", "patients"], "old"),
-        };
+        let opened =
+            OpenedFiles { own: reports(&["claims"], "new"), inherited: reports(&["claims", "patients"], "old") };
         assert_eq!(opened.is_last("claims", "new"), Some(true));
         assert_eq!(opened.is_last("claims", "old"), Some(false));
         assert_eq!(opened.is_last("patients", "old"), Some(true));

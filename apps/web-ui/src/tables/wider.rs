@@ -98,11 +98,9 @@ pub(super) async fn upload(
     form: Multipart,
 ) -> Result {
     let label = upload_label(&name);
-    let (file, found) = join(
-        files.receive(&visit.site, &contract, Some(&label), form),
-        LoadedTable::read(&visit, &contract, &name),
-    )
-    .await;
+    let (file, found) =
+        join(files.receive(&visit.site, &contract, Some(&label), form), LoadedTable::read(&visit, &contract, &name))
+            .await;
     let file = file.map_err(|why| why.with_next_step(table_url(&contract, &name), "Choose another file"))?;
     let checked = found.and_then(|found| found.check_owner(&visit));
     checked.inspect_err(|_| files.remove(&file.id))?;
@@ -133,13 +131,8 @@ impl<'a> WiderDraft<'a> {
         let service = visit.service();
         let found = LoadedTable::read(visit, contract, name).await?;
         found.check_owner(visit)?;
-        let refuse = |why: &str| {
-            Err(back(Refusal::new(
-                StatusCode::CONFLICT,
-                "The description cannot be widened here.",
-                why,
-            )))
-        };
+        let refuse =
+            |why: &str| Err(back(Refusal::new(StatusCode::CONFLICT, "The description cannot be widened here.", why)));
         if !found.0.is_allowed {
             return refuse("The table is paused or withdrawn. Restore it first.");
         }
@@ -155,14 +148,9 @@ impl<'a> WiderDraft<'a> {
         let mut host = HostPermission::read(service, contract).await?;
         let mut host_problem = None;
         if !form.is_empty() {
-            host_problem = host
-                .choose(value_of(form, host_permission::FIELD).unwrap_or_default())
-                .err();
+            host_problem = host.choose(value_of(form, host_permission::FIELD).unwrap_or_default()).err();
         } else if host.is_offered() {
-            host.is_allowed = service
-                .trusted_host_secrets(contract)
-                .await?
-                .contains(&found.secret_id());
+            host.is_allowed = service.trusted_host_secrets(contract).await?.contains(&found.secret_id());
         }
         Ok(Self {
             visit,
@@ -210,9 +198,7 @@ impl<'a> WiderDraft<'a> {
 /// Returns the description that would be proposed for the file as a new table, with the person column of `current`.
 async fn propose_description(file: &Arc<PendingUpload>, current: &Table) -> Result<Table> {
     let found = infer_for_table(file, current).await?;
-    Ok(found
-        .table(&current.data, &current.budget)
-        .unwrap_or_else(|| current.clone()))
+    Ok(found.table(&current.data, &current.budget).unwrap_or_else(|| current.clone()))
 }
 
 pub(super) async fn show(

@@ -38,11 +38,7 @@ pub(super) struct DateOffers {
 #[derive(Debug)]
 pub(super) enum FieldValues {
     /// `input` is the type of the HTML input.
-    Range {
-        input: &'static str,
-        least: String,
-        most: String,
-    },
+    Range { input: &'static str, least: String, most: String },
     /// One value per line.
     Choices(String),
 }
@@ -77,11 +73,7 @@ impl WiderFields {
             let mut offers = DateOffers::default();
             if let Column::Date { time, open_ended, .. } = &mut column {
                 offers.time = has_times && (is_new || !*time);
-                offers.open_end = if is_new {
-                    has_periods || *open_ended
-                } else {
-                    has_periods && !*open_ended
-                };
+                offers.open_end = if is_new { has_periods || *open_ended } else { has_periods && !*open_ended };
                 if offers.time {
                     *time = field("time").is_some();
                 }
@@ -89,20 +81,9 @@ impl WiderFields {
                     *open_ended = field("open").is_some();
                 }
             }
-            WiderColumn {
-                offers,
-                is_included: !is_new || field("add").is_some(),
-                name,
-                is_new,
-                column,
-                values,
-            }
+            WiderColumn { offers, is_included: !is_new || field("add").is_some(), name, is_new, column, values }
         });
-        Self {
-            name: name.to_owned(),
-            columns: columns.collect(),
-            current: current.clone(),
-        }
+        Self { name: name.to_owned(), columns: columns.collect(), current: current.clone() }
     }
 
     /// Returns the description that the fields specify.
@@ -114,14 +95,8 @@ impl WiderFields {
         for column in self.columns.iter().filter(|column| column.is_included) {
             table.columns.insert(column.name.clone(), column.typed()?);
         }
-        let in_form = |field: &str| {
-            field
-                .trim_start_matches("table.")
-                .replacen("columns.", "The column ", 1)
-        };
-        table
-            .check()
-            .map_err(|why| format!("{}: {}.", in_form(&why.field), why.why))?;
+        let in_form = |field: &str| field.trim_start_matches("table.").replacen("columns.", "The column ", 1);
+        table.check().map_err(|why| format!("{}: {}.", in_form(&why.field), why.why))?;
         let checked = table.check_wider_than(&self.current);
         checked.map_err(|why| format!("{} {}.", in_form(&why.field), why.why))?;
         if table == self.current {
@@ -137,28 +112,15 @@ impl WiderColumn {
     fn typed(&self) -> Result<Column, String> {
         let number = |text: &str| {
             let name = &self.name;
-            text.parse()
-                .map_err(|_| format!("The range of {name} needs whole numbers, but {text:?} was entered."))
+            text.parse().map_err(|_| format!("The range of {name} needs whole numbers, but {text:?} was entered."))
         };
         let mut column = self.column.clone();
         match (&mut column, &self.values) {
-            (
-                Column::Integer { least, most, .. },
-                FieldValues::Range {
-                    least: low, most: high, ..
-                },
-            ) => {
+            (Column::Integer { least, most, .. }, FieldValues::Range { least: low, most: high, .. }) => {
                 *least = number(low)?;
                 *most = number(high)?;
             }
-            (
-                Column::Date { least, most, .. },
-                FieldValues::Range {
-                    least: first,
-                    most: last,
-                    ..
-                },
-            ) => {
+            (Column::Date { least, most, .. }, FieldValues::Range { least: first, most: last, .. }) => {
                 least.clone_from(first);
                 most.clone_from(last);
             }
@@ -208,31 +170,18 @@ mod tests {
         let current = table(&json!({"years": years(100)}));
         let proposed = table(&json!({"Age": {"type": "integer", "least": 0, "most": 200}, "ward": wards}));
         let described = |form: &[(&str, &str)]| {
-            let form: Vec<_> = form
-                .iter()
-                .map(|(name, value)| (name.to_string(), value.to_string()))
-                .collect();
+            let form: Vec<_> = form.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
             WiderFields::new("patients", &current, &proposed, &form).table()
         };
         assert_eq!(described(&[]), Ok(table(&json!({"years": years(200)}))));
         assert_eq!(
-            described(&[
-                ("most-years", "120"),
-                ("add-ward", "yes"),
-                ("choices-ward", "heart\r\n lungs\r\n")
-            ]),
-            Ok(table(
-                &json!({"years": years(120), "ward": {"type": "text", "choices": ["heart", "lungs"]}})
-            ))
+            described(&[("most-years", "120"), ("add-ward", "yes"), ("choices-ward", "heart\r\n lungs\r\n")]),
+            Ok(table(&json!({"years": years(120), "ward": {"type": "text", "choices": ["heart", "lungs"]}})))
         );
         assert_eq!(
             described(&[("most-years", "99")]).unwrap_err(),
             "The column years must include the range 0 to 100."
         );
-        assert!(
-            described(&[("most-years", "100")])
-                .unwrap_err()
-                .contains("has not changed")
-        );
+        assert!(described(&[("most-years", "100")]).unwrap_err().contains("has not changed"));
     }
 }

@@ -54,10 +54,7 @@ pub(crate) fn whole_day_before(seconds: i64) -> Option<Date> {
 pub(crate) fn in_full(seconds: impl Borrow<i64>) -> String {
     let seconds = *seconds.borrow();
     let at = Timestamp::from_second(seconds).map(|at| at.to_zoned_datetime(TimeZone::UTC));
-    at.map_or_else(
-        |_| seconds.to_string(),
-        |at| at.strftime("%-d %B %Y, %H:%M UTC").to_string(),
-    )
+    at.map_or_else(|_| seconds.to_string(), |at| at.strftime("%-d %B %Y, %H:%M UTC").to_string())
 }
 
 /// Renders a `<time>` element in the [`in_full`] format, for times that must read the same for all parties.
@@ -80,16 +77,11 @@ pub(crate) fn parse(text: &str) -> Option<i64> {
 
 fn brief_moment(at: &ZonedDateTime, now: &ZonedDateTime) -> String {
     let clock = at.strftime("%H:%M");
-    if at.date() == now.date() {
-        format!("today, {clock}")
-    } else {
-        format!("{}, {clock}", date(at, now))
-    }
+    if at.date() == now.date() { format!("today, {clock}") } else { format!("{}, {clock}", date(at, now)) }
 }
 
 fn date(at: &ZonedDateTime, now: &ZonedDateTime) -> String {
-    at.strftime(if at.year() == now.year() { "%-d %B" } else { "%-d %B %Y" })
-        .to_string()
+    at.strftime(if at.year() == now.year() { "%-d %B" } else { "%-d %B %Y" }).to_string()
 }
 
 fn local(seconds: i64) -> Option<ZonedDateTime> {
@@ -122,18 +114,10 @@ mod tests {
         let this = Timestamp::now().as_second();
         let old = 1_700_000_000;
         assert!(moment(this).0.contains(">today, "), "{}", moment(this).0);
-        assert!(
-            day(old).0.starts_with(r#"<time datetime="2023-11-14T22:13:20Z">1"#),
-            "{}",
-            day(old).0
-        );
+        assert!(day(old).0.starts_with(r#"<time datetime="2023-11-14T22:13:20Z">1"#), "{}", day(old).0);
         let paper = r#" November 2023</time><span class="paper">14 November 2023, 22:13 UTC</span>"#;
         assert!(day(old).0.ends_with(paper), "{}", day(old).0);
-        assert!(
-            plain(old).contains(" November 2023, ") && !plain(old).contains('<'),
-            "{}",
-            plain(old)
-        );
+        assert!(plain(old).contains(" November 2023, ") && !plain(old).contains('<'), "{}", plain(old));
         assert_eq!(parse("2023-11-14T22:13:20Z"), Some(old));
         assert_eq!(parse("yesterday"), None);
         assert_eq!(moment(i64::MAX).0, i64::MAX.to_string());
@@ -142,10 +126,7 @@ mod tests {
     #[test]
     fn contract_end_is_formatted_in_utc() {
         let end = |text: &str| last_day(parse(text).unwrap()).0;
-        assert_eq!(
-            end("2027-07-01T00:00:00Z"),
-            r#"<time datetime="2027-07-01T00:00:00Z">30 June 2027</time>"#
-        );
+        assert_eq!(end("2027-07-01T00:00:00Z"), r#"<time datetime="2027-07-01T00:00:00Z">30 June 2027</time>"#);
         assert!(end("2027-06-30T12:00:00Z").contains(">30 June 2027, 12:00 UTC<"));
     }
 }

@@ -91,10 +91,7 @@ impl SealedFile {
 /// Encrypts the chunks of an upload as they arrive.
 pub(super) fn seal(directory: &Path, mut parts: mpsc::Receiver<Bytes>) -> io::Result<SealedFile> {
     let key = Identity::generate().map_err(io::Error::other)?;
-    let (file, path) = tempfile::Builder::new()
-        .prefix(PREFIX)
-        .tempfile_in(directory)?
-        .into_parts();
+    let (file, path) = tempfile::Builder::new().prefix(PREFIX).tempfile_in(directory)?.into_parts();
     let mut output = Encryptor::new(&[key.recipient()], io::BufWriter::new(file))?;
     while let Some(part) = parts.blocking_recv() {
         output.write_all(&part)?;

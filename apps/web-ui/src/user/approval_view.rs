@@ -79,10 +79,7 @@ impl FormAction {
             form: form.into(),
             button: None,
             digest: None,
-            intent: SigningIntent {
-                wants: visible(wants).into_owned(),
-                follows: String::new(),
-            },
+            intent: SigningIntent { wants: visible(wants).into_owned(), follows: String::new() },
         }
     }
 
@@ -130,10 +127,7 @@ pub(crate) struct FormSection {
 
 impl FormSection {
     pub(crate) fn new(html: String, actions: impl IntoIterator<Item = FormAction>) -> Self {
-        Self {
-            html,
-            actions: actions.into_iter().collect(),
-        }
+        Self { html, actions: actions.into_iter().collect() }
     }
 
     pub(crate) fn html(&self) -> Safe<&str> {
@@ -252,16 +246,11 @@ pub(crate) mod tests {
     }
 
     fn sample_page() -> SamplePage {
-        SamplePage {
-            frame: PageLayout::bare(""),
-        }
+        SamplePage { frame: PageLayout::bare("") }
     }
 
     fn view_with(actions: Vec<FormAction>) -> ApprovalView {
-        ApprovalView {
-            actions,
-            ..ApprovalView::default()
-        }
+        ApprovalView { actions, ..ApprovalView::default() }
     }
 
     #[test]
@@ -312,9 +301,7 @@ pub(crate) mod tests {
 
     #[test]
     fn intent_spells_out_invisible_characters() {
-        let view = view_with(vec![
-            FormAction::new("/ui/x", "approve a\u{202e}b").with_consequence("\u{202e}"),
-        ]);
+        let view = view_with(vec![FormAction::new("/ui/x", "approve a\u{202e}b").with_consequence("\u{202e}")]);
         let SigningIntent { wants, follows } = view.intent("/ui/x", &[]).unwrap();
         assert!(!wants.contains('\u{202e}') && !follows.contains('\u{202e}'));
     }

@@ -36,11 +36,7 @@ impl PortalUser {
     pub fn permissions_summary(&self) -> &'static str {
         let may = |act| self.acts.contains(&act);
         // Users who can sign can also ask questions, so the summary does not mention questions for them.
-        match (
-            may(FormPermission::Draft),
-            may(FormPermission::Votes),
-            may(FormPermission::Ask),
-        ) {
+        match (may(FormPermission::Draft), may(FormPermission::Votes), may(FormPermission::Ask)) {
             (true, true, _) => "write drafts and sign",
             (true, false, true) => "write drafts and run queries",
             (true, false, false) => "write drafts",
@@ -70,9 +66,7 @@ pub(crate) fn approvals_at_stage(stage: ApprovalStage) -> Vec<PendingApproval> {
 pub(crate) fn approvals_needing_attention() -> usize {
     current_user().map_or(0, |person| {
         let stages = person.errands.iter().map(|errand| errand.stage);
-        stages
-            .filter(|stage| matches!(stage, ApprovalStage::Confirm | ApprovalStage::Ended))
-            .count()
+        stages.filter(|stage| matches!(stage, ApprovalStage::Confirm | ApprovalStage::Ended)).count()
     })
 }
 

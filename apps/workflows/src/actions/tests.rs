@@ -3,10 +3,7 @@ use serde_json::json;
 use super::*;
 
 fn describe(actions: &[(&str, Value)]) -> String {
-    let actions: Vec<Action> = actions
-        .iter()
-        .map(|(name, args)| Action::new(name, args.clone()))
-        .collect();
+    let actions: Vec<Action> = actions.iter().map(|(name, args)| Action::new(name, args.clone())).collect();
     request(&actions, &Names::default()).to_string()
 }
 
@@ -21,11 +18,7 @@ fn phrase_templates_use_only_valid_action_arguments() {
     assert!(protocol::shipped_actions().len() >= 70);
     for (name, action) in protocol::shipped_actions() {
         for template in action.phrase.all().iter().chain(&action.replaces) {
-            assert_eq!(
-                template.matches('{').count(),
-                template.matches('}').count(),
-                "{name}: {template}"
-            );
+            assert_eq!(template.matches('{').count(), template.matches('}').count(), "{name}: {template}");
             for field in arguments_in(template).flat_map(|argument| argument.split('.')) {
                 let is_of_members = ["identifier", "name"].contains(&field);
                 assert!(is_of_members || rules.contains(field), "{name}: {template}");
@@ -71,22 +64,10 @@ fn actions_overwriting_same_value_are_detected() {
 #[test]
 fn request_phrase_includes_action_subject() {
     for (name, args, phrase) in [
-        (
-            "remove_member",
-            json!({"member_id": "ab".repeat(32)}),
-            "remove the member abababababab",
-        ),
-        (
-            "set_member",
-            json!({"cert": "…", "member_data": {"identifier": "cedar"}}),
-            "admit the member cedar",
-        ),
+        ("remove_member", json!({"member_id": "ab".repeat(32)}), "remove the member abababababab"),
+        ("set_member", json!({"cert": "…", "member_data": {"identifier": "cedar"}}), "admit the member cedar"),
         ("set_member", json!({"cert": "…"}), "admit a member"),
-        (
-            "set_contract",
-            json!({"contractId": "b", "contract": {"data": 1}}),
-            "agree on the contract b",
-        ),
+        ("set_contract", json!({"contractId": "b", "contract": {"data": 1}}), "agree on the contract b"),
         (
             "set_contract",
             json!({"contractId": "b", "contract": {"terms": {"replaces": "a"}}}),
@@ -138,19 +119,10 @@ fn request_phrase_includes_action_subject() {
 fn several_actions_are_summarised() {
     let of = |id: &str| json!({"contractId": id});
     assert_eq!(
-        describe(&[
-            ("set_deployment_spec", of("a")),
-            ("set_contract", of("a")),
-            ("set_clean_room_policy", of("a"))
-        ]),
+        describe(&[("set_deployment_spec", of("a")), ("set_contract", of("a")), ("set_clean_room_policy", of("a"))]),
         "agree on the contract a, with its deployment and policy"
     );
-    let deployment = [
-        "enable_ca",
-        "set_deployment_spec",
-        "set_deployment_info",
-        "set_clean_room_policy",
-    ];
+    let deployment = ["enable_ca", "set_deployment_spec", "set_deployment_info", "set_clean_room_policy"];
     let mut actions: Vec<(&str, Value)> = deployment.map(|name| (name, of("a"))).into();
     actions.push(("enable_signing", json!({"kid": "k"})));
     assert_eq!(
@@ -158,17 +130,11 @@ fn several_actions_are_summarised() {
         "change the certificates, deployment and policy of a and let clean rooms request signatures"
     );
     let guard = ("assert_service_identity", json!({"service_identity": "PEM"}));
-    assert_eq!(
-        describe(&[guard.clone(), ("trigger_snapshot", json!(null))]),
-        "write a snapshot"
-    );
+    assert_eq!(describe(&[guard.clone(), ("trigger_snapshot", json!(null))]), "write a snapshot");
     assert_eq!(describe(&[guard]), "confirm the service identity");
     let nodes = ["a", "a", "b", "c", "d"].map(|id| ("remove_node", json!({"node_id": id})));
     assert_eq!(describe(&nodes[..3]), "remove the node a and remove the node b");
-    assert_eq!(
-        describe(&nodes),
-        "remove the node a, remove the node b, and make 2 more changes"
-    );
+    assert_eq!(describe(&nodes), "remove the node a, remove the node b, and make 2 more changes");
     assert_eq!(describe(&[]), "make no changes");
 }
 
@@ -184,11 +150,5 @@ fn party_supplied_names_are_separate_truncated_parts() {
     let action = Action::new("set_contract", json!({"contractId": "x".repeat(100)}));
     let phrase = request(&[action], &Names::default()).capitalized();
     let name = format!("{}…", "x".repeat(60));
-    assert_eq!(
-        phrase.parts(),
-        [
-            crate::Part::Text("Agree on the contract ".into()),
-            crate::Part::Name(name)
-        ]
-    );
+    assert_eq!(phrase.parts(), [crate::Part::Text("Agree on the contract ".into()), crate::Part::Name(name)]);
 }

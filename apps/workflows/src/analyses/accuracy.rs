@@ -96,9 +96,7 @@ impl Accuracy {
         values: &Map<String, Value>,
         response: Result<&Value, &impl Display>,
     ) -> Self {
-        let figures = response
-            .ok()
-            .and_then(|response| AccuracyFigures::deserialize(response).ok());
+        let figures = response.ok().and_then(|response| AccuracyFigures::deserialize(response).ok());
         let mut figures = figures.unwrap_or_default();
         let source = analysis.source();
         let is_summed = source.has_sum() || response.is_ok_and(|response| response.get("sumWithin").is_some());
@@ -126,11 +124,7 @@ impl Accuracy {
             let columns = measures.iter_mut().map(|measure| &mut measure.caveat);
             [vec![LOSSES_NOTE.to_owned()], footnotes(losses, columns.collect())].concat()
         } else {
-            [
-                source.presumed_limits(figures.sum_bounds, find),
-                vec![WITHOUT_PERSON_NOTE.to_owned()],
-            ]
-            .concat()
+            [source.presumed_limits(figures.sum_bounds, find), vec![WITHOUT_PERSON_NOTE.to_owned()]].concat()
         };
         if !analysis.parameters.is_empty() && analysis.language != Language::People1 {
             losses.push("Each answer lists the differences that apply to its parameter values.".into());

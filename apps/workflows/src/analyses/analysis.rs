@@ -67,10 +67,7 @@ impl Analysis {
     }
 
     pub(super) fn untitled(&self) -> Self {
-        Self {
-            title: None,
-            ..self.clone()
-        }
+        Self { title: None, ..self.clone() }
     }
 
     /// Returns the title, or the document's `name` if the analysis has no title.
@@ -94,11 +91,7 @@ impl Analysis {
             parts.push(part);
         }
         let last = parts.pop().unwrap_or_default();
-        if parts.is_empty() {
-            last
-        } else {
-            format!("{} and {last}", parts.join(", "))
-        }
+        if parts.is_empty() { last } else { format!("{} and {last}", parts.join(", ")) }
     }
 
     /// Returns the analysis text together with its parameters.
@@ -111,18 +104,14 @@ impl Analysis {
     #[must_use]
     pub fn choices(&self) -> Vec<(&str, ValueRange)> {
         let choices = self.parameters.iter();
-        choices
-            .filter_map(|(name, range)| Some((name.as_str(), ValueRange::deserialize(range).ok()?)))
-            .collect()
+        choices.filter_map(|(name, range)| Some((name.as_str(), ValueRange::deserialize(range).ok()?))).collect()
     }
 
     /// Returns a default value for each parameter: the bounds that give the widest allowed range, or the first choice
     /// for a string.
     #[must_use]
     pub fn default_values(&self) -> Map<String, Value> {
-        let words = self
-            .text
-            .split(|c: char| c.is_whitespace() || matches!(c, '(' | ')' | ','));
+        let words = self.text.split(|c: char| c.is_whitespace() || matches!(c, '(' | ')' | ','));
         let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
         let ends = words.windows(3).filter_map(|words| match words {
             [_, "to" | "below", end] | [end, "or", "less"] => end.strip_prefix('$'),

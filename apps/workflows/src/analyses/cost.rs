@@ -41,10 +41,7 @@ impl BudgetTotal {
     /// Writes amounts of rho as plain numbers, for readers who do not know that unit. The total keeps its epsilon.
     #[must_use]
     pub fn without_rho(self) -> Self {
-        Self {
-            names_rho: false,
-            ..self
-        }
+        Self { names_rho: false, ..self }
     }
 
     #[must_use]
@@ -82,10 +79,7 @@ pub fn describe_charge(amounts: &BTreeMap<String, Amount>, budgets: &[BudgetTota
         };
         let noun = if budget.is_privacy { "privacy budget" } else { "budget" };
         let total = budget.describe(budget.most);
-        format!(
-            "{} of the {noun} “{name}”, whose total is {total}",
-            budget.with_unit(*amount)
-        )
+        format!("{} of the {noun} “{name}”, whose total is {total}", budget.with_unit(*amount))
     });
     amounts.collect::<Vec<_>>().join(", and ")
 }

@@ -32,11 +32,7 @@ pub struct Draft<'a> {
 /// Returns the default charge per answer: epsilon for `people_1`, and rho for the later languages.
 #[must_use]
 pub fn default_amount(language: Language) -> &'static str {
-    if language == Language::People1 {
-        "0.500"
-    } else {
-        "0.020"
-    }
+    if language == Language::People1 { "0.500" } else { "0.020" }
 }
 
 impl AvailableTables {
@@ -70,9 +66,7 @@ impl AvailableTables {
             typed => typed.parse().ok().filter(|smallest| *smallest > 0),
         };
         let smallest = smallest.ok_or("The minimum group size must be a whole number of at least 1.")?;
-        let title = draft
-            .title
-            .unwrap_or_else(|| format!("Analysis of {}", table_names(&used)));
+        let title = draft.title.unwrap_or_else(|| format!("Analysis of {}", table_names(&used)));
         let title: String = title.chars().take(MAX_TITLE_CHARS).collect();
         Ok(Analysis {
             title: Some(title.trim_end().to_owned()),

@@ -58,10 +58,7 @@ impl DryRun {
 
 impl fmt::Display for AnalysisMistake {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let column = self
-            .column
-            .map(|column| format!(", column {column}"))
-            .unwrap_or_default();
+        let column = self.column.map(|column| format!(", column {column}")).unwrap_or_default();
         write!(f, "Line {}{column}: {} {}", self.line, self.text, self.way_out)
     }
 }
@@ -77,10 +74,7 @@ pub fn engine_request<'a>(
 }
 
 pub(super) fn descriptions<'a>(tables: impl IntoIterator<Item = (&'a String, &'a Table)>) -> Value {
-    tables
-        .into_iter()
-        .map(|(name, table)| (name.clone(), json!(table)))
-        .collect()
+    tables.into_iter().map(|(name, table)| (name.clone(), json!(table))).collect()
 }
 
 /// Returns `None` if the response is neither a refusal nor a `T`.

@@ -47,10 +47,7 @@ fn find_uses<'a>(text: &'a str, skip: impl Fn(char, &'a str) -> Option<&'a str>)
             let after = rest.get(first.len_utf8()..).unwrap_or_default();
             if first == '$' {
                 let name = after.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next();
-                uses.extend(
-                    name.filter(|name| !name.is_empty())
-                        .map(|name| (text.len() - rest.len(), name)),
-                );
+                uses.extend(name.filter(|name| !name.is_empty()).map(|name| (text.len() - rest.len(), name)));
             }
             after
         });
@@ -66,13 +63,7 @@ mod tests {
     #[test]
     fn literal_text_and_comments_have_no_parameters() {
         assert_eq!(in_query("SELECT $a -- $b"), [(7, "a")]);
-        assert_eq!(
-            in_sql("x>$a -- it's $b\n'it''s $c' \"$d\" /* $e */ ($f)"),
-            [(2, "a"), (42, "f")]
-        );
-        assert_eq!(
-            in_analysis("it's 5\" ($a) US$b \"x \"\" $c\" $d, $"),
-            [(9, "a"), (28, "d")]
-        );
+        assert_eq!(in_sql("x>$a -- it's $b\n'it''s $c' \"$d\" /* $e */ ($f)"), [(2, "a"), (42, "f")]);
+        assert_eq!(in_analysis("it's 5\" ($a) US$b \"x \"\" $c\" $d, $"), [(9, "a"), (28, "d")]);
     }
 }

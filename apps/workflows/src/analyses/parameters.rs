@@ -86,17 +86,12 @@ impl ValueRange {
         let typed = typed.trim();
         let value: Option<Value> = match self {
             Self::Date { least, most } => {
-                let range = Parameter::Date {
-                    least: least.clone(),
-                    most: most.clone(),
-                };
+                let range = Parameter::Date { least: least.clone(), most: most.clone() };
                 Some(Value::from(typed)).filter(|day| range.admits(day))
             }
             Self::Integer { least, most } => {
                 let number: Option<i64> = typed.parse().ok();
-                number
-                    .filter(|number| (least..=most).contains(&number))
-                    .map(Value::from)
+                number.filter(|number| (least..=most).contains(&number)).map(Value::from)
             }
             Self::Text { choices } => choices.iter().any(|choice| choice == typed).then(|| typed.into()),
         };
@@ -107,11 +102,7 @@ impl ValueRange {
         };
         value.ok_or_else(|| {
             let typed: String = typed.chars().take(60).collect();
-            if typed.is_empty() {
-                format!("choose {wanted}")
-            } else {
-                format!("“{typed}” is not {wanted}")
-            }
+            if typed.is_empty() { format!("choose {wanted}") } else { format!("“{typed}” is not {wanted}") }
         })
     }
 }

@@ -66,9 +66,7 @@ impl NewAnalysis {
         match service.put_user_document(&self.id, &draft(&self.analysis)).await {
             // A service below format level 2 cannot store a title. The document's ID is shown in its place.
             Err(why) if lacks_titles(&why) => {
-                service
-                    .put_user_document(&self.id, &draft(&self.analysis.untitled()))
-                    .await
+                service.put_user_document(&self.id, &draft(&self.analysis.untitled())).await
             }
             written => written,
         }

@@ -71,14 +71,9 @@ impl SqlQuery<'_> {
         tables.check_sql()?;
         let bytes = self.sql.len();
         if bytes > MAX_TEXT_BYTES {
-            return Err(format!(
-                "The query is {bytes} bytes long, and the limit is {MAX_TEXT_BYTES}."
-            ));
+            return Err(format!("The query is {bytes} bytes long, and the limit is {MAX_TEXT_BYTES}."));
         }
-        let readable = tables
-            .all
-            .iter()
-            .filter(|table| tables.language(table) == Language::People3);
+        let readable = tables.all.iter().filter(|table| tables.language(table) == Language::People3);
         Ok(json!({
             "tables": descriptions(readable.map(DescribedTable::entry)),
             "sql": self.sql, "bounds": self.bounds, "units": self.units, "parameters": self.parameters,
@@ -104,10 +99,7 @@ pub fn is_sql(text: &str) -> bool {
     if text.starts_with("--") || text.starts_with("/*") {
         return true;
     }
-    let (first, rest) = text.split_at(
-        text.find(|c: char| !c.is_alphanumeric() && c != '_')
-            .unwrap_or(text.len()),
-    );
+    let (first, rest) = text.split_at(text.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len()));
     // A subset can have any name, as in `update is visits with …`.
     let defines_subset = rest.split_whitespace().next() == Some("is");
     !defines_subset && FIRST_WORDS.iter().any(|word| first.eq_ignore_ascii_case(word))

@@ -123,11 +123,7 @@ impl AvailableTables {
     /// Returns the query language that a table's privacy budget requires.
     #[must_use]
     pub fn language(&self, table: &DescribedTable) -> Language {
-        if self.rho_budgets.contains(&table.table.budget) {
-            self.rho_language
-        } else {
-            Language::People1
-        }
+        if self.rho_budgets.contains(&table.table.budget) { self.rho_language } else { Language::People1 }
     }
 
     /// Returns the language of an analysis whose first table is the first of `used`.
@@ -180,10 +176,7 @@ pub async fn supports_people_3(service: &Service, contract: &str) -> client::Res
 pub fn as_pinned(mut tables: Vec<DescribedTable>, pins: &BTreeMap<String, String>) -> Vec<DescribedTable> {
     tables.retain_mut(|table| {
         let pin = pins.get(&table.name);
-        let version = table
-            .versions
-            .iter()
-            .find(|version| pin.is_none_or(|pin| *pin == version.digest));
+        let version = table.versions.iter().find(|version| pin.is_none_or(|pin| *pin == version.digest));
         if let Some(version) = version {
             table.table = version.table.clone();
             table.document.clone_from(&version.document);
@@ -201,33 +194,24 @@ pub(super) fn pins<'a>(
 ) -> BTreeMap<String, String> {
     let names: BTreeSet<&str> = names.into_iter().collect();
     let read = tables.iter().filter(|table| names.contains(table.name.as_str()));
-    read.filter_map(|table| Some((table.name.clone(), table.versions.get(1..)?.last()?.digest.clone())))
-        .collect()
+    read.filter_map(|table| Some((table.name.clone(), table.versions.get(1..)?.last()?.digest.clone()))).collect()
 }
 
 /// Returns the newest language for budgets in rho, and whether the query engine lacks `show` lines.
 async fn read_engine(service: &Service, contract: &str) -> client::Result<(Language, bool)> {
     // Job projects and `people_3` require the same format level.
-    let (is_upgraded, engines) = tokio::join!(
-        service.supports_job_projects(),
-        runner_events::<Announcement>(service, contract, "answers")
-    );
+    let (is_upgraded, engines) =
+        tokio::join!(service.supports_job_projects(), runner_events::<Announcement>(service, contract, "answers"));
     Ok((rho_language(is_upgraded?, &engines), lacks_show_lines(&engines)))
 }
 
 /// An engine that has not started yet will be the current one.
 pub(super) fn lacks_show_lines(engines: &[Announcement]) -> bool {
-    engines
-        .last()
-        .is_some_and(|engine| !engine.features.iter().any(|name| name == "show"))
+    engines.last().is_some_and(|engine| !engine.features.iter().any(|name| name == "show"))
 }
 
 /// The latest announcement decides, because it reflects an upgrade or a downgrade of the engine.
 pub(super) fn rho_language(is_service_upgraded: bool, engines: &[Announcement]) -> Language {
     let understands = |engine: &Announcement| engine.languages.iter().any(|name| name == "people_3");
-    if is_service_upgraded && engines.last().is_none_or(understands) {
-        Language::People3
-    } else {
-        Language::People2
-    }
+    if is_service_upgraded && engines.last().is_none_or(understands) { Language::People3 } else { Language::People2 }
 }

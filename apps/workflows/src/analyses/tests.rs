@@ -42,10 +42,7 @@ fn tables(rho_language: Language) -> AvailableTables {
 }
 
 fn compose(text: &str) -> Result<Analysis, String> {
-    tables(Language::People3).compose(Draft {
-        text: text.into(),
-        ..Draft::default()
-    })
+    tables(Language::People3).compose(Draft { text: text.into(), ..Draft::default() })
 }
 
 #[test]
@@ -67,22 +64,12 @@ fn language_follows_the_service_and_the_latest_engine() {
 fn show_lines_need_an_engine_that_announces_them() {
     let engines = json!([{"languages": [], "features": ["show"]}, {"languages": []}]);
     let engines: Vec<Announcement> = serde_json::from_value(engines).unwrap();
-    assert_eq!(
-        [0, 1, 2].map(|count| lacks_show_lines(&engines[..count])),
-        [false, false, true]
-    );
-    let old = AvailableTables {
-        lacks_show_lines: true,
-        ..tables(Language::People3)
-    };
-    for (text, is_refused) in [
-        ("people in claims\nshow groups first 3", true),
-        ("show is claims\npeople in show", false),
-    ] {
-        let draft = Draft {
-            text: text.into(),
-            ..Draft::default()
-        };
+    assert_eq!([0, 1, 2].map(|count| lacks_show_lines(&engines[..count])), [false, false, true]);
+    let old = AvailableTables { lacks_show_lines: true, ..tables(Language::People3) };
+    for (text, is_refused) in
+        [("people in claims\nshow groups first 3", true), ("show is claims\npeople in show", false)]
+    {
+        let draft = Draft { text: text.into(), ..Draft::default() };
         assert_eq!(old.compose(draft).is_err_and(|why| why.contains("too old")), is_refused);
         assert!(compose(text).is_ok());
     }
@@ -96,55 +83,26 @@ fn analysis_charges_and_pins_only_the_tables_that_it_reads() {
     let labelled = compose("people in patients\ncount people as \"With claims or old ones\"").unwrap();
     assert_eq!(Vec::from_iter(labelled.amounts.keys()), ["patients"]);
     assert_eq!(compose("people in old").unwrap().language, Language::People1);
-    assert!(
-        compose("people in old and claims")
-            .unwrap_err()
-            .contains("only one unit")
-    );
+    assert!(compose("people in old and claims").unwrap_err().contains("only one unit"));
 }
 
 #[test]
 fn sql_is_told_apart_from_the_query_language() {
-    for text in [
-        "select*from a",
-        " -- why\nSELECT 1",
-        "/**/With a AS (",
-        "(SELECT 1)",
-        "DROP TABLE a",
-    ] {
+    for text in ["select*from a", " -- why\nSELECT 1", "/**/With a AS (", "(SELECT 1)", "DROP TABLE a"] {
         assert!(is_sql(text), "{text}");
     }
-    for text in [
-        "",
-        "people in a",
-        "update is a with a.b 1",
-        "select_2 is a",
-        "let a be 1",
-        "é",
-    ] {
+    for text in ["", "people in a", "update is a with a.b 1", "select_2 is a", "let a be 1", "é"] {
         assert!(!is_sql(text), "{text}");
     }
 }
 
 #[test]
 fn sql_reads_only_tables_that_people_3_can_read() {
-    let query = SqlQuery {
-        sql: "SELECT 1",
-        bounds: &BTreeMap::new(),
-        units: &BTreeMap::new(),
-        parameters: &Map::new(),
-    };
+    let query =
+        SqlQuery { sql: "SELECT 1", bounds: &BTreeMap::new(), units: &BTreeMap::new(), parameters: &Map::new() };
     let request = query.request(&tables(Language::People3)).unwrap();
-    assert_eq!(
-        Vec::from_iter(request["tables"].as_object().unwrap().keys()),
-        ["claims", "patients"]
-    );
-    assert!(
-        query
-            .request(&tables(Language::People2))
-            .unwrap_err()
-            .contains("upgrade")
-    );
+    assert_eq!(Vec::from_iter(request["tables"].as_object().unwrap().keys()), ["claims", "patients"]);
+    assert!(query.request(&tables(Language::People2)).unwrap_err().contains("upgrade"));
 }
 
 #[test]
@@ -163,10 +121,7 @@ fn default_values_give_the_widest_ranges() {
     let mut analysis = compose(text).unwrap();
     assert_eq!(analysis.describe_values(&analysis.default_values()), "");
     analysis.parameters = parse_parameters("a=1..9\nb=1..9\nc=1..9\nd=1..9").unwrap();
-    assert_eq!(
-        json!(analysis.default_values()),
-        json!({"a": 1, "b": 9, "c": 9, "d": 9})
-    );
+    assert_eq!(json!(analysis.default_values()), json!({"a": 1, "b": 9, "c": 9, "d": 9}));
 }
 
 #[test]
@@ -175,10 +130,7 @@ fn dry_run_yields_answer_or_actionable_error() {
     let counts = json!({"by": [], "groups": [{"group": [], "people": 12}], "peopleWithin": 6, "smallestShown": 22});
     assert!(matches!(tried(counts), DryRun::Answer(_)));
     let refused = json!({"refused": {"line": 2, "text": "No table is called `x`.", "wayOut": "Write another."}});
-    assert!(matches!(
-        tried(refused),
-        DryRun::Refused(AnalysisMistake { line: 2, .. })
-    ));
+    assert!(matches!(tried(refused), DryRun::Refused(AnalysisMistake { line: 2, .. })));
     assert!(matches!(tried(json!({"groups": 7})), DryRun::Missing(_)));
     assert!(matches!(DryRun::from_response(Err(&"Install it.")), DryRun::Missing(why) if why == "Install it."));
 }
@@ -187,14 +139,8 @@ fn dry_run_yields_answer_or_actionable_error() {
 fn out_of_range_values_are_rejected_with_range() {
     let years = ValueRange::Integer { least: 40, most: 70 };
     assert_eq!(years.parse(" 60 "), Ok(60.into()));
-    assert_eq!(
-        years.parse("71").unwrap_err(),
-        "“71” is not a whole number between 40 and 70"
-    );
-    let days = ValueRange::Date {
-        least: "2025-01-01".into(),
-        most: "2025-12-31".into(),
-    };
+    assert_eq!(years.parse("71").unwrap_err(), "“71” is not a whole number between 40 and 70");
+    let days = ValueRange::Date { least: "2025-01-01".into(), most: "2025-12-31".into() };
     assert_eq!(days.parse("2025-02-28"), Ok("2025-02-28".into()));
     assert!(days.parse("2025-02-30").is_err() && days.parse("20250228").is_err());
 }

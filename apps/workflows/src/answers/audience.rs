@@ -37,10 +37,7 @@ impl Report {
     /// Names the measures that [`Self::for_recipient`] has left out.
     #[must_use]
     pub fn folded_note(&self) -> Option<String> {
-        let folded = self
-            .columns
-            .iter()
-            .filter(|column| column.is_folded && column.share_of.is_none());
+        let folded = self.columns.iter().filter(|column| column.is_folded && column.share_of.is_none());
         let titles: Vec<&str> = folded.map(|column| column.title.as_str()).collect();
         (!titles.is_empty()).then(|| format!("The exports also have: {}.", titles.join("; ")))
     }

@@ -79,15 +79,9 @@ impl Answer {
     /// Fails if the answer does not fit into a workbook, or if this build omits workbooks.
     pub fn export(&self, format: ExportFormat, provenance: Provenance<'_>) -> Result<Vec<u8>, ExportError> {
         let report = self.report().map(|mut report| {
-            let host = provenance
-                .trusted_host
-                .map(crate::policy_lint::describe_trusted_host_result);
+            let host = provenance.trusted_host.map(crate::policy_lint::describe_trusted_host_result);
             report.warnings.extend(host);
-            if provenance.is_released {
-                report
-            } else {
-                report.for_reviewer()
-            }
+            if provenance.is_released { report } else { report.for_reviewer() }
         });
         Ok(match format {
             ExportFormat::Csv => csv::csv(report, &format!("{}. {}", provenance.title, provenance.question)).into(),

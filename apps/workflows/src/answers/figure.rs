@@ -67,11 +67,7 @@ impl Figure {
         // 0.07 × 100 is slightly above 7, and must not be rounded up to 8.
         let is_multiple = (steps - steps.round()).abs() <= steps.abs() * 1e-12;
         let number = if is_multiple { steps.round() } else { direction(steps) } * down / up;
-        if number.is_finite() {
-            Self::Fraction(number)
-        } else {
-            self
-        }
+        if number.is_finite() { Self::Fraction(number) } else { self }
     }
 }
 

@@ -35,9 +35,7 @@ impl CrossTable<'_> {
 impl Report {
     #[must_use]
     pub fn is_funnel(&self) -> bool {
-        self.groupings
-            .iter()
-            .any(|grouping| grouping.kind == GroupingKind::Steps)
+        self.groupings.iter().any(|grouping| grouping.kind == GroupingKind::Steps)
     }
 
     /// Returns whether the analysis selects or orders its groups.
@@ -51,11 +49,7 @@ impl Report {
     #[must_use]
     pub fn listed_rows(&self, detail: Detail) -> Vec<&Row> {
         if let (Some(listing), Detail::Summary) = (&self.listing, detail) {
-            return listing
-                .groups
-                .iter()
-                .filter_map(|group| self.rows.get(*group))
-                .collect();
+            return listing.groups.iter().filter_map(|group| self.rows.get(*group)).collect();
         }
         // The step at which a funnel runs dry is part of its result.
         let reached = self.rows.iter().filter(|row| self.is_funnel() && !row.is_hidden());
@@ -120,14 +114,8 @@ impl Report {
             ([], _) => format!("Too few to show: {hidden} of {all} groups."),
             ([(_, labels)], 1) => format!("Too few to show: {labels}."),
             _ => {
-                let parts: Vec<_> = labels
-                    .iter()
-                    .map(|(title, labels)| format!("{title}: {labels}"))
-                    .collect();
-                format!(
-                    "Too few to show: {hidden} of {all} groups, including all under {}.",
-                    parts.join("; ")
-                )
+                let parts: Vec<_> = labels.iter().map(|(title, labels)| format!("{title}: {labels}")).collect();
+                format!("Too few to show: {hidden} of {all} groups, including all under {}.", parts.join("; "))
             }
         })
     }
@@ -140,9 +128,7 @@ impl Report {
 
 /// Lists the labels that are not `shown`, with consecutive periods and bands as one range.
 fn hidden_labels(grouping: &Grouping, shown: &BTreeSet<usize>) -> Option<String> {
-    let hidden: Vec<usize> = (0..grouping.labels.len())
-        .filter(|index| !shown.contains(index))
-        .collect();
+    let hidden: Vec<usize> = (0..grouping.labels.len()).filter(|index| !shown.contains(index)).collect();
     let name = |index: &usize| match grouping.label(*index) {
         label if label.contains([',', ';', '"']) => quoted(label),
         label => label.to_owned(),

@@ -72,9 +72,7 @@ pub(crate) fn footnotes(losses: &[Loss], mut columns: Vec<&mut Caveat>) -> Vec<S
         column.footnotes = own.map(|(_, number)| number).collect();
     }
     let numbered = groups.into_iter().zip(1..);
-    numbered
-        .map(|((_, text), number): (_, usize)| format!("[{number}] {text}"))
-        .collect()
+    numbered.map(|((_, text), number): (_, usize)| format!("[{number}] {text}")).collect()
 }
 
 #[cfg(test)]

@@ -43,17 +43,8 @@ pub struct RowLimits {
 impl RowLimits {
     /// Records the range of a column that is summed or grouped by, if the column is clamped.
     pub fn add_bounds(&mut self, full_name: &str, column: &Column) {
-        if let Column::Integer {
-            least,
-            most,
-            clamp: true,
-            ..
-        } = *column
-        {
-            let bounds = SumBounds {
-                least: least.into(),
-                most: most.into(),
-            };
+        if let Column::Integer { least, most, clamp: true, .. } = *column {
+            let bounds = SumBounds { least: least.into(), most: most.into() };
             self.row_bounds.insert(full_name.to_owned(), bounds);
         }
     }
@@ -85,11 +76,7 @@ impl RowLimits {
 /// Formats the margins of error computed by a clean room as a sentence.
 #[must_use]
 pub fn describe_margins(people_within: impl Display, sum_within: Option<Figure>) -> String {
-    let people = if people_within.to_string() == "1" {
-        "person"
-    } else {
-        "people"
-    };
+    let people = if people_within.to_string() == "1" { "person" } else { "people" };
     let sums = sum_within.map_or_else(String::new, |within| format!(" and ±{within} for sums"));
     format!("Margin of error: ±{people_within} {people}{sums}, at 95% confidence.")
 }

@@ -131,20 +131,14 @@ impl Counts {
         };
         let mut columns = vec![column("People", 0, Some(self.people_within))];
         if self.sum_within.is_some() {
-            columns.push(Column {
-                rank: Some(0),
-                ..column("Sum", 0, self.sum_within)
-            });
+            columns.push(Column { rank: Some(0), ..column("Sum", 0, self.sum_within) });
             columns.push(column("Mean", self.mean_decimals(), None));
         }
         columns
     }
 
     fn row(&self, group: &Group) -> Row {
-        let with_margin = |value, margin| Estimate {
-            value,
-            uncertainty: Uncertainty::Margin(margin),
-        };
+        let with_margin = |value, margin| Estimate { value, uncertainty: Uncertainty::Margin(margin) };
         let mut cells = Vec::new();
         if let Some(people) = group.people {
             let people = with_margin(people, self.people_within);
@@ -156,27 +150,21 @@ impl Counts {
         }
         let limit = match self.probably_too_high_below {
             Some(limit) => Some(limit.to_f64()),
-            None => self
-                .smallest_shown
-                .map(|smallest| smallest as f64 + self.people_within.to_f64()),
+            None => self.smallest_shown.map(|smallest| smallest as f64 + self.people_within.to_f64()),
         };
         Row {
             labels: Vec::new(),
             cells,
-            is_probably_too_high: group
-                .people
-                .zip(limit)
-                .is_some_and(|(people, limit)| people.to_f64() < limit),
+            is_probably_too_high: group.people.zip(limit).is_some_and(|(people, limit)| people.to_f64() < limit),
         }
     }
 
     /// Returns the clean room's mean of a group, or else derives one.
     fn mean(&self, group: &Group, people: Estimate, sum: Estimate) -> Cell {
         let mean = match (group.mean, group.mean_low, group.mean_high) {
-            (Some(value), Some(low), Some(high)) => Some(Estimate {
-                value,
-                uncertainty: Uncertainty::Interval(low, high),
-            }),
+            (Some(value), Some(low), Some(high)) => {
+                Some(Estimate { value, uncertainty: Uncertainty::Interval(low, high) })
+            }
             _ => self.derive_mean(people, sum),
         };
         let mean = mean.filter(|mean| is_informative(*mean, self.sum_bounds));
@@ -201,10 +189,8 @@ impl Counts {
         let high = ((largest / fewest).max(largest / most) * scale).ceil() / scale;
         let uncertainty = Uncertainty::Interval(bounded(low), bounded(high));
         // An interval that lies outside the bounds has certainly missed, and clamping would make it look exact.
-        (bounded(low) != bounded(high) || low == high).then(|| Estimate {
-            value: bounded(sum.value.to_f64() / people.value.to_f64()),
-            uncertainty,
-        })
+        (bounded(low) != bounded(high) || low == high)
+            .then(|| Estimate { value: bounded(sum.value.to_f64() / people.value.to_f64()), uncertainty })
     }
 
     fn notes(&self, rows: &[Row]) -> Vec<String> {

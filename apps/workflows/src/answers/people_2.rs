@@ -180,10 +180,7 @@ impl Content {
         if cells.iter().all(|cell| *cell == Cell::Empty) {
             cells.clear();
         }
-        let kinds = self
-            .measures
-            .iter()
-            .flat_map(|measure| measure.all_series().map(|_| &measure.kind));
+        let kinds = self.measures.iter().flat_map(|measure| measure.all_series().map(|_| &measure.kind));
         for (cell, kind) in cells.iter_mut().zip(kinds) {
             if *cell == Cell::Empty && kind == "derived" {
                 *cell = Cell::TooUncertain;
@@ -229,11 +226,7 @@ impl Content {
         let affected = self.measures.iter().zip(columns).filter(|(measure, _)| measure.is_cut);
         let affected: Vec<String> = affected
             .map(|(measure, column)| {
-                let shares = if measure.shares.is_some() {
-                    " and its shares"
-                } else {
-                    ""
-                };
+                let shares = if measure.shares.is_some() { " and its shares" } else { "" };
                 format!("{}{shares}", column.title)
             })
             .collect();
@@ -266,11 +259,7 @@ impl Content {
     /// Picks the leading measure of an answer from an engine that wrote neither labels nor ranks. It lists a sum and a
     /// mean for either request. The sum of a value such as an age is meaningless, so only a sum of totals leads.
     fn presumed_request(&self) -> Option<usize> {
-        if self
-            .measures
-            .iter()
-            .any(|measure| measure.rank.is_some() || !measure.label.is_empty())
-        {
+        if self.measures.iter().any(|measure| measure.rank.is_some() || !measure.label.is_empty()) {
             return None;
         }
         let of_kind = |kind: &str| self.measures.iter().position(|measure| measure.kind == kind);
@@ -319,20 +308,15 @@ impl Measure {
     /// would show only noise.
     fn meaningful_decimals(&self) -> u8 {
         let estimates = (0..self.series.values.len()).filter_map(|group| self.series.estimate(group));
-        let (clamped, free): (Vec<Estimate>, Vec<Estimate>) = estimates
-            .chain(self.total.and_then(Total::estimate))
-            .partition(is_clamped);
+        let (clamped, free): (Vec<Estimate>, Vec<Estimate>) =
+            estimates.chain(self.total.and_then(Total::estimate)).partition(is_clamped);
         // A clamped interval can be far narrower than the noise. If there are no others, show four significant digits.
         let smallest = if free.is_empty() && !clamped.is_empty() {
             let ranges = clamped.into_iter().map(Estimate::range);
-            ranges
-                .map(|(low, high)| low.abs().max(high.abs()) / 10.0)
-                .fold(0.0, f64::max)
+            ranges.map(|(low, high)| low.abs().max(high.abs()) / 10.0).fold(0.0, f64::max)
         } else {
             let ranges = free.into_iter().map(Estimate::range);
-            ranges
-                .map(|(low, high)| (high - low) / 2.0)
-                .fold(f64::INFINITY, f64::min)
+            ranges.map(|(low, high)| (high - low) / 2.0).fold(f64::INFINITY, f64::min)
         };
         let is_enough = |decimals: &u8| smallest * 10_f64.powi((*decimals).into()) >= 100.0;
         (0..self.decimals).find(is_enough).unwrap_or(self.decimals)
@@ -349,15 +333,9 @@ impl Measure {
             stated_decimals: self.decimals.min(MAX_DECIMALS),
             can_be_negative: self
                 .bounds
-                .map_or(matches!(self.kind.as_str(), "sum" | "mean"), |bounds| {
-                    bounds.least.to_f64() < 0.0
-                }),
+                .map_or(matches!(self.kind.as_str(), "sum" | "mean"), |bounds| bounds.least.to_f64() < 0.0),
             name: self.series.heading.clone(),
-            decimals: if is_share {
-                self.decimals
-            } else {
-                self.meaningful_decimals()
-            },
+            decimals: if is_share { self.decimals } else { self.meaningful_decimals() },
             is_share,
             margin: self.series.within,
             is_at_least: self.is_at_least,
@@ -372,10 +350,7 @@ impl Measure {
             decimals: SHARE_DECIMALS,
             is_share: true,
             margin: shares.within,
-            caveat: Caveat {
-                qualifier: None,
-                ..self.caveat.clone()
-            },
+            caveat: Caveat { qualifier: None, ..self.caveat.clone() },
             ..Column::default()
         });
         [own].into_iter().chain(shares)
@@ -383,9 +358,7 @@ impl Measure {
 
     /// Returns one entry for each of the measure's columns.
     fn totals(&self) -> impl Iterator<Item = Option<Estimate>> {
-        [self.total.and_then(Total::estimate)]
-            .into_iter()
-            .chain(self.shares.as_ref().map(|_| None))
+        [self.total.and_then(Total::estimate)].into_iter().chain(self.shares.as_ref().map(|_| None))
     }
 }
 
@@ -425,23 +398,15 @@ impl Total {
             Some(margin) => Uncertainty::Margin(margin),
             None => Uncertainty::Interval(self.low?, self.high?),
         };
-        Some(Estimate {
-            value: self.value?,
-            uncertainty,
-        })
+        Some(Estimate { value: self.value?, uncertainty })
     }
 }
 
 impl Quantiles {
     fn arrange(&self) -> Quantile {
         let entries = self.values.iter().zip(&self.low).zip(&self.high);
-        let values = entries.map(|((label, low), high)| {
-            label.clone().map(|label| QuantileBand {
-                label,
-                low: *low,
-                high: *high,
-            })
-        });
+        let values = entries
+            .map(|((label, low), high)| label.clone().map(|label| QuantileBand { label, low: *low, high: *high }));
         Quantile {
             heading: self.heading.clone(),
             title: self.heading.clone(),
@@ -473,9 +438,6 @@ impl Cut {
         };
         let percentage = |share| percentage(share, 1);
         let interval = Uncertainty::Interval(low, high).describe(percentage);
-        format!(
-            "{bound} has cut {people} ± {within} people, a share of {} {interval}.",
-            percentage(share)
-        )
+        format!("{bound} has cut {people} ± {within} people, a share of {} {interval}.", percentage(share))
     }
 }

@@ -164,12 +164,7 @@ impl Report {
     /// Returns the columns with their indexes, in the order for readers: the requested measures, the other measures,
     /// and then the shares.
     pub fn ordered_columns(&self) -> impl Iterator<Item = (usize, &Column)> {
-        let mut columns: Vec<_> = self
-            .columns
-            .iter()
-            .enumerate()
-            .filter(|(_, column)| !column.is_folded)
-            .collect();
+        let mut columns: Vec<_> = self.columns.iter().enumerate().filter(|(_, column)| !column.is_folded).collect();
         columns.sort_by_key(|(_, column)| (column.share_of.is_some(), column.rank.is_none(), column.rank));
         columns.into_iter()
     }
@@ -196,20 +191,14 @@ impl Report {
     /// Returns the footnotes after their introduction, or nothing if there are none.
     pub fn loss_notes(&self) -> impl Iterator<Item = &str> {
         let introduction = self.footnotes.first().map(|_| LOSSES_NOTE);
-        introduction
-            .into_iter()
-            .chain(self.footnotes.iter().map(String::as_str))
+        introduction.into_iter().chain(self.footnotes.iter().map(String::as_str))
     }
 
     /// Returns the name of the row of totals.
     #[must_use]
     pub fn total_label(&self) -> &'static str {
         let shown = self.rows.iter().filter(|row| !row.is_hidden()).count();
-        if self
-            .listing
-            .as_ref()
-            .is_some_and(|listing| listing.groups.len() < shown)
-        {
+        if self.listing.as_ref().is_some_and(|listing| listing.groups.len() < shown) {
             "Total of all groups large enough to show"
         } else if shown < self.rows.len() {
             "Total of the groups shown"
@@ -233,11 +222,7 @@ impl Report {
         let headings = groupings.chain(self.quantiles.iter().map(|one| one.caveat.heading(&one.title)));
         let mut table = vec![headings.collect()];
         for (index, row) in self.rows.iter().step_by(self.rows_per_quantile()).enumerate() {
-            if !self
-                .quantiles
-                .iter()
-                .any(|quantile| matches!(quantile.values.get(index), Some(Some(_))))
-            {
+            if !self.quantiles.iter().any(|quantile| matches!(quantile.values.get(index), Some(Some(_)))) {
                 continue;
             }
             let labels = self.labels(row).take(others).map(str::to_owned);
@@ -250,13 +235,10 @@ impl Report {
     /// Explains the threshold for small groups, as far as it affects this answer.
     pub(super) fn add_threshold_notes(&mut self, smallest_shown: Option<u64>) {
         if let Some(smallest) = smallest_shown.filter(|_| self.rows.iter().any(Row::is_hidden)) {
-            self.notes.push(format!(
-                "A group is shown only if its count, including noise, is at least {smallest}."
-            ));
+            self.notes.push(format!("A group is shown only if its count, including noise, is at least {smallest}."));
         }
         if self.rows.iter().all(Row::is_hidden) {
-            self.notes
-                .push("To get larger groups, group by fewer columns or include more people.".into());
+            self.notes.push("To get larger groups, group by fewer columns or include more people.".into());
         }
         if self.rows.iter().any(|row| row.is_probably_too_high) {
             self.notes.push(format!(

@@ -58,37 +58,20 @@ fn failure_is_an_answer_without_a_report() {
 #[test]
 fn people_2_report_has_the_engines_figures_in_row_major_order() {
     let report = report(&people_2());
-    assert_eq!(
-        report.labels(&report.rows[2]).collect::<Vec<_>>(),
-        ["no value", "0 to 49"]
-    );
-    assert_eq!(
-        [0, 1, 2].map(|column| text(&report, 1, column)),
-        ["41 ± 14", "9.5% (6.0% to 13.0%)", "80.0 ± 3.3"]
-    );
-    let marks: Vec<_> = report
-        .rows
-        .iter()
-        .map(|row| (row.is_probably_too_high, row.is_hidden()))
-        .collect();
+    assert_eq!(report.labels(&report.rows[2]).collect::<Vec<_>>(), ["no value", "0 to 49"]);
+    assert_eq!([0, 1, 2].map(|column| text(&report, 1, column)), ["41 ± 14", "9.5% (6.0% to 13.0%)", "80.0 ± 3.3"]);
+    let marks: Vec<_> = report.rows.iter().map(|row| (row.is_probably_too_high, row.is_hidden())).collect();
     assert_eq!(marks, [(false, false), (true, false), (false, false), (false, true)]);
     assert_eq!(report.totals[0].unwrap().value, Figure::Whole(501));
-    assert_eq!(
-        (report.totals.len(), report.total_label()),
-        (3, "Total of the groups shown")
-    );
-    assert_eq!(
-        report.quantile_table(),
-        [["Kind", "Median"], ["drug", "0 to 49 (49 or less)"],]
-    );
+    assert_eq!((report.totals.len(), report.total_label()), (3, "Total of the groups shown"));
+    assert_eq!(report.quantile_table(), [["Kind", "Median"], ["drug", "0 to 49 (49 or less)"],]);
 }
 
 #[test]
 fn mean_at_its_bound_gains_no_decimals() {
-    for (value, low, high, expected) in [
-        (60.0, 60.0, 60.0, "60.00 (58.75 to 60.00)"),
-        (40.0, 25.0, 55.0, "60.0 (58.7 to 60.0)"),
-    ] {
+    for (value, low, high, expected) in
+        [(60.0, 60.0, 60.0, "60.00 (58.75 to 60.00)"), (40.0, 25.0, 55.0, "60.0 (58.7 to 60.0)")]
+    {
         let mut answer = people_2();
         answer["measures"][1] = json!({
             "kind": "mean", "heading": "Mean", "decimals": 4, "values": [60, value, null, null],
@@ -116,11 +99,7 @@ fn only_a_clear_cut_is_a_warning() {
     assert_eq!(report.warnings.len(), 2);
     assert!(report.columns[2].is_at_least && !report.columns[0].is_at_least);
     let notes = report.notes.join(" ");
-    for part in [
-        "groups can bias the figures",
-        "several groups of Kind",
-        "is at least 32",
-    ] {
+    for part in ["groups can bias the figures", "several groups of Kind", "is at least 32"] {
         assert!(notes.contains(part), "{notes}");
     }
 }
@@ -155,10 +134,7 @@ fn malformed_answers_are_refused() {
         *answer.pointer_mut(place).unwrap() = value;
         assert_eq!(Answer::parse(answer.to_string().as_bytes()), None, "{place}");
     }
-    assert_eq!(
-        Answer::parse(br#"{"groups": [{"group": ["a"]}], "peopleWithin": 1}"#),
-        None
-    );
+    assert_eq!(Answer::parse(br#"{"groups": [{"group": ["a"]}], "peopleWithin": 1}"#), None);
 }
 
 #[test]
@@ -177,19 +153,10 @@ fn stored_mean_is_bounded_or_withheld() {
         Cell::Estimate(mean) => Some((mean.value.to_f64(), mean.range())),
         _ => None,
     };
-    assert_eq!(
-        interval(stored_mean((100, 10), (5000, 500), None)),
-        Some((50.0, (40.9, 61.2)))
-    );
+    assert_eq!(interval(stored_mean((100, 10), (5000, 500), None)), Some((50.0, (40.9, 61.2))));
     // 4,588 / 40 is above the upper bound.
-    assert_eq!(
-        interval(stored_mean((40, 4), (4588, 440), Some((0, 110)))),
-        Some((110.0, (94.2, 110.0)))
-    );
-    assert_eq!(
-        interval(stored_mean((1000, 10), (0, 990), Some((-100, 100)))),
-        Some((0.0, (-1.0, 1.0)))
-    );
+    assert_eq!(interval(stored_mean((40, 4), (4588, 440), Some((0, 110)))), Some((110.0, (94.2, 110.0))));
+    assert_eq!(interval(stored_mean((1000, 10), (0, 990), Some((-100, 100)))), Some((0.0, (-1.0, 1.0))));
     for (people, sum, bounds) in [
         ((80, 12), (2506, 6600), None),
         ((80, 12), (2506, 6600), Some((0, 800))),
@@ -198,20 +165,14 @@ fn stored_mean_is_bounded_or_withheld() {
         ((100, 1), (90_000, 10), Some((0, 110))),
         ((i64::MIN, i64::MAX), (i64::MAX, i64::MIN), Some((9, -9))),
     ] {
-        assert_eq!(
-            stored_mean(people, sum, bounds),
-            Cell::TooUncertain,
-            "{people:?} {sum:?}"
-        );
+        assert_eq!(stored_mean(people, sum, bounds), Cell::TooUncertain, "{people:?} {sum:?}");
     }
 }
 
 /// Draws discrete Laplace noise as the difference of two geometric variables, from a fixed sequence.
 fn laplace(state: &mut u64, scale: f64) -> i64 {
     let mut geometric = || {
-        *state = state
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
+        *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let uniform = ((*state >> 11) + 1) as f64 / (1_u64 << 53) as f64;
         (-scale * uniform.ln()) as i64
     };
@@ -225,22 +186,15 @@ fn stored_mean_interval_covers_the_true_mean() {
         errors.sort_unstable();
         errors[DRAWS * 95 / 100]
     };
-    for (people, mean, (least, most)) in [
-        (80, 80, (0, 110)),
-        (400, 10, (0, 110)),
-        (400, 105, (0, 110)),
-        (2000, 0, (-50, 50)),
-        (500, -40, (-50, 10)),
-    ] {
+    for (people, mean, (least, most)) in
+        [(80, 80, (0, 110)), (400, 10, (0, 110)), (400, 105, (0, 110)), (2000, 0, (-50, 50)), (500, -40, (-50, 10))]
+    {
         // At epsilon 0.5, the engine adds noise to the count and to the sum of values centred on the middle.
         let middle = (least + most) / 2;
         let mut state = 1;
         let mut draw = || {
             let count_error = laplace(&mut state, 8.0);
-            (
-                count_error,
-                laplace(&mut state, 8.0 * (most - middle) as f64) + middle * count_error,
-            )
+            (count_error, laplace(&mut state, 8.0 * (most - middle) as f64) + middle * count_error)
         };
         let errors: Vec<(i64, i64)> = (0..DRAWS).map(|_| draw()).collect();
         let people_within = margin(&mut errors.iter().map(|(count, _)| count.abs()).collect());
@@ -254,16 +208,8 @@ fn stored_mean_interval_covers_the_true_mean() {
         };
         let shown: Vec<bool> = errors.iter().filter_map(covers).collect();
         let covered = shown.iter().filter(|covers| **covers).count();
-        assert!(
-            shown.len() > DRAWS / 2,
-            "{people} people, mean {mean}: {} shown",
-            shown.len()
-        );
-        assert!(
-            covered * 100 >= shown.len() * 95,
-            "{people} people, mean {mean}: {covered} of {}",
-            shown.len()
-        );
+        assert!(shown.len() > DRAWS / 2, "{people} people, mean {mean}: {} shown", shown.len());
+        assert!(covered * 100 >= shown.len() * 95, "{people} people, mean {mean}: {covered} of {}", shown.len());
     }
 }
 
@@ -290,21 +236,10 @@ fn people_1_groupings_are_recognised_and_funnels_explained() {
         "groups": [{"group": ["ads", "2025-01", "below -5", "7"]}, {"group": ["ads", "2025-02", "0 to 9", "heart"]}],
     }));
     let kinds: Vec<_> = report.groupings.iter().map(|grouping| grouping.kind).collect();
-    assert_eq!(
-        kinds,
-        [
-            GroupingKind::Steps,
-            GroupingKind::Dates,
-            GroupingKind::Bands,
-            GroupingKind::Categories
-        ]
-    );
+    assert_eq!(kinds, [GroupingKind::Steps, GroupingKind::Dates, GroupingKind::Bands, GroupingKind::Categories]);
     assert_eq!(report.rows[1].labels, [0, 1, 1, 1]);
     let notes = report.notes.join(" ");
-    assert!(
-        notes.contains("first row in each step") && notes.contains("without a value"),
-        "{notes}"
-    );
+    assert!(notes.contains("first row in each step") && notes.contains("without a value"), "{notes}");
 }
 
 #[test]
@@ -312,10 +247,7 @@ fn people_1_notes_disclose_clamping_and_row_limits() {
     let mut answer = json!({"groups": [{"group": [], "people": 90}], "peopleWithin": 24});
     assert_eq!(
         report(&answer).notes,
-        [
-            format!("Margin of error: ±24 people, at 95% confidence. {NOISE_NOTE}"),
-            WITHOUT_PERSON_NOTE.to_owned()
-        ]
+        [format!("Margin of error: ±24 people, at 95% confidence. {NOISE_NOTE}"), WITHOUT_PERSON_NOTE.to_owned()]
     );
     answer["sumWithin"] = 330.into();
     assert!(report(&answer).notes.contains(&clamping_warning(None)));
@@ -337,56 +269,29 @@ fn people_1_notes_disclose_clamping_and_row_limits() {
 fn approvers_are_warned_only_about_sums() {
     let warnings = |text: &str| {
         let data = json!({"analysis": {"language": "people_1", "text": text}});
-        AnalysisText::from_document(&data)
-            .unwrap()
-            .presumed_limits(None, |_| None)
+        AnalysisText::from_document(&data).unwrap().presumed_limits(None, |_| None)
     };
-    assert_eq!(
-        warnings("people in a\n sum\ttotal a.b 0 to 9"),
-        [clamping_warning(None)]
-    );
+    assert_eq!(warnings("people in a\n sum\ttotal a.b 0 to 9"), [clamping_warning(None)]);
     assert!(warnings("people in sum\nby sum.b").is_empty());
 }
 
 #[test]
 fn every_figure_in_the_engines_samples_is_reported() {
-    for name in [
-        "count",
-        "groups",
-        "sum",
-        "decimals",
-        "several",
-        "months",
-        "funnel",
-        "quantiles",
-    ] {
+    for name in ["count", "groups", "sum", "decimals", "several", "months", "funnel", "quantiles"] {
         let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packages/answers/tests/answers");
         let content = std::fs::read(format!("{folder}/{name}.json")).unwrap();
         let sample: Value = serde_json::from_slice(&content).unwrap();
         let report = report(&sample);
         let measures = sample["measures"].as_array().unwrap();
-        let series = measures
-            .iter()
-            .flat_map(|measure| [Some(measure), measure.get("shares")]);
+        let series = measures.iter().flat_map(|measure| [Some(measure), measure.get("shares")]);
         for (column, series) in series.flatten().enumerate() {
-            let values = report
-                .rows
-                .iter()
-                .map(|row| row.estimate(column).map(|estimate| estimate.value));
-            assert_eq!(
-                json!(values.collect::<Vec<_>>()),
-                series["values"],
-                "{name}, column {column}"
-            );
+            let values = report.rows.iter().map(|row| row.estimate(column).map(|estimate| estimate.value));
+            assert_eq!(json!(values.collect::<Vec<_>>()), series["values"], "{name}, column {column}");
         }
         let cuts = sample["cuts"].as_array().unwrap();
         let is_cut = cuts.iter().any(|cut| cut["isClear"] == true);
         let notes = sample["notes"].as_array().map_or(0, Vec::len);
         assert_eq!(report.warnings.len() > notes, is_cut, "{name}");
-        assert_eq!(
-            report.quantiles.len(),
-            sample["quantiles"].as_array().unwrap().len(),
-            "{name}"
-        );
+        assert_eq!(report.quantiles.len(), sample["quantiles"].as_array().unwrap().len(), "{name}");
     }
 }

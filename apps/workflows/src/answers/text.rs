@@ -22,9 +22,8 @@ pub const MAX_TEXT_BYTES: usize = 256 << 10;
 const MAX_PARAMETER_USES: usize = 256;
 
 /// The characters that the clean room treats as line breaks, matching Python's `str.splitlines`.
-const LINE_ENDS: [char; 10] = [
-    '\n', '\r', '\u{b}', '\u{c}', '\u{1c}', '\u{1d}', '\u{1e}', '\u{85}', '\u{2028}', '\u{2029}',
-];
+const LINE_ENDS: [char; 10] =
+    ['\n', '\r', '\u{b}', '\u{c}', '\u{1c}', '\u{1d}', '\u{1e}', '\u{85}', '\u{2028}', '\u{2029}'];
 
 /// A language of the query engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,11 +51,7 @@ impl<'a> AnalysisText<'a> {
     /// Wraps the `language`, `text` and `parameters` fields of an analysis.
     #[must_use]
     pub fn new(language: Language, text: &'a str, parameters: &'a Map<String, Value>) -> Self {
-        Self {
-            language,
-            text,
-            parameters: Some(parameters),
-        }
+        Self { language, text, parameters: Some(parameters) }
     }
 
     /// Extracts the analysis from a document's data. Returns `None` unless it is in a [`Language`] of the query
@@ -67,11 +62,7 @@ impl<'a> AnalysisText<'a> {
         let text = analysis.get("text")?.as_str()?;
         let parameters = analysis.get("parameters").and_then(Value::as_object);
         let language = Language::deserialize(analysis.get("language")?).ok()?;
-        Some(Self {
-            language,
-            text,
-            parameters,
-        })
+        Some(Self { language, text, parameters })
     }
 
     /// Checks the size of the analysis text and the number of parameter references in it.
@@ -86,11 +77,7 @@ impl<'a> AnalysisText<'a> {
                  {MAX_TEXT_BYTES}."
             ));
         }
-        let names = self
-            .text
-            .split('$')
-            .skip(1)
-            .filter_map(|rest| rest.split(|c| !is_name_char(c)).next());
+        let names = self.text.split('$').skip(1).filter_map(|rest| rest.split(|c| !is_name_char(c)).next());
         let uses = names.filter(|name| self.parameter(name).is_some()).count();
         if uses > MAX_PARAMETER_USES {
             return Err(format!(
@@ -233,9 +220,7 @@ impl<'a> AnalysisText<'a> {
     fn lines_starting_with(self, keyword: &'static str) -> impl Iterator<Item = &'a str> {
         let starting_with = |first: Option<&str>| -> BTreeSet<&'a str> {
             let names = self.parameters.into_iter().flat_map(Map::keys).map(String::as_str);
-            names
-                .filter(|name| self.choices(name).any(|choice| self.words(choice).next() == first))
-                .collect()
+            names.filter(|name| self.choices(name).any(|choice| self.words(choice).next() == first)).collect()
         };
         let suppliers = starting_with(Some(keyword));
         let can_be_empty = starting_with(None);
@@ -255,9 +240,7 @@ impl<'a> AnalysisText<'a> {
     fn possible_words(self, lines: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
         let written: BTreeSet<&str> = lines.flat_map(|line| self.written_words(line)).collect();
         let names = written.iter().filter_map(|word| word.strip_prefix('$'));
-        let chosen = names
-            .flat_map(|name| self.choices(name))
-            .flat_map(|choice| self.words(choice));
+        let chosen = names.flat_map(|name| self.choices(name)).flat_map(|choice| self.words(choice));
         chosen.chain(written.iter().copied()).collect()
     }
 
@@ -279,9 +262,7 @@ impl<'a> AnalysisText<'a> {
         let mut rest = line;
         while !rest.is_empty() {
             rest = after_quoted_text(rest).unwrap_or_else(|| {
-                let (word, after) = rest
-                    .split_once(|c| is_space(c) || is_parenthesis(c))
-                    .unwrap_or((rest, ""));
+                let (word, after) = rest.split_once(|c| is_space(c) || is_parenthesis(c)).unwrap_or((rest, ""));
                 words.extend(self.words(word));
                 after
             });
@@ -295,9 +276,7 @@ impl<'a> AnalysisText<'a> {
 
     /// Returns a parameter's permitted choices. Numeric and date ranges yield no choices.
     pub fn choices(self, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-        let choices = self
-            .parameter(name)
-            .and_then(|parameter| parameter.get("choices")?.as_array());
+        let choices = self.parameter(name).and_then(|parameter| parameter.get("choices")?.as_array());
         choices.into_iter().flatten().filter_map(Value::as_str)
     }
 }
@@ -306,14 +285,7 @@ impl<'a> AnalysisText<'a> {
 fn split_first_line(text: &str) -> (&str, &str) {
     let (line, rest) = text.split_once(LINE_ENDS).unwrap_or((text, ""));
     let is_crlf = text.get(line.len()..).is_some_and(|end| end.starts_with("\r\n"));
-    (
-        line,
-        if is_crlf {
-            rest.strip_prefix('\n').unwrap_or(rest)
-        } else {
-            rest
-        },
-    )
+    (line, if is_crlf { rest.strip_prefix('\n').unwrap_or(rest) } else { rest })
 }
 
 /// Returns what follows the quoted text at the start of `text`, in which quotation marks are doubled.
@@ -322,10 +294,7 @@ fn after_quoted_text(text: &str) -> Option<&str> {
     while let Some(inside) = rest.strip_prefix('"') {
         rest = inside.split_once('"')?.1;
     }
-    let ends_word = rest
-        .chars()
-        .next()
-        .is_none_or(|c| is_space(c) || is_parenthesis(c) || c == ',');
+    let ends_word = rest.chars().next().is_none_or(|c| is_space(c) || is_parenthesis(c) || c == ',');
     ends_word.then_some(rest)
 }
 
@@ -355,21 +324,14 @@ mod tests {
             "maybe": choices(&["with", " "]),
             "word": choices(&["summer", "a sum"]),
         });
-        read(AnalysisText::new(
-            Language::People1,
-            text,
-            parameters.as_object().unwrap(),
-        ))
+        read(AnalysisText::new(Language::People1, text, parameters.as_object().unwrap()))
     }
 
     #[test]
     fn sum_detection_matches_clean_room_tokenisation() {
         let has_sum = |text: &str| with_text(text, |text| text.has_sum());
         for end in "\n\r\u{b}\u{c}\u{1c}\u{1d}\u{1e}\u{85}\u{2028}\u{2029}".chars() {
-            assert!(
-                has_sum(&format!("people in a{end}\u{1f}sum\u{1f}a.b 0 to 9")),
-                "{end:?}"
-            );
+            assert!(has_sum(&format!("people in a{end}\u{1f}sum\u{1f}a.b 0 to 9")), "{end:?}");
         }
         for line in ["$line", "$maybe sum a.b 0 to 9", "$maybe $line"] {
             assert!(has_sum(&format!("people in a\n{line}")), "{line}");
@@ -400,9 +362,7 @@ mod tests {
             ("by sales", &json!({})),
         ] {
             let text = format!("people in claims\n{line}");
-            let cuts = with_text(&text, |text| {
-                text.row_cuts(|name| (name == "claims").then_some(&claims))
-            });
+            let cuts = with_text(&text, |text| text.row_cuts(|name| (name == "claims").then_some(&claims)));
             assert_eq!(json!(cuts), *expected, "{line}");
         }
     }
@@ -420,18 +380,11 @@ mod tests {
         for (text, expected) in [
             ("people in a\ncount claims, up to 5", &limit),
             ("people in a and claims\nsum a.amount 0 to 5", &limit),
-            (
-                "all is claims\npeople in all\nmean each all.amount 0 to 9, up to 2",
-                &both,
-            ),
+            ("all is claims\npeople in all\nmean each all.amount 0 to 9, up to 2", &both),
         ] {
             let data = json!({"analysis": {"language": "people_2", "text": text}});
             let source = AnalysisText::from_document(&data).unwrap();
-            assert_eq!(
-                json!(source.row_cuts(|name| (name == "claims").then_some(&claims))),
-                *expected,
-                "{text}"
-            );
+            assert_eq!(json!(source.row_cuts(|name| (name == "claims").then_some(&claims))), *expected, "{text}");
         }
     }
 
@@ -448,11 +401,7 @@ mod tests {
             let parameters = Map::new();
             let source = AnalysisText::new(Language::People3, text, &parameters);
             assert_eq!(source.possible_tables().contains("claims"), expected, "{text}");
-            assert_eq!(
-                source.tables_of_question(&parameters).contains("claims"),
-                expected,
-                "{text}"
-            );
+            assert_eq!(source.tables_of_question(&parameters).contains("claims"), expected, "{text}");
         }
     }
 
@@ -469,16 +418,9 @@ mod tests {
     fn question_tables_depend_only_on_chosen_values() {
         let values = json!({"line": "by first sales.day"});
         let parameters = json!({"line": {"type": "text", "choices": ["by claims", "by first sales.day"]}});
-        let text = AnalysisText::new(
-            Language::People1,
-            "people in patients\n$line",
-            parameters.as_object().unwrap(),
-        );
+        let text = AnalysisText::new(Language::People1, "people in patients\n$line", parameters.as_object().unwrap());
         let names = text.tables_of_question(values.as_object().unwrap());
-        assert_eq!(
-            ["patients", "sales", "claims"].map(|name| names.contains(name)),
-            [true, true, false]
-        );
+        assert_eq!(["patients", "sales", "claims"].map(|name| names.contains(name)), [true, true, false]);
     }
 
     #[test]

@@ -22,14 +22,9 @@ impl Report {
     #[must_use]
     pub fn definitions(&self, detail: Detail) -> Vec<(&str, &str)> {
         let is_full = detail == Detail::Full;
-        let groupings = self
-            .groupings
-            .iter()
-            .filter(|grouping| is_full || grouping.kind != GroupingKind::Steps);
+        let groupings = self.groupings.iter().filter(|grouping| is_full || grouping.kind != GroupingKind::Steps);
         let groupings = groupings.map(|grouping| (&grouping.title, &grouping.heading));
-        let columns = self
-            .ordered_columns()
-            .filter(|(_, one)| is_full || one.share_of.is_none());
+        let columns = self.ordered_columns().filter(|(_, one)| is_full || one.share_of.is_none());
         let quantiles = self.quantiles.iter().filter(|_| is_full);
         groupings
             .chain(columns.map(|(_, one)| (&one.title, &one.name)))
@@ -43,23 +38,16 @@ impl Report {
     #[must_use]
     pub fn definition_note(&self) -> Option<String> {
         let pairs = self.definitions(Detail::Summary).into_iter();
-        let pairs: Vec<String> = pairs
-            .map(|(title, name)| format!("{} = {name}", quoted(title)))
-            .collect();
+        let pairs: Vec<String> = pairs.map(|(title, name)| format!("{} = {name}", quoted(title))).collect();
         (!pairs.is_empty()).then(|| format!("What was computed: {}.", pairs.join("; ")))
     }
 
     /// Completes the titles, which so far hold the answer's labels, and makes them distinct.
     pub(super) fn complete_titles(&mut self) {
         self.shorten_labels();
-        let groupings = self
-            .groupings
-            .iter_mut()
-            .map(|grouping| (&mut grouping.title, &grouping.heading));
+        let groupings = self.groupings.iter_mut().map(|grouping| (&mut grouping.title, &grouping.heading));
         let measures = self.columns.iter_mut().filter(|column| column.share_of.is_none());
-        let mut titles: Vec<_> = groupings
-            .chain(measures.map(|column| (&mut column.title, &column.name)))
-            .collect();
+        let mut titles: Vec<_> = groupings.chain(measures.map(|column| (&mut column.title, &column.name))).collect();
         for (title, name) in titles.iter_mut().filter(|(title, _)| title.trim().is_empty()) {
             **title = from_heading(name);
         }
@@ -70,10 +58,7 @@ impl Report {
             }
         }
         self.name_shares();
-        let groupings = self
-            .groupings
-            .iter_mut()
-            .map(|grouping| (&mut grouping.title, &grouping.unit));
+        let groupings = self.groupings.iter_mut().map(|grouping| (&mut grouping.title, &grouping.unit));
         let mut used = HashSet::new();
         for (title, unit) in groupings.chain(self.columns.iter_mut().map(|column| (&mut column.title, &column.unit))) {
             if let Some(unit) = unit.as_ref().filter(|unit| !unit.is_empty()) {
@@ -88,10 +73,7 @@ impl Report {
             }
         }
         if let Some(last) = self.groupings.last() {
-            let (heading, title) = (
-                format!(" of {}", last.heading),
-                format!(" of {}", in_sentence(&last.title)),
-            );
+            let (heading, title) = (format!(" of {}", last.heading), format!(" of {}", in_sentence(&last.title)));
             for quantile in &mut self.quantiles {
                 quantile.title = quantile.heading.replacen(&heading, &title, 1);
             }
@@ -130,23 +112,14 @@ fn from_heading(heading: &str) -> String {
     });
     let title = format!("{start}{}", words.collect::<Vec<_>>().join(" "));
     let mut letters = title.chars();
-    letters
-        .next()
-        .into_iter()
-        .flat_map(char::to_uppercase)
-        .chain(letters)
-        .collect()
+    letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
 }
 
 /// Lowers a title's first letter, unless it has further capitals in its first word, as `HbA1c` does.
 fn in_sentence(title: &str) -> String {
     let mut letters = title.chars();
     let first = letters.next();
-    if letters
-        .clone()
-        .take_while(|letter| *letter != ' ')
-        .any(char::is_uppercase)
-    {
+    if letters.clone().take_while(|letter| *letter != ' ').any(char::is_uppercase) {
         return title.to_owned();
     }
     first.into_iter().flat_map(char::to_lowercase).chain(letters).collect()

@@ -15,9 +15,7 @@ const SET_AUDIENCES: &str = "set_jwt_issuer_audiences";
 /// trust it as a CA, but reject any server that presents it.
 fn unusable_authority(bundle: &str) -> Option<ProposalFinding> {
     let certificates = certificates_from_pem(bundle).unwrap_or_default();
-    let servers = certificates
-        .iter()
-        .filter(|certificate| certificate.is_server_and_authority());
+    let servers = certificates.iter().filter(|certificate| certificate.is_server_and_authority());
     let names: Vec<&str> = servers.map(Certificate::subject).collect();
     (!names.is_empty()).then(|| {
         ProposalFinding::warning(format!(
@@ -38,10 +36,7 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFin
             continue;
         };
         if !new_bundles().any(|new| new.text("name") == Some(bundle)) {
-            let stored = state
-                .issuers
-                .as_ref()
-                .and_then(|known| known.ca_cert_bundles.get(bundle));
+            let stored = state.issuers.as_ref().and_then(|known| known.ca_cert_bundles.get(bundle));
             findings.extend(stored.and_then(|certificates| unusable_authority(certificates)));
         }
         if args.get("auto_refresh") != Some(&Value::Bool(true)) {
@@ -55,9 +50,7 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFin
         let issuers = state.issuers.iter().flat_map(|known| &known.issuers);
         let users = issuers.filter(|(_, issuer)| issuer.ca_cert_bundle_name.as_deref() == Some(bundle));
         findings.extend(users.map(|(url, _)| {
-            ProposalFinding::warning(format!(
-                "without {bundle}, the keys for {url} will no longer be refreshed"
-            ))
+            ProposalFinding::warning(format!("without {bundle}, the keys for {url} will no longer be refreshed"))
         }));
     }
     findings
@@ -70,10 +63,7 @@ fn unrestricted_audiences(actions: &[Action], state: &ServiceState) -> Vec<Propo
     let is_unrestricted = |issuer: &&str| {
         let proposed = arguments_of(actions, SET_AUDIENCES).filter(|args| args.text("issuer") == Some(issuer));
         match proposed.last() {
-            Some(args) => args
-                .get("audiences")
-                .and_then(Value::as_array)
-                .is_none_or(Vec::is_empty),
+            Some(args) => args.get("audiences").and_then(Value::as_array).is_none_or(Vec::is_empty),
             None => state.audiences.get(*issuer).is_none_or(Vec::is_empty),
         }
     };

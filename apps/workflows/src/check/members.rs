@@ -10,18 +10,14 @@ use super::{ProposalFinding, ServiceState, arguments_of};
 pub(super) const SET_THRESHOLD: [&str; 2] = ["set_recovery_threshold", "set_service_configuration"];
 
 pub(crate) fn proposed_threshold(action: &Action) -> Option<u64> {
-    let args = action
-        .args
-        .as_ref()
-        .filter(|_| SET_THRESHOLD.contains(&action.name.as_str()))?;
+    let args = action.args.as_ref().filter(|_| SET_THRESHOLD.contains(&action.name.as_str()))?;
     args.get("recovery_threshold")?.as_u64()
 }
 
 pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFinding> {
     let admissions = arguments_of(actions, "set_member");
-    let mut findings: Vec<ProposalFinding> = admissions
-        .flat_map(|args| check_admission(args, &state.members))
-        .collect();
+    let mut findings: Vec<ProposalFinding> =
+        admissions.flat_map(|args| check_admission(args, &state.members)).collect();
     let current = state.recovery_threshold;
     let proposed = actions.iter().rev().find_map(proposed_threshold);
     if let Some(lower) = proposed.filter(|proposed| *proposed < current) {
@@ -65,9 +61,7 @@ fn check_admission(args: &Value, members: &[Member]) -> Vec<ProposalFinding> {
     }
     // When looking for a shared encryption key, skip members with the new member's name, since a party that replaces
     // its certificate can keep its encryption key.
-    let mut others = members
-        .iter()
-        .filter(|member| member.id != admitted.id && !has_name(member));
+    let mut others = members.iter().filter(|member| member.id != admitted.id && !has_name(member));
     let spki = |pem: &str| PeerPublicKey::from_pem(pem).ok().map(|key| key.spki_der().to_vec());
     if let Some(key) = args.text("encryption_pub_key").and_then(spki)
         && let Some(other) =

@@ -62,9 +62,8 @@ impl<'a> PolicyAction<'a> {
 }
 
 pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFinding> {
-    let changes: Vec<PolicyAction<'_>> = arguments_of(actions, ACTION)
-        .filter_map(PolicyAction::from_arguments)
-        .collect();
+    let changes: Vec<PolicyAction<'_>> =
+        arguments_of(actions, ACTION).filter_map(PolicyAction::from_arguments).collect();
     let mut findings: Vec<ProposalFinding> = changes.iter().flat_map(PolicyAction::unknown_claims).collect();
     let contracts: BTreeSet<&str> = changes.iter().map(|change| change.contract).collect();
     for contract in contracts {
@@ -123,9 +122,7 @@ fn check_result(
 ) -> Vec<ProposalFinding> {
     let is_addition = !policy.is_empty()
         && changes.iter().all(|change| change.operation != "replace")
-        && changes
-            .iter()
-            .any(|change| change.operation == "add" && change.kind == Kind::Caci.name());
+        && changes.iter().any(|change| change.operation == "add" && change.kind == Kind::Caci.name());
     for change in changes {
         change_policy(&mut policy, change.operation, change.claims);
     }
@@ -135,11 +132,7 @@ fn check_result(
         // placeholder value, which would otherwise count as an addition here.
         let removes = changes.iter().any(|change| change.operation == "remove");
         findings.push(ProposalFinding::new(
-            if is_addition && !removes {
-                Severity::Error
-            } else {
-                Severity::Warning
-            },
+            if is_addition && !removes { Severity::Error } else { Severity::Warning },
             "the policy would specify both a software digest and a publisher, and clean rooms would have to match \
              both. Replace the whole policy with one that specifies only the digest or only the publisher: cgs \
              policy replace CONTRACT --statement FILE",
@@ -152,26 +145,15 @@ fn check_result(
     findings.extend(notes.map(|note| ProposalFinding::new(Severity::Note, note)));
     // Relying on TPM registers without identifying the paravisor is an error only if this proposal adds confidential VM
     // claims, because the existing policy may already have that flaw.
-    let adds_machines = changes
-        .iter()
-        .any(|change| change.operation != "remove" && change.kind == Kind::Cvm.name());
+    let adds_machines = changes.iter().any(|change| change.operation != "remove" && change.kind == Kind::Cvm.name());
     // The same flaw in a policy for verifier tokens stops only a strict profile (D87).
     let adds_tokens = changes.iter().any(|change| change.admits_verifier_tokens());
     let errors = [
         policy_lint::unproven_registers(&policy).filter(|_| adds_machines),
         policy_lint::unproven_token_claims(&policy).filter(|_| is_strict && adds_tokens),
     ];
-    findings.extend(
-        errors
-            .iter()
-            .flatten()
-            .map(|text| ProposalFinding::new(Severity::Error, text)),
-    );
+    findings.extend(errors.iter().flatten().map(|text| ProposalFinding::new(Severity::Error, text)));
     let warnings = policy_lint::check_policy(&policy).into_iter();
-    findings.extend(
-        warnings
-            .filter(|text| !errors.contains(&Some(text.as_str())))
-            .map(ProposalFinding::warning),
-    );
+    findings.extend(warnings.filter(|text| !errors.contains(&Some(text.as_str()))).map(ProposalFinding::warning));
     findings
 }

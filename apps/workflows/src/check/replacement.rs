@@ -23,22 +23,14 @@ pub(crate) async fn check_replacements(actions: &[Action], service: &Service) ->
         findings.extend(check_replacement(&Terms::from_json_lossy(terms), service).await?);
     }
     for extension in arguments_of(actions, "extend_contract") {
-        let (Some(contract), Some(Value::Array(changes))) = (
-            extension.get("contractId").and_then(Value::as_str),
-            extension.get("parties"),
-        ) else {
+        let (Some(contract), Some(Value::Array(changes))) =
+            (extension.get("contractId").and_then(Value::as_str), extension.get("parties"))
+        else {
             continue;
         };
         let mut terms = unless_refused(read_terms(service, contract).await)?.unwrap_or_default();
-        let is_leaving = |party: &String| {
-            changes
-                .iter()
-                .any(|change| change.get("id").is_some_and(|id| id == party))
-        };
-        terms
-            .parties
-            .iter_mut()
-            .for_each(|parties| parties.retain(|party| !is_leaving(party)));
+        let is_leaving = |party: &String| changes.iter().any(|change| change.get("id").is_some_and(|id| id == party));
+        terms.parties.iter_mut().for_each(|parties| parties.retain(|party| !is_leaving(party)));
         findings.extend(unless_refused(check_earlier_contracts(contract, &terms, service).await)?.unwrap_or_default());
     }
     Ok(findings)
@@ -93,10 +85,8 @@ fn warnings(
     results: &[CleanRoomResult],
     keeps_approved: bool,
 ) -> Vec<ProposalFinding> {
-    let reviews: BTreeMap<&str, ResultState> = results
-        .iter()
-        .map(|result| (result.id.as_str(), result.state))
-        .collect();
+    let reviews: BTreeMap<&str, ResultState> =
+        results.iter().map(|result| (result.id.as_str(), result.state)).collect();
     let mut lost = Vec::new();
     for question in questions {
         let (urgency, advice) = match (question.state, reviews.get(question.id.as_str())) {
@@ -107,17 +97,15 @@ fn warnings(
             (QuestionState::Answered, Some(ResultState::Pending)) if keeps_approved => (1, "Review it"),
             (QuestionState::Answered, Some(ResultState::Pending)) => (1, "Review and save it"),
             (QuestionState::Answered, Some(ResultState::Rejected)) => continue,
-            (QuestionState::Answered, _) if !keeps_approved => (
-                2,
-                "It is approved, but the replacement lacks a party or a node is too old to keep it. Save it",
-            ),
+            (QuestionState::Answered, _) if !keeps_approved => {
+                (2, "It is approved, but the replacement lacks a party or a node is too old to keep it. Save it")
+            }
             _ => continue,
         };
         let loss = match parse_document_id(contract, &question.analysis) {
-            Some((job, _)) => format!(
-                "the output of run {} (job {job}) will be lost when {contract} is replaced",
-                question.id
-            ),
+            Some((job, _)) => {
+                format!("the output of run {} (job {job}) will be lost when {contract} is replaced", question.id)
+            }
             None => format!(
                 "the paid answer to query {} (analysis {}) will be lost when {contract} is replaced, and its budget \
                  charge is not refunded",
@@ -127,10 +115,7 @@ fn warnings(
         lost.push((urgency, format!("{loss}. {advice} before the parties sign")));
     }
     let is_answer = |result: &&CleanRoomResult| questions.iter().any(|question| question.id == result.id);
-    for result in results
-        .iter()
-        .filter(|result| !result.has_content && !is_answer(result))
-    {
+    for result in results.iter().filter(|result| !result.has_content && !is_answer(result)) {
         let (urgency, advice) = match result.state {
             ResultState::Pending => (1, "Review and save it"),
             ResultState::Approved if !keeps_approved => (2, "Save it"),
@@ -145,11 +130,8 @@ fn warnings(
         ));
     }
     lost.sort_by_key(|(urgency, _)| *urgency);
-    let mut findings: Vec<ProposalFinding> = lost
-        .iter()
-        .take(MAX_LISTED)
-        .map(|(_, text)| ProposalFinding::warning(text))
-        .collect();
+    let mut findings: Vec<ProposalFinding> =
+        lost.iter().take(MAX_LISTED).map(|(_, text)| ProposalFinding::warning(text)).collect();
     if lost.len() > MAX_LISTED {
         let has_runs = questions.iter().any(|question| is_run(contract, question));
         let outputs = if has_runs { " and job outputs" } else { "" };

@@ -20,18 +20,13 @@ fn policy(operation: &str, kind: &str, claims: Value) -> Action {
 }
 
 fn with_policy(claims: Value) -> ServiceState {
-    ServiceState {
-        policies: [("trial".to_owned(), record(claims))].into(),
-        ..ServiceState::default()
-    }
+    ServiceState { policies: [("trial".to_owned(), record(claims))].into(), ..ServiceState::default() }
 }
 
 fn messages(state: &ServiceState, actions: &[Action], severity: Severity) -> String {
     let findings = state.check(actions).into_iter();
-    let texts: Vec<String> = findings
-        .filter(|finding| finding.severity == severity)
-        .map(|finding| finding.text)
-        .collect();
+    let texts: Vec<String> =
+        findings.filter(|finding| finding.severity == severity).map(|finding| finding.text).collect();
     texts.join("\n")
 }
 
@@ -109,16 +104,8 @@ fn policy_replacement_warns_about_cancelled_schedule() {
         next_policies: [("trial".to_owned(), record(json!({"from": "2099-06-30T00:00:00Z"})))].into(),
         ..ServiceState::default()
     };
-    let of = |operation| {
-        warnings(
-            &state,
-            &[policy(operation, "snp-caci", json!({HOST_DATA: ["ab".repeat(32)]}))],
-        )
-    };
-    assert_eq!(
-        of("replace"),
-        "this cancels the policy replacement scheduled for trial on 2099-06-30 00:00 UTC"
-    );
+    let of = |operation| warnings(&state, &[policy(operation, "snp-caci", json!({HOST_DATA: ["ab".repeat(32)]}))]);
+    assert_eq!(of("replace"), "this cancels the policy replacement scheduled for trial on 2099-06-30 00:00 UTC");
     assert_eq!(of("add"), "");
 }
 
@@ -127,10 +114,8 @@ fn issuer_without_audiences_gets_warning() {
     let issuer = || Action::new("set_jwt_issuer", json!({"issuer": "i"}));
     let audiences = |list: &[&str]| Action::new("set_jwt_issuer_audiences", json!({"issuer": "i", "audiences": list}));
     let new = ServiceState::default();
-    let restricted = ServiceState {
-        audiences: [("i".to_owned(), vec!["a".to_owned()])].into(),
-        ..ServiceState::default()
-    };
+    let restricted =
+        ServiceState { audiences: [("i".to_owned(), vec!["a".to_owned()])].into(), ..ServiceState::default() };
     for (state, actions, is_open) in [
         (&new, vec![issuer()], true),
         (&new, vec![issuer(), audiences(&["a"])], false),
@@ -138,11 +123,7 @@ fn issuer_without_audiences_gets_warning() {
         (&restricted, vec![issuer()], false),
         (&restricted, vec![audiences(&[])], true),
     ] {
-        assert_eq!(
-            warnings(state, &actions).contains("any audience"),
-            is_open,
-            "{actions:?}"
-        );
+        assert_eq!(warnings(state, &actions).contains("any audience"), is_open, "{actions:?}");
     }
 }
 
@@ -162,10 +143,7 @@ fn server_certificate_that_is_also_ca_gets_warning() {
 
 #[test]
 fn only_lowering_recovery_threshold_gets_warning() {
-    let state = ServiceState {
-        recovery_threshold: 3,
-        ..ServiceState::default()
-    };
+    let state = ServiceState { recovery_threshold: 3, ..ServiceState::default() };
     for name in members::SET_THRESHOLD {
         let of = |threshold: u64| warnings(&state, &[Action::new(name, json!({"recovery_threshold": threshold}))]);
         assert!(of(2).contains("lowers the recovery threshold from 3 to 2"), "{name}");
@@ -177,11 +155,7 @@ fn only_lowering_recovery_threshold_gets_warning() {
 fn new_member_with_duplicate_name_or_key_gets_warning() {
     let [key, other_key] = [(); 2].map(|()| SigningKey::generate(Curve::P256).unwrap());
     let certificate = |key, from| self_signed(key, "uni", &[], Validity { from, days: 1 }).unwrap();
-    let (known, renewed, other) = (
-        certificate(&key, 0),
-        certificate(&key, 86_400),
-        certificate(&other_key, 0),
-    );
+    let (known, renewed, other) = (certificate(&key, 0), certificate(&key, 86_400), certificate(&other_key, 0));
     let share_key = crypto::wrap::generate_rsa_pair().unwrap().0;
     let state = ServiceState {
         members: vec![record(json!({

@@ -86,11 +86,7 @@ impl Default for CurrentState {
         Self {
             members: Vec::new(),
             recovery_threshold: 1,
-            issuers: TokenIssuers {
-                issuers: BTreeMap::new(),
-                keys: BTreeMap::new(),
-                ca_cert_bundles: BTreeMap::new(),
-            },
+            issuers: TokenIssuers { issuers: BTreeMap::new(), keys: BTreeMap::new(), ca_cert_bundles: BTreeMap::new() },
             audiences: BTreeMap::new(),
             contracts: BTreeMap::new(),
             documents: BTreeMap::new(),
@@ -172,10 +168,7 @@ impl CurrentState {
         let proposals = service.proposals().await?;
         let accepted = proposals.iter().filter(|proposal| proposal.state == "Accepted");
         let actions = fetch_all(accepted.map(|proposal| service.proposal_actions(&proposal.id))).await?;
-        Ok(actions
-            .iter()
-            .flatten()
-            .any(|action| proposed_threshold(action).is_some()))
+        Ok(actions.iter().flatten().any(|action| proposed_threshold(action).is_some()))
     }
 
     /// Returns the subset of the state that is needed to check a proposal's actions.
@@ -187,14 +180,8 @@ impl CurrentState {
             recovery_threshold: self.recovery_threshold,
             issuers: Some(self.issuers.clone()),
             audiences: self.audiences.clone(),
-            policies: contracts
-                .clone()
-                .map(|(id, contract)| (id.clone(), contract.policy.clone()))
-                .collect(),
-            pending: contracts
-                .clone()
-                .map(|(_, contract)| contract.pending.clone())
-                .collect(),
+            policies: contracts.clone().map(|(id, contract)| (id.clone(), contract.policy.clone())).collect(),
+            pending: contracts.clone().map(|(_, contract)| contract.pending.clone()).collect(),
             next_policies: contracts
                 .filter_map(|(id, contract)| Some((id.clone(), contract.next_policy.clone()?)))
                 .collect(),
@@ -213,20 +200,14 @@ impl CurrentState {
     /// Returns the most recent decision among the closed proposals that satisfy `is_wanted`.
     pub(super) fn last_decision(&self, is_wanted: impl Fn(&KnownProposal) -> bool) -> Option<Decision> {
         let closed = self.proposals.iter().filter(|known| !known.proposal.is_open());
-        let last = closed
-            .filter(|known| is_wanted(known))
-            .max_by_key(|known| known.closing_seqno());
+        let last = closed.filter(|known| is_wanted(known)).max_by_key(|known| known.closing_seqno());
         last.map(KnownProposal::decision)
     }
 }
 
 impl KnownProposal {
     async fn read(proposal: Proposal, service: &Service) -> client::Result<Self> {
-        Ok(Self {
-            actions: service.proposal_actions(&proposal.id).await?,
-            proposal,
-            log: Vec::new(),
-        })
+        Ok(Self { actions: service.proposal_actions(&proposal.id).await?, proposal, log: Vec::new() })
     }
 
     /// Returns the seqno of the proposal's last log entry, which is where it closed.

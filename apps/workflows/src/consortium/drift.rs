@@ -43,16 +43,9 @@ pub fn drift(agreed: &Consortium, file: &Consortium) -> Vec<Drift> {
     let mut found = Vec::new();
     for key in agreed.keys().chain(file.keys()).collect::<BTreeSet<_>>() {
         let (in_service, in_file) = (agreed.get(key), file.get(key));
-        let name = in_service
-            .or(in_file)
-            .and_then(|values| values.get(MEMBER_NAME)?.as_str());
+        let name = in_service.or(in_file).and_then(|values| values.get(MEMBER_NAME)?.as_str());
         let mut add = |of, change| {
-            found.push(Drift {
-                kind: key.0,
-                name: name.unwrap_or(&key.1).to_owned(),
-                of,
-                change,
-            });
+            found.push(Drift { kind: key.0, name: name.unwrap_or(&key.1).to_owned(), of, change });
         };
         match (in_service, in_file) {
             (Some(in_service), Some(in_file)) => {
@@ -75,13 +68,7 @@ pub fn drift(agreed: &Consortium, file: &Consortium) -> Vec<Drift> {
 
 /// Returns every item of a consortium with its values, by kind and ID.
 pub(super) fn items(consortium: &Consortium) -> BTreeMap<(EntryKind, String), ItemValues> {
-    let Consortium {
-        members,
-        issuers,
-        contracts,
-        documents,
-        recovery_threshold,
-    } = consortium;
+    let Consortium { members, issuers, contracts, documents, recovery_threshold } = consortium;
     let mut items = BTreeMap::new();
     let mut add = |kind, id: &str, values: Vec<(&'static str, Value)>| {
         let is_set = |value: &Value| !value.is_null() && *value != json!({}) && *value != json!([]);
@@ -96,15 +83,7 @@ pub(super) fn items(consortium: &Consortium) -> BTreeMap<(EntryKind, String), It
         add(EntryKind::Issuer, &issuer.url, issuer_values(issuer));
     }
     for contract in contracts {
-        let WantedContract {
-            id,
-            data,
-            purpose,
-            terms,
-            policy: _,
-            next_policy,
-            options,
-        } = contract;
+        let WantedContract { id, data, purpose, terms, policy: _, next_policy, options } = contract;
         let values = vec![
             ("text", json!([same::data(data)])),
             ("purpose", json!(purpose)),
@@ -126,23 +105,13 @@ pub(super) fn items(consortium: &Consortium) -> BTreeMap<(EntryKind, String), It
         add(EntryKind::Document, id, values);
     }
     if let Some(threshold) = recovery_threshold {
-        add(
-            EntryKind::Service,
-            "recovery-threshold",
-            vec![("value", json!(threshold))],
-        );
+        add(EntryKind::Service, "recovery-threshold", vec![("value", json!(threshold))]);
     }
     items
 }
 
 fn issuer_values(issuer: &WantedIssuer) -> Vec<(&'static str, Value)> {
-    let WantedIssuer {
-        url: _,
-        bundle,
-        auto_refresh,
-        keys,
-        audiences,
-    } = issuer;
+    let WantedIssuer { url: _, bundle, auto_refresh, keys, audiences } = issuer;
     let bundle = bundle.as_ref().map(|(_, content)| same::certificates(&json!(content)));
     // Automatically refreshed keys change without a vote.
     let keys = keys.as_ref().filter(|_| !auto_refresh).map(same::key_set);

@@ -134,9 +134,7 @@ impl Mismatch {
     #[must_use]
     pub fn documents(&self) -> [Value; 2] {
         [&self.extra, &self.missing].map(|actions| {
-            let named = actions
-                .iter()
-                .map(|action| json!({ &action.name: same::arguments(action) }));
+            let named = actions.iter().map(|action| json!({ &action.name: same::arguments(action) }));
             let mut document: Value = named.collect();
             document.sort_all_objects();
             document
@@ -186,12 +184,8 @@ impl Plan {
             // The dry run can also fail because another member proposed the same entry after the state was read.
             if !is_refused || attempt == MAX_ATTEMPTS || service.proposals().await? == before {
                 for entry in &mut plan.entries {
-                    entry
-                        .findings
-                        .extend(crate::check::check_replacements(&entry.actions, service).await?);
-                    entry
-                        .findings
-                        .extend(crate::check::check_custody(&entry.actions, service).await);
+                    entry.findings.extend(crate::check::check_replacements(&entry.actions, service).await?);
+                    entry.findings.extend(crate::check::check_custody(&entry.actions, service).await);
                 }
                 plan.earlier_proposals = before.into_iter().map(|proposal| proposal.id).collect();
                 return Ok((plan, present));
@@ -226,49 +220,27 @@ impl Plan {
     /// Compares a consortium file with service state that has already been fetched, without a dry run.
     #[must_use]
     pub fn new(wanted: &Consortium, again: &[String], present: &CurrentState) -> Self {
-        let mut entries: Vec<PlannedEntry> = wanted
-            .members
-            .iter()
-            .map(|member| plan_member(member, present))
-            .collect();
-        entries.extend(
-            wanted
-                .recovery_threshold
-                .map(|number| plan_recovery_threshold(number, present)),
-        );
-        entries.extend(
-            wanted
-                .issuers
-                .iter()
-                .map(|issuer| issuers::plan_issuer(issuer, present)),
-        );
+        let mut entries: Vec<PlannedEntry> = wanted.members.iter().map(|member| plan_member(member, present)).collect();
+        entries.extend(wanted.recovery_threshold.map(|number| plan_recovery_threshold(number, present)));
+        entries.extend(wanted.issuers.iter().map(|issuer| issuers::plan_issuer(issuer, present)));
         for contract in &wanted.contracts {
             let entry = contracts::plan_contract(contract, wanted, present);
             let next_policy = contracts::plan_next_policy(contract, &entry, present);
             entries.push(entry);
             entries.extend(next_policy);
-            let options = OPTIONS
-                .iter()
-                .filter(|option| contract.options.iter().any(|listed_option| listed_option == *option));
+            let options =
+                OPTIONS.iter().filter(|option| contract.options.iter().any(|listed_option| listed_option == *option));
             entries.extend(options.map(|option| contracts::plan_option(option, &contract.id, present)));
         }
-        entries.extend(
-            wanted
-                .documents
-                .iter()
-                .map(|document| contracts::plan_document(document, present)),
-        );
+        entries.extend(wanted.documents.iter().map(|document| contracts::plan_document(document, present)));
         // Find the open proposals that exactly match a plan entry, so that they do not block other entries. Entries can
         // share an action, as when two issuers use one CA bundle.
         let is_planned = |known: &&KnownProposal| {
             let mut changing = entries.iter().filter(|entry| !entry.actions.is_empty());
             changing.any(|entry| entry.is_about(&known.actions) && entry.compare(&known.actions).is_none())
         };
-        let planned: BTreeSet<&str> = present
-            .open_proposals()
-            .filter(is_planned)
-            .map(|known| known.proposal.id.as_str())
-            .collect();
+        let planned: BTreeSet<&str> =
+            present.open_proposals().filter(is_planned).map(|known| known.proposal.id.as_str()).collect();
         let state = present.for_check();
         for entry in &mut entries {
             entry.findings = state.check(&[entry.actions.as_slice(), &entry.deferred].concat());
@@ -328,9 +300,7 @@ impl PlannedEntry {
     /// Returns whether any of a proposal's `actions` concerns the same item as this entry.
     pub(super) fn is_about(&self, actions: &[Action]) -> bool {
         let own = || self.actions.iter().chain(&self.undone_by);
-        actions
-            .iter()
-            .any(|action| own().any(|own| same::has_same_target(own, action)))
+        actions.iter().any(|action| own().any(|own| same::has_same_target(own, action)))
     }
 
     /// Returns whether `action` is equivalent to one of this entry's actions.
@@ -350,10 +320,8 @@ impl PlannedEntry {
         for without_effect in &self.also {
             extra.remove(&same::key(without_effect));
         }
-        (!missing.is_empty() || !extra.is_empty()).then(|| Mismatch {
-            missing: missing.into_values().collect(),
-            extra: extra.into_values().collect(),
-        })
+        (!missing.is_empty() || !extra.is_empty())
+            .then(|| Mismatch { missing: missing.into_values().collect(), extra: extra.into_values().collect() })
     }
 
     /// Determines the entry's next step, unless the consortium file itself must change. `planned` holds the IDs of the
@@ -394,10 +362,7 @@ impl PlannedEntry {
             (self.step == Step::Nothing).then_some(Step::Propose)
         };
         self.last_change = present.last_decision(|known| known.proposal.state == "Accepted" && sets_same(known));
-        let mut accepted = present
-            .proposals
-            .iter()
-            .filter(|known| known.proposal.state == "Accepted");
+        let mut accepted = present.proposals.iter().filter(|known| known.proposal.state == "Accepted");
         self.restores_earlier_value = accepted.any(|known| self.restores(&known.actions));
         if let Some(step) = step {
             self.step = step;

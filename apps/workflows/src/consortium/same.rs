@@ -41,9 +41,7 @@ pub(super) fn arguments(action: &Action) -> Value {
         }
         "set_jwt_issuer" => update_field(&mut args, "jwks", normalise_key_set),
         "set_ca_cert_bundle" => update_field(&mut args, "cert_bundle", |bundle| *bundle = certificates(bundle)),
-        "set_member" => update_field(&mut args, "cert", |certificate| {
-            *certificate = certificates(certificate)
-        }),
+        "set_member" => update_field(&mut args, "cert", |certificate| *certificate = certificates(certificate)),
         "set_jwt_issuer_audiences" | "extend_contract" => args = sort_arrays(args),
         _ => {}
     }
@@ -87,14 +85,8 @@ fn merged_policy(contract: &str, parts: &[&Action]) -> Option<Action> {
     let mut merged_operation = "add";
     for part in parts {
         let args = part.args.as_ref()?;
-        let operation = args
-            .text("type")
-            .filter(|operation| ["add", "replace"].contains(operation))?;
-        if !args
-            .as_object()?
-            .keys()
-            .all(|name| IMMEDIATE_POLICY_ARGS.contains(&name.as_str()))
-        {
+        let operation = args.text("type").filter(|operation| ["add", "replace"].contains(operation))?;
+        if !args.as_object()?.keys().all(|name| IMMEDIATE_POLICY_ARGS.contains(&name.as_str())) {
             return None;
         }
         if operation == "replace" {
@@ -145,11 +137,7 @@ pub(super) fn terms(terms: &Value) -> Value {
 /// one-element list.
 pub(super) fn claims(claims: &Value) -> Value {
     let mut claims = claims.clone();
-    for values in claims
-        .as_object_mut()
-        .into_iter()
-        .flat_map(|claims| claims.values_mut())
-    {
+    for values in claims.as_object_mut().into_iter().flat_map(|claims| claims.values_mut()) {
         if !values.is_array() {
             *values = json!([values.take()]);
         }
@@ -228,9 +216,7 @@ fn sort_arrays(mut value: Value) -> Value {
             items.iter_mut().for_each(|item| *item = sort_arrays(item.take()));
             items.sort_by_cached_key(canonical_json);
         }
-        Value::Object(members) => members
-            .values_mut()
-            .for_each(|member| *member = sort_arrays(member.take())),
+        Value::Object(members) => members.values_mut().for_each(|member| *member = sort_arrays(member.take())),
         _ => {}
     }
     value

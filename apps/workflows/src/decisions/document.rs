@@ -40,10 +40,7 @@ impl DocumentDecision {
         };
         let (tables, budgets) = tokio::try_join!(tables_of_analysis(service, contract, data), budgets)?;
         let privacy_budgets: Vec<&str> = tables.values().map(|table| table.budget.as_str()).collect();
-        let totals = budgets
-            .iter()
-            .flatten()
-            .map(|budget| BudgetTotal::new(budget, &privacy_budgets));
+        let totals = budgets.iter().flatten().map(|budget| BudgetTotal::new(budget, &privacy_budgets));
         let totals: Vec<BudgetTotal> = totals.collect();
         Ok(Self {
             cost: amounts.map(|amounts| format!("each answer uses {}", describe_charge(&amounts, &totals))),

@@ -71,11 +71,7 @@ impl ProposalDecision {
             Box::pin(check_actions(actions, service)),
             service.constitution()
         )?;
-        let trusted_host = |action: &Action| {
-            contracts
-                .iter()
-                .find_map(|contract| admitted_host(action, &contract.id))
-        };
+        let trusted_host = |action: &Action| contracts.iter().find_map(|contract| admitted_host(action, &contract.id));
         let is_covered = |action: &Action| match action.name.as_str() {
             "set_contract" => is_plain_contract(action),
             "set_member" => is_plain_admission(action),
@@ -104,9 +100,7 @@ impl ProposalChanges {
     /// Fails if the service is unreachable or its response is invalid.
     pub async fn read(actions: &[Action], service: &Service) -> client::Result<Self> {
         let replaces = |(_, contract): &(&str, &Value)| {
-            contract
-                .get("terms")
-                .is_some_and(|terms| terms.get(key::REPLACES).is_some())
+            contract.get("terms").is_some_and(|terms| terms.get(key::REPLACES).is_some())
         };
         let replacing: Vec<(&str, &Value)> = actions.iter().filter_map(proposed_contract).filter(replaces).collect();
         if replacing.is_empty() && !actions.iter().any(|action| action.name == "set_member") {
@@ -119,10 +113,7 @@ impl ProposalChanges {
             let purpose = StatedPurpose::read(service, id, field(contract, "data")).await?;
             replacements.extend(Replacement::fetch(service, field(contract, "terms"), purpose, &names).await?);
         }
-        Ok(Self {
-            newcomers: ProposalDescription::of_newcomers(actions, &members),
-            replacements,
-        })
+        Ok(Self { newcomers: ProposalDescription::of_newcomers(actions, &members), replacements })
     }
 }
 
@@ -191,17 +182,13 @@ mod tests {
     #[test]
     fn anything_beyond_the_described_fields_makes_a_description_incomplete() {
         let contract = |contract: Value| Action::new("set_contract", json!({"contractId": "c", "contract": contract}));
-        assert!(is_plain_contract(&contract(
-            json!({"data": "text", "terms": {"parties": []}})
-        )));
+        assert!(is_plain_contract(&contract(json!({"data": "text", "terms": {"parties": []}}))));
         assert!(!is_plain_contract(&contract(json!({"data": "text", "other": 1}))));
         assert!(!is_plain_contract(&contract(json!({"data": "text", "terms": "none"}))));
 
         let member = |data: Value| Action::new("set_member", json!({"cert": "", "member_data": data}));
         assert!(is_plain_admission(&member(json!({"identifier": "ada"}))));
-        assert!(!is_plain_admission(&member(
-            json!({"identifier": "ada", "isOperator": true})
-        )));
+        assert!(!is_plain_admission(&member(json!({"identifier": "ada", "isOperator": true}))));
 
         let key = SigningKey::generate(Curve::P256).unwrap();
         let mut policy = PolicyChange::for_trusted_host(&TrustedOperator::new(key.public(), "helio"));

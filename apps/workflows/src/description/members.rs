@@ -17,12 +17,7 @@ pub fn duties(member: &Member) -> String {
         (member.has_role("cgsOperator"), "Rules maintainer"),
         (member.has_role("contractOperator"), "Contract operator"),
     ];
-    named
-        .into_iter()
-        .filter(|(is_so, _)| *is_so)
-        .map(|(_, name)| name)
-        .collect::<Vec<_>>()
-        .join(", ")
+    named.into_iter().filter(|(is_so, _)| *is_so).map(|(_, name)| name).collect::<Vec<_>>().join(", ")
 }
 
 /// Describes the recovery share of each member that `actions` admit.
@@ -79,8 +74,7 @@ impl ProposalDescription {
         let certificate = Certificate::from_pem(pem).ok()?;
         self.digest("Key", certificate.id());
         self.text("Certificate", certificate.subject());
-        self.facts
-            .push(("Valid until", SignedValue::Until(certificate.not_after())));
+        self.facts.push(("Valid until", SignedValue::Until(certificate.not_after())));
         if let Some(ends) = expiry(&certificate, client::now()) {
             self.warn(format!("The certificate {ends}. Ask for a new one."));
         }
@@ -102,11 +96,7 @@ impl ProposalDescription {
             self.text("Role", duties(member));
         }
         let data = arguments.get("member_data");
-        let named = if data.is_some_and(|data| data.get("identifier").is_some()) {
-            "identifier"
-        } else {
-            "name"
-        };
+        let named = if data.is_some_and(|data| data.get("identifier").is_some()) { "identifier" } else { "name" };
         self.data("Other data", data, &[named, "isOperator"]);
         self.add_consequence(if decides {
             "Once this member has joined, nothing is accepted without its vote."
@@ -114,10 +104,7 @@ impl ProposalDescription {
             "This member can maintain nodes and certificates on its own, but cannot vote."
         });
         let share_key = Some(share_key).filter(|key| !key.is_empty());
-        if let Some(Ok(code)) = certificate
-            .as_ref()
-            .map(|certificate| RequestCode::new(certificate, share_key))
-        {
+        if let Some(Ok(code)) = certificate.as_ref().map(|certificate| RequestCode::new(certificate, share_key)) {
             self.facts.push(("Code", SignedValue::Code(code.to_string())));
             self.add_consequence("Before you sign, compare the code with the new member by telephone.");
         } else {
@@ -213,10 +200,7 @@ impl ProposalDescription {
             return;
         };
         let data = arguments.get("member_data").cloned().unwrap_or_default();
-        let after = Member {
-            member_data: data.clone(),
-            ..before.clone()
-        };
+        let after = Member { member_data: data.clone(), ..before.clone() };
         self.add_consequence("This information is public and is recorded permanently in the ledger.");
         match (before.is_counted(), after.is_counted()) {
             (true, false) => self.warn("This member will lose its vote."),
@@ -299,12 +283,7 @@ mod tests {
             json!({"cert": "", "member_data": data, "encryption_pub_key": "k", "recovery_role": "Owner", "moon": 1});
         let words = words("set_member", &arguments, &[]);
         let said = format!("{:?}", words.facts);
-        for part in [
-            "Rules maintainer",
-            "cgsOperator",
-            "receives the whole recovery secret",
-            "moon: 1",
-        ] {
+        for part in ["Rules maintainer", "cgsOperator", "receives the whole recovery secret", "moon: 1"] {
             assert!(said.contains(part), "{part}: {said}");
         }
         assert!(words.warnings[0].contains("read all secrets"), "{:?}", words.warnings);
@@ -319,36 +298,18 @@ mod tests {
         let renewed = certificate(now);
         let members = [member(&known.id(), "uni", &known.to_pem())];
         let set = |certificate: &Certificate, name: &str| {
-            words(
-                "set_member",
-                &json!({"cert": certificate.to_pem(), "member_data": {"identifier": name}}),
-                &members,
-            )
+            words("set_member", &json!({"cert": certificate.to_pem(), "member_data": {"identifier": name}}), &members)
         };
         assert!(set(&known, "uni").warnings[0].contains("have to join again"));
         assert_eq!(set(&renewed, "university").warnings, [""; 0]);
-        let new = words(
-            "set_member",
-            &json!({"cert": renewed.to_pem(), "member_data": {"identifier": "x"}}),
-            &[],
-        );
-        assert_eq!(
-            (
-                new.warnings.len(),
-                new.follows[0].contains("nothing is accepted without its vote")
-            ),
-            (0, true)
-        );
+        let new = words("set_member", &json!({"cert": renewed.to_pem(), "member_data": {"identifier": "x"}}), &[]);
+        assert_eq!((new.warnings.len(), new.follows[0].contains("nothing is accepted without its vote")), (0, true));
         assert!(new.facts.contains(&("Key", SignedValue::Digest(renewed.id()))));
     }
 
     #[test]
     fn warns_if_removal_leaves_too_few_shares() {
-        let members = [
-            member("a", "ada", ""),
-            member("b", "birch", ""),
-            member("c", "cedar", ""),
-        ];
+        let members = [member("a", "ada", ""), member("b", "birch", ""), member("c", "cedar", "")];
         let remove = |id: &str, members: &[Member]| words("remove_member", &json!({"member_id": id}), members).warnings;
         assert_eq!(remove("b", &members), Vec::<String>::new());
         assert_eq!(remove("a", &members), ["This is you."]);
@@ -359,11 +320,7 @@ mod tests {
     fn warns_if_member_loses_vote() {
         let members = [member("a", "ada", "")];
         let data = json!({"identifier": "ada", "isOperator": true});
-        let changed = words(
-            "set_member_data",
-            &json!({"member_id": "a", "member_data": data}),
-            &members,
-        );
+        let changed = words("set_member_data", &json!({"member_id": "a", "member_data": data}), &members);
         assert_eq!(changed.warnings, ["This member will lose its vote."]);
         assert_eq!(changed.change, Some((json!({"identifier": "ada"}), data)));
     }

@@ -22,13 +22,7 @@ impl ProposalDescription {
             "transition_node_to_trusted" => self.describe_node(string_argument(arguments, "node_id"), records),
             "remove_node" => {
                 self.describe_node(string_argument(arguments, "node_id"), records);
-                if records
-                    .nodes
-                    .iter()
-                    .filter(|node| node.status == NodeStatus::Trusted.name())
-                    .count()
-                    < 2
-                {
+                if records.nodes.iter().filter(|node| node.status == NodeStatus::Trusted.name()).count() < 2 {
                     self.warn("This is the only node. The service cannot run without it.");
                 }
             }
@@ -77,10 +71,7 @@ impl ProposalDescription {
     }
 
     fn audiences(&mut self, arguments: &Value) {
-        let issuer = (
-            "Issuer",
-            SignedValue::Text(string_argument(arguments, "issuer").to_owned()),
-        );
+        let issuer = ("Issuer", SignedValue::Text(string_argument(arguments, "issuer").to_owned()));
         if !self.facts.contains(&issuer) {
             self.facts.push(issuer);
         }
@@ -122,11 +113,7 @@ impl ProposalDescription {
         for address in interfaces.filter_map(|(_, interface)| interface.text("publishedAddress")) {
             self.text("Address", address);
         }
-        if node.status == "Pending"
-            && node
-                .quote_info
-                .get("format")
-                .is_some_and(|format| format == "Insecure_Virtual")
+        if node.status == "Pending" && node.quote_info.get("format").is_some_and(|format| format == "Insecure_Virtual")
         {
             self.warn("This node's software cannot be verified. Its host can read everything that the node receives.");
         }
@@ -134,10 +121,7 @@ impl ProposalDescription {
 
     fn threshold(&mut self, needed: u64, records: &CurrentRecords<'_>) {
         let holders = u64::try_from(records.holders().count()).unwrap_or(u64::MAX);
-        self.text(
-            "Current threshold",
-            format!("{} of {holders} shares", records.recovery_threshold),
-        );
+        self.text("Current threshold", format!("{} of {holders} shares", records.recovery_threshold));
         self.text("Proposed threshold", format!("{needed} of {holders} shares"));
         if needed > holders {
             self.warn(format!(
@@ -169,11 +153,7 @@ mod tests {
     #[test]
     fn enabling_and_disabling_delegation_read_differently() {
         let of = |status: &str, option: &str| {
-            words(
-                "set_cgs_runtime_options",
-                &json!({"option": option, "status": status}),
-                &[],
-            )
+            words("set_cgs_runtime_options", &json!({"option": option, "status": status}), &[])
         };
         let rules = "autoapprove-constitution-proposal";
         assert!(of("enabled", rules).warnings[0].contains("can replace the rules without a vote"));
@@ -189,17 +169,9 @@ mod tests {
         let member = json!({"memberId": "a", "certificate": "", "recoveryRole": "Participant", "status": "Active"});
         let members: Vec<Member> = vec![serde_json::from_value(member).unwrap(); 3];
         let warning = |needed: u64| {
-            let records = CurrentRecords {
-                members: &members,
-                recovery_threshold: 2,
-                ..CurrentRecords::default()
-            };
+            let records = CurrentRecords { members: &members, recovery_threshold: 2, ..CurrentRecords::default() };
             let mut words = ProposalDescription::default();
-            words.describe_service_action(
-                "set_recovery_threshold",
-                &json!({"recovery_threshold": needed}),
-                &records,
-            );
+            words.describe_service_action("set_recovery_threshold", &json!({"recovery_threshold": needed}), &records);
             words.warnings.concat()
         };
         assert!(
@@ -218,16 +190,10 @@ mod tests {
         };
         let warnings = |nodes| {
             let mut words = ProposalDescription::default();
-            let records = CurrentRecords {
-                nodes,
-                ..CurrentRecords::default()
-            };
+            let records = CurrentRecords { nodes, ..CurrentRecords::default() };
             words.describe_service_action("remove_node", &json!({"node_id": "a"}), &records);
             words.warnings.len()
         };
-        assert_eq!(
-            (warnings(vec![node("a")]), warnings(vec![node("a"), node("b")])),
-            (1, 0)
-        );
+        assert_eq!((warnings(vec![node("a")]), warnings(vec![node("a"), node("b")])), (1, 0));
     }
 }

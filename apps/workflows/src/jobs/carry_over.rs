@@ -35,17 +35,10 @@ impl CarriedJob {
         let copies = missing.filter_map(|version| copy(version, contract, results, &granted));
         let allowed = copies.filter(|copy| {
             let job = &copy.definition.job;
-            job.owners()
-                .into_iter()
-                .all(|owner| terms.has_party(owner) != Some(false))
+            job.owners().into_iter().all(|owner| terms.has_party(owner) != Some(false))
                 && (job.workers.is_none() || terms.spark)
         });
-        Ok(allowed
-            .map(|job| Self {
-                from: from.clone(),
-                job,
-            })
-            .collect())
+        Ok(allowed.map(|job| Self { from: from.clone(), job }).collect())
     }
 }
 
@@ -63,14 +56,8 @@ fn copy(version: JobVersion, contract: &str, results: &ResultTerms, granted: &[G
     job.results = results.clone();
     // A new job must specify the current version of each input, even if it also covers later ones.
     for input in job.inputs.values_mut() {
-        let grant = granted
-            .iter()
-            .find(|grant| grant.owner == input.owner && grant.data == input.data)?;
+        let grant = granted.iter().find(|grant| grant.owner == input.owner && grant.data == input.data)?;
         input.version = grant.version.clone()?;
     }
-    Some(NewJob {
-        contract: contract.to_owned(),
-        name: version.name,
-        definition,
-    })
+    Some(NewJob { contract: contract.to_owned(), name: version.name, definition })
 }

@@ -64,17 +64,8 @@ impl<'a> Catalogue<'a> {
                 numbers.entry(name.to_owned()).or_default().insert(number);
             }
         }
-        let started = if numbers.is_empty() {
-            Vec::new()
-        } else {
-            service.charged_questions(contract).await?
-        };
-        Ok(Self {
-            service,
-            contract: contract.to_owned(),
-            numbers,
-            started,
-        })
+        let started = if numbers.is_empty() { Vec::new() } else { service.charged_questions(contract).await? };
+        Ok(Self { service, contract: contract.to_owned(), numbers, started })
     }
 
     /// Returns the jobs, sorted by name.
@@ -167,10 +158,7 @@ impl<'a> Catalogue<'a> {
                 format!("it awaits approval from {}", list_members(&version.awaited, &names))
             }
         };
-        let why = format!(
-            "version {} of the job {name} cannot run, because {reason}",
-            version.number
-        );
+        let why = format!("version {} of the job {name} cannot run, because {reason}", version.number);
         Err(refusal(409, "JobNotApproved", &why))
     }
 
@@ -188,10 +176,7 @@ impl<'a> Catalogue<'a> {
                 continue;
             };
             if viewer.is_some_and(|viewer| earlier.is_signed_by(viewer)) {
-                return Ok(Some(Baseline {
-                    version: earlier,
-                    is_signed_by_viewer: true,
-                }));
+                return Ok(Some(Baseline { version: earlier, is_signed_by_viewer: true }));
             }
             if unsigned.is_none() && is_approved(&earlier) {
                 unsigned = Some(earlier);
@@ -200,10 +185,7 @@ impl<'a> Catalogue<'a> {
                 break;
             }
         }
-        Ok(unsigned.map(|version| Baseline {
-            version,
-            is_signed_by_viewer: false,
-        }))
+        Ok(unsigned.map(|version| Baseline { version, is_signed_by_viewer: false }))
     }
 
     /// Returns the proposed and approved versions that read a table's rows without charging its budget.
@@ -229,15 +211,11 @@ impl<'a> Catalogue<'a> {
         }
         let mut versions = Vec::new();
         for some in ids.chunks(MAX_CONCURRENT_FETCHES) {
-            let fetches = some
-                .iter()
-                .map(|id| JobVersion::fetch(self.service, &self.contract, id));
+            let fetches = some.iter().map(|id| JobVersion::fetch(self.service, &self.contract, id));
             let fetches: Vec<_> = fetches.collect();
             let mut found: Vec<JobVersion> = try_join_all(fetches).await?.into_iter().flatten().collect();
             found.retain(&is_wanted);
-            let reads = found
-                .into_iter()
-                .map(|version| version.with_status(self.service, &self.started));
+            let reads = found.into_iter().map(|version| version.with_status(self.service, &self.started));
             let reads: Vec<_> = reads.collect();
             versions.extend(try_join_all(reads).await?);
         }
@@ -296,10 +274,7 @@ impl<'a> Catalogue<'a> {
                 format!("the job {name} has no version {number}. Its newest version is {newest}")
             }
             _ if others.is_empty() => format!("the contract {contract} has no job named {name:?}, and no other jobs"),
-            _ => format!(
-                "the contract {contract} has no job named {name:?}. Its jobs are: {}",
-                others.join(", ")
-            ),
+            _ => format!("the contract {contract} has no job named {name:?}. Its jobs are: {}", others.join(", ")),
         };
         refusal(404, "JobNotFound", &why)
     }

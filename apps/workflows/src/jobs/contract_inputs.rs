@@ -93,9 +93,7 @@ impl ContractInputs {
         let mut found: Vec<(String, Vec<&GrantedInput>)> = Vec::new();
         for reference in script.input_references() {
             let candidates = self.granted.iter();
-            let candidates: Vec<_> = candidates
-                .filter(|grant| fits(&grants.name_of(grant), &reference))
-                .collect();
+            let candidates: Vec<_> = candidates.filter(|grant| fits(&grants.name_of(grant), &reference)).collect();
             let is_given = given.iter().any(|name| fits(name, &reference));
             if !is_given && !candidates.iter().any(|grant| given_grants.contains(grant)) {
                 found.push((reference, candidates));
@@ -106,12 +104,7 @@ impl ContractInputs {
             return Ok(InferredInputs::default());
         }
         let list = |grants_found: &[&GrantedInput]| {
-            join(
-                grants_found
-                    .iter()
-                    .map(|grant| grants.name_of(grant).to_string())
-                    .collect(),
-            )
+            join(grants_found.iter().map(|grant| grants.name_of(grant).to_string()).collect())
         };
         let mut chosen: Vec<&GrantedInput> = Vec::new();
         let mut notes = Vec::new();
@@ -135,10 +128,7 @@ impl ContractInputs {
         }
         let noun = if chosen.len() == 1 { "input" } else { "inputs" };
         notes.insert(0, format!("Found the {noun} {} in the script.", list(&chosen)));
-        Ok(InferredInputs {
-            inputs: chosen.iter().map(|grant| grants.name_of(grant)).collect(),
-            notes,
-        })
+        Ok(InferredInputs { inputs: chosen.iter().map(|grant| grants.name_of(grant)).collect(), notes })
     }
 
     /// Returns the refusal for a script whose inputs were neither given nor found.
@@ -157,10 +147,6 @@ impl ContractInputs {
     }
 
     pub(super) fn grants(&self) -> Grants<'_> {
-        Grants {
-            contract: &self.contract,
-            members: &self.members,
-            granted: &self.granted,
-        }
+        Grants { contract: &self.contract, members: &self.members, granted: &self.granted }
     }
 }

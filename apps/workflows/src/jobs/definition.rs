@@ -74,10 +74,7 @@ impl JobDefinition {
 
     /// Returns the document's approvers, which are the owners of the inputs.
     pub(super) fn approvers(&self) -> Vec<Approver> {
-        let approver = |id: &str| Approver {
-            id: id.to_owned(),
-            kind: ApproverKind::Member,
-        };
+        let approver = |id: &str| Approver { id: id.to_owned(), kind: ApproverKind::Member };
         self.job.owners().into_iter().map(approver).collect()
     }
 
@@ -106,10 +103,7 @@ impl JobDefinition {
             let known: Vec<&str> = self.parameters.keys().map(String::as_str).collect();
             return Err(match known.as_slice() {
                 [] => format!("the job has no parameters, but {unknown:?} is set"),
-                _ => format!(
-                    "the job has no parameter named {unknown:?}. Its parameters are: {}",
-                    known.join(", ")
-                ),
+                _ => format!("the job has no parameter named {unknown:?}. Its parameters are: {}", known.join(", ")),
             });
         }
         let check = |(name, parameter): (&String, &Parameter)| {

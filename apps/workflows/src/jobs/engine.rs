@@ -63,11 +63,7 @@ impl Engine {
 
     #[must_use]
     pub fn default_limits(self) -> JobLimits {
-        if self.is_spark() {
-            JobLimits::spark()
-        } else {
-            JobLimits::default()
-        }
+        if self.is_spark() { JobLimits::spark() } else { JobLimits::default() }
     }
 
     /// Like [`Lock::select`], but the default for Spark is the environment `spark`.

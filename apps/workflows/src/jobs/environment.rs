@@ -202,10 +202,7 @@ mod tests {
             parse("# a==1\r\nMy_.Pkg[x,y]==1.0+cpu \\\r\n  HASH \\\r\n  HASH\r\n  # via b\n\nb==2 HASH # c\n").unwrap();
         let packages = serde_json::json!(lock.environment().packages);
         assert_eq!(packages, serde_json::json!({"b": "2", "my-pkg": "1.0+cpu"}));
-        assert_eq!(
-            lock.common_packages(&parse("b==2 HASH\nmy-pkg==2 HASH").unwrap()),
-            ["b"]
-        );
+        assert_eq!(lock.common_packages(&parse("b==2 HASH\nmy-pkg==2 HASH").unwrap()), ["b"]);
         let other_file = parse(&format!("b==2 --hash=sha256:{}", "1".repeat(64))).unwrap();
         assert_eq!(lock.common_packages(&other_file), [""; 0]);
         for text in [
@@ -246,10 +243,7 @@ mod tests {
         assert_eq!(environment_label(&ml), "ml");
         assert!(shipped_modules(&ml).unwrap().contains(&"xgboost".to_owned()));
         assert!(standard.packages.iter().all(|(name, pin)| ml.packages[name] == *pin));
-        let mixed = JobEnvironment {
-            digest: standard.digest,
-            packages: ml.packages,
-        };
+        let mixed = JobEnvironment { digest: standard.digest, packages: ml.packages };
         assert_eq!((environment_name(&mixed), shipped_modules(&mixed)), (None, None));
     }
 }

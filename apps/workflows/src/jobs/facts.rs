@@ -109,10 +109,7 @@ pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
     }
     add(FactKind::Limits, describe_limits(job));
     let runs = if job.runs == 1 { "run" } else { "runs" };
-    add(
-        FactKind::Runs,
-        format!("At most {} {runs}. A run counts even if the script fails.", job.runs),
-    );
+    add(FactKind::Runs, format!("At most {} {runs}. A run counts even if the script fails.", job.runs));
     if let Some(output) = error_output(job) {
         let text = match output {
             // Only the field makes an older runner refuse the job.
@@ -156,10 +153,7 @@ pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
         PrincipalKind::User => format!("the user {:?}", recipient.id),
     });
     let recipients = join(recipients.collect());
-    add(
-        FactKind::Recipients,
-        format!("Released output can be opened by {recipients}."),
-    );
+    add(FactKind::Recipients, format!("Released output can be opened by {recipients}."));
     add(FactKind::ReadingOrder, describe_reading_order(&job.results, names));
     facts
 }
@@ -239,13 +233,7 @@ pub fn format_label(format: &str) -> &str {
 }
 
 fn describe_limits(job: &Job) -> String {
-    let JobLimits {
-        seconds,
-        memory_mib,
-        processes,
-        scratch_mib,
-        output_kib,
-    } = &job.limits;
+    let JobLimits { seconds, memory_mib, processes, scratch_mib, output_kib } = &job.limits;
     let unit = if *seconds == 1 { "second" } else { "seconds" };
     if job.kind.is_spark() {
         return format!(

@@ -14,9 +14,7 @@ pub async fn describe_runs(service: &Service, items: &mut [InboxItem]) {
             && let Ok(Some(rejection)) = service.job_rejection(&item.id).await
         {
             // In advice, backticks mark a command that cgs recommends.
-            item.advice = rejection
-                .reason
-                .map(|reason| format!("Reason: {:?}", reason.replace('`', "'")));
+            item.advice = rejection.reason.map(|reason| format!("Reason: {:?}", reason.replace('`', "'")));
         }
     }
     let mut answers: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();

@@ -34,10 +34,9 @@ impl FromStr for InputName {
     fn from_str(text: &str) -> Result<Self, String> {
         // A member's name can contain a slash, but a data set's name cannot.
         match text.rsplit_once('/') {
-            Some((owner, data)) if !owner.is_empty() && !data.is_empty() => Ok(Self {
-                owner: owner.to_owned(),
-                data: data.to_owned(),
-            }),
+            Some((owner, data)) if !owner.is_empty() && !data.is_empty() => {
+                Ok(Self { owner: owner.to_owned(), data: data.to_owned() })
+            }
             _ => Err(format!("expected OWNER/NAME, such as ada/patients, but found {text:?}")),
         }
     }
@@ -94,11 +93,7 @@ pub fn identifiers(inputs: &[InputName]) -> Result<Vec<String>, String> {
 
 pub(super) fn to_identifier(name: &str) -> String {
     let identifier = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-    let prefix = if name.starts_with(|c: char| c.is_ascii_digit()) {
-        "_"
-    } else {
-        ""
-    };
+    let prefix = if name.starts_with(|c: char| c.is_ascii_digit()) { "_" } else { "" };
     format!("{prefix}{}", identifier.to_ascii_lowercase())
 }
 
@@ -138,11 +133,7 @@ impl<'a> Grants<'a> {
         found.ok_or_else(|| {
             // The service lists only the parties' grants, so an owner with any listed grant is a party.
             let is_party = self.granted.iter().any(|grant| grant.owner == owner);
-            let rule = if is_party {
-                ""
-            } else {
-                ". A job's inputs must come from the contract's parties"
-            };
+            let rule = if is_party { "" } else { ". A job's inputs must come from the contract's parties" };
             self.unknown(&format!("the contract {} has no input {name}{rule}", self.contract))
         })
     }
@@ -153,10 +144,7 @@ impl<'a> Grants<'a> {
         let is_other_id = |name: &str| self.members.iter().any(|member| member.id == name);
         let is_unique = |name: &&str| self.ids_named(name).len() == 1 && !is_other_id(name);
         let name = owner.and_then(Member::name).filter(is_unique);
-        InputName {
-            owner: name.unwrap_or(&grant.owner).to_owned(),
-            data: grant.data.clone(),
-        }
+        InputName { owner: name.unwrap_or(&grant.owner).to_owned(), data: grant.data.clone() }
     }
 
     fn ids_named(&self, name: &str) -> Vec<&str> {
@@ -170,11 +158,7 @@ impl<'a> Grants<'a> {
 
     /// Lists the grants in a sentence without its full stop.
     pub(super) fn summary(&self) -> String {
-        let mut known: Vec<String> = self
-            .granted
-            .iter()
-            .map(|grant| self.name_of(grant).to_string())
-            .collect();
+        let mut known: Vec<String> = self.granted.iter().map(|grant| self.name_of(grant).to_string()).collect();
         known.sort();
         match known.as_slice() {
             [] => "No data is granted to the contract yet. An owner grants data with `cgs data provide`".to_owned(),

@@ -59,10 +59,7 @@ pub(super) fn extract_code(json: &str) -> Result<String, String> {
                  Python"
             ));
         }
-        cells.push(format!(
-            "# %% Cell {number}\n{}\n",
-            code.trim_end().replace("\r\n", "\n")
-        ));
+        cells.push(format!("# %% Cell {number}\n{}\n", code.trim_end().replace("\r\n", "\n")));
     }
     if cells.is_empty() {
         return Err("the notebook has no code".into());

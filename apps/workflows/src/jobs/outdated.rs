@@ -52,10 +52,7 @@ pub async fn stopped_by(
     let is_reader = |version: &JobVersion| {
         version.state != VersionState::Draft && version.definition.job.inputs.values().any(|input| is_replaced(&input))
     };
-    let readers = Catalogue::read(service, contract)
-        .await?
-        .versions_where(is_reader)
-        .await?;
+    let readers = Catalogue::read(service, contract).await?.versions_where(is_reader).await?;
     if readers.is_empty() {
         return Ok(Vec::new());
     }
@@ -96,17 +93,12 @@ impl JobVersion {
     /// Says why a version with runs ahead cannot use them, and what to do. Returns `None` if it can read its inputs.
     #[must_use]
     pub fn outdated_note(&self, granted: &[GrantedInput], names: &Names) -> Option<String> {
-        self.has_runs_ahead()
-            .then(|| outdated_note(&self.definition.job, granted, names))?
+        self.has_runs_ahead().then(|| outdated_note(&self.definition.job, granted, names))?
     }
 }
 
 pub(super) fn outdated_note(job: &Job, granted: &[GrantedInput], names: &Names) -> Option<String> {
-    let replaced: Vec<&JobInput> = job
-        .inputs
-        .values()
-        .filter(|input| !is_readable(input, granted))
-        .collect();
+    let replaced: Vec<&JobInput> = job.inputs.values().filter(|input| !is_readable(input, granted)).collect();
     let listed = join(replaced.iter().map(|input| input_name(input, names)).collect());
     let subject = match replaced.len() {
         0 => return None,
@@ -114,11 +106,8 @@ pub(super) fn outdated_note(job: &Job, granted: &[GrantedInput], names: &Names) 
         _ => format!("The inputs {listed} are"),
     };
     let could_follow = replaced.iter().any(|input| !input.later_versions && !input.is_code);
-    let advice = if could_follow {
-        " With --later-versions, an approval also covers an input's future versions."
-    } else {
-        ""
-    };
+    let advice =
+        if could_follow { " With --later-versions, an approval also covers an input's future versions." } else { "" };
     Some(format!(
         "{subject} no longer granted in a version that this job can read, so the job cannot run. Propose it again \
          for the current data.{advice}"
@@ -191,9 +180,6 @@ mod tests {
             assert_eq!(is_readable(&input, &[grant("2").unwrap()]), expected.is_none());
             assert!(is_readable(&input, &[grant("1").unwrap()]) && !is_readable(&input, &[]));
         }
-        assert_eq!(
-            StopReason::of(&input(true), "csv", true),
-            Some(StopReason::OtherColumns)
-        );
+        assert_eq!(StopReason::of(&input(true), "csv", true), Some(StopReason::OtherColumns));
     }
 }

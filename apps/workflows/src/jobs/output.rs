@@ -97,15 +97,8 @@ struct AnswerFields {
 #[derive(Deserialize)]
 #[serde(untagged, deny_unknown_fields)]
 enum ArchiveFields {
-    Inline {
-        content: String,
-    },
-    Stored {
-        key: String,
-        sha256: String,
-        size: u64,
-        file: String,
-    },
+    Inline { content: String },
+    Stored { key: String, sha256: String, size: u64, file: String },
 }
 
 /// Returns whether a result is the output of a run. Only a result with its description can be recognised.
@@ -128,12 +121,10 @@ impl RunAnswer {
         let version = version
             .filter(|version| version.digest == question.digest)
             .ok_or_else(|| mismatch(format!("{} is not the job that {id} ran", question.analysis)))?;
-        let (verified, content) = VerifiedResult::fetch(service, contract, result)
-            .await
-            .map_err(|why| match why {
-                OpenError::Service(why) => OutputError::Service(why),
-                other => mismatch(other.to_string()),
-            })?;
+        let (verified, content) = VerifiedResult::fetch(service, contract, result).await.map_err(|why| match why {
+            OpenError::Service(why) => OutputError::Service(why),
+            other => mismatch(other.to_string()),
+        })?;
         let mut answer = Self::verify(&content, verified.result, question, version.definition.job)?;
         if answer.job.private_outputs.is_empty() {
             return Ok(answer);
@@ -142,11 +133,7 @@ impl RunAnswer {
         let Ok(caller) = service.connection().identity() else {
             return Ok(answer);
         };
-        let own = answer
-            .job
-            .private_outputs
-            .values()
-            .filter(|output| output.recipient == caller.id());
+        let own = answer.job.private_outputs.values().filter(|output| output.recipient == caller.id());
         let public_keys: BTreeSet<String> = own.map(|output| output.key.clone()).collect();
         let mut keys = Vec::new();
         for public_key in public_keys {
@@ -166,10 +153,7 @@ impl RunAnswer {
     /// Sets the member that reads the archive, and its keys for private outputs.
     #[must_use]
     pub fn with_keys(mut self, member: &str, keys: Vec<age::Identity>) -> Self {
-        self.reader = ReaderKeys {
-            member: Some(member.to_owned()),
-            keys,
-        };
+        self.reader = ReaderKeys { member: Some(member.to_owned()), keys };
         self
     }
 
@@ -287,9 +271,7 @@ impl RunAnswer {
         encrypted: Option<&mut dyn Read>,
         destination: &mut dyn Destination,
     ) -> Result<RunOutput, OutputError> {
-        let Self {
-            manifest, job, reader, ..
-        } = self;
+        let Self { manifest, job, reader, .. } = self;
         let stored = match &self.archive {
             Archive::Inline(content) => {
                 return ArchiveReader::new(content.as_slice(), content.len() as u64).read(
@@ -322,23 +304,13 @@ impl Archive {
                 let content = STANDARD.decode(content);
                 Self::Inline(content.map_err(|_| mismatch("the archive is not valid base64"))?)
             }
-            ArchiveFields::Stored {
-                key,
-                sha256,
-                size,
-                file,
-            } => {
+            ArchiveFields::Stored { key, sha256, size, file } => {
                 let key = Zeroizing::new(STANDARD.decode(Zeroizing::new(key).as_bytes()).unwrap_or_default());
                 let key = <[u8; 32]>::try_from(key.as_slice()).map_err(|_| mismatch("the archive's key is invalid"))?;
                 if file.contains('/') || !record::is_relative_path(&file) {
                     return Err(mismatch(format!("the archive's file name {file:?} is invalid")));
                 }
-                Self::Stored(StoredArchive {
-                    file,
-                    size,
-                    sha256,
-                    key: Zeroizing::new(key),
-                })
+                Self::Stored(StoredArchive { file, size, sha256, key: Zeroizing::new(key) })
             }
         };
         let size = match &archive {
@@ -347,9 +319,7 @@ impl Archive {
         };
         let approved = job.limits.output_kib.saturating_mul(1024);
         if size != approved {
-            return Err(mismatch(format!(
-                "the archive has {size} bytes, but the job specifies {approved}"
-            )));
+            return Err(mismatch(format!("the archive has {size} bytes, but the job specifies {approved}")));
         }
         Ok(archive)
     }

@@ -33,10 +33,7 @@ impl Parameter {
         let (is_ordered, parameter) = match (parse_integer(least), parse_integer(most)) {
             (Some(least), Some(most)) => (least <= most, Self::Integer { least, most }),
             _ if is_date(least) && is_date(most) => {
-                let parameter = Self::Date {
-                    least: least.to_owned(),
-                    most: most.to_owned(),
-                };
+                let parameter = Self::Date { least: least.to_owned(), most: most.to_owned() };
                 (least <= most, parameter)
             }
             _ => {
@@ -56,9 +53,7 @@ impl Parameter {
         let mut choices: Vec<String> = Vec::new();
         for choice in list.split(',').map(str::trim) {
             if choice.is_empty() {
-                return Err(format!(
-                    "the list {list:?} has an empty choice. Use a form such as {RANGE_EXAMPLES}"
-                ));
+                return Err(format!("the list {list:?} has an empty choice. Use a form such as {RANGE_EXAMPLES}"));
             }
             if choices.iter().all(|known| known != choice) {
                 choices.push(choice.to_owned());
@@ -92,9 +87,9 @@ impl Parameter {
     pub fn admits(&self, value: &Value) -> bool {
         match self {
             Self::Integer { least, most } => value.as_i64().is_some_and(|number| (*least..=*most).contains(&number)),
-            Self::Date { least, most } => value
-                .as_str()
-                .is_some_and(|day| is_date(day) && (least.as_str()..=most.as_str()).contains(&day)),
+            Self::Date { least, most } => {
+                value.as_str().is_some_and(|day| is_date(day) && (least.as_str()..=most.as_str()).contains(&day))
+            }
             Self::Text { choices } => choices.iter().any(|choice| value.as_str() == Some(choice.as_str())),
         }
     }

@@ -75,9 +75,7 @@ impl Admission {
                 }
             }
         }
-        placement
-            .unprotected
-            .extend(inputs_in(&self.delegated).iter().map(|input| {
+        placement.unprotected.extend(inputs_in(&self.delegated).iter().map(|input| {
             format!(
                 "A clean room has delegated the key of {input}, so software on which the parties have not voted may \
                  also obtain it."
@@ -110,9 +108,7 @@ impl Placement {
 
     fn add_attested(&mut self, when: &str, kind: &EvidenceKind, part: &Map<String, Value>, accepts_simulated: bool) {
         let weaknesses = weaknesses(part, accepts_simulated);
-        let software = part
-            .iter()
-            .filter(|(claim, _)| policy_lint::identifies_software(kind, claim));
+        let software = part.iter().filter(|(claim, _)| policy_lint::identifies_software(kind, claim));
         let software = software.map(|(claim, values)| {
             let values: Vec<String> = each(values).iter().map(Value::to_string).collect();
             format!("{claim} {}", values.join(" or "))

@@ -45,12 +45,7 @@ impl FromStr for PrivateOutputOption {
         let size_kib =
             size_kib.ok_or_else(|| format!("expected a size such as 200KiB or 50MiB, but found {size:?}"))?;
         PrivateOutput::check_file(name, size_kib)?;
-        Ok(Self {
-            name: name.to_owned(),
-            recipient: recipient.to_owned(),
-            size_kib,
-            key,
-        })
+        Ok(Self { name: name.to_owned(), recipient: recipient.to_owned(), size_kib, key })
     }
 }
 
@@ -100,15 +95,9 @@ pub(super) async fn resolve(
             }
             output.key = own;
         } else if output.key.is_empty() {
-            let PrivateOutput {
-                recipient, size_kib, ..
-            } = output;
+            let PrivateOutput { recipient, size_kib, .. } = output;
             // Do not send the author for a key that the job's validation would make useless.
-            if terms
-                .results
-                .as_ref()
-                .is_some_and(|results| results.looks_early(&Principal::member(id)))
-            {
+            if terms.results.as_ref().is_some_and(|results| results.looks_early(&Principal::member(id))) {
                 return Err(invalid_job(&format!(
                     "private output {name}: {recipient} is a first reviewer or not a recipient of the contract. Use a \
                      contract in which {recipient} is a recipient and reviews last"
@@ -129,10 +118,7 @@ pub(super) async fn resolve(
 pub(super) fn add_to(job: &mut Job, outputs: BTreeMap<String, PrivateOutput>) -> client::Result<()> {
     job.limits.check().map_err(|why| invalid_job(&why))?;
     let reviewed = job.limits.output_kib;
-    let private = outputs
-        .values()
-        .map(PrivateOutput::archive_kib)
-        .fold(0, u64::saturating_add);
+    let private = outputs.values().map(PrivateOutput::archive_kib).fold(0, u64::saturating_add);
     job.limits.output_kib = reviewed.saturating_add(private);
     job.private_outputs = outputs;
     if private > 0 && matches!(job.store, OutputStore::Service {}) && job.limits.output_kib > MAX_SERVICE_OUTPUT_KIB {
@@ -150,12 +136,8 @@ fn member_id<'a>(members: &'a [Member], who: &str) -> client::Result<&'a str> {
     let named: Vec<&Member> = members.iter().filter(|member| member.name() == Some(who)).collect();
     match (members.iter().find(|member| member.id == who), named.as_slice()) {
         (Some(member), _) | (None, &[member]) => Ok(&member.id),
-        (None, []) => Err(invalid_job(&format!(
-            "the recipient {who:?} is not a member's name or ID"
-        ))),
-        (None, _) => Err(invalid_job(&format!(
-            "several members are named {who:?}. Give the recipient's ID"
-        ))),
+        (None, []) => Err(invalid_job(&format!("the recipient {who:?} is not a member's name or ID"))),
+        (None, _) => Err(invalid_job(&format!("several members are named {who:?}. Give the recipient's ID"))),
     }
 }
 
@@ -176,22 +158,11 @@ mod tests {
             aa877a0f4e74193e2ccd850a16877d0b915022c6d4fba14403420004788195cb5149914deb686316ead2e8aeb38a\
             2cb72aea81b5ecefb572000e722bdc0ae3cc39b1f2ca556058b19a66e2b0301d080ab2e2784d759ce9baef91e442";
         let key = SigningKey::from_pkcs8_der(&hex::decode(der).unwrap()).unwrap();
-        let certificate = service_certificate(
-            &key,
-            "birch",
-            Validity {
-                from: 1_700_000_000,
-                days: 1,
-            },
-        )
-        .unwrap();
+        let certificate = service_certificate(&key, "birch", Validity { from: 1_700_000_000, days: 1 }).unwrap();
         let member = Identity::new(certificate.clone(), key).unwrap();
         let service = Service::without_pin(Connection::new("https://127.0.0.1", certificate, Some(member)).unwrap());
         let public = service.output_public_key("study").await.unwrap().to_string();
-        assert!(
-            public.starts_with("age1s3sl7lyxnjpd360t5qq9tj0psk2k0a2nspwrwqkhhcfyv70x7dms"),
-            "{public}"
-        );
+        assert!(public.starts_with("age1s3sl7lyxnjpd360t5qq9tj0psk2k0a2nspwrwqkhhcfyv70x7dms"), "{public}");
         assert!(service.output_private_key("study", &public).await.unwrap().is_some());
         assert!(service.output_private_key("other", &public).await.unwrap().is_none());
     }
@@ -200,16 +171,9 @@ mod tests {
     fn option_has_a_file_a_member_a_size_and_an_optional_key() {
         let key = crypto::age::Identity::generate().unwrap().recipient();
         let option: PrivateOutputOption = format!("m.json=Birch: R=D:2MiB:{key}").parse().unwrap();
-        assert_eq!(
-            (option.recipient.as_str(), option.size_kib, option.key),
-            ("Birch: R=D", 2048, Some(key))
-        );
+        assert_eq!((option.recipient.as_str(), option.size_kib, option.key), ("Birch: R=D", 2048, Some(key)));
         assert_eq!("m=agency:1KiB".parse::<PrivateOutputOption>().unwrap().key, None);
-        assert!(
-            unresolved_private_outputs(&[option.clone(), option])
-                .unwrap_err()
-                .contains("more than once")
-        );
+        assert!(unresolved_private_outputs(&[option.clone(), option]).unwrap_err().contains("more than once"));
         for (text, expected) in [
             ("m.json", "FILE=MEMBER:SIZE"),
             ("m.json=birch", "FILE=MEMBER:SIZE"),

@@ -194,10 +194,7 @@ impl Listing {
             None => path.clone(),
         };
         let paths = self.eligible.union(&self.excluded);
-        let paths: BTreeSet<String> = paths
-            .filter(|path| !chosen.contains(path.as_str()))
-            .map(shorten)
-            .collect();
+        let paths: BTreeSet<String> = paths.filter(|path| !chosen.contains(path.as_str())).map(shorten).collect();
         paths.into_iter().collect()
     }
 }

@@ -132,12 +132,7 @@ impl PreparedJob {
         if terms.spark {
             notes.extend(Box::pin(job.engine_change_note(service)).await?);
         }
-        Ok(Self {
-            job,
-            notes,
-            modules: choice.modules,
-            columns,
-        })
+        Ok(Self { job, notes, modules: choice.modules, columns })
     }
 }
 
@@ -184,9 +179,7 @@ impl NewJob {
         private: BTreeMap<String, PrivateOutput>,
     ) -> client::Result<Self> {
         let script = script.on(options.engine);
-        script
-            .check_spark_parameters(options.parameters.keys())
-            .map_err(|why| invalid_job(&why))?;
+        script.check_spark_parameters(options.parameters.keys()).map_err(|why| invalid_job(&why))?;
         let name = options.name.clone().unwrap_or(script.default_name);
         if !is_job_name(&name) {
             return Err(invalid_job(&format!(
@@ -339,8 +332,5 @@ fn choose_store(
              service or the host as the store"
         ))
     })?;
-    Ok(OutputStore::Owner {
-        input: identifier.clone(),
-        location,
-    })
+    Ok(OutputStore::Owner { input: identifier.clone(), location })
 }

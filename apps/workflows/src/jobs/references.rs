@@ -5,16 +5,7 @@ use std::collections::BTreeSet;
 use super::{script::Script, sql_tokens::tokens};
 
 /// Keywords that a table follows.
-const BEFORE_TABLE: [&str; 8] = [
-    "from",
-    "join",
-    "table",
-    "copy",
-    "pivot",
-    "unpivot",
-    "describe",
-    "summarize",
-];
+const BEFORE_TABLE: [&str; 8] = ["from", "join", "table", "copy", "pivot", "unpivot", "describe", "summarize"];
 
 /// Keywords that end a list of tables.
 const AFTER_TABLES: [&str; 16] = [
@@ -70,10 +61,7 @@ fn python_references(text: &str) -> impl Iterator<Item = String> {
     let uses = lines.flat_map(|line| line.split("cgs_job.").skip(1));
     uses.filter_map(|after| {
         let argument = after.strip_prefix("table(").or_else(|| after.strip_prefix("inputs["))?;
-        let (name, rest) = argument
-            .trim_start()
-            .strip_prefix(['"', '\''])?
-            .split_once(['"', '\''])?;
+        let (name, rest) = argument.trim_start().strip_prefix(['"', '\''])?.split_once(['"', '\''])?;
         rest.trim_start().starts_with([')', ']', ',']).then(|| name.to_owned())
     })
 }
@@ -150,43 +138,15 @@ mod tests {
     #[test]
     fn only_tables_that_the_script_does_not_define_are_references() {
         for (kind, text, expected) in [
-            (
-                Sql,
-                "SELECT x, y FROM A JOIN \"b\" USING (x, y), c AS d ORDER BY x, y",
-                "a b c",
-            ),
-            (
-                Sql,
-                "FROM (a JOIN b ON f(x, y)), (SELECT x, y FROM c) t(x, y), range(3)",
-                "a b c",
-            ),
-            (
-                Sql,
-                "SELECT 'from x\\', extract(day FROM y) /* from z */ FROM a -- join w",
-                "a",
-            ),
-            (
-                Sql,
-                "FROM a WHERE x IS DISTINCT FROM y AND x IN (SELECT x FROM b)",
-                "a b",
-            ),
-            (
-                Sql,
-                "WITH a AS (FROM a), t(x) AS MATERIALIZED (FROM b) FROM a, t",
-                "a b",
-            ),
-            (
-                Sql,
-                "CREATE OR REPLACE TEMP TABLE t AS FROM a; COPY t TO 'x'; COPY b (x) TO 'y'",
-                "a b",
-            ),
+            (Sql, "SELECT x, y FROM A JOIN \"b\" USING (x, y), c AS d ORDER BY x, y", "a b c"),
+            (Sql, "FROM (a JOIN b ON f(x, y)), (SELECT x, y FROM c) t(x, y), range(3)", "a b c"),
+            (Sql, "SELECT 'from x\\', extract(day FROM y) /* from z */ FROM a -- join w", "a"),
+            (Sql, "FROM a WHERE x IS DISTINCT FROM y AND x IN (SELECT x FROM b)", "a b"),
+            (Sql, "WITH a AS (FROM a), t(x) AS MATERIALIZED (FROM b) FROM a, t", "a b"),
+            (Sql, "CREATE OR REPLACE TEMP TABLE t AS FROM a; COPY t TO 'x'; COPY b (x) TO 'y'", "a b"),
             (Sql, "PIVOT a ON x, y; FROM 'inputs/b.csv', other.c", "a"),
             (SparkSql, "SELECT 'it\\'s from x' FROM `a`", "a"),
-            (
-                Python,
-                "cgs_job.table('a'), cgs_job.inputs[\"b\"]\n# cgs_job.table('c')\ncgs_job.table('d' + x)",
-                "a b",
-            ),
+            (Python, "cgs_job.table('a'), cgs_job.inputs[\"b\"]\n# cgs_job.table('c')\ncgs_job.table('d' + x)", "a b"),
         ] {
             let found = Vec::from_iter(Script::new(kind, text).unwrap().input_references());
             assert_eq!(found.join(" "), expected, "{text}");

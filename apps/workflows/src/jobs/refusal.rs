@@ -4,11 +4,7 @@
 use client::ClientError;
 
 pub(super) fn refusal(status: u16, code: &str, why: &str) -> ClientError {
-    ClientError::Refused {
-        status,
-        code: code.to_owned(),
-        message: text_diff::sentence(why),
-    }
+    ClientError::Refused { status, code: code.to_owned(), message: text_diff::sentence(why) }
 }
 
 pub(super) fn invalid_job(why: &str) -> ClientError {

@@ -131,9 +131,7 @@ pub fn explain_start_failure(code: &str) -> String {
 #[must_use]
 pub fn repetition_note(question: &Question) -> Option<String> {
     let count = question.executions.filter(|count| *count > 1)?;
-    Some(format!(
-        "The script was started {count} times, because the run was interrupted. The run counts once."
-    ))
+    Some(format!("The script was started {count} times, because the run was interrupted. The run counts once."))
 }
 
 impl JobVersion {
@@ -188,13 +186,7 @@ impl Run {
     /// 404 `RunNotFound`, or a failed request to the service.
     pub async fn find(service: &Service, contract: &str, id: &str) -> client::Result<Self> {
         let run = Self::read(service, contract, id).await?;
-        run.ok_or_else(|| {
-            refusal(
-                404,
-                "RunNotFound",
-                &format!("the contract {contract} has no run {id:?}"),
-            )
-        })
+        run.ok_or_else(|| refusal(404, "RunNotFound", &format!("the contract {contract} has no run {id:?}")))
     }
 
     /// Lists the runs of one job or of all the contract's jobs, newest first.
@@ -239,13 +231,7 @@ impl Run {
     /// See [`Service::cancel_run`].
     pub async fn cancel(&self, service: &Service) -> client::Result<Self> {
         let question = service.cancel_run(&self.contract, &self.question.id).await?;
-        Ok(Self {
-            stage: RunStage::Cancelled,
-            question,
-            blocked: None,
-            progress: None,
-            ..self.clone()
-        })
+        Ok(Self { stage: RunStage::Cancelled, question, blocked: None, progress: None, ..self.clone() })
     }
 
     async fn from_questions(
@@ -278,11 +264,7 @@ impl Run {
     fn with_obstacles(self, obstacles: &Obstacles, version: &JobVersion) -> Self {
         let blocked = obstacles.find(&self.question, &version.definition.job);
         let progress = obstacles.progress(&self.question).filter(|_| blocked.is_none());
-        Self {
-            blocked,
-            progress,
-            ..self
-        }
+        Self { blocked, progress, ..self }
     }
 
     async fn with_result(service: &Service, version: &JobVersion, question: Question) -> client::Result<Self> {
@@ -325,10 +307,7 @@ impl Run {
             stage,
             progress: None,
             question,
-            next_reviewers: terms
-                .zip(pending)
-                .map(|(terms, result)| next_reviewers(terms, result))
-                .unwrap_or_default(),
+            next_reviewers: terms.zip(pending).map(|(terms, result)| next_reviewers(terms, result)).unwrap_or_default(),
             result,
             awaited,
             blocked: None,
@@ -341,11 +320,7 @@ impl Run {
     /// Returns the run's state for a list.
     #[must_use]
     pub fn label(&self) -> &'static str {
-        if self.blocked.is_some() {
-            "blocked"
-        } else {
-            self.stage.label()
-        }
+        if self.blocked.is_some() { "blocked" } else { self.stage.label() }
     }
 
     /// See [`repetition_note`].
@@ -366,10 +341,9 @@ impl Run {
         match self.stage {
             RunStage::Waiting => "The run is waiting for the contract's job runner.".to_owned(),
             RunStage::Running => "The runner has started the script.".to_owned(),
-            RunStage::InReview => format!(
-                "The script has ended. Its output awaits review by {}.",
-                list_members(&self.awaited, names)
-            ),
+            RunStage::InReview => {
+                format!("The script has ended. Its output awaits review by {}.", list_members(&self.awaited, names))
+            }
             RunStage::Released => "All reviewers have approved the output, so its recipients can open it.".to_owned(),
             RunStage::Rejected => {
                 let reviewer = self.result.as_ref().and_then(|result| result.rejected_by.as_deref());
@@ -384,11 +358,7 @@ impl Run {
                 )
             }
             RunStage::Cancelled => {
-                let member = self
-                    .question
-                    .cancelled_by
-                    .as_deref()
-                    .map_or("a member", |id| names.of(id));
+                let member = self.question.cancelled_by.as_deref().map_or("a member", |id| names.of(id));
                 let effect = match self.question.begun {
                     Some(_) => "after it had started, so it counts",
                     None => "before it started, so it does not count",

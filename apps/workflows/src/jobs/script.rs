@@ -55,11 +55,7 @@ impl Script {
     /// Returns the script in the language that `engine` executes.
     #[must_use]
     pub fn on(self, engine: Engine) -> Self {
-        let plain = if self.kind.is_sql() {
-            ScriptKind::Sql
-        } else {
-            ScriptKind::Python
-        };
+        let plain = if self.kind.is_sql() { ScriptKind::Sql } else { ScriptKind::Python };
         let kind = if engine.is_spark() { plain.on_spark() } else { plain };
         Self { kind, ..self }
     }
@@ -106,11 +102,7 @@ impl Script {
     pub fn read(path: &Path) -> Result<Self, String> {
         let (kind, default_name) = kind_and_name(path)?;
         let is_notebook = is_notebook(&path.to_string_lossy());
-        let limit = if is_notebook {
-            MAX_NOTEBOOK_BYTES
-        } else {
-            MAX_FILE_BYTES
-        };
+        let limit = if is_notebook { MAX_NOTEBOOK_BYTES } else { MAX_FILE_BYTES };
         let text = File::open(path).and_then(|file| strict_input::text::read(file, limit));
         let text = text.map_err(|why| match why.kind() {
             std::io::ErrorKind::FileTooLarge if !is_notebook => format!(
@@ -141,14 +133,7 @@ impl Script {
     fn from_text(kind: ScriptKind, text: String, is_notebook: bool) -> Result<Self, String> {
         let text = if is_notebook { extract_code(&text)? } else { text };
         check_script(&text)?;
-        Ok(Self {
-            kind,
-            text,
-            default_name: String::new(),
-            main: None,
-            files: BTreeMap::new(),
-            left_out: Vec::new(),
-        })
+        Ok(Self { kind, text, default_name: String::new(), main: None, files: BTreeMap::new(), left_out: Vec::new() })
     }
 }
 
@@ -192,11 +177,7 @@ pub(super) fn hidden_characters(script: &str) -> Vec<HiddenCharacter> {
     let mut found = Vec::new();
     for (text, line) in script.lines().zip(1..) {
         let hidden = text.chars().zip(1..).filter(|(character, _)| is_hidden(*character));
-        found.extend(hidden.map(|(character, column)| HiddenCharacter {
-            line,
-            column,
-            character,
-        }));
+        found.extend(hidden.map(|(character, column)| HiddenCharacter { line, column, character }));
     }
     found
 }

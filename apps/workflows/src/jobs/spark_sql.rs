@@ -33,11 +33,7 @@ mod tests {
 
     #[test]
     fn dollar_parameter_is_refused_outside_quotes_and_comments() {
-        let check = |kind, text: &str| {
-            Script::new(kind, text)
-                .unwrap()
-                .check_spark_parameters(&["age".to_owned()])
-        };
+        let check = |kind, text: &str| Script::new(kind, text).unwrap().check_spark_parameters(&["age".to_owned()]);
         let valid = r#"select :age, 'é\' $age', "$age", `$age`, r'\', '$age' /* /* € */ $age */ € -- it's $age"#;
         assert_eq!(check(ScriptKind::SparkSql, valid), Ok(()));
         let invalid = format!("{valid}\nwhere a>$age");

@@ -93,9 +93,7 @@ pub async fn assemble(
     let text = file.to_text()?;
     let verified = verify(text.as_bytes(), certificate)?;
     if verified.contract_id != contract || verified.run_id != run {
-        return Err(StatementError::mismatch(
-            "the service returned the records of a different run",
-        ));
+        return Err(StatementError::mismatch("the service returned the records of a different run"));
     }
     Ok(ExportedStatement { text, verified })
 }
@@ -113,9 +111,6 @@ pub fn find_file<'a>(output: &'a RunOutput, name: &str) -> Result<&'a FileRecord
         if private.any(|file| file.name == short && file.content != PrivateContent::Absent) {
             return StatementError::PrivateOutput(short.to_owned());
         }
-        StatementError::NoSuchFile {
-            name: name.to_owned(),
-            available: files().map(|file| file.name.clone()).collect(),
-        }
+        StatementError::NoSuchFile { name: name.to_owned(), available: files().map(|file| file.name.clone()).collect() }
     })
 }

@@ -112,9 +112,7 @@ impl Target {
         let unpacks = has_archives && can_unpack && !job.reads_archive_files();
         let lacks_locks = match self.support {
             Support::Scripts => Some("service"),
-            _ => runner
-                .filter(|runner| runner.environment.is_none())
-                .map(|_| "contract's runner"),
+            _ => runner.filter(|runner| runner.environment.is_none()).map(|_| "contract's runner"),
         };
         if let Some(older) = lacks_locks {
             if job.queries_directory() && !unpacks {
@@ -125,17 +123,10 @@ impl Target {
                 "The {older} does not support locked environments, so the job uses whichever libraries the runner \
                  has. Its imports were not checked."
             );
-            return Ok(Choice {
-                unpacks,
-                notes: job.notes(note, unpacks),
-                ..Choice::default()
-            });
+            return Ok(Choice { unpacks, notes: job.notes(note, unpacks), ..Choice::default() });
         }
         if has_archives && job.script.opens_archives() {
-            return Ok(Choice {
-                notes: vec![PACKED_NOTE.into()],
-                ..Choice::default()
-            });
+            return Ok(Choice { notes: vec![PACKED_NOTE.into()], ..Choice::default() });
         }
         let locked = self.locked(job)?;
         // A runner that starts later may have no lock, and would never be offered a locked job.
@@ -188,10 +179,7 @@ impl Target {
         }
         let runner = self.runner_for(job.engine);
         let announced = runner.map(|runner| runner.environment.as_ref());
-        let environment = match (
-            job.environment,
-            announced.flatten().filter(|_| !self.has_fixed_defaults()),
-        ) {
+        let environment = match (job.environment, announced.flatten().filter(|_| !self.has_fixed_defaults())) {
             (EnvironmentChoice::Lock(lock), _) => lock.environment().clone(),
             (EnvironmentChoice::Same(environment), _) | (_, Some(environment)) => environment.clone(),
             (_, None) => {
@@ -199,14 +187,8 @@ impl Target {
                 lock.map_err(|why| invalid_job(&why))?.environment().clone()
             }
         };
-        job.engine
-            .check_environment(&environment)
-            .map_err(|why| invalid_job(&why))?;
-        let noun = if job.engine.is_spark() {
-            "Spark runner"
-        } else {
-            "runner"
-        };
+        job.engine.check_environment(&environment).map_err(|why| invalid_job(&why))?;
+        let noun = if job.engine.is_spark() { "Spark runner" } else { "runner" };
         let matching = match self.has_fixed_defaults() {
             true => self.runners_for(job.engine).rfind(|runner| runner.has(&environment)),
             false => runner.filter(|runner| runner.has(&environment)),
@@ -220,10 +202,7 @@ impl Target {
                 other.map_or_else(|| "no environment".to_owned(), environment_label)
             ),
         };
-        let note = format!(
-            "The job uses the environment {}{remark}.",
-            environment_label(&environment)
-        );
+        let note = format!("The job uses the environment {}{remark}.", environment_label(&environment));
         // A runner lists only the modules of its main environment.
         let listing = matching.filter(|runner| runner.environment.as_ref() == Some(&environment));
         Ok(Choice {
@@ -243,9 +222,7 @@ impl Requirements<'_> {
     }
 
     fn has_parts(&self) -> bool {
-        self.inputs
-            .values()
-            .any(|input| input.format.rsplit('.').next() == Some("parts"))
+        self.inputs.values().any(|input| input.format.rsplit('.').next() == Some("parts"))
     }
 
     fn reads_archive_files(&self) -> bool {
@@ -265,9 +242,7 @@ impl Requirements<'_> {
     fn notes(&self, first: String, is_unpacked: bool) -> Vec<String> {
         let about = |identifier: &str| match is_unpacked {
             true => unpacking_note(identifier, "tar"),
-            false => Some(format!(
-                "The input {identifier} arrives as the file inputs/{identifier}.tar."
-            )),
+            false => Some(format!("The input {identifier} arrives as the file inputs/{identifier}.tar.")),
         };
         [first].into_iter().chain(self.archives().filter_map(about)).collect()
     }
@@ -303,11 +278,7 @@ mod tests {
         };
         let format = ["tar", "parts"].into_iter().find(|format| has(format)).unwrap_or("csv");
         let input = json!({"owner": "a", "data": "claims", "format": format, "version": ""});
-        let kind = if has("sql") {
-            ScriptKind::Sql
-        } else {
-            ScriptKind::Python
-        };
+        let kind = if has("sql") { ScriptKind::Sql } else { ScriptKind::Python };
         let lock = traits.split(' ').filter(|word| *word != "sql").find_map(Lock::named);
         let choice = target.choose(&Requirements {
             script: &Script::new(kind, &format!("claims {traits}")).unwrap(),
@@ -325,11 +296,7 @@ mod tests {
 
     fn assert_choices(cases: &[(Support, &str, &str, &str)]) {
         for &(support, runners, traits, expected) in cases {
-            assert_eq!(
-                choose(support, runners, traits),
-                expected,
-                "{support:?}, {runners}, {traits}"
-            );
+            assert_eq!(choose(support, runners, traits), expected, "{support:?}, {runners}, {traits}");
         }
     }
 

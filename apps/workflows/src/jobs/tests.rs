@@ -43,40 +43,20 @@ fn input_names(texts: &[&str]) -> Vec<InputName> {
 }
 
 fn reading(inputs: &[&str]) -> JobOptions {
-    JobOptions {
-        inputs: input_names(inputs),
-        ..JobOptions::default()
-    }
+    JobOptions { inputs: input_names(inputs), ..JobOptions::default() }
 }
 
 fn build(options: &JobOptions) -> client::Result<NewJob> {
-    let grants = Grants {
-        contract: "study",
-        members: &members(),
-        granted: &granted(),
-    };
+    let grants = Grants { contract: "study", members: &members(), granted: &granted() };
     let script = Script::from_file("My model.v2.py", b"print(1)\n".to_vec()).unwrap();
     let lock = Lock::named("spark").filter(|_| options.engine.is_spark());
-    let choice = Choice {
-        environment: lock.map(|lock| lock.environment().clone()),
-        ..Choice::default()
-    };
-    NewJob::build(
-        script,
-        options,
-        &grants,
-        result_terms(&["b2"], &[]),
-        &choice,
-        BTreeMap::new(),
-    )
+    let choice = Choice { environment: lock.map(|lock| lock.environment().clone()), ..Choice::default() };
+    NewJob::build(script, options, &grants, result_terms(&["b2"], &[]), &choice, BTreeMap::new())
 }
 
 fn definition() -> JobDefinition {
     let ranges = ["depth=1..10", "day=2025-01-01..2025-12-31", "mode=fast"].map(str::to_owned);
-    let options = JobOptions {
-        parameters: parse_parameters(&ranges).unwrap(),
-        ..reading(&["ada/patients"])
-    };
+    let options = JobOptions { parameters: parse_parameters(&ranges).unwrap(), ..reading(&["ada/patients"]) };
     build(&options).unwrap().definition
 }
 
@@ -94,10 +74,7 @@ fn approval(definition: &JobDefinition, tables: Vec<PublishedTable>) -> Approval
 }
 
 fn admitting(policy: Value) -> Admission {
-    Admission {
-        policy: serde_json::from_value(policy).unwrap(),
-        ..Admission::default()
-    }
+    Admission { policy: serde_json::from_value(policy).unwrap(), ..Admission::default() }
 }
 
 fn project(environment: &str, files: &[(&str, &str)]) -> JobDefinition {
@@ -109,12 +86,8 @@ fn project(environment: &str, files: &[(&str, &str)]) -> JobDefinition {
 }
 
 fn approval_under(admission: Admission, definition: &JobDefinition, tables: Vec<PublishedTable>) -> ApprovalFacts {
-    let surroundings = Surroundings {
-        tables,
-        granted: Some(granted()),
-        has_same_result_terms: true,
-        admission: Some(admission),
-    };
+    let surroundings =
+        Surroundings { tables, granted: Some(granted()), has_same_result_terms: true, admission: Some(admission) };
     ApprovalFacts::new(definition, &surroundings, &Names::new(&members()))
 }
 
@@ -143,15 +116,7 @@ fn ranges_are_parsed_or_refused() {
         assert_eq!(Parameter::parse(text).unwrap().to_text(), text);
     }
     assert_eq!(Parameter::parse("1, 2,1").unwrap().to_string(), r#"one of "1", "2""#);
-    for text in [
-        "10..1",
-        "0.1..0.5",
-        "1..",
-        "2025-02-30..2025-03-01",
-        "0..9007199254740992",
-        "",
-        "a,,b",
-    ] {
+    for text in ["10..1", "0.1..0.5", "1..", "2025-02-30..2025-03-01", "0..9007199254740992", "", "a,,b"] {
         assert!(Parameter::parse(text).is_err(), "{text}");
     }
     assert!(parse_parameters(&["a=1..2".into(), "a=3..4".into()]).is_err());
@@ -191,11 +156,7 @@ fn inputs_get_identifiers_and_pinned_versions() {
     assert_eq!((new.name.as_str(), job.runs), ("My-model-v2", 1));
     let inputs = job.inputs.iter();
     let inputs = Vec::from_iter(inputs.map(|(name, input)| (name.as_str(), input.is_code, input.later_versions)));
-    let expected = [
-        ("_2025_model", true, false),
-        ("ada_patients", false, false),
-        ("birch_patients", false, true),
-    ];
+    let expected = [("_2025_model", true, false), ("ada_patients", false, false), ("birch_patients", false, true)];
     assert_eq!(inputs, expected);
     assert!(matches!(&job.store, OutputStore::Owner { input, .. } if input == "ada_patients"));
     let kinds = specific_warnings(&approval(&new.definition, Vec::new()));
@@ -207,17 +168,10 @@ fn inputs_get_identifiers_and_pinned_versions() {
 
 #[test]
 fn unusable_input_or_store_is_refused_with_the_fix() {
-    let stored_at = |store: &str| JobOptions {
-        store: store.parse().unwrap(),
-        ..reading(&["birch/Patients"])
-    };
+    let stored_at = |store: &str| JobOptions { store: store.parse().unwrap(), ..reading(&["birch/Patients"]) };
     for (options, code, expected) in [
         (reading(&["ada/claims"]), "UnknownInput", "ada/old, ada/patients, birch"),
-        (
-            reading(&["cedar/stocks"]),
-            "UnknownInput",
-            "must come from the contract's parties",
-        ),
+        (reading(&["cedar/stocks"]), "UnknownInput", "must come from the contract's parties"),
         (reading(&["twin/visits"]), "UnknownInput", "c3/visits"),
         (reading(&["ada/old"]), "InputNotVersioned", "cgs data grant"),
         (reading(&["c3/visits"]), "InvalidJob", "does not review"),
@@ -245,16 +199,10 @@ fn inputs_are_inferred_only_if_they_are_unambiguous() {
     };
     let jobs = Some(Purpose::Jobs);
     let none = JobOptions::default;
-    let later = JobOptions {
-        later_versions: input_names(&["ada/patients"]),
-        ..none()
-    };
+    let later = JobOptions { later_versions: input_names(&["ada/patients"]), ..none() };
     assert_eq!(infer(jobs, "FROM visits, patients", later), "c3/visits");
     assert_eq!(infer(jobs, "FROM visits", reading(&["ada/old"])), "ada/old");
-    assert_eq!(
-        infer(jobs, "FROM ada_patients, birch_patients", none()),
-        "ada/patients birch/Patients"
-    );
+    assert_eq!(infer(jobs, "FROM ada_patients, birch_patients", none()), "ada/patients birch/Patients");
     assert!(infer(jobs, "FROM patients", none()).contains("ada/patients and birch/Patients"));
     assert!(infer(jobs, "FROM visit", none()).contains("c3/visits"));
     assert_eq!(infer(None, "FROM visits", none()), "c3/visits");
@@ -272,10 +220,7 @@ fn owners_are_told_what_a_failed_run_on_an_imported_table_shows() {
         (false, true, json!("summary"), "not its message"),
         (true, true, json!("details"), "whole message"),
     ] {
-        let options = JobOptions {
-            error_details,
-            ..JobOptions::default()
-        };
+        let options = JobOptions { error_details, ..JobOptions::default() };
         assert_eq!(options.error_output(false).is_err(), error_details);
         imported.job.errors = options.error_output(is_supported).unwrap();
         assert_eq!(imported.to_document()["analysis"]["job"]["errors"], field);
@@ -318,10 +263,7 @@ fn approval_warns_about_disguised_code_replaced_inputs_and_budgets() {
         "data": "ada/patients", "budget": "privacy", "person": {"column": "email", "kind": "email"}, "rows": "one",
         "columns": {"age": {"type": "integer", "least": 0, "most": 99}},
     }});
-    let documents = [
-        document("study.people", "a1", &table),
-        document("study.fake", "b2", &table),
-    ];
+    let documents = [document("study.people", "a1", &table), document("study.fake", "b2", &table)];
     let shown = approval(&job, PublishedTable::all_in("study", &Terms::default(), &documents));
     let expected = [
         WarningKind::HiddenCharacters,
@@ -396,22 +338,10 @@ fn run_stage_follows_the_question_and_then_the_review() {
         let result =
             reviewed.map(|state| json!({"id": "r", "state": state, "commitment": "", "needs": 2, "approvals": ["a1"]}));
         let result = result.map(|result| serde_json::from_value(result).unwrap());
-        let run = Run::new(
-            &version,
-            serde_json::from_value(question).unwrap(),
-            result,
-            Some(&terms),
-        );
+        let run = Run::new(&version, serde_json::from_value(question).unwrap(), result, Some(&terms));
         assert_eq!((run.stage, run.awaited.concat().as_str()), (stage, awaited));
         let replaced = Run::new(&version, run.question, run.result, None);
-        assert_eq!(
-            replaced.stage,
-            if stage == RunStage::InReview {
-                RunStage::Expired
-            } else {
-                stage
-            }
-        );
+        assert_eq!(replaced.stage, if stage == RunStage::InReview { RunStage::Expired } else { stage });
         assert!(replaced.awaited.is_empty());
     }
 }
@@ -430,21 +360,12 @@ fn language_must_match_the_fields_of_the_job() {
 fn every_file_has_its_own_diff_and_warnings() {
     let old = project("standard", &[("a.py", "1\n"), ("b.py", "2\n"), ("script.py", "")]);
     let new = project("ml", &[("a.py", "1\u{202e}\n"), ("b.py", "2\n"), ("c.py", "")]);
-    let changes = |old, new| {
-        json!(Vec::from_iter(
-            changed_files(old, new).iter().map(|file| (&file.path, file.change))
-        ))
-    };
-    assert_eq!(
-        changes(&old, &new),
-        json!([["a.py", "changed"], ["c.py", "added"], ["script.py", "removed"]])
-    );
+    let changes =
+        |old, new| json!(Vec::from_iter(changed_files(old, new).iter().map(|file| (&file.path, file.change))));
+    assert_eq!(changes(&old, &new), json!([["a.py", "changed"], ["c.py", "added"], ["script.py", "removed"]]));
     assert!(changed_files(&old, &new)[0].diff.contains("+1\\u{202e}"));
     let single = definition();
-    assert_eq!(
-        changes(&single, &new),
-        json!([["a.py", "added"], ["b.py", "added"], ["c.py", "added"]])
-    );
+    assert_eq!(changes(&single, &new), json!([["a.py", "added"], ["b.py", "added"], ["c.py", "added"]]));
     assert_eq!(changes(&old, &single)[0], json!(["script.py", "changed"]));
     let shown = approval(&new, Vec::new());
     assert_eq!(specific_warnings(&shown), [WarningKind::HiddenCharacters]);
@@ -458,24 +379,12 @@ fn every_file_has_its_own_diff_and_warnings() {
 fn approval_warns_about_private_outputs_and_custom_environments() {
     use WarningKind::{CustomEnvironment, PrivateOutputWithCode, UnreadCode};
     let mut new = project("ml", &[]);
-    let output = PrivateOutput {
-        recipient: "b2".into(),
-        key: "age1".into(),
-        size_kib: 9,
-    };
+    let output = PrivateOutput { recipient: "b2".into(), key: "age1".into(), size_kib: 9 };
     new.job.private_outputs.insert("model.json".into(), output);
-    assert_eq!(
-        specific_warnings(&approval(&new, Vec::new())),
-        [WarningKind::PrivateOutput]
-    );
+    assert_eq!(specific_warnings(&approval(&new, Vec::new())), [WarningKind::PrivateOutput]);
     new.job.inputs.get_mut("patients").unwrap().is_code = true;
     new.job.environment.as_mut().unwrap().packages.remove("pandas");
-    let expected = [
-        CustomEnvironment,
-        UnreadCode,
-        WarningKind::PrivateOutput,
-        PrivateOutputWithCode,
-    ];
+    let expected = [CustomEnvironment, UnreadCode, WarningKind::PrivateOutput, PrivateOutputWithCode];
     assert_eq!(specific_warnings(&approval(&new, Vec::new())), expected);
 }
 
@@ -483,11 +392,7 @@ fn approval_warns_about_private_outputs_and_custom_environments() {
 fn approval_of_a_spark_job_states_its_runners_and_its_leak() {
     use WarningKind::{SparkSqlCode, SparkTraffic};
     let engine = Engine::Spark { workers: 8 };
-    let options = JobOptions {
-        engine,
-        limits: engine.default_limits(),
-        ..reading(&["ada/patients"])
-    };
+    let options = JobOptions { engine, limits: engine.default_limits(), ..reading(&["ada/patients"]) };
     let old = build(&options).unwrap().definition;
     assert_eq!(old.to_document()["analysis"]["language"], "job_3");
     let shown = approval(&old, Vec::new());
@@ -499,15 +404,9 @@ fn approval_of_a_spark_job_states_its_runners_and_its_leak() {
     let mut new = old.clone();
     new.job.kind = ScriptKind::SparkSql;
     new.job.workers = Some(1);
-    assert_eq!(
-        specific_warnings(&approval(&new, Vec::new())),
-        [SparkTraffic, SparkSqlCode]
-    );
+    assert_eq!(specific_warnings(&approval(&new, Vec::new())), [SparkTraffic, SparkSqlCode]);
     let (_, added) = changed_facts(&old, &new, &Names::new(&members()));
-    assert_eq!(
-        Vec::from_iter(added.iter().map(|fact| fact.label)),
-        ["Language", "Engine"]
-    );
+    assert_eq!(Vec::from_iter(added.iter().map(|fact| fact.label)), ["Language", "Engine"]);
 }
 
 #[test]
@@ -520,18 +419,9 @@ fn approval_says_where_the_job_runs_and_who_can_read_its_inputs() {
     let next = serde_json::from_value(json!({"from": "2099-01-01T00:00:00Z", "policy": host})).unwrap();
     let sample = json!({HOST_DATA: client::protection::ALLOW_ALL_HOST_DATA});
     let debuggable = json!({HOST_DATA: [measurement], "x-ms-sevsnpvm-is-debuggable": [false, true]});
-    let allowed = Admission {
-        on_trusted_hosts: secrets(),
-        ..admitting(host.clone())
-    };
-    let delegated = Admission {
-        delegated: secrets(),
-        ..attested()
-    };
-    let simulated = Admission {
-        accepts_simulated: true,
-        ..attested()
-    };
+    let allowed = Admission { on_trusted_hosts: secrets(), ..admitting(host.clone()) };
+    let delegated = Admission { delegated: secrets(), ..attested() };
+    let simulated = Admission { accepts_simulated: true, ..attested() };
     for (admission, warning, expected) in [
         (attested(), None, measurement.as_str()),
         (Admission::default(), Some(UnknownRunner), "admits no clean room"),
@@ -539,11 +429,7 @@ fn approval_says_where_the_job_runs_and_who_can_read_its_inputs() {
         (allowed, Some(TrustedHost), "can read ada/patients."),
         (Admission { next, ..attested() }, Some(TrustedHost), "2099"),
         (admitting(sample), Some(UnprotectedRunner), "sample evidence"),
-        (
-            admitting(json!({"sample-svn": ["1"]})),
-            Some(UnprotectedRunner),
-            "forged",
-        ),
+        (admitting(json!({"sample-svn": ["1"]})), Some(UnprotectedRunner), "forged"),
         (admitting(debuggable), Some(UnprotectedRunner), "debug mode"),
         (delegated, Some(UnprotectedRunner), "the key of ada/patients"),
         (simulated, Some(UnprotectedRunner), "simulated"),

@@ -169,16 +169,8 @@ impl ApprovalFacts {
     pub fn essentials(&self, definition: &JobDefinition) -> Vec<Fact> {
         let job = &definition.job;
         let warns = |kind| self.warnings.iter().any(|warning| warning.kind == kind);
-        let machines = self
-            .facts
-            .iter()
-            .filter(|fact| fact.kind == FactKind::Placement)
-            .count();
-        let trusted_hosts = self
-            .warnings
-            .iter()
-            .filter(|warning| warning.kind == WarningKind::TrustedHost)
-            .count();
+        let machines = self.facts.iter().filter(|fact| fact.kind == FactKind::Placement).count();
+        let trusted_hosts = self.warnings.iter().filter(|warning| warning.kind == WarningKind::TrustedHost).count();
         let is_essential = |fact: &&Fact| match fact.kind {
             FactKind::Environment | FactKind::Packages => {
                 job.environment.is_none() || warns(WarningKind::CustomEnvironment)
@@ -235,19 +227,11 @@ impl ApprovalFacts {
             budgets: Vec::new(),
         };
         for file in definition.source_files() {
-            let subject = if definition.job.main.is_some() {
-                format!("The file {}", file.path)
-            } else {
-                "The script".to_owned()
-            };
+            let subject =
+                if definition.job.main.is_some() { format!("The file {}", file.path) } else { "The script".to_owned() };
             approval.warn_about_file(&file, &subject);
         }
-        if definition
-            .job
-            .environment
-            .as_ref()
-            .is_some_and(|environment| environment_name(environment).is_none())
-        {
+        if definition.job.environment.as_ref().is_some_and(|environment| environment_name(environment).is_none()) {
             let text = "This version of cgs does not ship the job's environment. Its packages can run code outside the \
                         sandbox, so you must trust them as you trust the runner. Ask for the lock file, and compare \
                         its SHA-256 digest.";
@@ -378,11 +362,7 @@ impl ApprovalFacts {
             }
             self.warn(WarningKind::PrivateOutput, text);
         }
-        for input in job
-            .inputs
-            .values()
-            .filter(|input| input.is_code && !job.private_outputs.is_empty())
-        {
+        for input in job.inputs.values().filter(|input| input.is_code && !job.private_outputs.is_empty()) {
             let text = format!(
                 "The job has both a private output and the code input {}. If the script executes that input, it can \
                  copy rows into the private output, and neither the code that you read nor the review will show it.",

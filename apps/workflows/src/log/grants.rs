@@ -44,10 +44,10 @@ impl Grants {
                     "subject": change.id,
                     "text": "stored",
                 });
-                entries.push(serde_json::from_value(entry).map_err(|why| ClientError::Malformed {
-                    what: "the list of changes",
-                    why: why.to_string(),
-                })?);
+                entries.push(
+                    serde_json::from_value(entry)
+                        .map_err(|why| ClientError::Malformed { what: "the list of changes", why: why.to_string() })?,
+                );
             }
         }
         entries.sort_by_cached_key(newest_first);

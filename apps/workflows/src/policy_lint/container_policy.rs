@@ -26,10 +26,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 /// Terraform, Kubernetes pod specs and JSON with comments.
 static IN_TEMPLATE: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let names = r"(?:cce_?policy|agent\.policy|lcow\.securitypolicy)";
-    Regex::new(&format!(
-        r#"(?i){names}["']?\s*[:=]\s*(?:["']([^"']*)["']|([A-Za-z0-9+/=]+))"#
-    ))
-    .ok()
+    Regex::new(&format!(r#"(?i){names}["']?\s*[:=]\s*(?:["']([^"']*)["']|([A-Za-z0-9+/=]+))"#)).ok()
 });
 
 #[derive(Debug, PartialEq, Eq)]
@@ -57,9 +54,8 @@ impl ContainerPolicy {
             return match restore_printed_policies(&text).as_slice() {
                 [] => Ok(Self::from_policy_text(text.as_bytes(), form)),
                 [policy] => {
-                    let of_file = std::str::from_utf8(bytes)
-                        .ok()
-                        .map(|text| hex::encode(crypto::sha256(text.as_bytes())));
+                    let of_file =
+                        std::str::from_utf8(bytes).ok().map(|text| hex::encode(crypto::sha256(text.as_bytes())));
                     Ok(Self {
                         of_file,
                         ..Self::from_policy_text(
@@ -69,9 +65,7 @@ impl ContainerPolicy {
                     })
                 }
                 several => Err(multiple_policies_message(
-                    several
-                        .iter()
-                        .map(|policy| Self::from_policy_text(policy.as_bytes(), form)),
+                    several.iter().map(|policy| Self::from_policy_text(policy.as_bytes(), form)),
                 )),
             };
         }
@@ -80,10 +74,8 @@ impl ContainerPolicy {
         }
         let found = policies_in_template(&text);
         let policies: BTreeSet<Vec<u8>> = found.iter().filter_map(|value| decode_base64_policy(value)).collect();
-        let policies: Vec<Self> = policies
-            .iter()
-            .map(|policy| Self::from_policy_text(policy, "decoded from base64 in a template"))
-            .collect();
+        let policies: Vec<Self> =
+            policies.iter().map(|policy| Self::from_policy_text(policy, "decoded from base64 in a template")).collect();
         match <[Self; 1]>::try_from(policies) {
             Ok([one]) => Ok(one),
             Err(none) if none.is_empty() => Err(missing_policy_message(&found)),
@@ -93,25 +85,14 @@ impl ContainerPolicy {
 
     fn from_policy_text(policy: &[u8], form: &'static str) -> Self {
         let is_open = deployment::allows_all(&String::from_utf8_lossy(policy));
-        Self {
-            host_data: hex::encode(crypto::sha256(policy)),
-            form,
-            is_open,
-            of_file: None,
-        }
+        Self { host_data: hex::encode(crypto::sha256(policy)), form, is_open, of_file: None }
     }
 }
 
 /// Builds the error message for a file with several policies, listing the `--host-data` option that selects each.
 fn multiple_policies_message(policies: impl IntoIterator<Item = ContainerPolicy>) -> String {
-    let digests: Vec<_> = policies
-        .into_iter()
-        .map(|policy| format!("\n  --host-data {}", policy.host_data))
-        .collect();
-    format!(
-        "it contains several container policies. Select one:{}",
-        digests.concat()
-    )
+    let digests: Vec<_> = policies.into_iter().map(|policy| format!("\n  --host-data {}", policy.host_data)).collect();
+    format!("it contains several container policies. Select one:{}", digests.concat())
 }
 
 /// Converts the printed output of `az confcom` back into the policies that machines receive.
@@ -125,21 +106,14 @@ pub fn restore_printed_policies(text: &str) -> Vec<String> {
     let (start, end) = GENERATED;
     let whole = lines.trim_end_matches('\n');
     let policies: Vec<String> = if whole.starts_with(start) && whole.ends_with(end) {
-        let parts = whole
-            .split(end)
-            .map(|part| part.trim_start_matches('\n'))
-            .filter(|part| !part.is_empty());
+        let parts = whole.split(end).map(|part| part.trim_start_matches('\n')).filter(|part| !part.is_empty());
         parts.map(|part| with_containers_on_one_line(part) + end).collect()
     } else if lines.len() - whole.len() >= TRAILING_NEWLINES {
         vec![whole.to_owned()]
     } else {
         Vec::new()
     };
-    if policies.as_slice() == [text] {
-        Vec::new()
-    } else {
-        policies
-    }
+    if policies.as_slice() == [text] { Vec::new() } else { policies }
 }
 
 /// Removes the whitespace from a policy's container list, which is a JSON array.
@@ -196,26 +170,19 @@ fn missing_policy_message(found: &[String]) -> String {
 fn decode_text(bytes: &[u8]) -> Result<(String, &'static str), String> {
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.starts_with(BYTE_ORDER_MARK) && !text.contains('\0') => {
-            let form = if text.contains('\r') {
-                "unmodified, with Windows line endings"
-            } else {
-                "unmodified"
-            };
+            let form = if text.contains('\r') { "unmodified, with Windows line endings" } else { "unmodified" };
             Ok((text.to_owned(), form))
         }
-        _ => Ok((
-            strict_input::text::decode(bytes.to_vec()).map_err(|why| why.to_string())?,
-            "converted to plain UTF-8",
-        )),
+        _ => {
+            Ok((strict_input::text::decode(bytes.to_vec()).map_err(|why| why.to_string())?, "converted to plain UTF-8"))
+        }
     }
 }
 
 /// Returns whether `text` is a container policy, either a Rego module or the older JSON format.
 fn is_policy(text: &str) -> bool {
-    let is_rego = text
-        .trim_start_matches(BYTE_ORDER_MARK)
-        .lines()
-        .any(|line| line.trim_start().starts_with("package "));
+    let is_rego =
+        text.trim_start_matches(BYTE_ORDER_MARK).lines().any(|line| line.trim_start().starts_with("package "));
     let is_json = || serde_json::from_str::<Value>(text).is_ok_and(|value| value.get("allow_all").is_some());
     is_rego || (text.contains("allow_all") && is_json())
 }
@@ -238,12 +205,8 @@ fn policies_in_template(text: &str) -> Vec<String> {
     let Some(pattern) = IN_TEMPLATE.as_ref() else {
         return Vec::new();
     };
-    let value = |found: regex::Captures<'_>| {
-        found
-            .get(1)
-            .or_else(|| found.get(2))
-            .map(|value| value.as_str().to_owned())
-    };
+    let value =
+        |found: regex::Captures<'_>| found.get(1).or_else(|| found.get(2)).map(|value| value.as_str().to_owned());
     pattern.captures_iter(text).filter_map(value).collect()
 }
 
@@ -286,19 +249,9 @@ mod tests {
     #[test]
     fn host_data_is_independent_of_policy_encoding() {
         let base64 = STANDARD.encode(POLICY);
-        let lines: Vec<&str> = base64
-            .as_bytes()
-            .chunks(76)
-            .map(|line| std::str::from_utf8(line).unwrap())
-            .collect();
+        let lines: Vec<&str> = base64.as_bytes().chunks(76).map(|line| std::str::from_utf8(line).unwrap()).collect();
         let template = |value: Value| json!({"resources": [{"properties": {"confidentialComputeProperties": value}}]});
-        let utf16 = |text: &str| {
-            [
-                vec![0xff, 0xfe],
-                text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            ]
-            .concat()
-        };
+        let utf16 = |text: &str| [vec![0xff, 0xfe], text.encode_utf16().flat_map(u16::to_le_bytes).collect()].concat();
         for (form, bytes) in [
             ("text", POLICY.as_bytes().to_vec()),
             ("text with a byte order mark", format!("\u{feff}{POLICY}").into()),
@@ -309,38 +262,13 @@ mod tests {
             ("base64 without padding", base64.trim_end_matches('=').into()),
             ("base64 in quotation marks", format!("\"{base64}\"\n").into()),
             ("base64 in UTF-16", utf16(&base64)),
-            (
-                "template",
-                template(json!({"ccePolicy": base64, "isolationType": "SevSnp"}))
-                    .to_string()
-                    .into(),
-            ),
-            (
-                "template with a byte order mark",
-                format!("\u{feff}{}", template(json!({"ccePolicy": base64}))).into(),
-            ),
-            (
-                "template with comments",
-                format!("// ours\n{}", template(json!({"ccePolicy": base64}))).into(),
-            ),
-            (
-                "parameters",
-                json!({"parameters": {"ccePolicy": {"value": base64}}})
-                    .to_string()
-                    .into(),
-            ),
-            (
-                "twice the same",
-                json!([{"ccePolicy": base64}, {"ccePolicy": base64}]).to_string().into(),
-            ),
-            (
-                "Bicep",
-                format!("  confidentialComputeProperties: {{\n    ccePolicy: '{base64}'\n  }}").into(),
-            ),
-            (
-                "pod",
-                format!("annotations:\n  microsoft.containerinstance.virtualnode.ccepolicy: {base64}\n").into(),
-            ),
+            ("template", template(json!({"ccePolicy": base64, "isolationType": "SevSnp"})).to_string().into()),
+            ("template with a byte order mark", format!("\u{feff}{}", template(json!({"ccePolicy": base64}))).into()),
+            ("template with comments", format!("// ours\n{}", template(json!({"ccePolicy": base64}))).into()),
+            ("parameters", json!({"parameters": {"ccePolicy": {"value": base64}}}).to_string().into()),
+            ("twice the same", json!([{"ccePolicy": base64}, {"ccePolicy": base64}]).to_string().into()),
+            ("Bicep", format!("  confidentialComputeProperties: {{\n    ccePolicy: '{base64}'\n  }}").into()),
+            ("pod", format!("annotations:\n  microsoft.containerinstance.virtualnode.ccepolicy: {base64}\n").into()),
         ] {
             assert_eq!(host_data(bytes), digest(POLICY), "{form}");
         }
@@ -361,36 +289,20 @@ mod tests {
             "[\n  {\n    \"command\": [\n      \"/app\",\n      \"a \\\" b: [c, d]\\\\\"\n    ],\n    \"env\": []\n  },\n  {\n    \"layers\": [\n      \"ab\"\n    ]\n  }\n]",
         );
         let windows = |text: &str| text.replace('\n', "\r\n");
-        let utf16 = |text: &str| {
-            [
-                vec![0xff, 0xfe],
-                text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            ]
-            .concat()
-        };
+        let utf16 = |text: &str| [vec![0xff, 0xfe], text.encode_utf16().flat_map(u16::to_le_bytes).collect()].concat();
         for (form, bytes) in [
             ("unmodified", machine.clone().into_bytes()),
             ("--outraw", format!("{machine}\n\n\n").into()),
             ("without empty lines", format!("{machine}\n").into()),
             ("--outraw on Windows", windows(&format!("{machine}\n\n\n")).into()),
             ("--outraw in PowerShell", utf16(&windows(&format!("{machine}\n\n\n")))),
-            (
-                "with a byte order mark",
-                format!("\u{feff}{}", windows(&format!("{machine}\n\n\n"))).into(),
-            ),
+            ("with a byte order mark", format!("\u{feff}{}", windows(&format!("{machine}\n\n\n"))).into()),
             ("--outraw-pretty-print", format!("{pretty}\n\n\n").into()),
-            (
-                "--outraw-pretty-print in PowerShell",
-                utf16(&windows(&format!("{pretty}\n\n\n"))),
-            ),
+            ("--outraw-pretty-print in PowerShell", utf16(&windows(&format!("{pretty}\n\n\n")))),
         ] {
             assert_eq!(host_data(&bytes), digest(&machine), "{form}");
             let of_file = ContainerPolicy::find(&bytes).unwrap().of_file;
-            assert_eq!(
-                of_file.is_some(),
-                bytes != machine.as_bytes() && !bytes.starts_with(&[0xff]),
-                "{form}"
-            );
+            assert_eq!(of_file.is_some(), bytes != machine.as_bytes() && !bytes.starts_with(&[0xff]), "{form}");
         }
         let two = format!("{machine}\n\n\n{}\n\n\n", generated("[]"));
         let error = host_data(&two).unwrap_err();
@@ -417,11 +329,7 @@ mod tests {
     #[test]
     fn base64_is_decoded_exactly() {
         let windows = format!("\u{feff}{}", POLICY.replace('\n', "\r\n"));
-        assert_eq!(
-            host_data(STANDARD.encode(&windows)),
-            digest(&windows),
-            "what a machine gets"
-        );
+        assert_eq!(host_data(STANDARD.encode(&windows)), digest(&windows), "what a machine gets");
         let old = r#"{"allow_all":true,"containers":{"length":0,"elements":null}}"#;
         assert_eq!(host_data(old), digest(old));
         assert_eq!(host_data(STANDARD.encode(old)), digest(old));
@@ -430,12 +338,8 @@ mod tests {
     #[test]
     fn allow_all_policy_is_recognised() {
         let is_open = |policy: &str| ContainerPolicy::find(policy.as_bytes()).unwrap().is_open;
-        assert!(is_open(
-            "package policy\n\ncreate_container := {\"allowed\": true, \"env_list\": null}\n"
-        ));
-        assert!(is_open(
-            "# for tests\npackage policy\r\n\r\ndefault create_container := {`allowed`: true}\r\n"
-        ));
+        assert!(is_open("package policy\n\ncreate_container := {\"allowed\": true, \"env_list\": null}\n"));
+        assert!(is_open("# for tests\npackage policy\r\n\r\ndefault create_container := {`allowed`: true}\r\n"));
         assert!(is_open(&STANDARD.encode("{\"allow_all\": true}")));
         assert!(!is_open(POLICY));
     }
@@ -447,24 +351,12 @@ mod tests {
             (String::new(), "does not contain a container policy"),
             ("hello".into(), "does not contain a container policy"),
             (STANDARD.encode("hello, world"), "does not contain a container policy"),
-            (
-                STANDARD.encode(STANDARD.encode(POLICY)),
-                "does not contain a container policy",
-            ),
-            (
-                json!({"x-ms-sevsnpvm-hostdata": ["ab"]}).to_string(),
-                "does not contain a container policy",
-            ),
+            (STANDARD.encode(STANDARD.encode(POLICY)), "does not contain a container policy"),
+            (json!({"x-ms-sevsnpvm-hostdata": ["ab"]}).to_string(), "does not contain a container policy"),
             (json!({"ccePolicy": ""}).to_string(), "az confcom acipolicygen"),
-            (
-                json!({"ccePolicy": "[parameters('policy')]"}).to_string(),
-                "parameters('policy')",
-            ),
+            (json!({"ccePolicy": "[parameters('policy')]"}).to_string(), "parameters('policy')"),
             (json!({"ccePolicy": "aGVsbG8="}).to_string(), "not a base64-encoded"),
-            (
-                json!([{"ccePolicy": STANDARD.encode(POLICY)}, {"ccePolicy": other}]).to_string(),
-                "\n  --host-data ",
-            ),
+            (json!([{"ccePolicy": STANDARD.encode(POLICY)}, {"ccePolicy": other}]).to_string(), "\n  --host-data "),
         ] {
             let error = host_data(&text).unwrap_err();
             assert!(error.contains(says), "{text}: {error}");

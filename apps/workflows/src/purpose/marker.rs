@@ -127,10 +127,9 @@ mod tests {
 
     #[test]
     fn purpose_survives_edits_by_older_clients() {
-        for (data, text) in [
-            ("One\n\n# cgs-purpose: jobs", "One\n"),
-            ("One\n# cgs-purpose: jobs \r\nTwo\n", "One\nTwo\n"),
-        ] {
+        for (data, text) in
+            [("One\n\n# cgs-purpose: jobs", "One\n"), ("One\n# cgs-purpose: jobs \r\nTwo\n", "One\nTwo\n")]
+        {
             assert_eq!(split(&data.into()), (text.into(), Some(Purpose::Jobs)));
         }
     }

@@ -23,11 +23,7 @@ pub enum OpenError {
         "the file does not match what the clean room submitted as {id}: found {} bytes with SHA-256 {}, but expected {} bytes with SHA-256 {}",
         found.0, found.1, announced.0, announced.1
     )]
-    NotAsAnnounced {
-        id: String,
-        found: (u64, String),
-        announced: (u64, String),
-    },
+    NotAsAnnounced { id: String, found: (u64, String), announced: (u64, String) },
     /// The encrypted file cannot be read, or the content cannot be written.
     #[error(transparent)]
     Io(io::Error),
@@ -167,9 +163,7 @@ pub(crate) fn record_review(service: &Service, contract: &str, result: &CleanRoo
 
 impl std::fmt::Debug for UnlockedResult {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("UnlockedResult")
-            .field("result", &self.result.id)
-            .finish_non_exhaustive()
+        f.debug_struct("UnlockedResult").field("result", &self.result.id).finish_non_exhaustive()
     }
 }
 
@@ -190,22 +184,11 @@ mod tests {
             let description =
                 json!({"name": "n", "digest": hex::encode(crypto::sha256(content)), "size": size, "summary": ""});
             result.description = serde_json::from_value(description).unwrap();
-            UnlockedResult::new("c", result, key.clone())
-                .unwrap()
-                .decrypt(encrypted, io::sink())
+            UnlockedResult::new("c", result, key.clone()).unwrap().decrypt(encrypted, io::sink())
         };
         assert!(open(b"rows", 4, &encrypted).is_ok());
-        assert!(matches!(
-            open(b"cows", 4, &encrypted),
-            Err(OpenError::NotAsAnnounced { .. })
-        ));
-        assert!(matches!(
-            open(b"rows", 5, &encrypted),
-            Err(OpenError::NotAsAnnounced { .. })
-        ));
-        assert!(matches!(
-            open(b"rows", 4, &encrypted[..encrypted.len() - 1]),
-            Err(OpenError::Undecryptable)
-        ));
+        assert!(matches!(open(b"cows", 4, &encrypted), Err(OpenError::NotAsAnnounced { .. })));
+        assert!(matches!(open(b"rows", 5, &encrypted), Err(OpenError::NotAsAnnounced { .. })));
+        assert!(matches!(open(b"rows", 4, &encrypted[..encrypted.len() - 1]), Err(OpenError::Undecryptable)));
     }
 }

@@ -85,11 +85,7 @@ impl CarryOver {
         member: &str,
         accepted: &[&UserDocument],
     ) -> client::Result<Self> {
-        let mut plan = Self {
-            contract: contract.to_owned(),
-            member: member.to_owned(),
-            ..Self::default()
-        };
+        let mut plan = Self { contract: contract.to_owned(), member: member.to_owned(), ..Self::default() };
         let terms = read_terms(service, contract).await?;
         if terms.replaces.is_none() || terms.has_party(member) == Some(false) {
             return Ok(plan);
@@ -189,10 +185,7 @@ impl CarryOver {
         let present = source.tables.iter().find(|present| present.name == table.name);
         let is_taken = present.is_some_and(|present| present.owner != self.member);
         let present: Vec<&TableVersion> = present.into_iter().flat_map(PublishedTable::versions).collect();
-        let is_copy = table
-            .versions()
-            .zip(&present)
-            .all(|(old, new)| old.digest == new.digest);
+        let is_copy = table.versions().zip(&present).all(|(old, new)| old.digest == new.digest);
         let versions: Vec<TableVersion> = table.versions().skip(present.len()).cloned().collect();
         // A table that its owner published anew supersedes the previous one.
         if !is_taken && (!is_copy || versions.is_empty()) {
@@ -244,12 +237,7 @@ impl CarryOver {
             obstacle
         } else if analysis.existing.as_ref().is_some_and(is_other) {
             NAME_TAKEN
-        } else if !service
-            .document_consent(from, &analysis.from)
-            .await?
-            .disabled_by
-            .is_empty()
-        {
+        } else if !service.document_consent(from, &analysis.from).await?.disabled_by.is_empty() {
             "an approver has paused it"
         } else {
             if !analysis.has_vote_of(&self.member, service).await? {
@@ -337,15 +325,10 @@ impl CarriedAnalysis {
     /// Returns the reason, if any, why the analysis could never run under these terms.
     fn obstacle(&self, terms: &Terms) -> Option<&'static str> {
         let analysis = self.data.get("analysis")?;
-        let members = self
-            .approvers
-            .iter()
-            .filter(|approver| approver.kind == ApproverKind::Member);
+        let members = self.approvers.iter().filter(|approver| approver.kind == ApproverKind::Member);
         let askers = analysis.list("askers").iter().filter_map(Value::as_str);
         let mut involved = members.map(|member| member.id.as_str()).chain(askers);
-        let until = analysis
-            .text("until")
-            .and_then(|until| Moment::try_from(until.to_owned()).ok());
+        let until = analysis.text("until").and_then(|until| Moment::try_from(until.to_owned()).ok());
         if budget_names(&self.data).any(|name| terms.budget(name).is_none()) {
             Some(NO_BUDGET)
         } else if involved.any(|id| terms.has_party(id) == Some(false)) {
@@ -361,9 +344,7 @@ impl CarriedAnalysis {
                 let ballots = service.user_proposal(&found.proposal_id).await?.ballots;
                 ballots.iter().any(|ballot| ballot.approver_id == member)
             }
-            found => found
-                .as_ref()
-                .is_some_and(|found| found.state == ContractState::Accepted),
+            found => found.as_ref().is_some_and(|found| found.state == ContractState::Accepted),
         })
     }
 }
@@ -373,11 +354,7 @@ impl CarriedAnalysis {
 fn name_of_copy(id: &str, replaced: &str, tables: &BTreeSet<String>) -> String {
     let name = id.strip_prefix(&format!("{replaced}.")).unwrap_or(id);
     let stem = name.split_once('.').map_or(name, |(stem, _)| stem);
-    if tables.contains(stem) {
-        format!("{name}-analysis")
-    } else {
-        name.to_owned()
-    }
+    if tables.contains(stem) { format!("{name}-analysis") } else { name.to_owned() }
 }
 
 fn budget_names(data: &Value) -> impl Iterator<Item = &String> {
@@ -389,14 +366,8 @@ fn budget_names(data: &Value) -> impl Iterator<Item = &String> {
 fn approvers_under(terms: &Terms, analysis: &UserDocument) -> Vec<Approver> {
     let mut approvers = analysis.approvers.clone().unwrap_or_default();
     let budgets = budget_names(&analysis.data).filter_map(|name| terms.budget(name));
-    for id in budgets
-        .filter_map(|budget| budget.owners.as_ref().or(terms.parties.as_ref()))
-        .flatten()
-    {
-        let owner = Approver {
-            id: id.clone(),
-            kind: ApproverKind::Member,
-        };
+    for id in budgets.filter_map(|budget| budget.owners.as_ref().or(terms.parties.as_ref())).flatten() {
+        let owner = Approver { id: id.clone(), kind: ApproverKind::Member };
         if !approvers.contains(&owner) {
             approvers.push(owner);
         }
@@ -411,16 +382,9 @@ fn pinned_copy(data: &Value, tables: &[PublishedTable]) -> Option<Value> {
     let names = AnalysisText::from_document(data).map(AnalysisText::possible_tables);
     let names = names.unwrap_or_default();
     let read = tables.iter().filter(|table| names.contains(table.name.as_str()));
-    let mut pins: BTreeMap<String, Value> = read
-        .map(|table| (table.name.clone(), table.first.digest.as_str().into()))
-        .collect();
-    pins.extend(
-        analysis
-            .get("tables")
-            .and_then(Value::as_object)
-            .cloned()
-            .unwrap_or_default(),
-    );
+    let mut pins: BTreeMap<String, Value> =
+        read.map(|table| (table.name.clone(), table.first.digest.as_str().into())).collect();
+    pins.extend(analysis.get("tables").and_then(Value::as_object).cloned().unwrap_or_default());
     if !pins.is_empty() {
         analysis.insert("tables".into(), Map::from_iter(pins).into());
     }
@@ -452,26 +416,15 @@ mod tests {
 
     #[test]
     fn signed_job_is_left_behind_until_it_is_approved_again() {
-        let analysis = |language: &str| {
-            accepted(
-                "study.train.job-2",
-                &["ada"],
-                &json!({"analysis": {"language": language}}),
-            )
-        };
+        let analysis =
+            |language: &str| accepted("study.train.job-2", &["ada"], &json!({"analysis": {"language": language}}));
         let is_left = |language| CarryOver::default().leave_job(&analysis(language), &[]);
         assert!(jobs::LANGUAGES.into_iter().all(is_left) && !is_left("people_1"));
         let job = analysis(jobs::SPARK_LANGUAGE);
-        let successor = UserDocument {
-            contract_id: "next".into(),
-            ..accepted("next.train.job-1", &["ada"], &json!({}))
-        };
+        let successor =
+            UserDocument { contract_id: "next".into(), ..accepted("next.train.job-1", &["ada"], &json!({})) };
         let left_behind = |member: &str, documents: &[&UserDocument]| {
-            let mut plan = CarryOver {
-                contract: "next".into(),
-                member: member.into(),
-                ..CarryOver::default()
-            };
+            let mut plan = CarryOver { contract: "next".into(), member: member.into(), ..CarryOver::default() };
             plan.leave_job(&job, documents);
             plan.left_behind
         };
@@ -484,10 +437,7 @@ mod tests {
     fn new_owner_of_a_budget_becomes_an_approver() {
         let data = json!({"analysis": {"amounts": {"privacy": 20}}});
         let terms = json!({"parties": ["ada", "birch", "cedar"], "budgets": [{"name": "privacy", "most": 1000}]});
-        let approvers = approvers_under(
-            &Terms::from_json_lossy(&terms),
-            &accepted("a", &["birch", "ada"], &data),
-        );
+        let approvers = approvers_under(&Terms::from_json_lossy(&terms), &accepted("a", &["birch", "ada"], &data));
         let ids: Vec<&str> = approvers.iter().map(|approver| approver.id.as_str()).collect();
         assert_eq!(ids, ["birch", "ada", "cedar"]);
     }

@@ -25,11 +25,7 @@ pub async fn contract_key(service: &Service, contract: &str) -> client::Result<O
             && table.is_allowed(service, contract).await?
         {
             let person = table.first.table.person;
-            return Ok(Some(ContractKey {
-                table: table.name,
-                key: person.key(),
-                column: person.column,
-            }));
+            return Ok(Some(ContractKey { table: table.name, key: person.key(), column: person.column }));
         }
     }
     Ok(None)

@@ -53,10 +53,7 @@ impl NewTable {
         Self {
             contract: contract.to_owned(),
             name: name.to_owned(),
-            owner: Approver {
-                id: owner.to_owned(),
-                kind: ApproverKind::Member,
-            },
+            owner: Approver { id: owner.to_owned(), kind: ApproverKind::Member },
             table: table.clone(),
             data: table.to_document(),
             replaces_data: false,
@@ -71,10 +68,7 @@ impl NewTable {
 
     /// Prepares a copy of a signed description, which has the same digest.
     pub(super) fn copy_of(contract: &str, name: &str, owner: &str, version: &TableVersion) -> Self {
-        Self {
-            data: version.data.clone(),
-            ..Self::new(contract, name, owner, &version.table)
-        }
+        Self { data: version.data.clone(), ..Self::new(contract, name, owner, &version.table) }
     }
 
     /// Checks the service for an existing description or key with this table's name. If the owner has already published
@@ -113,9 +107,7 @@ impl NewTable {
                 return Ok(progress);
             }
         }
-        taken(&format!(
-            "The table already has {MAX_VERSIONS} versions, which is the limit."
-        ))
+        taken(&format!("The table already has {MAX_VERSIONS} versions, which is the limit."))
     }
 
     /// Returns the progress for the document of one version, or `None` if a document with that ID has been accepted.
@@ -179,9 +171,7 @@ impl NewTable {
                 if found.proposer_id == self.owner.id {
                     service.withdraw_user_proposal(&found.proposal_id).await?;
                 } else {
-                    service
-                        .decide_user_proposal(&found.proposal_id, UserBallot::Rejected)
-                        .await?;
+                    service.decide_user_proposal(&found.proposal_id, UserBallot::Rejected).await?;
                 }
                 let version = service.user_document(&found.id).await?.version;
                 (found.id, Some(version))

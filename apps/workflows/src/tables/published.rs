@@ -61,15 +61,11 @@ impl PublishedTable {
         terms: &Terms,
         documents: impl IntoIterator<Item = &'a UserDocument>,
     ) -> Vec<Self> {
-        let documents: BTreeMap<&str, &UserDocument> = documents
-            .into_iter()
-            .map(|document| (document.id.as_str(), document))
-            .collect();
+        let documents: BTreeMap<&str, &UserDocument> =
+            documents.into_iter().map(|document| (document.id.as_str(), document)).collect();
         let prefix = format!("{contract}.");
         let names = documents.keys().filter_map(|id| id.strip_prefix(&prefix));
-        names
-            .filter_map(|name| Self::assemble(contract, name, terms, |id| documents.get(id).copied()))
-            .collect()
+        names.filter_map(|name| Self::assemble(contract, name, terms, |id| documents.get(id).copied())).collect()
     }
 
     /// Reads one of a contract's tables.
@@ -100,11 +96,7 @@ impl PublishedTable {
     /// # Errors
     /// Fails if a request to the service fails.
     pub async fn read_all(service: &Service, contract: &str, terms: &Terms) -> client::Result<Vec<Self>> {
-        Ok(Self::all_in(
-            contract,
-            terms,
-            &contract_documents(service, contract).await?,
-        ))
+        Ok(Self::all_in(contract, terms, &contract_documents(service, contract).await?))
     }
 
     /// Returns whether the table describes the data set that the member `owner` granted under the name `data`. Clean
@@ -169,13 +161,7 @@ impl PublishedTable {
     /// Fails if a request to the service fails.
     pub async fn is_allowed(&self, service: &Service, contract: &str) -> client::Result<bool> {
         for version in self.versions() {
-            if service
-                .document_consent(contract, &version.document)
-                .await?
-                .status
-                .status
-                != Switch::Enabled
-            {
+            if service.document_consent(contract, &version.document).await?.status.status != Switch::Enabled {
                 return Ok(false);
             }
         }
@@ -299,10 +285,8 @@ pub(super) mod tests {
 
     #[test]
     fn only_valid_descriptions_of_parties_and_their_wider_versions_count() {
-        let elsewhere = UserDocument {
-            contract_id: "other".into(),
-            ..accepted("study.visits", &["ada"], &ages_up_to(9))
-        };
+        let elsewhere =
+            UserDocument { contract_id: "other".into(), ..accepted("study.visits", &["ada"], &ages_up_to(9)) };
         let documents = [
             accepted("study.patients", &["ada"], &ages_up_to(100)),
             accepted("study.patients.v2", &["birch"], &ages_up_to(150)),

@@ -75,9 +75,7 @@ impl TableState {
 /// Returns the ID of the table's key, if it is among `secrets`.
 fn find_key<'a>(table: &PublishedTable, secrets: &'a [String]) -> Option<&'a String> {
     let suffix = format!("_{}", data_name(&table.first.table));
-    secrets
-        .iter()
-        .find(|id| id.strip_suffix(&suffix).is_some_and(|owner| table.is_signed_by(owner)))
+    secrets.iter().find(|id| id.strip_suffix(&suffix).is_some_and(|owner| table.is_signed_by(owner)))
 }
 
 /// Returns the last contract in the chain that has replaced the accepted contract `contract`.
@@ -104,10 +102,7 @@ pub async fn successor_note(service: &Service, successor: &str, table: &Publishe
     let secrets = service.secrets(successor).await?;
     let namesake = PublishedTable::read(service, successor, name).await?;
     let republished = namesake.filter(|later| later.owner == table.owner);
-    let command = if republished
-        .as_ref()
-        .is_some_and(|later| find_key(later, &secrets).is_some())
-    {
+    let command = if republished.as_ref().is_some_and(|later| find_key(later, &secrets).is_some()) {
         removal_command(successor, table, false)
     } else if find_key(table, &secrets).is_some() {
         removal_command(successor, table, republished.is_some())
@@ -156,10 +151,7 @@ pub async fn inherited_key_notes(
 /// Returns the command that deletes a table's key. `cgs data remove` finds only the latest table with a given name.
 fn removal_command(contract: &str, table: &PublishedTable, is_name_reused: bool) -> String {
     match is_name_reused {
-        true => format!(
-            "cgs secret delete {contract} {}",
-            crypto::shell_word(data_name(&table.first.table))
-        ),
+        true => format!("cgs secret delete {contract} {}", crypto::shell_word(data_name(&table.first.table))),
         false => format!("cgs data remove {contract} {}", table.name),
     }
 }
@@ -170,10 +162,8 @@ fn removal_command(contract: &str, table: &PublishedTable, is_name_reused: bool)
 /// # Errors
 /// Fails if a request to the service fails.
 pub async fn consent_note(service: &Service, contract: &str, document: &str) -> client::Result<Option<String>> {
-    let name = document
-        .strip_prefix(&format!("{contract}."))
-        .and_then(|rest| rest.split('.').next())
-        .unwrap_or_default();
+    let name =
+        document.strip_prefix(&format!("{contract}.")).and_then(|rest| rest.split('.').next()).unwrap_or_default();
     let table = PublishedTable::read(service, contract, name).await?;
     let Some(table) = table.filter(|table| table.versions().any(|version| version.document == document)) else {
         return Ok(None);

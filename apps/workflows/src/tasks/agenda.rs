@@ -64,10 +64,7 @@ impl Agenda {
             service.upgrades(|_| true)
         );
         let members = members?;
-        let mut agenda = Self {
-            me: me.to_owned(),
-            ..Self::default()
-        };
+        let mut agenda = Self { me: me.to_owned(), ..Self::default() };
         if !members.iter().any(|member| member.id == me && member.decides()) {
             return Ok(agenda);
         }
@@ -98,13 +95,7 @@ impl Agenda {
                 (Some(why), _) => agenda.stalled.push(("the upgrade".into(), name_members(why, &names))),
                 (None, []) => {}
                 (None, awaited) => {
-                    let task = Task::for_each(
-                        TaskAction::Upgrade {
-                            node: upgrade.id().to_owned(),
-                        },
-                        awaited,
-                        &names,
-                    );
+                    let task = Task::for_each(TaskAction::Upgrade { node: upgrade.id().to_owned() }, awaited, &names);
                     agenda.tasks.push(ListedTask { contract: None, task });
                 }
             }
@@ -115,10 +106,7 @@ impl Agenda {
     /// Returns the agenda of one contract, however old it is.
     #[must_use]
     pub fn from_checklist(checklist: Checklist, service: &Service) -> Self {
-        let mut agenda = Self {
-            me: caller(service).unwrap_or_default().to_owned(),
-            ..Self::default()
-        };
+        let mut agenda = Self { me: caller(service).unwrap_or_default().to_owned(), ..Self::default() };
         agenda.add(checklist);
         agenda
     }
@@ -128,10 +116,7 @@ impl Agenda {
         // Each member that has not joined is listed once, and not for each of its contracts.
         let tasks = checklist.tasks.into_iter();
         let tasks = tasks.filter(|task| !matches!(task.action, TaskAction::Join { .. }));
-        self.tasks.extend(tasks.map(|task| ListedTask {
-            contract: Some(checklist.contract.clone()),
-            task,
-        }));
+        self.tasks.extend(tasks.map(|task| ListedTask { contract: Some(checklist.contract.clone()), task }));
         self.blocked_runs.extend(checklist.blocked_runs);
         let obstacle = checklist.obstacle.filter(|_| checklist.is_stalled);
         self.stalled.extend(obstacle.map(|why| (checklist.contract, why)));
@@ -139,22 +124,13 @@ impl Agenda {
 
     fn add_consortium_tasks(&mut self, votes: Vec<OpenVote>, examined: &[String], members: &[Member], names: &Names) {
         for vote in votes {
-            if vote
-                .contract
-                .as_ref()
-                .is_none_or(|contract| !examined.contains(contract))
-            {
+            if vote.contract.as_ref().is_none_or(|contract| !examined.contains(contract)) {
                 let task = vote.task(names);
-                self.tasks.push(ListedTask {
-                    contract: vote.contract,
-                    task,
-                });
+                self.tasks.push(ListedTask { contract: vote.contract, task });
             }
         }
         for member in members.iter().filter(|member| !member.is_active()) {
-            let action = TaskAction::Join {
-                member: member.id.clone(),
-            };
+            let action = TaskAction::Join { member: member.id.clone() };
             let task = Task::for_each(action, std::slice::from_ref(&member.id), names);
             self.tasks.push(ListedTask { contract: None, task });
         }
@@ -210,10 +186,7 @@ impl Agenda {
 /// Returns whether an inbox item only informs the caller, and so is no task.
 #[must_use]
 pub fn is_notice(item: &InboxItem) -> bool {
-    matches!(
-        item.kind,
-        InboxKind::Result | InboxKind::JobRejection | InboxKind::Software | InboxKind::StrictProfile
-    )
+    matches!(item.kind, InboxKind::Result | InboxKind::JobRejection | InboxKind::Software | InboxKind::StrictProfile)
 }
 
 impl ListedTask {

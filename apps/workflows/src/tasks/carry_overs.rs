@@ -15,22 +15,15 @@ use crate::{
 pub(super) type CarryOvers = BTreeMap<(CarriedKind, String), Vec<String>>;
 
 pub(super) async fn read(service: &Service, contract: &str, parties: &[String]) -> client::Result<CarryOvers> {
-    let (accepted, jobs) = tokio::try_join!(
-        accepted_documents(service),
-        Box::pin(CarriedJob::read_all(service, contract))
-    )?;
+    let (accepted, jobs) =
+        tokio::try_join!(accepted_documents(service), Box::pin(CarriedJob::read_all(service, contract)))?;
     let accepted: Vec<&UserDocument> = accepted.iter().collect();
-    let plans = parties
-        .iter()
-        .map(|party| Box::pin(CarryOver::read_undecided(service, contract, party, &accepted)));
+    let plans = parties.iter().map(|party| Box::pin(CarryOver::read_undecided(service, contract, party, &accepted)));
     let plans = try_join_all(plans.collect::<Vec<_>>()).await?;
     let mut found = CarryOvers::new();
     for (party, plan) in parties.iter().zip(plans) {
         let tables = plan.tables.into_iter().map(|table| (CarriedKind::Table, table.name));
-        let analyses = plan
-            .analyses
-            .into_iter()
-            .map(|analysis| (CarriedKind::Analysis, analysis.name));
+        let analyses = plan.analyses.into_iter().map(|analysis| (CarriedKind::Analysis, analysis.name));
         for item in tables.chain(analyses) {
             found.entry(item).or_default().push(party.clone());
         }

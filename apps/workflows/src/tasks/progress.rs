@@ -58,10 +58,7 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) async fn read(service: &Service, id: &str, members: &[Member]) -> client::Result<Self> {
-        let mut progress = Self {
-            contract: id.to_owned(),
-            ..Self::default()
-        };
+        let mut progress = Self { contract: id.to_owned(), ..Self::default() };
         let agreed = async {
             // The last two responses are shared with the catalogue of jobs, which would otherwise wait for them in turn.
             let (proposal, policy, secrets, ..) = tokio::join!(
@@ -128,17 +125,9 @@ impl Progress {
     fn find_parties(&mut self, members: &[Member]) {
         // An accepted contract between all members does not wait for a member that is admitted later.
         let is_party = |member: &&Member| member.is_counted() && (member.is_active() || !self.is_accepted);
-        let everyone = || {
-            members
-                .iter()
-                .filter(is_party)
-                .map(|member| member.id.clone())
-                .collect()
-        };
+        let everyone = || members.iter().filter(is_party).map(|member| member.id.clone()).collect();
         self.parties = self.terms.parties.clone().unwrap_or_else(everyone);
-        let invited = members
-            .iter()
-            .filter(|member| !member.is_active() && self.parties.contains(&member.id));
+        let invited = members.iter().filter(|member| !member.is_active() && self.parties.contains(&member.id));
         self.invited = invited.map(|member| member.id.clone()).collect();
     }
 
@@ -212,13 +201,6 @@ impl Progress {
 }
 
 fn owners(secrets: &[String]) -> Vec<String> {
-    let owners: BTreeSet<&str> = secrets
-        .iter()
-        .filter_map(|id| Some(SecretId::parse(id)?.owner))
-        .collect();
-    owners
-        .into_iter()
-        .filter(|owner| *owner != CLEAN_ROOM)
-        .map(str::to_owned)
-        .collect()
+    let owners: BTreeSet<&str> = secrets.iter().filter_map(|id| Some(SecretId::parse(id)?.owner)).collect();
+    owners.into_iter().filter(|owner| *owner != CLEAN_ROOM).map(str::to_owned).collect()
 }

@@ -54,27 +54,16 @@ impl StepKind {
     }
 
     fn done(self, summary: impl Into<String>) -> Step {
-        Step {
-            is_done: true,
-            ..self.open(summary, None)
-        }
+        Step { is_done: true, ..self.open(summary, None) }
     }
 
     fn open(self, summary: impl Into<String>, tasks: impl IntoIterator<Item = Task>) -> Step {
-        Step {
-            kind: self,
-            is_done: false,
-            summary: summary.into(),
-            tasks: tasks.into_iter().collect(),
-        }
+        Step { kind: self, is_done: false, summary: summary.into(), tasks: tasks.into_iter().collect() }
     }
 }
 
 pub(super) fn evaluate(progress: &Progress, names: &Names) -> Vec<Step> {
-    [members, text, policy, data, clean_room, review]
-        .iter()
-        .map(|step| step(progress, names))
-        .collect()
+    [members, text, policy, data, clean_room, review].iter().map(|step| step(progress, names)).collect()
 }
 
 /// Returns the tasks that can be done now. These are the tasks of the first step that has any, and all those for which
@@ -94,20 +83,14 @@ pub(super) fn open_tasks(steps: &[Step], progress: &Progress) -> Vec<Task> {
 /// Returns the reason why the clean rooms receive nothing, and the task that would change this, if there is one.
 pub(super) fn obstacle(progress: &Progress, names: &Names) -> Option<(String, Option<Task>)> {
     if let Some(refusal) = &progress.refusal {
-        let task = members(progress, names)
-            .tasks
-            .pop()
-            .filter(|_| refusal.code == "PartyMissing");
+        let task = members(progress, names).tasks.pop().filter(|_| refusal.code == "PartyMissing");
         return Some((crate::jobs::name_members(&refusal.message, names), task));
     }
     if progress.withdrawn_by.is_empty() {
         return None;
     }
     let task = Task::for_each(TaskAction::GiveConsent, &progress.withdrawn_by, names);
-    Some((
-        format!("Suspended by {}. Clean rooms receive nothing.", task.who),
-        Some(task),
-    ))
+    Some((format!("Suspended by {}. Clean rooms receive nothing.", task.who), Some(task)))
 }
 
 fn members(progress: &Progress, names: &Names) -> Step {
@@ -124,11 +107,7 @@ fn text(progress: &Progress, names: &Names) -> Step {
         Some(open) => vote(StepKind::Text, open, progress, names),
         None => {
             let rejected_by = progress.rejection.as_ref().map(|vote| vote.opponents(names));
-            let summary = if rejected_by.is_some() {
-                "Rejected"
-            } else {
-                "Still a draft"
-            };
+            let summary = if rejected_by.is_some() { "Rejected" } else { "Still a draft" };
             let task = Task::for_any_party(TaskAction::ProposeText { rejected_by }, &progress.parties);
             StepKind::Text.open(summary, Some(task))
         }
@@ -152,10 +131,9 @@ fn policy(progress: &Progress, names: &Names) -> Step {
     if progress.policy.is_empty() {
         return match progress.vote.as_ref().filter(|_| progress.is_accepted) {
             Some(open) => vote(kind, open, progress, names),
-            None => kind.open(
-                "Not agreed yet",
-                Some(Task::for_any_party(TaskAction::ProposePolicy, &progress.parties)),
-            ),
+            None => {
+                kind.open("Not agreed yet", Some(Task::for_any_party(TaskAction::ProposePolicy, &progress.parties)))
+            }
         };
     }
     let outdated = match progress.deployment {
@@ -177,10 +155,7 @@ fn policy(progress: &Progress, names: &Names) -> Step {
             kind.done("Agreed. If it admits a cgs guest image, that clean room must be generated for this replacement")
         }
         [] => kind.done("Agreed"),
-        operators => kind.done(format!(
-            "Admits a trusted host, where {} can read the data",
-            operators.join(" and ")
-        )),
+        operators => kind.done(format!("Admits a trusted host, where {} can read the data", operators.join(" and "))),
     }
 }
 
@@ -199,11 +174,7 @@ fn data(progress: &Progress, names: &Names) -> Step {
     // A workload of the parties' own may not need every secret.
     let needs_every_owner = has_purpose || tables || !progress.has_run();
     if trusted_host && progress.is_accepted && needs_every_owner && !withholding.is_empty() {
-        let task = Task::for_each(
-            TaskAction::AllowTrustedHost { tables, has_purpose },
-            &withholding,
-            names,
-        );
+        let task = Task::for_each(TaskAction::AllowTrustedHost { tables, has_purpose }, &withholding, names);
         summary = format!("The trusted host cannot receive the data of {}", task.who);
         tasks.push(task);
     }
@@ -215,10 +186,7 @@ fn data(progress: &Progress, names: &Names) -> Step {
         }
     }
     let action = match tables {
-        true => TaskAction::PublishTable {
-            trusted_host,
-            has_purpose,
-        },
+        true => TaskAction::PublishTable { trusted_host, has_purpose },
         false => TaskAction::ProvideData { trusted_host },
     };
     let missing = without(&expected_owners(progress), &present);
@@ -241,14 +209,7 @@ fn expected_owners(progress: &Progress) -> Vec<String> {
 }
 
 fn carry_over(kind: CarriedKind, name: &str, members: &[String], names: &Names) -> Task {
-    Task::for_each(
-        TaskAction::CarryOver {
-            kind,
-            name: name.to_owned(),
-        },
-        members,
-        names,
-    )
+    Task::for_each(TaskAction::CarryOver { kind, name: name.to_owned() }, members, names)
 }
 
 fn clean_room(progress: &Progress, names: &Names) -> Step {
@@ -265,26 +226,14 @@ fn clean_room(progress: &Progress, names: &Names) -> Step {
         tasks.push(start(None, progress, names));
     }
     for (document, approvers) in &workload.approvals.open {
-        tasks.push(Task::for_each(
-            TaskAction::Approve {
-                document: document.clone(),
-            },
-            approvers,
-            names,
-        ));
+        tasks.push(Task::for_each(TaskAction::Approve { document: document.clone() }, approvers, names));
     }
     // An analysis that one approver has carried over is already a proposal for the others.
     let is_proposed = |name: &str| {
-        workload
-            .approvals
-            .open
-            .iter()
-            .any(|(document, _)| *document == format!("{}.{name}", progress.contract))
+        workload.approvals.open.iter().any(|(document, _)| *document == format!("{}.{name}", progress.contract))
     };
-    let carried = progress
-        .carry_overs
-        .iter()
-        .filter(|((kind, name), _)| *kind != CarriedKind::Table && !is_proposed(name));
+    let carried =
+        progress.carry_overs.iter().filter(|((kind, name), _)| *kind != CarriedKind::Table && !is_proposed(name));
     tasks.extend(carried.map(|((kind, name), members)| carry_over(*kind, name, members, names)));
     let wait = workload.longest_wait(client::now());
     let summary = if let Some(wait) = &wait {
@@ -309,12 +258,7 @@ fn run_clean_room(jobs: Option<JobTask>, progress: &Progress) -> TaskAction {
         trusted_host: progress.needs_trusted_host(),
         is_generated: progress.deployment == Some(GeneratedRoom::Current) && operators(progress).is_empty(),
         answers: progress.is_for_queries() && jobs.is_none(),
-        has_purpose: progress.purpose
-            == Some(if jobs.is_some() {
-                Purpose::Jobs
-            } else {
-                Purpose::Queries
-            }),
+        has_purpose: progress.purpose == Some(if jobs.is_some() { Purpose::Jobs } else { Purpose::Queries }),
         jobs,
     }
 }
@@ -325,8 +269,7 @@ fn start(jobs: Option<JobTask>, progress: &Progress, names: &Names) -> Task {
     if progress.needs_trusted_host() {
         // The policy identifies an operator only by a name, and the operator does not have to be a member.
         let operators = operators(progress);
-        task.members
-            .retain(|id| operators.iter().any(|name| name.eq_ignore_ascii_case(names.of(id))));
+        task.members.retain(|id| operators.iter().any(|name| name.eq_ignore_ascii_case(names.of(id))));
         task.who = operators.join(" or ");
     }
     task
@@ -342,24 +285,13 @@ fn query_tasks(progress: &Progress, names: &Names) -> Vec<Task> {
     if !workload.open_queries.is_empty() {
         return vec![for_any_party(QueryTask::Follow)];
     }
-    let name_of = |id: &str| {
-        Subject::Document(id.to_owned())
-            .name(Some(&progress.contract))
-            .to_owned()
-    };
-    if let Some(failed) = workload
-        .without_file
-        .as_ref()
-        .filter(|failed| !is_run(&progress.contract, failed))
-    {
+    let name_of = |id: &str| Subject::Document(id.to_owned()).name(Some(&progress.contract)).to_owned();
+    if let Some(failed) = workload.without_file.as_ref().filter(|failed| !is_run(&progress.contract, failed)) {
         let name = name_of(&failed.analysis);
         return vec![for_any_party(QueryTask::Repeat { name })];
     }
     let is_expected = workload.analyses(ContractState::Proposed).next().is_some()
-        || progress
-            .carry_overs
-            .keys()
-            .any(|(kind, _)| *kind == CarriedKind::Analysis);
+        || progress.carry_overs.keys().any(|(kind, _)| *kind == CarriedKind::Analysis);
     match workload.analyses(ContractState::Accepted).next() {
         _ if progress.has_run() => Vec::new(),
         Some(analysis) => {
@@ -374,11 +306,7 @@ fn query_tasks(progress: &Progress, names: &Names) -> Vec<Task> {
 fn job_tasks(progress: &Progress, names: &Names) -> Vec<Task> {
     let workload = &progress.workload;
     let for_any_party = |task| Task::for_any_party(run_clean_room(Some(task), progress), &progress.parties);
-    let mut tasks: Vec<Task> = workload
-        .jobs
-        .iter()
-        .filter_map(|job| task_of_job(job, progress, names))
-        .collect();
+    let mut tasks: Vec<Task> = workload.jobs.iter().filter_map(|job| task_of_job(job, progress, names)).collect();
     let is_wanted = !progress.has_run() || !tasks.is_empty();
     if (is_wanted && !workload.has_runner_started) || is_unattended(&workload.open_runs) {
         tasks.insert(0, start(Some(JobTask::StartRunner), progress, names));
@@ -403,16 +331,9 @@ fn task_of_job(job: &JobSummary, progress: &Progress, names: &Names) -> Option<T
     let name = job.newest.name.clone();
     if job.newest.state == VersionState::Proposed {
         let document = job.newest.document.id.clone();
-        return Some(Task::for_each(
-            action(JobTask::Approve { name, document }),
-            &job.newest.awaited,
-            names,
-        ));
+        return Some(Task::for_each(action(JobTask::Approve { name, document }), &job.newest.awaited, names));
     }
-    let version = job
-        .approved
-        .as_ref()
-        .filter(|version| version.has_runs_ahead() && version.paused_by.is_empty())?;
+    let version = job.approved.as_ref().filter(|version| version.has_runs_ahead() && version.paused_by.is_empty())?;
     let granted = progress.workload.granted.as_deref();
     if granted.is_some_and(|granted| version.outdated_note(granted, names).is_some()) {
         // A later version that was rejected shows that the parties have already considered the job again.
@@ -420,11 +341,7 @@ fn task_of_job(job: &JobSummary, progress: &Progress, names: &Names) -> Option<T
         return (version.number == job.newest.number)
             .then(|| Task::for_each(action(JobTask::ProposeAgain { name }), author, names));
     }
-    let is_requested = progress
-        .workload
-        .open_runs
-        .iter()
-        .any(|run| run.analysis == version.document.id);
+    let is_requested = progress.workload.open_runs.iter().any(|run| run.analysis == version.document.id);
     let failed = progress.workload.without_file.as_ref();
     let is_due = version.runs_used == 0 || failed.is_some_and(|run| run.analysis == version.document.id);
     (is_due && !is_requested).then(|| Task::for_any_party(action(JobTask::Run { name }), &progress.parties))
@@ -436,9 +353,7 @@ fn review(progress: &Progress, names: &Names) -> Step {
         return kind.done("Not required by the terms");
     };
     let tasks = progress.workload.pending.iter().map(|result| {
-        let action = TaskAction::Review {
-            result: result.id.clone(),
-        };
+        let action = TaskAction::Review { result: result.id.clone() };
         Task::for_each(action, &next_reviewers(terms, result), names)
     });
     match (progress.workload.pending.len(), progress.has_run()) {
@@ -450,10 +365,8 @@ fn review(progress: &Progress, names: &Names) -> Step {
 }
 
 fn operators(progress: &Progress) -> Vec<String> {
-    let mut names: Vec<String> = TrustedOperator::listed_in(&progress.policy)
-        .into_iter()
-        .map(|operator| operator.name)
-        .collect();
+    let mut names: Vec<String> =
+        TrustedOperator::listed_in(&progress.policy).into_iter().map(|operator| operator.name).collect();
     names.sort();
     names.dedup();
     names

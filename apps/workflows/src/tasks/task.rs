@@ -122,19 +122,11 @@ pub enum QueryTask {
 
 impl Task {
     pub(super) fn for_each(action: TaskAction, members: &[String], names: &Names) -> Self {
-        Self {
-            action,
-            members: members.to_vec(),
-            who: list_members(members, names),
-        }
+        Self { action, members: members.to_vec(), who: list_members(members, names) }
     }
 
     pub(super) fn for_any_party(action: TaskAction, parties: &[String]) -> Self {
-        Self {
-            action,
-            members: parties.to_vec(),
-            who: "any party".into(),
-        }
+        Self { action, members: parties.to_vec(), who: "any party".into() }
     }
 
     #[must_use]
@@ -150,13 +142,8 @@ impl Task {
             self.action,
             TaskAction::GiveConsent
                 | TaskAction::Vote { is_stalled: true, .. }
-                | TaskAction::Query {
-                    queries: QueryTask::Follow
-                }
-                | TaskAction::RunCleanRoom {
-                    jobs: Some(JobTask::Follow),
-                    ..
-                }
+                | TaskAction::Query { queries: QueryTask::Follow }
+                | TaskAction::RunCleanRoom { jobs: Some(JobTask::Follow), .. }
         );
         !is_optional && self.is_for(member)
     }
@@ -176,34 +163,23 @@ impl TaskAction {
             Self::ProposePolicy => "propose an attestation policy",
             Self::ProvideData { trusted_host: false } => "provide data",
             Self::ProvideData { trusted_host: true } => "provide data that the host's operator may read",
-            Self::PublishTable {
-                trusted_host: true,
-                has_purpose: true,
-            } => "publish a table that the host's operator may read",
+            Self::PublishTable { trusted_host: true, has_purpose: true } => {
+                "publish a table that the host's operator may read"
+            }
             Self::PublishTable { .. } => "publish a table",
             Self::AllowTrustedHost { .. } => "decide whether the trusted host's operator may read the data",
             Self::CarryOver { kind, name } => return format!("decide whether to carry over the {kind} {name}"),
-            Self::RunCleanRoom {
-                is_generated: true,
-                jobs: None | Some(JobTask::StartRunner),
-                ..
-            } => "start the clean room from its generated deployment",
+            Self::RunCleanRoom { is_generated: true, jobs: None | Some(JobTask::StartRunner), .. } => {
+                "start the clean room from its generated deployment"
+            }
             Self::RunCleanRoom { jobs: Some(task), .. } => return task.instruction(),
             Self::RunCleanRoom { .. } => "start the clean room",
-            Self::Query {
-                queries: QueryTask::Propose,
-            } => "propose a query",
-            Self::Query {
-                queries: QueryTask::Run { name },
-            } => return format!("run the approved query {name}"),
-            Self::Query {
-                queries: QueryTask::Repeat { name },
-            } => {
+            Self::Query { queries: QueryTask::Propose } => "propose a query",
+            Self::Query { queries: QueryTask::Run { name } } => return format!("run the approved query {name}"),
+            Self::Query { queries: QueryTask::Repeat { name } } => {
                 return format!("see that the clean room has each owner's newest file, and run the query {name} again");
             }
-            Self::Query {
-                queries: QueryTask::Follow,
-            } => "check the query's progress",
+            Self::Query { queries: QueryTask::Follow } => "check the query's progress",
             Self::Approve { document } => return format!("read {document}, and approve or reject it"),
             Self::Review { .. } => "review the result",
             Self::Upgrade { .. } => "approve the upgrade of the service",
@@ -216,15 +192,10 @@ impl TaskAction {
     #[must_use]
     pub fn subject(&self) -> Option<Subject> {
         Some(match self {
-            Self::Vote {
-                proposal,
-                is_stalled: false,
-            } => Subject::Proposal(proposal.clone()),
-            Self::Approve { document }
-            | Self::RunCleanRoom {
-                jobs: Some(JobTask::Approve { document, .. }),
-                ..
-            } => Subject::Document(document.clone()),
+            Self::Vote { proposal, is_stalled: false } => Subject::Proposal(proposal.clone()),
+            Self::Approve { document } | Self::RunCleanRoom { jobs: Some(JobTask::Approve { document, .. }), .. } => {
+                Subject::Document(document.clone())
+            }
             Self::Upgrade { node } => Subject::Upgrade(node.clone()),
             Self::Review { result } => Subject::Result(result.clone()),
             Self::CarryOver { kind, name } => Subject::CarryOver(*kind, name.clone()),

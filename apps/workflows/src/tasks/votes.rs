@@ -25,16 +25,10 @@ impl OpenVote {
         let counted = members.iter().filter(|member| member.is_counted());
         let counted = counted.map(|member| member.id.as_str());
         let mut missing = deciders.map(|deciders| deciders.among(counted)).unwrap_or_default();
-        missing.retain(|id| {
-            !log.iter()
-                .any(|entry| entry.kind == "ballot" && entry.by.as_ref() == Some(id))
-        });
+        missing.retain(|id| !log.iter().any(|entry| entry.kind == "ballot" && entry.by.as_ref() == Some(id)));
         Ok(Self {
             proposal,
-            contract: actions
-                .iter()
-                .find_map(|action: &Action| contract_of(action))
-                .map(str::to_owned),
+            contract: actions.iter().find_map(|action: &Action| contract_of(action)).map(str::to_owned),
             missing: missing.into_iter().collect(),
         })
     }
@@ -46,18 +40,14 @@ impl OpenVote {
         let reads = reads.map(|proposal| Self::read(service, proposal.id, members));
         let mut votes = try_join_all(reads.collect::<Vec<_>>()).await?;
         for vote in &mut votes {
-            vote.missing
-                .retain(|id| members.iter().any(|member| member.id == *id && member.is_active()));
+            vote.missing.retain(|id| members.iter().any(|member| member.id == *id && member.is_active()));
         }
         votes.retain(|vote| !vote.missing.is_empty());
         Ok(votes)
     }
 
     pub(super) fn action(&self) -> TaskAction {
-        TaskAction::Vote {
-            proposal: self.proposal.clone(),
-            is_stalled: self.missing.is_empty(),
-        }
+        TaskAction::Vote { proposal: self.proposal.clone(), is_stalled: self.missing.is_empty() }
     }
 
     pub(super) fn task(&self, names: &Names) -> Task {

@@ -84,10 +84,7 @@ impl Workload {
     /// Reads only the open approvals, for a contract without reviewed results, which can have neither jobs nor queries.
     pub(super) async fn read_approvals(service: &Service, contract: &str) -> client::Result<Self> {
         let (_, approvals) = unless_refused(read_documents(service, contract).await)?.unwrap_or_default();
-        Ok(Self {
-            approvals,
-            ..Self::default()
-        })
+        Ok(Self { approvals, ..Self::default() })
     }
 
     /// Says how long the oldest run or query has waited for a clean room, once that is at least a minute.
@@ -125,14 +122,9 @@ pub(super) fn is_unattended(open: &[Question]) -> bool {
 }
 
 async fn read_documents(service: &Service, contract: &str) -> client::Result<(Vec<UserDocument>, Approvals)> {
-    let (documents, (others, is_partial)) = tokio::try_join!(
-        contract_documents(service, contract),
-        unprefixed_documents(service, contract)
-    )?;
-    let proposed = documents
-        .iter()
-        .chain(&others)
-        .filter(|document| document.state == ContractState::Proposed);
+    let (documents, (others, is_partial)) =
+        tokio::try_join!(contract_documents(service, contract), unprefixed_documents(service, contract))?;
+    let proposed = documents.iter().chain(&others).filter(|document| document.state == ContractState::Proposed);
     let reads = proposed.map(|document| missing_approvers(service, document));
     let mut open = try_join_all(reads.collect::<Vec<_>>()).await?;
     open.retain(|(_, missing)| !missing.is_empty());
@@ -142,10 +134,7 @@ async fn read_documents(service: &Service, contract: &str) -> client::Result<(Ve
 /// Returns the contract's documents among the newest drafts whose IDs do not start with the contract's, and whether
 /// any draft was not examined.
 async fn unprefixed_documents(service: &Service, contract: &str) -> client::Result<(Vec<UserDocument>, bool)> {
-    let changes = tokio::try_join!(
-        first_page(service, "userDocuments"),
-        first_page(service, "acceptedUserDocuments")
-    );
+    let changes = tokio::try_join!(first_page(service, "userDocuments"), first_page(service, "acceptedUserDocuments"));
     let (drafted, accepted) = unless_refused(changes)?.unwrap_or_default();
     let accepted: BTreeSet<&String> = accepted.iter().map(|change| &change.id).collect();
     let prefix = format!("{contract}.");

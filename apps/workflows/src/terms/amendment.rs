@@ -16,11 +16,7 @@ pub fn replacing(contract: &str, in_force: Terms, changes: Terms) -> Terms {
         ..in_force
     };
     for limit in changes.limits {
-        match terms
-            .limits
-            .iter_mut()
-            .find(|known| known.identity() == limit.identity())
-        {
+        match terms.limits.iter_mut().find(|known| known.identity() == limit.identity()) {
             Some(known) => *known = limit,
             None => terms.limits.push(limit),
         }
@@ -54,16 +50,10 @@ pub fn adds_restriction(in_force: &Terms, changes: &Terms) -> bool {
 pub fn next_id(contract: &str) -> String {
     // A longer number is more likely a year than a version.
     let version = |(stem, digits): (&str, &str)| {
-        let number = digits
-            .parse::<u8>()
-            .ok()
-            .filter(|number| *number < 99 && number.to_string() == digits)?;
+        let number = digits.parse::<u8>().ok().filter(|number| *number < 99 && number.to_string() == digits)?;
         Some(format!("{stem}-{}", number + 1))
     };
-    contract
-        .rsplit_once('-')
-        .and_then(version)
-        .unwrap_or_else(|| format!("{contract}-2"))
+    contract.rsplit_once('-').and_then(version).unwrap_or_else(|| format!("{contract}-2"))
 }
 
 #[must_use]
@@ -79,13 +69,7 @@ pub fn copy_policy(policy: &Map<String, Value>) -> Vec<PolicyChange> {
     let mut others = policy.clone();
     others.retain(|claim, _| claim != TrustedOperator::CLAIM);
     if !others.is_empty() {
-        changes.extend(
-            PolicyChange {
-                claims: others,
-                ..PolicyChange::for_host_data("")
-            }
-            .by_kind(),
-        );
+        changes.extend(PolicyChange { claims: others, ..PolicyChange::for_host_data("") }.by_kind());
     }
     changes
 }
@@ -122,12 +106,9 @@ mod tests {
 
     #[test]
     fn next_id_counts_versions_but_not_years() {
-        for (id, next) in [
-            ("study", "study-2"),
-            ("study-2", "study-3"),
-            ("study-2027", "study-2027-2"),
-            ("q-01", "q-01-2"),
-        ] {
+        for (id, next) in
+            [("study", "study-2"), ("study-2", "study-3"), ("study-2027", "study-2027-2"), ("q-01", "q-01-2")]
+        {
             assert_eq!(next_id(id), next);
         }
     }
@@ -135,11 +116,8 @@ mod tests {
     #[test]
     fn copied_policy_equals_the_original() {
         let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
-        let apply = |changes: &[PolicyChange]| {
-            changes
-                .iter()
-                .fold(Map::new(), |policy, change| change.apply_to(policy))
-        };
+        let apply =
+            |changes: &[PolicyChange]| changes.iter().fold(Map::new(), |policy, change| change.apply_to(policy));
         let policy = apply(&[
             PolicyChange::for_trusted_host(&TrustedOperator::new(key.public(), "helio")),
             PolicyChange::for_host_data(&"ab".repeat(32)),

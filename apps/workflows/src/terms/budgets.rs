@@ -16,9 +16,7 @@ pub fn budget(budget: &Budget, status: Option<&BudgetStatus>, names: &Names) -> 
     let description = privacy::describe(budget.total(), budget.unit.as_ref());
     let epsilon = description.epsilon.map(|epsilon| format!(" ({epsilon})"));
     let left = status.map(|status| format!(", {} left", amount(status.left, status.exact_left.as_deref())));
-    let phrase = name_and_total(budget)
-        .text(&epsilon.unwrap_or_default())
-        .text(&left.unwrap_or_default());
+    let phrase = name_and_total(budget).text(&epsilon.unwrap_or_default()).text(&left.unwrap_or_default());
     let phrase = with_conditions(phrase, budget, status.is_some_and(BudgetStatus::is_low), names);
     match description.risk {
         Some(risk) => phrase.text(&format!("; {risk}")),
@@ -33,30 +31,17 @@ pub fn budget_option(budget: &Budget, names: &Names) -> String {
 }
 
 fn name_and_total(budget: &Budget) -> Phrase {
-    Phrase::default()
-        .name(&budget.name)
-        .text(": ")
-        .amount(budget.total(), budget.unit.as_ref())
+    Phrase::default().name(&budget.name).text(": ").amount(budget.total(), budget.unit.as_ref())
 }
 
 fn with_conditions(mut phrase: Phrase, budget: &Budget, is_low: bool, names: &Names) -> Phrase {
-    let Budget {
-        name: _,
-        most: _,
-        exact_most: _,
-        unit: _,
-        warn_at,
-        owners,
-        only_approved,
-    } = budget;
+    let Budget { name: _, most: _, exact_most: _, unit: _, warn_at, owners, only_approved } = budget;
     if let Some(share) = warn_at {
         let reached = if is_low { " (reached)" } else { "" };
         phrase = phrase.text(&format!("; warning at {share}%{reached}"));
     }
     if let Some(owners) = owners {
-        phrase = phrase
-            .text("; protects ")
-            .names(sorted_names(owners, names).into_iter());
+        phrase = phrase.text("; protects ").names(sorted_names(owners, names).into_iter());
     }
     phrase.text(if *only_approved { "; only approved analyses" } else { "" })
 }
@@ -113,18 +98,14 @@ fn renewed_budgets(terms: &Terms, previous: &[PreviousSpending]) -> Vec<Phrase> 
         match previous.iter().find(|previous| previous.name == budget.name) {
             Some(previous) => {
                 let phrase = phrase.text(" carries over, with ");
-                phrase
-                    .amount(previous.spent, previous.unit.as_ref())
-                    .text(" already spent")
+                phrase.amount(previous.spent, previous.unit.as_ref()).text(" already spent")
             }
             None => phrase.text(" starts from zero, because no previous contract has a budget with exactly this name"),
         }
     };
     let is_dropped = |previous: &&PreviousSpending| terms.budget(&previous.name).is_none() && !previous.spent.is_zero();
     let dropped = |previous: &PreviousSpending| {
-        let phrase = Phrase::default()
-            .name(&previous.name)
-            .text(" does not continue, but the ");
+        let phrase = Phrase::default().name(&previous.name).text(" does not continue, but the ");
         let phrase = phrase.amount(previous.spent, previous.unit.as_ref());
         phrase.text(" already spent from it comes on top of these budgets")
     };
@@ -140,15 +121,8 @@ pub fn charge(charge: &Charge, budgets: &[BudgetStatus]) -> Phrase {
     for (at, (name, charged)) in charge.amounts.iter().enumerate() {
         let before = if at == 0 { "" } else { ", " };
         let charged = Amount::from_record(*charged, charge.exact_amounts.get(name).map(String::as_str));
-        let unit = budgets
-            .iter()
-            .find(|budget| budget.name == *name)
-            .and_then(privacy::unit_of);
-        phrase = phrase
-            .text(before)
-            .amount(charged, unit.as_ref())
-            .text(" of ")
-            .name(name);
+        let unit = budgets.iter().find(|budget| budget.name == *name).and_then(privacy::unit_of);
+        phrase = phrase.text(before).amount(charged, unit.as_ref()).text(" of ").name(name);
         if let Some(left) = charge.left.get(name) {
             let left = amount(*left, charge.exact_left.get(name).map(String::as_str));
             phrase = phrase.text(&format!(" ({left} left)"));
@@ -197,10 +171,7 @@ mod tests {
                 "transactionId": "2.9", "time": "2027-06-30T00:00:00Z", "amounts": { "privacy": 500 }, "left": { "privacy": 1500 },
                 "evidenceDigest": "", "policy": "", "policyVersion": "",
             });
-            record
-                .as_object_mut()
-                .unwrap()
-                .extend(more.as_object().unwrap().clone());
+            record.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
             charge(&serde_json::from_value(record).unwrap(), &[]).to_string()
         };
         assert_eq!(
@@ -216,10 +187,7 @@ mod tests {
     #[test]
     fn budget_description_shows_remainder_and_owners() {
         let mut one = Budget::new("privacy of vitals-2025", Amount::from_thousandths(8000));
-        assert_eq!(
-            budget(&one, None, &Names::default()).to_string(),
-            "privacy of vitals-2025: 8"
-        );
+        assert_eq!(budget(&one, None, &Names::default()).to_string(), "privacy of vitals-2025: 8");
         let finer: Budget =
             serde_json::from_value(json!({"name": "delta", "most": 1, "exactMost": "0.000010"})).unwrap();
         assert_eq!(budget(&finer, None, &Names::default()).to_string(), "delta: 0.00001");
@@ -246,10 +214,7 @@ mod tests {
             "privacy: rho 1 (epsilon 7.8 at delta 10⁻⁶), 0.98 left; only approved analyses; an attacker who spends all \
              of it on one yes-or-no fact about one person, starting from even odds, guesses right 76% of the time"
         );
-        assert_eq!(
-            budget_option(&term, &Names::default()),
-            "privacy: rho 1; only approved analyses"
-        );
+        assert_eq!(budget_option(&term, &Names::default()), "privacy: rho 1; only approved analyses");
         let record = json!({
             "transactionId": "2.9", "time": "", "amounts": {"privacy": 20}, "left": {"privacy": 980},
             "evidenceDigest": "", "policy": "", "policyVersion": "",

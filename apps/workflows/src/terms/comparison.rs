@@ -80,10 +80,7 @@ pub fn overview(terms: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
 pub fn pair_up<T>(mut old: Vec<T>, new: Vec<T>, is_same: impl Fn(&T, &T) -> bool) -> Vec<(Option<T>, Option<T>)> {
     let mut pairs = Vec::new();
     for now in new {
-        let earlier = old
-            .iter()
-            .position(|candidate| is_same(candidate, &now))
-            .map(|at| old.remove(at));
+        let earlier = old.iter().position(|candidate| is_same(candidate, &now)).map(|at| old.remove(at));
         pairs.push((earlier, Some(now)));
     }
     pairs.extend(old.into_iter().map(|gone| (Some(gone), None)));
@@ -125,16 +122,8 @@ fn purpose_change(before: StatedPurpose, after: StatedPurpose) -> Option<TermCha
 fn only_in(term: Option<&TermDescription>, other: Option<&TermDescription>) -> Vec<Phrase> {
     let Some(term) = term else { return Vec::new() };
     let is_missing = |phrase: &&Phrase| other.is_none_or(|other| !other.phrases.contains(phrase));
-    let raw = term
-        .value
-        .clone()
-        .filter(|_| other.is_none_or(|other| other.value != term.value));
-    term.phrases
-        .iter()
-        .filter(is_missing)
-        .cloned()
-        .chain(raw.map(Phrase::verbatim))
-        .collect()
+    let raw = term.value.clone().filter(|_| other.is_none_or(|other| other.value != term.value));
+    term.phrases.iter().filter(is_missing).cloned().chain(raw.map(Phrase::verbatim)).collect()
 }
 
 #[cfg(test)]
@@ -160,11 +149,7 @@ mod tests {
         let labels: Vec<&str> = found.iter().map(|change| change.label.as_str()).collect();
         assert_eq!(labels, ["End", "Results", "Release limits", "Budgets", "Text", "moon"]);
         assert!(found.iter().all(|change| change.removed.len() == 1), "{found:?}");
-        assert!(
-            found[1].added[0]
-                .to_string()
-                .starts_with("results do not need approval")
-        );
+        assert!(found[1].added[0].to_string().starts_with("results do not need approval"));
     }
 
     #[test]

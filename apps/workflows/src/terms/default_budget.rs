@@ -14,10 +14,7 @@ pub const TOTAL: &str = "1";
 #[must_use]
 pub fn with_total(total: &str, is_epsilon: bool) -> Option<Budget> {
     let total = Amount::parse(total).filter(|total| !total.is_zero())?;
-    Some(Budget {
-        unit: (!is_epsilon).then_some(BudgetUnit::Rho),
-        ..Budget::new(DEFAULT_BUDGET, total)
-    })
+    Some(Budget { unit: (!is_epsilon).then_some(BudgetUnit::Rho), ..Budget::new(DEFAULT_BUDGET, total) })
 }
 
 /// Returns whether `replaced` or one of its predecessors measures this budget in epsilon, or `None` if none of them has

@@ -20,10 +20,7 @@ pub enum PresetError {
 pub fn for_owners(proposer: &str, owners: &[String], node_hosts: &[String]) -> Result<Terms, PresetError> {
     let mut terms = Terms {
         parties: Some(vec![proposer.to_owned()]),
-        results: Some(ResultTerms {
-            recipients: vec![Principal::member(proposer)],
-            ..ResultTerms::default()
-        }),
+        results: Some(ResultTerms { recipients: vec![Principal::member(proposer)], ..ResultTerms::default() }),
         ..Terms::default()
     };
     for owner in owners {
@@ -90,10 +87,7 @@ mod tests {
 
     #[test]
     fn host_of_the_nodes_never_reads_first() {
-        for (owners, first) in [
-            (&["ada", "birch"][..], &["ada", "birch"][..]),
-            (&["helio", "ada"], &["ada"]),
-        ] {
+        for (owners, first) in [(&["ada", "birch"][..], &["ada", "birch"][..]), (&["helio", "ada"], &["ada"])] {
             let terms = for_owners("helio", &ids(owners), &ids(&["helio"])).unwrap();
             let results = terms.results.unwrap();
             assert_eq!(results.first_reviewers, Some(ids(first)));
@@ -118,14 +112,8 @@ mod tests {
         for (before, after) in [(2, 3), (1, 1)] {
             let mut amended = Terms::from_json_lossy(&terms(&["ada", "birch"], before));
             add_owner(&mut amended, "cedar", &[]).unwrap();
-            assert_eq!(
-                amended,
-                Terms::from_json_lossy(&terms(&["ada", "birch", "cedar"], after))
-            );
+            assert_eq!(amended, Terms::from_json_lossy(&terms(&["ada", "birch", "cedar"], after)));
         }
-        assert_eq!(
-            add_owner(&mut Terms::default(), "cedar", &[]),
-            Err(PresetError::NoRoles)
-        );
+        assert_eq!(add_owner(&mut Terms::default(), "cedar", &[]), Err(PresetError::NoRoles));
     }
 }

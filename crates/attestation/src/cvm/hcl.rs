@@ -53,15 +53,9 @@ fn reject(found: &str) -> Rejection {
 /// Splits an HCL report that contains a CPU report of type `report_type`. On Intel TDX, the CPU report is shorter and
 /// padded with zeros.
 pub(super) fn split(bytes: &[u8], report_type: u32) -> Result<(&[u8], &[u8])> {
-    let (header, rest) = bytes
-        .split_at_checked(HEADER_LEN)
-        .ok_or_else(|| reject("too few bytes"))?;
-    let (report, rest) = rest
-        .split_at_checked(snp::SIZE)
-        .ok_or_else(|| reject("too few bytes"))?;
-    let (claims_header, rest) = rest
-        .split_at_checked(CLAIMS_HEADER_LEN)
-        .ok_or_else(|| reject("too few bytes"))?;
+    let (header, rest) = bytes.split_at_checked(HEADER_LEN).ok_or_else(|| reject("too few bytes"))?;
+    let (report, rest) = rest.split_at_checked(snp::SIZE).ok_or_else(|| reject("too few bytes"))?;
+    let (claims_header, rest) = rest.split_at_checked(CLAIMS_HEADER_LEN).ok_or_else(|| reject("too few bytes"))?;
     let size = u32_at(claims_header, 16);
     let claims = usize::try_from(size).ok().and_then(|size| rest.split_at_checked(size));
     let (claims, padding) = claims.ok_or_else(|| reject("claims that are shorter than their declared size"))?;
@@ -84,22 +78,14 @@ fn check_header(header: &[u8], size: usize) -> Result<(), &'static str> {
         return Err("an incorrect size field");
     }
     let is_for_guests = u32_at(header, 12) == GUEST_REQUEST_TYPE && is_zero(header, 16..HEADER_LEN);
-    if is_for_guests {
-        Ok(())
-    } else {
-        Err("the wrong request type, or a non-zero status or reserved field")
-    }
+    if is_for_guests { Ok(()) } else { Err("the wrong request type, or a non-zero status or reserved field") }
 }
 
 fn check_claims_header(header: &[u8], size: u32, report_type: u32) -> Result<(), &'static str> {
     if u32_at(header, 8) != report_type || [4, 12].map(|at| u32_at(header, at)) != VERSION_AND_HASH {
         return Err("an unsupported version, report type or hash type");
     }
-    if Some(u32_at(header, 0)) == size.checked_add(20) {
-        Ok(())
-    } else {
-        Err("inconsistent claim sizes")
-    }
+    if Some(u32_at(header, 0)) == size.checked_add(20) { Ok(()) } else { Err("inconsistent claim sizes") }
 }
 
 /// Checks that the report was requested by the paravisor rather than the guest. A guest chooses the report data in its
@@ -117,12 +103,7 @@ pub(super) fn check_privilege(report: &Report) -> Result<()> {
 /// Checks that the report data is the digest of the claims, followed by zeros.
 pub(crate) fn check_binding(claims: &[u8], found: &[u8]) -> Result<()> {
     let expected = [sha256(claims), [0; 32]].concat();
-    Rejection::unless(
-        expected == found,
-        Check::HclBinding,
-        hex::encode(expected),
-        hex::encode(found),
-    )
+    Rejection::unless(expected == found, Check::HclBinding, hex::encode(expected), hex::encode(found))
 }
 
 /// Returns the leading DER value if only zeros follow it.
@@ -149,14 +130,8 @@ impl RuntimeClaims {
             Rejection::new(Check::HclClaims, "JSON with one RSA key whose kid is HCLAkPub", found)
         };
         let json = from_unique_json(bytes).map_err(|why| reject(&why))?;
-        let keys = json
-            .get("keys")
-            .and_then(Value::as_array)
-            .map(Vec::as_slice)
-            .unwrap_or_default();
-        let mut named = keys
-            .iter()
-            .filter(|key| key.get("kid").and_then(Value::as_str) == Some(ATTESTATION_KEY));
+        let keys = json.get("keys").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
+        let mut named = keys.iter().filter(|key| key.get("kid").and_then(Value::as_str) == Some(ATTESTATION_KEY));
         let (Some(key), None) = (named.next(), named.next()) else {
             return Err(reject(&"no such key, or more than one"));
         };

@@ -72,10 +72,7 @@ impl ReferenceManifest {
         if text.matches("xmlns").count() > MAX_NAMESPACES {
             return Err(reject("too many namespace declarations"));
         }
-        let options = ParsingOptions {
-            nodes_limit: MAX_NODES,
-            ..ParsingOptions::default()
-        };
+        let options = ParsingOptions { nodes_limit: MAX_NODES, ..ParsingOptions::default() };
         let document = Document::parse_with_options(text, options).map_err(|why| reject(&why.to_string()))?;
         let root = document.root_element();
         let signature = root
@@ -112,9 +109,7 @@ pub(crate) fn signed_info(namespaces: &str, canonical: &str) -> String {
 /// Verifies the XML signature over `signed`, and checks that its certificates chain to NVIDIA's root.
 fn check_signature(signature: Node<'_, '_>, signed: &str) -> Result<(), String> {
     let values = |name: &'static str| {
-        let found = signature
-            .descendants()
-            .filter(move |node| node.has_tag_name((XMLDSIG_NAMESPACE, name)));
+        let found = signature.descendants().filter(move |node| node.has_tag_name((XMLDSIG_NAMESPACE, name)));
         found.map(move |node| {
             let text: String = node.text().unwrap_or_default().split_ascii_whitespace().collect();
             BASE64_STANDARD.decode(text).map_err(|why| format!("{name}: {why}"))
@@ -127,8 +122,7 @@ fn check_signature(signature: Node<'_, '_>, signed: &str) -> Result<(), String> 
     path_validation::check_signer(signer)?;
     let value = values("SignatureValue").next().ok_or("no signature")??;
     let key = signer.peer_public_key().map_err(|why| why.to_string())?;
-    key.verify(Scheme::EcdsaFixed(Curve::P384, Hash::Sha384), signed.as_bytes(), &value)
-        .map_err(|why| why.to_string())
+    key.verify(Scheme::EcdsaFixed(Curve::P384, Hash::Sha384), signed.as_bytes(), &value).map_err(|why| why.to_string())
 }
 
 /// Reads the reference values from a signed manifest in canonical form.

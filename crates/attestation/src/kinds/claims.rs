@@ -22,17 +22,13 @@ impl EvidenceKind {
     #[must_use]
     pub fn admitting(&self, claims: &Claims) -> Map<String, Value> {
         let gpu = self.gpu.as_ref();
-        let of_gpu = gpu
-            .into_iter()
-            .flat_map(|gpu| GPU_IDENTITY.map(|name| format!("{}gpu-{name}", gpu.prefix)));
+        let of_gpu = gpu.into_iter().flat_map(|gpu| GPU_IDENTITY.map(|name| format!("{}gpu-{name}", gpu.prefix)));
         // If the evidence has no utility VM endorsement, the policy must pin the launch measurement. Nothing else
         // identifies the firmware that enforces the host data (D54).
         let firmware = (self.has(LAUNCH_MEASUREMENT) && !claims.contains_key(UVM_ISSUER)).then_some(LAUNCH_MEASUREMENT);
         let names = self.identifying.iter().copied().chain(firmware);
         let names = names.map(str::to_owned).chain(of_gpu);
-        let age = self
-            .age()
-            .filter(|(_, date)| date.ends_with("collateral-date") && claims.contains_key(*date));
+        let age = self.age().filter(|(_, date)| date.ends_with("collateral-date") && claims.contains_key(*date));
         let age = age.map(|(age, _)| (age.to_owned(), Value::from(vec![MAX_COLLATERAL_AGE_DAYS])));
         names
             .filter_map(|name| {
@@ -78,11 +74,7 @@ impl EvidenceKind {
     /// this service.
     #[must_use]
     pub fn claims(&self, proven: &Claims, is_fresh: bool) -> Claims {
-        if is_fresh {
-            self.with_nonce(proven)
-        } else {
-            proven.clone()
-        }
+        if is_fresh { self.with_nonce(proven) } else { proven.clone() }
     }
 
     /// Returns the claims with the nonce claim added, for evidence that binds a nonce from this service.
@@ -120,11 +112,7 @@ impl EvidenceKind {
     /// Returns the claims in a policy that apply to this evidence kind. The result is empty if there are none.
     #[must_use]
     pub fn part(&self, policy: &Map<String, Value>) -> Map<String, Value> {
-        policy
-            .iter()
-            .filter(|(name, _)| self.has(name))
-            .map(|(name, values)| (name.clone(), values.clone()))
-            .collect()
+        policy.iter().filter(|(name, _)| self.has(name)).map(|(name, values)| (name.clone(), values.clone())).collect()
     }
 }
 
@@ -204,16 +192,7 @@ mod tests {
                 kind.name
             );
         }
-        for unknown in [
-            "constructor",
-            "pcr24",
-            "pcr01",
-            "PCR1",
-            "pcr",
-            "",
-            "signature-r",
-            "toString",
-        ] {
+        for unknown in ["constructor", "pcr24", "pcr01", "PCR1", "pcr", "", "signature-r", "toString"] {
             assert_eq!(ClaimForm::of(unknown), None, "{unknown}");
         }
     }
@@ -222,10 +201,8 @@ mod tests {
     fn each_claim_belongs_to_exactly_one_kind() {
         for (kind, claims) in constitution_claims() {
             for claim in claims {
-                let kinds: Vec<&str> = EvidenceKind::all()
-                    .filter(|kind| kind.has(&claim))
-                    .map(|kind| kind.name)
-                    .collect();
+                let kinds: Vec<&str> =
+                    EvidenceKind::all().filter(|kind| kind.has(&claim)).map(|kind| kind.name).collect();
                 assert_eq!(kinds, [kind], "{claim}");
             }
         }

@@ -25,14 +25,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     claims: &[
         (Hex(16), &["x-ms-sevsnpvm-familyId", "x-ms-sevsnpvm-imageId"]),
         (Hex(32), &[HOST_DATA, "x-ms-sevsnpvm-reportid"]),
-        (
-            Hex(48),
-            &[
-                "x-ms-sevsnpvm-authorkeydigest",
-                "x-ms-sevsnpvm-idkeydigest",
-                "x-ms-sevsnpvm-launchmeasurement",
-            ],
-        ),
+        (Hex(48), &["x-ms-sevsnpvm-authorkeydigest", "x-ms-sevsnpvm-idkeydigest", "x-ms-sevsnpvm-launchmeasurement"]),
         (Hex(64), &["x-ms-sevsnpvm-reportdata"]),
         (Number, &["x-ms-sevsnpvm-guestsvn", "x-ms-sevsnpvm-vmpl"]),
         (
@@ -45,10 +38,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
                 "uvm_endorsements-svn",
             ],
         ),
-        (
-            Truth,
-            &["x-ms-sevsnpvm-is-debuggable", "x-ms-sevsnpvm-smt-allowed", NONCE_BOUND],
-        ),
+        (Truth, &["x-ms-sevsnpvm-is-debuggable", "x-ms-sevsnpvm-smt-allowed", NONCE_BOUND]),
         (
             Text,
             &[
@@ -68,17 +58,9 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
             ],
         ),
     ],
-    gpu: Some(GpuClaims {
-        prefix: "container-",
-        claims: gpu_claims!("container"),
-    }),
+    gpu: Some(GpuClaims { prefix: "container-", claims: gpu_claims!("container") }),
     software: software!("container-", &[HOST_DATA]),
-    identifying: &[
-        HOST_DATA,
-        "x-ms-sevsnpvm-is-debuggable",
-        "uvm_endorsements-did",
-        "uvm_endorsements-feed",
-    ],
+    identifying: &[HOST_DATA, "x-ms-sevsnpvm-is-debuggable", "uvm_endorsements-did", "uvm_endorsements-feed"],
     workload: WorkloadClaims {
         stages: &[HOST_DATA],
         settings: &["x-ms-sevsnpvm-reportdata", "x-ms-sevsnpvm-reportid"],
@@ -188,36 +170,22 @@ impl ParsedEvidence for Caci {
     }
 
     fn verify(&self, verifier: &mut Verifier, trail: &mut Trail) -> Result<Proven> {
-        let evidence = snp::Evidence {
-            report: &self.report,
-            chain: &self.chain,
-            endorsed_tcb: self.endorsed_tcb.as_deref(),
-        };
+        let evidence =
+            snp::Evidence { report: &self.report, chain: &self.chain, endorsed_tcb: self.endorsed_tcb.as_deref() };
         let snp = snp::verify(&evidence, &mut verifier.chains, trail)?;
         let message = self.uvm_endorsements.as_deref();
-        let uvm = message
-            .map(|message| verifier.endorsements.verify(message, trail))
-            .transpose()?;
+        let uvm = message.map(|message| verifier.endorsements.verify(message, trail)).transpose()?;
         if let Some(endorsement) = &uvm {
-            trail.record(
-                Check::UvmMeasurement,
-                endorsement.check_measurement(&snp.report.measurement()),
-            )?;
+            trail.record(Check::UvmMeasurement, endorsement.check_measurement(&snp.report.measurement()))?;
         }
         let claims = of_snp(&snp, uvm.as_ref());
         let bound = Bound::ReportData(hex::encode(snp.report.report_data()));
-        let statements: Vec<Digest> = [
-            Some(snp.report.statement()),
-            uvm.as_ref().map(|endorsement| endorsement.statement),
-        ]
-        .into_iter()
-        .flatten()
-        .collect();
-        Ok(Proven {
-            snp: Some(snp),
-            uvm,
-            ..Proven::new(self.platform(), claims, bound, &statements)
-        })
+        let statements: Vec<Digest> =
+            [Some(snp.report.statement()), uvm.as_ref().map(|endorsement| endorsement.statement)]
+                .into_iter()
+                .flatten()
+                .collect();
+        Ok(Proven { snp: Some(snp), uvm, ..Proven::new(self.platform(), claims, bound, &statements) })
     }
 
     fn snp_report(&self) -> Option<(&[u8], &str)> {
@@ -308,10 +276,7 @@ pub fn endorsement_in(attestation: &Value) -> Option<Vec<u8>> {
 /// Adds a claim listing the ledgers that registered the utility VM endorsement. `endorsement` must be the endorsement
 /// from the evidence. Since ContainerPlat 0.2.10, endorsements are transparent statements.
 pub fn add_endorsement_ledgers(claims: &mut Claims, endorsement: &statement::VerifiedStatement) {
-    claims.insert(
-        UVM_LEDGERS.to_owned(),
-        ledgers_claim_value(&endorsement.registrations).into(),
-    );
+    claims.insert(UVM_LEDGERS.to_owned(), ledgers_claim_value(&endorsement.registrations).into());
 }
 
 /// Hex-encodes a big-endian number in the report's format: little-endian and padded to 72 bytes.

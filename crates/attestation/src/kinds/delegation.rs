@@ -85,11 +85,7 @@ impl EvidenceKind {
             };
             let combined = self.intersect_values(&claim, &values, &named);
             if combined.is_empty() {
-                return Err(DelegationError::Conflict {
-                    claim,
-                    voted: Box::new(values),
-                    named: Box::new(named),
-                });
+                return Err(DelegationError::Conflict { claim, voted: Box::new(values), named: Box::new(named) });
             }
             policy.insert(claim, combined.into());
         }
@@ -99,11 +95,7 @@ impl EvidenceKind {
     /// Returns the voted claims that a delegate does not inherit, because it identifies its own workload instead. A
     /// delegate that specifies no workload inherits the voted workload.
     fn replaced_claims(&self, voted: &Map<String, Value>, delegate: &Map<String, Value>) -> Vec<String> {
-        let WorkloadClaims {
-            stages,
-            settings,
-            image,
-        } = self.workload;
+        let WorkloadClaims { stages, settings, image } = self.workload;
         let is_named = |claim: &&str| delegate.contains_key(*claim);
         let release = |part: &str| self.release_claim(part).unwrap_or_default();
         let is_by_release = delegate.contains_key(&release("issuer"));
@@ -161,9 +153,7 @@ impl EvidenceKind {
                 (voted, named) if voted == named => Some(Value::from(voted)),
                 (voted, named) => Some(format!("{voted} {named}").into()),
             };
-            let pairs = voted
-                .iter()
-                .flat_map(|voted_value| named.iter().map(move |other| (voted_value, other)));
+            let pairs = voted.iter().flat_map(|voted_value| named.iter().map(move |other| (voted_value, other)));
             return pairs.filter_map(|(one, other)| both(one, other)).collect();
         }
         let is_voted = |value: &Value| voted.iter().any(|voted_value| is_identical(voted_value, value));

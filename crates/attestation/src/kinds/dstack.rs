@@ -42,23 +42,8 @@ pub(super) static KEY_SERVICE: EvidenceKind = EvidenceKind {
     holder: "A dstack key management service",
     holders: "dstack key management services",
     claims: &[
-        (
-            Hex(32),
-            &[
-                "dstack-kms-mr-aggregated",
-                "dstack-kms-mr-system",
-                "dstack-kms-os-image-hash",
-            ],
-        ),
-        (
-            Text,
-            &[
-                "dstack-kms-advisory-ids",
-                "dstack-kms-device-id",
-                "dstack-kms-tcb-status",
-                "dstack-kms-tee-variant",
-            ],
-        ),
+        (Hex(32), &["dstack-kms-mr-aggregated", "dstack-kms-mr-system", "dstack-kms-os-image-hash"]),
+        (Text, &["dstack-kms-advisory-ids", "dstack-kms-device-id", "dstack-kms-tcb-status", "dstack-kms-tee-variant"]),
     ],
     ..EvidenceKind::EMPTY
 };

@@ -69,11 +69,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     format: Some(EvidenceFormat {
         origin: "GPUs",
         canned: None,
-        matches: |object| {
-            ["evidence", "evidences"]
-                .iter()
-                .any(|name| object.get(*name).is_some_and(Value::is_array))
-        },
+        matches: |object| ["evidence", "evidences"].iter().any(|name| object.get(*name).is_some_and(Value::is_array)),
         parse: |json| {
             let members: GpuEvidenceFields = deserialize_fields(json)?;
             Ok(Box::new(Gpus::parse(members.evidence, members.references)?))
@@ -108,12 +104,7 @@ const HEX_REPORT_PREFIX: &[u8] = b"11e0";
 const MANIFEST_END_TAG: &str = "</SoftwareIdentity>";
 
 /// The verification checks for GPU evidence. Each check covers all the devices in the evidence.
-const CHECKS: [Check; 4] = [
-    Check::GpuFormat,
-    Check::GpuChain,
-    Check::GpuSignature,
-    Check::GpuFirmware,
-];
+const CHECKS: [Check; 4] = [Check::GpuFormat, Check::GpuChain, Check::GpuSignature, Check::GpuFirmware];
 
 /// Standalone GPU evidence: a list of device reports. The alias is the field name that `nvattest collect-evidence`
 /// writes.
@@ -138,11 +129,7 @@ struct GpuListEntry {
 impl GpuListEntry {
     /// Decodes the report, which is normally base64. Older tools write hex, or base64-encoded hex.
     fn report(&self) -> Result<Vec<u8>> {
-        let of_digits = |text: &[u8]| {
-            text.starts_with(HEX_REPORT_PREFIX)
-                .then(|| hex::decode(text).ok())
-                .flatten()
-        };
+        let of_digits = |text: &[u8]| text.starts_with(HEX_REPORT_PREFIX).then(|| hex::decode(text).ok()).flatten();
         if let Some(report) = of_digits(self.evidence.as_bytes()) {
             return Ok(report);
         }
@@ -167,18 +154,12 @@ impl Gpus {
         let references: Option<Vec<String>> = deserialize_fields(references)?;
         let references = references.unwrap_or_default();
         if references.len() > MAX_REFERENCES {
-            let found = format!(
-                "{} reference value documents (the limit is {MAX_REFERENCES})",
-                references.len()
-            );
+            let found = format!("{} reference value documents (the limit is {MAX_REFERENCES})", references.len());
             return Err(reject(found));
         }
         let entries: Vec<GpuListEntry> = deserialize_fields(list)?;
         if entries.is_empty() || entries.len() > MAX_DEVICES {
-            return Err(reject(format!(
-                "{} GPUs (the allowed range is 1 to {MAX_DEVICES})",
-                entries.len()
-            )));
+            return Err(reject(format!("{} GPUs (the allowed range is 1 to {MAX_DEVICES})", entries.len())));
         }
         let device = |entry: GpuListEntry| {
             let chain = decode("certificate", &entry.certificate)?;
@@ -205,16 +186,10 @@ impl Gpus {
     /// contain one of `nonces`, which the machine's evidence must bind.
     pub(super) fn verify_attached(&self, proven: &mut Proven, nonces: &[[u8; 32]], trail: &mut Trail) -> Result<()> {
         let verified = self.verify_reports(trail)?;
-        let foreign = verified
-            .0
-            .iter()
-            .find(|report| !nonces.iter().any(|nonce| nonce == report.nonce));
+        let foreign = verified.0.iter().find(|report| !nonces.iter().any(|nonce| nonce == report.nonce));
         let found = foreign.map(|report| hex::encode(report.nonce)).unwrap_or_default();
         let expected = nonces.first().map(hex::encode).unwrap_or_default();
-        trail.record(
-            Check::GpuNonce,
-            Rejection::unless(foreign.is_none(), Check::GpuNonce, expected, found),
-        )?;
+        trail.record(Check::GpuNonce, Rejection::unless(foreign.is_none(), Check::GpuNonce, expected, found))?;
         let references = self.verified_references(trail)?;
         let kind = proven.platform.kind();
         if let Some(gpu) = &kind.gpu {
@@ -231,10 +206,7 @@ impl Gpus {
 
     pub(super) fn to_list(&self) -> Value {
         let entry = |device: &DeviceEvidence| {
-            let nonce = device
-                .parse()
-                .map(|report| hex::encode(report.nonce))
-                .unwrap_or_default();
+            let nonce = device.parse().map(|report| hex::encode(report.nonce)).unwrap_or_default();
             json!({ "evidence": base64(&device.report), "certificate": base64(&device.chain), "nonce": nonce })
         };
         self.devices.iter().map(entry).collect()
@@ -255,22 +227,12 @@ impl Gpus {
     }
 
     fn verify_reports(&self, trail: &mut Trail) -> Result<VerifiedGpus<'_>> {
-        let reports = self
-            .devices
-            .iter()
-            .map(DeviceEvidence::parse)
-            .collect::<Result<Vec<_>>>();
+        let reports = self.devices.iter().map(DeviceEvidence::parse).collect::<Result<Vec<_>>>();
         let reports = trail.record(Check::GpuFormat, reports)?;
         let chains = reports.iter().try_for_each(|report| report.check_chain());
         trail.record(Check::GpuChain, chains.and_then(|()| check_distinct_devices(&reports)))?;
-        trail.record(
-            Check::GpuSignature,
-            reports.iter().try_for_each(|report| report.check_signature()),
-        )?;
-        trail.record(
-            Check::GpuFirmware,
-            reports.iter().try_for_each(|report| report.check_firmware()),
-        )?;
+        trail.record(Check::GpuSignature, reports.iter().try_for_each(|report| report.check_signature()))?;
+        trail.record(Check::GpuFirmware, reports.iter().try_for_each(|report| report.check_firmware()))?;
         Ok(VerifiedGpus(reports))
     }
 }
@@ -282,11 +244,7 @@ impl Gpus {
 /// [`Check::DocumentFormat`] or [`Check::GpuFormat`]
 pub fn gpu_reference_names(list: Value) -> Result<BTreeSet<String>> {
     let gpus = Gpus::parse(list, Value::Null)?;
-    let reports = gpus
-        .devices
-        .iter()
-        .map(DeviceEvidence::parse)
-        .collect::<Result<Vec<_>>>()?;
+    let reports = gpus.devices.iter().map(DeviceEvidence::parse).collect::<Result<Vec<_>>>()?;
     Ok(reports.iter().filter_map(Report::reference_names).flatten().collect())
 }
 
@@ -304,12 +262,7 @@ fn check_distinct_devices(reports: &[Report<'_>]) -> Result<()> {
     keys.sort_unstable();
     keys.dedup();
     let expected = "a different device in each report";
-    Rejection::unless(
-        keys.len() == reports.len(),
-        Check::GpuChain,
-        expected,
-        "several reports from one device",
-    )
+    Rejection::unless(keys.len() == reports.len(), Check::GpuChain, expected, "several reports from one device")
 }
 
 impl VerifiedGpus<'_> {
@@ -456,19 +409,13 @@ pub fn with_gpus(machine: Box<dyn ParsedEvidence>, list: Value, nonce: [u8; 32])
         return Err(reject_unsupported_gpus(kind));
     }
     let gpus = Gpus::parse(list, Value::Null)?;
-    Ok(Box::new(MachineWithGpus {
-        machine,
-        gpus,
-        nonce: Some(nonce),
-    }))
+    Ok(Box::new(MachineWithGpus { machine, gpus, nonce: Some(nonce) }))
 }
 
 /// Builds the rejection for GPU reports attached to an evidence kind that has no GPU claims.
 pub(super) fn reject_unsupported_gpus(kind: &EvidenceKind) -> Rejection {
     let holders = kind.holders;
-    reject(format!(
-        "GPUs (`{GPUS_FIELD}`) in evidence from {holders}, whose policies cannot evaluate GPUs"
-    ))
+    reject(format!("GPUs (`{GPUS_FIELD}`) in evidence from {holders}, whose policies cannot evaluate GPUs"))
 }
 
 impl MachineWithGpus {
@@ -482,11 +429,7 @@ impl MachineWithGpus {
         let machine = parse(attestation.into())?;
         match gpus {
             None | Some(Value::Null) => Ok(machine),
-            Some(list) => Ok(Box::new(Self {
-                machine,
-                gpus: Gpus::parse(list, references)?,
-                nonce: None,
-            })),
+            Some(list) => Ok(Box::new(Self { machine, gpus: Gpus::parse(list, references)?, nonce: None })),
         }
     }
 }

@@ -26,14 +26,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     claims: &[
         (Base64(32), &REGISTERS),
         (Hex(16), &["paravisor-familyId", "paravisor-imageId"]),
-        (
-            Hex(48),
-            &[
-                "paravisor-authorkeydigest",
-                "paravisor-idkeydigest",
-                "paravisor-launchmeasurement",
-            ],
-        ),
+        (Hex(48), &["paravisor-authorkeydigest", "paravisor-idkeydigest", "paravisor-launchmeasurement"]),
         (Version, &["paravisor-guestsvn"]),
         (Version, &PROCESSOR),
         (Truth, &[NONCE_BOUND]),
@@ -41,10 +34,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
         (Number, &[GPU_COUNT]),
         (Truth, &APPRAISED_GPU_CLAIMS),
     ],
-    gpu: Some(GpuClaims {
-        prefix: "machine-",
-        claims: gpu_claims!("machine"),
-    }),
+    gpu: Some(GpuClaims { prefix: "machine-", claims: gpu_claims!("machine") }),
     software: software!("machine-", &["pcr4", "pcr9", "pcr11"]),
     identifying: &["pcr4", "pcr9", "pcr11", "paravisor-idkeydigest"],
     workload: WorkloadClaims {
@@ -77,13 +67,8 @@ pub const MACHINE_REPORT_KNOWN: &str = "machine-report-known";
 const GPU_COUNT: &str = "gpuCount";
 
 /// Azure's claims that every GPU's measurements match NVIDIA's reference values.
-const APPRAISED_GPU_CLAIMS: [&str; 5] = [
-    "gpuRIMAppraisal",
-    "gpuSecureBoot",
-    "gpuDebugDisabled",
-    "gpuDriverRIM",
-    "gpuVbiosRIM",
-];
+const APPRAISED_GPU_CLAIMS: [&str; 5] =
+    ["gpuRIMAppraisal", "gpuSecureBoot", "gpuDebugDisabled", "gpuDriverRIM", "gpuVbiosRIM"];
 
 /// Claim names for the virtual TPM's PCRs.
 const REGISTERS: [&str; 24] = [
@@ -104,12 +89,8 @@ pub const PARAVISOR: [&str; 6] = [
 
 /// The CPU firmware version claims that confidential VM policies can use, compared as minimums. They matter because AMD
 /// also certifies keys for old versions, so a machine's owner could downgrade to vulnerable firmware.
-pub const PROCESSOR: [&str; 4] = [
-    "processor-bootloader-svn",
-    "processor-microcode-svn",
-    "processor-snpfw-svn",
-    "processor-tee-svn",
-];
+pub const PROCESSOR: [&str; 4] =
+    ["processor-bootloader-svn", "processor-microcode-svn", "processor-snpfw-svn", "processor-tee-svn"];
 
 /// Evidence from [`Platform::SnpCvm`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -149,11 +130,7 @@ struct CvmEvidenceParts {
 }
 
 fn parse(json: Value) -> Result<Cvm> {
-    let CvmFields {
-        evidence,
-        nonce,
-        platform_certificates,
-    } = deserialize_fields(json)?;
+    let CvmFields { evidence, nonce, platform_certificates } = deserialize_fields(json)?;
     let optional = |name, text: Option<String>| text.map(|text| decode(name, &text)).transpose();
     Ok(Cvm {
         quote: decode("tpmQuote", &evidence.tpm_quote)?,
@@ -177,11 +154,9 @@ fn parse_register((name, value): (&String, &String)) -> Result<(u8, [u8; 32])> {
     let number = number.ok_or_else(|| reject(format!("a register named {name:?}")))?;
     let value = decode("pcrs", value)?;
     let length = value.len();
-    let value = value.try_into().map_err(|_| {
-        reject(format!(
-            "{length} bytes in register {number}, although a SHA-256 digest has 32"
-        ))
-    })?;
+    let value = value
+        .try_into()
+        .map_err(|_| reject(format!("{length} bytes in register {number}, although a SHA-256 digest has 32")))?;
     Ok((number, value))
 }
 
@@ -191,11 +166,8 @@ impl ParsedEvidence for Cvm {
     }
 
     fn to_json(&self) -> Value {
-        let pcrs: Map<String, Value> = self
-            .pcrs
-            .iter()
-            .map(|(number, value)| (number.to_string(), base64(value)))
-            .collect();
+        let pcrs: Map<String, Value> =
+            self.pcrs.iter().map(|(number, value)| (number.to_string(), base64(value))).collect();
         let mut evidence = Map::from_iter([
             ("tpmQuote".to_owned(), base64(&self.quote)),
             ("hclReport".to_owned(), base64(&self.hcl_report)),
@@ -232,10 +204,7 @@ impl ParsedEvidence for Cvm {
         let statements = [verified.snp.report.statement(), verified.statement];
         let bound = Bound::for_cvm(verified.runtime_claims.user_data(), &self.nonce);
         let proven = Proven::new(self.platform(), of_cvm(&verified), bound, &statements);
-        Ok(Proven {
-            snp: Some(verified.snp),
-            ..proven
-        })
+        Ok(Proven { snp: Some(verified.snp), ..proven })
     }
 
     /// Returns the CPU's report from inside the paravisor's report. Returns `None` if the paravisor's report is
@@ -257,10 +226,7 @@ impl ParsedEvidence for Cvm {
 /// Returns a confidential VM's claims: its base64-encoded PCRs, and the paravisor and CPU claims.
 #[must_use]
 pub fn of_cvm(verified: &cvm::Verified) -> Claims {
-    let registers = verified
-        .pcrs
-        .iter()
-        .map(|(number, value)| (format!("pcr{number}"), base64(value)));
+    let registers = verified.pcrs.iter().map(|(number, value)| (format!("pcr{number}"), base64(value)));
     let report = &verified.snp.report;
     let values: [Value; 6] = [
         hex::encode(report.author_key_digest()).into(),
@@ -288,10 +254,7 @@ mod tests {
         let pcrs = |name: &str, value: &str| parse_register((&name.to_owned(), &value.to_owned()));
         assert_eq!(pcrs("23", zeros).unwrap(), (23, [0; 32]));
         for name in ["00", "+1", "", "256", "x", " 1"] {
-            assert!(
-                pcrs(name, zeros).unwrap_err().found.contains("a register named"),
-                "{name:?}"
-            );
+            assert!(pcrs(name, zeros).unwrap_err().found.contains("a register named"), "{name:?}");
         }
         assert!(pcrs("1", "AA==").unwrap_err().found.contains("1 bytes in register 1"));
         assert!(pcrs("1", "?").unwrap_err().found.contains("invalid base64 in pcrs"));

@@ -21,10 +21,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
         (Hex(48), &REGISTERS),
         (Version, &["nitro-date"]),
         (Age("nitro-date"), &["nitro-age"]),
-        (
-            Text,
-            &["nitro-module-id", "nitro-public-key", "nitro-user-data", "nitro-nonce"],
-        ),
+        (Text, &["nitro-module-id", "nitro-public-key", "nitro-user-data", "nitro-nonce"]),
         (Truth, &["nitro-nonce-bound"]),
     ],
     gpu: None,

@@ -56,11 +56,7 @@ fn parse(json: Value) -> Result<Virtual> {
             report_data.len()
         )));
     }
-    Ok(Virtual {
-        measurement: members.measurement,
-        host_data,
-        report_data,
-    })
+    Ok(Virtual { measurement: members.measurement, host_data, report_data })
 }
 
 impl ParsedEvidence for Virtual {
@@ -91,12 +87,7 @@ impl ParsedEvidence for Virtual {
         let mut report_data = self.report_data.clone();
         report_data.resize(MAX_REPORT_DATA_BYTES, 0);
         let statements = [self.measurement.as_bytes(), &self.host_data, &report_data].map(sha256);
-        Ok(Proven::new(
-            self.platform(),
-            of_virtual(self),
-            Bound::ReportData(hex::encode(report_data)),
-            &statements,
-        ))
+        Ok(Proven::new(self.platform(), of_virtual(self), Bound::ReportData(hex::encode(report_data)), &statements))
     }
 
     fn into_document(self: Box<Self>) -> Option<Document> {
@@ -111,9 +102,6 @@ pub fn of_virtual(evidence: &Virtual) -> Claims {
     Claims::from([
         ("virtual-measurement".to_owned(), evidence.measurement.as_str().into()),
         ("virtual-hostdata".to_owned(), hex::encode(evidence.host_data).into()),
-        (
-            "virtual-reportdata".to_owned(),
-            hex::encode(&evidence.report_data).into(),
-        ),
+        ("virtual-reportdata".to_owned(), hex::encode(&evidence.report_data).into()),
     ])
 }

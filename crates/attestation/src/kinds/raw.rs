@@ -22,15 +22,8 @@ const NVIDIA_LIST_FIELDS: [&str; 2] = ["evidence_list", "device_evidence_list"];
 /// Field names that mark an object as evidence in the request format. The parts of such an object must not be treated
 /// as evidence on their own. For example, the report beneath a virtual TPM says nothing about the guest that is
 /// running.
-const REQUEST_FORMAT_FIELDS: [&str; 7] = [
-    "collateral",
-    "endorsements",
-    "platformCertificates",
-    "keys",
-    "gpus",
-    "host_data",
-    "tpmQuote",
-];
+const REQUEST_FORMAT_FIELDS: [&str; 7] =
+    ["collateral", "endorsements", "platformCertificates", "keys", "gpus", "host_data", "tpmQuote"];
 
 /// Prefix of the output line on which Intel's attestation client prints a TDX quote.
 const QUOTE_LINE: &str = "Quote:";
@@ -117,12 +110,7 @@ fn parse_with_chain(report: &[u8], chain: String) -> Result<Box<dyn ParsedEviden
     }
     // An Azure paravisor's report wraps the CPU's report, so unwrap it if necessary.
     let report = cvm::parts(report, None).map_or(report, |(of_processor, _)| of_processor);
-    Ok(Box::new(Caci {
-        report: unpadded(report).to_vec(),
-        chain,
-        uvm_endorsements: None,
-        endorsed_tcb: None,
-    }))
+    Ok(Box::new(Caci { report: unpadded(report).to_vec(), chain, uvm_endorsements: None, endorsed_tcb: None }))
 }
 
 fn detect(bytes: &[u8]) -> Option<DetectedEvidence> {
@@ -137,9 +125,7 @@ fn detect(bytes: &[u8]) -> Option<DetectedEvidence> {
     if let Some((kind, raw)) = detect_raw_kind(&inner) {
         return Some(DetectedEvidence::Bytes(kind, raw, inner));
     }
-    let certificates = object
-        .filter(|_| is_bare_report(&inner))
-        .map(|value| certificates_in_json(&value))?;
+    let certificates = object.filter(|_| is_bare_report(&inner)).map(|value| certificates_in_json(&value))?;
     (!certificates.is_empty()).then(|| DetectedEvidence::Parsed(parse_with_chain(&inner, to_pem_chain(certificates))))
 }
 
@@ -153,9 +139,9 @@ fn parse_json_object(bytes: &[u8]) -> Option<Value> {
 fn find_structured_evidence(value: Value) -> Option<Value> {
     match value {
         Value::Object(object) if is_structured_evidence(&object) => Some(object.into()),
-        Value::Object(object) if !is_request_format(&object) => object
-            .into_iter()
-            .find_map(|(_, value)| find_structured_evidence(value)),
+        Value::Object(object) if !is_request_format(&object) => {
+            object.into_iter().find_map(|(_, value)| find_structured_evidence(value))
+        }
         Value::Array(list) => list.into_iter().find_map(find_structured_evidence),
         Value::String(text) => {
             let inner = encoding::decode_text(&text).unwrap_or_else(|| text.into_bytes());
@@ -238,9 +224,7 @@ fn find_evidence_field(object: Map<String, Value>) -> Option<Vec<u8>> {
     };
     let of_kind = found.iter().filter_map(|bytes| Some((place(bytes)?, bytes)));
     let first = of_kind.min_by_key(|(place, _)| *place).map(|(_, bytes)| bytes);
-    first
-        .or_else(|| found.iter().find(|bytes| is_bare_report(bytes)))
-        .cloned()
+    first.or_else(|| found.iter().find(|bytes| is_bare_report(bytes))).cloned()
 }
 
 /// Recursively collects the decoded bytes of every string in a JSON value, along with any lists of NVIDIA evidence.
@@ -276,11 +260,7 @@ fn chain_from_file(file: &[u8]) -> String {
 /// Returns the certificates as a PEM chain. If there are too many for one chain, they are not sorted.
 fn to_pem_chain(certificates: Vec<Certificate>) -> String {
     let is_short = certificates.len() <= MAX_SORTED;
-    complete_chain(&if is_short {
-        sort_chain(certificates)
-    } else {
-        certificates
-    })
+    complete_chain(&if is_short { sort_chain(certificates) } else { certificates })
 }
 
 /// Returns the certificates found among the strings in a JSON object.
@@ -301,9 +281,7 @@ fn certificates_in(file: &[u8]) -> crypto::Result<Vec<Certificate>> {
     }
     match encoding::decode_text(&text) {
         Some(inner) => certificates_in(&inner),
-        None => Ok(parse_json_object(file)
-            .map(|value| certificates_in_json(&value))
-            .unwrap_or_default()),
+        None => Ok(parse_json_object(file).map(|value| certificates_in_json(&value)).unwrap_or_default()),
     }
 }
 
@@ -330,9 +308,5 @@ fn sort_chain(certificates: Vec<Certificate>) -> Vec<Certificate> {
         chain.push(certificate.clone());
         next = certificates.iter().find(|candidate| is_issuer(candidate, certificate));
     }
-    if chain.len() == certificates.len() {
-        chain
-    } else {
-        certificates
-    }
+    if chain.len() == certificates.len() { chain } else { certificates }
 }

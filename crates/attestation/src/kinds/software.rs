@@ -116,9 +116,7 @@ impl EvidenceKind {
             ("svn", release.svn.map(Value::from)),
             ("ledgers", Some(ledgers_claim_value(&release.registrations).into())),
         ];
-        let said = said
-            .into_iter()
-            .filter_map(|(part, value)| Some((self.release_claim(part)?, value?)));
+        let said = said.into_iter().filter_map(|(part, value)| Some((self.release_claim(part)?, value?)));
         Ok(claims.clone().into_iter().chain(said).collect())
     }
 
@@ -138,10 +136,7 @@ impl EvidenceKind {
         let names: Vec<&'static str> = names.iter().flat_map(|(_, names)| *names).copied().collect();
         let is_by_release = names.iter().any(|name| is_named(name));
         let replaced = self.software_claims();
-        let required = self
-            .required
-            .iter()
-            .filter(|claim| !is_by_release || !replaced.contains(claim));
+        let required = self.required.iter().filter(|claim| !is_by_release || !replaced.contains(claim));
         let of_release = names.iter().filter(|_| is_by_release);
         let all = required.chain(of_release).copied();
         all.filter(|claim| !is_named(claim)).collect()
@@ -150,10 +145,7 @@ impl EvidenceKind {
 
 /// Formats the value of a ledgers claim as a space-separated list of names.
 pub(crate) fn ledgers_claim_value(registrations: &[Registration]) -> String {
-    let names: Vec<&str> = registrations
-        .iter()
-        .map(|registration| registration.ledger.as_str())
-        .collect();
+    let names: Vec<&str> = registrations.iter().map(|registration| registration.ledger.as_str()).collect();
     names.join(" ")
 }
 

@@ -60,10 +60,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     holder: "A virtual machine on Intel TDX",
     holders: "virtual machines on Intel TDX",
     claims: quote_claims!("tdx"),
-    gpu: Some(GpuClaims {
-        prefix: "tdx-",
-        claims: gpu_claims!("tdx"),
-    }),
+    gpu: Some(GpuClaims { prefix: "tdx-", claims: gpu_claims!("tdx") }),
     software: software!("tdx-", &["tdx-mrtd", "tdx-rtmr1", "tdx-rtmr2"]),
     identifying: &["tdx-mrtd", "tdx-rtmr1", "tdx-rtmr2", "tdx-tcb-status"],
     workload: WorkloadClaims {
@@ -113,10 +110,7 @@ struct TdxFields {
 
 fn parse(json: Value) -> Result<Tdx> {
     let members: TdxFields = deserialize_fields(json)?;
-    Ok(Tdx {
-        quote: decode("evidence", &members.evidence)?,
-        collateral: Collateral::from_json(members.collateral)?,
-    })
+    Ok(Tdx { quote: decode("evidence", &members.evidence)?, collateral: Collateral::from_json(members.collateral)? })
 }
 
 impl Tdx {

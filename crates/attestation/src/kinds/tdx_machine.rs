@@ -30,18 +30,9 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     holder: "An Azure virtual machine on Intel TDX",
     holders: "Azure virtual machines on Intel TDX",
     claims: quote_claims!("tdx-cvm", (ClaimForm::Base64(32), &REGISTERS)),
-    gpu: Some(GpuClaims {
-        prefix: "tdx-cvm-",
-        claims: gpu_claims!("tdx-cvm"),
-    }),
+    gpu: Some(GpuClaims { prefix: "tdx-cvm-", claims: gpu_claims!("tdx-cvm") }),
     software: software!("tdx-cvm-", &["tdx-cvm-pcr4", "tdx-cvm-pcr9", "tdx-cvm-pcr11"]),
-    identifying: &[
-        "tdx-cvm-pcr4",
-        "tdx-cvm-pcr9",
-        "tdx-cvm-pcr11",
-        "tdx-cvm-mrtd",
-        "tdx-cvm-tcb-status",
-    ],
+    identifying: &["tdx-cvm-pcr4", "tdx-cvm-pcr9", "tdx-cvm-pcr11", "tdx-cvm-mrtd", "tdx-cvm-tcb-status"],
     workload: WorkloadClaims {
         stages: &["tdx-cvm-pcr4", "tdx-cvm-pcr9", "tdx-cvm-pcr11"],
         settings: &numbered!("tdx-cvm-pcr"; 5 8 10 12 13 14 15 16 17 18 19 20 21 22 23),
@@ -54,11 +45,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     format: Some(EvidenceFormat {
         origin: "a virtual machine on TDX",
         canned: Some("tdxCvm"),
-        matches: |object| {
-            object
-                .get("evidence")
-                .is_some_and(|evidence| evidence.get("tdQuote").is_some())
-        },
+        matches: |object| object.get("evidence").is_some_and(|evidence| evidence.get("tdQuote").is_some()),
         parse: |json| Ok(Box::new(parse(json)?)),
         raw: None,
     }),
@@ -105,11 +92,7 @@ struct TdxCvmEvidenceParts {
 }
 
 fn parse(json: Value) -> Result<TdxCvm> {
-    let TdxCvmFields {
-        evidence,
-        nonce,
-        collateral,
-    } = deserialize_fields(json)?;
+    let TdxCvmFields { evidence, nonce, collateral } = deserialize_fields(json)?;
     Ok(TdxCvm {
         quote: decode("tpmQuote", &evidence.tpm_quote)?,
         hcl_report: decode("hclReport", &evidence.hcl_report)?,
@@ -127,10 +110,7 @@ impl ParsedEvidence for TdxCvm {
     }
 
     fn to_json(&self) -> Value {
-        let pcrs = self
-            .pcrs
-            .iter()
-            .map(|(number, value)| (number.to_string(), base64(value)));
+        let pcrs = self.pcrs.iter().map(|(number, value)| (number.to_string(), base64(value)));
         let mut evidence = Map::from_iter([
             ("tpmQuote".to_owned(), base64(&self.quote)),
             ("hclReport".to_owned(), base64(&self.hcl_report)),
@@ -145,17 +125,12 @@ impl ParsedEvidence for TdxCvm {
 
     fn checks(&self) -> Vec<Check> {
         let head = [Check::CvmFormat, Check::HclReport].into_iter();
-        let tail = [Check::HclBinding]
-            .into_iter()
-            .chain(cvm::guest_checks(self.aik_certificate.is_some()));
+        let tail = [Check::HclBinding].into_iter().chain(cvm::guest_checks(self.aik_certificate.is_some()));
         head.chain(tdx::checks()).chain(tail).collect()
     }
 
     fn unchecked(&self) -> Vec<&'static str> {
-        vec![
-            UNCHECKED_UPDATES,
-            "which firmware reports the registers: check the tdx-cvm-mrtd claim",
-        ]
+        vec![UNCHECKED_UPDATES, "which firmware reports the registers: check the tdx-cvm-mrtd claim"]
     }
 
     fn verify(&self, _verifier: &mut Verifier, trail: &mut Trail) -> Result<Proven> {
@@ -173,16 +148,10 @@ impl ParsedEvidence for TdxCvm {
         let report_data = verified.report().map_or([0; 64], |report| report.report_data);
         trail.record(Check::HclBinding, cvm::check_binding(claims, &report_data))?;
         let guest = cvm::verify_guest(&evidence, claims, trail)?;
-        let registers = self
-            .pcrs
-            .iter()
-            .map(|(number, value)| (format!("{}-pcr{number}", KIND.name), base64(value)));
+        let registers = self.pcrs.iter().map(|(number, value)| (format!("{}-pcr{number}", KIND.name), base64(value)));
         Ok(Proven::new(
             self.platform(),
-            claims_from_quote(KIND.name, &verified)
-                .into_iter()
-                .chain(registers)
-                .collect(),
+            claims_from_quote(KIND.name, &verified).into_iter().chain(registers).collect(),
             Bound::for_cvm(guest.runtime_claims.user_data(), &self.nonce),
             &[verified.statement, guest.statement],
         ))

@@ -61,10 +61,7 @@ fn malformed_documents_without_platform_are_rejected() {
         (json!({}), "missing field `evidence`"),
         (json!({"report": []}), "a report that is not an object"),
         (json!({"report": {}}), "does not contain exactly one of"),
-        (
-            json!({"report": {"snpCACI": {}, "snpCvm": {}}}),
-            "does not contain exactly one of",
-        ),
+        (json!({"report": {"snpCACI": {}, "snpCvm": {}}}), "does not contain exactly one of"),
         (json!({"report": {"snpCACI": {}}}), "missing field `evidence`"),
         (json!({"evidence": {}}), "missing field `tpmQuote`"),
         (json!({"host_data": "00"}), "missing field `measurement`"),
@@ -78,15 +75,8 @@ fn malformed_documents_without_platform_are_rejected() {
 fn virtual_evidence_fields_are_parsed_and_validated() {
     let json = |host_data: &str, report_data: &[u8]| json!({"measurement": "m", "host_data": host_data, "report_data": BASE64_STANDARD.encode(report_data)});
     let read = |json: &Value| Document::from_json(json.to_string().as_bytes());
-    let expected = Virtual {
-        measurement: "m".into(),
-        host_data: [0xab; 32],
-        report_data: vec![7; 64],
-    };
-    assert_eq!(
-        read(&json(&"ab".repeat(32), &[7; 64])).unwrap(),
-        Document::Virtual(expected)
-    );
+    let expected = Virtual { measurement: "m".into(), host_data: [0xab; 32], report_data: vec![7; 64] };
+    assert_eq!(read(&json(&"ab".repeat(32), &[7; 64])).unwrap(), Document::Virtual(expected));
     assert!(rejection_reason(&json("ab", &[])).contains("host_data"));
     assert!(rejection_reason(&json(&"ab".repeat(32), &[7; 65])).contains("report_data of 65 bytes"));
 }
@@ -98,13 +88,7 @@ fn duplicate_json_fields_are_rejected() {
         r#"{"evidence":"AA==","endorsements":"AA==","other":1,"other":2}"#,
         r#"{"evidence":{"pcrs":{"0":"","0":""}}}"#,
     ] {
-        assert!(
-            Document::from_json(text.as_bytes())
-                .unwrap_err()
-                .found
-                .contains("duplicate member"),
-            "{text}"
-        );
+        assert!(Document::from_json(text.as_bytes()).unwrap_err().found.contains("duplicate member"), "{text}");
     }
 }
 
@@ -126,10 +110,7 @@ fn document_size_is_limited() {
 }
 
 fn assert_round_trip(document: &Document) {
-    assert_eq!(
-        Document::of_platform(document.platform(), document.to_json()).as_ref(),
-        Ok(document)
-    );
+    assert_eq!(Document::of_platform(document.platform(), document.to_json()).as_ref(), Ok(document));
 }
 
 #[test]

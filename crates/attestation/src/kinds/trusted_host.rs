@@ -59,10 +59,7 @@ impl TrustedOperator {
     /// Describes the operator that holds the private key for `key`.
     #[must_use]
     pub fn new(key: &PublicKey, name: &str) -> Self {
-        Self {
-            key: key.id(),
-            name: name.to_owned(),
-        }
+        Self { key: key.id(), name: name.to_owned() }
     }
 
     /// Returns the value of [`Self::CLAIM`] that admits this operator.
@@ -75,10 +72,7 @@ impl TrustedOperator {
     #[must_use]
     pub fn from_policy_value(value: &Value) -> Option<Self> {
         let (key, name) = value.as_str()?.split_once(' ')?;
-        (crypto::is_sha256(key) && !name.is_empty()).then(|| Self {
-            key: key.to_owned(),
-            name: name.to_owned(),
-        })
+        (crypto::is_sha256(key) && !name.is_empty()).then(|| Self { key: key.to_owned(), name: name.to_owned() })
     }
 
     /// Returns the operators that a policy admits.
@@ -133,10 +127,7 @@ struct TrustedHostFields {
 
 fn parse(json: Value) -> Result<TrustedHost> {
     let fields: TrustedHostFields = deserialize_fields(json)?;
-    Ok(TrustedHost {
-        token: fields.evidence,
-        operator_key: fields.operator_key,
-    })
+    Ok(TrustedHost { token: fields.evidence, operator_key: fields.operator_key })
 }
 
 impl TrustedHost {
@@ -155,10 +146,7 @@ impl TrustedHost {
         let [header, claims] = [header, claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()));
         let signed = format!("{header}.{claims}");
         let signature = BASE64_URL_SAFE_NO_PAD.encode(operator.sign(signed.as_bytes())?);
-        Ok(Self {
-            token: format!("{signed}.{signature}"),
-            operator_key: operator.public().to_jwk().into(),
-        })
+        Ok(Self { token: format!("{signed}.{signature}"), operator_key: operator.public().to_jwk().into() })
     }
 }
 

@@ -29,11 +29,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     gpu: None,
     // Software is identified by the container image digest or, in tokens from Intel's verifier, which report no image
     // digest, by the TDX guest's measurement registers.
-    software: software!(
-        "verifier-",
-        &["submods.container.image_digest"],
-        &["tdx_mrtd", "tdx_rtmr1", "tdx_rtmr2"]
-    ),
+    software: software!("verifier-", &["submods.container.image_digest"], &["tdx_mrtd", "tdx_rtmr1", "tdx_rtmr2"]),
     identifying: &[
         "verifier",
         "aud",
@@ -81,11 +77,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
             beside: "",
             to_json: |token, keys| {
                 let token = std::str::from_utf8(token).map_err(reject)?;
-                let keys = if keys.is_empty() {
-                    Value::Null
-                } else {
-                    super::json(keys)?
-                };
+                let keys = if keys.is_empty() { Value::Null } else { super::json(keys)? };
                 Ok(json!({ "evidence": token.trim(), "keys": keys }))
             },
         }),
@@ -154,10 +146,8 @@ static CLAIMS: [(ClaimForm, &[&str]); 7] = [
 
 /// Defaults for the Confidential Space container claims that tokens omit when they are empty: the full command line,
 /// and the environment variables that the operator overrode.
-const OMITTED_CLAIM_DEFAULTS: [(&str, &str); 2] = [
-    ("submods.container.args", "[]"),
-    ("submods.container.env_override", "{}"),
-];
+const OMITTED_CLAIM_DEFAULTS: [(&str, &str); 2] =
+    [("submods.container.args", "[]"), ("submods.container.env_override", "{}")];
 
 /// Evidence from [`Platform::VerifierToken`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -269,9 +259,7 @@ fn find_claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Valu
 /// Looks up a claim by its dot-separated path. `null` counts as absent, since tokens use it for some claims that have
 /// no value.
 fn claim_at_path<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
-    let (first, rest) = path
-        .split_once('.')
-        .map_or((path, None), |(first, rest)| (first, Some(rest)));
+    let (first, rest) = path.split_once('.').map_or((path, None), |(first, rest)| (first, Some(rest)));
     let value = claims.get(first)?;
     match rest {
         Some(rest) => claim_at_path(value.as_object()?, rest),

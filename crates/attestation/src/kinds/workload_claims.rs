@@ -16,9 +16,5 @@ pub(super) struct WorkloadClaims {
 impl WorkloadClaims {
     /// No workload claims, for evidence kinds that cannot be used by delegates (other workloads that a clean room
     /// authorises).
-    pub(super) const NONE: Self = Self {
-        stages: &[],
-        settings: &[],
-        image: None,
-    };
+    pub(super) const NONE: Self = Self { stages: &[], settings: &[], image: None };
 }

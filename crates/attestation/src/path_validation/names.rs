@@ -62,16 +62,10 @@ fn constrained_names<'a>(certificate: &'a X509Certificate<'a>) -> Result<Vec<Gen
         names.push(GeneralName::DirectoryName(subject.clone()));
     }
     for address in subject.iter_email() {
-        names.push(GeneralName::RFC822Name(
-            address.as_str().map_err(|why| why.to_string())?,
-        ));
+        names.push(GeneralName::RFC822Name(address.as_str().map_err(|why| why.to_string())?));
     }
     let alternative = certificate.subject_alternative_name().map_err(|why| why.to_string())?;
-    names.extend(
-        alternative
-            .into_iter()
-            .flat_map(|names| names.value.general_names.iter().cloned()),
-    );
+    names.extend(alternative.into_iter().flat_map(|names| names.value.general_names.iter().cloned()));
     Ok(names)
 }
 
@@ -89,13 +83,7 @@ fn is_same_name_type(name: &GeneralName<'_>, base: &GeneralName<'_>) -> bool {
 }
 
 fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Result<bool, Reason> {
-    let unsupported = || {
-        format!(
-            "the name {} cannot be compared with {}",
-            display_name(name),
-            display_name(base)
-        )
-    };
+    let unsupported = || format!("the name {} cannot be compared with {}", display_name(name), display_name(base));
     let within = match (name, base) {
         (GeneralName::DNSName(name), GeneralName::DNSName(base)) => Some(is_domain_within(name, base)),
         (GeneralName::RFC822Name(name), GeneralName::RFC822Name(base)) => is_email_within(name, base),

@@ -65,11 +65,7 @@ impl PolicyVariables {
             return self.prepare_next(certificate, is_self_issued);
         }
         let own = constraints(certificate).and_then(|constraints| constraints.require_explicit_policy);
-        self.explicit_policy = if own == Some(0) {
-            0
-        } else {
-            self.explicit_policy.saturating_sub(1)
-        };
+        self.explicit_policy = if own == Some(0) { 0 } else { self.explicit_policy.saturating_sub(1) };
         self.require_policy()
     }
 
@@ -77,11 +73,9 @@ impl PolicyVariables {
         if self.explicit_policy > 0 || !self.valid.is_empty() {
             return Ok(());
         }
-        Err(
-            "a CA in the chain requires an explicit certificate policy, but the certificate has none that the CAs \
+        Err("a CA in the chain requires an explicit certificate policy, but the certificate has none that the CAs \
              accept"
-                .into(),
-        )
+            .into())
     }
 
     /// Returns the subset of a certificate's policies that its issuer's certificate allows (RFC 5280 section 6.1.3 d).
@@ -94,9 +88,7 @@ impl PolicyVariables {
         let mut valid: ValidPolicies = named.filter(is_expected).map(alone).collect();
         if policies.contains(ANY_POLICY) && may_be_any {
             for policy in self.valid.values().flatten() {
-                valid
-                    .entry(policy.clone())
-                    .or_insert_with(|| BTreeSet::from([policy.clone()]));
+                valid.entry(policy.clone()).or_insert_with(|| BTreeSet::from([policy.clone()]));
             }
         }
         valid
@@ -106,10 +98,7 @@ impl PolicyVariables {
     /// 6.1.4).
     fn prepare_next(&mut self, certificate: &X509Certificate<'_>, is_self_issued: bool) -> Result<(), Reason> {
         let mappings = mappings(certificate);
-        if mappings
-            .iter()
-            .any(|(from, to)| from == ANY_POLICY || to.contains(ANY_POLICY))
-        {
+        if mappings.iter().any(|(from, to)| from == ANY_POLICY || to.contains(ANY_POLICY)) {
             return Err("the certificate has a policy mapping to or from anyPolicy".into());
         }
         for (policy, mapped) in mappings {
@@ -120,11 +109,7 @@ impl PolicyVariables {
             }
         }
         if !is_self_issued {
-            for number in [
-                &mut self.explicit_policy,
-                &mut self.policy_mapping,
-                &mut self.inhibit_any_policy,
-            ] {
+            for number in [&mut self.explicit_policy, &mut self.policy_mapping, &mut self.inhibit_any_policy] {
                 *number = number.saturating_sub(1);
             }
         }
@@ -133,14 +118,8 @@ impl PolicyVariables {
             let skipped = skipped.and_then(|skipped| usize::try_from(skipped).ok());
             *number = skipped.map_or(*number, |skipped| skipped.min(*number));
         };
-        limit(
-            &mut self.explicit_policy,
-            constraints.and_then(|found| found.require_explicit_policy),
-        );
-        limit(
-            &mut self.policy_mapping,
-            constraints.and_then(|found| found.inhibit_policy_mapping),
-        );
+        limit(&mut self.explicit_policy, constraints.and_then(|found| found.require_explicit_policy));
+        limit(&mut self.policy_mapping, constraints.and_then(|found| found.inhibit_policy_mapping));
         limit(&mut self.inhibit_any_policy, inhibit_any_policy_skip_certs(certificate));
         Ok(())
     }
@@ -150,10 +129,7 @@ fn find_extension<'a, T>(
     certificate: &'a X509Certificate<'a>,
     read: impl Fn(&'a ParsedExtension<'a>) -> Option<T>,
 ) -> Option<T> {
-    certificate
-        .extensions()
-        .iter()
-        .find_map(|extension| read(extension.parsed_extension()))
+    certificate.extensions().iter().find_map(|extension| read(extension.parsed_extension()))
 }
 
 fn policies(certificate: &X509Certificate<'_>) -> BTreeSet<String> {

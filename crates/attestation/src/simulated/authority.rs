@@ -32,11 +32,7 @@ impl Authority {
         let params = params(name, from, true);
         let key = SigningKey::generate(curve).map_err(simulation_error)?;
         let certificate = params.self_signed(&to_key_pair(&key)?).map_err(simulation_error)?;
-        Ok(Self {
-            certificate: Certificate::from_der(certificate.der()).map_err(simulation_error)?,
-            key,
-            params,
-        })
+        Ok(Self { certificate: Certificate::from_der(certificate.der()).map_err(simulation_error)?, key, params })
     }
 
     /// Issues a certificate with the given extensions, passed as (OID, value) pairs.
@@ -48,24 +44,14 @@ impl Authority {
         }
         let key = SigningKey::generate(self.key.curve()).map_err(simulation_error)?;
         let issuer = Issuer::from_params(&self.params, to_key_pair(&self.key)?);
-        let certificate = params
-            .signed_by(&to_key_pair(&key)?, &issuer)
-            .map_err(simulation_error)?;
-        Ok(Self {
-            certificate: Certificate::from_der(certificate.der()).map_err(simulation_error)?,
-            key,
-            params,
-        })
+        let certificate = params.signed_by(&to_key_pair(&key)?, &issuer).map_err(simulation_error)?;
+        Ok(Self { certificate: Certificate::from_der(certificate.der()).map_err(simulation_error)?, key, params })
     }
 
     /// Returns a DER-encoded certificate revocation list issued at `now`.
     pub(super) fn revocation_list(&self, revoked: &[&Self], now: OffsetDateTime) -> Result<Vec<u8>> {
         let revoked = revoked.iter().map(|authority| RevokedCertParams {
-            serial_number: authority
-                .params
-                .serial_number
-                .clone()
-                .unwrap_or_else(|| SerialNumber::from(0)),
+            serial_number: authority.params.serial_number.clone().unwrap_or_else(|| SerialNumber::from(0)),
             revocation_time: now,
             reason_code: None,
             invalidity_date: None,

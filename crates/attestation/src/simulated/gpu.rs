@@ -47,23 +47,10 @@ impl Gpu {
         let firmware = [0xf1; 48];
         let root = Authority::root(Curve::P384, "Simulated Device Identity CA", from)?;
         let identity = root.issue("SIM100 A01 GSP BROM", true, &[])?;
-        let device = identity.issue(
-            "SIM100 A01 GSP FMC LF",
-            false,
-            &[(FIRMWARE_DIGEST_OID, firmware.to_vec())],
-        )?;
-        let chain = [&device, &identity, &root]
-            .map(|authority| authority.certificate.to_pem())
-            .concat();
+        let device = identity.issue("SIM100 A01 GSP FMC LF", false, &[(FIRMWARE_DIGEST_OID, firmware.to_vec())])?;
+        let chain = [&device, &identity, &root].map(|authority| authority.certificate.to_pem()).concat();
         let publisher = root.issue("Simulated Reference Values", false, &[])?;
-        Ok(Self {
-            publisher,
-            root,
-            chain,
-            device,
-            firmware,
-            security_version: None,
-        })
+        Ok(Self { publisher, root, chain, device, firmware, security_version: None })
     }
 
     /// Returns the simulated root certificate that replaces NVIDIA's root.

@@ -30,15 +30,7 @@ impl NitroMachine {
         let root = Authority::root(Curve::P384, "simulated.nitro-enclaves", from)?;
         let authority = root.issue("simulated.region.aws.nitro-enclaves", true, &[])?;
         let signer = authority.issue("simulated-enclave", false, &[])?;
-        Ok(Self {
-            root,
-            authority,
-            signer,
-            time: now,
-            image: [0xab; 48],
-            nonce: None,
-            public_key: None,
-        })
+        Ok(Self { root, authority, signer, time: now, image: [0xab; 48], nonce: None, public_key: None })
     }
 
     /// Returns the simulated root certificate that replaces the AWS root.
@@ -63,10 +55,7 @@ impl NitroMachine {
             ("timestamp", Value::from(self.time * 1000)),
             ("pcrs", Value::Map((0..16).map(register).collect())),
             ("certificate", bytes(&self.signer.certificate)),
-            (
-                "cabundle",
-                Value::Array(vec![bytes(&self.root.certificate), bytes(&self.authority.certificate)]),
-            ),
+            ("cabundle", Value::Array(vec![bytes(&self.root.certificate), bytes(&self.authority.certificate)])),
             ("public_key", self.public_key.clone().map_or(Value::Null, Value::Bytes)),
             ("user_data", Value::Bytes(user_data.to_vec())),
             ("nonce", self.nonce.clone().map_or(Value::Null, Value::Bytes)),

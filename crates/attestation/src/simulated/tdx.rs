@@ -58,11 +58,7 @@ impl TdxMachine {
     /// # Errors
     /// Returns [`super::SimulationError`] if key or certificate generation fails.
     pub fn new(now: i64) -> Result<Self> {
-        let judgement = TcbAssessment {
-            status: "UpToDate",
-            advisories: &[],
-            is_revoked: false,
-        };
+        let judgement = TcbAssessment { status: "UpToDate", advisories: &[], is_revoked: false };
         Self::with_assessment(now, &judgement)
     }
 
@@ -70,29 +66,16 @@ impl TdxMachine {
         let now = OffsetDateTime::from_unix_timestamp(now).map_err(simulation_error)?;
         let root = Authority::root(Curve::P256, "Simulated SGX Root CA", now - Duration::DAY)?;
         let authority = root.issue("Simulated SGX PCK Platform CA", true, &[])?;
-        let processor = authority.issue(
-            "Simulated SGX PCK Certificate",
-            false,
-            &[(PCK_EXTENSION_OID, extension())],
-        )?;
+        let processor = authority.issue("Simulated SGX PCK Certificate", false, &[(PCK_EXTENSION_OID, extension())])?;
         let signer = root.issue("Simulated SGX TCB Signing", false, &[])?;
         let revoked: &[&Authority] = if judgement.is_revoked { &[&processor] } else { &[] };
         let chain = |certificates: &[&Authority]| -> String {
-            certificates
-                .iter()
-                .map(|authority| authority.certificate.to_pem())
-                .collect()
+            certificates.iter().map(|authority| authority.certificate.to_pem()).collect()
         };
         let signers = chain(&[&signer, &root]);
         let tcb_info = tcb_info(now, judgement)?;
         let qe_identity = qe_identity(now)?;
-        let sign = |text: &str| {
-            signer
-                .key
-                .sign(text.as_bytes())
-                .map(hex::encode)
-                .map_err(simulation_error)
-        };
+        let sign = |text: &str| signer.key.sign(text.as_bytes()).map(hex::encode).map_err(simulation_error);
         let collateral = json!({
             "pck_crl_issuer_chain": chain(&[&authority, &root]),
             "root_ca_crl": hex::encode(root.revocation_list(&[], now)?),
@@ -182,12 +165,7 @@ fn encode_length(bytes: usize) -> [u8; 4] {
 fn enclave_report(binds: &[u8; 32]) -> Vec<u8> {
     let (signer, product) = QUOTING_ENCLAVE;
     let mut report = vec![0; 384];
-    let parts: [(usize, &[u8]); 4] = [
-        (128, &signer),
-        (256, &product.to_le_bytes()),
-        (258, &[4, 0]),
-        (320, binds),
-    ];
+    let parts: [(usize, &[u8]); 4] = [(128, &signer), (256, &product.to_le_bytes()), (258, &[4, 0]), (320, binds)];
     for (at, part) in parts {
         report.splice(at..at + part.len(), part.iter().copied());
     }
@@ -196,10 +174,7 @@ fn enclave_report(binds: &[u8; 32]) -> Vec<u8> {
 
 fn validity_dates(now: OffsetDateTime) -> Result<[String; 2]> {
     let text = |time: OffsetDateTime| {
-        time.replace_nanosecond(0)
-            .map_err(simulation_error)?
-            .format(&Rfc3339)
-            .map_err(simulation_error)
+        time.replace_nanosecond(0).map_err(simulation_error)?.format(&Rfc3339).map_err(simulation_error)
     };
     Ok([text(now)?, text(now + COLLATERAL_VALIDITY)?])
 }
@@ -243,10 +218,8 @@ fn qe_identity(now: OffsetDateTime) -> Result<String> {
 /// Encodes Intel's PCK certificate extension, which holds the CPU's identifier, security versions and model.
 fn extension() -> Vec<u8> {
     let octets = |bytes: &[u8]| der(4, bytes);
-    let mut versions: Vec<u8> = (1..)
-        .zip(COMPONENT_SVNS)
-        .flat_map(|(number, version)| entry(&[2, number], &der(2, &[version])))
-        .collect();
+    let mut versions: Vec<u8> =
+        (1..).zip(COMPONENT_SVNS).flat_map(|(number, version)| entry(&[2, number], &der(2, &[version]))).collect();
     versions.extend(entry(&[2, 17], &der(2, &[13])));
     versions.extend(entry(&[2, 18], &octets(&COMPONENT_SVNS)));
     let entries = [

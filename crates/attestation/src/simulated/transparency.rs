@@ -46,11 +46,7 @@ impl Publisher {
         let from = OffsetDateTime::from_unix_timestamp(now).map_err(simulation_error)? - Duration::HOUR;
         let root = Authority::root(Curve::P256, "simulated-publisher-root", from)?;
         let signer = root.issue(PUBLISHER, false, &[])?;
-        Ok(Self {
-            root,
-            signer,
-            time: now,
-        })
+        Ok(Self { root, signer, time: now })
     }
 
     /// Returns the publisher's `did:x509` identifier.
@@ -78,23 +74,13 @@ impl Publisher {
         let thumbprint = Value::Array(vec![Value::from(-16), Value::Bytes(digest.to_vec())]);
         let protected = HeaderBuilder::new().value(34, thumbprint);
         let unprotected = HeaderBuilder::new().value(33, self.chain()).build();
-        self.sign_with(
-            &self.claims(&self.issuer(), release),
-            protected,
-            unprotected,
-            release.digest,
-        )
+        self.sign_with(&self.claims(&self.issuer(), release), protected, unprotected, release.digest)
     }
 
     /// Signs a software version while claiming to be the publisher `issuer`.
     pub(crate) fn sign_as(&self, issuer: &str, release: Release<'_>) -> Result<Vec<u8>> {
         let protected = HeaderBuilder::new().value(33, self.chain());
-        self.sign_with(
-            &self.claims(issuer, release),
-            protected,
-            Header::default(),
-            release.digest,
-        )
+        self.sign_with(&self.claims(issuer, release), protected, Header::default(), release.digest)
     }
 
     /// Returns the CWT claims that a signed statement makes about a software version.
@@ -145,11 +131,7 @@ impl Ledger {
     /// # Errors
     /// Returns [`super::SimulationError`] if key generation fails.
     pub fn new(name: &str, now: i64) -> Result<Self> {
-        Ok(Self {
-            name: name.to_owned(),
-            key: SigningKey::generate(Curve::P384).map_err(simulation_error)?,
-            time: now,
-        })
+        Ok(Self { name: name.to_owned(), key: SigningKey::generate(Curve::P384).map_err(simulation_error)?, time: now })
     }
 
     /// Returns the issuer name that the ledger puts in its receipts.
@@ -181,27 +163,15 @@ impl Ledger {
         let claims = sha256(&statement.registered().map_err(simulation_error)?);
         let [write_set, sibling, other] = [(); 3].map(|()| random_bytes::<32>());
         let write_set = write_set.map_err(simulation_error)?;
-        let path = [
-            (true, sibling.map_err(simulation_error)?),
-            (false, other.map_err(simulation_error)?),
-        ];
+        let path = [(true, sibling.map_err(simulation_error)?), (false, other.map_err(simulation_error)?)];
         let evidence = format!("ce:2.12:{}", hex::encode(write_set));
         let leaf = sha256_parts(&[&write_set, &sha256(evidence.as_bytes()), &claims]);
         let [(_, left), (_, right)] = &path;
         let root = sha256_parts(&[&sha256_parts(&[left, &leaf]), right]);
-        let signed = cose::sign_ledger_root(
-            &self.key,
-            &root,
-            "2.13",
-            self.time,
-            &self.name,
-            "scitt.ccf.signature.v1",
-        )
-        .map_err(simulation_error)?;
+        let signed = cose::sign_ledger_root(&self.key, &root, "2.13", self.time, &self.name, "scitt.ccf.signature.v1")
+            .map_err(simulation_error)?;
         let receipt = cose::attach_proof(&signed, &write_set, &evidence, &claims, &path).map_err(simulation_error)?;
         let receipts = statement.receipts().into_iter().map(<[u8]>::to_vec).chain([receipt]);
-        statement
-            .with_receipts(&receipts.collect::<Vec<_>>())
-            .map_err(simulation_error)
+        statement.with_receipts(&receipts.collect::<Vec<_>>()).map_err(simulation_error)
     }
 }

@@ -16,9 +16,7 @@ pub(crate) fn issuer_chain_pem(chip: &Certificate) -> Option<String> {
 }
 
 fn issuer_of(certificate: &Certificate) -> Option<&'static Certificate> {
-    AMD_CA_CERTIFICATES
-        .iter()
-        .find(|known| certificate.verify_peer(known).is_ok())
+    AMD_CA_CERTIFICATES.iter().find(|known| certificate.verify_peer(known).is_ok())
 }
 
 #[cfg(test)]

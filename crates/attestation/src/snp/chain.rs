@@ -65,12 +65,7 @@ impl Chain {
         let extensions = trail.record(Check::ChainExtensions, Extensions::read(&chip, family, key))?;
         let product = &extensions.product;
         trail.require(Check::ChainProduct, family.makes(product), family, product)?;
-        Ok(Self {
-            family,
-            key,
-            chip,
-            extensions,
-        })
+        Ok(Self { family, key, chip, extensions })
     }
 
     /// Returns the CPU family that the root certificate belongs to.
@@ -114,12 +109,7 @@ impl Chain {
         let certified = self.extensions.tcb;
         let reported = report.reported_tcb(self.family);
         let fits = certified == reported && reported.is_reserved_zero();
-        trail.require(
-            Check::ChainTcb,
-            fits,
-            certified,
-            format!("{reported} ({})", reported.to_hex()),
-        )
+        trail.require(Check::ChainTcb, fits, certified, format!("{reported} ({})", reported.to_hex()))
     }
 
     fn check_family(&self, report: &Report) -> Result<()> {
@@ -127,17 +117,8 @@ impl Chain {
             None => return Ok(()),
             Some((family, model)) => format!("CPUID family {family:#04x}, model {model:#04x}"),
         };
-        let found = if report.family().is_some() {
-            found
-        } else {
-            format!("{found}, which is not supported")
-        };
-        Rejection::unless(
-            report.family() == Some(self.family),
-            Check::ChainFamily,
-            self.family,
-            found,
-        )
+        let found = if report.family().is_some() { found } else { format!("{found}, which is not supported") };
+        Rejection::unless(report.family() == Some(self.family), Check::ChainFamily, self.family, found)
     }
 
     fn check_key(&self, report: &Report) -> Result<()> {
@@ -151,12 +132,7 @@ impl Chain {
             _ => "reserved",
         };
         let expected = format!("{wanted} ({})", self.key.name());
-        Rejection::unless(
-            wanted == found,
-            Check::ReportSigningKey,
-            expected,
-            format!("{found} ({name})"),
-        )
+        Rejection::unless(wanted == found, Check::ReportSigningKey, expected, format!("{found} ({name})"))
     }
 
     /// Checks the report's chip ID against the certificate. The check is skipped for a VLEK, which is not bound to a
@@ -177,10 +153,7 @@ impl Chain {
 pub(super) fn parse(pem: &str, trail: &mut Trail) -> Result<[Certificate; 3]> {
     let certificates = trail.record(Check::ChainFormat, parse_certificates(pem))?;
     let three = <[Certificate; 3]>::try_from(certificates);
-    trail.record(
-        Check::ChainCount,
-        three.map_err(|found| Rejection::new(Check::ChainCount, 3, found.len())),
-    )
+    trail.record(Check::ChainCount, three.map_err(|found| Rejection::new(Check::ChainCount, 3, found.len())))
 }
 
 fn parse_certificates(pem: &str) -> Result<Vec<Certificate>> {
@@ -228,12 +201,7 @@ fn check_issuer_signature(
     trail: &mut Trail,
 ) -> Result<()> {
     let expected = || format!("a signature by {}", issuer.subject());
-    trail.record(
-        check,
-        certificate
-            .verify_peer(issuer)
-            .map_err(|why| Rejection::new(check, expected(), why)),
-    )
+    trail.record(check, certificate.verify_peer(issuer).map_err(|why| Rejection::new(check, expected(), why)))
 }
 
 fn check_names(chip: &Certificate, intermediate: &Certificate, root: &Certificate, family: Family) -> Result<ChipKey> {
@@ -288,18 +256,10 @@ impl Extensions {
         let certificate = path_validation::parse(certificate).map_err(|why| reject("certificate", &why))?;
         let (chip_id, provider) = match key {
             ChipKey::Vcek => (Some(chip_id(&certificate, family)?), None),
-            ChipKey::Vlek => (
-                None,
-                Some(parse_name_extension(&certificate, "cloud provider name", "5")?),
-            ),
+            ChipKey::Vlek => (None, Some(parse_name_extension(&certificate, "cloud provider name", "5")?)),
         };
         let product = parse_name_extension(&certificate, "product name", "2")?;
-        Ok(Self {
-            product,
-            chip_id,
-            provider,
-            tcb: tcb(&certificate, family)?,
-        })
+        Ok(Self { product, chip_id, provider, tcb: tcb(&certificate, family)? })
     }
 }
 
@@ -334,10 +294,7 @@ fn tcb(certificate: &X509Certificate<'_>, family: Family) -> Result<Tcb> {
 /// Returns the raw value of an extension, which must occur exactly once.
 fn extension_value<'a>(certificate: &'a X509Certificate<'_>, name: &str, arc: &str) -> Result<&'a [u8]> {
     let oid = format!("{ARC}{arc}");
-    let mut found = certificate
-        .extensions()
-        .iter()
-        .filter(|extension| extension.oid.to_id_string() == oid);
+    let mut found = certificate.extensions().iter().filter(|extension| extension.oid.to_id_string() == oid);
     match (found.next(), found.next()) {
         (Some(extension), None) => Ok(extension.value),
         (None, _) => Err(reject(name, "none")),
@@ -400,16 +357,8 @@ mod tests {
 
     #[test]
     fn product_names_map_to_families() {
-        let made = |product| {
-            Family::ALL
-                .into_iter()
-                .filter(|family| family.makes(product))
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(
-            (made("Milan"), made("Milan-B0")),
-            (vec![Family::Milan], vec![Family::Milan])
-        );
+        let made = |product| Family::ALL.into_iter().filter(|family| family.makes(product)).collect::<Vec<_>>();
+        assert_eq!((made("Milan"), made("Milan-B0")), (vec![Family::Milan], vec![Family::Milan]));
         for product in ["Genoa", "Genoa-B1", "Bergamo-A2", "Siena"] {
             assert_eq!(made(product), [Family::Genoa], "{product}");
         }

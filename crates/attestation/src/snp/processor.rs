@@ -56,11 +56,7 @@ impl Family {
     pub fn makes(self, product: &str) -> bool {
         let name = product.split('-').next().unwrap_or_default();
         // Bergamo and Siena share Genoa's root.
-        let siblings: &[&str] = if self == Self::Genoa {
-            &["Bergamo", "Siena"]
-        } else {
-            &[]
-        };
+        let siblings: &[&str] = if self == Self::Genoa { &["Bergamo", "Siena"] } else { &[] };
         name == self.name() || siblings.contains(&name)
     }
 

@@ -49,12 +49,8 @@ impl Report {
     /// # Errors
     /// [`Check::ReportSize`], [`Check::ReportVersion`], [`Check::ReportReserved`].
     pub fn parse(bytes: &[u8], trail: &mut Trail) -> Result<Self> {
-        let array = bytes
-            .try_into()
-            .map_err(|_| Rejection::new(Check::ReportSize, SIZE, bytes.len()));
-        let report = Self {
-            bytes: Box::new(trail.record(Check::ReportSize, array)?),
-        };
+        let array = bytes.try_into().map_err(|_| Rejection::new(Check::ReportSize, SIZE, bytes.len()));
+        let report = Self { bytes: Box::new(trail.record(Check::ReportSize, array)?) };
         let version = report.version();
         trail.require(Check::ReportVersion, version >= MIN_VERSION, "2 or later", version)?;
         trail.record(Check::ReportReserved, report.check_reserved())?;
@@ -218,10 +214,7 @@ impl Report {
     /// Returns r and s of the signature, big-endian, if both fit in 48 bytes.
     #[must_use]
     pub fn signature(&self) -> Option<([u8; 48], [u8; 48])> {
-        Some((
-            self.signature_component(SIGNED_LEN)?,
-            self.signature_component(SIGNED_LEN + 72)?,
-        ))
+        Some((self.signature_component(SIGNED_LEN)?, self.signature_component(SIGNED_LEN + 72)?))
     }
 
     /// Reads a 72-byte little-endian integer and returns it as 48 big-endian bytes, or `None` if it does not fit.
@@ -251,19 +244,10 @@ impl Report {
         let places = [
             ("policy", self.policy().is_well_formed()),
             ("key information", key_info >> 5 == 0 && is_zero(bytes, 0x4c..0x50)),
-            (
-                "processor model",
-                from_version(3, 0x188..0x18b) && is_zero(bytes, 0x18b..0x1a0),
-            ),
-            (
-                "firmware build",
-                bytes.get(0x1eb) == Some(&0) && bytes.get(0x1ef) == Some(&0),
-            ),
+            ("processor model", from_version(3, 0x188..0x18b) && is_zero(bytes, 0x18b..0x1a0)),
+            ("firmware build", bytes.get(0x1eb) == Some(&0) && bytes.get(0x1ef) == Some(&0)),
             ("mitigation vectors", from_version(5, 0x1f8..0x208)),
-            (
-                "bytes before the extended firmware versions",
-                is_zero(bytes, 0x208..0x220),
-            ),
+            ("bytes before the extended firmware versions", is_zero(bytes, 0x208..0x220)),
             ("extended firmware versions", from_version(6, 0x220..0x280)),
             ("bytes before the signature", is_zero(bytes, 0x280..SIGNED_LEN)),
             ("bytes after the signature", is_zero(bytes, SIGNED_LEN + 144..SIZE)),
@@ -422,11 +406,7 @@ impl Tcb {
     #[must_use]
     pub fn is_at_least(self, minimum: Self) -> bool {
         self.family == minimum.family
-            && self
-                .components()
-                .iter()
-                .zip(minimum.components())
-                .all(|((_, own), (_, least))| *own >= least)
+            && self.components().iter().zip(minimum.components()).all(|((_, own), (_, least))| *own >= least)
     }
 
     /// Returns the components with their names, in a fixed order.
@@ -474,10 +454,7 @@ mod tests {
     #[test]
     fn guest_policy_decodes_flags_and_checks_reserved_bits() {
         let azure = GuestPolicy(0x3001f);
-        assert_eq!(
-            (azure.abi(), azure.smt(), azure.debug(), azure.migration_agent()),
-            ((0, 31), true, false, false)
-        );
+        assert_eq!((azure.abi(), azure.smt(), azure.debug(), azure.migration_agent()), ((0, 31), true, false, false));
         assert!(azure.is_well_formed() && !azure.single_socket());
         assert!(GuestPolicy(1 << 19).debug() && GuestPolicy(1 << 18).migration_agent());
         assert!(GuestPolicy(1 << 20).single_socket() && GuestPolicy(0x0200).abi() == (2, 0));
@@ -501,13 +478,7 @@ mod tests {
 
     #[test]
     fn malformed_hex_is_rejected() {
-        for text in [
-            "",
-            "db1800000000000",
-            "db180000000000040",
-            "zb18000000000004",
-            "+b18000000000004",
-        ] {
+        for text in ["", "db1800000000000", "db180000000000040", "zb18000000000004", "+b18000000000004"] {
             assert_eq!(Tcb::from_hex(Family::Milan, text), None, "{text:?}");
         }
     }

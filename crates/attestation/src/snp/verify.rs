@@ -39,12 +39,7 @@ impl Verified {
     /// [`Check::MinimumTcb`]
     pub fn check_minimum(&self, minimum: Tcb) -> Result<()> {
         let tcb = self.tcb();
-        Rejection::unless(
-            tcb.is_at_least(minimum),
-            Check::MinimumTcb,
-            format!("at least {minimum}"),
-            tcb,
-        )
+        Rejection::unless(tcb.is_at_least(minimum), Check::MinimumTcb, format!("at least {minimum}"), tcb)
     }
 }
 
@@ -78,12 +73,7 @@ pub(crate) fn checks(has_endorsed_tcb: bool) -> impl Iterator<Item = Check> {
     };
     let together = [ChainFamily, ReportSigningKey, ChainChipId, ChainTcb, ReportSignature];
     let endorsed = [EndorsedTcb].into_iter().filter(move |_| has_endorsed_tcb);
-    REPORT_CHECKS
-        .into_iter()
-        .chain([ChainFormat, ChainCount])
-        .chain(chain::CHECKS)
-        .chain(together)
-        .chain(endorsed)
+    REPORT_CHECKS.into_iter().chain([ChainFormat, ChainCount]).chain(chain::CHECKS).chain(together).chain(endorsed)
 }
 
 /// Checks the requirements that CCF places on every guest: a VMPL from 0 to 3, no debugging and no migration agent.
@@ -114,12 +104,7 @@ pub(crate) fn verify_against_chain(
 fn check_endorsed(verified: &Verified, endorsed: &str) -> Result<()> {
     let reported = verified.tcb();
     let wanted = Tcb::from_hex(verified.chain.family(), endorsed);
-    Rejection::unless(
-        wanted == Some(reported),
-        Check::EndorsedTcb,
-        reported.to_hex(),
-        endorsed,
-    )
+    Rejection::unless(wanted == Some(reported), Check::EndorsedTcb, reported.to_hex(), endorsed)
 }
 
 /// Algorithm ID for ECDSA on P-384 with SHA-384, which all released CPUs use.
@@ -130,12 +115,7 @@ pub(super) fn check_signature(report: &Report, chip: &Certificate) -> Result<()>
     let fits = || {
         let (r, s) = report.signature()?;
         let key = chip.peer_public_key().ok()?;
-        key.verify(
-            Scheme::EcdsaFixed(Curve::P384, Hash::Sha384),
-            report.signed_bytes(),
-            &[r, s].concat(),
-        )
-        .ok()
+        key.verify(Scheme::EcdsaFixed(Curve::P384, Hash::Sha384), report.signed_bytes(), &[r, s].concat()).ok()
     };
     let expected = "a signature by the chip's key";
     fits().ok_or_else(|| Rejection::new(Check::ReportSignature, expected, "another"))
@@ -144,12 +124,7 @@ pub(super) fn check_signature(report: &Report, chip: &Certificate) -> Result<()>
 /// Checks that the report specifies the only supported signature algorithm.
 pub(super) fn check_algorithm(report: &Report) -> Result<()> {
     let found = report.signature_algorithm();
-    Rejection::unless(
-        found == ECDSA_P384_SHA384,
-        Check::ReportAlgorithm,
-        ECDSA_P384_SHA384,
-        found,
-    )
+    Rejection::unless(found == ECDSA_P384_SHA384, Check::ReportAlgorithm, ECDSA_P384_SHA384, found)
 }
 
 /// A cache of verified certificate chains. A chip sends the same chain with every report, and checking the chain's
@@ -174,9 +149,7 @@ impl ChainCache {
     pub fn verify(&mut self, pem: &str, trail: &mut Trail) -> Result<Chain> {
         let certificates = chain::parse(pem, trail)?;
         let digest = sha256_parts(&certificates.each_ref().map(Certificate::der));
-        self.0.get_or_verify(digest, &chain::CHECKS, trail, |trail| {
-            Chain::from_certificates(certificates, trail)
-        })
+        self.0.get_or_verify(digest, &chain::CHECKS, trail, |trail| Chain::from_certificates(certificates, trail))
     }
 
     /// Returns the number of cached chains.

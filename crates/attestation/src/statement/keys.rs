@@ -61,9 +61,7 @@ impl LedgerKey {
         match keys.len() {
             0 => Err(InvalidKeys(why)),
             1..=MAX_KEYS => Ok(keys),
-            more => Err(InvalidKeys(format!(
-                "the document contains {more} keys, but the limit is {MAX_KEYS}"
-            ))),
+            more => Err(InvalidKeys(format!("the document contains {more} keys, but the limit is {MAX_KEYS}"))),
         }
     }
 
@@ -155,12 +153,7 @@ fn from_pem(text: &str) -> Vec<ParsedLedgerKey> {
         let key = PublicKey::from_pem(text).map(LedgerKey::of);
         return vec![key.map_err(|why| why.to_string())];
     }
-    let key = |certificate: &Certificate| {
-        certificate
-            .public_key()
-            .map(LedgerKey::of)
-            .map_err(|why| why.to_string())
-    };
+    let key = |certificate: &Certificate| certificate.public_key().map(LedgerKey::of).map_err(|why| why.to_string());
     certificates.iter().map(key).collect()
 }
 

@@ -22,18 +22,12 @@ pub struct Collateral(Box<QuoteCollateralV3>);
 
 /// For each signed object: its collateral JSON field, its field in the response from Intel's service, and the
 /// collateral field that holds its signature.
-const SIGNED_OBJECT_FIELDS: [(&str, &str, &str); 2] = [
-    ("tcb_info", "tcbInfo", "tcb_info_signature"),
-    ("qe_identity", "enclaveIdentity", "qe_identity_signature"),
-];
+const SIGNED_OBJECT_FIELDS: [(&str, &str, &str); 2] =
+    [("tcb_info", "tcbInfo", "tcb_info_signature"), ("qe_identity", "enclaveIdentity", "qe_identity_signature")];
 
 /// Collateral JSON fields that hold certificate chains.
-const CHAIN_FIELDS: [&str; 4] = [
-    "pck_crl_issuer_chain",
-    "tcb_info_issuer_chain",
-    "qe_identity_issuer_chain",
-    "pck_certificate_chain",
-];
+const CHAIN_FIELDS: [&str; 4] =
+    ["pck_crl_issuer_chain", "tcb_info_issuer_chain", "qe_identity_issuer_chain", "pck_certificate_chain"];
 
 /// Collateral JSON fields that hold revocation lists.
 const CRL_FIELDS: [&str; 2] = ["root_ca_crl", "pck_crl"];
@@ -92,14 +86,8 @@ impl Collateral {
     pub(super) fn certificates(&self, quote: &Quote) -> Vec<Certificate> {
         let chain = self.chain(quote);
         let parts = &self.0;
-        let others = [
-            &parts.tcb_info_issuer_chain,
-            &parts.qe_identity_issuer_chain,
-            &parts.pck_crl_issuer_chain,
-        ];
-        let others = others
-            .into_iter()
-            .flat_map(|pem| certificates_from_pem(pem).unwrap_or_default());
+        let others = [&parts.tcb_info_issuer_chain, &parts.qe_identity_issuer_chain, &parts.pck_crl_issuer_chain];
+        let others = others.into_iter().flat_map(|pem| certificates_from_pem(pem).unwrap_or_default());
         chain.into_iter().chain(others).collect()
     }
 
@@ -194,11 +182,7 @@ impl Dates {
         ];
         let yearly = crl_period("root revocation list", &parts.root_ca_crl)?;
         let certified = certificates.iter().map(Certificate::not_before);
-        let issued = monthly
-            .iter()
-            .chain([&yearly])
-            .map(|period| period.from)
-            .chain(certified);
+        let issued = monthly.iter().chain([&yearly]).map(|period| period.from).chain(certified);
         let newest = issued.max().unwrap_or_default();
         if let Some(ended) = monthly.iter().chain([&yearly]).find(|period| period.until < newest) {
             let found = format!(
@@ -209,10 +193,7 @@ impl Dates {
             return Err(reject(found));
         }
         let oldest = monthly.iter().map(|period| period.from).min().unwrap_or_default();
-        Ok(Self {
-            newest,
-            collateral: date_number(oldest),
-        })
+        Ok(Self { newest, collateral: date_number(oldest) })
     }
 }
 
@@ -229,23 +210,13 @@ fn signed_object_period(part: &'static str, json: &str) -> Result<Period> {
         let time = OffsetDateTime::parse(text, &Rfc3339).map_err(|why| odd(why.to_string()))?;
         Ok(time.unix_timestamp())
     };
-    Ok(Period {
-        part,
-        from: seconds(&dated.issue_date)?,
-        until: seconds(&dated.next_update)?,
-    })
+    Ok(Period { part, from: seconds(&dated.issue_date)?, until: seconds(&dated.next_update)? })
 }
 
 /// Reads the validity period of a certificate revocation list.
 fn crl_period(part: &'static str, der: &[u8]) -> Result<Period> {
     let odd = |why: String| reject(format!("a malformed {part}: {why}"));
     let (_, list) = CertificateRevocationList::from_der(der).map_err(|why| odd(why.to_string()))?;
-    let until = list
-        .next_update()
-        .ok_or_else(|| odd("the next update date is missing".into()))?;
-    Ok(Period {
-        part,
-        from: list.last_update().timestamp(),
-        until: until.timestamp(),
-    })
+    let until = list.next_update().ok_or_else(|| odd("the next update date is missing".into()))?;
+    Ok(Period { part, from: list.last_update().timestamp(), until: until.timestamp() })
 }

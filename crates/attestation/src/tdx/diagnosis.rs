@@ -61,9 +61,7 @@ pub(super) fn explain(
         time: dates.newest,
     };
     for check in CHECKS {
-        let result = parts
-            .examine(check)
-            .map_err(|(expected, found)| Rejection::new(check, expected, found));
+        let result = parts.examine(check).map_err(|(expected, found)| Rejection::new(check, expected, found));
         if let Err(rejection) = trail.record(check, result) {
             return rejection;
         }
@@ -90,29 +88,19 @@ impl QuoteDiagnosis<'_> {
                 .check_signed(&parts.tcb_info_issuer_chain, &parts.tcb_info, &parts.tcb_info_signature)
                 .map_err(|found| ("TCB info signed by Intel", found)),
             Check::TdxQeIdentity => self
-                .check_signed(
-                    &parts.qe_identity_issuer_chain,
-                    &parts.qe_identity,
-                    &parts.qe_identity_signature,
-                )
+                .check_signed(&parts.qe_identity_issuer_chain, &parts.qe_identity, &parts.qe_identity_signature)
                 .map_err(|found| ("a quoting enclave identity signed by Intel", found)),
-            Check::TdxRevocation => self
-                .check_revocation()
-                .map_err(|found| ("certificates that Intel has not revoked", found)),
+            Check::TdxRevocation => {
+                self.check_revocation().map_err(|found| ("certificates that Intel has not revoked", found))
+            }
             Check::TdxQuotingEnclave => self.check_enclave().map_err(|found| {
-                (
-                    "a report that is signed by the processor's key and binds the attestation key",
-                    found,
-                )
+                ("a report that is signed by the processor's key and binds the attestation key", found)
             }),
-            Check::TdxSignature => self
-                .check_signature()
-                .map_err(|found| ("a signature by the attestation key", found)),
+            Check::TdxSignature => {
+                self.check_signature().map_err(|found| ("a signature by the attestation key", found))
+            }
             Check::TdxAttributes => self.check_attributes().map_err(|found| {
-                (
-                    "a guest that has SEPT_VE_DISABLE set and that the host cannot debug, profile or migrate",
-                    found,
-                )
+                ("a guest that has SEPT_VE_DISABLE set and that the host cannot debug, profile or migrate", found)
             }),
             _ => Ok(()),
         }
@@ -126,19 +114,14 @@ impl QuoteDiagnosis<'_> {
         check_issued_by(leaf, authority)?;
         check_issued_by(authority, root)?;
         check_issued_by(root, root)?;
-        [leaf, authority, root]
-            .into_iter()
-            .try_for_each(|certificate| self.check_validity(certificate))
+        [leaf, authority, root].into_iter().try_for_each(|certificate| self.check_validity(certificate))
     }
 
     fn check_validity(&self, certificate: &Certificate) -> Result<(), String> {
         if path_validation::is_valid_at(certificate, self.time) {
             Ok(())
         } else {
-            Err(format!(
-                "{}, which was not valid when the collateral was issued",
-                certificate.subject()
-            ))
+            Err(format!("{}, which was not valid when the collateral was issued", certificate.subject()))
         }
     }
 
@@ -182,8 +165,7 @@ impl QuoteDiagnosis<'_> {
         let (x, y) = self.signed.ecdsa_attestation_key.split_at(32);
         let key = PeerPublicKey::from_ec(Curve::P256, x, y).map_err(|why| why.to_string())?;
         let signed = self.bytes.get(..self.quote.signed_length()).unwrap_or_default();
-        key.verify(FIXED_ECDSA_SCHEME, signed, &self.signed.ecdsa_signature)
-            .map_err(|why| why.to_string())
+        key.verify(FIXED_ECDSA_SCHEME, signed, &self.signed.ecdsa_signature).map_err(|why| why.to_string())
     }
 
     fn check_attributes(&self) -> Result<(), String> {
@@ -192,11 +174,7 @@ impl QuoteDiagnosis<'_> {
         };
         let shown = hex::encode(report.td_attributes);
         let attributes = TDAttributes::parse(report.td_attributes).map_err(|why| why.to_string())?;
-        let served = self
-            .quote
-            .report
-            .as_td15()
-            .is_some_and(|report| report.mr_service_td != [0; 48]);
+        let served = self.quote.report.as_td15().is_some_and(|report| report.mr_service_td != [0; 48]);
         let odd = [
             (attributes.tud & UNDER_DEBUG != 0, "debugging or profiling"),
             (attributes.sec.migratable, "migration"),
@@ -219,25 +197,18 @@ fn check_issued_by(certificate: &Certificate, issuer: &Certificate) -> Result<()
 /// Verifies a fixed-length r ‖ s signature with the key in `signer`.
 fn verify(signer: &Certificate, message: &[u8], signature: &[u8]) -> Result<(), String> {
     let key = signer.peer_public_key().map_err(|why| why.to_string())?;
-    key.verify(FIXED_ECDSA_SCHEME, message, signature)
-        .map_err(|why| why.to_string())
+    key.verify(FIXED_ECDSA_SCHEME, message, signature).map_err(|why| why.to_string())
 }
 
 /// Checks that a revocation list is signed by `issuer` and revokes none of `certificates`.
 fn check_crl(der: &[u8], issuer: &Certificate, certificates: &[&Certificate]) -> Result<(), String> {
     let (_, list) = CertificateRevocationList::from_der(der).map_err(|why| why.to_string())?;
     let key = issuer.peer_public_key().map_err(|why| why.to_string())?;
-    key.verify(
-        Scheme::Ecdsa(Hash::Sha256),
-        list.tbs_cert_list.as_ref(),
-        &list.signature_value.data,
-    )
-    .map_err(|_| format!("a revocation list that {} did not sign", issuer.subject()))?;
+    key.verify(Scheme::Ecdsa(Hash::Sha256), list.tbs_cert_list.as_ref(), &list.signature_value.data)
+        .map_err(|_| format!("a revocation list that {} did not sign", issuer.subject()))?;
     for certificate in certificates {
         let parsed = path_validation::parse(certificate)?;
-        let is_revoked = list
-            .iter_revoked_certificates()
-            .any(|entry| entry.raw_serial() == parsed.raw_serial());
+        let is_revoked = list.iter_revoked_certificates().any(|entry| entry.raw_serial() == parsed.raw_serial());
         if is_revoked {
             return Err(format!("{}, which has been revoked", certificate.subject()));
         }

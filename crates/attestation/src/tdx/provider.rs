@@ -42,8 +42,7 @@ impl SignatureVerificationAlgorithm for EcdsaP256 {
         let coordinates = key.strip_prefix(&[4]).and_then(|point| point.split_at_checked(32));
         let (x, y) = coordinates.ok_or(InvalidSignature)?;
         let key = PeerPublicKey::from_ec(Curve::P256, x, y).map_err(|_| InvalidSignature)?;
-        key.verify(Scheme::Ecdsa(Hash::Sha256), message, signature)
-            .map_err(|_| InvalidSignature)
+        key.verify(Scheme::Ecdsa(Hash::Sha256), message, signature).map_err(|_| InvalidSignature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {

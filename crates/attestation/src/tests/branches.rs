@@ -110,25 +110,13 @@ fn malformed_extensions_are_rejected() {
         params
     };
     let issuer = |usage| with(authority("issuer", KeyUsagePurpose::KeyCertSign), usage);
-    let of = |issuer, signer| {
-        TestUvmVendor::from_params(Authority::root("root", 1), issuer, signer)
-            .verify()
-            .err()
-    };
+    let of = |issuer, signer| TestUvmVendor::from_params(Authority::root("root", 1), issuer, signer).verify().err();
     assert_eq!(of(issuer(false), signer()), None);
-    assert_eq!(
-        of(issuer(false), with(signer(), true)),
-        Some(Check::UvmChain),
-        "the signer's use"
-    );
+    assert_eq!(of(issuer(false), with(signer(), true)), Some(Check::UvmChain), "the signer's use");
     assert_eq!(of(issuer(true), signer()), Some(Check::UvmChain), "the issuer's use");
     let mut constrained = params_with_common_name("issuer");
     constrained.custom_extensions.push(malformed(&[2, 5, 29, 19]));
-    assert_eq!(
-        of(constrained, signer()),
-        Some(Check::UvmChain),
-        "the issuer's constraints"
-    );
+    assert_eq!(of(constrained, signer()), Some(Check::UvmChain), "the issuer's constraints");
 }
 
 /// Re-signs a certificate with its version changed to 2.
@@ -136,10 +124,7 @@ fn resign_as_version_2(one: &Certificate, issuer: &SigningKey) -> Certificate {
     let der = one.der();
     let length = usize::from(u16::from_be_bytes([der[6], der[7]])) + 4;
     let mut signed = der[4..4 + length].to_vec();
-    let version = signed
-        .windows(5)
-        .position(|window| window == [0xa0, 3, 2, 1, 2])
-        .unwrap();
+    let version = signed.windows(5).position(|window| window == [0xa0, 3, 2, 1, 2]).unwrap();
     signed[version + 4] = 1;
     let raw = issuer.sign(&signed).unwrap();
     let integer = |bytes: &[u8]| [&[2, 49, 0], bytes].concat();
@@ -177,9 +162,7 @@ fn issue_ed25519_certificate(issuer: &Authority, params: rcgen::CertificateParam
     let pair = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let der = issuer.key.to_pkcs8_der().unwrap();
     let own = KeyPair::from_pkcs8_der_and_sign_algo(&der.as_slice().into(), &rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
-    let signed = params
-        .signed_by(&pair, &Issuer::from_params(issuer.params(), own))
-        .unwrap();
+    let signed = params.signed_by(&pair, &Issuer::from_params(issuer.params(), own)).unwrap();
     Certificate::from_der(signed.der()).unwrap()
 }
 
@@ -199,12 +182,7 @@ fn chip_with_unsupported_key_type_is_rejected() {
     let mut trail = Trail::new();
     let chain = snp::Chain::verify_under_root(certificates, Family::Milan, &mut trail).unwrap();
     let report = Report::parse(&forge::report(Family::Milan), &mut trail).unwrap();
-    assert_eq!(
-        snp::verify_against_chain(report, chain, None, &mut trail)
-            .unwrap_err()
-            .check,
-        Check::ReportSignature
-    );
+    assert_eq!(snp::verify_against_chain(report, chain, None, &mut trail).unwrap_err().check, Check::ReportSignature);
 }
 
 #[test]
@@ -214,11 +192,7 @@ fn chip_certificate_requires_single_common_name() {
         let (root, intermediate, chip) = forge::ChipChainBuilder::for_vcek(Family::Milan).authorities();
         let mut params = chip.params().clone();
         change(&mut params);
-        let certificates = [
-            intermediate.issue(params).certificate,
-            intermediate.certificate,
-            root.certificate,
-        ];
+        let certificates = [intermediate.issue(params).certificate, intermediate.certificate, root.certificate];
         snp::Chain::verify_under_root(certificates, Family::Milan, &mut Trail::new())
             .err()
             .map(|rejection| rejection.check)
@@ -228,11 +202,7 @@ fn chip_certificate_requires_single_common_name() {
         chain(&|params| params.distinguished_name = params_with_common_name("").distinguished_name),
         Some(Check::ChainNames)
     );
-    assert_eq!(
-        chain(&|params| params.distinguished_name = Default::default()),
-        Some(Check::ChainNames),
-        "none"
-    );
+    assert_eq!(chain(&|params| params.distinguished_name = Default::default()), Some(Check::ChainNames), "none");
     let twice = |params: &mut rcgen::CertificateParams| params.distinguished_name.push(common_name.clone(), "SEV-VCEK");
     assert_eq!(chain(&twice), Some(Check::ChainNames), "two");
     let wide = DnValue::BmpString("SEV-VCEK".try_into().unwrap());
@@ -246,25 +216,15 @@ fn chip_certificate_requires_single_common_name() {
 #[test]
 fn amd_extensions_must_be_der() {
     let maker = forge::ChipChainBuilder::for_vcek(Family::Milan).with(&[2], Some(&[0x16, 5, 65]));
-    let found = maker
-        .make()
-        .chain(&mut Trail::new())
-        .err()
-        .map(|rejection| rejection.check);
+    let found = maker.make().chain(&mut Trail::new()).err().map(|rejection| rejection.check);
     assert_eq!(found, Some(Check::ChainExtensions));
 }
 
 #[test]
 fn missing_amd_extension_is_reported() {
-    let without = forge::ChipChainBuilder::for_vcek(Family::Milan)
-        .with(&[2], None)
-        .make()
-        .chain(&mut Trail::new())
-        .unwrap_err();
-    assert_eq!(
-        (without.expected.as_str(), without.found.as_str()),
-        ("one well-formed product name", "none")
-    );
+    let without =
+        forge::ChipChainBuilder::for_vcek(Family::Milan).with(&[2], None).make().chain(&mut Trail::new()).unwrap_err();
+    assert_eq!((without.expected.as_str(), without.found.as_str()), ("one well-formed product name", "none"));
 }
 
 #[test]
@@ -281,27 +241,16 @@ fn rejection_reports_signing_key_type() {
     let rejection = |number: u8| {
         let mut report = forge::report(Family::Milan);
         report[0x48] = number << 2;
-        forge::ChipChainBuilder::for_vcek(Family::Milan)
-            .make()
-            .verify(&mut report)
-            .unwrap_err()
+        forge::ChipChainBuilder::for_vcek(Family::Milan).make().verify(&mut report).unwrap_err()
     };
-    for (number, expected) in [
-        (1, "1 (VLEK)"),
-        (7, "7 (none, because the host disabled signing)"),
-        (3, "3 (reserved)"),
-    ] {
+    for (number, expected) in [(1, "1 (VLEK)"), (7, "7 (none, because the host disabled signing)"), (3, "3 (reserved)")]
+    {
         let rejection = rejection(number);
-        assert_eq!(
-            (rejection.check, rejection.found.as_str()),
-            (Check::ReportSigningKey, expected)
-        );
+        assert_eq!((rejection.check, rejection.found.as_str()), (Check::ReportSigningKey, expected));
         assert_eq!(rejection.expected, "0 (VCEK)");
     }
-    let lent = forge::ChipChainBuilder::for_vlek(Family::Milan)
-        .make()
-        .verify(&mut forge::report(Family::Milan))
-        .unwrap_err();
+    let lent =
+        forge::ChipChainBuilder::for_vlek(Family::Milan).make().verify(&mut forge::report(Family::Milan)).unwrap_err();
     assert_eq!((lent.expected.as_str(), lent.found.as_str()), ("1 (VLEK)", "0 (VCEK)"));
     assert_eq!([ChipKey::Vcek, ChipKey::Vlek].map(ChipKey::name), ["VCEK", "VLEK"]);
 }

@@ -26,10 +26,7 @@ fn ca_params(name: &str) -> CertificateParams {
 
 fn name_constrained_ca(permitted: Vec<GeneralSubtree>, excluded: Vec<GeneralSubtree>) -> CertificateParams {
     let mut params = ca_params("limited");
-    params.name_constraints = Some(NameConstraints {
-        permitted_subtrees: permitted,
-        excluded_subtrees: excluded,
-    });
+    params.name_constraints = Some(NameConstraints { permitted_subtrees: permitted, excluded_subtrees: excluded });
     params
 }
 
@@ -135,10 +132,7 @@ fn constraints_cover_whole_chain_and_errors_identify_certificate() {
     };
     let root = || name_constrained_ca(permitted("Birch  AG"), vec![]);
     let issuer = |name: &str| of(name, ca_params("issuer"));
-    assert_eq!(
-        rejection_reason(root(), issuer("birch ag"), of("Birch AG", signer())),
-        None
-    );
+    assert_eq!(rejection_reason(root(), issuer("birch ag"), of("Birch AG", signer())), None);
     assert_eq!(
         rejection_reason(root(), issuer("Birch AG"), of("Ada", signer())).as_deref(),
         Some("O=Ada, CN=someone: the name O=Ada, CN=someone is not permitted under the name constraints of CN=limited")
@@ -149,10 +143,7 @@ fn constraints_cover_whole_chain_and_errors_identify_certificate() {
     let address = DnType::CustomDnType(vec![1, 2, 840, 113_549, 1, 9, 1]);
     with_mail.distinguished_name.push(address, "maker@elsewhere.example");
     let only_mail = name_constrained_ca(vec![GeneralSubtree::Rfc822Name("example.com".into())], vec![]);
-    assert!(
-        rejection_reason(only_mail, issuer("Birch AG"), with_mail).is_some(),
-        "an address in the subject"
-    );
+    assert!(rejection_reason(only_mail, issuer("Birch AG"), with_mail).is_some(), "an address in the subject");
 }
 
 #[test]
@@ -161,10 +152,7 @@ fn unsupported_name_types_are_rejected_only_if_constrained() {
     let subtrees = der(0xa0, &[&der(0x30, &[&der(0x88, &[&[0x2a, 3]])])]);
     let mut limited = ca_params("limited");
     limited.custom_extensions = vec![extension(30, &der(0x30, &[&subtrees]), true)];
-    assert_eq!(
-        rejection_reason(ca_params("root"), limited.clone(), signer_with_alt_name(other)),
-        None
-    );
+    assert_eq!(rejection_reason(ca_params("root"), limited.clone(), signer_with_alt_name(other)), None);
     limited.custom_extensions = vec![extension(30, &[5, 0], true)];
     let found = rejection_reason(ca_params("root"), limited, signer()).unwrap();
     let place = "in the issuer's certificate (CN=limited): the critical extension 2.5.29.30 is malformed";
@@ -178,11 +166,7 @@ fn ca_can_require_recognised_policies() {
     const ANY: &[u8] = &[6, 4, 0x55, 0x1d, 0x20, 0];
     let policies = |oids: &[&[u8]]| {
         let list: Vec<Vec<u8>> = oids.iter().map(|oid| der(0x30, &[oid])).collect();
-        extension(
-            32,
-            &der(0x30, &list.iter().map(Vec::as_slice).collect::<Vec<_>>()),
-            true,
-        )
+        extension(32, &der(0x30, &list.iter().map(Vec::as_slice).collect::<Vec<_>>()), true)
     };
     let required = || extension(36, &der(0x30, &[&[0x80, 1, 0]]), true);
     let mapped = || extension(33, &der(0x30, &[&der(0x30, &[A, B])]), true);
@@ -195,48 +179,12 @@ fn ca_can_require_recognised_policies() {
     for (what, upper, issuer, signer_has, is_taken) in [
         ("nothing is required", vec![], vec![policies(&[A])], vec![], true),
         ("none", vec![], vec![policies(&[A]), required()], vec![], false),
-        (
-            "the same",
-            vec![],
-            vec![policies(&[A]), required()],
-            vec![policies(&[A])],
-            true,
-        ),
-        (
-            "another",
-            vec![],
-            vec![policies(&[A]), required()],
-            vec![policies(&[B])],
-            false,
-        ),
-        (
-            "one of any",
-            vec![],
-            vec![policies(&[ANY]), required()],
-            vec![policies(&[B])],
-            true,
-        ),
-        (
-            "any",
-            vec![],
-            vec![policies(&[A]), required()],
-            vec![policies(&[ANY])],
-            true,
-        ),
-        (
-            "any, which is inhibited",
-            vec![],
-            vec![policies(&[A]), required(), no_any()],
-            vec![policies(&[ANY])],
-            false,
-        ),
-        (
-            "a mapped one",
-            vec![],
-            vec![policies(&[A]), required(), mapped()],
-            vec![policies(&[B])],
-            true,
-        ),
+        ("the same", vec![], vec![policies(&[A]), required()], vec![policies(&[A])], true),
+        ("another", vec![], vec![policies(&[A]), required()], vec![policies(&[B])], false),
+        ("one of any", vec![], vec![policies(&[ANY]), required()], vec![policies(&[B])], true),
+        ("any", vec![], vec![policies(&[A]), required()], vec![policies(&[ANY])], true),
+        ("any, which is inhibited", vec![], vec![policies(&[A]), required(), no_any()], vec![policies(&[ANY])], false),
+        ("a mapped one", vec![], vec![policies(&[A]), required(), mapped()], vec![policies(&[B])], true),
         (
             "a mapped one, where mapping is inhibited",
             vec![policies(&[A]), no_mapping()],
@@ -246,14 +194,7 @@ fn ca_can_require_recognised_policies() {
         ),
     ] {
         let root = Authority::self_signed(ca_params("root"));
-        let upper = root.issue(with(
-            ca_params("upper"),
-            if upper.is_empty() {
-                vec![policies(&[ANY])]
-            } else {
-                upper
-            },
-        ));
+        let upper = root.issue(with(ca_params("upper"), if upper.is_empty() { vec![policies(&[ANY])] } else { upper }));
         let issuer = upper.issue(with(ca_params("issuer"), issuer));
         let signer = issuer.issue(with(params_with_common_name("signer"), signer_has));
         let chain = [&signer, &issuer, &upper, &root].map(|ca| &ca.certificate);

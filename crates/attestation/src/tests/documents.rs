@@ -21,19 +21,8 @@ static GENUINE: LazyLock<Vec<GenuineDocument>> = LazyLock::new(|| {
     let read = |name: &&str| {
         let text = bytes(name);
         let document = Document::from_json(&text).unwrap();
-        let Proven {
-            claims,
-            bound,
-            identity,
-            ..
-        } = Verifier::new(0).verify(&document, &mut Trail::new()).unwrap();
-        GenuineDocument {
-            text,
-            document,
-            claims,
-            bound,
-            identity,
-        }
+        let Proven { claims, bound, identity, .. } = Verifier::new(0).verify(&document, &mut Trail::new()).unwrap();
+        GenuineDocument { text, document, claims, bound, identity }
     };
     CANNED.iter().map(read).collect()
 });
@@ -148,14 +137,8 @@ fn unprotected_evidence_is_rejected_by_default() {
     let mut allowing = Verifier::new(1).allowing_virtual(RunsAsVirtual);
     let proven = allowing.verify(&document, &mut trail).unwrap();
     assert_eq!(trail.passed(), document.checks());
-    assert_eq!(
-        (proven.platform, proven.snp, proven.uvm),
-        (Platform::Virtual, None, None)
-    );
-    assert_eq!(
-        proven.bound,
-        Bound::ReportData(format!("{}{}", "ab".repeat(32), "0".repeat(64)))
-    );
+    assert_eq!((proven.platform, proven.snp, proven.uvm), (Platform::Virtual, None, None));
+    assert_eq!(proven.bound, Bound::ReportData(format!("{}{}", "ab".repeat(32), "0".repeat(64))));
     let expected = json!({
         "virtual-measurement": "Insecure hard-coded virtual measurement v1",
         "virtual-hostdata": "4f".repeat(32),
@@ -167,12 +150,8 @@ fn unprotected_evidence_is_rejected_by_default() {
 #[test]
 fn allowing_unprotected_evidence_does_not_weaken_other_checks() {
     let mut allowing = Verifier::new(1).allowing_virtual(RunsAsVirtual);
-    let Document::Caci(mut evidence) = GENUINE[0].document.clone() else {
-        panic!("a container")
-    };
+    let Document::Caci(mut evidence) = GENUINE[0].document.clone() else { panic!("a container") };
     evidence.report[0x50] ^= 1;
-    let refused = allowing
-        .verify(&Document::Caci(evidence), &mut Trail::new())
-        .unwrap_err();
+    let refused = allowing.verify(&Document::Caci(evidence), &mut Trail::new()).unwrap_err();
     assert_eq!(refused.check, Check::ReportSignature);
 }

@@ -39,28 +39,12 @@ fn every_modified_endorsement_is_rejected() {
     let mut random = fastrand::Rng::with_seed(3);
     for (part, place, allowed) in [
         ("tag", 0..1, &[UvmFormat][..]),
-        (
-            "payload",
-            find_range(&message, parsed.payload.as_ref().unwrap()),
-            &[UvmSignature, UvmPayload],
-        ),
+        ("payload", find_range(&message, parsed.payload.as_ref().unwrap()), &[UvmSignature, UvmPayload]),
         ("signature", find_range(&message, &parsed.signature), &[UvmSignature]),
-        (
-            "algorithm",
-            protected.start + 1..protected.start + 4,
-            &[UvmFormat, UvmSignature],
-        ),
+        ("algorithm", protected.start + 1..protected.start + 4, &[UvmFormat, UvmSignature]),
         ("content type", text("application/json"), &[UvmFormat]),
-        (
-            "issuer",
-            text("did:x509:0:sha256:I__iuL25oXEVFdTP_aBLx_eT1RPHbCQ_ECBQfYZpt9s"),
-            &[UvmFormat, UvmIssuer],
-        ),
-        (
-            "issuer's policy",
-            text("eku:1.3.6.1.4.1.311.76.59.1.2"),
-            &[UvmFormat, UvmIssuer, UvmSignature],
-        ),
+        ("issuer", text("did:x509:0:sha256:I__iuL25oXEVFdTP_aBLx_eT1RPHbCQ_ECBQfYZpt9s"), &[UvmFormat, UvmIssuer]),
+        ("issuer's policy", text("eku:1.3.6.1.4.1.311.76.59.1.2"), &[UvmFormat, UvmIssuer, UvmSignature]),
         ("feed", text("ContainerPlat-AMD-UVM"), &[UvmFormat, UvmSignature]),
         ("time of signing", text("signingtime"), &[UvmFormat, UvmSignature]),
         ("signer", certificate(0), &[UvmFormat, UvmChain]),
@@ -111,18 +95,12 @@ fn unprotected_headers_are_ignored() {
         assert_eq!(*label, Label::Text("timestamp".into()));
         *value = Value::from("another");
     }
-    parsed
-        .unprotected
-        .rest
-        .push((Label::Text("feed".into()), Value::from("another")));
+    parsed.unprotected.rest.push((Label::Text("feed".into()), Value::from("another")));
     assert_eq!(verify(&parsed.to_tagged_vec().unwrap()), Ok(expected));
     let mut maker = TestUvmVendor::new();
     maker.feed = None;
     let mut message = CoseSign1::from_tagged_slice(&maker.sign()).unwrap();
-    message
-        .unprotected
-        .rest
-        .push((Label::Text("feed".into()), Value::from("feed")));
+    message.unprotected.rest.push((Label::Text("feed".into()), Value::from("feed")));
     assert_eq!(verify(&message.to_tagged_vec().unwrap()), Err(Check::UvmFormat));
 }
 
@@ -173,11 +151,7 @@ test_each_origin!(d27_policy_decides_which_vendor_is_trusted);
 fn endorsement_headers_are_validated() {
     let endorsement = TestUvmVendor::new().verify().unwrap();
     assert_eq!(
-        (
-            endorsement.feed.as_str(),
-            endorsement.svn.as_str(),
-            endorsement.measurement
-        ),
+        (endorsement.feed.as_str(), endorsement.svn.as_str(), endorsement.measurement),
         ("feed", "7", [0xab; 48])
     );
     for (what, change) in [
@@ -192,11 +166,7 @@ fn endorsement_headers_are_validated() {
     ] {
         let mut maker = TestUvmVendor::new();
         change(&mut maker);
-        let found = if what == "two feeds" {
-            verify_with_duplicate_header(&maker)
-        } else {
-            maker.verify()
-        };
+        let found = if what == "two feeds" { verify_with_duplicate_header(&maker) } else { maker.verify() };
         assert_eq!(found.err(), Some(Check::UvmFormat), "{what}");
     }
     let mut maker = TestUvmVendor::new();
@@ -208,10 +178,7 @@ fn endorsement_headers_are_validated() {
 #[test]
 fn feed_length_is_limited() {
     for (length, expected) in [(256, None), (257, Some(Check::UvmFormat))] {
-        let maker = TestUvmVendor {
-            feed: Some("f".repeat(length).into()),
-            ..TestUvmVendor::new()
-        };
+        let maker = TestUvmVendor { feed: Some("f".repeat(length).into()), ..TestUvmVendor::new() };
         assert_eq!(maker.verify().err(), expected, "{length} bytes");
     }
 }
@@ -220,9 +187,7 @@ fn feed_length_is_limited() {
 /// produce duplicates.
 fn verify_with_duplicate_header(maker: &TestUvmVendor) -> Result<uvm::Endorsement, Check> {
     let mut header = Vec::new();
-    let Ok(Value::Map(mut map)) = Value::from_slice(&maker.header().to_vec().unwrap()) else {
-        panic!("a map")
-    };
+    let Ok(Value::Map(mut map)) = Value::from_slice(&maker.header().to_vec().unwrap()) else { panic!("a map") };
     map.push((Value::from("feed"), Value::from("feed")));
     coset::cbor::ser::into_writer(&Value::Map(map), &mut header).unwrap();
     let signed = Value::Array(vec![
@@ -251,17 +216,12 @@ fn verify_with_duplicate_header(maker: &TestUvmVendor) -> Result<uvm::Endorsemen
 #[test]
 fn payload_must_be_json_with_measurement_and_version() {
     let valid = "ab".repeat(48);
-    let twice = String::from_utf8(payload(&valid, "7"))
-        .unwrap()
-        .replace('}', r#","x-ms-sevsnpvm-guestsvn":"9"}"#);
+    let twice = String::from_utf8(payload(&valid, "7")).unwrap().replace('}', r#","x-ms-sevsnpvm-guestsvn":"9"}"#);
     for (what, payload) in [
         ("nothing", Vec::new()),
         ("no JSON", b"x".to_vec()),
         ("more than JSON", [payload(&valid, "7"), b"x".to_vec()].concat()),
-        (
-            "no version",
-            format!(r#"{{"x-ms-sevsnpvm-launchmeasurement":"{valid}"}}"#).into_bytes(),
-        ),
+        ("no version", format!(r#"{{"x-ms-sevsnpvm-launchmeasurement":"{valid}"}}"#).into_bytes()),
         ("no measurement", br#"{"x-ms-sevsnpvm-guestsvn":"7"}"#.to_vec()),
         ("a short measurement", payload(&valid[2..], "7")),
         ("a long measurement", payload(&format!("{valid}ab"), "7")),
@@ -272,16 +232,10 @@ fn payload_must_be_json_with_measurement_and_version() {
         ("another version", payload(&valid, "1e2")),
         ("two versions", twice.into_bytes()),
     ] {
-        let maker = TestUvmVendor {
-            payload,
-            ..TestUvmVendor::new()
-        };
+        let maker = TestUvmVendor { payload, ..TestUvmVendor::new() };
         assert_eq!(maker.verify(), Err(Check::UvmPayload), "{what}");
     }
-    let maker = TestUvmVendor {
-        payload: payload(&valid, &"1".repeat(20)),
-        ..TestUvmVendor::new()
-    };
+    let maker = TestUvmVendor { payload: payload(&valid, &"1".repeat(20)), ..TestUvmVendor::new() };
     assert_eq!(maker.verify().unwrap().svn, "1".repeat(20));
 }
 
@@ -308,19 +262,10 @@ fn chain_must_have_two_to_eight_certificates() {
         ("none", Value::Array(Vec::new())),
         ("nine", Value::Array(vec![certificate.clone(); 9])),
         ("a number", Value::from(1)),
-        (
-            "a list of numbers",
-            Value::Array(vec![certificate.clone(), Value::from(1)]),
-        ),
-        (
-            "no certificate",
-            Value::Array(vec![certificate, Value::Bytes(vec![0x30])]),
-        ),
+        ("a list of numbers", Value::Array(vec![certificate.clone(), Value::from(1)])),
+        ("no certificate", Value::Array(vec![certificate, Value::Bytes(vec![0x30])])),
     ] {
-        let maker = TestUvmVendor {
-            more: vec![(Label::Int(33), chain)],
-            ..TestUvmVendor::new()
-        };
+        let maker = TestUvmVendor { more: vec![(Label::Int(33), chain)], ..TestUvmVendor::new() };
         assert_eq!(maker.verify(), Err(Check::UvmChain), "{what}");
     }
     let mut chain = vec![Authority::root("root", 6)];
@@ -348,18 +293,10 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
     };
     let usage = |usage: KeyUsagePurpose| move |params: &mut rcgen::CertificateParams| params.key_usages = vec![usage];
     for (what, maker, is_taken) in [
-        (
-            "as it should be",
-            TestUvmVendor::from_params(root(), issuer(), signer()),
-            true,
-        ),
+        ("as it should be", TestUvmVendor::from_params(root(), issuer(), signer()), true),
         (
             "an issuer that is no authority",
-            TestUvmVendor::from_params(
-                root(),
-                params(issuer(), &|params| params.is_ca = IsCa::ExplicitNoCa),
-                signer(),
-            ),
+            TestUvmVendor::from_params(root(), params(issuer(), &|params| params.is_ca = IsCa::ExplicitNoCa), signer()),
             false,
         ),
         (
@@ -369,11 +306,7 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
         ),
         (
             "an issuer's key for signatures",
-            TestUvmVendor::from_params(
-                root(),
-                params(issuer(), &usage(KeyUsagePurpose::DigitalSignature)),
-                signer(),
-            ),
+            TestUvmVendor::from_params(root(), params(issuer(), &usage(KeyUsagePurpose::DigitalSignature)), signer()),
             false,
         ),
         (
@@ -390,9 +323,7 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
             "an issuer that allows none below",
             TestUvmVendor::from_params(
                 root(),
-                params(issuer(), &|params| {
-                    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))
-                }),
+                params(issuer(), &|params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))),
                 signer(),
             ),
             true,
@@ -430,9 +361,7 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
             TestUvmVendor::from_params(
                 root(),
                 issuer(),
-                params(signer(), &|params| {
-                    params.custom_extensions.extend([unknown(false), unknown(false)])
-                }),
+                params(signer(), &|params| params.custom_extensions.extend([unknown(false), unknown(false)])),
             ),
             false,
         ),
@@ -467,11 +396,7 @@ fn each_issuer_must_be_allowed_to_issue_certificates() {
         ),
         (
             "a root that is no authority",
-            TestUvmVendor::from_params(
-                Authority::self_signed(params_with_common_name("root")),
-                issuer(),
-                signer(),
-            ),
+            TestUvmVendor::from_params(Authority::self_signed(params_with_common_name("root")), issuer(), signer()),
             false,
         ),
     ] {

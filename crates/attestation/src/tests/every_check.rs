@@ -46,11 +46,7 @@ fn provoke_rejection(check: Check, origin: Origin) -> Rejection {
             evidence.verify(&mut Verifier::new(0), &mut Trail::new()).unwrap_err()
         }
         Check::VirtualAllowed => {
-            let evidence = crate::Virtual {
-                measurement: String::new(),
-                host_data: [0; 32],
-                report_data: Vec::new(),
-            };
+            let evidence = crate::Virtual { measurement: String::new(), host_data: [0; 32], report_data: Vec::new() };
             refuse(&Document::Virtual(evidence))
         }
         other => paravisor(other),
@@ -72,9 +68,7 @@ fn rejection_with_report_byte(at: usize, value: u8) -> Rejection {
 }
 
 fn minimum() -> Result<()> {
-    let proven = Verifier::new(0)
-        .verify(&Document::Caci(container("encryption")), &mut Trail::new())
-        .unwrap();
+    let proven = Verifier::new(0).verify(&Document::Caci(container("encryption")), &mut Trail::new()).unwrap();
     proven.snp.unwrap().check_minimum(Tcb::new(Family::Milan, [0xff; 8]))
 }
 
@@ -119,10 +113,7 @@ fn endorsement(check: Check, origin: Origin) -> Rejection {
         Check::UvmIssuer => change(b"I__iuL25", 0),
         Check::UvmSignature => change(b"x-ms-sevsnpvm-launchmeasurement", 0),
         Check::UvmPayload => super::makers::empty_payload_rejection(),
-        _ => refuse(&Document::Caci(Caci {
-            uvm_endorsements: Some(message),
-            ..bare(origin, "genoa")
-        })),
+        _ => refuse(&Document::Caci(Caci { uvm_endorsements: Some(message), ..bare(origin, "genoa") })),
     }
 }
 
@@ -152,10 +143,7 @@ fn paravisor_report_rejection(vmpl: u8, claims: &[u8]) -> Rejection {
     let mut bytes = report(Family::Turin);
     bytes[0x30] = vmpl;
     bytes[0x50..0x70].copy_from_slice(&crypto::sha256(claims));
-    let snp: snp::Verified = ChipChainBuilder::for_vcek(Family::Turin)
-        .make()
-        .verify(&mut bytes)
-        .unwrap();
+    let snp: snp::Verified = ChipChainBuilder::for_vcek(Family::Turin).make().verify(&mut bytes).unwrap();
     let evidence = cvm::Evidence {
         quote: &[],
         hcl_report: &[],
@@ -172,10 +160,7 @@ fn every_check_can_fail(origin: Origin) {
     for check in Check::ALL {
         let rejection = provoke_rejection(*check, origin);
         assert_eq!(rejection.check, *check);
-        assert!(
-            !rejection.expected.is_empty() && !rejection.found.is_empty(),
-            "{rejection:?}"
-        );
+        assert!(!rejection.expected.is_empty() && !rejection.found.is_empty(), "{rejection:?}");
         assert_ne!(rejection.expected, rejection.found, "{check}");
     }
 }
@@ -186,10 +171,6 @@ fn check_names_and_meanings_are_unique() {
     let names: BTreeSet<&str> = Check::ALL.iter().map(|check| check.name()).collect();
     let meanings: BTreeSet<&str> = Check::ALL.iter().map(|check| check.meaning()).collect();
     assert_eq!((names.len(), meanings.len()), (Check::ALL.len(), Check::ALL.len()));
-    assert!(
-        meanings
-            .iter()
-            .all(|meaning| meaning.starts_with(char::is_uppercase) && meaning.ends_with('.'))
-    );
+    assert!(meanings.iter().all(|meaning| meaning.starts_with(char::is_uppercase) && meaning.ends_with('.')));
     assert_eq!(Check::ReportSize.to_string(), "report.size");
 }

@@ -83,17 +83,13 @@ impl ChipChainBuilder {
     /// Sets the extension with the OID suffix `arc` to `value`, or removes the extension if `value` is `None`.
     pub(super) fn with(mut self, arc: &[u64], value: Option<&[u8]>) -> Self {
         self.extensions.retain(|(one, _)| one != arc);
-        self.extensions
-            .extend(value.map(|value| (arc.to_vec(), value.to_vec())));
+        self.extensions.extend(value.map(|value| (arc.to_vec(), value.to_vec())));
         self
     }
 
     /// Makes the chain pass the pinned-root check of test builds.
     pub(super) fn under_simulated_root(self) -> Self {
-        Self {
-            has_simulated_root: true,
-            ..self
-        }
+        Self { has_simulated_root: true, ..self }
     }
 
     /// Issues the root, intermediate and chip certificates, in that order.
@@ -114,9 +110,7 @@ impl ChipChainBuilder {
         }
         for (arc, value) in &self.extensions {
             let oid = [&[1, 3, 6, 1, 4, 1, 3704, 1], &arc[..]].concat();
-            params
-                .custom_extensions
-                .push(CustomExtension::from_oid_content(&oid, value.clone()));
+            params.custom_extensions.push(CustomExtension::from_oid_content(&oid, value.clone()));
         }
         let chip = intermediate.issue(params);
         (root, intermediate, chip)
@@ -125,11 +119,7 @@ impl ChipChainBuilder {
     pub(super) fn make(&self) -> Chip {
         let (root, intermediate, chip) = self.authorities();
         let certificates = [chip.certificate, intermediate.certificate, root.certificate];
-        Chip {
-            family: self.family,
-            certificates,
-            key: chip.key,
-        }
+        Chip { family: self.family, certificates, key: chip.key }
     }
 }
 
@@ -203,11 +193,7 @@ impl Authority {
     pub(super) fn self_signed_with(params: CertificateParams, key: SigningKey) -> Self {
         let pair = pair_of(&key);
         let certificate = Certificate::from_der(params.self_signed(&pair).unwrap().der()).unwrap();
-        Self {
-            certificate,
-            key,
-            params,
-        }
+        Self { certificate, key, params }
     }
 
     pub(super) fn params(&self) -> &CertificateParams {
@@ -233,11 +219,7 @@ impl Authority {
         let pair = pair_of(&key);
         let issuer = Issuer::from_params(&self.params, pair_of(&self.key));
         let certificate = Certificate::from_der(params.signed_by(&pair, &issuer).unwrap().der()).unwrap();
-        Self {
-            certificate,
-            key,
-            params,
-        }
+        Self { certificate, key, params }
     }
 }
 

@@ -13,51 +13,19 @@ use crate::{
 #[ignore = "needs $CGS_SAMPLES/attestation"]
 fn all_report_versions_families_and_key_types_are_accepted() {
     for (name, version, family, key, tcb, product) in [
-        (
-            "encryption",
-            3,
-            Family::Milan,
-            ChipKey::Vcek,
-            "db18000000000004",
-            "Milan-B0",
-        ),
-        (
-            "signing",
-            3,
-            Family::Milan,
-            ChipKey::Vcek,
-            "db18000000000004",
-            "Milan-B0",
-        ),
-        (
-            "machine",
-            3,
-            Family::Milan,
-            ChipKey::Vcek,
-            "db18000000000004",
-            "Milan-B0",
-        ),
+        ("encryption", 3, Family::Milan, ChipKey::Vcek, "db18000000000004", "Milan-B0"),
+        ("signing", 3, Family::Milan, ChipKey::Vcek, "db18000000000004", "Milan-B0"),
+        ("machine", 3, Family::Milan, ChipKey::Vcek, "db18000000000004", "Milan-B0"),
         ("genoa", 3, Family::Genoa, ChipKey::Vcek, "541700000000000a", "Genoa"),
         ("turin", 5, Family::Turin, ChipKey::Vcek, "5100000004010101", "Turin"),
         ("vlek", 5, Family::Milan, ChipKey::Vlek, "de1d000000000004", "Milan"),
     ] {
-        let (_, mut evidence) = reports(Origin::Outside)
-            .into_iter()
-            .find(|(one, _)| *one == name)
-            .unwrap();
+        let (_, mut evidence) = reports(Origin::Outside).into_iter().find(|(one, _)| *one == name).unwrap();
         evidence.endorsed_tcb = Some(tcb.to_owned());
         let proven = verify(&Document::Caci(evidence)).unwrap_or_else(|why| panic!("{name}: {why}"));
         let snp = proven.snp.unwrap();
-        assert_eq!(
-            (snp.report.version(), snp.chain.family(), snp.chain.key()),
-            (version, family, key),
-            "{name}"
-        );
-        assert_eq!(
-            (snp.tcb().to_hex().as_str(), snp.chain.product()),
-            (tcb, product),
-            "{name}"
-        );
+        assert_eq!((snp.report.version(), snp.chain.family(), snp.chain.key()), (version, family, key), "{name}");
+        assert_eq!((snp.tcb().to_hex().as_str(), snp.chain.product()), (tcb, product), "{name}");
         let provider = (key == ChipKey::Vlek).then_some("CN=cc-eu-west-1.amazonaws.com");
         assert_eq!(snp.chain.provider(), provider, "{name}");
     }
@@ -67,10 +35,7 @@ fn all_report_versions_families_and_key_types_are_accepted() {
 #[ignore = "needs $CGS_SAMPLES/attestation"]
 fn turin_chain_is_accepted() {
     let chain = Chain::verify(&String::from_utf8(bytes("turin/chain.pem")).unwrap(), &mut Trail::new()).unwrap();
-    assert_eq!(
-        (chain.family(), chain.key(), chain.product()),
-        (Family::Turin, ChipKey::Vcek, "Turin")
-    );
+    assert_eq!((chain.family(), chain.key(), chain.product()), (Family::Turin, ChipKey::Vcek, "Turin"));
 }
 
 #[test]
@@ -78,10 +43,7 @@ fn container_claims_match_recorded_values() {
     let proven = verify(&Document::Caci(container("encryption"))).unwrap();
     let mut claims = proven.claims;
     let signature = ["signature-r", "signature-s"].map(|name| claims.remove(name).unwrap());
-    assert!(
-        signature.iter().all(|value| value.as_str().unwrap().len() == 144),
-        "72 bytes as they stand in the report"
-    );
+    assert!(signature.iter().all(|value| value.as_str().unwrap().len() == 144), "72 bytes as they stand in the report");
     let key = crypto::sha256(&bytes("caci/encryption/pub_key.pem"));
     let expected = json!({
         "x-ms-ver": "3",
@@ -108,31 +70,18 @@ fn container_claims_match_recorded_values() {
     for (name, value) in expected.as_object().unwrap() {
         assert_eq!(claims.remove(name).as_ref(), Some(value), "{name}");
     }
-    let rest: Vec<(String, usize)> = claims
-        .into_iter()
-        .map(|(name, value)| (name, value.as_str().unwrap().len()))
-        .collect();
+    let rest: Vec<(String, usize)> =
+        claims.into_iter().map(|(name, value)| (name, value.as_str().unwrap().len())).collect();
     let name = |short: &str| format!("x-ms-sevsnpvm-{short}");
-    assert_eq!(
-        rest,
-        [
-            (name("authorkeydigest"), 96),
-            (name("idkeydigest"), 96),
-            (name("reportid"), 64)
-        ]
-    );
+    assert_eq!(rest, [(name("authorkeydigest"), 96), (name("idkeydigest"), 96), (name("reportid"), 64)]);
 }
 
 #[test]
 #[ignore = "needs $CGS_SAMPLES/attestation/cvm/encryption"]
 fn cvm_claims_contain_pcrs_and_paravisor_claims() {
     let expected = json("cvm/encryption/attestation.json")["report"]["snpCvm"]["evidence"]["pcrs"].clone();
-    let mut expected: Claims = expected
-        .as_object()
-        .unwrap()
-        .iter()
-        .map(|(number, value)| (format!("pcr{number}"), value.clone()))
-        .collect();
+    let mut expected: Claims =
+        expected.as_object().unwrap().iter().map(|(number, value)| (format!("pcr{number}"), value.clone())).collect();
     assert_eq!(expected.len(), 24);
     let paravisor = json!({
         "paravisor-authorkeydigest": "0".repeat(96),
@@ -165,10 +114,7 @@ fn d10_constitution_lists_exact_cvm_claims() {
     let rules = include_str!("../../../../constitution/policy.js");
     let (_, of_machines) = rules.split_once("\"snp-cvm\"").unwrap();
     let (of_machines, _) = of_machines.split_once("]);").unwrap();
-    for (prefix, names) in [
-        ("paravisor-", &claims::PARAVISOR[..]),
-        ("processor-", &claims::PROCESSOR),
-    ] {
+    for (prefix, names) in [("paravisor-", &claims::PARAVISOR[..]), ("processor-", &claims::PROCESSOR)] {
         let named: Vec<&str> = of_machines.split('"').filter(|text| text.starts_with(prefix)).collect();
         assert_eq!(named, names);
     }
@@ -184,14 +130,8 @@ fn evidence_binds_accompanying_public_key() {
         let bound = verify(&document).unwrap().bound;
         let key = json(name)["publicKey"].as_str().unwrap().to_owned();
         assert_eq!(bound.check_key(key.as_bytes()), Ok(()), "{name}");
-        assert!(
-            bound.check_key(format!("{key}\n").as_bytes()).is_err(),
-            "{name}: byte for byte"
-        );
-        assert_eq!(
-            matches!(bound, Bound::UserData { .. }),
-            document.platform() == Platform::SnpCvm
-        );
+        assert!(bound.check_key(format!("{key}\n").as_bytes()).is_err(), "{name}: byte for byte");
+        assert_eq!(matches!(bound, Bound::UserData { .. }), document.platform() == Platform::SnpCvm);
     }
 }
 
@@ -214,10 +154,7 @@ fn assert_same(wire: &Value, platform: Platform, canned: &str) {
     let document = Document::from_json(&bytes(canned)).unwrap();
     assert_eq!(Document::from_json(wire.to_string().as_bytes()).unwrap(), document);
     assert_eq!(Document::of_platform(platform, wire.clone()).unwrap(), document);
-    assert_eq!(
-        (document.platform(), document.platform().to_string().as_str()),
-        (platform, platform.name())
-    );
+    assert_eq!((document.platform(), document.platform().to_string().as_str()), (platform, platform.name()));
 }
 
 fn passed_checks_match_declared_checks(origin: Origin) {
@@ -246,9 +183,7 @@ fn passed_checks_match_declared_checks(origin: Origin) {
 test_each_origin!(passed_checks_match_declared_checks);
 
 fn d30_certificate_validity_dates_are_ignored(origin: Origin) {
-    let certificate = crypto::certificates_from_pem(&bare(origin, "vlek").chain)
-        .unwrap()
-        .remove(0);
+    let certificate = crypto::certificates_from_pem(&bare(origin, "vlek").chain).unwrap().remove(0);
     let message = container("encryption").uvm_endorsements.unwrap();
     let message = crypto::cose::Sign1::from_bytes(&message).unwrap();
     let signer = crypto::Certificate::from_der(message.x5chain().unwrap()[0]).unwrap();
@@ -265,13 +200,8 @@ fn d16_pcr_order_in_json_does_not_matter() {
     let text = String::from_utf8(bytes("simulated/cvm/encryption/attestation.json")).unwrap();
     let mut json: Value = serde_json::from_str(&text).unwrap();
     let pcrs = &mut json["report"]["snpCvm"]["evidence"]["pcrs"];
-    let reversed: serde_json::Map<String, Value> = pcrs
-        .as_object()
-        .unwrap()
-        .iter()
-        .rev()
-        .map(|(name, value)| (name.clone(), value.clone()))
-        .collect();
+    let reversed: serde_json::Map<String, Value> =
+        pcrs.as_object().unwrap().iter().rev().map(|(name, value)| (name.clone(), value.clone())).collect();
     assert_eq!(reversed.keys().next().unwrap(), "23");
     *pcrs = Value::Object(reversed);
     let document = Document::from_json(json.to_string().as_bytes()).unwrap();
@@ -281,27 +211,12 @@ fn d16_pcr_order_in_json_does_not_matter() {
 #[test]
 #[ignore = "needs $CGS_SAMPLES/attestation"]
 fn report_fields_have_their_documented_offsets() {
-    let snp = verify(&Document::Caci(bare(Origin::Outside, "vlek")))
-        .unwrap()
-        .snp
-        .unwrap();
+    let snp = verify(&Document::Caci(bare(Origin::Outside, "vlek"))).unwrap().snp.unwrap();
     let report = &snp.report;
-    assert_eq!(
-        (report.guest_svn(), report.vmpl(), report.signature_algorithm()),
-        (0, 1, 1)
-    );
-    assert_eq!(
-        (report.platform_info(), report.signing_key(), report.cpuid()),
-        (0x27, 1, Some((0x19, 0x01)))
-    );
-    assert_eq!(
-        (report.policy().0, report.chip_id(), report.report_id_ma()),
-        (0x0203_0000, [0; 64], [0xff; 32])
-    );
-    assert_eq!(
-        hex::encode(report.report_id()),
-        "d0965113a4188af55ae6bfaecf78ce564aa0f4df816d8d1dfba5f184c003b8df"
-    );
+    assert_eq!((report.guest_svn(), report.vmpl(), report.signature_algorithm()), (0, 1, 1));
+    assert_eq!((report.platform_info(), report.signing_key(), report.cpuid()), (0x27, 1, Some((0x19, 0x01))));
+    assert_eq!((report.policy().0, report.chip_id(), report.report_id_ma()), (0x0203_0000, [0; 64], [0xff; 32]));
+    assert_eq!(hex::encode(report.report_id()), "d0965113a4188af55ae6bfaecf78ce564aa0f4df816d8d1dfba5f184c003b8df");
     let milan = |hex| crate::snp::Tcb::from_hex(Family::Milan, hex).unwrap();
     assert_eq!(report.current_tcb(Family::Milan), milan("de1d000000000004"));
     assert_eq!(report.committed_tcb(Family::Milan), milan("de1d000000000004"));
@@ -315,12 +230,7 @@ fn minimum_tcb_is_compared_per_component() {
     let minimum = |hex| snp.check_minimum(crate::snp::Tcb::from_hex(Family::Milan, hex).unwrap());
     assert_eq!(minimum("db18000000000004"), Ok(()));
     assert_eq!(minimum("0000000000000000"), Ok(()));
-    for newer in [
-        "dc18000000000004",
-        "db19000000000004",
-        "db18000000000104",
-        "0000000000000005",
-    ] {
+    for newer in ["dc18000000000004", "db19000000000004", "db18000000000104", "0000000000000005"] {
         assert_eq!(minimum(newer).unwrap_err().check, Check::MinimumTcb, "{newer}");
     }
     let genoa = crate::snp::Tcb::new(Family::Genoa, [0; 8]);

@@ -92,10 +92,7 @@ fn gpu_report_is_bound_to_machine_key_or_nonce() {
     let of = |nonce: &[u8; 32]| verify(&*machine(&[gpu.evidence(nonce).unwrap()]));
     for nonce in [quote_nonce_of(&REPORT_DATA), [7; 32]] {
         let claims = of(&nonce).unwrap().claims;
-        assert_eq!(
-            (&claims["tdx-gpu-count"], &claims["tdx-gpu-model"]),
-            (&json!(1), &json!("SIM100"))
-        );
+        assert_eq!((&claims["tdx-gpu-count"], &claims["tdx-gpu-model"]), (&json!(1), &json!("SIM100")));
         assert_eq!(claims["tdx-gpu-measurement0"], "01".repeat(48));
         let mrtd = "ab".repeat(48);
         let policy = json!({"tdx-gpu-driver": ["590.12"], "tdx-mrtd": [mrtd], "tdx-tcb-status": ["UpToDate"]});
@@ -160,10 +157,7 @@ fn reference_values_need_signing_certificate_under_accepted_root() {
         ReferenceManifest::verify(&manifest).err().map(|why| why.check)
     };
     assert_eq!(failed_check(&root.issue(leaf(DigitalSignature))), None);
-    assert_eq!(
-        failed_check(&root.issue(leaf(KeyAgreement))),
-        Some(Check::GpuReferences)
-    );
+    assert_eq!(failed_check(&root.issue(leaf(KeyAgreement))), Some(Check::GpuReferences));
     let foreign = Authority::root("root", 0).issue(leaf(DigitalSignature));
     assert_eq!(failed_check(&foreign), Some(Check::GpuReferences));
 }
@@ -180,21 +174,13 @@ fn duplicate_gpu_is_rejected() {
 #[test]
 fn bit_flip_in_gpu_report_fails_corresponding_check() {
     let entry = gpu().evidence(&[7; 32]).unwrap();
-    let length = BASE64_STANDARD
-        .decode(entry["evidence"].as_str().unwrap())
-        .unwrap()
-        .len();
+    let length = BASE64_STANDARD.decode(entry["evidence"].as_str().unwrap()).unwrap().len();
     // Flip bits in only a sample of the GPU report's bytes, because each attempt needs several signature operations.
     for at in (0..length).step_by(one_in(31)) {
         let changed = changed(&entry, |bytes| bytes[at] ^= 1 << (at % 8));
-        let evidence = EvidenceKind::parse_raw(json!([changed]).to_string().as_bytes(), None)
-            .unwrap()
-            .unwrap();
+        let evidence = EvidenceKind::parse_raw(json!([changed]).to_string().as_bytes(), None).unwrap().unwrap();
         let check = verify(&*evidence).unwrap_err().check;
-        assert!(
-            [Check::GpuFormat, Check::GpuSignature].contains(&check),
-            "byte {at}: {check}"
-        );
+        assert!([Check::GpuFormat, Check::GpuSignature].contains(&check), "byte {at}: {check}");
         assert!(at < length - 96 || check == Check::GpuSignature, "byte {at}: {check}");
     }
 }
@@ -205,41 +191,20 @@ fn measurements_are_compared_with_reference_values() {
     let entry = gpu.evidence(&[7; 32]).unwrap();
     let claims = |references: &[String]| {
         let proven = verify(&*with_references(std::slice::from_ref(&entry), references)).unwrap();
-        let of = |name: &str| {
-            proven
-                .claims
-                .get(&format!("tdx-gpu-{name}"))
-                .cloned()
-                .unwrap_or_default()
-        };
+        let of = |name: &str| proven.claims.get(&format!("tdx-gpu-{name}")).cloned().unwrap_or_default();
         json!([of("measres"), of("differences"), of("secboot"), of("dbgstat")])
     };
     let [driver, firmware] = gpu.references().unwrap();
     let published = json!(["success", "", true, "disabled"]);
     assert_eq!(claims(&[driver.clone(), firmware.clone()]), published);
-    let unchecked = |references: &[String]| {
-        with_references(std::slice::from_ref(&entry), references)
-            .unchecked()
-            .len()
-    };
+    let unchecked = |references: &[String]| with_references(std::slice::from_ref(&entry), references).unchecked().len();
     let both = [driver.clone(), firmware.clone()];
     let half = std::slice::from_ref(&driver);
     assert_eq!([unchecked(&both), unchecked(half), unchecked(&[])], [2, 3, 3]);
     let of_another_board = gpu.sign_reference_values("96.00.A5.00.01", 15..17).unwrap();
-    assert_eq!(
-        claims(&[driver.clone(), of_another_board.clone()]),
-        json!(["fail", "15", null, null])
-    );
-    assert_eq!(
-        claims(&[of_another_board, firmware, driver.clone()]),
-        published,
-        "one of them fits"
-    );
-    assert_eq!(
-        claims(&[driver]),
-        json!([null, null, null, null]),
-        "nothing is known of the firmware"
-    );
+    assert_eq!(claims(&[driver.clone(), of_another_board.clone()]), json!(["fail", "15", null, null]));
+    assert_eq!(claims(&[of_another_board, firmware, driver.clone()]), published, "one of them fits");
+    assert_eq!(claims(&[driver]), json!([null, null, null, null]), "nothing is known of the firmware");
 }
 
 #[test]
@@ -248,9 +213,7 @@ fn reported_security_version_must_meet_minimum() {
     for (version, result, differences) in [(2, "success", ""), (1, "fail", "4133")] {
         gpu.security_version = Some(version);
         let entry = gpu.evidence(&[7; 32]).unwrap();
-        let claims = verify(&*with_references(&[entry], &gpu.references().unwrap()))
-            .unwrap()
-            .claims;
+        let claims = verify(&*with_references(&[entry], &gpu.references().unwrap())).unwrap().claims;
         assert_eq!(claims["tdx-gpu-driver"], "590.12");
         assert_eq!(claims["tdx-gpu-measres"], result);
         assert_eq!(claims["tdx-gpu-differences"], differences);
@@ -277,9 +240,7 @@ fn modified_reference_values_are_rejected() {
         assert_eq!(refused.check, Check::GpuReferences, "byte {at}");
     }
     // XML changes that the signature does not cover, such as comments, are ignored.
-    let beside = driver
-        .replace("<Payload>", "<!-- --><Payload>")
-        .replace("></Meta>", "/>");
+    let beside = driver.replace("<Payload>", "<!-- --><Payload>").replace("></Meta>", "/>");
     verify(&*with_references(&[entry], &[beside])).unwrap();
 }
 
@@ -304,10 +265,7 @@ fn genuine_measurements_match_reference_values() {
     let references = references.map(|name| read(&format!("rim/NV_GPU_{name}.xml"))).concat();
     let evidence = EvidenceKind::parse_raw(json!([report]).to_string().as_bytes(), Some(references.as_bytes()));
     let claims = verify(&*evidence.unwrap().unwrap()).unwrap().claims;
-    assert_eq!(
-        (&claims["gpu-measres"], &claims["gpu-differences"]),
-        (&json!("success"), &json!(""))
-    );
+    assert_eq!((&claims["gpu-measres"], &claims["gpu-differences"]), (&json!("success"), &json!("")));
     assert_eq!(
         claims["gpu-ueid"], "478176379286082186618948445787393647364802107249",
         "as in the token of NVIDIA's verifier"
@@ -316,17 +274,11 @@ fn genuine_measurements_match_reference_values() {
 
 #[test]
 fn gpus_are_rejected_for_evidence_kinds_without_gpu_claims() {
-    let nitro = simulated::NitroMachine::new(NOW)
-        .unwrap()
-        .evidence(&REPORT_DATA)
-        .unwrap();
+    let nitro = simulated::NitroMachine::new(NOW).unwrap().evidence(&REPORT_DATA).unwrap();
     let mut json = nitro.to_json();
     json["gpus"] = json!([gpu().evidence(&[7; 32]).unwrap()]);
     let refused = EvidenceKind::parse_any(json.to_string().as_bytes()).unwrap_err();
-    assert!(
-        refused.found.contains("in evidence from AWS Nitro Enclaves"),
-        "{refused}"
-    );
+    assert!(refused.found.contains("in evidence from AWS Nitro Enclaves"), "{refused}");
     json["gpus"] = Value::Null;
     assert!(EvidenceKind::parse_any(json.to_string().as_bytes()).is_ok());
 }
@@ -341,9 +293,7 @@ fn genuine_gpus_and_switches_verify() {
         let list: Value = serde_json::from_slice(&external_sample(&format!("nvidia/{name}"))).unwrap();
         let list = if list.is_array() { list } else { json!([list]) };
         for (entry, device) in list.as_array().unwrap().iter().zip(devices) {
-            let one = EvidenceKind::parse_raw(json!([entry]).to_string().as_bytes(), None)
-                .unwrap()
-                .unwrap();
+            let one = EvidenceKind::parse_raw(json!([entry]).to_string().as_bytes(), None).unwrap().unwrap();
             let result = verify(&*one);
             if device["signature"] == false {
                 assert_eq!(result.unwrap_err().check, Check::GpuSignature, "{name}");
@@ -360,18 +310,12 @@ fn genuine_gpus_and_switches_verify() {
             assert!(claims.contains_key("gpu-measurement63"));
         }
         if devices.iter().all(|device| device["signature"] == true) {
-            let all = EvidenceKind::parse_raw(list.to_string().as_bytes(), None)
-                .unwrap()
-                .unwrap();
+            let all = EvidenceKind::parse_raw(list.to_string().as_bytes(), None).unwrap().unwrap();
             let count = devices.iter().filter(|device| !device["driver"].is_null()).count();
             assert_eq!(verify(&*all).unwrap().claims["gpu-count"], json!(count), "{name}");
             let output = json!({ "evidences": list, "result_code": 0 }).to_string();
             let of_tool = EvidenceKind::parse_any(output.as_bytes());
-            assert_eq!(
-                of_tool.map_or(0, |evidence| evidence.checks().len()),
-                all.checks().len(),
-                "{name}"
-            );
+            assert_eq!(of_tool.map_or(0, |evidence| evidence.checks().len()), all.checks().len(), "{name}");
         }
     }
 }

@@ -47,9 +47,7 @@ fn evaluate_case(case: &Value) -> Value {
     let report = device.parse().ok();
     let report = report.filter(|report| report.check_chain().and_then(|()| report.check_signature()).is_ok());
     let references = case["references"].as_array().unwrap().iter();
-    let references: Vec<_> = references
-        .map(|document| ReferenceManifest::verify(&text(document)))
-        .collect();
+    let references: Vec<_> = references.map(|document| ReferenceManifest::verify(&text(document))).collect();
     let is_signed: Vec<bool> = references.iter().map(Result::is_ok).collect();
     let references: Vec<ReferenceManifest> = references.into_iter().flatten().collect();
     let is_equal = match (&report, &references[..]) {
@@ -89,12 +87,8 @@ fn compare_verifiers(matching: Option<[Value; 2]>) {
     let python = PathBuf::from(std::env::var_os("CGS_GPU_VERIFIER").expect("CGS_GPU_VERIFIER is not set"));
     let samples = run_nvidia_verifier(&python, &[]);
     let mut documents = samples["references"].as_array().unwrap().clone();
-    let is_driver = |document: &Value| {
-        !ReferenceManifest::verify(document.as_str().unwrap())
-            .unwrap()
-            .version
-            .contains("96.00")
-    };
+    let is_driver =
+        |document: &Value| !ReferenceManifest::verify(document.as_str().unwrap()).unwrap().version.contains("96.00");
     let mut driver = documents.remove(documents.iter().position(is_driver).unwrap());
     if let Some([of_driver, of_firmware]) = matching {
         driver = of_driver;

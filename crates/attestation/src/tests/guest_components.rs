@@ -41,10 +41,9 @@ pub(super) fn to_fields(report: &[u8], family: Family) -> Value {
 /// Returns the JSON pointer of every number in `value`. For an array, only the first and last elements are included.
 fn number_pointers(value: &Value, pointer: &str) -> Vec<String> {
     match value {
-        Value::Object(fields) => fields
-            .iter()
-            .flat_map(|(name, field)| number_pointers(field, &format!("{pointer}/{name}")))
-            .collect(),
+        Value::Object(fields) => {
+            fields.iter().flat_map(|(name, field)| number_pointers(field, &format!("{pointer}/{name}"))).collect()
+        }
         Value::Array(bytes) => vec![format!("{pointer}/0"), format!("{pointer}/{}", bytes.len() - 1)],
         _ => vec![pointer.to_owned()],
     }
@@ -82,10 +81,7 @@ fn modified_field_or_missing_vcek_is_rejected() {
                 _ => None,
             };
             let check = chip.verify_signed(&modified).expect_err(&pointer).check;
-            assert!(
-                check == Check::ReportSignature || Some(check) == earlier_check,
-                "{family} {pointer}: {check:?}"
-            );
+            assert!(check == Check::ReportSignature || Some(check) == earlier_check, "{family} {pointer}: {check:?}");
         }
     }
 }

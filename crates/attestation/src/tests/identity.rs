@@ -24,24 +24,15 @@ fn expected_identity(platform: &str, statements: &[&[u8]]) -> Digest {
 
 fn d33_identity_is_digest_of_signed_parts(origin: Origin) {
     let genoa = bare(origin, "genoa");
-    assert_eq!(
-        identity(Document::Caci(genoa.clone())),
-        expected_identity("snp-caci", &[&genoa.report[..672]])
-    );
+    assert_eq!(identity(Document::Caci(genoa.clone())), expected_identity("snp-caci", &[&genoa.report[..672]]));
     let endorsed = container("encryption");
     let message = CoseSign1::from_tagged_slice(endorsed.uvm_endorsements.as_ref().unwrap()).unwrap();
     let statements = [&endorsed.report[..672], &message.tbs_data(b"")];
-    assert_eq!(
-        identity(Document::Caci(endorsed.clone())),
-        expected_identity("snp-caci", &statements)
-    );
+    assert_eq!(identity(Document::Caci(endorsed.clone())), expected_identity("snp-caci", &statements));
     let machine = machine();
     let attest = usize::from(u16::from_be_bytes([machine.quote[0], machine.quote[1]]));
     let statements = [&machine.hcl_report[32..32 + 672], &machine.quote[2..2 + attest]];
-    assert_eq!(
-        identity(Document::Cvm(machine.clone())),
-        expected_identity("snp-cvm", &statements)
-    );
+    assert_eq!(identity(Document::Cvm(machine.clone())), expected_identity("snp-cvm", &statements));
 }
 test_each_origin!(d33_identity_is_digest_of_signed_parts);
 
@@ -52,28 +43,15 @@ fn d33_reencoded_container_evidence_keeps_identity() {
         let mut changed = genuine.clone();
         change(&mut changed);
         assert_ne!(changed, genuine, "{what}");
-        assert_eq!(
-            identity(Document::Caci(changed)),
-            identity(Document::Caci(genuine.clone())),
-            "{what}"
-        );
+        assert_eq!(identity(Document::Caci(changed)), identity(Document::Caci(genuine.clone())), "{what}");
     };
-    same("the other form of the signature", &|changed| {
-        negate(&mut changed.report[0x2e8..0x318])
-    });
-    same("other lines", &|changed| {
-        changed.chain = changed.chain.replace("-----BEGIN", "\n-----BEGIN")
-    });
-    same("the firmware beside", &|changed| {
-        changed.endorsed_tcb = Some("db18000000000004".into())
-    });
+    same("the other form of the signature", &|changed| negate(&mut changed.report[0x2e8..0x318]));
+    same("other lines", &|changed| changed.chain = changed.chain.replace("-----BEGIN", "\n-----BEGIN"));
+    same("the firmware beside", &|changed| changed.endorsed_tcb = Some("db18000000000004".into()));
     same("unsigned headers", &|changed| {
         let message = changed.uvm_endorsements.as_mut().unwrap();
         let mut parsed = CoseSign1::from_tagged_slice(message).unwrap();
-        parsed
-            .unprotected
-            .rest
-            .push((Label::Text("feed".into()), Value::from("another")));
+        parsed.unprotected.rest.push((Label::Text("feed".into()), Value::from("another")));
         *message = parsed.to_tagged_vec().unwrap();
     });
 }
@@ -85,11 +63,7 @@ fn d33_reencoded_cvm_evidence_keeps_identity() {
         let mut changed = genuine.clone();
         change(&mut changed);
         assert_ne!(changed, genuine, "{what}");
-        assert_eq!(
-            identity(Document::Cvm(changed)),
-            identity(Document::Cvm(genuine.clone())),
-            "{what}"
-        );
+        assert_eq!(identity(Document::Cvm(changed)), identity(Document::Cvm(genuine.clone())), "{what}");
     };
     same("the other form of the signature", &|changed| {
         changed.snp_report = None;
@@ -137,10 +111,7 @@ fn policy_can_pin_trusted_paravisor() {
     assert!(policy(registers.clone()).is_met(&genuine) && policy(registers.clone()).is_met(&lying));
     for (name, accepted) in [
         ("paravisor-idkeydigest", genuine["paravisor-idkeydigest"].clone()),
-        (
-            "paravisor-launchmeasurement",
-            genuine["paravisor-launchmeasurement"].clone(),
-        ),
+        ("paravisor-launchmeasurement", genuine["paravisor-launchmeasurement"].clone()),
         ("paravisor-guestsvn", json!(9)),
     ] {
         let mut named = registers.clone();

@@ -37,20 +37,12 @@ fn every_modified_quote_is_rejected() {
         ("clock and firmware", clock..selection, Check::QuoteSignature),
         ("number of selections", selection..selection + 4, Check::QuoteFormat),
         ("bank", selection + 4..selection + 6, Check::QuoteSignature),
-        (
-            "size of the selection",
-            selection + 6..selection + 7,
-            Check::QuoteFormat,
-        ),
+        ("size of the selection", selection + 6..selection + 7, Check::QuoteFormat),
         ("selection", selection + 7..selection + 10, Check::QuoteSignature),
         ("size of the digest", selection + 10..selection + 12, Check::QuoteFormat),
         ("digest", selection + 12..algorithm, Check::QuoteSignature),
         ("algorithm", algorithm..algorithm + 4, Check::QuoteFormat),
-        (
-            "size of the signature",
-            algorithm + 4..algorithm + 6,
-            Check::QuoteFormat,
-        ),
+        ("size of the signature", algorithm + 4..algorithm + 6, Check::QuoteFormat),
         ("signature", algorithm + 6..valid.quote.len(), Check::QuoteSignature),
     ] {
         for at in place {
@@ -64,10 +56,7 @@ fn every_modified_quote_is_rejected() {
         let found = failed_cvm_check(&valid, |changed| changed.quote.truncate(length));
         assert_eq!(found, Some(Check::QuoteFormat), "{length}");
     }
-    assert_eq!(
-        failed_cvm_check(&valid, |changed| changed.quote.push(0)),
-        Some(Check::QuoteFormat)
-    );
+    assert_eq!(failed_cvm_check(&valid, |changed| changed.quote.push(0)), Some(Check::QuoteFormat));
 }
 
 #[test]
@@ -90,10 +79,7 @@ fn d16_pcrs_must_match_quoted_pcrs_exactly() {
     assert_eq!(found, Some(Check::QuoteDigest), "two registers swapped");
     let found = failed_cvm_check(&valid, |changed| changed.pcrs.extend([(24, [0; 32])]));
     assert_eq!(found, Some(Check::CvmFormat), "a register that there is not");
-    assert_eq!(
-        failed_cvm_check(&valid, |changed| changed.pcrs.clear()),
-        Some(Check::CvmFormat)
-    );
+    assert_eq!(failed_cvm_check(&valid, |changed| changed.pcrs.clear()), Some(Check::CvmFormat));
 }
 
 #[test]
@@ -115,35 +101,19 @@ fn every_modified_hcl_report_is_rejected() {
             // other, which would not be an error.
             let is_version = at == 4 && [0, 1].contains(&bit) && valid.hcl_report[4] ^ 1 << bit == 2;
             assert!(!is_version);
-            assert_eq!(
-                flip(at, bit),
-                (Check::HclReport, Check::HclReport),
-                "header, byte {at}, bit {bit}"
-            );
+            assert_eq!(flip(at, bit), (Check::HclReport, Check::HclReport), "header, byte {at}, bit {bit}");
         }
     }
     let mut random = fastrand::Rng::with_seed(5);
     for _ in 0..40 {
         let at = 1236 + random.usize(..claims_end - 1236);
         let bit = random.usize(..8);
-        assert_eq!(
-            flip(at, bit),
-            (Check::HclBinding, Check::HclBinding),
-            "claims, byte {at}"
-        );
+        assert_eq!(flip(at, bit), (Check::HclBinding, Check::HclBinding), "claims, byte {at}");
         let at = claims_end + random.usize(..2600 - claims_end);
-        assert_eq!(
-            flip(at, bit),
-            (Check::HclReport, Check::HclReport),
-            "padding, byte {at}"
-        );
+        assert_eq!(flip(at, bit), (Check::HclReport, Check::HclReport), "padding, byte {at}");
     }
     for at in [32, 32 + 0x50, 32 + 0x2a0] {
-        assert_eq!(
-            flip(at, 7),
-            (Check::HclReport, Check::ReportSignature),
-            "report, byte {at}"
-        );
+        assert_eq!(flip(at, 7), (Check::HclReport, Check::ReportSignature), "report, byte {at}");
     }
     for length in [0, 31, 32, 1215, 1235, 1236, claims_end - 1] {
         let found = failed_cvm_check(&valid, |changed| changed.hcl_report.truncate(length));
@@ -151,16 +121,8 @@ fn every_modified_hcl_report_is_rejected() {
     }
     let versions = [0, 1, 2, 3].map(|version| failed_cvm_check(&valid, |changed| changed.hcl_report[4] = version));
     assert_eq!(versions, [Some(Check::HclReport), None, None, Some(Check::HclReport)]);
-    assert_eq!(
-        failed_cvm_check(&valid, |changed| changed.hcl_report.truncate(claims_end)),
-        None,
-        "without padding"
-    );
-    assert_eq!(
-        failed_cvm_check(&valid, |changed| changed.hcl_report.push(0)),
-        None,
-        "more of it"
-    );
+    assert_eq!(failed_cvm_check(&valid, |changed| changed.hcl_report.truncate(claims_end)), None, "without padding");
+    assert_eq!(failed_cvm_check(&valid, |changed| changed.hcl_report.push(0)), None, "more of it");
     assert_eq!(failed_cvm_check(&valid, alone), None);
 }
 
@@ -168,14 +130,8 @@ fn every_modified_hcl_report_is_rejected() {
 fn separate_snp_report_must_match_embedded_report() {
     let valid = machine();
     let other = container("encryption").report;
-    assert_eq!(
-        failed_cvm_check(&valid, |changed| changed.snp_report = Some(other)),
-        Some(Check::HclReport)
-    );
-    assert_eq!(
-        failed_cvm_check(&valid, |changed| changed.snp_report = Some(Vec::new())),
-        Some(Check::HclReport)
-    );
+    assert_eq!(failed_cvm_check(&valid, |changed| changed.snp_report = Some(other)), Some(Check::HclReport));
+    assert_eq!(failed_cvm_check(&valid, |changed| changed.snp_report = Some(Vec::new())), Some(Check::HclReport));
 }
 
 #[test]
@@ -189,26 +145,12 @@ fn aik_certificate_must_match_attestation_key() {
     let certificate = crypto::Certificate::from_der(&padded[..length]).unwrap();
     let key = certificate.spki_der();
     let at = padded.windows(key.len()).position(|window| window == key).unwrap();
-    assert_eq!(
-        change(&|der| der[at + 100] ^= 1),
-        Some(Check::AikCertificate),
-        "another key"
-    );
-    assert_eq!(
-        change(&|der| *der.last_mut().unwrap() = 1),
-        Some(Check::AikCertificate),
-        "something behind it"
-    );
-    assert_eq!(
-        change(&|der| der.truncate(length - 1)),
-        Some(Check::AikCertificate),
-        "cut"
-    );
+    assert_eq!(change(&|der| der[at + 100] ^= 1), Some(Check::AikCertificate), "another key");
+    assert_eq!(change(&|der| *der.last_mut().unwrap() = 1), Some(Check::AikCertificate), "something behind it");
+    assert_eq!(change(&|der| der.truncate(length - 1)), Some(Check::AikCertificate), "cut");
     assert_eq!(change(&Vec::clear), Some(Check::AikCertificate));
     assert_eq!(change(&|der| der.truncate(length)), None);
-    let other = crypto::certificates_from_pem(&container("encryption").chain).unwrap()[1]
-        .der()
-        .to_vec();
+    let other = crypto::certificates_from_pem(&container("encryption").chain).unwrap()[1].der().to_vec();
     assert_eq!(change(&|der| der.clone_from(&other)), Some(Check::AikCertificate));
     // The issuers of the certificate for the TPM's attestation key (AIK) are not part of the evidence, so only the
     // certificate's key can be checked. Nothing depends on its other fields, and changing them goes unnoticed.
@@ -218,22 +160,10 @@ fn aik_certificate_must_match_attestation_key() {
 #[test]
 fn nonce_must_match_quoted_nonce() {
     let valid = machine();
-    assert_eq!(
-        failed_cvm_check(&valid, |changed| changed.nonce[0] ^= 1),
-        Some(Check::QuoteNonce)
-    );
-    assert_eq!(
-        failed_cvm_check(&valid, |changed| changed.nonce.truncate(31)),
-        Some(Check::QuoteNonce)
-    );
-    assert_eq!(
-        failed_cvm_check(&valid, |changed| changed.nonce.push(0)),
-        Some(Check::QuoteNonce)
-    );
-    assert_eq!(
-        failed_cvm_check(&valid, |changed| changed.nonce.clear()),
-        Some(Check::CvmFormat)
-    );
+    assert_eq!(failed_cvm_check(&valid, |changed| changed.nonce[0] ^= 1), Some(Check::QuoteNonce));
+    assert_eq!(failed_cvm_check(&valid, |changed| changed.nonce.truncate(31)), Some(Check::QuoteNonce));
+    assert_eq!(failed_cvm_check(&valid, |changed| changed.nonce.push(0)), Some(Check::QuoteNonce));
+    assert_eq!(failed_cvm_check(&valid, |changed| changed.nonce.clear()), Some(Check::CvmFormat));
 }
 
 #[test]
@@ -248,14 +178,7 @@ fn cvm_evidence_parts_have_size_limits() {
     ] {
         let grow = |size: usize| {
             failed_cvm_check(&valid, |changed| {
-                let crate::Cvm {
-                    quote,
-                    hcl_report,
-                    snp_report,
-                    aik_certificate,
-                    nonce,
-                    ..
-                } = changed;
+                let crate::Cvm { quote, hcl_report, snp_report, aik_certificate, nonce, .. } = changed;
                 let report = snp_report.as_mut().unwrap();
                 let aik = aik_certificate.as_mut().unwrap();
                 [quote, hcl_report, report, aik, nonce][part].resize(size, 1);
@@ -267,11 +190,9 @@ fn cvm_evidence_parts_have_size_limits() {
 }
 
 fn chain_from_other_chip_is_rejected(origin: Origin) {
-    for (name, expected) in [
-        ("genoa", Check::ChainFamily),
-        ("milan-v2", Check::ChainChipId),
-        ("vlek", Check::ReportSigningKey),
-    ] {
+    for (name, expected) in
+        [("genoa", Check::ChainFamily), ("milan-v2", Check::ChainChipId), ("vlek", Check::ReportSigningKey)]
+    {
         assert_eq!(
             failed_cvm_check(&machine(), |changed| changed.chain = bare(origin, name).chain),
             Some(expected),
@@ -301,9 +222,7 @@ fn jwk(kid: &str) -> String {
     use base64::prelude::*;
     let key =
         PeerPublicKey::from_pem(&String::from_utf8(bytes("simulated/cvm/encryption/pub_key.pem")).unwrap()).unwrap();
-    let KeyParts::Rsa { n, e } = KeyParts::from_spki_der(key.spki_der()).unwrap() else {
-        panic!("RSA")
-    };
+    let KeyParts::Rsa { n, e } = KeyParts::from_spki_der(key.spki_der()).unwrap() else { panic!("RSA") };
     let [n, e] = [n, e].map(|number| BASE64_URL_SAFE_NO_PAD.encode(number));
     format!(r#"{{"kid":"{kid}","kty":"RSA","n":"{n}","e":"{e}"}}"#)
 }
@@ -338,15 +257,7 @@ impl TestCvm {
         let nonce = nonce.to_vec();
         let attest = attest(&nonce, &[0, 0, 0, 1, 0, 0x0b, 3, 1, 2, 0], &pcrs);
         let chip = forge::ChipChainBuilder::for_vcek(Family::Genoa).make();
-        Self {
-            chip,
-            vmpl: 0,
-            claims: claims(&[jwk("HCLAkPub")]),
-            attest,
-            behind: Vec::new(),
-            pcrs,
-            nonce,
-        }
+        Self { chip, vmpl: 0, claims: claims(&[jwk("HCLAkPub")]), attest, behind: Vec::new(), pcrs, nonce }
     }
 
     fn with_selection(selection: &[u8]) -> Self {
@@ -358,29 +269,14 @@ impl TestCvm {
     fn quote(&self) -> Vec<u8> {
         let signature = sign_rs256(&private_key(), &self.attest).unwrap();
         let sized = |bytes: &[u8]| [&u16::try_from(bytes.len()).unwrap().to_be_bytes(), bytes].concat();
-        [
-            &sized(&self.attest)[..],
-            &[0, 0x14, 0, 0x0b],
-            &sized(&signature),
-            &self.behind,
-        ]
-        .concat()
+        [&sized(&self.attest)[..], &[0, 0x14, 0, 0x0b], &sized(&signature), &self.behind].concat()
     }
 
     /// Wraps a processor's report and the runtime claims. `report_type` is 2 for SEV-SNP and 4 for TDX.
     fn hcl_report(&self, report_type: u32, report: [u8; snp::SIZE]) -> Vec<u8> {
         let claims = self.claims.as_bytes();
         let size = |headers: usize| u32::try_from(headers + claims.len()).unwrap();
-        let header = [
-            u32::from_le_bytes(*b"HCLA"),
-            2,
-            size(32 + snp::SIZE + 20),
-            2,
-            0,
-            0,
-            0,
-            0,
-        ];
+        let header = [u32::from_le_bytes(*b"HCLA"), 2, size(32 + snp::SIZE + 20), 2, 0, 0, 0, 0];
         let claims_header = [size(20), 1, report_type, 1, size(0)];
         let mut hcl_report = header.map(u32::to_le_bytes).concat();
         hcl_report.extend(report);
@@ -428,9 +324,7 @@ impl TestCvm {
 pub(crate) fn machine_binding(document: &[u8]) -> Cvm {
     let user_data = hex::encode_upper(crate::report_data_of(document, None));
     let machine = TestCvm {
-        chip: forge::ChipChainBuilder::for_vcek(Family::Genoa)
-            .under_simulated_root()
-            .make(),
+        chip: forge::ChipChainBuilder::for_vcek(Family::Genoa).under_simulated_root().make(),
         claims: format!(r#"{{"keys":[{}],"user-data":"{user_data}"}}"#, jwk("HCLAkPub")),
         ..TestCvm::new()
     };
@@ -453,11 +347,7 @@ pub(crate) fn machine_binding(document: &[u8]) -> Cvm {
 fn guest_requested_reports_are_rejected() {
     assert!(TestCvm::new().verify().is_ok());
     for vmpl in 1..=3 {
-        assert_eq!(
-            TestCvm { vmpl, ..TestCvm::new() }.verify().err(),
-            Some(Check::HclPrivilege),
-            "{vmpl}"
-        );
+        assert_eq!(TestCvm { vmpl, ..TestCvm::new() }.verify().err(), Some(Check::HclPrivilege), "{vmpl}");
     }
 }
 
@@ -477,31 +367,16 @@ fn runtime_claims_require_exactly_one_attestation_key() {
         ("no exponent", claims(&[key.replace(r#""e":"#, r#""x":"#)])),
         ("a short modulus", claims(&[key.replace(&n, &n[..100])])),
         ("no base64", claims(&[key.replace(&n, "!")])),
-        (
-            "members twice",
-            claims(std::slice::from_ref(&key)).replace(r#""user-data""#, r#""keys":[],"user-data""#),
-        ),
+        ("members twice", claims(std::slice::from_ref(&key)).replace(r#""user-data""#, r#""keys":[],"user-data""#)),
     ] {
-        let own = TestCvm {
-            claims,
-            ..TestCvm::new()
-        };
+        let own = TestCvm { claims, ..TestCvm::new() };
         assert_eq!(own.verify().err(), Some(Check::HclClaims), "{what}");
     }
-    let own = TestCvm {
-        claims: claims(&[jwk("HCLEkPub"), key]),
-        ..TestCvm::new()
-    };
+    let own = TestCvm { claims: claims(&[jwk("HCLEkPub"), key]), ..TestCvm::new() };
     let claims = own.verify().unwrap().runtime_claims;
-    assert_eq!(
-        (claims.user_data(), claims.json()["keys"][1]["kid"].as_str()),
-        (Some("AB"), Some("HCLAkPub"))
-    );
+    assert_eq!((claims.user_data(), claims.json()["keys"][1]["kid"].as_str()), (Some("AB"), Some("HCLAkPub")));
     assert!(claims.attestation_key().spki_der().len() > 256);
-    let nothing = TestCvm {
-        claims: format!(r#"{{"keys":[{}]}}"#, jwk("HCLAkPub")),
-        ..TestCvm::new()
-    };
+    let nothing = TestCvm { claims: format!(r#"{{"keys":[{}]}}"#, jwk("HCLAkPub")), ..TestCvm::new() };
     assert_eq!(nothing.verify().unwrap().runtime_claims.user_data(), None);
 }
 
@@ -511,65 +386,23 @@ fn d16_quote_must_select_pcrs_from_one_bank() {
         ("as it should be", &[0, 0, 0, 1, 0, 0x0b, 3, 1, 2, 0][..], None),
         ("a shorter map", &[0, 0, 0, 1, 0, 0x0b, 2, 1, 2], None),
         ("a longer map", &[0, 0, 0, 1, 0, 0x0b, 4, 1, 2, 0, 0], None),
-        (
-            "a map of five bytes",
-            &[0, 0, 0, 1, 0, 0x0b, 5, 1, 2, 0, 0, 0],
-            Some(Check::QuoteFormat),
-        ),
-        (
-            "one more",
-            &[0, 0, 0, 1, 0, 0x0b, 3, 3, 2, 0],
-            Some(Check::QuoteSelection),
-        ),
-        (
-            "one less",
-            &[0, 0, 0, 1, 0, 0x0b, 3, 1, 0, 0],
-            Some(Check::QuoteSelection),
-        ),
-        (
-            "another",
-            &[0, 0, 0, 1, 0, 0x0b, 3, 1, 4, 0],
-            Some(Check::QuoteSelection),
-        ),
-        (
-            "one that there is not",
-            &[0, 0, 0, 1, 0, 0x0b, 4, 1, 2, 0, 1],
-            Some(Check::QuoteSelection),
-        ),
-        (
-            "a bank of SHA-1",
-            &[0, 0, 0, 1, 0, 0x04, 3, 1, 2, 0],
-            Some(Check::QuoteSelection),
-        ),
+        ("a map of five bytes", &[0, 0, 0, 1, 0, 0x0b, 5, 1, 2, 0, 0, 0], Some(Check::QuoteFormat)),
+        ("one more", &[0, 0, 0, 1, 0, 0x0b, 3, 3, 2, 0], Some(Check::QuoteSelection)),
+        ("one less", &[0, 0, 0, 1, 0, 0x0b, 3, 1, 0, 0], Some(Check::QuoteSelection)),
+        ("another", &[0, 0, 0, 1, 0, 0x0b, 3, 1, 4, 0], Some(Check::QuoteSelection)),
+        ("one that there is not", &[0, 0, 0, 1, 0, 0x0b, 4, 1, 2, 0, 1], Some(Check::QuoteSelection)),
+        ("a bank of SHA-1", &[0, 0, 0, 1, 0, 0x04, 3, 1, 2, 0], Some(Check::QuoteSelection)),
         ("no bank", &[0, 0, 0, 0], Some(Check::QuoteSelection)),
-        (
-            "two banks",
-            &[0, 0, 0, 2, 0, 0x0b, 1, 1, 0, 0x0b, 2, 0, 2],
-            Some(Check::QuoteSelection),
-        ),
-        (
-            "more banks than it has bytes",
-            &[0, 0, 0, 16, 0, 0x0b, 3, 1, 2, 0],
-            Some(Check::QuoteFormat),
-        ),
-        (
-            "more banks than are read",
-            &[0, 0, 0, 17, 0, 0x0b, 3, 1, 2, 0],
-            Some(Check::QuoteFormat),
-        ),
+        ("two banks", &[0, 0, 0, 2, 0, 0x0b, 1, 1, 0, 0x0b, 2, 0, 2], Some(Check::QuoteSelection)),
+        ("more banks than it has bytes", &[0, 0, 0, 16, 0, 0x0b, 3, 1, 2, 0], Some(Check::QuoteFormat)),
+        ("more banks than are read", &[0, 0, 0, 17, 0, 0x0b, 3, 1, 2, 0], Some(Check::QuoteFormat)),
     ] {
         assert_eq!(TestCvm::with_selection(selection).verify().err(), expected, "{what}");
     }
     let sixteen = [&[0, 0, 0, 16][..], &[0, 0x0b, 0].repeat(16)].concat();
     let seventeen = [&[0, 0, 0, 17][..], &[0, 0x0b, 0].repeat(17)].concat();
-    assert_eq!(
-        TestCvm::with_selection(&sixteen).verify().err(),
-        Some(Check::QuoteSelection)
-    );
-    assert_eq!(
-        TestCvm::with_selection(&seventeen).verify().err(),
-        Some(Check::QuoteFormat)
-    );
+    assert_eq!(TestCvm::with_selection(&sixteen).verify().err(), Some(Check::QuoteSelection));
+    assert_eq!(TestCvm::with_selection(&seventeen).verify().err(), Some(Check::QuoteFormat));
 }
 
 #[test]
@@ -578,45 +411,14 @@ fn malformed_quotes_are_rejected() {
     let change = |change: &dyn Fn(&mut Vec<u8>)| {
         let mut attest = own.attest.clone();
         change(&mut attest);
-        TestCvm {
-            attest,
-            ..TestCvm::new()
-        }
-        .verify()
-        .err()
+        TestCvm { attest, ..TestCvm::new() }.verify().err()
     };
-    assert_eq!(
-        change(&|attest| attest.push(0)),
-        Some(Check::QuoteFormat),
-        "signed, but more"
-    );
-    assert_eq!(
-        change(&|attest| attest.truncate(attest.len() - 1)),
-        Some(Check::QuoteFormat)
-    );
-    assert_eq!(
-        change(&|attest| attest[0] = 0xfe),
-        Some(Check::QuoteFormat),
-        "not made by a TPM"
-    );
-    assert_eq!(
-        change(&|attest| attest[5] = 0x17),
-        Some(Check::QuoteFormat),
-        "not a quote"
-    );
-    assert_eq!(
-        TestCvm {
-            behind: vec![0],
-            ..TestCvm::new()
-        }
-        .verify()
-        .err(),
-        Some(Check::QuoteFormat)
-    );
-    let other = TestCvm {
-        pcrs: BTreeMap::from([(0, [1; 32]), (9, [3; 32])]),
-        ..TestCvm::new()
-    };
+    assert_eq!(change(&|attest| attest.push(0)), Some(Check::QuoteFormat), "signed, but more");
+    assert_eq!(change(&|attest| attest.truncate(attest.len() - 1)), Some(Check::QuoteFormat));
+    assert_eq!(change(&|attest| attest[0] = 0xfe), Some(Check::QuoteFormat), "not made by a TPM");
+    assert_eq!(change(&|attest| attest[5] = 0x17), Some(Check::QuoteFormat), "not a quote");
+    assert_eq!(TestCvm { behind: vec![0], ..TestCvm::new() }.verify().err(), Some(Check::QuoteFormat));
+    let other = TestCvm { pcrs: BTreeMap::from([(0, [1; 32]), (9, [3; 32])]), ..TestCvm::new() };
     assert_eq!(other.verify().err(), Some(Check::QuoteDigest));
 }
 
@@ -624,10 +426,7 @@ fn malformed_quotes_are_rejected() {
 fn quote_signed_by_other_key_is_rejected() {
     let valid = machine();
     let own = TestCvm::new();
-    assert_eq!(
-        failed_cvm_check(&valid, |changed| changed.quote = own.quote()),
-        Some(Check::QuoteSignature)
-    );
+    assert_eq!(failed_cvm_check(&valid, |changed| changed.quote = own.quote()), Some(Check::QuoteSignature));
     let claims = format!(r#"{{"keys":[{}]}}"#, jwk("HCLAkPub"));
     let found = failed_cvm_check(&valid, |changed| {
         let report = &mut changed.hcl_report;
@@ -646,17 +445,9 @@ fn quote_signed_by_other_key_is_rejected() {
 #[test]
 fn user_data_binds_guest_key() {
     let bound = verify(&Document::Cvm(machine())).unwrap().bound;
-    let Bound::UserData {
-        digits: Some(digits), ..
-    } = &bound
-    else {
-        panic!("{bound:?}")
-    };
+    let Bound::UserData { digits: Some(digits), .. } = &bound else { panic!("{bound:?}") };
     assert_eq!(digits, &digits.to_uppercase());
     assert!(bound.check_key(&bytes("simulated/cvm/encryption/pub_key.pem")).is_ok());
     assert!(bound.check_key(&bytes("caci/encryption/pub_key.pem")).is_err());
-    assert!(
-        SigningKey::from_pem(&private_key()).is_err(),
-        "the key of this machine is RSA"
-    );
+    assert!(SigningKey::from_pem(&private_key()).is_err(), "the key of this machine is RSA");
 }

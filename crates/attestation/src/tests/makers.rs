@@ -26,11 +26,7 @@ pub(super) struct TestUvmVendor {
 
 impl TestUvmVendor {
     pub(super) fn new() -> Self {
-        Self::from_params(
-            Authority::root("root", 1),
-            authority("issuer", KeyUsagePurpose::KeyCertSign),
-            signer(),
-        )
+        Self::from_params(Authority::root("root", 1), authority("issuer", KeyUsagePurpose::KeyCertSign), signer())
     }
 
     pub(super) fn from_params(
@@ -63,12 +59,7 @@ impl TestUvmVendor {
     }
 
     pub(super) fn certificates(&self) -> Value {
-        Value::Array(
-            self.chain
-                .iter()
-                .map(|ca| Value::Bytes(ca.certificate.der().to_vec()))
-                .collect(),
-        )
+        Value::Array(self.chain.iter().map(|ca| Value::Bytes(ca.certificate.der().to_vec())).collect())
     }
 
     pub(super) fn header(&self) -> Header {
@@ -78,9 +69,7 @@ impl TestUvmVendor {
             header.rest.push((Label::Int(33), self.certificates()));
         }
         for (name, value) in [("iss", &self.iss), ("feed", &self.feed)] {
-            header
-                .rest
-                .extend(value.clone().map(|value| (Label::Text(name.into()), value)));
+            header.rest.extend(value.clone().map(|value| (Label::Text(name.into()), value)));
         }
         header.rest.extend(self.more.clone());
         if self.critical {
@@ -124,9 +113,6 @@ pub(super) fn verify(message: &[u8]) -> Result<uvm::Endorsement, Check> {
 
 /// Returns the rejection for an endorsement with an empty payload.
 pub(super) fn empty_payload_rejection() -> crate::Rejection {
-    let maker = TestUvmVendor {
-        payload: Vec::new(),
-        ..TestUvmVendor::new()
-    };
+    let maker = TestUvmVendor { payload: Vec::new(), ..TestUvmVendor::new() };
     uvm::verify(&maker.sign(), &mut Trail::new()).unwrap_err()
 }

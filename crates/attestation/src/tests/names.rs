@@ -63,27 +63,18 @@ fn did_resolves_by_extended_key_usage() {
             .collect();
         assert_eq!(found, [*oid]);
     }
-    assert!(
-        !resolves(params_with_common_name("signer"), "::eku:2.5.29.37.0"),
-        "no extended key usage at all"
-    );
+    assert!(!resolves(params_with_common_name("signer"), "::eku:2.5.29.37.0"), "no extended key usage at all");
 }
 
 #[test]
 fn did_resolves_by_subject() {
     let mut params = params_with_common_name("a b");
-    params
-        .distinguished_name
-        .push(rcgen::DnType::OrganizationName, "Über:GmbH");
+    params.distinguished_name.push(rcgen::DnType::OrganizationName, "Über:GmbH");
     params.distinguished_name.push(rcgen::DnType::CountryName, "DE");
     params.distinguished_name.push(rcgen::DnType::LocalityName, "L");
     params.distinguished_name.push(rcgen::DnType::StateOrProvinceName, "ST");
-    params
-        .distinguished_name
-        .push(rcgen::DnType::OrganizationalUnitName, "OU");
-    params
-        .distinguished_name
-        .push(rcgen::DnType::CustomDnType(vec![2, 5, 4, 9]), "STREET");
+    params.distinguished_name.push(rcgen::DnType::OrganizationalUnitName, "OU");
+    params.distinguished_name.push(rcgen::DnType::CustomDnType(vec![2, 5, 4, 9]), "STREET");
     for (policies, resolved) in [
         ("::subject:CN:a%20b", true),
         ("::subject:2.5.4.3:a%20b", true),
@@ -107,9 +98,7 @@ fn did_resolves_by_subject() {
         assert_eq!(resolves(params.clone(), policies), resolved, "{policies}");
     }
     let mut twice = params_with_common_name("one");
-    twice
-        .distinguished_name
-        .push(rcgen::DnType::CustomDnType(vec![2, 5, 4, 3]), "two");
+    twice.distinguished_name.push(rcgen::DnType::CustomDnType(vec![2, 5, 4, 3]), "two");
     assert!(!resolves(twice.clone(), "::subject:CN:one") && !resolves(twice, "::subject:CN:two"));
 }
 
@@ -121,10 +110,8 @@ fn did_resolves_by_alt_name_and_token_issuer() {
         SanType::DnsName("example.com".try_into().unwrap()),
         SanType::URI("https://example.com/a".try_into().unwrap()),
     ];
-    let issuer = CustomExtension::from_oid_content(
-        &[1, 3, 6, 1, 4, 1, 57264, 1, 1],
-        b"https://accounts.example.com".to_vec(),
-    );
+    let issuer =
+        CustomExtension::from_oid_content(&[1, 3, 6, 1, 4, 1, 57264, 1, 1], b"https://accounts.example.com".to_vec());
     params.custom_extensions = vec![issuer];
     for (policies, resolved) in [
         ("::san:email:bob%40example.com", true),
@@ -145,10 +132,7 @@ fn did_resolves_by_alt_name_and_token_issuer() {
         assert_eq!(resolves(params.clone(), policies), resolved, "{policies}");
     }
     assert!(!resolves(params_with_common_name("signer"), "::san:dns:example.com"));
-    assert!(!resolves(
-        params_with_common_name("signer"),
-        "::fulcio-issuer:accounts.example.com"
-    ));
+    assert!(!resolves(params_with_common_name("signer"), "::fulcio-issuer:accounts.example.com"));
 }
 
 #[test]
@@ -170,11 +154,7 @@ fn malformed_identifiers_are_rejected() {
     for (length, is_read) in [(2048, true), (2049, false)] {
         let name = format!("{valid}::subject:CN:{}", "x".repeat(length - valid.len() - 13));
         let why = did::resolve(&name, &chain).unwrap_err().to_string();
-        assert_eq!(
-            (name.len(), !why.contains("the limit is 2048")),
-            (length, is_read),
-            "{why}"
-        );
+        assert_eq!((name.len(), !why.contains("the limit is 2048")), (length, is_read), "{why}");
     }
     for name in [
         String::new(),
@@ -186,11 +166,7 @@ fn malformed_identifiers_are_rejected() {
         format!("did:x509:0:sha256:{policy}"),
         format!("{valid}{}", "::subject:CN:signer".repeat(120)),
     ] {
-        assert_eq!(
-            did::resolve(&name, &chain).unwrap_err().check,
-            Check::UvmIssuer,
-            "{name}"
-        );
+        assert_eq!(did::resolve(&name, &chain).unwrap_err().check, Check::UvmIssuer, "{name}");
     }
     assert!(did::resolve(&valid, &[]).is_err());
     assert!(did::resolve(&valid, &chain[..1]).is_err());

@@ -90,9 +90,7 @@ fn correctly_signed_document_needs_valid_chain() {
         }
         message.payload = Some(payload.to_vec().unwrap());
         message.signature = signer.key.sign(&message.tbs_data(b"")).unwrap();
-        verify(&Nitro::new(message.to_vec().unwrap()))
-            .err()
-            .map(|why| why.check)
+        verify(&Nitro::new(message.to_vec().unwrap())).err().map(|why| why.check)
     };
     let rejected = Some(Check::NitroChain);
     let end = NOW + 3 * 3600;
@@ -145,11 +143,9 @@ fn genuine_documents_verify_unless_in_debug_mode() {
         for (number, value) in sample["pcrs"].as_object().unwrap() {
             assert_eq!(claims[&format!("nitro-pcr{number}")], *value, "{name}");
         }
-        for (claim, member) in [
-            ("nitro-public-key", "public_key"),
-            ("nitro-user-data", "user_data"),
-            ("nitro-nonce", "nonce"),
-        ] {
+        for (claim, member) in
+            [("nitro-public-key", "public_key"), ("nitro-user-data", "user_data"), ("nitro-nonce", "nonce")]
+        {
             assert_eq!(claims.get(claim).unwrap_or(&Value::Null), &sample[member], "{name}");
         }
     }

@@ -56,26 +56,13 @@ fn tdx_quotes_are_parsed_from_tool_output() {
     ];
     let printed = format!("Quote: {base64}\nruntime_data: AA==\n").into_bytes();
     let texts = objects.iter().map(|object| object.to_string().into_bytes());
-    let forms = encodings(quote)
-        .into_iter()
-        .chain(texts)
-        .chain([quote.clone(), printed]);
+    let forms = encodings(quote).into_iter().chain(texts).chain([quote.clone(), printed]);
     for form in forms {
         let shown = String::from_utf8_lossy(&form[..20]).into_owned();
-        assert_eq!(
-            EvidenceKind::needed_beside(&form),
-            Some("Intel collateral in JSON format"),
-            "{shown}"
-        );
+        assert_eq!(EvidenceKind::needed_beside(&form), Some("Intel collateral in JSON format"), "{shown}");
         assert_eq!(EvidenceKind::raw_quote(&form).as_ref(), Some(quote), "{shown}");
-        let parsed = EvidenceKind::parse_raw(&form, Some(collateral.as_bytes()))
-            .unwrap()
-            .unwrap();
-        assert_eq!(
-            verify(&*parsed).unwrap().claims["tdx-reportdata"],
-            "07".repeat(64),
-            "{shown}"
-        );
+        let parsed = EvidenceKind::parse_raw(&form, Some(collateral.as_bytes())).unwrap().unwrap();
+        assert_eq!(verify(&*parsed).unwrap().claims["tdx-reportdata"], "07".repeat(64), "{shown}");
         assert!(EvidenceKind::parse_raw(&form, None).unwrap().is_err());
     }
 }
@@ -107,17 +94,12 @@ fn nitro_documents_and_gpu_reports_are_parsed_from_tool_output() {
         json!({"nonce": "07", "evidence": BASE64_STANDARD.encode(&digits), "certificate": certificate}),
         json!([{"attestationReportHexStr": digits, "certChainBase64Encoded": certificate}]),
     ] {
-        let parsed = EvidenceKind::parse_raw(form.to_string().as_bytes(), None)
-            .unwrap()
-            .unwrap();
+        let parsed = EvidenceKind::parse_raw(form.to_string().as_bytes(), None).unwrap().unwrap();
         assert_eq!(verify(&*parsed).unwrap().claims["gpu-count"], 1, "{form}");
     }
     assert_eq!(EvidenceKind::parse_any(b" \n").unwrap_err().found, "nothing");
     let tokens = json!([["JWT", "a.b.c"], {"GPU-0": "a.b.c"}]);
-    for tokens in [
-        tokens.clone(),
-        json!({"result_code": 0, "claims": [], "detached_eat": tokens}),
-    ] {
+    for tokens in [tokens.clone(), json!({"result_code": 0, "claims": [], "detached_eat": tokens})] {
         let refused = EvidenceKind::parse_any(tokens.to_string().as_bytes()).unwrap_err();
         assert!(refused.found.contains("nvattest collect-evidence"), "{refused}");
     }
@@ -217,9 +199,7 @@ fn guest_components_evidence_verifies_as_cvm(origin: Origin) {
         }
     };
     let evidence = guest_machine(&genuine);
-    let parsed = EvidenceKind::parse_raw(evidence.to_string().as_bytes(), None)
-        .unwrap()
-        .unwrap();
+    let parsed = EvidenceKind::parse_raw(evidence.to_string().as_bytes(), None).unwrap().unwrap();
     assert_eq!(verify(&*parsed).unwrap().platform.name(), "snp-cvm");
     let text = evidence.to_string();
     for request in [

@@ -51,9 +51,8 @@ fn record(name: &str, chip: &Chip, report: &[u8]) {
     fs::write(directory.join("chain.pem"), chip.chain_pem()).unwrap();
     if chip.family == Family::Genoa {
         let chain = ["VCEK", "ASK", "ARK"].iter().zip(&chip.certificates);
-        let chain: Vec<_> = chain
-            .map(|(kind, certificate)| json!({"cert_type": kind, "data": certificate.der()}))
-            .collect();
+        let chain: Vec<_> =
+            chain.map(|(kind, certificate)| json!({"cert_type": kind, "data": certificate.der()})).collect();
         let evidence = json!({"attestation_report": to_fields(report, chip.family), "cert_chain": chain});
         fs::write(directory.join("guest-components.json"), format!("{evidence}\n")).unwrap();
     }
@@ -75,9 +74,6 @@ fn recorded_processors_verify_and_match_their_generator() {
         let recorded = bare(Origin::Repository, name);
         assert_eq!(recorded.report[..0x2a0], report[..0x2a0], "{name}");
         let snp = verify(&Document::Caci(recorded)).unwrap().snp.unwrap();
-        assert_eq!(
-            (snp.chain.family(), snp.chain.key(), snp.report.version()),
-            (family, key, version.into())
-        );
+        assert_eq!((snp.chain.family(), snp.chain.key(), snp.report.version()), (family, key, version.into()));
     }
 }

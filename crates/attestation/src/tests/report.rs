@@ -90,11 +90,7 @@ fn expected_check(at: usize, bit: u32, report: &[u8]) -> Check {
         // ID.
         (0x1a0..0x1e0, _) if report[0x48] >> 2 & 1 == 1 => Check::ReportSignature,
         (0x1f8..0x208, _) if version == 5 => Check::ReportSignature,
-        _ => FIELDS[..47]
-            .iter()
-            .rfind(|(_, first, _)| *first <= at)
-            .map(|(_, _, check)| *check)
-            .unwrap(),
+        _ => FIELDS[..47].iter().rfind(|(_, first, _)| *first <= at).map(|(_, _, check)| *check).unwrap(),
     }
 }
 
@@ -111,11 +107,7 @@ fn check_for_changed_version(from: u32, to: u32) -> Check {
 
 fn check_for_changed_model(report: &[u8], model: u8) -> Check {
     let family = |model| Family::of_cpuid(report[0x188], model);
-    if family(model) == family(report[0x189]) {
-        Check::ReportSignature
-    } else {
-        Check::ChainFamily
-    }
+    if family(model) == family(report[0x189]) { Check::ReportSignature } else { Check::ChainFamily }
 }
 
 fn bit_flip_in_report_fails_check_for_its_field(origin: Origin) {
@@ -127,9 +119,7 @@ fn bit_flip_in_report_fails_check_for_its_field(origin: Origin) {
             // fields.
             let bits = (end - first) * 8;
             let chosen: Vec<usize> = if bits <= 64 {
-                (0..bits)
-                    .filter(|bit| (bit + number).is_multiple_of(one_in(6)))
-                    .collect()
+                (0..bits).filter(|bit| (bit + number).is_multiple_of(one_in(6))).collect()
             } else {
                 (0..6).map(|_| random.usize(..bits)).collect()
             };
@@ -164,12 +154,7 @@ fn report_of_wrong_size_is_rejected(origin: Origin) {
             "{size}"
         );
     }
-    let text = verify(&Document::Caci(crate::Caci {
-        report: vec![0; 3],
-        ..genuine
-    }))
-    .unwrap_err()
-    .to_string();
+    let text = verify(&Document::Caci(crate::Caci { report: vec![0; 3], ..genuine })).unwrap_err().to_string();
     assert_eq!(text, "Input SEV-SNP attestation report is not of expected size 1184: 3");
 }
 test_each_origin!(report_of_wrong_size_is_rejected);
@@ -177,15 +162,9 @@ test_each_origin!(report_of_wrong_size_is_rejected);
 fn report_with_other_chip_chain_is_rejected(origin: Origin) {
     let ours = bare(origin, "genoa");
     let other = bare(origin, "milan-v2");
-    assert_eq!(
-        failed_caci_check(&ours, |changed| changed.chain = other.chain.clone()),
-        Some(Check::ChainFamily)
-    );
+    assert_eq!(failed_caci_check(&ours, |changed| changed.chain = other.chain.clone()), Some(Check::ChainFamily));
     let ours = container("signing");
-    assert_eq!(
-        failed_caci_check(&ours, |changed| changed.chain = other.chain.clone()),
-        Some(Check::ChainChipId)
-    );
+    assert_eq!(failed_caci_check(&ours, |changed| changed.chain = other.chain.clone()), Some(Check::ChainChipId));
     assert_eq!(
         failed_caci_check(&ours, |changed| changed.chain = bare(origin, "vlek").chain),
         Some(Check::ReportSigningKey)
@@ -202,18 +181,9 @@ fn signature_from_other_report_of_same_chip_is_rejected() {
     let one = container("encryption");
     let other = container("signing");
     assert_ne!(one.report, other.report);
-    let found = failed_caci_check(&one, |changed| {
-        changed.report[0x2a0..].copy_from_slice(&other.report[0x2a0..])
-    });
+    let found = failed_caci_check(&one, |changed| changed.report[0x2a0..].copy_from_slice(&other.report[0x2a0..]));
     assert_eq!(found, Some(Check::ReportSignature));
-    assert!(
-        verify(&Document::Caci(crate::Caci {
-            chain: one.chain,
-            ..other
-        }))
-        .is_ok(),
-        "the same chip signed both"
-    );
+    assert!(verify(&Document::Caci(crate::Caci { chain: one.chain, ..other })).is_ok(), "the same chip signed both");
 }
 
 #[test]
@@ -227,11 +197,7 @@ fn unendorsed_firmware_version_is_rejected() {
         ("04000000000018db", Some(Check::EndorsedTcb)),
         ("x", Some(Check::EndorsedTcb)),
     ] {
-        assert_eq!(
-            failed_caci_check(&genuine, |changed| changed.endorsed_tcb = Some(tcb.into())),
-            found,
-            "{tcb}"
-        );
+        assert_eq!(failed_caci_check(&genuine, |changed| changed.endorsed_tcb = Some(tcb.into())), found, "{tcb}");
     }
 }
 
@@ -261,9 +227,7 @@ fn both_ecdsa_signature_forms_prove_same_claims(origin: Origin) {
     negate(&mut other.report[0x2e8..0x318]);
     let mut claims = [genuine, other].map(|evidence| verify(&Document::Caci(evidence)).unwrap().claims);
     assert_ne!(claims[0], claims[1]);
-    claims
-        .iter_mut()
-        .for_each(|claims| claims.retain(|name, _| name != "signature-s"));
+    claims.iter_mut().for_each(|claims| claims.retain(|name, _| name != "signature-s"));
     assert_eq!(claims[0], claims[1]);
 }
 test_each_origin!(both_ecdsa_signature_forms_prove_same_claims);
@@ -303,11 +267,7 @@ fn test_chip_reports_undergo_same_checks() {
         let by_stranger = Report::parse(&by_stranger, &mut Trail::new()).unwrap();
         let chain = chip.chain(&mut Trail::new()).unwrap();
         let found = verify_against_chain(by_stranger, chain, None, &mut Trail::new()).unwrap_err();
-        assert_eq!(
-            found.check,
-            Check::ReportSignature,
-            "{family}: the key of another chip of that name"
-        );
+        assert_eq!(found.check, Check::ReportSignature, "{family}: the key of another chip of that name");
     }
 }
 
@@ -325,10 +285,7 @@ fn masked_chip_id_still_requires_valid_signature() {
     assert_eq!(rejection.check, Check::ReportSignature, "{rejection}");
     let mut unsigned = report(Family::Milan);
     unsigned[0x48] = 7 << 2;
-    assert_eq!(
-        chip.verify(&mut unsigned).unwrap_err().found,
-        "7 (none, because the host disabled signing)"
-    );
+    assert_eq!(chip.verify(&mut unsigned).unwrap_err().found, "7 (none, because the host disabled signing)");
 }
 
 #[test]

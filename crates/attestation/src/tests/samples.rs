@@ -8,11 +8,8 @@ use serde_json::Value;
 use crate::{Caci, Check, Cvm, Document, Proven, Rejection, Trail, Verifier};
 
 /// Paths of the recorded evidence files.
-pub(super) const CANNED: [&str; 3] = [
-    "caci/encryption/attestation.json",
-    "caci/signing/attestation.json",
-    "simulated/cvm/encryption/attestation.json",
-];
+pub(super) const CANNED: [&str; 3] =
+    ["caci/encryption/attestation.json", "caci/signing/attestation.json", "simulated/cvm/encryption/attestation.json"];
 
 pub(super) fn bytes(name: &str) -> Vec<u8> {
     std::fs::read(outside_samples::evidence(name)).unwrap()
@@ -27,11 +24,7 @@ pub(crate) fn external_sample(name: &str) -> Vec<u8> {
 /// Returns the sampling interval for an exhaustive test. This is `many` by default, or 1 (every case) with
 /// `EVERY_BYTE=1`, which `cargo xtask seeds` sets.
 pub(super) fn one_in(many: usize) -> usize {
-    if std::env::var_os("EVERY_BYTE").is_some() {
-        1
-    } else {
-        many
-    }
+    if std::env::var_os("EVERY_BYTE").is_some() { 1 } else { many }
 }
 
 pub(super) fn json(name: &str) -> Value {
@@ -84,10 +77,7 @@ pub(super) fn chain_pem(origin: Origin, name: &str) -> String {
 /// Returns a report with a chain that AMD has signed, and which the built-in authorities can therefore complete.
 pub(super) fn amd_signed(origin: Origin) -> Caci {
     match origin {
-        Origin::Repository => Caci {
-            uvm_endorsements: None,
-            ..container("encryption")
-        },
+        Origin::Repository => Caci { uvm_endorsements: None, ..container("encryption") },
         Origin::Outside => bare(origin, "genoa"),
     }
 }
@@ -107,15 +97,7 @@ pub(super) fn reports(origin: Origin) -> Vec<(&'static str, Caci)> {
     vec![
         ("encryption", container("encryption")),
         ("signing", container("signing")),
-        (
-            "machine",
-            Caci {
-                report,
-                chain,
-                uvm_endorsements: None,
-                endorsed_tcb: None,
-            },
-        ),
+        ("machine", Caci { report, chain, uvm_endorsements: None, endorsed_tcb: None }),
         ("genoa", bare(origin, "genoa")),
         ("turin", turin),
         ("vlek", bare(origin, "vlek")),
@@ -124,11 +106,7 @@ pub(super) fn reports(origin: Origin) -> Vec<(&'static str, Caci)> {
 
 /// Splits a PEM chain into individual PEM certificates.
 pub(super) fn split(chain: &str) -> Vec<String> {
-    crypto::certificates_from_pem(chain)
-        .unwrap()
-        .iter()
-        .map(crypto::Certificate::to_pem)
-        .collect()
+    crypto::certificates_from_pem(chain).unwrap().iter().map(crypto::Certificate::to_pem).collect()
 }
 
 pub(super) fn verify(document: &Document) -> Result<Proven, Rejection> {

@@ -23,11 +23,7 @@ const NOW: i64 = 1_800_000_000;
 
 const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
 
-const RELEASE: Release<'_> = Release {
-    feed: "trainer",
-    svn: 3,
-    digest: &[0xab; 32],
-};
+const RELEASE: Release<'_> = Release { feed: "trainer", svn: 3, digest: &[0xab; 32] };
 
 fn trusted_ledgers(ledgers: &[&Ledger]) -> Ledgers {
     let mut trusted = Ledgers::default();
@@ -60,10 +56,7 @@ pub(super) fn provoke(wanted: Check) -> Rejection {
         return EvidenceKind::of_unnamed().with_release(&claims, &release).unwrap_err();
     }
     let changed = |part: &[u8], offset: usize| {
-        let at = registered
-            .windows(part.len())
-            .position(|window| window == part)
-            .unwrap();
+        let at = registered.windows(part.len()).position(|window| window == part).unwrap();
         let mut changed = registered.clone();
         changed[at + offset] ^= 1;
         check(&changed, &trusted)
@@ -72,10 +65,7 @@ pub(super) fn provoke(wanted: Check) -> Rejection {
         Check::StatementFormat => check(&registered[1..], &trusted),
         Check::StatementSignature => changed(&[0xab; 32], 0),
         Check::ReceiptFormat => check(&signed, &trusted),
-        Check::ReceiptKey => check(
-            &registered,
-            &trusted_ledgers(&[&Ledger::new("ledger.example", NOW).unwrap()]),
-        ),
+        Check::ReceiptKey => check(&registered, &trusted_ledgers(&[&Ledger::new("ledger.example", NOW).unwrap()])),
         Check::ReceiptStatement => {
             let other = publisher.sign(Release { svn: 4, ..RELEASE }).unwrap();
             let receipts = Sign1::from_bytes(&registered).unwrap();
@@ -109,24 +99,13 @@ fn verified_statement_reports_what_publisher_signed() {
         }
         let verified = check(&message, &trusted_ledgers(&[&one, &two])).unwrap();
         assert_eq!(
-            (
-                verified.issuer,
-                verified.feed.as_deref(),
-                verified.svn,
-                verified.digest.as_deref()
-            ),
+            (verified.issuer, verified.feed.as_deref(), verified.svn, verified.digest.as_deref()),
             (publisher.issuer(), Some("trainer"), Some(3), Some(digest))
         );
         let ledgers: Vec<(&str, i64, &str)> = verified
             .registrations
             .iter()
-            .map(|registration| {
-                (
-                    registration.ledger.as_str(),
-                    registration.time,
-                    registration.transaction.as_str(),
-                )
-            })
+            .map(|registration| (registration.ledger.as_str(), registration.time, registration.transaction.as_str()))
             .collect();
         assert_eq!(ledgers, [("one.example", NOW, "2.12"), ("two.example", NOW, "2.12")]);
     }
@@ -196,11 +175,7 @@ fn claims_are_parsed_in_several_encodings() {
     for (time, version, expected) in [
         (Cbor::from(NOW), Cbor::from(7), Some(7)),
         (Cbor::Float(1_800_000_000.75), Cbor::from("7"), Some(7)),
-        (
-            Cbor::Tag(1, Box::new(Cbor::from(NOW))),
-            Cbor::from(statement::MAX_VERSION),
-            Some(statement::MAX_VERSION),
-        ),
+        (Cbor::Tag(1, Box::new(Cbor::from(NOW))), Cbor::from(statement::MAX_VERSION), Some(statement::MAX_VERSION)),
     ] {
         assert_eq!(read(time, &[version], known).unwrap(), (Some(NOW), expected));
     }
@@ -215,10 +190,7 @@ fn claims_are_parsed_in_several_encodings() {
         vec![seven.clone(), seven.clone()],
     ] {
         let why = read(Cbor::from(NOW), &versions, known).unwrap_err();
-        assert!(
-            why.check == Check::StatementFormat && why.found.contains("(svn)"),
-            "{versions:?}: {why}"
-        );
+        assert!(why.check == Check::StatementFormat && why.found.contains("(svn)"), "{versions:?}: {why}");
     }
     let why = read(Cbor::from(NOW), &[seven], HeaderParameter::KidContext).unwrap_err();
     assert!(why.found.contains("critical"), "{why}");
@@ -289,11 +261,7 @@ fn genuine_statements_verify_as_expected() {
         assert_eq!(statement.feed(), claims["2"].as_str(), "{name}");
         assert_eq!(statement.svn(), claims["svn"].as_u64(), "{name}");
         assert_eq!(statement.issued_at(), claims["6"].as_i64(), "{name}");
-        assert_eq!(
-            statement.check_signature().is_ok(),
-            expected["signature"] == true,
-            "{name}"
-        );
+        assert_eq!(statement.check_signature().is_ok(), expected["signature"] == true, "{name}");
         let payload = expected["payload"].as_str().unwrap();
         if expected["protected"].get("258").is_some() {
             assert_eq!(statement.digest().map(hex::encode).as_deref(), Some(payload), "{name}");
@@ -306,20 +274,11 @@ fn genuine_statements_verify_as_expected() {
                 continue;
             }
             let receipt = receipt.unwrap();
-            let found = (
-                receipt.ledger(),
-                receipt.time(),
-                receipt.transaction(),
-                receipt.key_id(),
-            );
+            let found = (receipt.ledger(), receipt.time(), receipt.transaction(), receipt.key_id());
             let kid = expected["kid"].as_str().unwrap().to_owned();
             let registered = expected["registered"].as_str().unwrap();
             let issued = expected["issued_at"].as_i64();
-            assert_eq!(
-                found,
-                (expected["issuer"].as_str().unwrap(), issued, registered, kid),
-                "{name}"
-            );
+            assert_eq!(found, (expected["issuer"].as_str().unwrap(), issued, registered, kid), "{name}");
             let ledgers = genuine_keys(&folder, expected);
             statement.check_receipt(&receipt, &ledgers).unwrap();
             let verified = check(&bytes, &ledgers).unwrap_or_else(|why| panic!("{name}: {why}"));
@@ -329,10 +288,7 @@ fn genuine_statements_verify_as_expected() {
             assert_eq!(check(&bytes, &others).unwrap_err().check, Check::ReceiptKey, "{name}");
         }
         if receipts.iter().all(|receipt| receipt["unsupported"] == true) {
-            assert_eq!(
-                check(&bytes, &Ledgers::default()).unwrap_err().check,
-                Check::ReceiptFormat
-            );
+            assert_eq!(check(&bytes, &Ledgers::default()).unwrap_err().check, Check::ReceiptFormat);
         }
     }
 }
@@ -365,15 +321,9 @@ fn ledger_keys_are_parsed_in_all_formats() {
     ] {
         assert_eq!(LedgerKey::read_all(&document).unwrap(), std::slice::from_ref(&key));
     }
-    for wrong in [
-        &b"{}"[..],
-        b"[]",
-        b"x",
-        b"",
-        b"\x80",
-        b"-----BEGIN CERTIFICATE-----",
-        b"{\"keys\":[{\"kty\":\"oct\"}]}",
-    ] {
+    for wrong in
+        [&b"{}"[..], b"[]", b"x", b"", b"\x80", b"-----BEGIN CERTIFICATE-----", b"{\"keys\":[{\"kty\":\"oct\"}]}"]
+    {
         LedgerKey::read_all(wrong).unwrap_err();
     }
 }
@@ -382,11 +332,7 @@ fn ledger_keys_are_parsed_in_all_formats() {
 #[ignore = "needs $CGS_SAMPLES/releases"]
 fn published_ledger_keys_are_parsed() {
     let folder = samples();
-    for (file, count) in [
-        ("esrp-cts-db.json", 2),
-        ("esrp-cts-cp.jwks.json", 1),
-        ("test-ledger.jwks.json", 1),
-    ] {
+    for (file, count) in [("esrp-cts-db.json", 2), ("esrp-cts-cp.jwks.json", 1), ("test-ledger.jwks.json", 1)] {
         let keys = fs::read(folder.join("keys").join(file)).unwrap();
         assert_eq!(LedgerKey::read_all(&keys).unwrap().len(), count, "{file}");
     }
@@ -417,12 +363,7 @@ fn policy_accepts_signed_version_instead_of_digest_for_each_kind() {
     for kind in EvidenceKind::of_clean_rooms().filter(|kind| !kind.software_claims().is_empty()) {
         let claims = software(kind, if kind.name == "snp-caci" { 32 } else { 48 });
         let digest = kind.software_digest(&claims).unwrap();
-        let signed = publisher
-            .sign(Release {
-                digest: &digest,
-                ..RELEASE
-            })
-            .unwrap();
+        let signed = publisher.sign(Release { digest: &digest, ..RELEASE }).unwrap();
         let release = check(&ledger.register(&signed).unwrap(), &trusted_ledgers(&[&ledger])).unwrap();
         let mut claims = kind.with_release(&claims, &release).unwrap();
         let claim = |part: &str| kind.release_claim(part).unwrap();
@@ -432,11 +373,7 @@ fn policy_accepts_signed_version_instead_of_digest_for_each_kind() {
             claim("svn"): [3],
             claim("ledgers"): ["ledger.example", "other.example"],
         });
-        for required in kind
-            .required_claims()
-            .iter()
-            .filter(|name| !kind.software_claims().contains(name))
-        {
+        for required in kind.required_claims().iter().filter(|name| !kind.software_claims().contains(name)) {
             claims.insert((*required).to_owned(), "x".into());
             policy[*required] = json!(["x"]);
         }
@@ -464,10 +401,7 @@ fn policy_accepts_signed_version_instead_of_digest_for_each_kind() {
         }
         kinds.push(kind.name);
     }
-    assert_eq!(
-        kinds,
-        ["snp-caci", "snp-cvm", "tdx", "tdx-cvm", "nitro", "verifier-token"]
-    );
+    assert_eq!(kinds, ["snp-caci", "snp-cvm", "tdx", "tdx-cvm", "nitro", "verifier-token"]);
     let registers = ["tdx_mrtd", "tdx_rtmr1", "tdx_rtmr2"].map(|name| (name.to_owned(), "ab".repeat(48).into()));
     let of_intel = EvidenceKind::named("verifier-token").unwrap();
     let digest = of_intel.software_digest(&Claims::from(registers));

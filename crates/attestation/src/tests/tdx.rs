@@ -22,11 +22,7 @@ use crate::{
 const NOW: i64 = 1_800_000_000;
 
 /// The TCB status of an up-to-date CPU.
-const UP_TO_DATE: TcbAssessment = TcbAssessment {
-    status: "UpToDate",
-    advisories: &[],
-    is_revoked: false,
-};
+const UP_TO_DATE: TcbAssessment = TcbAssessment { status: "UpToDate", advisories: &[], is_revoked: false };
 
 fn machine(judgement: &TcbAssessment) -> TdxMachine {
     let machine = TdxMachine::with_assessment(NOW, judgement).unwrap();
@@ -44,11 +40,7 @@ fn refused(evidence: &Tdx) -> Rejection {
     let (result, passed) = verify(evidence);
     let rejection = result.unwrap_err();
     let checks = evidence.checks();
-    assert_eq!(
-        checks[..passed.len()],
-        passed,
-        "the trail has the checks in their order"
-    );
+    assert_eq!(checks[..passed.len()], passed, "the trail has the checks in their order");
     assert_eq!(checks[passed.len()], rejection.check);
     rejection
 }
@@ -80,10 +72,7 @@ pub(super) fn provoke(check: Check) -> Rejection {
         }
         Check::TdxQeIdentity => with_collateral_field(&genuine, "qe_identity", |text| text.to_owned() + " "),
         Check::TdxRevocation => {
-            let revoked = TcbAssessment {
-                is_revoked: true,
-                ..UP_TO_DATE
-            };
+            let revoked = TcbAssessment { is_revoked: true, ..UP_TO_DATE };
             self::machine(&revoked).evidence(&[0; 64]).unwrap()
         }
         Check::TdxQuotingEnclave => byte(48 + 584 + 4 + 128 + 6),
@@ -93,10 +82,7 @@ pub(super) fn provoke(check: Check) -> Rejection {
             machine.evidence(&[0; 64]).unwrap()
         }
         _ => {
-            let revoked = TcbAssessment {
-                status: "Revoked",
-                ..UP_TO_DATE
-            };
+            let revoked = TcbAssessment { status: "Revoked", ..UP_TO_DATE };
             self::machine(&revoked).evidence(&[0; 64]).unwrap()
         }
     })
@@ -153,11 +139,7 @@ fn modified_collateral_fails_corresponding_check() {
         ("root_ca_crl", Check::TdxRevocation),
         ("pck_crl", Check::TdxRevocation),
     ] {
-        assert_eq!(
-            refused(&with_collateral_field(&genuine, name, flip_hex)).check,
-            expected,
-            "{name}"
-        );
+        assert_eq!(refused(&with_collateral_field(&genuine, name, flip_hex)).check, expected, "{name}");
     }
     for (name, expected) in [("tcb_info", Check::TdxTcbInfo), ("qe_identity", Check::TdxQeIdentity)] {
         let length = genuine.collateral.to_json()[name].as_str().unwrap().len();
@@ -168,10 +150,7 @@ fn modified_collateral_fails_corresponding_check() {
                 String::from_utf8(bytes).unwrap()
             });
             let check = refused(&changed).check;
-            assert!(
-                [expected, Check::TdxCollateral].contains(&check),
-                "{name} {at}: {check}"
-            );
+            assert!([expected, Check::TdxCollateral].contains(&check), "{name} {at}: {check}");
         }
     }
 }
@@ -195,10 +174,7 @@ fn signed_again(evidence: &Tdx) -> Tdx {
     let chain = crypto::certificates_from_pem(&String::from_utf8(quote.split_off(chain_at)).unwrap()).unwrap();
     let original = crate::path_validation::parse(&chain[0]).unwrap();
     let versions = original.extensions().last().unwrap().value.to_vec();
-    params.custom_extensions = vec![CustomExtension::from_oid_content(
-        &[1, 2, 840, 113_741, 1, 13, 1],
-        versions,
-    )];
+    params.custom_extensions = vec![CustomExtension::from_oid_content(&[1, 2, 840, 113_741, 1, 13, 1], versions)];
     let processor = platform.issue(params);
 
     let pem = |chain: &[&Authority]| -> String { chain.iter().map(|link| link.certificate.to_pem()).collect() };
@@ -231,11 +207,7 @@ fn signed_collateral_must_be_unexpired_and_list_tcb_level() {
     for name in ["tcb_info", "qe_identity"] {
         verify(&with(name, "2027-01-", "2026-01-")).0.unwrap();
         // Moving the expiry date too makes this part expire before the other part is issued.
-        assert_eq!(
-            refused(&with(name, "2027-", "2026-")).check,
-            Check::TdxCollateral,
-            "{name}"
-        );
+        assert_eq!(refused(&with(name, "2027-", "2026-")).check, Check::TdxCollateral, "{name}");
     }
     verify(&with("tcb_info", r#""svn":3"#, r#""svn":2"#)).0.unwrap();
     let rejection = refused(&with("tcb_info", r#""svn":3"#, r#""svn":4"#));
@@ -269,11 +241,7 @@ fn collateral_accepts_whole_responses_and_text_encoded_crls() {
         format!("-----BEGIN X509 CRL-----\n{base64}\n-----END X509 CRL-----\n")
     };
     let chains = |mut json: Value, is_encoded: bool| {
-        for name in [
-            "pck_crl_issuer_chain",
-            "tcb_info_issuer_chain",
-            "qe_identity_issuer_chain",
-        ] {
+        for name in ["pck_crl_issuer_chain", "tcb_info_issuer_chain", "qe_identity_issuer_chain"] {
             let chain = text(name);
             json[name] = chain.into();
             if is_encoded {
@@ -304,11 +272,8 @@ fn collateral_accepts_whole_responses_and_text_encoded_crls() {
 
 #[test]
 fn policy_rejects_outdated_tcb_status() {
-    let outdated = TcbAssessment {
-        status: "OutOfDate",
-        advisories: &["INTEL-SA-00960", "INTEL-SA-00982"],
-        ..UP_TO_DATE
-    };
+    let outdated =
+        TcbAssessment { status: "OutOfDate", advisories: &["INTEL-SA-00960", "INTEL-SA-00982"], ..UP_TO_DATE };
     let machine = machine(&outdated);
     let proven = verify(&machine.evidence(&[0; 64]).unwrap()).0.unwrap();
     assert_eq!(proven.claims["tdx-tcb-status"], "OutOfDate");
@@ -318,21 +283,11 @@ fn policy_rejects_outdated_tcb_status() {
         policy.is_met(&proven.claims)
     };
     let mrtd = "ab".repeat(48);
-    assert!(!is_met(
-        serde_json::json!({"tdx-mrtd": [mrtd], "tdx-tcb-status": ["UpToDate"]})
-    ));
-    assert!(is_met(
-        serde_json::json!({"tdx-mrtd": [mrtd], "tdx-tcb-status": ["UpToDate", "OutOfDate"]})
-    ));
-    assert!(
-        !is_met(serde_json::json!({"tdx-mrtd": [mrtd]})),
-        "a policy has to say which states it accepts"
-    );
+    assert!(!is_met(serde_json::json!({"tdx-mrtd": [mrtd], "tdx-tcb-status": ["UpToDate"]})));
+    assert!(is_met(serde_json::json!({"tdx-mrtd": [mrtd], "tdx-tcb-status": ["UpToDate", "OutOfDate"]})));
+    assert!(!is_met(serde_json::json!({"tdx-mrtd": [mrtd]})), "a policy has to say which states it accepts");
     let mut policy = serde_json::json!({"tdx-rtmr3": ["00".repeat(48)], "tdx-tcb-status": ["OutOfDate"]});
-    assert!(
-        !is_met(policy.clone()),
-        "a policy has to say which firmware filled the registers"
-    );
+    assert!(!is_met(policy.clone()), "a policy has to say which firmware filled the registers");
     policy["tdx-mrtd"] = serde_json::json!([mrtd]);
     let dated = |date: u64| {
         let mut policy = policy.clone();
@@ -364,12 +319,8 @@ fn genuine_quotes_have_expected_tcb_status() {
             match (proven, result["status"].as_str()) {
                 (Ok(proven), Some(status)) => {
                     assert_eq!(proven.claims["tdx-tcb-status"], status, "{name}");
-                    let advisories: Vec<&str> = result["advisories"]
-                        .as_array()
-                        .unwrap()
-                        .iter()
-                        .filter_map(Value::as_str)
-                        .collect();
+                    let advisories: Vec<&str> =
+                        result["advisories"].as_array().unwrap().iter().filter_map(Value::as_str).collect();
                     let found = proven.claims["tdx-advisories"].as_str().unwrap();
                     assert_eq!(
                         found.split(' ').filter(|advisory| !advisory.is_empty()).count(),
@@ -405,10 +356,7 @@ fn genuine_quotes_have_expected_tcb_status() {
 fn bytes_after<'a>(yaml: &'a str, name: &str) -> (Vec<u8>, &'a str) {
     let (_, rest) = yaml.split_once(name).unwrap();
     let (list, rest) = rest.split_once('[').unwrap().1.split_once(']').unwrap();
-    (
-        list.split(',').map(|number| number.trim().parse().unwrap()).collect(),
-        rest,
-    )
+    (list.split(',').map(|number| number.trim().parse().unwrap()).collect(), rest)
 }
 
 fn text_after(yaml: &str, name: &str) -> String {
@@ -422,9 +370,7 @@ fn azure_machine() -> Value {
     let collateral: Value =
         serde_json::from_slice(&external_sample("tdx/collateral/90c06f000000-2026-02-19.json")).unwrap();
     let blob = |name: &str| {
-        let bytes = BASE64_URL_SAFE_NO_PAD
-            .decode(text_after(&yaml, name).trim_end_matches('='))
-            .unwrap();
+        let bytes = BASE64_URL_SAFE_NO_PAD.decode(text_after(&yaml, name).trim_end_matches('=')).unwrap();
         BASE64_STANDARD.encode(bytes)
     };
     let (signature, rest) = bytes_after(&yaml, "signature:");
@@ -437,14 +383,7 @@ fn azure_machine() -> Value {
         rest = after;
     }
     let length = |bytes: &[u8]| u16::try_from(bytes.len()).unwrap().to_be_bytes();
-    let quote = [
-        &length(&message)[..],
-        &message,
-        &[0, 0x14, 0, 0x0b],
-        &length(&signature),
-        &signature,
-    ]
-    .concat();
+    let quote = [&length(&message)[..], &message, &[0, 0x14, 0, 0x0b], &length(&signature), &signature].concat();
     let nonce = &message[4 + 2 + 2 + 34 + 2..][..32];
     serde_json::json!({
         "evidence": {
@@ -479,9 +418,7 @@ fn genuine_azure_tdx_vm_verifies() {
         ("tpmQuote", 20, Check::QuoteSignature),
     ] {
         let mut changed = json.clone();
-        let mut bytes = BASE64_STANDARD
-            .decode(changed["evidence"][part].as_str().unwrap())
-            .unwrap();
+        let mut bytes = BASE64_STANDARD.decode(changed["evidence"][part].as_str().unwrap()).unwrap();
         bytes[at] ^= 1;
         changed["evidence"][part] = BASE64_STANDARD.encode(bytes).into();
         assert_eq!(verify(&changed).unwrap_err().check, check, "{part}");
@@ -504,8 +441,5 @@ fn modified_parts_of_a_simulated_azure_vm_are_rejected() {
     assert_eq!(failed_check(|vm| vm.td_quote[100] ^= 1), Check::TdxSignature);
     assert_eq!(failed_check(|vm| vm.quote[10] ^= 1), Check::QuoteSignature);
     assert_eq!(failed_check(|vm| vm.nonce[0] ^= 1), Check::QuoteNonce);
-    assert_eq!(
-        failed_check(|vm| vm.pcrs.get_mut(&9).unwrap()[0] ^= 1),
-        Check::QuoteDigest
-    );
+    assert_eq!(failed_check(|vm| vm.pcrs.get_mut(&9).unwrap()[0] ^= 1), Check::QuoteDigest);
 }

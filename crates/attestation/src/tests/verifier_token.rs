@@ -53,30 +53,17 @@ fn policy_identifies_verifier_by_its_key() {
     let proven = verify(&token(&claims)).unwrap();
     assert_eq!(proven.bound.check_key_and_nonce(b"key", Some(&nonce)), Ok(()));
     let claims = &proven.claims;
-    assert!(
-        claims["verifier"].as_str().unwrap().starts_with("key:"),
-        "a name in the token counts nothing"
-    );
+    assert!(claims["verifier"].as_str().unwrap().starts_with("key:"), "a name in the token counts nothing");
     assert!(!claims.contains_key("verifier-nonce-bound"));
     assert_eq!(claims["submods.container.env"], r#"{"a":"1","b":"2"}"#);
-    assert_eq!(
-        (&claims["submods.container.args"], &claims["verifier-date"]),
-        (&json!("[]"), &json!(20_270_115))
-    );
+    assert_eq!((&claims["submods.container.args"], &claims["verifier-date"]), (&json!("[]"), &json!(20_270_115)));
     let is_met = |mut policy: Value| {
         policy["submods.container.image_digest"] = json!(["sha256:1"]);
         Policy::from_json(policy.as_object().unwrap()).unwrap().is_met(claims)
     };
-    assert!(is_met(
-        json!({"verifier": [claims["verifier"]], "dbgstat": ["disabled-since-boot"]})
-    ));
-    assert!(!is_met(
-        json!({"verifier": ["google-confidential-space"], "dbgstat": ["disabled-since-boot"]})
-    ));
-    assert!(
-        !is_met(json!({"dbgstat": ["disabled-since-boot"]})),
-        "every policy names the verifier"
-    );
+    assert!(is_met(json!({"verifier": [claims["verifier"]], "dbgstat": ["disabled-since-boot"]})));
+    assert!(!is_met(json!({"verifier": ["google-confidential-space"], "dbgstat": ["disabled-since-boot"]})));
+    assert!(!is_met(json!({"dbgstat": ["disabled-since-boot"]})), "every policy names the verifier");
 }
 
 #[test]
@@ -89,29 +76,19 @@ fn token_needs_valid_chain_to_identify_verifier_by_root() {
     expired.not_after = rcgen::date_time_ymd(2026, 1, 1);
     let expired = issuer.issue(expired);
     for (case, chain, expected) in [
-        (
-            "valid",
-            vec![&signer, &issuer, &root],
-            Ok(json!(format!("root:{}", root.certificate.id()))),
-        ),
+        ("valid", vec![&signer, &issuer, &root], Ok(json!(format!("root:{}", root.certificate.id())))),
         ("foreign leaf", vec![&foreign, &issuer, &root], Err(Check::TokenKey)),
         ("missing root", vec![&signer, &issuer], Err(Check::TokenKey)),
         ("expired leaf", vec![&expired, &issuer, &root], Err(Check::TokenKey)),
     ] {
-        let x5c: Value = chain
-            .iter()
-            .map(|link| BASE64_STANDARD.encode(link.certificate.der()))
-            .collect();
+        let x5c: Value = chain.iter().map(|link| BASE64_STANDARD.encode(link.certificate.der())).collect();
         let mut jwk = Value::Object(chain[0].key.public().to_jwk());
         jwk["x5c"] = x5c.clone();
-        for (place, header, keys) in [
-            ("header", json!({"alg": "ES384", "x5c": x5c}), None),
-            ("JWK", json!({"alg": "ES384"}), Some(jwk)),
-        ] {
+        for (place, header, keys) in
+            [("header", json!({"alg": "ES384", "x5c": x5c}), None), ("JWK", json!({"alg": "ES384"}), Some(jwk))]
+        {
             let parts = [header, json!({"iat": 1_800_000_000})];
-            let signed = parts
-                .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()))
-                .join(".");
+            let signed = parts.map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
             let signature = BASE64_URL_SAFE_NO_PAD.encode(chain[0].key.sign(signed.as_bytes()).unwrap());
             let result = verify(&VerifierToken::new(format!("{signed}.{signature}"), keys));
             let verifier = result.map(|proven| proven.claims["verifier"].clone());
@@ -143,11 +120,7 @@ fn verifier_can_have_several_keys_with_same_id() {
     let named = with(json!({"keys": [own]})).unwrap().claims["verifier"].clone();
     let mut unnamed = own.clone();
     unnamed["kid"] = Value::Null;
-    for keys in [
-        json!({"keys": [{"kid": "a"}, other, own]}),
-        json!([unnamed, own]),
-        own.clone(),
-    ] {
+    for keys in [json!({"keys": [{"kid": "a"}, other, own]}), json!([unnamed, own]), own.clone()] {
         assert_eq!(with(keys).unwrap().claims["verifier"], named);
     }
     assert_eq!(with(json!({"keys": [other]})).unwrap_err().check, Check::TokenSignature);

@@ -39,11 +39,8 @@ fn version_6_has_extended_firmware_versions() {
         };
         let snp = chip.verify(&mut report_with_version(family, 6, fill)).unwrap();
         let first = |tcb: Option<[u8; 32]>| tcb.map(|bytes| bytes[0]);
-        let found = [
-            snp.report.current_extended_tcb(),
-            snp.report.launch_extended_tcb(),
-            snp.report.committed_extended_tcb(),
-        ];
+        let found =
+            [snp.report.current_extended_tcb(), snp.report.launch_extended_tcb(), snp.report.committed_extended_tcb()];
         assert_eq!(found.map(first), [Some(3), Some(4), Some(5)]);
         assert!(snp.report.has_known_version());
         for at in [0x208, 0x21f, 0x280, 0x29f] {
@@ -52,11 +49,7 @@ fn version_6_has_extended_firmware_versions() {
         }
         for at in [0x220, 0x27f] {
             let report = report_with_version(family, 5, |bytes| bytes[at] = 1);
-            assert_eq!(
-                refusal(&chip, report),
-                Some(Check::ReportReserved),
-                "{family}: {at:#x} of version 5"
-            );
+            assert_eq!(refusal(&chip, report), Some(Check::ReportReserved), "{family}: {at:#x} of version 5");
         }
         let before = chip.verify(&mut report_with_version(family, 5, |_| ())).unwrap();
         assert_eq!(before.report.current_extended_tcb(), None);
@@ -72,9 +65,7 @@ fn known_fields_of_future_version_are_checked(origin: Origin) {
                 bytes[at] = 1;
             }
         };
-        let snp = chip
-            .verify(&mut report_with_version(family, FUTURE_VERSION, add))
-            .unwrap();
+        let snp = chip.verify(&mut report_with_version(family, FUTURE_VERSION, add)).unwrap();
         assert!(!snp.report.has_known_version());
         for (what, at, check) in [
             ("chip", 0x1a0, Check::ChainChipId),
@@ -108,9 +99,7 @@ fn policy_can_require_known_report_version() {
     let wanted = serde_json::json!({ claims::CONTAINER_REPORT_KNOWN: [true] });
     let policy = Policy::from_json(wanted.as_object().unwrap()).unwrap();
     for (version, is_met) in [(3, true), (6, true), (FUTURE_VERSION, false)] {
-        let snp = chip
-            .verify(&mut report_with_version(Family::Turin, version, |_| ()))
-            .unwrap();
+        let snp = chip.verify(&mut report_with_version(Family::Turin, version, |_| ())).unwrap();
         assert_eq!(policy.is_met(&claims::of_snp(&snp, None)), is_met, "version {version}");
     }
     assert!(Kind::Caci.has(claims::CONTAINER_REPORT_KNOWN) && Kind::Cvm.has(claims::MACHINE_REPORT_KNOWN));
@@ -119,45 +108,25 @@ fn policy_can_require_known_report_version() {
 #[test]
 fn rejection_identifies_chip_secret_vcek() {
     let mut bytes = report_with_version(Family::Turin, 6, |bytes| bytes[0x48] = 2 << 2);
-    let rejection = ChipChainBuilder::for_vcek(Family::Turin)
-        .make()
-        .verify(&mut bytes)
-        .unwrap_err();
+    let rejection = ChipChainBuilder::for_vcek(Family::Turin).make().verify(&mut bytes).unwrap_err();
     assert_eq!(rejection.check, Check::ReportSigningKey);
     assert!(rejection.found.starts_with("2 (a chip-secret VCEK"), "{rejection}");
     // Reports from Venice (model 0x50), the first CPU family with chip-secret VCEKs, are rejected because no root
     // certificate is built in for that family.
     let mut venice = report_with_version(Family::Turin, 6, |bytes| bytes[0x189] = 0x50);
-    let rejection = ChipChainBuilder::for_vcek(Family::Turin)
-        .make()
-        .verify(&mut venice)
-        .unwrap_err();
+    let rejection = ChipChainBuilder::for_vcek(Family::Turin).make().verify(&mut venice).unwrap_err();
     assert_eq!(rejection.check, Check::ChainFamily);
-    assert!(
-        rejection.found.contains("model 0x50, which is not supported"),
-        "{rejection}"
-    );
+    assert!(rejection.found.contains("model 0x50, which is not supported"), "{rejection}");
 }
 
 #[test]
 #[ignore = "needs $CGS_SAMPLES/attestation"]
 fn genuine_vlek_report_from_other_provider_is_accepted() {
-    let (report, chip) = (
-        external_sample("reports/vlek-report.bin"),
-        external_sample("reports/vlek.der"),
-    );
+    let (report, chip) = (external_sample("reports/vlek-report.bin"), external_sample("reports/vlek.der"));
     let mut chain = crypto::certificates_from_pem(&bare(Origin::Outside, "vlek").chain).unwrap();
     chain[0] = Certificate::from_der(&chip).unwrap();
     let chain = chain.iter().map(Certificate::to_pem).collect();
-    let evidence = Caci {
-        report,
-        chain,
-        uvm_endorsements: None,
-        endorsed_tcb: None,
-    };
+    let evidence = Caci { report, chain, uvm_endorsements: None, endorsed_tcb: None };
     let snp = verify(&Document::Caci(evidence)).unwrap().snp.unwrap();
-    assert_eq!(
-        (snp.report.version(), snp.chain.provider()),
-        (3, Some("CN=cc-us-east-2.amazonaws.com"))
-    );
+    assert_eq!((snp.report.version(), snp.chain.provider()), (3, Some("CN=cc-us-east-2.amazonaws.com")));
 }

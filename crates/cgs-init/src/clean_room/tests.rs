@@ -30,11 +30,7 @@ fn clean_room_refuses_another_service_or_contract() {
     let service = certificate();
     let disk = disk(&service, &minimal());
     assert!(sidecar_arguments(disk.path(), host_data(&service, None, "trial")).is_ok());
-    for launched in [
-        host_data(&certificate(), None, "trial"),
-        host_data(&service, None, "other"),
-        [0; 32],
-    ] {
+    for launched in [host_data(&certificate(), None, "trial"), host_data(&service, None, "other"), [0; 32]] {
         let refused = sidecar_arguments(disk.path(), launched);
         assert!(matches!(refused, Err(InitError::WrongHostData { .. })), "{refused:?}");
     }
@@ -94,10 +90,7 @@ fn host_values_cannot_become_sidecar_options() {
 #[test]
 fn d149_host_can_neither_add_nor_change_nor_remove_an_anchor() {
     let service = certificate();
-    let disk = disk(
-        &service,
-        &json!({"endpoints": ["https://node.example"], "contract": "trial"}),
-    );
+    let disk = disk(&service, &json!({"endpoints": ["https://node.example"], "contract": "trial"}));
     let anchors = [None, Some(&b"parties"[..]), Some(b"founder")];
     for stored in anchors {
         let file = service.to_pem() + &stored.map(anchor_pem::encode).unwrap_or_default();
@@ -105,10 +98,7 @@ fn d149_host_can_neither_add_nor_change_nor_remove_an_anchor() {
         let argument = format!("--service-cert-base64={}", BASE64_STANDARD.encode(&file));
         for measured in anchors {
             let arguments = sidecar_arguments(disk.path(), host_data(&service, measured, "trial"));
-            assert_eq!(
-                arguments.ok().map(|all| all.contains(&argument)),
-                (stored == measured).then_some(true)
-            );
+            assert_eq!(arguments.ok().map(|all| all.contains(&argument)), (stored == measured).then_some(true));
         }
     }
 }

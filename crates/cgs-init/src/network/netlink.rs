@@ -36,12 +36,7 @@ pub(super) struct RouteSocket(OwnedFd);
 impl RouteSocket {
     pub(super) fn open() -> io::Result<Self> {
         // The default protocol is `NETLINK_ROUTE`.
-        Ok(Self(socket_with(
-            AddressFamily::NETLINK,
-            SocketType::RAW,
-            SocketFlags::CLOEXEC,
-            None,
-        )?))
+        Ok(Self(socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, None)?))
     }
 
     pub(super) fn index_of(&self, interface: &str) -> Option<u32> {
@@ -69,11 +64,7 @@ impl Request {
     pub(super) fn add_address(index: u32, ip: Ipv4Addr, prefix_length: u8) -> Self {
         // `struct ifaddrmsg`: family, prefix length, flags, scope and index.
         let message = [[AF_INET, prefix_length, 0, RT_SCOPE_UNIVERSE], index.to_ne_bytes()];
-        Self::new(
-            RTM_NEWADDR,
-            &message,
-            &[(IFA_LOCAL, ip.octets()), (IFA_ADDRESS, ip.octets())],
-        )
+        Self::new(RTM_NEWADDR, &message, &[(IFA_LOCAL, ip.octets()), (IFA_ADDRESS, ip.octets())])
     }
 
     pub(super) fn add_default_route(index: u32, gateway: Ipv4Addr) -> Self {
@@ -83,11 +74,7 @@ impl Request {
             [RT_TABLE_MAIN, RTPROT_BOOT, RT_SCOPE_UNIVERSE, RTN_UNICAST],
             RTNH_F_ONLINK.to_ne_bytes(),
         ];
-        Self::new(
-            RTM_NEWROUTE,
-            &message,
-            &[(RTA_GATEWAY, gateway.octets()), (RTA_OIF, index.to_ne_bytes())],
-        )
+        Self::new(RTM_NEWROUTE, &message, &[(RTA_GATEWAY, gateway.octets()), (RTA_OIF, index.to_ne_bytes())])
     }
 
     /// Encodes a request. Every part is a multiple of four bytes long, so no padding is needed.
@@ -102,16 +89,7 @@ impl Request {
         let length = (HEADER_BYTES + body.len()) as u32;
         let flags = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE;
         // The sequence number and port are zero, because only one request is outstanding at a time.
-        Self(
-            [
-                &length.to_ne_bytes()[..],
-                &kind.to_ne_bytes(),
-                &flags.to_ne_bytes(),
-                &[0; 8],
-                &body,
-            ]
-            .concat(),
-        )
+        Self([&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &flags.to_ne_bytes(), &[0; 8], &body].concat())
     }
 }
 
@@ -119,10 +97,7 @@ impl Request {
 fn acknowledgement(response: &[u8]) -> io::Result<()> {
     let is_acknowledgement = response.get(4..6) == Some(&NLMSG_ERROR.to_ne_bytes()[..]);
     let code = response.get(HEADER_BYTES..).and_then(<[u8]>::first_chunk::<4>);
-    match code
-        .filter(|_| is_acknowledgement)
-        .map(|code| i32::from_ne_bytes(*code))
-    {
+    match code.filter(|_| is_acknowledgement).map(|code| i32::from_ne_bytes(*code)) {
         Some(0) => Ok(()),
         Some(code) => Err(io::Error::from_raw_os_error(code.saturating_neg())),
         None => Err(io::Error::other("the kernel did not acknowledge the request")),

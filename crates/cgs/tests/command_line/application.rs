@@ -1,10 +1,6 @@
 //! Command-line tests for an accepted contract's policies, secrets, keys, consent and activity.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 mod documents;
 mod policies;
@@ -54,11 +50,7 @@ fn contract_party_can_be_transferred_to_new_member() {
     assert_eq!(asked["waitingFor"], json!(["ada"]), "the new member agrees as well");
     let proposal = asked["proposal"]["proposalId"].as_str().unwrap();
     ada.run_line(&format!("proposal show {proposal}")).expect_exit(0);
-    assert!(
-        ada.run_line(&format!("proposal vote {proposal} --accept"))
-            .expect_exit(0)
-            .contains("is Accepted")
-    );
+    assert!(ada.run_line(&format!("proposal vote {proposal} --accept")).expect_exit(0).contains("is Accepted"));
     let terms = ada.run_json("contract show trial")["termsStatus"]["terms"].clone();
     assert_eq!(terms["parties"], json!([ada.run_json("member show ada")["memberId"]]));
 }
@@ -69,46 +61,24 @@ fn consent_is_withdrawn_immediately_and_can_be_restored() {
     let room = CleanRoom::connect(&node);
     assert!(room.may_run("trial"));
     let withdrawn = person.run_line("consent withdraw trial").expect_exit(0);
-    assert!(
-        withdrawn.contains("are not allowed to use trial") && withdrawn.contains("disabled by"),
-        "{withdrawn}"
-    );
+    assert!(withdrawn.contains("are not allowed to use trial") && withdrawn.contains("disabled by"), "{withdrawn}");
     assert!(withdrawn.contains("acting as member0 on "), "{withdrawn}");
     assert!(!room.may_run("trial"));
     assert_eq!(person.run_json("consent show trial")["consent"], false);
-    assert!(
-        person
-            .run_line("consent give trial")
-            .expect_exit(0)
-            .contains("all parties consent")
-    );
+    assert!(person.run_line("consent give trial").expect_exit(0).contains("all parties consent"));
     assert!(room.may_run("trial"));
-    assert!(
-        person
-            .run_line("consent withdraw other")
-            .expect_exit(4)
-            .contains("cgs contract")
-    );
+    assert!(person.run_line("consent withdraw other").expect_exit(4).contains("cgs contract"));
 }
 
 #[test]
 fn events_and_releases_are_listed_and_followed_across_restart() {
     let (_scratch, mut node, person) = with_policy();
     assert!(
-        person
-            .run_line("event list trial")
-            .expect_exit(0)
-            .contains("no matching events have been recorded for trial")
+        person.run_line("event list trial").expect_exit(0).contains("no matching events have been recorded for trial")
     );
-    let mut follower = person.command(&[
-        "event", "follow", "trial", "--scope", "run", "--from", "1", "--count", "2",
-    ]);
-    let mut follower = follower
-        .args(["--output", "json"])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut follower = person.command(&["event", "follow", "trial", "--scope", "run", "--from", "1", "--count", "2"]);
+    let mut follower =
+        follower.args(["--output", "json"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
     let mut next = || serde_json::from_str::<Value>(&lines.next().unwrap().unwrap()).unwrap()["data"].clone();
     CleanRoom::connect(&node).report("trial", "run", &json!({"rows": 1}));
@@ -126,28 +96,15 @@ fn events_and_releases_are_listed_and_followed_across_restart() {
     let later = person.run_json(&format!("event list trial --scope run --from {second}"));
     assert_eq!(later.as_array().unwrap().len(), 1);
     assert!(
-        person
-            .run_line("event list trial --scope run")
-            .expect_exit(0)
-            .contains("2025-10-09T08:53:20.000Z  run/trial")
+        person.run_line("event list trial --scope run").expect_exit(0).contains("2025-10-09T08:53:20.000Z  run/trial")
     );
     room.may_run("trial");
-    let released = person
-        .run_line("release follow trial --from 1 --count 1")
-        .expect_exit(0);
+    let released = person.run_line("release follow trial --from 1 --count 1").expect_exit(0);
     assert!(released.contains("contract  consent execution"), "{released}");
     for follow in ["event follow trail", "release follow trail"] {
-        assert!(
-            person.run_line(follow).expect_exit(4).contains("cgs contract list"),
-            "nothing would ever come"
-        );
+        assert!(person.run_line(follow).expect_exit(4).contains("cgs contract list"), "nothing would ever come");
     }
-    assert!(
-        person
-            .run_line("event list trial --scope a&b")
-            .expect_exit(2)
-            .contains("scope")
-    );
+    assert!(person.run_line("event list trial --scope a&b").expect_exit(2).contains("scope"));
 }
 
 #[test]
@@ -155,40 +112,15 @@ fn service_keys_are_enabled_generated_and_exported() {
     let (_scratch, node, person) = with_policy();
     let early = person.run_line("oidc export site").expect_exit(1);
     assert!(early.contains("cgs oidc issuer set URL"), "{early}");
-    assert!(
-        person
-            .run_line("oidc rotate")
-            .expect_exit(1)
-            .contains("cgs oidc enable")
-    );
+    assert!(person.run_line("oidc rotate").expect_exit(1).contains("cgs oidc enable"));
     let enabled = person.run_json("oidc enable --vote");
     let kid = enabled["key"]["kid"].as_str().unwrap().to_owned();
     assert!(kid.ends_with("-1"), "{enabled:#}");
-    assert!(
-        person
-            .run_line("oidc enable")
-            .expect_exit(1)
-            .contains("cgs oidc rotate")
-    );
+    assert!(person.run_line("oidc enable").expect_exit(1).contains("cgs oidc rotate"));
     person.decide("oidc issuer set https://tokens.example/cgs");
-    assert!(
-        person
-            .run_line("oidc issuer set http://tokens.example --vote")
-            .expect_exit(1)
-            .contains("https://")
-    );
-    assert!(
-        person
-            .run_line("oidc issuer show")
-            .expect_exit(0)
-            .contains("https://tokens.example/cgs")
-    );
-    assert!(
-        person
-            .run_line("oidc issuer set https://t.example --my-tenant")
-            .expect_exit(4)
-            .contains("tenant")
-    );
+    assert!(person.run_line("oidc issuer set http://tokens.example --vote").expect_exit(1).contains("https://"));
+    assert!(person.run_line("oidc issuer show").expect_exit(0).contains("https://tokens.example/cgs"));
+    assert!(person.run_line("oidc issuer set https://t.example --my-tenant").expect_exit(4).contains("tenant"));
     person.run_json("oidc rotate --vote");
     let export = person.run_json("oidc export site");
     assert_eq!(export["issuer"], "https://tokens.example/cgs");
@@ -208,50 +140,26 @@ fn service_keys_are_enabled_generated_and_exported() {
         "{rotated}"
     );
     person.run_json("oidc export site");
-    let kids: Vec<_> = site("keys")["keys"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|key| key["kid"].clone())
-        .collect();
+    let kids: Vec<_> = site("keys")["keys"].as_array().unwrap().iter().map(|key| key["kid"].clone()).collect();
     assert!(kids.len() == 2 && kids[1].as_str().unwrap().ends_with("-3"), "{kids:?}");
     let shown = person.run_line("oidc show").expect_exit(0);
-    assert!(
-        shown.contains("RS256") && shown.contains("1800 seconds") && shown.contains("next key"),
-        "{shown}"
-    );
+    assert!(shown.contains("RS256") && shown.contains("1800 seconds") && shown.contains("next key"), "{shown}");
     assert_eq!(person.run_json("oidc show")["nextKey"]["kid"], kids[1]);
-    assert!(
-        person
-            .run_line("oidc set token-algorithm HS256")
-            .expect_exit(2)
-            .contains("RS256")
-    );
+    assert!(person.run_line("oidc set token-algorithm HS256").expect_exit(2).contains("RS256"));
     check_signing_key_and_certificate_authority(&person);
     drop(node);
 }
 
 fn check_signing_key_and_certificate_authority(person: &TestUser) {
-    assert!(
-        person
-            .run_line("signing show")
-            .expect_exit(1)
-            .contains("cgs signing enable")
-    );
+    assert!(person.run_line("signing show").expect_exit(1).contains("cgs signing enable"));
     person.run_json("signing enable --vote");
     let key = person.run_line("signing show").expect_exit(0);
     person.run_json("signing rotate --vote");
-    assert!(
-        key.contains("BEGIN PUBLIC KEY") && key != person.run_line("signing show").expect_exit(0),
-        "{key}"
-    );
+    assert!(key.contains("BEGIN PUBLIC KEY") && key != person.run_line("signing show").expect_exit(0), "{key}");
     person.run_line("signing generate-key").expect_exit(0);
 
     for early in ["ca show trial", "ca rotate trial"] {
-        assert!(
-            person.run_line(early).expect_exit(1).contains("cgs ca enable trial"),
-            "{early}"
-        );
+        assert!(person.run_line(early).expect_exit(1).contains("cgs ca enable trial"), "{early}");
     }
     person.run_json("ca enable trial --vote");
     let certificate = person.run_line("ca show trial").expect_exit(0);
@@ -263,51 +171,28 @@ fn check_signing_key_and_certificate_authority(person: &TestUser) {
     person.run_json("ca rotate trial --compromised --vote");
     let new = person.run_line("ca show trial").expect_exit(0);
     assert_eq!(new.matches("BEGIN CERTIFICATE").count(), 1, "{new}");
-    assert!(
-        person
-            .run_line("ca enable other")
-            .expect_exit(4)
-            .contains("cgs contract list")
-    );
+    assert!(person.run_line("ca enable other").expect_exit(4).contains("cgs contract list"));
 }
 
 #[test]
 fn options_are_enabled_and_disabled_by_proposal() {
     let (_scratch, _node, person) = with_contract();
-    assert_eq!(
-        person.run_json("option show logging --contract trial")["status"],
-        "disabled"
-    );
+    assert_eq!(person.run_json("option show logging --contract trial")["status"], "disabled");
     person.decide("option enable logging --contract trial");
-    assert_eq!(
-        person.run_json("option show logging --contract trial")["status"],
-        "enabled"
-    );
+    assert_eq!(person.run_json("option show logging --contract trial")["status"], "enabled");
     let disabled = person.run_json("option disable logging --contract trial");
     assert_eq!(disabled["proposal"]["proposalState"], "Accepted", "without a vote");
     let option = "autoapprove-cleanroompolicy-proposal";
     person.decide(&format!("option enable {option}"));
-    assert!(
-        person
-            .run_line(&format!("option show {option}"))
-            .expect_exit(0)
-            .contains("is enabled")
-    );
-    assert!(
-        person
-            .run_line("option enable logging")
-            .expect_exit(2)
-            .contains("--contract")
-    );
+    assert!(person.run_line(&format!("option show {option}")).expect_exit(0).contains("is enabled"));
+    assert!(person.run_line("option enable logging").expect_exit(2).contains("--contract"));
     person.run_line("option show nothing").expect_exit(4);
 }
 
 /// Creates and accepts a user document under the contract `trial`, with the only member as its approver.
 fn accept_document(person: &TestUser, id: &str, data: &Value) {
     person.write("document.json", data);
-    person.run_json(&format!(
-        "user-document create {id} --contract trial --file document.json --approver member0"
-    ));
+    person.run_json(&format!("user-document create {id} --contract trial --file document.json --approver member0"));
     person.run_json(&format!("user-document propose {id}"));
     person.run_json(&format!("user-document vote {id} --accept"));
 }
@@ -316,11 +201,7 @@ fn accept_document(person: &TestUser, id: &str, data: &Value) {
 fn consent_show_lists_withdrawn_tables_and_analyses() {
     let (_scratch, _node, person) = with_contract();
     accept_document(&person, "trial.claims", &json!({"table": {}}));
-    accept_document(
-        &person,
-        "trial.wards",
-        &json!({"analysis": {"language": "sql", "text": "select 1"}}),
-    );
+    accept_document(&person, "trial.wards", &json!({"analysis": {"language": "sql", "text": "select 1"}}));
     let show = || person.run_line("consent show trial").expect_exit(0);
     assert!(!show().contains("NOT"));
     // Withdrawing consent for the whole contract must not be shown as a withdrawal for each of its documents.
@@ -331,15 +212,9 @@ fn consent_show_lists_withdrawn_tables_and_analyses() {
         assert!(!show().contains(id));
         person.run_json(&format!("consent withdraw trial --document {id}"));
         let shown = show();
-        assert!(
-            shown.contains(&format!("the {kind} {id}: consent was withdrawn by member0")),
-            "{shown}"
-        );
+        assert!(shown.contains(&format!("the {kind} {id}: consent was withdrawn by member0")), "{shown}");
     }
-    assert_eq!(
-        person.run_json("consent show trial"),
-        json!({"consent": true, "reason": null})
-    );
+    assert_eq!(person.run_json("consent show trial"), json!({"consent": true, "reason": null}));
 }
 
 #[test]
@@ -358,11 +233,7 @@ fn analyses_are_listed_with_their_titles() {
     );
     person.run_json("user-document create trial.draft --contract trial --file document.json");
     let said = ask();
-    assert!(
-        said.trim_end()
-            .ends_with(r#"approved analyses in trial are: trial.wards ("Patients by ward")"#),
-        "{said}"
-    );
+    assert!(said.trim_end().ends_with(r#"approved analyses in trial are: trial.wards ("Patients by ward")"#), "{said}");
     for command in ["user-document list", "ask trial wards", "question list trial"] {
         let said = person.run_line(command).expect_exit(0);
         assert!(said.contains("Patients by ward"), "{command}: {said}");
@@ -378,11 +249,7 @@ fn data_grant_lists_remaining_steps() {
     let missing = || {
         let said = person.run_line("data grant trial patients").expect_exit(0);
         assert!(said.contains("_patients ENCRYPTED_FILE"), "{said}");
-        assert_ne!(
-            said.contains("can now decrypt"),
-            said.contains("cannot use it yet"),
-            "{said}"
-        );
+        assert_ne!(said.contains("can now decrypt"), said.contains("cannot use it yet"), "{said}");
         ["cannot use it yet", "contract propose trial", "policy propose trial"].map(|step| said.contains(step))
     };
     assert_eq!(missing(), [true, true, true]);
@@ -439,21 +306,11 @@ fn data_open_after_withdrawal_exits_with_4_and_names_member() {
     }
     let evidence = genuine("caci/encryption/attestation.json");
     let mut command = person.command(&["sidecar", "--port", "0", "--contract", "trial", "--endpoint", &node.url]);
-    command.args([
-        "--service-cert",
-        "node/service_cert.pem",
-        "--attestation-report",
-        &evidence,
-    ]);
+    command.args(["--service-cert", "node/service_cert.pem", "--attestation-report", &evidence]);
     let mut sidecar = ChildGuard(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
     let mut log = BufReader::new(sidecar.0.stderr.take().unwrap()).lines();
-    let address = log
-        .find_map(|line| Some(line.unwrap().split_once("is at http://")?.1.to_owned()))
-        .unwrap();
-    let open = format!(
-        "data open member0/patients patients.csv.age --to - --sidecar {}",
-        address.trim()
-    );
+    let address = log.find_map(|line| Some(line.unwrap().split_once("is at http://")?.1.to_owned())).unwrap();
+    let open = format!("data open member0/patients patients.csv.age --to - --sidecar {}", address.trim());
     assert!(person.run_line(&open).expect_exit(0).contains("row"));
     person.run_json("consent withdraw trial");
     let refused = person.run_line(&open).expect_exit(4);

@@ -1,10 +1,6 @@
 //! Tests `cgs attestation verify` with genuine and tampered evidence.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{
     fs,
@@ -44,12 +40,7 @@ fn sample(origin: Origin, name: &str) -> String {
 }
 
 fn outcomes(json: &Value) -> Vec<&str> {
-    json["checks"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|check| check["outcome"].as_str().unwrap())
-        .collect()
+    json["checks"].as_array().unwrap().iter().map(|check| check["outcome"].as_str().unwrap()).collect()
 }
 
 fn genuine_evidence_verifies_in_every_format(origin: Origin) {
@@ -66,51 +57,24 @@ fn genuine_evidence_verifies_in_every_format(origin: Origin) {
         canned["report"]["snpCvm"].take()
     };
     for (arguments, platform, claim) in [
-        (
-            genuine("caci/encryption/attestation.json"),
-            "snp-caci",
-            "uvm_endorsements-feed",
-        ),
+        (genuine("caci/encryption/attestation.json"), "snp-caci", "uvm_endorsements-feed"),
         (sample(origin, "cvm/encryption/attestation.json"), "snp-cvm", "pcr23"),
+        (place.write("wire.json", wire.to_string()).to_owned(), "snp-caci", "x-ms-sevsnpvm-hostdata"),
+        (place.write("machine.json", machine.to_string()).to_owned(), "snp-cvm", "pcr0"),
         (
-            place.write("wire.json", wire.to_string()).to_owned(),
-            "snp-caci",
-            "x-ms-sevsnpvm-hostdata",
-        ),
-        (
-            place.write("machine.json", machine.to_string()).to_owned(),
-            "snp-cvm",
-            "pcr0",
-        ),
-        (
-            format!(
-                "{} --chain {}",
-                sample(origin, "genoa/report.bin"),
-                sample(origin, "genoa/chain.pem")
-            ),
+            format!("{} --chain {}", sample(origin, "genoa/report.bin"), sample(origin, "genoa/chain.pem")),
             "snp-caci",
             "x-ms-ver",
         ),
         (
-            format!(
-                "{} --chain {}",
-                sample(origin, "vlek/report.bin"),
-                sample(origin, "vlek/chain.pem")
-            ),
+            format!("{} --chain {}", sample(origin, "vlek/report.bin"), sample(origin, "vlek/chain.pem")),
             "snp-caci",
             "x-ms-ver",
         ),
     ] {
         let json = place.verify(&format!("{arguments} --output json")).json(0);
-        assert_eq!(
-            (&json["verified"], &json["platform"]),
-            (&json!(true), &json!(platform)),
-            "{arguments}"
-        );
-        assert!(
-            outcomes(&json).iter().all(|outcome| *outcome == "passed"),
-            "{arguments}"
-        );
+        assert_eq!((&json["verified"], &json["platform"]), (&json!(true), &json!(platform)), "{arguments}");
+        assert!(outcomes(&json).iter().all(|outcome| *outcome == "passed"), "{arguments}");
         assert!(json["claims"].get(claim).is_some(), "{arguments}: {json}");
         assert!(json.get("policy").is_none() && json.get("key").is_none());
     }
@@ -121,18 +85,9 @@ fn text_output_includes_checks_cpu_and_claims(origin: Origin) {
     let place = VerifyFixture::new();
     let evidence = genuine("caci/encryption/attestation.json");
     let brief = place.verify(&evidence).expect_exit(0);
-    assert!(
-        brief.starts_with("verdict:   verified\n") && brief.contains("uvm_endorsements-svn:"),
-        "{brief}"
-    );
-    assert!(
-        !brief.contains("report.signature") && !brief.contains("ARK-Milan"),
-        "{brief}"
-    );
-    assert!(
-        brief.contains("chip:") && brief.contains("(db18000000000004)"),
-        "{brief}"
-    );
+    assert!(brief.starts_with("verdict:   verified\n") && brief.contains("uvm_endorsements-svn:"), "{brief}");
+    assert!(!brief.contains("report.signature") && !brief.contains("ARK-Milan"), "{brief}");
+    assert!(brief.contains("chip:") && brief.contains("(db18000000000004)"), "{brief}");
     let text = place.verify(&format!("{evidence} --verbose")).expect_exit(0);
     for part in [
         "verdict:   verified\n",
@@ -171,22 +126,12 @@ fn tdx_quote_collateral_is_fetched(origin: Origin) {
         let (mut stream, _) = listener.accept().unwrap();
         let mut request = [0; 1024];
         let length = stream.read(&mut request).unwrap();
-        stream
-            .write_all(b"HTTP/1.1 404 x\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")
-            .unwrap();
+        stream.write_all(b"HTTP/1.1 404 x\r\nconnection: close\r\ncontent-length: 0\r\n\r\n").unwrap();
         String::from_utf8_lossy(&request[..length]).into_owned()
     });
     let text = place.verify(&format!("{quote} --collateral {url}")).expect_exit(1);
-    assert!(
-        text.contains("failed to fetch collateral from Intel") && text.contains("404"),
-        "{text}"
-    );
-    assert!(
-        service
-            .join()
-            .unwrap()
-            .starts_with("GET /tdx/certification/v4/tcb?fmspc=")
-    );
+    assert!(text.contains("failed to fetch collateral from Intel") && text.contains("404"), "{text}");
+    assert!(service.join().unwrap().starts_with("GET /tdx/certification/v4/tcb?fmspc="));
 }
 test_each_origin!(tdx_quote_collateral_is_fetched);
 
@@ -197,30 +142,15 @@ fn failed_check_is_explained_and_stops_verification(origin: Origin) {
     let changed = place.write("changed.bin", &report);
     let arguments = format!("{changed} --chain {}", sample(origin, "genoa/chain.pem"));
     let text = place.verify(&arguments).expect_exit(14);
-    assert!(
-        text.contains("NOT VERIFIED: SEV-SNP: Chip certificate (VCEK) did not sign this attestation"),
-        "{text}"
-    );
-    assert!(
-        text.contains("✗ report.signature") && !text.contains("\nclaims\n"),
-        "{text}"
-    );
+    assert!(text.contains("NOT VERIFIED: SEV-SNP: Chip certificate (VCEK) did not sign this attestation"), "{text}");
+    assert!(text.contains("✗ report.signature") && !text.contains("\nclaims\n"), "{text}");
     let json = place.verify(&format!("{arguments} --output json")).json(14);
     assert_eq!(json["verified"], false);
     let outcomes = outcomes(&json);
     assert_eq!((outcomes[0], *outcomes.last().unwrap()), ("passed", "failed"));
-    let json = place
-        .verify(&format!(
-            "{changed} --chain {} --output json",
-            sample(origin, "vlek/chain.pem")
-        ))
-        .json(14);
-    let failed: Vec<&Value> = json["checks"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .filter(|check| check["outcome"] == "failed")
-        .collect();
+    let json = place.verify(&format!("{changed} --chain {} --output json", sample(origin, "vlek/chain.pem"))).json(14);
+    let failed: Vec<&Value> =
+        json["checks"].as_array().unwrap().iter().filter(|check| check["outcome"] == "failed").collect();
     assert_eq!((failed.len(), &failed[0]["check"]), (1, &json!("chain.family")));
     assert!(self::outcomes(&json).ends_with(&["failed", "not reached", "not reached", "not reached", "not reached"]));
     assert!(json.get("claims").is_none() && json.get("processor").is_none());
@@ -238,10 +168,7 @@ fn malformed_evidence_is_reported(origin: Origin) {
     ] {
         let file = place.write("odd", content);
         let text = place.verify(file).expect_exit(14);
-        assert!(
-            text.contains("✗ document.format") && text.contains(part),
-            "{part}: {text}"
-        );
+        assert!(text.contains("✗ document.format") && text.contains(part), "{part}: {text}");
     }
     let bare = sample(origin, "genoa/report.bin");
     assert!(place.verify(&bare).expect_exit(1).contains("with --chain"));
@@ -251,10 +178,7 @@ fn malformed_evidence_is_reported(origin: Origin) {
     assert!(place.verify(large).expect_exit(1).contains("larger than"));
     let unprotected = json!({"measurement": "m", "host_data": "00".repeat(32), "report_data": ""}).to_string();
     let text = place.verify(place.write("virtual.json", unprotected)).expect_exit(14);
-    assert!(
-        text.contains("✗ virtual.allowed") && text.contains("platform:  virtual"),
-        "{text}"
-    );
+    assert!(text.contains("✗ virtual.allowed") && text.contains("platform:  virtual"), "{text}");
 }
 test_each_origin!(malformed_evidence_is_reported);
 
@@ -268,10 +192,7 @@ fn a_policy_is_explained_claim_by_claim() {
     let bad = json!({"x-ms-sevsnpvm-hostdata": ["ab", "cd"], "x-ms-sevsnpvm-vmpl": [0], "other": []});
     let bad = place.write("bad.json", json!({"type": "add", "claims": bad}).to_string());
     let text = place.verify(&format!("{evidence} --policy {good}")).expect_exit(0);
-    assert!(
-        text.contains("policy: met") && text.contains("✓ uvm_endorsements-svn: \"103\""),
-        "{text}"
-    );
+    assert!(text.contains("policy: met") && text.contains("✓ uvm_endorsements-svn: \"103\""), "{text}");
     let text = place.verify(&format!("{evidence} --policy {bad}")).expect_exit(13);
     for part in [
         "verdict:   verified, but the evidence does NOT match",
@@ -282,28 +203,16 @@ fn a_policy_is_explained_claim_by_claim() {
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
-    let json = place
-        .verify(&format!("{evidence} --policy {bad} --policy {good} --output json"))
-        .json(0);
-    assert_eq!(
-        (&json["policy"]["met"], &json["policy"]["closest"]),
-        (&json!(true), &json!("good.json"))
-    );
+    let json = place.verify(&format!("{evidence} --policy {bad} --policy {good} --output json")).json(0);
+    assert_eq!((&json["policy"]["met"], &json["policy"]["closest"]), (&json!(true), &json!("good.json")));
     let empty = place.write("empty.json", "{}");
-    let text = place
-        .verify(&format!("{evidence} --policy {bad} --policy {empty}"))
-        .expect_exit(13);
+    let text = place.verify(&format!("{evidence} --policy {bad} --policy {empty}")).expect_exit(13);
     assert!(
         text.contains("bad.json: NOT met (closest match)") && text.contains("empty.json: can never be met"),
         "{text}"
     );
     let odd = place.write("odd.json", r#"{"a": 1}"#);
-    assert!(
-        place
-            .verify(&format!("{evidence} --policy {odd}"))
-            .expect_exit(1)
-            .contains("\"a\"")
-    );
+    assert!(place.verify(&format!("{evidence} --policy {odd}")).expect_exit(1).contains("\"a\""));
 }
 
 #[test]
@@ -324,23 +233,12 @@ fn key_binding_requires_exact_match() {
     let container = genuine("caci/encryption/attestation.json");
     let machine = genuine("simulated/cvm/encryption/attestation.json");
     let key = |name: &str| genuine(&format!("{name}/encryption/pub_key.pem"));
-    let text = place
-        .verify(&format!("{container} --key {}", key("caci")))
-        .expect_exit(0);
+    let text = place.verify(&format!("{container} --key {}", key("caci"))).expect_exit(0);
     assert!(text.contains("✓ bound"), "{text}");
-    place
-        .verify(&format!("{machine} --key {}", key("simulated/cvm")))
-        .expect_exit(0);
-    let text = place
-        .verify(&format!("{container} --key {}", key("simulated/cvm")))
-        .expect_exit(13);
-    assert!(
-        text.contains("Attestation report_data value did not match calculated value."),
-        "{text}"
-    );
-    let json = place
-        .verify(&format!("{machine} --key {} --output json", key("caci")))
-        .json(13);
+    place.verify(&format!("{machine} --key {}", key("simulated/cvm"))).expect_exit(0);
+    let text = place.verify(&format!("{container} --key {}", key("simulated/cvm"))).expect_exit(13);
+    assert!(text.contains("Attestation report_data value did not match calculated value."), "{text}");
+    let json = place.verify(&format!("{machine} --key {} --output json", key("caci"))).json(13);
     assert_eq!(
         json["key"],
         json!({"bound": false, "reason": "Attestation runtimeClaims user-data value did not match calculated value."})

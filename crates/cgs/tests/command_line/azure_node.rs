@@ -1,10 +1,6 @@
 //! Tests `cgs deployment node`.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::fs;
 
@@ -43,10 +39,7 @@ fn host_data_needs_only_the_images_file_and_invalid_input_writes_nothing() {
         assert!(!read(file.as_str().unwrap()).is_empty());
     }
     let printed = person.run_line("deployment node --release-images images.json");
-    assert!(
-        printed.out.contains(&format!("--expect-host-data {host_data}")),
-        "{printed:?}"
-    );
+    assert!(printed.out.contains(&format!("--expect-host-data {host_data}")), "{printed:?}");
 }
 
 #[test]

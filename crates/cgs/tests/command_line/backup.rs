@@ -21,20 +21,13 @@ fn new_chunk(me: &TestUser) {
 fn backup_is_incremental_and_verifies() {
     let (scratch, _node, me) = open_service();
     let first = me.run_json("node backup copy");
-    assert_eq!(
-        first["files"][0].as_str().unwrap().split('-').next(),
-        Some("ledger_1"),
-        "{first:#}"
-    );
+    assert_eq!(first["files"][0].as_str().unwrap().split('-').next(), Some("ledger_1"), "{first:#}");
     let hint = me.run_line("node backup copy").expect_exit(0);
     assert!(hint.contains("the backup in") && !hint.contains("cron"), "{hint}");
 
     // Add transactions to the chunk that the node is still writing.
     me.write("trial.json", &json!({"text": "§ 1"}));
-    let version = me.run_json("contract create trial --file trial.json")["version"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let version = me.run_json("contract create trial --file trial.json")["version"].as_str().unwrap().to_owned();
     let grown = me.run_json("node backup copy");
     assert_ne!(grown["verified"], first["verified"]);
     let shown = me.run_line("ledger show copy/ledger --table contracts").expect_exit(0);
@@ -44,19 +37,11 @@ fn backup_is_incremental_and_verifies() {
     // chunk, plus later ones.
     new_chunk(&me);
     let last = me.run_json("node backup copy");
-    assert!(
-        last["files"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .any(|file| file.as_str().unwrap().ends_with(".committed"))
-    );
-    let verified = me
-        .run_line("ledger verify copy/ledger --service-cert node/service_cert.pem --strict")
-        .expect_exit(0);
+    assert!(last["files"].as_array().unwrap().iter().any(|file| file.as_str().unwrap().ends_with(".committed")));
+    let verified =
+        me.run_line("ledger verify copy/ledger --service-cert node/service_cert.pem --strict").expect_exit(0);
     assert!(verified.contains(last["verified"].as_str().unwrap()), "{verified}");
-    me.run_line("audit report copy/ledger --service-cert node/service_cert.pem")
-        .expect_exit(0);
+    me.run_line("audit report copy/ledger --service-cert node/service_cert.pem").expect_exit(0);
     let incoming = fs::read_dir(scratch.path().join("copy/incoming")).unwrap().count();
     assert_eq!(incoming, 0, "nothing is left behind");
 }
@@ -66,27 +51,16 @@ fn interrupted_download_is_resumed_or_restarted() {
     let (scratch, _node, me) = open_service();
     new_chunk(&me);
     let name = |entry: fs::DirEntry| entry.file_name().into_string().unwrap();
-    let mut chunks = fs::read_dir(scratch.path().join("node/ledger"))
-        .unwrap()
-        .map(|entry| name(entry.unwrap()));
+    let mut chunks = fs::read_dir(scratch.path().join("node/ledger")).unwrap().map(|entry| name(entry.unwrap()));
     let first = chunks.find(|name| name.starts_with("ledger_1-")).unwrap();
     let whole = fs::read(scratch.path().join("node/ledger").join(&first)).unwrap();
-    for (directory, part) in [
-        ("good", whole[..whole.len() / 2].to_vec()),
-        ("bad", vec![7; whole.len() / 2]),
-    ] {
+    for (directory, part) in [("good", whole[..whole.len() / 2].to_vec()), ("bad", vec![7; whole.len() / 2])] {
         me.run_line(&format!("node backup {directory}")).expect_exit(0);
         let copy = scratch.path().join(directory);
-        fs::read_dir(copy.join("ledger"))
-            .unwrap()
-            .for_each(|file| fs::remove_file(file.unwrap().path()).unwrap());
+        fs::read_dir(copy.join("ledger")).unwrap().for_each(|file| fs::remove_file(file.unwrap().path()).unwrap());
         fs::write(copy.join("incoming").join(&first), part).unwrap();
         me.run_line(&format!("node backup {directory}")).expect_exit(0);
-        assert_eq!(
-            fs::read(copy.join("ledger").join(&first)).unwrap(),
-            whole,
-            "{directory}"
-        );
+        assert_eq!(fs::read(copy.join("ledger").join(&first)).unwrap(), whole, "{directory}");
     }
 }
 
@@ -99,9 +73,7 @@ fn damaged_backup_files_are_reported_and_refetched() {
     new_chunk(&me);
     me.run_line("node backup copy").expect_exit(0);
     let copy = scratch.path().join("copy");
-    let names = fs::read_dir(copy.join("ledger"))
-        .unwrap()
-        .map(|file| file.unwrap().file_name().into_string().unwrap());
+    let names = fs::read_dir(copy.join("ledger")).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
     let mut complete: Vec<_> = names.filter(|name| name.ends_with(".committed")).collect();
     complete.sort_by_key(|name| name.len());
     let first = complete.first().unwrap();
@@ -127,13 +99,9 @@ fn damaged_backup_files_are_reported_and_refetched() {
             let is_named = restored.contains("backup was damaged") && restored.contains(name.as_str());
             // The damage must be reported, with one exception: without a manifest, a backup that is missing its last
             // file is indistinguishable from an intact, older backup.
-            assert!(
-                is_named || (!has_manifest && damage.is_none() && name == last),
-                "{name}, {damage:?}: {restored}"
-            );
+            assert!(is_named || (!has_manifest && damage.is_none() && name == last), "{name}, {damage:?}: {restored}");
             assert_eq!(fs::read(&file).unwrap(), whole, "{name}, {damage:?}");
-            me.run_line("ledger verify copy --service-cert node/service_cert.pem --strict")
-                .expect_exit(0);
+            me.run_line("ledger verify copy --service-cert node/service_cert.pem --strict").expect_exit(0);
             let again = me.run_line("node backup copy").expect_exit(0);
             assert!(!again.contains("damaged"), "{again}");
         }
@@ -147,10 +115,7 @@ fn node_is_reported_damaged_only_if_backup_is_intact() {
     me.run_line("node backup copy").expect_exit(0);
     let names = fs::read_dir(scratch.path().join("copy/ledger")).unwrap();
     let names = names.map(|file| file.unwrap().file_name().into_string().unwrap());
-    let name = names
-        .filter(|name| name.ends_with(".committed"))
-        .max_by_key(String::len)
-        .unwrap();
+    let name = names.filter(|name| name.ends_with(".committed")).max_by_key(String::len).unwrap();
     let ours = scratch.path().join("copy/ledger").join(&name);
     let theirs = node.directory.join("ledger").join(&name);
     let whole = fs::read(&theirs).unwrap();
@@ -158,10 +123,7 @@ fn node_is_reported_damaged_only_if_backup_is_intact() {
     changed[whole.len() / 2] ^= 1;
     fs::write(&theirs, &changed).unwrap();
     let blamed = me.run_line("node backup copy").expect_exit(14);
-    assert!(
-        blamed.contains("the node's") && blamed.contains("All files in the backup are intact"),
-        "{blamed}"
-    );
+    assert!(blamed.contains("the node's") && blamed.contains("All files in the backup are intact"), "{blamed}");
     // If both the node's copy and the backup's copy of the file are damaged, the error must not suggest restoring the
     // node from the backup.
     fs::write(&ours, "").unwrap();
@@ -210,12 +172,7 @@ fn backup_requires_membership_and_dedicated_directory() {
     let refused = me.run_line("node backup node").expect_exit(1);
     assert!(refused.contains("Choose a different directory"), "{refused}");
     let stranger = TestUser::new(&me.directory, "stranger");
-    stranger
-        .run_line(&format!(
-            "login x --url {} --service-cert node/service_cert.pem",
-            node.url
-        ))
-        .expect_exit(0);
+    stranger.run_line(&format!("login x --url {} --service-cert node/service_cert.pem", node.url)).expect_exit(0);
     let refused = stranger.run_line("node backup theirs").expect_exit(4);
     assert!(refused.contains("InvalidAuthenticationInfo"), "{refused}");
 }

@@ -1,10 +1,6 @@
 //! Tests the audit report's checklists against the ledger from `cgs demo`.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{collections::BTreeSet, fs};
 
@@ -14,10 +10,7 @@ use crate::support::TestUser;
 
 const GUIDE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/audit.md");
 /// The markers that precede and follow the checklist in the audit reference.
-const CHECKLIST_MARKERS: [&str; 2] = [
-    "<!-- checklist: written by `cargo xtask docs` -->\n\n```text\n",
-    "```\n",
-];
+const CHECKLIST_MARKERS: [&str; 2] = ["<!-- checklist: written by `cargo xtask docs` -->\n\n```text\n", "```\n"];
 /// Environment variable that makes the test update the guide instead of comparing against it.
 const WRITE_DOCS_VARIABLE: &str = "CGS_WRITE_DOCS";
 
@@ -28,9 +21,7 @@ fn checklist(said: &str) -> String {
     let mut lines = lines.map(|line| line.strip_prefix(LABEL).unwrap_or(line));
     let first = lines.next().unwrap();
     let indent = LABEL.len() + first.len() - first.trim_start().len();
-    let rest = lines
-        .take_while(|line| line.starts_with(' '))
-        .map(|line| &line[indent..]);
+    let rest = lines.take_while(|line| line.starts_with(' ')).map(|line| &line[indent..]);
     let lines: Vec<&str> = std::iter::once(first.trim_start()).chain(rest).collect();
     lines.join("\n") + "\n"
 }
@@ -42,11 +33,7 @@ fn check_guide(checklist: &str) {
     let (before, rest) = guide.split_once(CHECKLIST_MARKERS[0]).unwrap();
     let (shown, after) = rest.split_once(CHECKLIST_MARKERS[1]).unwrap();
     if std::env::var_os(WRITE_DOCS_VARIABLE).is_some() {
-        fs::write(
-            GUIDE,
-            [before, CHECKLIST_MARKERS[0], checklist, CHECKLIST_MARKERS[1], after].concat(),
-        )
-        .unwrap();
+        fs::write(GUIDE, [before, CHECKLIST_MARKERS[0], checklist, CHECKLIST_MARKERS[1], after].concat()).unwrap();
     } else {
         assert_eq!(shown, checklist, "the audit reference is stale: cargo xtask docs");
     }
@@ -71,12 +58,10 @@ fn checklist_commands_find_their_ledger_entries() {
 
     let all = person.run_json(&format!("{report} --for ehds --for c5 --for part11"));
     let rows = all["checklists"].as_array().unwrap().iter();
-    let findings = rows
-        .flat_map(|list| list["rows"].as_array().unwrap())
-        .flat_map(|row| row["findings"].as_array().unwrap());
-    let commands: BTreeSet<(&str, Option<&str>)> = findings
-        .filter_map(|finding| Some((finding["command"].as_str()?, finding["transaction"].as_str())))
-        .collect();
+    let findings =
+        rows.flat_map(|list| list["rows"].as_array().unwrap()).flat_map(|row| row["findings"].as_array().unwrap());
+    let commands: BTreeSet<(&str, Option<&str>)> =
+        findings.filter_map(|finding| Some((finding["command"].as_str()?, finding["transaction"].as_str()))).collect();
     assert!(commands.len() > 10, "{commands:?}");
     for (command, transaction) in commands {
         let shown = person.paste(command).expect_exit(0);

@@ -1,10 +1,6 @@
 //! Tests signed consent and the conditions of deposits against real nodes and the default constitution.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{
     fs,
@@ -44,16 +40,8 @@ impl Study {
         founder.write("study.json", &json!({"purpose": "study"}));
         let birch = founder.with_member("birch");
         birch.online("birch", async |service| service.make_strict());
-        birch
-            .run_line("service verify --accept virtual-platform")
-            .expect_exit(0);
-        Self {
-            room: CleanRoom::connect(&node),
-            founder,
-            birch,
-            _node: node,
-            _scratch: scratch,
-        }
+        birch.run_line("service verify --accept virtual-platform").expect_exit(0);
+        Self { room: CleanRoom::connect(&node), founder, birch, _node: node, _scratch: scratch }
     }
 
     /// Has the founder propose with its vote, and Birch accept.
@@ -90,11 +78,9 @@ fn sole_party_cannot_change_who_receives_a_strict_deposit() {
     founder.run_json("contract create study --file study.json --party member0 --until 2098-01-01");
     founder.decide("contract propose study");
     birch.run_line(PUT).expect_exit(0);
-    for change in [
-        &policy("study", HOST_DATA),
-        &policy("study", &"ab".repeat(32)),
-        "contract extend study --until 2099-01-01",
-    ] {
+    for change in
+        [&policy("study", HOST_DATA), &policy("study", &"ab".repeat(32)), "contract extend study --until 2099-01-01"]
+    {
         founder.decide(change);
         assert_eq!(study.release("study"), 403, "{change}");
         birch.run_line(PUT).expect_exit(0);
@@ -144,22 +130,14 @@ fn d162_last_voter_cannot_hold_an_addition_back_until_it_admits_any_container() 
     let propose = |line: &str| {
         let proposed = birch.run_line(&format!("{line} --vote --output json"));
         let outcome: serde_json::Value = serde_json::from_str(&proposed.out).unwrap();
-        (
-            outcome["proposal"]["proposalId"].as_str().unwrap().to_owned(),
-            proposed.err,
-        )
+        (outcome["proposal"]["proposalId"].as_str().unwrap().to_owned(), proposed.err)
     };
     birch.write("harmless.json", &json!({"x-ms-sevsnpvm-is-debuggable": false}));
     birch.write("enclave.json", &json!({"nitro-pcr0": "cd".repeat(48)}));
     let (addition, _) = propose("policy propose study --file harmless.json");
     let (replacement, warnings) = propose("policy replace study --file enclave.json --kind nitro");
-    assert!(
-        warnings.contains(&format!("together with proposal {addition:.12}")),
-        "{warnings}"
-    );
-    let refused = birch
-        .run_line("policy propose study --file harmless.json --vote")
-        .expect_exit(1);
+    assert!(warnings.contains(&format!("together with proposal {addition:.12}")), "{warnings}");
+    let refused = birch.run_line("policy propose study --file harmless.json --vote").expect_exit(1);
     assert!(refused.contains(&replacement[..12]), "{refused}");
     for id in [replacement, addition] {
         founder.run_line(&format!("proposal show {id}")).expect_exit(0);
@@ -179,10 +157,7 @@ fn audit_report_says_who_has_suspended_the_contract() {
         let printed = founder.run_line(&report).expect_exit(0);
         let read = |name: &str| fs::read_to_string(founder.directory.join(name)).unwrap();
         let report: serde_json::Value = serde_json::from_str(&read("report.json")).unwrap();
-        let names = report["contract"]["suspendedBy"]
-            .as_array()
-            .cloned()
-            .unwrap_or_default();
+        let names = report["contract"]["suspendedBy"].as_array().cloned().unwrap_or_default();
         for text in [printed, read("report.html")] {
             assert_eq!(text.contains("the contract is suspended"), !names.is_empty(), "{text}");
         }
@@ -192,10 +167,7 @@ fn audit_report_says_who_has_suspended_the_contract() {
     study.agree("contract propose study");
     birch.run_line("consent withdraw study").expect_exit(0);
     let names = audit("study");
-    assert!(
-        names.len() == 1 && names[0].as_str().unwrap().contains("birch"),
-        "{names:?}"
-    );
+    assert!(names.len() == 1 && names[0].as_str().unwrap().contains("birch"), "{names:?}");
 
     // A replacement contract inherits the withdrawal.
     founder.run_json("contract create next --file study.json --replaces study");
@@ -257,12 +229,7 @@ fn consent_is_signed_but_a_withdrawal_does_not_depend_on_the_key() {
         service.set_consent("study", Switch::Disabled).await?;
         service.set_consent("study", Switch::Enabled).await
     });
-    let unplugged = || {
-        Err(SignerError::Unreachable {
-            key: "the token".into(),
-            why: "it was unplugged".into(),
-        })
-    };
+    let unplugged = || Err(SignerError::Unreachable { key: "the token".into(), why: "it was unplugged".into() });
     with_device(&node, &founder, unplugged, async |service| {
         service.set_consent("study", Switch::Disabled).await?;
         service.delete_secret("study", "key").await?;

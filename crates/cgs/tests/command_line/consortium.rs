@@ -1,10 +1,6 @@
 //! Tests `consortium.yaml` against one running service, with each member applying its own copy.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 mod drift;
 
@@ -50,10 +46,7 @@ impl ConsortiumFixture {
         let entries = plan["entries"].as_array().unwrap();
         let entry = entries.iter().find(|entry| entry["name"] == name);
         let step = entry.map_or(Value::Null, |entry| entry["step"].clone());
-        (
-            step["name"].as_str().unwrap_or("nothing").to_owned(),
-            step["detail"].clone(),
-        )
+        (step["name"].as_str().unwrap_or("nothing").to_owned(), step["detail"].clone())
     }
 
     fn proposal_count(&self) -> usize {
@@ -93,10 +86,7 @@ fn members_apply_shared_consortium_file() {
     disabled_option_stays_disabled(&text, &all);
     a_draft_of_another_party_is_not_overwritten(&text, &all);
     apply_votes_only_for_matching_text(&text);
-    let all = all.replace(
-        "contracts:\n",
-        &format!("contracts:\n  next: {{file: next.md, {TERMS}}}\n"),
-    );
+    let all = all.replace("contracts:\n", &format!("contracts:\n  next: {{file: next.md, {TERMS}}}\n"));
     text.write(&all);
 
     every_way_to_sign_warns_of_an_open_policy(&text);
@@ -109,11 +99,7 @@ fn members_apply_shared_consortium_file() {
     let all = all.replace("2099-06-30", "2099-12-31") + "service: {recovery-threshold: 1}\n";
     text.write(&all);
     let said = text.founder.run_line("plan .").expect_exit(0);
-    for part in [
-        "until 30 December 2099",
-        "replace the attestation policy",
-        "will lose access",
-    ] {
+    for part in ["until 30 December 2099", "replace the attestation policy", "will lose access"] {
         assert!(said.contains(part), "{part}: {said}");
     }
     simultaneous_applies_leave_no_duplicates(&text);
@@ -122,10 +108,7 @@ fn members_apply_shared_consortium_file() {
     text.write(&all);
     file("trial.md", "Two\n\nAda counts.\n");
     let blocked = text.founder.run_line("apply . --vote").expect_exit(5);
-    assert!(
-        blocked.contains("replaces: trial") && blocked.contains("-One\n+Two\n"),
-        "{blocked}"
-    );
+    assert!(blocked.contains("replaces: trial") && blocked.contains("-One\n+Two\n"), "{blocked}");
     file("trial.md", "One\n\nAda counts.\n");
     a_proposal_that_fails_at_the_last_vote_is_named(&text);
 }
@@ -155,9 +138,7 @@ fn a_second_apply_proposes_nothing(text: &ConsortiumFixture) {
     assert_eq!((text.proposal_count(), text.step("trial").0.as_str()), (made, "inVote"));
     // The reviewed number also covers the document and the option, which wait for the contract.
     for member in [&text.founder, &text.ada, &text.founder, &text.ada] {
-        member
-            .run_line(&format!("apply . --expect {reviewed} --vote"))
-            .expect_exit(0);
+        member.run_line(&format!("apply . --expect {reviewed} --vote")).expect_exit(0);
     }
     text.founder.run_line("plan . --check").expect_exit(0);
     let decided = text.proposal_count();
@@ -172,15 +153,12 @@ fn plan_works_with_a_token_and_signs_nothing(text: &ConsortiumFixture, node: &No
     let admit = "user identity add --issuer https://login.example --subject ci --vote";
     let made = text.founder.run_json(admit);
     let id = made["proposal"]["proposalId"].as_str().unwrap();
-    text.ada
-        .run_line(&format!("proposal vote {id} --accept --unread"))
-        .expect_exit(0);
+    text.ada.run_line(&format!("proposal vote {id} --accept --unread")).expect_exit(0);
     let token = issuer.token(&json!({"iss": "https://login.example", "aud": "api://cgs", "sub": "ci"}));
     fs::write(text.founder.directory.join("token.jwt"), token).unwrap();
     let ci = TestUser::new(&text.founder.directory, "ci");
     let login = "--service-cert node/service_cert.pem --token-file token.jwt";
-    ci.run_line(&format!("login ci --url {} {login}", node.url))
-        .expect_exit(0);
+    ci.run_line(&format!("login ci --url {} {login}", node.url)).expect_exit(0);
     let before = text.proposal_count();
     let said = ci.run_line("plan . --check -o plan.md").expect_exit(0);
     assert!(said.contains("the service matches consortium.yaml"), "{said}");
@@ -192,8 +170,7 @@ fn plan_works_with_a_token_and_signs_nothing(text: &ConsortiumFixture, node: &No
 }
 
 fn plan_refuses_what_the_service_would_refuse(text: &ConsortiumFixture, ci: &TestUser, all: &str) {
-    text.founder
-        .write("misspelt.json", &json!({ "x-ms-sevsnpvm-hostdta": ["aa"] }));
+    text.founder.write("misspelt.json", &json!({ "x-ms-sevsnpvm-hostdta": ["aa"] }));
     write_keys("birch", &text.founder.directory);
     let birch = "  birch: {cert: birch_cert.pem, encryption-key: birch_enc_pubk.pem}\n";
     let contracts = "contracts:
@@ -210,9 +187,7 @@ fn plan_refuses_what_the_service_would_refuse(text: &ConsortiumFixture, ci: &Tes
 ";
     let documents =
         "documents:\n  annex-2: {file: annex.md, contract: valid}\n  a/b: {file: annex.md, contract: valid}\n";
-    let rest = all
-        .replace("contracts:\n", contracts)
-        .replace("documents:\n", documents);
+    let rest = all.replace("contracts:\n", contracts).replace("documents:\n", documents);
     text.write(&format!("{birch}{rest}service: {{recovery-threshold: 4}}\n"));
     let before = (text.proposal_count(), text.founder.run_json("contract list"));
     for (person, command) in [(ci, "plan ."), (&text.founder, "apply . --vote")] {
@@ -236,24 +211,16 @@ fn plan_refuses_what_the_service_would_refuse(text: &ConsortiumFixture, ci: &Tes
             let entry = entries.iter().find(|entry| entry["name"] == name).unwrap();
             let findings = entry["findings"].to_string();
             assert_eq!(entry["step"]["name"], step, "{name}: {findings}");
-            assert!(
-                findings.contains(says) && !findings.contains("not checked"),
-                "{name}: {findings}"
-            );
+            assert!(findings.contains(says) && !findings.contains("not checked"), "{name}: {findings}");
         }
     }
     assert_eq!((text.proposal_count(), text.founder.run_json("contract list")), before);
     let too_many = vec![client::DryRunStep::activate("birch"); 33];
-    let refused = text
-        .founder
-        .online("me", async |service| Ok(service.dry_run(&too_many).await));
+    let refused = text.founder.online("me", async |service| Ok(service.dry_run(&too_many).await));
     assert_eq!(refused.unwrap_err().code(), Some("TooManySteps"));
     // This threshold is possible once the new member is active.
     text.write(&format!("{birch}{all}service: {{recovery-threshold: 3}}\n"));
-    assert_eq!(
-        text.step("recovery-threshold"),
-        ("later".into(), json!([{ "member": "birch" }]))
-    );
+    assert_eq!(text.step("recovery-threshold"), ("later".into(), json!([{ "member": "birch" }])));
     text.write(all);
 }
 
@@ -274,14 +241,8 @@ fn simultaneous_applies_leave_no_duplicates(text: &ConsortiumFixture) {
 
 /// Returns the sections with the scheduled policy.
 fn a_scheduled_policy_is_proposed(text: &ConsortiumFixture, all: &str) -> String {
-    text.founder.write(
-        "next-policy.json",
-        &json!({ "x-ms-sevsnpvm-hostdata": ["dd".repeat(32)] }),
-    );
-    let all = all.replace(
-        "option:",
-        "next-policy: next-policy.json, next-policy-from: 2099-02-01, option:",
-    );
+    text.founder.write("next-policy.json", &json!({ "x-ms-sevsnpvm-hostdata": ["dd".repeat(32)] }));
+    let all = all.replace("option:", "next-policy: next-policy.json, next-policy-from: 2099-02-01, option:");
     text.write(&all);
     assert_eq!(text.step("trial/next-policy").0, "propose");
     text.agree();
@@ -292,19 +253,14 @@ fn a_scheduled_policy_is_proposed(text: &ConsortiumFixture, all: &str) -> String
 }
 
 fn a_duplicate_admission_is_withdrawn(text: &ConsortiumFixture, all: &str) {
-    text.write(&format!(
-        "  birch: {{cert: birch_cert.pem, encryption-key: birch_enc_pubk.pem}}\n{all}"
-    ));
+    text.write(&format!("  birch: {{cert: birch_cert.pem, encryption-key: birch_enc_pubk.pem}}\n{all}"));
     let [first, second] = [&text.founder, &text.ada].map(|member| {
         let made = member.run_json("member add birch --cert birch_cert.pem --encryption-key birch_enc_pubk.pem");
         made["proposal"]["proposalId"].as_str().unwrap().to_owned()
     });
     text.agree();
     let states = text.founder.online("me", async |service| {
-        Ok([
-            service.proposal(&first).await?.state,
-            service.proposal(&second).await?.state,
-        ])
+        Ok([service.proposal(&first).await?.state, service.proposal(&second).await?.state])
     });
     assert_eq!(states, ["Accepted", "Withdrawn"]);
 }
@@ -315,52 +271,27 @@ fn a_removed_entry_changes_nothing(text: &ConsortiumFixture, all: &str) {
     text.founder.run_line("apply . --vote").expect_exit(0);
     assert_eq!(text.proposal_count(), before);
     let said = text.founder.run_line("plan . --check").expect_exit(13);
-    assert!(
-        said.contains("the contract trial") && said.contains("the document annex"),
-        "{said}"
-    );
+    assert!(said.contains("the contract trial") && said.contains("the document annex"), "{said}");
     text.write(all);
 }
 
 fn disabled_option_stays_disabled(text: &ConsortiumFixture, all: &str) {
-    text.ada
-        .run_line("option disable logging --contract trial")
-        .expect_exit(0);
-    text.write(&all.replace(
-        "contracts:\n",
-        &format!("contracts:\n  pilot: {{file: annex.md, {TERMS}}}\n"),
-    ));
+    text.ada.run_line("option disable logging --contract trial").expect_exit(0);
+    text.write(&all.replace("contracts:\n", &format!("contracts:\n  pilot: {{file: annex.md, {TERMS}}}\n")));
     text.founder.run_line("apply .").expect_exit(0);
     let (_, proposals) = text.step("pilot");
     let pilot = proposals[0].as_str().unwrap();
-    text.ada
-        .cgs(&[
-            "proposal",
-            "vote",
-            pilot,
-            "--reject",
-            "--reason",
-            "four weeks are too long",
-        ])
-        .expect_exit(0);
+    text.ada.cgs(&["proposal", "vote", pilot, "--reject", "--reason", "four weeks are too long"]).expect_exit(0);
     let before = text.proposal_count();
     let said = text.founder.run_line("apply . --vote").expect_exit(0);
-    for part in [
-        "disabled by ada",
-        "rejected by ada",
-        "four weeks are too long",
-        "--again pilot",
-    ] {
+    for part in ["disabled by ada", "rejected by ada", "four weeks are too long", "--again pilot"] {
         assert!(said.contains(part), "{part}: {said}");
     }
     assert_eq!(text.proposal_count(), before);
     let said = text.founder.run_line("plan . --again trial/logging").expect_exit(0);
     let next = said.lines().find_map(|line| line.strip_prefix("next: ")).unwrap();
     text.founder.paste(next).expect_exit(0);
-    assert_eq!(
-        (text.proposal_count(), text.step("trial/logging").0.as_str()),
-        (before + 1, "inVote")
-    );
+    assert_eq!((text.proposal_count(), text.step("trial/logging").0.as_str()), (before + 1, "inVote"));
     text.ada.run_line("apply . --vote").expect_exit(0);
     text.write(all);
     text.founder.run_line("plan . --check").expect_exit(0);
@@ -370,28 +301,16 @@ fn a_draft_of_another_party_is_not_overwritten(text: &ConsortiumFixture, all: &s
     fs::write(text.founder.directory.join("next.md"), "Mine\n").unwrap();
     fs::write(text.founder.directory.join("hers.md"), "Hers\n").unwrap();
     let parties = "--party member0 --party ada --until 2099-06-30";
-    text.ada
-        .run_line(&format!("contract create next --file hers.md --text {parties}"))
-        .expect_exit(0);
-    text.write(&all.replace(
-        "contracts:\n",
-        &format!("contracts:\n  next: {{file: next.md, {TERMS}}}\n"),
-    ));
+    text.ada.run_line(&format!("contract create next --file hers.md --text {parties}")).expect_exit(0);
+    text.write(&all.replace("contracts:\n", &format!("contracts:\n  next: {{file: next.md, {TERMS}}}\n")));
     let before = text.proposal_count();
     let refused = text.founder.run_line("apply . --vote").expect_exit(5);
-    assert!(
-        refused.contains("-Hers\n+Mine\n") && refused.contains("that ada wrote"),
-        "{refused}"
-    );
-    text.founder
-        .run_line("apply . --expect 0c14b1820991 --vote")
-        .expect_exit(5);
+    assert!(refused.contains("-Hers\n+Mine\n") && refused.contains("that ada wrote"), "{refused}");
+    text.founder.run_line("apply . --expect 0c14b1820991 --vote").expect_exit(5);
     assert_eq!(text.founder.run_json("contract show next")["data"], "Hers\n");
     assert_eq!(text.proposal_count(), before);
     let number = text.founder.run_json("plan .")["number"].as_str().unwrap().to_owned();
-    text.founder
-        .run_line(&format!("apply . --expect {number}"))
-        .expect_exit(0);
+    text.founder.run_line(&format!("apply . --expect {number}")).expect_exit(0);
     assert_eq!(text.founder.run_json("contract show next")["data"], "Mine\n");
 }
 
@@ -410,8 +329,7 @@ fn every_way_to_sign_warns_of_an_open_policy(text: &ConsortiumFixture) {
         let said = person.run_line(command).expect_exit(0);
         assert_eq!(said.matches("any program").count(), 1, "{command}: {said}");
     };
-    text.founder
-        .write("policy.json", &json!({ "x-ms-sevsnpvm-hostdata": [ALLOW_ALL] }));
+    text.founder.write("policy.json", &json!({ "x-ms-sevsnpvm-hostdata": [ALLOW_ALL] }));
     warns(&text.founder, "plan . -o plan.md");
     let report = fs::read_to_string(text.founder.directory.join("plan.md")).unwrap();
     assert!(report.contains("any program"), "{report}");
@@ -427,18 +345,11 @@ fn every_way_to_sign_warns_of_an_open_policy(text: &ConsortiumFixture) {
 fn a_scheduled_replacement_outdates_the_plan(text: &ConsortiumFixture, policy: &Value) {
     text.founder.write("policy.json", policy);
     let reviewed = text.founder.run_json("plan .")["number"].as_str().unwrap().to_owned();
-    let replace = format!(
-        "policy replace trial --host-data {} --from 2099-01-01 --vote",
-        "cc".repeat(32)
-    );
+    let replace = format!("policy replace trial --host-data {} --from 2099-01-01 --vote", "cc".repeat(32));
     let made = text.ada.run_json(&replace);
     let id = made["proposal"]["proposalId"].as_str().unwrap();
-    text.founder
-        .run_line(&format!("proposal vote {id} --accept --unread"))
-        .expect_exit(0);
-    text.founder
-        .run_line(&format!("apply . --expect {reviewed} --vote"))
-        .expect_exit(5);
+    text.founder.run_line(&format!("proposal vote {id} --accept --unread")).expect_exit(0);
+    text.founder.run_line(&format!("apply . --expect {reviewed} --vote")).expect_exit(5);
     let said = text.founder.run_line("plan .").expect_exit(0);
     assert!(said.contains("cancels the policy replacement"), "{said}");
 }
@@ -452,8 +363,6 @@ fn only_a_voted_threshold_is_exported(text: &ConsortiumFixture) {
     assert!(!is_exported());
     let made = text.ada.run_json("service set recovery-threshold 1 --vote");
     let id = made["proposal"]["proposalId"].as_str().unwrap();
-    text.founder
-        .run_line(&format!("proposal vote {id} --accept --unread"))
-        .expect_exit(0);
+    text.founder.run_line(&format!("proposal vote {id} --accept --unread")).expect_exit(0);
     assert!(is_exported());
 }

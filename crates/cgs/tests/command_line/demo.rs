@@ -1,10 +1,6 @@
 //! Command-line tests for `cgs demo`.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{
     fs,
@@ -40,12 +36,7 @@ fn demo_leaves_strict_profiles_of_a_strict_service() {
     let scratch = tempfile::tempdir().unwrap();
     run_demo(scratch.path(), &["demo", "--dir", "kept"]);
     let profiles = TestUser::new(scratch.path(), "nobody").run_json("profile list --profile-dir kept/profiles");
-    let strictness: Vec<_> = profiles
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|profile| &profile["strict"])
-        .collect();
+    let strictness: Vec<_> = profiles.as_array().unwrap().iter().map(|profile| &profile["strict"]).collect();
     assert_eq!(strictness, [true; 3]);
     let configuration = fs::read(scratch.path().join("kept/node/node.json")).unwrap();
     let configuration: serde_json::Value = serde_json::from_slice(&configuration).unwrap();
@@ -58,9 +49,7 @@ fn dev_parties_deposit_without_warnings() {
     let person = TestUser::new(scratch.path(), "profiles");
     let put = "cgs --profile-dir \"$HERE/dev/profiles\" secret put trial key --file \"$HERE/value\"";
     fs::write(scratch.path().join("value"), "synthetic").unwrap();
-    let said = person
-        .paste(&format!("HERE=$PWD cgs dev --dir dev -- sh -c '{put}'"))
-        .expect_exit(0);
+    let said = person.paste(&format!("HERE=$PWD cgs dev --dir dev -- sh -c '{put}'")).expect_exit(0);
     assert!(said.contains("stored in trial"), "{said}");
     assert!(!said.to_lowercase().contains("warn"), "{said}");
 }
@@ -70,11 +59,7 @@ fn run_demo(scratch: &Path, arguments: &[&str]) -> String {
     let person = TestUser::new(scratch, "profiles");
     let output = person.command(arguments).env("TMPDIR", scratch).output().unwrap();
     let said = String::from_utf8(output.stdout).unwrap();
-    assert!(
-        output.status.success(),
-        "{said}\n{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
     said
 }
 
@@ -146,11 +131,7 @@ fn demo_build_refuses_what_it_omits() {
         ("table describe a.xlsx", 1, "omits Excel"),
         ("result open study answer --export answer.xlsx", 2, "omits Excel"),
         (describe_phones, 1, "omits phone numbers"),
-        (
-            &encrypt("phones.csv --table phones.json --leave-out"),
-            1,
-            "omits phone numbers",
-        ),
+        (&encrypt("phones.csv --table phones.json --leave-out"), 1, "omits phone numbers"),
     ] {
         let said = person.paste(&format!("./cgs {line}")).expect_exit(code);
         assert_in_order(&said, &[omitted, INSTALL_FULL]);
@@ -170,11 +151,7 @@ fn demo_build_describes_other_keys_like_the_full_build() {
     let mut rows = vec!["email,phone,phone_hash".to_owned()];
     rows.extend((10..50).map(|row| format!("p{row}@ada.example,+1 202 555 01{row},{row:a>64}")));
     fs::write(scratch.path().join("people.csv"), rows.join("\n")).unwrap();
-    for (key, code) in [
-        ("email", 0),
-        ("phone_hash --region US", 0),
-        ("phone_hash --region XX", 1),
-    ] {
+    for (key, code) in [("email", 0), ("phone_hash --region US", 0), ("phone_hash --region XX", 1)] {
         let line = format!("table describe people.csv --data ada/people --person {key}");
         let described = person.paste(&format!("./cgs {line}")).expect_exit(code);
         assert_eq!(described, person.run_line(&line).expect_exit(code));
@@ -243,10 +220,7 @@ fn the_verbose_demo_prints_all_steps_and_removes_its_files() {
         "signatures are valid",
     ];
     assert_in_order(&said, &story);
-    let left: Vec<_> = fs::read_dir(scratch.path())
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .collect();
+    let left: Vec<_> = fs::read_dir(scratch.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(left.is_empty(), "{left:?}");
     assert!(elapsed < DEMO_TIMEOUT, "{elapsed:?}");
 }
@@ -255,12 +229,7 @@ fn the_verbose_demo_prints_all_steps_and_removes_its_files() {
 fn three_node_demo_survives_primary_failure() {
     let scratch = tempfile::tempdir().unwrap();
     let said = run_demo(scratch.path(), &["demo", "--nodes", "3", "--fast"]);
-    let story = [
-        "Two more nodes join",
-        "is killed during the vote",
-        "Contract accepted",
-        "Ledger verified",
-    ];
+    let story = ["Two more nodes join", "is killed during the vote", "Contract accepted", "Ledger verified"];
     assert_in_order(&said, &story);
     assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 0);
 }
@@ -270,31 +239,14 @@ fn ctrl_c_stops_the_node_and_removes_all_files() {
     let scratch = tempfile::tempdir().unwrap();
     let person = TestUser::new(scratch.path(), "profiles");
     let mut command = person.command(&["demo", "--output", "json"]);
-    let mut child = command
-        .env("TMPDIR", scratch.path())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut child = command.env("TMPDIR", scratch.path()).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    let first = lines
-        .find(|line| line.as_ref().unwrap().contains("is listening on"))
-        .unwrap()
-        .unwrap();
-    let address = first
-        .split("https://")
-        .nth(1)
-        .unwrap()
-        .split(';')
-        .next()
-        .unwrap()
-        .to_owned();
+    let first = lines.find(|line| line.as_ref().unwrap().contains("is listening on")).unwrap().unwrap();
+    let address = first.split("https://").nth(1).unwrap().split(';').next().unwrap().to_owned();
     kill_process(Pid::from_child(&child), Signal::INT).unwrap();
     let status = child.wait().unwrap();
     assert_eq!(status.code(), Some(130), "{status}");
-    assert!(
-        TcpStream::connect(&address).is_err(),
-        "the node still listens at {address}"
-    );
+    assert!(TcpStream::connect(&address).is_err(), "the node still listens at {address}");
     assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 0);
 }
 
@@ -304,12 +256,8 @@ fn ask_printed_sidecar(said: &str) -> String {
     let before = said[..said.find(" sidecar --endpoint").unwrap()].rfind('\n').unwrap();
     let printed = said[before..].split("\n  curl").next().unwrap().trim();
     let mut shell = Command::new("sh");
-    let mut sidecar = shell
-        .arg("-c")
-        .arg(format!("exec {printed} --port {port}"))
-        .stdout(Stdio::null())
-        .spawn()
-        .unwrap();
+    let mut sidecar =
+        shell.arg("-c").arg(format!("exec {printed} --port {port}")).stdout(Stdio::null()).spawn().unwrap();
     let started = Instant::now();
     let mut stream = loop {
         match TcpStream::connect(("127.0.0.1", port)) {
@@ -319,9 +267,7 @@ fn ask_printed_sidecar(said: &str) -> String {
     };
     let answer = stream.as_mut().map(|stream| {
         let request = "POST /consentcheck/execution HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
-        stream
-            .write_all(request.as_bytes())
-            .and_then(|()| std::io::read_to_string(stream))
+        stream.write_all(request.as_bytes()).and_then(|()| std::io::read_to_string(stream))
     });
     sidecar.kill().unwrap();
     sidecar.wait().unwrap();
@@ -333,52 +279,29 @@ fn printed_commands_work_against_kept_node() {
     let scratch = tempfile::tempdir().unwrap();
     let person = TestUser::new(scratch.path(), "unused");
     let said = person.run_line("demo --dir demo --keep --fast").expect_exit(0);
-    let pid: i32 = said
-        .split("(process ")
-        .nth(1)
-        .unwrap()
-        .split(')')
-        .next()
-        .unwrap()
-        .parse()
-        .unwrap();
+    let pid: i32 = said.split("(process ").nth(1).unwrap().split(')').next().unwrap().parse().unwrap();
     let answers = || {
         for name in ["Helio Insights", "Ada Hospital", "Birch Models"] {
-            let line = said
-                .lines()
-                .find(|line| line.contains(name) && line.contains("/ui/open?key="))
-                .unwrap();
+            let line = said.lines().find(|line| line.contains(name) && line.contains("/ui/open?key=")).unwrap();
             let page = Browser::open(line.split_whitespace().last().unwrap()).get("/ui");
-            assert!(
-                page.starts_with("HTTP/1.1 200") && page.contains(&format!("<bdi>{name}</bdi>")),
-                "{page}"
-            );
+            assert!(page.starts_with("HTTP/1.1 200") && page.contains(&format!("<bdi>{name}</bdi>")), "{page}");
         }
         person
             .run_line("--profile-dir demo/profiles --profile ada-hospital contract show sepsis-early-warning")
             .expect_exit(0);
-        person
-            .run_line("--profile-dir demo/profiles --profile birch service verify")
-            .expect_exit(12);
+        person.run_line("--profile-dir demo/profiles --profile birch service verify").expect_exit(12);
         let verify = "--profile birch service verify --accept virtual-platform";
         assert!(said.contains(verify), "{said}");
-        person
-            .run_line(&format!("--profile-dir demo/profiles {verify}"))
-            .expect_exit(0);
+        person.run_line(&format!("--profile-dir demo/profiles {verify}")).expect_exit(0);
         person
             .run_line("--profile-dir demo/profiles --profile ada-hospital consent give sepsis-early-warning")
             .expect_exit(0);
         let generate = "--profile-dir demo/profiles --profile helio deployment generate sepsis-early-warning";
         person
-            .run_line(&format!(
-                "{generate} --to made --sidecars {}",
-                deployment::locate_fixture("release").display()
-            ))
+            .run_line(&format!("{generate} --to made --sidecars {}", deployment::locate_fixture("release").display()))
             .expect_exit(0);
         assert!(ask_printed_sidecar(&said).contains(r#"{"status":"enabled"}"#));
-        person
-            .run_line("--profile-dir demo/profiles --profile helio proposal list --output json")
-            .json(0)
+        person.run_line("--profile-dir demo/profiles --profile helio proposal list --output json").json(0)
     };
     let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(answers));
     kill_process(Pid::from_raw(pid).unwrap(), Signal::TERM).unwrap();

@@ -1,10 +1,6 @@
 //! Tests that a departure or a smaller quorum widens nobody's access without the owner's knowledge.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 mod copies;
 mod token_keys;
@@ -46,9 +42,7 @@ fn with_policy() -> (tempfile::TempDir, Node, TestUser) {
 }
 
 fn open_proposals(person: &TestUser) -> usize {
-    person
-        .online("me", async |service| service.open_proposals().await)
-        .len()
+    person.online("me", async |service| service.open_proposals().await).len()
 }
 
 #[test]
@@ -101,9 +95,7 @@ fn strict_profile_signs_no_exposing_ballot_without_acceptance() {
     }
     birch.run_line("proposal vote --ballot yes.js --accept").expect_exit(2);
     birch.run_line("proposal vote --reject --accept").expect_exit(2);
-    let through_library = birch.online("birch", async |service| {
-        Ok(service.vote(id, &client::Ballot::Accept).await)
-    });
+    let through_library = birch.online("birch", async |service| Ok(service.vote(id, &client::Ballot::Accept).await));
     assert!(matches!(through_library, Err(client::ClientError::Blocked { .. })));
     let rejected = birch.run_json("proposal vote --reject");
     assert_eq!(rejected["proposal"]["ballotCount"], 2, "{rejected:#}");
@@ -143,10 +135,7 @@ fn strict_service_promises_no_wait_without_quorum() {
     let birch = founder.with_member("birch");
     for line in ["member remove birch --vote", "proposal show"] {
         let text = founder.run_line(line).expect_exit(0);
-        assert!(
-            text.contains("starts no 30-day wait") && !text.contains("takes effect"),
-            "{text}"
-        );
+        assert!(text.contains("starts no 30-day wait") && !text.contains("takes effect"), "{text}");
     }
     founder.run_json("proposal withdraw");
     write_keys("cedar", &founder.directory);
@@ -190,13 +179,9 @@ fn voter_sees_the_code_of_the_proposed_keys() {
     fs::write(founder.directory.join("cedar.pem"), request.concat()).unwrap();
     let text = "cgs: 1\nmembers:\n  cedar: {cert: cedar.pem}\n";
     fs::write(founder.directory.join("consortium.yaml"), text).unwrap();
-    for command in [
-        "member add cedar --cert cedar_cert.pem",
-        "plan .",
-        "inbox",
-        "proposal show",
-        "proposal vote --accept",
-    ] {
+    for command in
+        ["member add cedar --cert cedar_cert.pem", "plan .", "inbox", "proposal show", "proposal vote --accept"]
+    {
         let said = founder.run_line(command).expect_exit(0);
         assert!(said.contains(&code), "{command}: {said}");
     }

@@ -1,10 +1,6 @@
 //! Tests generating, proposing and checking deployments.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{fs, path::PathBuf};
 
@@ -20,30 +16,19 @@ pub(crate) fn locate_fixture(name: &str) -> PathBuf {
 /// Runs a command and returns each finding about the last deployment as `level: text`.
 fn findings(person: &TestUser, line: &str, code: i32) -> Vec<String> {
     let checked = person.run_line(&format!("{line} --output json")).json(code);
-    let findings = checked["deployments"].as_array().unwrap().last().unwrap()["findings"]
-        .as_array()
-        .unwrap()
-        .clone();
+    let findings = checked["deployments"].as_array().unwrap().last().unwrap()["findings"].as_array().unwrap().clone();
     let text = |value: &Value| value.as_str().unwrap().to_owned();
-    findings
-        .iter()
-        .map(|finding| format!("{}: {}", text(&finding["level"]), text(&finding["text"])))
-        .collect()
+    findings.iter().map(|finding| format!("{}: {}", text(&finding["level"]), text(&finding["text"]))).collect()
 }
 
 #[test]
 fn generated_deployment_is_accepted_and_changes_are_reported() {
     let (_scratch, _node, founder) = open_service();
     fs::copy(locate_fixture("small.yaml"), founder.directory.join("trial.yaml")).unwrap();
-    founder
-        .run_line("contract create trial --file trial.yaml")
-        .expect_exit(0);
+    founder.run_line("contract create trial --file trial.yaml").expect_exit(0);
     founder.decide("contract propose trial");
     let nothing = findings(&founder, "deployment check trial", 12);
-    assert_eq!(
-        nothing,
-        ["cannot be judged: no template has been set yet, so the workload is unknown"]
-    );
+    assert_eq!(nothing, ["cannot be judged: no template has been set yet, so the workload is unknown"]);
 
     let sidecars = format!("--sidecars {}", locate_fixture("release").display());
     let generated = founder.run_json(&format!("deployment generate trial {sidecars} --to made"));
@@ -53,8 +38,7 @@ fn generated_deployment_is_accepted_and_changes_are_reported() {
     founder.decide(&format!("deployment generate trial {sidecars} --propose"));
     let fits = findings(&founder, &format!("deployment check trial {sidecars}"), 0);
     assert!(
-        fits.iter()
-            .any(|text| text.starts_with("fits: the policy matches") && text.ends_with("byte for byte")),
+        fits.iter().any(|text| text.starts_with("fits: the policy matches") && text.ends_with("byte for byte")),
         "{fits:#?}"
     );
     findings(&founder, "deployment check trial", 12);
@@ -82,16 +66,10 @@ fn generated_deployment_is_accepted_and_changes_are_reported() {
     let proposed = founder.run_json("deployment spec propose trial --file changed.json");
     let id = proposed["proposal"]["proposalId"].as_str().unwrap();
     let shown = founder.run_line(&format!("proposal show {id}")).expect_exit(0);
-    assert!(
-        shown.contains("\nwrong:\n") && shown.contains("the command has \"other\""),
-        "{shown}"
-    );
+    assert!(shown.contains("\nwrong:\n") && shown.contains("the command has \"other\""), "{shown}");
     findings(&founder, "deployment check trial", 13);
     let vote = founder.run_line(&format!("proposal vote {id} --accept"));
-    assert!(
-        vote.err.contains("the command has \"other\"") && !vote.err.contains("\nopen:"),
-        "{vote:?}"
-    );
+    assert!(vote.err.contains("the command has \"other\"") && !vote.err.contains("\nopen:"), "{vote:?}");
     assert!(vote.expect_exit(0).contains("is Accepted"), "a warning refuses nothing");
 }
 
@@ -119,10 +97,7 @@ fn write_releases(person: &TestUser) {
                    "variables": ["PATH=/usr/bin"], "workingDir": "/data", "user": "65532:65532"})
         };
         let images = json!({"cgs": image("cgs"), "cgs-answers": image("cgs-answers"), "cgs-jobs": image("cgs-jobs")});
-        person.write(
-            &format!("{version}.json"),
-            &json!({"version": version, "images": images}),
-        );
+        person.write(&format!("{version}.json"), &json!({"version": version, "images": images}));
     }
 }
 
@@ -130,9 +105,7 @@ fn write_releases(person: &TestUser) {
 fn plain_contract_generates_query_engine_deployment() {
     let (_scratch, _node, founder) = open_service();
     founder.write("study.json", &json!({"purpose": "count people"}));
-    founder
-        .run_line("contract create study --file study.json")
-        .expect_exit(0);
+    founder.run_line("contract create study --file study.json").expect_exit(0);
     founder.decide("contract propose study");
     write_releases(&founder);
     let generate = "deployment generate study --answers registry.example/cgs --sidecars release";
@@ -143,38 +116,20 @@ fn plain_contract_generates_query_engine_deployment() {
     founder.decide(&format!("{generate} --release-images 1.0.json --propose"));
     let check = "deployment check study --sidecars release";
     let fits = findings(&founder, &format!("{check} --release-images 1.0.json"), 0);
-    assert!(
-        fits.iter()
-            .any(|text| text.contains("from cgs version 1.0, byte for byte")),
-        "{fits:#?}"
-    );
+    assert!(fits.iter().any(|text| text.contains("from cgs version 1.0, byte for byte")), "{fits:#?}");
     let passing = format!("{check} --release-images 1.0.json");
     let brief = founder.run_line(&passing).expect_exit(0);
-    assert!(
-        brief.starts_with("no problems found: 0 wrong") && !brief.contains("\nfits:"),
-        "{brief}"
-    );
-    assert!(
-        founder
-            .run_line(&format!("{passing} --verbose"))
-            .expect_exit(0)
-            .contains("\nfits:")
-    );
+    assert!(brief.starts_with("no problems found: 0 wrong") && !brief.contains("\nfits:"), "{brief}");
+    assert!(founder.run_line(&format!("{passing} --verbose")).expect_exit(0).contains("\nfits:"));
     let incomplete = founder.run_line(check).expect_exit(12);
     assert!(
         incomplete.starts_with("the check is incomplete") && incomplete.contains("\ncannot be judged:"),
         "{incomplete}"
     );
     for (line, says) in [
-        (
-            format!("{check} --release-images 1.1.json"),
-            "do not match the images for your cgs version (1.1)",
-        ),
+        (format!("{check} --release-images 1.1.json"), "do not match the images for your cgs version (1.1)"),
         (check.to_owned(), "has no image list"),
-        (
-            "deployment check study --release-images 1.0.json".to_owned(),
-            "comes from Microsoft",
-        ),
+        ("deployment check study --release-images 1.0.json".to_owned(), "comes from Microsoft"),
     ] {
         let unknown = findings(&founder, &line, 12);
         assert!(unknown[0].contains(says), "{line}: {unknown:#?}");
@@ -186,32 +141,22 @@ fn d157_job_runner_is_generated_and_checked_without_microsofts_release() {
     let (_scratch, _node, founder) = open_service();
     founder.write("study.json", &json!({"purpose": "count people"}));
     for contract in ["study", "earlier"] {
-        founder
-            .run_line(&format!("contract create {contract} --file study.json"))
-            .expect_exit(0);
+        founder.run_line(&format!("contract create {contract} --file study.json")).expect_exit(0);
         founder.decide(&format!("contract propose {contract}"));
     }
     write_releases(&founder);
     let options = "--jobs registry.example/cgs --release-images 1.0.json";
-    let written = founder
-        .run_line(&format!("deployment generate study {options} --to made"))
-        .expect_exit(0);
+    let written = founder.run_line(&format!("deployment generate study {options} --to made")).expect_exit(0);
     assert!(written.contains(&format!("{options} --propose")), "{written}");
     founder.decide(&format!("deployment generate study {options} --propose"));
     let fits = findings(&founder, "deployment check study --release-images 1.0.json", 0);
-    for expected in [
-        "fits: the template deploys the job runner",
-        "fits: the policy requires fresh evidence",
-    ] {
+    for expected in ["fits: the template deploys the job runner", "fits: the policy requires fresh evidence"] {
         assert!(fits.iter().any(|text| text.starts_with(expected)), "{fits:#?}");
     }
     findings(&founder, "deployment check study --release-images 1.1.json", 12);
     founder.decide("policy replace study --file made/cleanroom-governance-policy.json");
     let replaced = findings(&founder, "deployment check study --release-images 1.0.json", 0);
-    assert!(
-        replaced.contains(&"fits: the policy requires fresh evidence".to_owned()),
-        "{replaced:#?}"
-    );
+    assert!(replaced.contains(&"fits: the policy requires fresh evidence".to_owned()), "{replaced:#?}");
 
     // A clean room that is already admitted may be unable to supply fresh evidence, and must keep its access.
     founder.decide(&format!("policy propose earlier --host-data {}", "ab".repeat(32)));
@@ -223,9 +168,7 @@ fn d157_job_runner_is_generated_and_checked_without_microsofts_release() {
     founder
         .run_line("contract create stats --file study.json --for queries --party member0 --reviewer member0 --recipient member0")
         .expect_exit(0);
-    let refused = founder
-        .run_line(&format!("deployment generate stats {options} --to stats"))
-        .expect_exit(1);
+    let refused = founder.run_line(&format!("deployment generate stats {options} --to stats")).expect_exit(1);
     assert!(refused.contains("contract for queries"), "{refused}");
 }
 
@@ -233,29 +176,17 @@ fn d157_job_runner_is_generated_and_checked_without_microsofts_release() {
 fn generate_errors_suggest_fix() {
     let (_scratch, _node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
-    founder
-        .run_line("contract create trial --file trial.json")
-        .expect_exit(0);
+    founder.run_line("contract create trial --file trial.json").expect_exit(0);
     let how = founder.run_line("deployment generate trial --to made").expect_exit(2);
-    assert!(
-        how.contains("oras cp --to-oci-layout mcr.microsoft.com/azurecleanroom/sidecar-digests:8.0.0"),
-        "{how}"
-    );
+    assert!(how.contains("oras cp --to-oci-layout mcr.microsoft.com/azurecleanroom/sidecar-digests:8.0.0"), "{how}");
     founder.run_line("deployment generate trial").expect_exit(2);
     let sidecars = format!("--sidecars {}", locate_fixture("release").display());
-    let draft = founder
-        .run_line(&format!("deployment generate trial {sidecars} --propose"))
-        .expect_exit(1);
+    let draft = founder.run_line(&format!("deployment generate trial {sidecars} --propose")).expect_exit(1);
     assert!(draft.contains("trial is Draft"), "{draft}");
-    let other = founder
-        .run_line(&format!("deployment generate trial {sidecars} --to made"))
-        .expect_exit(1);
+    let other = founder.run_line(&format!("deployment generate trial {sidecars} --to made")).expect_exit(1);
     assert!(other.contains("no clean room specification"), "{other}");
-    let endpoint = founder
-        .run_line(&format!(
-            "deployment generate trial {sidecars} --to made --endpoint cgs:80"
-        ))
-        .expect_exit(2);
+    let endpoint =
+        founder.run_line(&format!("deployment generate trial {sidecars} --to made --endpoint cgs:80")).expect_exit(2);
     assert!(endpoint.contains("must start with https://"), "{endpoint}");
     assert!(!founder.directory.join("made").exists());
 }
@@ -283,19 +214,10 @@ fn measure_warns_about_insecure_or_unattestable_pods() {
     let kata = |policy: &str| {
         let toml = format!("algorithm = \"sha256\"\nversion = \"0.1.0\"\n[data]\n{policy}");
         fs::write(person.directory.join("initdata.toml"), toml).unwrap();
-        person
-            .paste("gzip --stdout initdata.toml | base64 --wrap 0")
-            .out
-            .trim()
-            .to_owned()
+        person.paste("gzip --stdout initdata.toml | base64 --wrap 0").out.trim().to_owned()
     };
     let shipped = fs::read_to_string(project.join("deploy/kubernetes/clean-room/kata/kustomization.yaml")).unwrap();
-    let shipped = shipped
-        .lines()
-        .find(|line| line.contains(PARAMETERS))
-        .unwrap()
-        .trim()
-        .to_owned();
+    let shipped = shipped.lines().find(|line| line.contains(PARAMETERS)).unwrap().trim().to_owned();
     let name = "io.katacontainers.config.hypervisor.cc_init_data";
     let firmware = project.join("tests/data/deployment/launch/firmware.bin");
     fs::write(person.directory.join("kernel"), "kernel").unwrap();
@@ -314,10 +236,7 @@ fn measure_warns_about_insecure_or_unattestable_pods() {
     ] {
         pod(name, &kata(policy), &shipped);
         let warned = warning(&with);
-        assert!(
-            warned.contains(says) && warned.is_empty() == says.is_empty(),
-            "{policy}: {warned}"
-        );
+        assert!(warned.contains(says) && warned.is_empty() == says.is_empty(), "{policy}: {warned}");
     }
     assert!(warning(&format!("{measure} --append quiet")).contains("--append does not include it"));
     pod(name, &kata("\"policy.rego\" = '''\npackage agent_policy\n'''\n"), "");
@@ -333,10 +252,7 @@ fn measure_warns_about_insecure_or_unattestable_pods() {
     fs::write(person.directory.join("pod.yaml"), text).unwrap();
     let measure = measure.replace("--cpus 1 ", "");
     let counted = person.run_line(&format!("{measure} --append quiet"));
-    assert_eq!(
-        (counted.code, counted.err.trim()),
-        (0, "note: based on the pod's limits, the guest has 2 vCPUs")
-    );
+    assert_eq!((counted.code, counted.err.trim()), (0, "note: based on the pod's limits, the guest has 2 vCPUs"));
     let mut copied: Vec<&str> = measure.split_whitespace().collect();
     copied.extend(["--cpus", "2", "--append", "initrd=initrd quiet"]);
     assert_eq!(person.cgs(&copied).out, counted.out);

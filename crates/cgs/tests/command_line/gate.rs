@@ -1,10 +1,6 @@
 //! Tests the client library's custody report, acceptances and activation against real nodes.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use client::custody::{Acceptance, Concern, Risk, is_released_constitution};
 use serde_json::{Value, json};
@@ -57,10 +53,7 @@ fn partners_join_together_and_deposit_once_both_keys_are_confirmed() {
     birch.run_line("member activate").expect_exit(0);
     assert_eq!(blocking(&birch, "birch"), [Concern::SoleDecryptor]);
     let said = birch.run_line(VERIFY).expect_exit(0);
-    assert!(
-        said.contains("once invited members become active") && !said.contains("operators leave"),
-        "{said}"
-    );
+    assert!(said.contains("once invited members become active") && !said.contains("operators leave"), "{said}");
     cedar.run_line("member activate").expect_exit(0);
     assert_eq!(blocking(&birch, "birch"), []);
 }
@@ -99,42 +92,20 @@ fn report_names_the_groups_that_can_decrypt_each_deposit() {
     let describe = |deposit: &Value| {
         let quorums = deposit["quorums"].as_array().unwrap().iter();
         let thresholds: Vec<&Value> = quorums.map(|quorum| &quorum["threshold"]).collect();
-        json!([
-            deposit["name"],
-            thresholds,
-            deposit["soleReaders"].as_array().unwrap().len()
-        ])
+        json!([deposit["name"], thresholds, deposit["soleReaders"].as_array().unwrap().len()])
     };
-    let deposits: Value = report["quorums"]["deposits"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(describe)
-        .collect();
+    let deposits: Value = report["quorums"]["deposits"].as_array().unwrap().iter().map(describe).collect();
     assert_eq!(deposits, json!([["early", [1, 2], 1], ["late", [2], 0]]));
     let alone = report["alone"].to_string();
-    assert!(
-        alone.contains("study/early") && !alone.contains("study/late"),
-        "{alone}"
-    );
+    assert!(alone.contains("study/early") && !alone.contains("study/late"), "{alone}");
     assert_eq!(report["custody"]["serviceKey"], "transferable");
 
-    let warns = || {
-        birch
-            .run_line(VERIFY)
-            .expect_exit(0)
-            .contains("Encrypt the data with a new key")
-    };
+    let warns = || birch.run_line(VERIFY).expect_exit(0).contains("Encrypt the data with a new key");
     let assert_old_value = |states: &[&str], label: &str| {
         let report = birch.run_json(VERIFY);
         let deposits = report["quorums"]["deposits"].as_array().unwrap().iter();
         let early = deposits.filter(|deposit| deposit["name"] == "early");
-        assert_eq!(
-            early
-                .map(|deposit| deposit["state"].as_str().unwrap())
-                .collect::<Vec<_>>(),
-            states
-        );
+        assert_eq!(early.map(|deposit| deposit["state"].as_str().unwrap()).collect::<Vec<_>>(), states);
         let mut findings = report["findings"].as_array().unwrap().iter();
         let finding = findings.find(|finding| finding.to_string().contains(label)).unwrap();
         assert_eq!(finding["level"], "note", "{finding}");
@@ -142,9 +113,7 @@ fn report_names_the_groups_that_can_decrypt_each_deposit() {
         assert!(!warns());
     };
     assert!(warns());
-    birch.online("birch", async |service| {
-        service.put_secret("study", "early", "new").await
-    });
+    birch.online("birch", async |service| service.put_secret("study", "early", "new").await);
     assert_old_value(&["stored", "replaced"], "study/early (previous value)");
     birch.online("birch", async |service| service.delete_secret("study", "early").await);
     assert_old_value(&["deleted"], "study/early (deleted value)");

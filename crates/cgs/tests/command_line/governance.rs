@@ -1,10 +1,6 @@
 //! Command-line tests for proposal previews and for consortium decisions other than contracts.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::fs;
 
@@ -14,9 +10,7 @@ use serde_json::{Value, json};
 
 fn accepted_contract(founder: &TestUser) {
     founder.write("trial.json", &json!({"purpose": "trial"}));
-    founder
-        .run_line("contract create trial --file trial.json")
-        .expect_exit(0);
+    founder.run_line("contract create trial --file trial.json").expect_exit(0);
     founder.decide("contract propose trial");
 }
 
@@ -38,22 +32,11 @@ fn proposal_preview_shows_changes() {
         .map(|member| member["memberId"].as_str().unwrap().to_owned())
         .collect();
     members.sort();
-    assert_eq!(
-        (&effect["wouldBe"], &effect["waitingFor"]),
-        (&json!("Accepted"), &json!(members))
-    );
-    let [write] = effect["writes"].as_array().unwrap().as_slice() else {
-        unreachable!("{effect:#}")
-    };
-    assert_eq!(
-        (&write["table"], &write["format"]),
-        (&json!("public:ccf.gov.members.info"), &json!("json"))
-    );
+    assert_eq!((&effect["wouldBe"], &effect["waitingFor"]), (&json!("Accepted"), &json!(members)));
+    let [write] = effect["writes"].as_array().unwrap().as_slice() else { unreachable!("{effect:#}") };
+    assert_eq!((&write["table"], &write["format"]), (&json!("public:ccf.gov.members.info"), &json!("json")));
     assert_eq!(write["before"]["member_data"], json!({"identifier": "ada"}));
-    assert_eq!(
-        write["after"]["member_data"],
-        json!({"identifier": "ada", "department": "research"})
-    );
+    assert_eq!(write["after"]["member_data"], json!({"identifier": "ada", "department": "research"}));
 
     let text = ada.run_line(&format!("proposal show {id}")).expect_exit(0);
     for part in [
@@ -64,10 +47,7 @@ fn proposal_preview_shows_changes() {
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
-    assert!(
-        text.contains("needs approval from") && text.contains("ada (you)") && text.contains("member0"),
-        "{text}"
-    );
+    assert!(text.contains("needs approval from") && text.contains("ada (you)") && text.contains("member0"), "{text}");
     founder.run_line(&format!("proposal vote {id} --accept")).expect_exit(0);
     let waiting = ada.run_json(&format!("proposal show {id}"))["effect"]["waitingFor"].clone();
     assert_eq!(waiting.as_array().unwrap().len(), 1, "{waiting}");
@@ -76,20 +56,13 @@ fn proposal_preview_shows_changes() {
     let data = founder.run_json("member show ada")["memberData"].clone();
     assert_eq!(data, write["after"]["member_data"], "what was shown is what happened");
     let resolved = ada.run_json(&format!("proposal show {id}"));
-    assert_eq!(
-        (&resolved["effect"], &resolved["proposal"]["proposalState"]),
-        (&Value::Null, &json!("Accepted"))
-    );
+    assert_eq!((&resolved["effect"], &resolved["proposal"]["proposalState"]), (&Value::Null, &json!("Accepted")));
     let late = ada.run_line(&format!("proposal vote {id} --accept")).expect_exit(4);
     assert!(
         late.contains("ProposalNotOpen") && late.contains(&format!("votes. Run `cgs proposal show {id}")),
         "{late}"
     );
-    assert!(
-        ada.run_line(&format!("proposal withdraw {id}"))
-            .expect_exit(4)
-            .contains("AuthorizationFailed")
-    );
+    assert!(ada.run_line(&format!("proposal withdraw {id}")).expect_exit(4).contains("AuthorizationFailed"));
 }
 
 #[test]
@@ -100,31 +73,15 @@ fn failing_proposal_preview_is_members_only() {
     founder.write("nobody.json", &json!({"actions": [action]}));
     let proposed = founder.run_json("proposal create nobody.json");
     let id = proposed["proposal"]["proposalId"].as_str().unwrap().to_owned();
-    assert_eq!(
-        founder.run_json(&format!("proposal show {id}"))["effect"]["wouldBe"],
-        "Failed"
-    );
+    assert_eq!(founder.run_json(&format!("proposal show {id}"))["effect"]["wouldBe"], "Failed");
     let text = founder.run_line(&format!("proposal show {id}")).expect_exit(0);
-    assert!(
-        text.contains("FAIL and change nothing") && text.contains("does not exist"),
-        "{text}"
-    );
+    assert!(text.contains("FAIL and change nothing") && text.contains("does not exist"), "{text}");
 
     let stranger = TestUser::new(scratch.path(), "profiles-stranger");
-    stranger
-        .run_line(&format!(
-            "login x --url {} --service-cert node/service_cert.pem",
-            node.url
-        ))
-        .expect_exit(0);
+    stranger.run_line(&format!("login x --url {} --service-cert node/service_cert.pem", node.url)).expect_exit(0);
     let shown = stranger.run_json(&format!("proposal show {id}"));
     assert!(shown["effect"].is_null() && shown["effectUnknown"].as_str().unwrap().contains("only members"));
-    assert!(
-        stranger
-            .run_line(&format!("proposal vote {id} --accept"))
-            .expect_exit(1)
-            .contains("cgs login")
-    );
+    assert!(stranger.run_line(&format!("proposal vote {id} --accept")).expect_exit(1).contains("cgs login"));
     founder.run_line(&format!("proposal withdraw {id}")).expect_exit(0);
 }
 
@@ -133,63 +90,29 @@ fn deployment_proposal_requires_accepted_contract() {
     let (_scratch, _node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
     founder.write("template.json", &json!({"resources": [1, 2]}));
-    founder
-        .run_line("contract create trial --file trial.json")
-        .expect_exit(0);
-    let early = founder
-        .run_line("deployment spec propose trial --file template.json")
-        .expect_exit(1);
-    assert!(
-        early.contains("trial is Draft") && early.contains("cgs contract propose trial"),
-        "{early}"
-    );
+    founder.run_line("contract create trial --file trial.json").expect_exit(0);
+    let early = founder.run_line("deployment spec propose trial --file template.json").expect_exit(1);
+    assert!(early.contains("trial is Draft") && early.contains("cgs contract propose trial"), "{early}");
     founder.decide("contract propose trial");
-    assert!(
-        founder
-            .run_line("deployment spec show trial")
-            .expect_exit(0)
-            .contains("no deployment spec")
-    );
+    assert!(founder.run_line("deployment spec show trial").expect_exit(0).contains("no deployment spec"));
     founder.decide("deployment spec propose trial --file template.json");
-    assert_eq!(
-        founder.run_json("deployment spec show trial")["data"],
-        json!({"resources": [1, 2]})
-    );
+    assert_eq!(founder.run_json("deployment spec show trial")["data"], json!({"resources": [1, 2]}));
     founder.write("where.json", &json!({"url": "https://room"}));
     let open = founder.run_json("deployment info propose trial --file where.json");
     let id = open["proposal"]["proposalId"].as_str().unwrap().to_owned();
-    assert_eq!(
-        founder.run_json("deployment info show trial")["proposalIds"],
-        json!([id])
-    );
+    assert_eq!(founder.run_json("deployment info show trial")["proposalIds"], json!([id]));
     founder.run_line(&format!("proposal vote {id} --accept")).expect_exit(0);
-    assert!(
-        founder
-            .run_line("deployment info show trial")
-            .expect_exit(0)
-            .contains("https://room")
-    );
+    assert!(founder.run_line("deployment info show trial").expect_exit(0).contains("https://room"));
     for (line, code, says) in [
-        (
-            "deployment spec propose nope --file template.json",
-            4,
-            "cgs contract list",
-        ),
+        ("deployment spec propose nope --file template.json", 4, "cgs contract list"),
         ("deployment spec propose trial --file gone.json", 1, "gone.json"),
         ("deployment spec propose trial", 2, "--file"),
     ] {
         assert!(founder.run_line(line).expect_exit(code).contains(says), "{line}");
     }
     fs::write(founder.directory.join("bad.json"), "{").unwrap();
-    assert!(
-        founder
-            .run_line("deployment info propose trial --file bad.json")
-            .expect_exit(1)
-            .contains("is not JSON")
-    );
-    let piped = founder
-        .paste("cgs deployment info propose trial --file - <bad.json")
-        .expect_exit(1);
+    assert!(founder.run_line("deployment info propose trial --file bad.json").expect_exit(1).contains("is not JSON"));
+    let piped = founder.paste("cgs deployment info propose trial --file - <bad.json").expect_exit(1);
     assert!(piped.contains("standard input is not JSON"), "{piped}");
 }
 
@@ -202,22 +125,12 @@ fn failing_ballot_script_is_not_signed() {
     let id = &proposed["proposal"]["proposalId"].as_str().unwrap()[..8];
     for (ballot, code, says) in [
         ("yes", 1, "nothing was signed"),
-        (
-            "export function vote(proposal) { return propsal.length > 0 }",
-            1,
-            "propsal is not defined",
-        ),
+        ("export function vote(proposal) { return propsal.length > 0 }", 1, "propsal is not defined"),
         ("export function votes() { return true }", 4, "exports vote()"),
-        (
-            "export function vote(proposal) { return JSON.parse(proposal).actions.length == 1 }",
-            0,
-            "is Accepted",
-        ),
+        ("export function vote(proposal) { return JSON.parse(proposal).actions.length == 1 }", 0, "is Accepted"),
     ] {
         fs::write(founder.directory.join("ballot.js"), ballot).unwrap();
-        let said = founder
-            .run_line(&format!("proposal vote {id} --ballot ballot.js"))
-            .expect_exit(code);
+        let said = founder.run_line(&format!("proposal vote {id} --ballot ballot.js")).expect_exit(code);
         assert!(said.contains(says), "{ballot}: {said}");
     }
     drop(node);
@@ -238,24 +151,11 @@ fn users_are_added_updated_and_removed() {
     assert!(founder.run_line("user list").expect_exit(0).contains(r#"{"team":"b"}"#));
     founder.decide(&format!("user remove {id}"));
     assert_eq!(founder.run_json("user list"), json!([]));
-    assert!(
-        founder
-            .run_line("user remove 00000000")
-            .expect_exit(1)
-            .contains("cgs user list")
-    );
-    assert!(
-        founder
-            .run_line("user add analyst.json")
-            .expect_exit(1)
-            .contains("not a certificate")
-    );
+    assert!(founder.run_line("user remove 00000000").expect_exit(1).contains("cgs user list"));
+    assert!(founder.run_line("user add analyst.json").expect_exit(1).contains("not a certificate"));
     founder.write("list.json", &json!([1]));
     assert!(
-        founder
-            .run_line("user add analyst_cert.pem --data list.json")
-            .expect_exit(1)
-            .contains("but contains a list")
+        founder.run_line("user add analyst_cert.pem --data list.json").expect_exit(1).contains("but contains a list")
     );
 }
 
@@ -275,18 +175,8 @@ fn members_are_removed_and_their_data_changed() {
     assert!(told.contains("would remove \"isOperator\""), "{told}");
     assert!(told.contains("found the recovery key ada_enc_pubk.pem"), "{told}");
     founder.decide("member remove ada");
-    assert!(
-        founder
-            .run_line("member remove ada")
-            .expect_exit(1)
-            .contains("cgs member list")
-    );
-    assert!(
-        founder
-            .run_line("member set-data member0 --data gone.json")
-            .expect_exit(1)
-            .contains("gone.json")
-    );
+    assert!(founder.run_line("member remove ada").expect_exit(1).contains("cgs member list"));
+    assert!(founder.run_line("member set-data member0 --data gone.json").expect_exit(1).contains("gone.json"));
 }
 
 /// Without a warning, the later of two accepted proposals would silently overwrite the earlier one.
@@ -295,10 +185,7 @@ fn conflicting_open_proposals_are_reported() {
     let (_scratch, _node, founder) = open_service();
     founder.run_line("member keygen root").expect_exit(0);
     founder.write("data.json", &json!({"identifier": "member0"}));
-    founder.write(
-        "file.json",
-        &json!({"actions": [{"name": "remove_ca_cert_bundle", "args": {"name": "roots"}}]}),
-    );
+    founder.write("file.json", &json!({"actions": [{"name": "remove_ca_cert_bundle", "args": {"name": "roots"}}]}));
     for (line, value) in [
         ("ca-bundle set roots --file root_cert.pem", "the CA bundle roots"),
         ("member set-data member0 --data data.json", "the data of member "),
@@ -307,23 +194,12 @@ fn conflicting_open_proposals_are_reported() {
         assert!(!first.contains("another open proposal"), "{first}");
         let second = founder.run_line(line).expect_exit(0);
         let warning = format!("warning: another open proposal sets {value}");
-        assert!(
-            second.contains(&warning) && second.contains("To review it, run: cgs proposal show "),
-            "{second}"
-        );
+        assert!(second.contains(&warning) && second.contains("To review it, run: cgs proposal show "), "{second}");
     }
-    let other = founder
-        .run_line("ca-bundle set other --file root_cert.pem")
-        .expect_exit(0);
+    let other = founder.run_line("ca-bundle set other --file root_cert.pem").expect_exit(0);
     assert!(!other.contains("another open proposal"), "{other}");
     let from_file = founder.run_line("proposal create file.json").expect_exit(0);
-    assert_eq!(
-        from_file
-            .matches("another open proposal sets the CA bundle roots")
-            .count(),
-        2,
-        "{from_file}"
-    );
+    assert_eq!(from_file.matches("another open proposal sets the CA bundle roots").count(), 2, "{from_file}");
 }
 
 #[test]
@@ -334,46 +210,27 @@ fn personal_data_is_shown_to_voters_and_not_signed() {
     let shown = founder.run_json(&format!("proposal show {proposed}"));
     assert!(!shown["actions"].to_string().contains("ana@example.com"), "{shown:#}");
     let value = &shown["personalData"][0];
-    assert_eq!(
-        (&value["value"], &value["state"]),
-        (&json!("ana@example.com"), &json!("verified"))
-    );
+    assert_eq!((&value["value"], &value["state"]), (&json!("ana@example.com"), &json!("verified")));
     let line = "preferred_username of invitation analyst: \"ana@example.com\"";
     for command in ["show", "vote --accept"] {
         let (verb, rest) = command.split_once(' ').unwrap_or((command, ""));
-        let said = founder
-            .run_line(&format!("proposal {verb} {proposed} {rest}"))
-            .expect_exit(0);
+        let said = founder.run_line(&format!("proposal {verb} {proposed} {rest}")).expect_exit(0);
         assert!(said.contains(line), "{said}");
     }
-    assert!(
-        founder
-            .run_line("invitation list")
-            .expect_exit(0)
-            .contains("ana@example.com")
-    );
+    assert!(founder.run_line("invitation list").expect_exit(0).contains("ana@example.com"));
     founder.decide("invitation remove analyst");
     let shown = founder.run_line(&format!("proposal show {proposed}")).expect_exit(0);
-    assert!(
-        !shown.contains("ana@example.com") && shown.contains("the value has been deleted"),
-        "{shown}"
-    );
+    assert!(!shown.contains("ana@example.com") && shown.contains("the value has been deleted"), "{shown}");
 
     let public = id(founder.run_json("user identity add --id u --tenant t --name Ana --public"));
     let shown = founder.run_json(&format!("proposal show {public}"));
     assert_eq!(
-        (
-            &shown["actions"][0]["args"]["data"]["identifier"],
-            &shown["personalData"]
-        ),
+        (&shown["actions"][0]["args"]["data"]["identifier"], &shown["personalData"]),
         (&json!("Ana"), &Value::Null)
     );
     founder.write("file.json", &json!({"actions": shown["actions"]}));
     let said = founder.run_line("proposal create file.json").expect_exit(0);
-    assert!(
-        said.contains("in plaintext") && said.contains("cgs user identity add"),
-        "{said}"
-    );
+    assert!(said.contains("in plaintext") && said.contains("cgs user identity add"), "{said}");
 }
 
 #[test]
@@ -388,33 +245,15 @@ fn invalid_proposals_are_refused_locally() {
         let said = founder.run_line("proposal create odd.json").expect_exit(1);
         assert!(said.contains(says) && said.contains("set_member_data"), "{said}");
     }
-    assert_eq!(
-        founder.run_json("proposal list").as_array().unwrap().len(),
-        1,
-        "nothing was sent"
-    );
+    assert_eq!(founder.run_json("proposal list").as_array().unwrap().len(), 1, "nothing was sent");
     founder.write("unknown.json", &json!({"actions": [{"name": "no_such_action"}]}));
     let unknown = founder.run_line("proposal create unknown.json").expect_exit(4);
-    assert!(
-        unknown.contains("no such action") && unknown.contains("constitution show --shipped"),
-        "{unknown}"
-    );
-    founder
-        .run_line("constitution show --shipped --file shipped.js")
-        .expect_exit(0);
-    assert!(
-        founder
-            .run_line("constitution diff shipped.js")
-            .expect_exit(0)
-            .contains("no difference")
-    );
+    assert!(unknown.contains("no such action") && unknown.contains("constitution show --shipped"), "{unknown}");
+    founder.run_line("constitution show --shipped --file shipped.js").expect_exit(0);
+    assert!(founder.run_line("constitution diff shipped.js").expect_exit(0).contains("no difference"));
     accepted_contract(&founder);
     let mut command = founder.command(&["proposal", "create", "-", "--vote", "--output", "json"]);
-    let mut child = command
-        .stdin(std::process::Stdio::piped())
-        .stdout(std::process::Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut child = command.stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::piped()).spawn().unwrap();
     let text = json!({"actions": [{"name": "trigger_ledger_chunk"}]}).to_string();
     std::io::Write::write_all(child.stdin.as_mut().unwrap(), text.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();

@@ -1,10 +1,6 @@
 //! Tests `cgs deployment guest` with small mock boot files. `tests/guest` boots the real images.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
@@ -31,11 +27,7 @@ pub(crate) fn write_images(person: &TestUser) {
             "commandLine": "console=ttyS0 note='$(id)'",
             "programs": {program: "ab".repeat(32)},
         });
-        fs::write(
-            person.directory.join(format!("{role}.guest.json")),
-            manifest.to_string(),
-        )
-        .unwrap();
+        fs::write(person.directory.join(format!("{role}.guest.json")), manifest.to_string()).unwrap();
     }
 }
 
@@ -78,30 +70,18 @@ fn policies_are_accepted_and_bind_a_clean_room_to_its_service_and_contract() {
     let launch = room("node/service_cert.pem", "study");
     assert_ne!(launch["hostData"], other_contract["hostData"]);
     assert_eq!(launch["policy"]["x-ms-sevsnpvm-hostdata"][0], launch["hostData"]);
-    assert_eq!(
-        launch["policy"]["x-ms-sevsnpvm-launchmeasurement"][0],
-        launch["measurement"]
-    );
+    assert_eq!(launch["policy"]["x-ms-sevsnpvm-launchmeasurement"][0], launch["measurement"]);
     let host_data = BASE64_STANDARD.encode(hex::decode(launch["hostData"].as_str().unwrap()).unwrap());
-    assert!(
-        arguments(&launch)
-            .iter()
-            .any(|word| word.ends_with(&format!(",host-data={host_data}")))
-    );
+    assert!(arguments(&launch).iter().any(|word| word.ends_with(&format!(",host-data={host_data}"))));
 
     fs::write(founder.directory.join("study.json"), r#"{"purpose": "testing"}"#).unwrap();
-    founder
-        .run_line("contract create study --file study.json")
-        .expect_exit(0);
+    founder.run_line("contract create study --file study.json").expect_exit(0);
     founder.decide("contract propose study");
     founder.decide("policy propose study --file p.json");
 
     let nonce = "container-nonce-bound";
     assert!(launch["policy"].get(nonce).is_none());
-    assert_eq!(
-        room("node/service_cert.pem --strict", "study")["policy"][nonce],
-        json!([true])
-    );
+    assert_eq!(room("node/service_cert.pem --strict", "study")["policy"][nonce], json!([true]));
     founder.decide("policy replace study --file p.json");
 }
 
@@ -110,17 +90,11 @@ fn d157_generated_clean_room_matches_its_policy_and_passes_the_check() {
     let (_scratch, _node, founder) = open_service();
     write_images(&founder);
     founder.write("study.json", &json!({"purpose": "testing"}));
-    founder
-        .run_line("contract create study --file study.json")
-        .expect_exit(0);
+    founder.run_line("contract create study --file study.json").expect_exit(0);
     founder.decide("contract propose study");
     let image = "--image clean-room.guest.json";
-    founder
-        .run_line(&format!("deployment check study {image}"))
-        .expect_exit(12);
-    founder.decide(&format!(
-        "deployment generate study {image} --processors 4 --to room --propose"
-    ));
+    founder.run_line(&format!("deployment check study {image}")).expect_exit(12);
+    founder.decide(&format!("deployment generate study {image} --processors 4 --to room --propose"));
 
     let read = |name: &str| fs::read_to_string(founder.directory.join("room").join(name)).unwrap();
     let by_hand = founder.run_line(
@@ -132,24 +106,13 @@ fn d157_generated_clean_room_matches_its_policy_and_passes_the_check() {
     assert_eq!(settings["contract"], "study");
     assert!(founder.directory.join("room/disk/data").is_dir());
 
-    founder
-        .run_line(&format!("deployment check study {image} --processors 4"))
-        .expect_exit(0);
-    let other = founder
-        .run_line(&format!("deployment check study {image}"))
-        .expect_exit(13);
+    founder.run_line(&format!("deployment check study {image} --processors 4")).expect_exit(0);
+    let other = founder.run_line(&format!("deployment check study {image}")).expect_exit(13);
     assert!(other.contains("pass --processors"), "{other}");
     let unknown = founder.run_line("deployment check study --verbose").expect_exit(12);
-    assert!(
-        unknown.contains("not compared with an image") && unknown.contains("host data binds"),
-        "{unknown}"
-    );
-    founder
-        .run_line("deployment check study --image node.guest.json")
-        .expect_exit(2);
-    founder
-        .run_line(&format!("deployment generate study {image} --propose"))
-        .expect_exit(2);
+    assert!(unknown.contains("not compared with an image") && unknown.contains("host data binds"), "{unknown}");
+    founder.run_line("deployment check study --image node.guest.json").expect_exit(2);
+    founder.run_line(&format!("deployment generate study {image} --propose")).expect_exit(2);
 }
 
 #[test]
@@ -158,9 +121,7 @@ fn d157_review_with_an_image_approves_only_the_policy_for_that_image() {
     write_images(&founder);
     founder.write("study.json", &json!({"purpose": "testing"}));
     for contract in ["study", "draft"] {
-        founder
-            .run_line(&format!("contract create {contract} --file study.json --party member0"))
-            .expect_exit(0);
+        founder.run_line(&format!("contract create {contract} --file study.json --party member0")).expect_exit(0);
     }
     founder.decide("contract propose study");
     let image = "--image clean-room.guest.json";
@@ -173,10 +134,7 @@ fn d157_review_with_an_image_approves_only_the_policy_for_that_image() {
         let approval = founder.run_line(&format!("review {id} {options} --approve --digest {digest}"));
         if approval.code != 0 {
             let shown = founder.run_line(&format!("review {id} {options}"));
-            assert!(
-                shown.out.contains("\nwrong:\n") && !shown.out.contains("to approve"),
-                "{shown:?}"
-            );
+            assert!(shown.out.contains("\nwrong:\n") && !shown.out.contains("to approve"), "{shown:?}");
             founder.run_line(&format!("proposal withdraw {id}")).expect_exit(0);
         }
         approval
@@ -188,9 +146,7 @@ fn d157_review_with_an_image_approves_only_the_policy_for_that_image() {
     let refused = approve("contract propose draft --policy room/policy.json", image).expect_exit(13);
     assert!(refused.contains("does not bind"), "{refused}");
     approve(proposal, image).expect_exit(0);
-    founder
-        .run_line(&format!("deployment check study {image}"))
-        .expect_exit(0);
+    founder.run_line(&format!("deployment check study {image}")).expect_exit(0);
 }
 
 #[test]
@@ -198,14 +154,10 @@ fn status_asks_for_a_new_guest_policy_after_an_amendment() {
     let (_scratch, _node, founder) = open_service();
     write_images(&founder);
     founder.write("study.json", &json!({"purpose": "testing"}));
-    founder
-        .run_line("contract create study --file study.json --party member0")
-        .expect_exit(0);
+    founder.run_line("contract create study --file study.json --party member0").expect_exit(0);
     founder.decide("contract propose study");
     let generate = |contract: &str| {
-        founder.run_json(&format!(
-            "deployment generate {contract} --image clean-room.guest.json --to {contract}"
-        ));
+        founder.run_json(&format!("deployment generate {contract} --image clean-room.guest.json --to {contract}"));
         founder.decide(&format!("policy replace {contract} --file {contract}/policy.json"));
     };
     let policy_is_done = |contract: &str| {
@@ -215,9 +167,7 @@ fn status_asks_for_a_new_guest_policy_after_an_amendment() {
     };
     generate("study");
     assert!(policy_is_done("study"));
-    founder
-        .run_line("secret put study key --file study.json")
-        .expect_exit(0);
+    founder.run_line("secret put study key --file study.json").expect_exit(0);
     let status = founder.run_json("status study");
     assert_eq!(status["next"]["command"], "cgs deployment generate --help", "{status}");
 

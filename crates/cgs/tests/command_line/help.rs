@@ -20,19 +20,10 @@ fn help_lists_everyday_commands_and_shows_where_to_start() {
         "`cgs demo`",
         "\"Run a pilot\"",
     ];
-    let cases: [(&[&str], &str, i32); 5] = [
-        (&["--help"], "", 0),
-        (&["-h"], "", 0),
-        (&["help"], "", 0),
-        (&[], "", 2),
-        (&[], "ada", 2),
-    ];
+    let cases: [(&[&str], &str, i32); 5] =
+        [(&["--help"], "", 0), (&["-h"], "", 0), (&["help"], "", 0), (&[], "", 2), (&[], "ada", 2)];
     for (arguments, profile, code) in cases {
-        let output = Command::new(CGS)
-            .args(arguments)
-            .env("CGS_PROFILE", profile)
-            .output()
-            .unwrap();
+        let output = Command::new(CGS).args(arguments).env("CGS_PROFILE", profile).output().unwrap();
         assert_eq!(output.status.code(), Some(code), "{arguments:?}");
         let help = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         for part in expected {

@@ -1,11 +1,7 @@
 //! Tests common certificate and key files: combined files, key vault exports, passphrase-protected keys and other
 //! members' files.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{fs, path::Path, process::Output};
 
@@ -23,9 +19,7 @@ fn sample(name: &str) -> String {
 /// Returns the contents of a node's ledger files as a lossy string.
 fn ledger(node: &Node) -> String {
     let files = fs::read_dir(node.directory.join("ledger")).unwrap();
-    files
-        .map(|file| String::from_utf8_lossy(&fs::read(file.unwrap().path()).unwrap()).into_owned())
-        .collect()
+    files.map(|file| String::from_utf8_lossy(&fs::read(file.unwrap().path()).unwrap()).into_owned()).collect()
 }
 
 fn join(to: &Path, files: &[&Path]) {
@@ -44,63 +38,40 @@ fn private_keys_never_leave_their_files() {
     fs::copy(&both, &certificate).unwrap();
     node.start();
     let founder = TestUser::new(scratch.path(), "profiles");
-    founder
-        .run_line(&login("me", &node).replace("_privk", "_cert"))
-        .expect_exit(0);
+    founder.run_line(&login("me", &node).replace("_privk", "_cert")).expect_exit(0);
     founder.run_line("service verify").expect_exit(12);
     founder.run_line("member activate").expect_exit(0);
     founder.run_line("service open").expect_exit(0);
     assert_eq!(founder.run_json("member show")["certificate"], plain);
 
-    let said = founder
-        .run_line("ca-bundle set corp --file both.pem --vote")
-        .expect_exit(0);
+    let said = founder.run_line("ca-bundle set corp --file both.pem --vote").expect_exit(0);
     assert!(said.contains("private key, which will not be sent"), "{said}");
     assert_eq!(founder.run_json("ca-bundle list")["corp"], plain);
     let key = fs::read_to_string(&key).unwrap();
     founder.write("note.json", &serde_json::json!({"identifier": "member0", "tls": key}));
-    let said = founder
-        .run_line("member set-data member0 --data note.json")
-        .expect_exit(1);
-    assert!(
-        said.contains("nothing was sent") && said.contains("member_data.tls"),
-        "{said}"
-    );
+    let said = founder.run_line("member set-data member0 --data note.json").expect_exit(1);
+    assert!(said.contains("nothing was sent") && said.contains("member_data.tls"), "{said}");
     founder.write("contract.json", &serde_json::json!({"server": {"key": key}}));
-    let said = founder
-        .run_line("contract create trial --file contract.json")
-        .expect_exit(1);
+    let said = founder.run_line("contract create trial --file contract.json").expect_exit(1);
     assert!(said.contains("(PEM) in data.server.key"), "{said}");
     assert!(!ledger(&node).contains("PRIVATE KEY"));
-    assert_eq!(
-        founder.run_json("ledger verify node/ledger")["privateKeys"],
-        serde_json::json!([])
-    );
+    assert_eq!(founder.run_json("ledger verify node/ledger")["privateKeys"], serde_json::json!([]));
 
     // A data key may be stored as a clean room secret but not as contract text. A member's key must never be sent at
     // all.
     founder.run_line("data keygen data.key").expect_exit(0);
-    let said = founder
-        .run_line("contract create trial --text --file data.key")
-        .expect_exit(1);
+    let said = founder.run_line("contract create trial --text --file data.key").expect_exit(1);
     assert!(said.contains("a private key (age)"), "{said}");
     founder.write("contract.json", &serde_json::json!({"a": 1}));
-    founder
-        .run_line("contract create trial --file contract.json")
-        .expect_exit(0);
+    founder.run_line("contract create trial --file contract.json").expect_exit(0);
     founder.run_line("secret put trial data --file data.key").expect_exit(0);
     for options in ["", "--base64", "--replace"] {
-        let said = founder
-            .run_line(&format!(
-                "secret put trial other --file node/member0_privk.pem {options}"
-            ))
-            .expect_exit(1);
+        let said =
+            founder.run_line(&format!("secret put trial other --file node/member0_privk.pem {options}")).expect_exit(1);
         assert!(said.contains("the private key of member member0"), "{said}");
     }
     founder.run_line("member keygen server").expect_exit(0);
-    founder
-        .run_line("secret put trial tls --file server_privk.pem")
-        .expect_exit(0);
+    founder.run_line("secret put trial tls --file server_privk.pem").expect_exit(0);
     assert_eq!(founder.run_json("secret list trial").as_array().unwrap().len(), 2);
 }
 
@@ -110,15 +81,10 @@ fn key_vault_exports_work_as_member_credentials() {
     fs::write(founder.directory.join("passphrase"), "correct\n").unwrap();
     let with_passphrase = |person: &TestUser, line: &str| -> Output {
         let mut command = person.command(&line.split_whitespace().collect::<Vec<_>>());
-        command
-            .env("CGS_PASSPHRASE_FILE", founder.directory.join("passphrase"))
-            .output()
-            .unwrap()
+        command.env("CGS_PASSPHRASE_FILE", founder.directory.join("passphrase")).output().unwrap()
     };
     let vault = sample("rc2.pfx");
-    let said = founder
-        .run_line(&format!("member add vault --cert {vault} --vote"))
-        .expect_exit(1);
+    let said = founder.run_line(&format!("member add vault --cert {vault} --vote")).expect_exit(1);
     assert!(said.contains("CGS_PASSPHRASE_FILE"), "{said}");
     let added = with_passphrase(&founder, &format!("member add vault --cert {vault} --vote"));
     assert!(added.status.success(), "{added:?}");
@@ -144,9 +110,7 @@ fn keygen_on_full_disk_leaves_no_partial_file_and_can_be_retried() {
     let scratch = tempfile::tempdir().unwrap();
     let ada = TestUser::new(scratch.path(), "profiles");
     // Limit the file size so that the key fits but the certificate does not.
-    let full = ada
-        .paste("trap '' XFSZ; ulimit -f 1; cgs member keygen ada")
-        .expect_exit(1);
+    let full = ada.paste("trap '' XFSZ; ulimit -f 1; cgs member keygen ada").expect_exit(1);
     assert!(full.contains("ada_cert.pem: "), "{full}");
     let key = scratch.path().join("ada_privk.pem");
     assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 1);
@@ -174,11 +138,8 @@ fn stale_profile_is_pointed_to_renewed_certificate() {
 
     // Limit the file size so that the new certificate fits, but a profile containing this long path does not.
     let long = format!("{0}/{0}", "x".repeat(200));
-    let renewed = founder
-        .paste(&format!(
-            "trap '' XFSZ; ulimit -f 2; cgs member renew --same-key --dir {long}"
-        ))
-        .expect_exit(1);
+    let renewed =
+        founder.paste(&format!("trap '' XFSZ; ulimit -f 2; cgs member renew --same-key --dir {long}")).expect_exit(1);
     assert!(renewed.contains("the certificate was renewed and"), "{renewed}");
     assert!(
         founder
@@ -197,44 +158,22 @@ fn d43_member_activates_with_spare_key_and_replaces_it_when_lost() {
     let joined = founder.run_json("member activate --spare");
     assert_eq!(joined["spareKey"], "member0_spare_privk.pem");
     let pem = fs::read_to_string(founder.directory.join("member0_spare_privk.pem")).unwrap();
-    assert!(
-        pem.contains("BEGIN PRIVATE KEY"),
-        "no passphrase protects the everyday key"
-    );
+    assert!(pem.contains("BEGIN PRIVATE KEY"), "no passphrase protects the everyday key");
     founder.run_line("service verify").expect_exit(12);
-    assert_eq!(
-        founder.run_json("member activate --spare").get("spareKey"),
-        None,
-        "one is enough"
-    );
+    assert_eq!(founder.run_json("member activate --spare").get("spareKey"), None, "one is enough");
 
     let refused = founder.run_line("member spare").expect_exit(1);
-    assert!(
-        refused.contains("you already have a spare key") && refused.contains("--lost"),
-        "{refused}"
-    );
+    assert!(refused.contains("you already have a spare key") && refused.contains("--lost"), "{refused}");
     let replaced = founder.run_line("member spare --lost").expect_exit(0);
     assert!(replaced.contains("will replace the lost one on "), "{replaced}");
     let inbox = founder.run_json("inbox");
-    assert_eq!(
-        (&inbox[0]["kind"], inbox[0]["next"][0].as_str()),
-        (&"spareKey".into(), Some("cgs member show"))
-    );
-    assert!(
-        founder
-            .run_line("member show")
-            .expect_exit(0)
-            .contains("reported lost, and due to be replaced on ")
-    );
+    assert_eq!((&inbox[0]["kind"], inbox[0]["next"][0].as_str()), (&"spareKey".into(), Some("cgs member show")));
+    assert!(founder.run_line("member show").expect_exit(0).contains("reported lost, and due to be replaced on "));
 
     // Simulate an attacker having used a stolen signing key to report the spare key as lost. Using the original spare
     // key cancels its replacement.
-    founder
-        .run_line(&login("me", &node).replace("login me", "login me --replace"))
-        .expect_exit(0);
-    founder
-        .run_line("member renew --spare-key member0_spare_privk.pem")
-        .expect_exit(0);
+    founder.run_line(&login("me", &node).replace("login me", "login me --replace")).expect_exit(0);
+    founder.run_line("member renew --spare-key member0_spare_privk.pem").expect_exit(0);
     assert_eq!(founder.run_json("inbox"), serde_json::json!([]));
     assert!(!founder.run_line("member show").expect_exit(0).contains("reported lost"));
 }
@@ -243,64 +182,28 @@ fn d43_member_activates_with_spare_key_and_replaces_it_when_lost() {
 #[ignore = "needs openssl"]
 fn unusable_and_foreign_certificates_are_refused() {
     let (_scratch, _node, founder) = open_service();
-    let rsa = KeyParts::from_pem(&generate_rsa_pair().unwrap().0)
-        .unwrap()
-        .to_spki_der()
-        .unwrap();
-    let rsa = carrier(
-        &rsa,
-        "vault",
-        Validity {
-            from: client::now(),
-            days: 1,
-        },
-    )
-    .unwrap()
-    .to_pem();
+    let rsa = KeyParts::from_pem(&generate_rsa_pair().unwrap().0).unwrap().to_spki_der().unwrap();
+    let rsa = carrier(&rsa, "vault", Validity { from: client::now(), days: 1 }).unwrap().to_pem();
     fs::write(founder.directory.join("rsa.pem"), &rsa).unwrap();
-    let said = founder
-        .run_line("member add vault --cert rsa.pem --vote")
-        .expect_exit(1);
-    assert!(
-        said.contains("rsa.pem") && said.contains("RSA with 2048 bits") && said.contains("P-256"),
-        "{said}"
-    );
+    let said = founder.run_line("member add vault --cert rsa.pem --vote").expect_exit(1);
+    assert!(said.contains("rsa.pem") && said.contains("RSA with 2048 bits") && said.contains("P-256"), "{said}");
     let said = founder.run_line("user add rsa.pem").expect_exit(0);
     assert!(said.contains("but not with `cgs login`"), "{said}");
     // The service itself also refuses a member certificate with this RSA key, in case another client proposes it.
     let action = |cert: &str| serde_json::json!({"actions": [{"name": "set_member", "args": {"cert": cert}}]});
     founder.write("rsa.json", &action(&rsa));
     let said = founder.run_line("proposal create rsa.json").expect_exit(4);
-    assert!(
-        said.contains("actions[0].args.cert: the key is RSA with 2048 bits"),
-        "{said}"
-    );
+    assert!(said.contains("actions[0].args.cert: the key is RSA with 2048 bits"), "{said}");
 
     founder.run_line("member keygen uni --encryption-key").expect_exit(0);
     founder.decide("member add uni --cert uni_cert.pem --encryption-key uni_enc_pubk.pem");
-    let said = founder
-        .run_line("member add bank --cert uni_cert.pem --vote")
-        .expect_exit(1);
-    assert!(
-        said.contains("belongs to uni") && said.contains("cgs member keygen bank"),
-        "{said}"
-    );
+    let said = founder.run_line("member add bank --cert uni_cert.pem --vote").expect_exit(1);
+    assert!(said.contains("belongs to uni") && said.contains("cgs member keygen bank"), "{said}");
     let uni = founder.run_json("member show uni");
-    assert_eq!(
-        (&uni["recoveryRole"], uni["publicEncryptionKey"].is_string()),
-        (&"Participant".into(), true)
-    );
-    let private = founder
-        .run_line("member add x --cert uni_cert.pem --encryption-key uni_enc_privk.pem")
-        .expect_exit(1);
-    let command = private
-        .split("openssl ")
-        .nth(1)
-        .unwrap()
-        .split(". ")
-        .next()
-        .unwrap()
-        .to_owned();
+    assert_eq!((&uni["recoveryRole"], uni["publicEncryptionKey"].is_string()), (&"Participant".into(), true));
+    let private =
+        founder.run_line("member add x --cert uni_cert.pem --encryption-key uni_enc_privk.pem").expect_exit(1);
+    let command = private.split("openssl ").nth(1).unwrap().split(". ").next().unwrap().to_owned();
     let made = std::process::Command::new("sh")
         .args(["-c", &format!("openssl {command}")])
         .current_dir(&founder.directory)

@@ -1,10 +1,6 @@
 //! Tests the checklist of `cgs status CONTRACT`, and the other commands that report a contract's progress.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::fs;
 
@@ -15,11 +11,7 @@ use crate::support::{CGS, TestUser, open_service, write_keys};
 #[track_caller]
 fn assert_next(person: &TestUser, action: &str, who: &str) {
     let status = person.run_json("status trial");
-    assert_eq!(
-        [&status["next"]["action"], &status["next"]["who"]],
-        [action, who],
-        "{status}"
-    );
+    assert_eq!([&status["next"]["action"], &status["next"]["who"]], [action, who], "{status}");
 }
 
 #[track_caller]
@@ -74,11 +66,7 @@ fn checklist_leads_from_invitation_to_withdrawal() {
     assert_next(&ada, "runCleanRoom", "member0");
     assert_prints(&founder, "status trial", "your turn (member0): start the clean room");
     let room = "room run trial --trusted-host-key host.key";
-    founder
-        .run_line(&format!(
-            "{room} -- {CGS} result submit trial.md --summary rows --to result.enc"
-        ))
-        .expect_exit(0);
+    founder.run_line(&format!("{room} -- {CGS} result submit trial.md --summary rows --to result.enc")).expect_exit(0);
 
     assert_prints(&founder, "inbox", "wait for the other reviewers");
     for (reviewer, name) in [(&ada, "ada"), (&founder, "member0")] {
@@ -103,9 +91,7 @@ fn inbox_reminds_of_recent_contracts_only_and_not_in_json() {
     let (_scratch, _node, founder) = open_service();
     founder.online("me", async |service| {
         for number in 0..12 {
-            service
-                .put_contract(&format!("draft-{number}"), &json!("text"), None)
-                .await?;
+            service.put_contract(&format!("draft-{number}"), &json!("text"), None).await?;
         }
         Ok(())
     });
@@ -134,24 +120,16 @@ fn log_lists_grants_in_ledger_order() {
 #[test]
 fn advice_lets_a_trusted_host_read_a_published_table() {
     let (_scratch, _node, owner) = open_service();
-    let id = owner.online("me", async |service| service.members().await)[0]
-        .id
-        .clone();
+    let id = owner.online("me", async |service| service.members().await)[0].id.clone();
     owner.write("text.json", &json!("Counts of people."));
     let terms = "--party member0 --reviewer member0 --recipient member0 --budget 'privacy: 8; only approved analyses'";
-    owner
-        .paste(&format!("cgs contract create trial --file text.json {terms}"))
-        .expect_exit(0);
+    owner.paste(&format!("cgs contract create trial --file text.json {terms}")).expect_exit(0);
     let table = json!({
         "data": format!("{id}/patients"), "budget": "privacy", "person": {"column": "email", "kind": "email"},
         "rows": "one", "columns": {"ward": {"type": "text", "choices": ["heart"]}},
     });
     owner.write("patients.json", &json!({ "table": table }));
-    fs::write(
-        owner.directory.join("patients.csv"),
-        "email,ward\np@mail.example,heart\n",
-    )
-    .unwrap();
+    fs::write(owner.directory.join("patients.csv"), "email,ward\np@mail.example,heart\n").unwrap();
     for line in [
         "room keygen host.key",
         "contract propose trial --trusted-host host.key.pub --operator member0 --vote",
@@ -164,8 +142,6 @@ fn advice_lets_a_trusted_host_read_a_published_table() {
     assert_next(&owner, "allowTrustedHost", "member0");
     let status = owner.run_json("status trial");
     let advice = status["next"]["command"].as_str().unwrap();
-    owner
-        .paste(&advice.replace("TABLE", "patients").replace("KEY", "data.key"))
-        .expect_exit(0);
+    owner.paste(&advice.replace("TABLE", "patients").replace("KEY", "data.key")).expect_exit(0);
     assert_next(&owner, "runCleanRoom", "member0");
 }

@@ -1,10 +1,6 @@
 //! Tests changes to a service's set of nodes.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -22,25 +18,17 @@ use crate::support::{CGS, Node, TestUser, open_service};
 fn replacing_only_node_loses_no_data() {
     let (scratch, mut node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "a trial"}));
-    founder
-        .run_line("contract create trial --file trial.json")
-        .expect_exit(0);
+    founder.run_line("contract create trial --file trial.json").expect_exit(0);
     let old = founder.run_json("node list")[0]["nodeId"].as_str().unwrap().to_owned();
     let _second = Node::join(scratch.path(), "second", &node);
     let replaced = founder.run_json(&format!("node replace {}", &old[..8]));
     assert_eq!(replaced["replaced"], old.as_str());
     assert_eq!(node.exit_code(), Some(0), "{}", node.log());
     let nodes = founder.run_json("node list");
-    assert_eq!(
-        (nodes.as_array().unwrap().len(), &nodes[0]["role"]),
-        (1, &json!("primary")),
-        "{nodes:#}"
-    );
+    assert_eq!((nodes.as_array().unwrap().len(), &nodes[0]["role"]), (1, &json!("primary")), "{nodes:#}");
     assert_eq!(nodes[0]["nodeId"], replaced["by"]);
     assert_eq!(founder.run_json("contract show trial")["data"]["purpose"], "a trial");
-    founder
-        .run_line("contract create second --file trial.json")
-        .expect_exit(0);
+    founder.run_line("contract create second --file trial.json").expect_exit(0);
 }
 
 #[test]
@@ -68,16 +56,11 @@ fn restarted_node_of_a_cluster_serves_an_added_name() {
 fn assert_replace_suggests_with(me: &TestUser, old: &str) {
     let mut command = me.command(&["node", "replace", old]);
     let mut waiting = command.stderr(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(waiting.stderr.take().unwrap())
-        .lines()
-        .map_while(Result::ok);
+    let mut lines = BufReader::new(waiting.stderr.take().unwrap()).lines().map_while(Result::ok);
     let message = lines.find(|line| line.starts_with("waiting"));
     waiting.kill().unwrap();
     waiting.wait().unwrap();
-    assert!(
-        message.as_ref().is_some_and(|line| line.contains("--with")),
-        "{message:?}"
-    );
+    assert!(message.as_ref().is_some_and(|line| line.contains("--with")), "{message:?}");
 }
 
 /// The primary is removed while the only backup is offline. Neither the command nor the primary may finish before the
@@ -98,11 +81,7 @@ fn backup_offline_during_primary_removal_takes_over_on_return() {
         let found = nodes.as_array().unwrap().iter().find(|node| node["role"] == wanted);
         found.cloned().unwrap_or_default()
     };
-    assert_eq!(
-        role("learner")["status"],
-        "Trusted",
-        "the node has joined when the command returns"
-    );
+    assert_eq!(role("learner")["status"], "Trusted", "the node has joined when the command returns");
     let old = role("primary")["nodeId"].as_str().unwrap().to_owned();
     assert_replace_suggests_with(&me, &old);
     second.kill();

@@ -1,10 +1,6 @@
 //! Tests commands that need no service, and their errors.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -20,13 +16,7 @@ fn person() -> (tempfile::TempDir, TestUser) {
 fn help_includes_tutorial_and_exit_codes() {
     let (_scratch, person) = person();
     let help = person.run_line("--help").expect_exit(0) + &person.run_line("help exit-codes").expect_exit(0);
-    for part in [
-        "cgs demo",
-        "Run a pilot",
-        "Exit codes:",
-        "rolled back or forked",
-        "not verifiable",
-    ] {
+    for part in ["cgs demo", "Run a pilot", "Exit codes:", "rolled back or forked", "not verifiable"] {
         assert!(help.contains(part), "{part}: {help}");
     }
     let help = person.run_line("contract update --help").expect_exit(0);
@@ -55,36 +45,21 @@ fn submit_checks_sidecar_before_reading_file() {
     let (_scratch, person) = person();
     let address = format!("127.0.0.1:{}", free_port());
     let submit = "cgs result submit /dev/zero --name zeros --summary none --to zeros.encrypted";
-    let error = person
-        .paste(&format!("timeout 20 {submit} --sidecar {address}"))
-        .expect_exit(1);
+    let error = person.paste(&format!("timeout 20 {submit} --sidecar {address}")).expect_exit(1);
     assert!(error.contains("Is `cgs sidecar` running there?"), "{error}");
 }
 
 #[test]
 fn completions_include_all_commands() {
     let (_scratch, person) = person();
-    for (shell, part) in [
-        ("bash", "complete --"),
-        ("zsh", "complete --"),
-        ("fish", "complete --"),
-        ("elvish", "activate"),
-    ] {
+    for (shell, part) in
+        [("bash", "complete --"), ("zsh", "complete --"), ("fish", "complete --"), ("elvish", "activate")]
+    {
         let script = person.run_line(&format!("completions {shell}")).expect_exit(0);
         assert!(script.contains(part) && !script.contains("No such"), "{shell}");
     }
-    assert!(
-        person
-            .cgs(&["complete", "--", ""])
-            .expect_exit(0)
-            .contains("contract\t")
-    );
-    assert!(
-        person
-            .cgs(&["complete", "--", "member", "a"])
-            .expect_exit(0)
-            .contains("activate\t")
-    );
+    assert!(person.cgs(&["complete", "--", ""]).expect_exit(0).contains("contract\t"));
+    assert!(person.cgs(&["complete", "--", "member", "a"]).expect_exit(0).contains("activate\t"));
     person.run_line("completions tcl").expect_exit(2);
 }
 
@@ -95,35 +70,22 @@ fn every_command_has_man_page() {
     let page = |name: &str| std::fs::read_to_string(scratch.path().join(format!("manual/{name}.1"))).unwrap();
     let commands = person.run_line("reference commands").expect_exit(0);
     let mut count = 0;
-    for command in commands
-        .lines()
-        .filter_map(|line| line.trim_start_matches('#').strip_prefix(" cgs "))
-    {
+    for command in commands.lines().filter_map(|line| line.trim_start_matches('#').strip_prefix(" cgs ")) {
         let page = page(&format!("cgs-{}", command.replace(' ', "-")));
         assert!(page.contains(".SH DESCRIPTION"), "{command}: {page}");
         count += 1;
     }
     assert!(count > 100, "{count}");
-    assert_eq!(
-        std::fs::read_dir(scratch.path().join("manual")).unwrap().count(),
-        count + 1,
-        "and one for all"
-    );
-    assert!(
-        page("cgs-contract-propose").contains("\n  cgs contract propose trial"),
-        "examples keep their lines"
-    );
+    assert_eq!(std::fs::read_dir(scratch.path().join("manual")).unwrap().count(), count + 1, "and one for all");
+    assert!(page("cgs-contract-propose").contains("\n  cgs contract propose trial"), "examples keep their lines");
 }
 
 #[test]
 fn reference_pages_are_up_to_date() {
     let (_scratch, person) = person();
-    for (page, file) in [
-        ("commands", "commands"),
-        ("firmware", "firmware"),
-        ("limits", "limits"),
-        ("routes", "http-api"),
-    ] {
+    for (page, file) in
+        [("commands", "commands"), ("firmware", "firmware"), ("limits", "limits"), ("routes", "http-api")]
+    {
         let file = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../docs/reference/{file}.md"));
         let is = std::fs::read_to_string(file).unwrap();
         let ought = person.run_line(&format!("reference {page}")).expect_exit(0);
@@ -140,36 +102,17 @@ fn profiles_are_private_and_unreachable_service_is_reported() {
     let login =
         "login ada --url 127.0.0.1:9 --service-cert srv_cert.pem --member-cert ada_cert.pem --member-key ada_privk.pem";
     let said = person.run_line(login).expect_exit(3);
-    assert!(
-        said.contains("no profile was saved") && !scratch.path().join("config/cgs/ada").exists(),
-        "{said}"
-    );
+    assert!(said.contains("no profile was saved") && !scratch.path().join("config/cgs/ada").exists(), "{said}");
     person.store_profile("ada", "127.0.0.1:9", "ada");
-    let mode = |path: &str| {
-        std::fs::metadata(scratch.path().join(path))
-            .unwrap()
-            .permissions()
-            .mode()
-            & 0o777
-    };
+    let mode = |path: &str| std::fs::metadata(scratch.path().join(path)).unwrap().permissions().mode() & 0o777;
     assert_eq!((mode("config/cgs"), mode("config/cgs/ada")), (0o700, 0o700));
-    assert_eq!(
-        (mode("config/cgs/ada/profile.json"), mode("ada_privk.pem")),
-        (0o600, 0o600)
-    );
+    assert_eq!((mode("config/cgs/ada/profile.json"), mode("ada_privk.pem")), (0o600, 0o600));
     let stored = std::fs::read_to_string(scratch.path().join("config/cgs/ada/profile.json")).unwrap();
     assert!(!stored.contains("PRIVATE KEY"), "the key stays in its file");
     let said = person.run_line("service info").expect_exit(3);
     assert!(said.contains("https://127.0.0.1:9 is unreachable"), "{said}");
-    assert!(
-        person
-            .run_line("--profile nobody service info")
-            .expect_exit(1)
-            .contains("nobody")
-    );
-    person
-        .run_line("login x --url http://h:1 --service-cert ada_cert.pem")
-        .expect_exit(2);
+    assert!(person.run_line("--profile nobody service info").expect_exit(1).contains("nobody"));
+    person.run_line("login x --url http://h:1 --service-cert ada_cert.pem").expect_exit(2);
     let said = person.run_line("login x --url https://h:1").expect_exit(2);
     assert!(said.contains("To create it, also pass --service-cert"), "{said}");
 }
@@ -190,23 +133,13 @@ fn readable_private_key_triggers_warning() {
 fn invalid_node_config_is_explained() {
     let (scratch, person) = person();
     person.run_line("node init here").expect_exit(0);
-    assert!(
-        person.run_line("node init here").expect_exit(1).contains("node.json"),
-        "nothing is overwritten"
-    );
+    assert!(person.run_line("node init here").expect_exit(1).contains("node.json"), "nothing is overwritten");
     let file = scratch.path().join("here/node.json");
-    let text = std::fs::read_to_string(&file)
-        .unwrap()
-        .replacen("\"logging\"", "\"loging\"", 1);
+    let text = std::fs::read_to_string(&file).unwrap().replacen("\"logging\"", "\"loging\"", 1);
     std::fs::write(&file, text).unwrap();
     let said = person.run_line("node --config here/node.json").expect_exit(1);
     assert!(said.contains("loging"), "{said}");
-    assert!(
-        person
-            .run_line("node --config nowhere.json")
-            .expect_exit(1)
-            .contains("nowhere.json")
-    );
+    assert!(person.run_line("node --config nowhere.json").expect_exit(1).contains("nowhere.json"));
 }
 
 #[test]
@@ -221,10 +154,7 @@ fn untrusted_config_check_accepts_generated_file_and_names_refused_setting() {
     let text = std::fs::read_to_string(&file).unwrap();
     std::fs::write(&file, text.replacen("\"nodecert.pem\"", "\"../nodecert.pem\"", 1)).unwrap();
     let said = person.run_line(check).expect_exit(1);
-    assert!(
-        said.contains("output_files.node_certificate_file is not allowed"),
-        "{said}"
-    );
+    assert!(said.contains("output_files.node_certificate_file is not allowed"), "{said}");
 }
 
 #[test]
@@ -256,22 +186,12 @@ fn node_reserves_file_descriptors_for_ledger() {
             "ulimit {limit} && exec timeout --preserve-status 3 {} node --config node.json",
             crate::support::CGS
         );
-        let output = std::process::Command::new("sh")
-            .args(["-c", &line])
-            .current_dir(scratch.path())
-            .output()
-            .unwrap();
-        (
-            output.status.code(),
-            String::from_utf8_lossy(&output.stderr).into_owned(),
-        )
+        let output = std::process::Command::new("sh").args(["-c", &line]).current_dir(scratch.path()).output().unwrap();
+        (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
     let (code, said) = node("-n 1024");
     assert_eq!(code, Some(1), "{said}");
-    assert!(
-        said.contains("primary_rpc_interface.max_open_sessions_hard requires 1138 open files"),
-        "{said}"
-    );
+    assert!(said.contains("primary_rpc_interface.max_open_sessions_hard requires 1138 open files"), "{said}");
     let (code, said) = node("-Sn 256");
     assert_eq!(code, Some(0), "the limit is raised where that is allowed: {said}");
 }

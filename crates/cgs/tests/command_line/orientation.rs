@@ -1,10 +1,6 @@
 //! Tests the commands that help users orient themselves: status, inbox, profiles and shell completion.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{
     fs,
@@ -18,11 +14,7 @@ use serde_json::{Value, json};
 /// Returns the shell completions for the last of `words`.
 fn completions_for(person: &TestUser, words: &[&str]) -> Vec<String> {
     let lines = person.cgs(&[&["complete", "--"], words].concat()).expect_exit(0);
-    lines
-        .lines()
-        .filter_map(|line| line.split('\t').next())
-        .map(str::to_owned)
-        .collect()
+    lines.lines().filter_map(|line| line.split('\t').next()).map(str::to_owned).collect()
 }
 
 /// Reconfigures the node to listen on a different free port, keeping the names in its certificate.
@@ -45,43 +37,23 @@ fn inbox_leads_from_open_proposal_to_vote() {
     assert!(ada.run_line("inbox").expect_exit(0).contains("your inbox is empty"));
     founder.write("trial.json", &json!({"purpose": "trial"}));
     let created = founder.run_line("contract create trial --file trial.json");
-    assert!(
-        created
-            .err
-            .contains(&format!("acting as member0 on {} (profile me)", node.url)),
-        "{created:?}"
-    );
-    assert!(
-        founder
-            .run_line("contract create other --file trial.json --output json")
-            .err
-            .is_empty()
-    );
+    assert!(created.err.contains(&format!("acting as member0 on {} (profile me)", node.url)), "{created:?}");
+    assert!(founder.run_line("contract create other --file trial.json --output json").err.is_empty());
     let proposed = founder.run_json("contract propose trial --vote");
     assert!(founder.run_line("contract list").err.is_empty(), "nothing was changed");
 
     let status = ada.run_line("status").expect_exit(0);
-    for part in [
-        node.url.as_str(),
-        "Open, 2 members",
-        "ada, Active, votes",
-        "1 item",
-        "set_contract trial, from member0",
-    ] {
+    for part in
+        [node.url.as_str(), "Open, 2 members", "ada, Active, votes", "1 item", "set_contract trial, from member0"]
+    {
         assert!(status.contains(part), "{part}: {status}");
     }
     let status = ada.run_json("status");
-    assert_eq!(
-        (&status["me"]["name"], &status["service"]["activeMembers"]),
-        (&json!("ada"), &json!(2))
-    );
+    assert_eq!((&status["me"]["name"], &status["service"]["activeMembers"]), (&json!("ada"), &json!(2)));
     let inbox = ada.run_json("inbox");
     assert_eq!(status["inbox"], inbox);
     let item = &inbox[0];
-    assert_eq!(
-        (&item["kind"], &item["id"]),
-        (&json!("proposal"), &proposed["proposal"]["proposalId"])
-    );
+    assert_eq!((&item["kind"], &item["id"]), (&json!("proposal"), &proposed["proposal"]["proposalId"]));
     for next in item["next"].as_array().unwrap() {
         ada.paste(next.as_str().unwrap()).expect_exit(0);
     }
@@ -94,16 +66,10 @@ fn lists_show_latest_change_first_with_author() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("text.json", &json!({"purpose": "trial"}));
-    founder
-        .run_line("contract create a-first --file text.json")
-        .expect_exit(0);
+    founder.run_line("contract create a-first --file text.json").expect_exit(0);
     ada.run_line("contract create b-second --file text.json").expect_exit(0);
     let order = |list: &Value| -> Vec<String> {
-        list.as_array()
-            .unwrap()
-            .iter()
-            .map(|row| row["id"].as_str().unwrap().to_owned())
-            .collect()
+        list.as_array().unwrap().iter().map(|row| row["id"].as_str().unwrap().to_owned()).collect()
     };
     let listed = founder.run_json("contract list");
     assert_eq!(order(&listed), ["b-second", "a-first"]);
@@ -122,14 +88,7 @@ fn lists_show_latest_change_first_with_author() {
     assert_eq!(order(&founder.run_json("contract list")), ["a-first", "b-second"]);
     founder.run_line("contract propose a-first --vote").expect_exit(0);
     let proposals = founder.run_json("proposal list");
-    assert!(
-        proposals
-            .as_array()
-            .unwrap()
-            .iter()
-            .all(|row| row["createdAt"].is_string()),
-        "{proposals:#}"
-    );
+    assert!(proposals.as_array().unwrap().iter().all(|row| row["createdAt"].is_string()), "{proposals:#}");
     assert!(ada.run_json("inbox")[0]["since"].is_string());
     assert_eq!(founder.run_json("member list")[0]["memberData"]["identifier"], "ada");
 }
@@ -147,16 +106,11 @@ fn invited_member_sees_remaining_steps() {
     let item = &ada.run_json("inbox")[0];
     assert_eq!(
         (&item["kind"], &item["next"]),
-        (
-            &json!("membership"),
-            &json!(["cgs service verify", "cgs member activate"])
-        )
+        (&json!("membership"), &json!(["cgs service verify", "cgs member activate"]))
     );
     // A profile without a key can still read the service's state.
     let reader = TestUser::new(&founder.directory, "profiles-reader");
-    reader
-        .run_line(login("x", &node).split(" --member-cert").next().unwrap())
-        .expect_exit(0);
+    reader.run_line(login("x", &node).split(" --member-cert").next().unwrap()).expect_exit(0);
     let status = reader.run_line("status").expect_exit(0);
     assert!(status.contains("anonymous, with no key or token"), "{status}");
     reader.run_line("member list").expect_exit(0);
@@ -166,31 +120,18 @@ fn invited_member_sees_remaining_steps() {
 fn profile_follows_moved_service_and_keeps_pin() {
     let (scratch, mut node, person) = open_service();
     person.write("trial.json", &json!({"purpose": "trial"}));
-    person
-        .run_line("contract create trial --file trial.json")
-        .expect_exit(0);
+    person.run_line("contract create trial --file trial.json").expect_exit(0);
     let pin = person.profiles.join("me/pin.json");
     let before: Value = serde_json::from_slice(&fs::read(&pin).unwrap()).unwrap();
     node.kill();
     move_to_another_port(&mut node);
     node.start();
     let moved = person.run_line(&format!("login me --url {}", node.url)).expect_exit(0);
-    assert!(
-        moved.contains("service: Open") && !moved.contains("all terminals"),
-        "{moved}"
-    );
+    assert!(moved.contains("service: Open") && !moved.contains("all terminals"), "{moved}");
     person.run_line("contract show trial").expect_exit(0);
     let after: Value = serde_json::from_slice(&fs::read(&pin).unwrap()).unwrap();
-    let seqno = |pin: &Value| {
-        pin["transaction_id"]
-            .as_str()
-            .unwrap()
-            .split_once('.')
-            .unwrap()
-            .1
-            .parse::<u64>()
-            .unwrap()
-    };
+    let seqno =
+        |pin: &Value| pin["transaction_id"].as_str().unwrap().split_once('.').unwrap().1.parse::<u64>().unwrap();
     assert!(seqno(&after) >= seqno(&before), "{before} {after}");
 
     // Logging in to a different service is refused and changes nothing, not even the selected profile.
@@ -198,79 +139,37 @@ fn profile_follows_moved_service_and_keeps_pin() {
     fs::create_dir(&elsewhere).unwrap();
     let mut other = Node::prepare(&elsewhere);
     other.start();
-    person
-        .run_line(&format!(
-            "login second --url {} --service-cert node/service_cert.pem",
-            node.url
-        ))
-        .expect_exit(0);
-    person
-        .run_line(&format!("login me --url {}", other.url))
-        .expect_exit(10);
+    person.run_line(&format!("login second --url {} --service-cert node/service_cert.pem", node.url)).expect_exit(0);
+    person.run_line(&format!("login me --url {}", other.url)).expect_exit(10);
     let profiles = person.run_json("profile list");
-    let shown: Vec<_> = profiles
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|entry| (&entry["name"], &entry["url"], &entry["current"]))
-        .collect();
+    let shown: Vec<_> =
+        profiles.as_array().unwrap().iter().map(|entry| (&entry["name"], &entry["url"], &entry["current"])).collect();
     let url = json!(node.url);
-    assert_eq!(
-        shown,
-        [
-            (&json!("me"), &url, &json!(false)),
-            (&json!("second"), &url, &json!(true))
-        ]
-    );
+    assert_eq!(shown, [(&json!("me"), &url, &json!(false)), (&json!("second"), &url, &json!(true))]);
 }
 
 #[test]
 fn default_profile_change_is_announced() {
     let (scratch, node, person) = open_service();
     let at = |address: &str, name: &str| {
-        person.run_line(&format!(
-            "login {name} --url {address} --service-cert node/service_cert.pem"
-        ))
+        person.run_line(&format!("login {name} --url {address} --service-cert node/service_cert.pem"))
     };
     let login = |name: &str| at(&node.url, name);
     let refused = at(&closing_server(), "wrong").expect_exit(3);
-    assert!(
-        refused.contains("no profile was saved") && !refused.contains("all terminals"),
-        "{refused}"
-    );
+    assert!(refused.contains("no profile was saved") && !refused.contains("all terminals"), "{refused}");
     let stored = login("first").expect_exit(0);
-    assert!(
-        stored.contains("export CGS_PROFILE=me") && stored.contains("has no credentials"),
-        "{stored}"
-    );
+    assert!(stored.contains("export CGS_PROFILE=me") && stored.contains("has no credentials"), "{stored}");
     assert!(login("second").expect_exit(0).contains("export CGS_PROFILE=first"));
-    assert!(
-        !login("second").expect_exit(0).contains("all terminals"),
-        "it is selected already"
-    );
-    assert!(
-        person
-            .run_line("profile use first")
-            .expect_exit(0)
-            .contains("export CGS_PROFILE=second")
-    );
+    assert!(!login("second").expect_exit(0).contains("all terminals"), "it is selected already");
+    assert!(person.run_line("profile use first").expect_exit(0).contains("export CGS_PROFILE=second"));
     let mut own = person.command(&["profile", "use", "second"]);
     let told = own.env("CGS_PROFILE", "first").output().unwrap();
-    assert!(
-        String::from_utf8(told.stderr)
-            .unwrap()
-            .contains("this terminal still uses first")
-    );
+    assert!(String::from_utf8(told.stderr).unwrap().contains("this terminal still uses first"));
 
     let removed = person.run_line("profile remove second").expect_exit(0);
     assert!(removed.contains("cgs profile use first"), "{removed}");
     assert!(!scratch.path().join("config/cgs/second").exists());
-    assert!(
-        person
-            .run_line("contract list")
-            .expect_exit(1)
-            .contains("no profile is selected")
-    );
+    assert!(person.run_line("contract list").expect_exit(1).contains("no profile is selected"));
     person.run_line("profile remove second").expect_exit(1);
     person.run_line("profile remove ../first").expect_exit(2);
     assert_eq!(person.run_json("profile list").as_array().unwrap().len(), 2);
@@ -279,9 +178,7 @@ fn default_profile_change_is_announced() {
 #[test]
 fn empty_profile_variables_count_as_unset() {
     let (_scratch, _node, person) = open_service();
-    let status = person
-        .paste("CGS_PROFILE= CGS_PROFILE_DIR= cgs status --output json")
-        .json(0);
+    let status = person.paste("CGS_PROFILE= CGS_PROFILE_DIR= cgs status --output json").json(0);
     assert_eq!(status["me"]["profile"], "me");
     // An empty `--profile` from a script must not fall back to another member's key.
     person.paste("cgs --profile '' status").expect_exit(2);
@@ -295,20 +192,11 @@ fn vote_prints_actions_only_with_verbose() {
     founder.run_json("contract create trial --file trial.json");
     founder.run_json("contract propose trial");
     let short = founder.run_line("contract vote trial --accept");
-    assert!(
-        short.err.starts_with("voting on the request to ") && short.out.contains("is Open"),
-        "{short:?}"
-    );
-    assert!(
-        !short.err.contains("sepsis research") && !short.err.contains("set_contract"),
-        "{short:?}"
-    );
+    assert!(short.err.starts_with("voting on the request to ") && short.out.contains("is Open"), "{short:?}");
+    assert!(!short.err.contains("sepsis research") && !short.err.contains("set_contract"), "{short:?}");
     ada.run_line("contract show trial").expect_exit(0);
     let full = ada.run_line("contract vote trial --accept --verbose");
-    assert!(
-        full.err.contains("set_contract") && full.err.contains("sepsis research"),
-        "{full:?}"
-    );
+    assert!(full.err.contains("set_contract") && full.err.contains("sepsis research"), "{full:?}");
     assert!(full.out.contains("is Accepted"), "{full:?}");
 }
 
@@ -333,20 +221,13 @@ fn completion_works_when_service_is_unresponsive() {
     let (_scratch, mut node, person) = open_service();
     person.write("trial.json", &json!({"purpose": "trial"}));
     for id in ["trial", "other"] {
-        person
-            .run_line(&format!("contract create {id} --file trial.json"))
-            .expect_exit(0);
+        person.run_line(&format!("contract create {id} --file trial.json")).expect_exit(0);
     }
     assert_eq!(completions_for(&person, &["contract", "show", "t"]), ["trial"]);
     assert_eq!(completions_for(&person, &["member", "show", ""]), ["member0"]);
+    assert_eq!(completions_for(&person, &["member", "list", "--profile="]), ["--profile=me"]);
     assert_eq!(
-        completions_for(&person, &["member", "list", "--profile="]),
-        ["--profile=me"]
-    );
-    assert_eq!(
-        person
-            .cgs(&["complete", "--", "contract", "create", "x", "--file", ""])
-            .code,
+        person.cgs(&["complete", "--", "contract", "create", "x", "--file", ""]).code,
         1,
         "files are the shell's"
     );
@@ -368,33 +249,22 @@ fn completion_works_when_service_is_unresponsive() {
 #[test]
 fn node_check_validates_config_without_starting() {
     let (scratch, person) = offline();
-    let written = person
-        .run_line("node init here --founder ada --address 0.0.0.0:8080")
-        .expect_exit(0);
+    let written = person.run_line("node init here --founder ada --address 0.0.0.0:8080").expect_exit(0);
     assert!(written.contains("clients cannot verify 0.0.0.0:8080"), "{written}");
     assert!(written.contains("member keygen ada"), "{written}");
     assert!(written.contains("only ada_cert.pem and ada_enc_pubk.pem"), "{written}");
     let here = TestUser::new(&scratch.path().join("here"), "config");
     let early = here.run_line("node check node.json").expect_exit(1);
-    assert!(
-        early.contains("would refuse to start") && early.contains("ada_cert.pem"),
-        "{early}"
-    );
+    assert!(early.contains("would refuse to start") && early.contains("ada_cert.pem"), "{early}");
     here.run_line("member keygen ada --encryption-key").expect_exit(0);
     let checked = here.run_json("node check node.json");
     assert_eq!(checked["start"], "create");
-    assert!(
-        checked["warnings"][0].as_str().unwrap().contains("published_address"),
-        "{checked}"
-    );
+    assert!(checked["warnings"][0].as_str().unwrap().contains("published_address"), "{checked}");
     for name in ["ledger", "ledger.state", "snapshots", "service_cert.pem"] {
         assert!(!here.directory.join(name).exists(), "{name} was written");
     }
     let nobody = person.run_line("node init unnamed").expect_exit(0);
-    assert!(
-        nobody.contains("member keygen member0"),
-        "nobody is asked without a terminal: {nobody}"
-    );
+    assert!(nobody.contains("member keygen member0"), "nobody is asked without a terminal: {nobody}");
 }
 
 /// Starts a server that closes every connection, and returns its address.

@@ -1,10 +1,6 @@
 //! Tests that clients detect a rolled-back disk, and a different service at the same address (D31).
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{fs, path::Path};
 
@@ -12,9 +8,7 @@ use crate::support::{Node, TestUser, copy, login, open_service};
 
 fn draft(person: &TestUser, id: &str) {
     fs::write(person.directory.join("draft.json"), "{\"n\":1}").unwrap();
-    person
-        .run_line(&format!("contract create {id} --file draft.json"))
-        .expect_exit(0);
+    person.run_line(&format!("contract create {id} --file draft.json")).expect_exit(0);
 }
 
 fn pinned(person: &TestUser) -> (u64, u64) {
@@ -82,10 +76,7 @@ fn d31_rolled_back_service_is_refused_even_past_pinned_seqno() {
     assert!(pinned(&other).1 > pin.1, "{:?} {pin:?}", pinned(&other));
     let refused = person.run_line("contract list").expect_exit(11);
     let names = format!("in the receipt for transaction {}.{}", pin.0, pin.1);
-    assert!(
-        refused.contains(&names),
-        "the differing receipt is not named: {refused}"
-    );
+    assert!(refused.contains(&names), "the differing receipt is not named: {refused}");
     assert_eq!(pinned(&person), pin, "a refused service does not move the pin");
 
     person.run_line("contract list --accept-rollback").expect_exit(0);
@@ -105,21 +96,12 @@ fn d31_different_service_at_same_address_is_refused() {
     if snapshots.exists() {
         fs::remove_dir_all(snapshots).unwrap();
     }
-    fs::rename(
-        node.directory.join("service_cert.pem"),
-        node.directory.join("old_cert.pem"),
-    )
-    .unwrap();
+    fs::rename(node.directory.join("service_cert.pem"), node.directory.join("old_cert.pem")).unwrap();
     node.start();
     let refused = person.run_line("service info").expect_exit(10);
-    assert!(
-        refused.contains("could not be verified as the pinned service"),
-        "{refused}"
-    );
+    assert!(refused.contains("could not be verified as the pinned service"), "{refused}");
     let refused = person.run_line(&login("me", &node)).expect_exit(1);
     assert!(refused.contains("--replace"), "{refused}");
-    person
-        .run_line(&format!("{} --replace", login("me", &node)))
-        .expect_exit(0);
+    person.run_line(&format!("{} --replace", login("me", &node))).expect_exit(0);
     person.run_line("service info").expect_exit(0);
 }

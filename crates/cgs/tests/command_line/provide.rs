@@ -1,10 +1,6 @@
 //! Tests `cgs data provide` with a folder, and with a clean room on a trusted host.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{fs, path::PathBuf};
 
@@ -34,15 +30,9 @@ impl Site {
             owner.run_json(&format!("contract create {contract} --file text.json"));
             let contract = contract.split(' ').next().unwrap();
             owner.decide(&format!("contract propose {contract}"));
-            owner.decide(&format!(
-                "policy propose {contract} --trusted-host operator.key.pub --operator Elm"
-            ));
+            owner.decide(&format!("policy propose {contract} --trusted-host operator.key.pub --operator Elm"));
         }
-        Self {
-            owner,
-            _node: node,
-            _scratch: scratch,
-        }
+        Self { owner, _node: node, _scratch: scratch }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -56,10 +46,7 @@ impl Site {
 
     /// Returns the entries of a folder in the store.
     pub(crate) fn objects(&self, folder: &str) -> Vec<PathBuf> {
-        fs::read_dir(self.path("store").join(folder))
-            .unwrap()
-            .map(|entry| entry.unwrap().path())
-            .collect()
+        fs::read_dir(self.path("store").join(folder)).unwrap().map(|entry| entry.unwrap().path()).collect()
     }
 
     /// Returns a data set as a workload reads it, or the error message.
@@ -73,21 +60,14 @@ impl Site {
         self.run(contract, &script).ok()?;
         let input = typed::Input::path(&self.path("read.parquet"), false);
         let plan = typed::inspect(&input, &typed::Options::default(), &mut |_| Ok(())).unwrap();
-        assert!(
-            plan.parts().iter().all(|part| part.is_unchanged),
-            "the data is not consistent Parquet"
-        );
+        assert!(plan.parts().iter().all(|part| part.is_unchanged), "the data is not consistent Parquet");
         Some(plan)
     }
 
     fn run(&self, contract: &str, script: &str) -> Result<String, String> {
         let room = format!("room run {contract} --trusted-host-key operator.key --data-dir store -- sh -ec");
         let output = self.owner.cgs(&room.split(' ').chain([script]).collect::<Vec<_>>());
-        if output.code == 0 {
-            Ok(output.out)
-        } else {
-            Err(output.err)
-        }
+        if output.code == 0 { Ok(output.out) } else { Err(output.err) }
     }
 }
 
@@ -95,12 +75,8 @@ impl Site {
 fn d94_host_cannot_omit_swap_or_roll_back_a_part() {
     let site = Site::new(&["trial"]);
     let provide = || site.owner.run_json("data provide trial claims --allow-trusted-host")["parts"]["uploaded"].take();
-    let compare = || {
-        site.run(
-            "trial",
-            &format!("rm -rf copy; {CGS} data open member0/claims --to copy; diff -r claims copy"),
-        )
-    };
+    let compare =
+        || site.run("trial", &format!("rm -rf copy; {CGS} data open member0/claims --to copy; diff -r claims copy"));
     let long = format!("claims/year=2026/{} ü#.csv", "x".repeat(150));
     for (name, content) in [("claims/_SUCCESS", ""), ("claims/a.csv", "first"), (&long, "other")] {
         site.write(name, content);
@@ -114,11 +90,7 @@ fn d94_host_cannot_omit_swap_or_roll_back_a_part() {
     site.owner.run_json("data store .");
     assert_eq!(provide(), 1);
     compare().unwrap();
-    let changed = site
-        .objects("claims.trial.parts")
-        .into_iter()
-        .find(|part| !earlier.contains(part))
-        .unwrap();
+    let changed = site.objects("claims.trial.parts").into_iter().find(|part| !earlier.contains(part)).unwrap();
     for other in earlier {
         fs::copy(other, &changed).unwrap();
         let said = compare().unwrap_err();
@@ -129,10 +101,7 @@ fn d94_host_cannot_omit_swap_or_roll_back_a_part() {
 
     assert_eq!(provide(), 1);
     compare().unwrap();
-    assert_eq!(
-        site.owner.run_json("data provide trial claims --replace --to store")["parts"]["uploaded"],
-        3
-    );
+    assert_eq!(site.owner.run_json("data provide trial claims --replace --to store")["parts"]["uploaded"], 3);
     site.owner.run_json("data remove trial member0/claims");
     assert!(site.objects("").is_empty());
 }
@@ -147,13 +116,8 @@ fn d120_imported_folder_uploads_changed_parts_and_lists_the_jobs_that_it_stops()
     let first = provide("--table --allow-trusted-host");
     assert_eq!(first["parts"]["uploaded"], 2);
     assert_eq!(first["table"]["columns"][1]["type"], "decimal(18,1)");
-    let listed = site
-        .owner
-        .online("me", async |service| service.described_inputs("trial").await);
-    assert_eq!(
-        (&*listed[0].input.format, &listed[0].columns),
-        ("table.parquet.parts", &None)
-    );
+    let listed = site.owner.online("me", async |service| service.described_inputs("trial").await);
+    assert_eq!((&*listed[0].input.format, &listed[0].columns), ("table.parquet.parts", &None));
 
     site.write("count.py", "print(1)\n");
     site.owner.run_json("job propose trial count.py --input member0/claims");
@@ -166,10 +130,7 @@ fn d120_imported_folder_uploads_changed_parts_and_lists_the_jobs_that_it_stops()
 
     site.write("claims/year=2027/a.csv", "person,amount\n010,4.125\n");
     let refusal = site.owner.run_line("data provide trial claims").expect_exit(1);
-    assert!(
-        refusal.contains("--column amount=") && !refusal.contains("4.125"),
-        "{refusal}"
-    );
+    assert!(refusal.contains("--column amount=") && !refusal.contains("4.125"), "{refusal}");
     // Every part has to be converted to the new type.
     assert_eq!(provide("--column amount=decimal(18,3)")["parts"]["uploaded"], 3);
     assert_eq!(rows(), 4);
@@ -180,11 +141,9 @@ fn replacement_contract_refreshes_and_removes_inherited_data() {
     let site = Site::new(&["trial"]);
     site.write("rows.csv", "first");
     site.owner.run_json("data provide trial rows.csv --allow-trusted-host");
-    site.owner
-        .run_json("contract create next --file text.json --replaces trial");
+    site.owner.run_json("contract create next --file text.json --replaces trial");
     site.owner.decide("contract propose next");
-    site.owner
-        .decide("policy propose next --trusted-host operator.key.pub --operator Elm");
+    site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
     site.owner.run_json("data store .");
     assert_eq!(site.read("next", "rows").unwrap(), "first");
     site.owner.run_line("data provide trial rows.csv").expect_exit(1);
@@ -215,9 +174,7 @@ fn wrong_input_is_refused_and_changes_nothing() {
         ("trial . --name all", "Keep it outside"),
         ("trail claims", "trial"),
     ] {
-        let output = site
-            .owner
-            .run_line(&format!("data provide {arguments} --allow-trusted-host"));
+        let output = site.owner.run_line(&format!("data provide {arguments} --allow-trusted-host"));
         assert!(output.code != 0 && output.err.contains(fix), "{arguments}: {output:#?}");
     }
     assert!(site.objects("").is_empty() && !site.path("claims/out").exists());
@@ -246,13 +203,6 @@ fn grant_reports_a_missing_permission_and_refuses_a_truncated_file() {
     }
     let said = site.owner.run_line("data grant trial rows").expect_exit(0);
     assert!(said.contains("--allow-trusted-host"), "{said}");
-    fs::File::options()
-        .write(true)
-        .open(site.path("rows.csv.age"))
-        .unwrap()
-        .set_len(150_000)
-        .unwrap();
-    site.owner
-        .run_line("data grant trial rows --since rows.csv.age")
-        .expect_exit(13);
+    fs::File::options().write(true).open(site.path("rows.csv.age")).unwrap().set_len(150_000).unwrap();
+    site.owner.run_line("data grant trial rows --since rows.csv.age").expect_exit(13);
 }

@@ -1,10 +1,6 @@
 //! Tests connecting to a service through an HTTP proxy.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{
     io::{Read, Write},
@@ -62,9 +58,7 @@ fn serve(mut client: TcpStream, node: &str, requests: &Sender<String>) {
 }
 
 fn behind(person: &TestUser, proxy: &str, line: &str) -> CommandOutput {
-    person.paste(&format!(
-        "unset NO_PROXY no_proxy https_proxy; export HTTPS_PROXY={proxy}; cgs {line}"
-    ))
+    person.paste(&format!("unset NO_PROXY no_proxy https_proxy; export HTTPS_PROXY={proxy}; cgs {line}"))
 }
 
 #[test]
@@ -80,17 +74,10 @@ fn service_is_reached_through_proxy() {
     behind(&founder, &right, &login).expect_exit(0);
     let said = behind(&founder, &right, "member list").expect_exit(0);
     assert!(said.contains("member0"), "{said}");
-    assert!(
-        asked
-            .try_iter()
-            .all(|request| request.starts_with(&format!("CONNECT {outside} HTTP/1.1\r\n")))
-    );
+    assert!(asked.try_iter().all(|request| request.starts_with(&format!("CONNECT {outside} HTTP/1.1\r\n"))));
 
     let wrong = behind(&founder, &format!("http://ada:wrong1@127.0.0.1:{port}"), "member list").expect_exit(3);
-    assert!(
-        wrong.contains(&format!("the proxy http://127.0.0.1:{port} rejected the username")),
-        "{wrong}"
-    );
+    assert!(wrong.contains(&format!("the proxy http://127.0.0.1:{port} rejected the username")), "{wrong}");
     let none = behind(&founder, &format!("127.0.0.1:{port}"), "member list").expect_exit(3);
     assert!(none.contains("Add them to HTTPS_PROXY"), "{none}");
     let socks = behind(&founder, "socks5://ada:wrong1@127.0.0.1:1", "member list").expect_exit(3);

@@ -1,10 +1,6 @@
 //! Tests `cgs contract create --for`, and the commands that show a contract's purpose and data.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::fs;
 
@@ -42,11 +38,7 @@ fn purpose_stays_with_a_contract_from_draft_to_replacement() {
     assert_prints(&founder, &format!("{update} --for queries"), "privacy of people: rho 1");
     fs::write(file("copy.md"), format!("{TEXT}\nNo rows.\n")).unwrap();
     assert_prints(&founder, &format!("{update} --merge"), "-jobs\n+queries");
-    assert_prints(
-        &founder,
-        &format!("contract diff study --from {first}"),
-        "-jobs\n+queries",
-    );
+    assert_prints(&founder, &format!("contract diff study --from {first}"), "-jobs\n+queries");
     founder.run_json("contract propose study");
     assert_prints(&founder, "proposal show study", "study is for queries");
     founder.run_json("contract vote study --accept");
@@ -56,17 +48,8 @@ fn purpose_stays_with_a_contract_from_draft_to_replacement() {
     let exported = fs::read_to_string(file("agreement/consortium.yaml")).unwrap();
     assert!(exported.contains("for: queries"), "{exported}");
     founder.run_line("plan agreement --check").expect_exit(0);
-    fs::write(
-        file("agreement/consortium.yaml"),
-        exported.replace("for: queries", "for: jobs"),
-    )
-    .unwrap();
-    assert!(
-        founder
-            .run_line("plan agreement")
-            .expect_exit(5)
-            .contains("different purpose")
-    );
+    fs::write(file("agreement/consortium.yaml"), exported.replace("for: queries", "for: jobs")).unwrap();
+    assert!(founder.run_line("plan agreement").expect_exit(5).contains("different purpose"));
 
     // A key alone is no table.
     founder.run_json("room keygen host.key");
@@ -77,14 +60,8 @@ fn purpose_stays_with_a_contract_from_draft_to_replacement() {
     assert_prints(&founder, "data list study", "member0/study: file (md), 0.");
     assert!(founder.run_json("data list study")[0]["grantedAt"].is_i64());
     let status = founder.run_json("status study");
-    assert_eq!(
-        status["steps"][3],
-        json!({"step": "data", "done": false, "summary": "No table published"})
-    );
-    assert_eq!(
-        status["next"]["command"],
-        "cgs data provide study PATH --allow-trusted-host"
-    );
+    assert_eq!(status["steps"][3], json!({"step": "data", "done": false, "summary": "No table published"}));
+    assert_eq!(status["next"]["command"], "cgs data provide study PATH --allow-trusted-host");
 
     let replace = format!("--file study.md --replaces study {TERMS}");
     founder.run_json(&format!("contract create sealed {replace} --sealed"));
@@ -93,8 +70,5 @@ fn purpose_stays_with_a_contract_from_draft_to_replacement() {
     assert_prints(&founder, "proposal show sealed", "sealed is for queries");
     founder.run_json(&format!("contract create plain {replace} --for none"));
     assert_prints(&founder, "contract show plain", "Purpose: queries");
-    assert_eq!(
-        [&show("plain")["purpose"], &show("plain")["data"]],
-        [&Value::Null, &json!(TEXT)]
-    );
+    assert_eq!([&show("plain")["purpose"], &show("plain")["data"]], [&Value::Null, &json!(TEXT)]);
 }

@@ -35,28 +35,14 @@ impl RecoveryNode {
     fn start(directory: &Path, address: &str) -> Self {
         let log = fs::File::create(directory.join("node.log")).unwrap();
         let mut command = Command::new(CGS);
-        command
-            .args(["node", "--config", "node.json", "--stop-with-parent"])
-            .current_dir(directory);
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .spawn()
-            .unwrap();
-        let mut started = Self {
-            url: format!("https://{address}"),
-            child,
-        };
+        command.args(["node", "--config", "node.json", "--stop-with-parent"]).current_dir(directory);
+        let child = command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
+        let mut started = Self { url: format!("https://{address}"), child };
         let begun = Instant::now();
         while TcpStream::connect(address).is_err() || !directory.join("service_cert.pem").exists() {
             let ended = started.child.try_wait().unwrap();
             let log = || fs::read_to_string(directory.join("node.log")).unwrap();
-            assert!(
-                ended.is_none() && begun.elapsed() < WAIT_TIMEOUT,
-                "{ended:?}\n{}",
-                log()
-            );
+            assert!(ended.is_none() && begun.elapsed() < WAIT_TIMEOUT, "{ended:?}\n{}", log());
             std::thread::sleep(Duration::from_millis(20));
         }
         started
@@ -98,9 +84,7 @@ pub(crate) fn lose_machine(node: &mut Node) {
 /// Prepares a recovery node from the ledger backup `copy`, and returns the node's address.
 fn prepare(scratch: &Path, me: &TestUser, copy: &str) -> String {
     let address = RecoveryNode::address();
-    let prepared = me
-        .run_line(&format!("service recover new --from {copy} --address {address}"))
-        .expect_exit(0);
+    let prepared = me.run_line(&format!("service recover new --from {copy} --address {address}")).expect_exit(0);
     assert!(prepared.contains("cd new && cgs node --config node.json"), "{prepared}");
     let file = scratch.join("new/node.json");
     let mut configuration: serde_json::Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
@@ -126,20 +110,12 @@ fn service_is_recovered_from_backup_with_two_commands() {
     assert!(later.contains("is unreachable"), "{later}");
 
     let successor = recover(scratch.path(), &me, "copy");
-    let waits = me
-        .run_line(&format!("service recover --url {} --no-wait", successor.url))
-        .expect_exit(6);
-    assert!(
-        waits.contains("recovery shares submitted") && waits.contains("cgs member recover"),
-        "{waits}"
-    );
+    let waits = me.run_line(&format!("service recover --url {} --no-wait", successor.url)).expect_exit(6);
+    assert!(waits.contains("recovery shares submitted") && waits.contains("cgs member recover"), "{waits}");
     let early = me.run_line("contract list").expect_exit(6);
     assert!(early.contains("member recover"), "the next step is named: {early}");
     let given = me.run_line("member recover").expect_exit(0);
-    assert!(
-        given.contains("submitted your recovery share") && given.contains("the service is open"),
-        "{given}"
-    );
+    assert!(given.contains("submitted your recovery share") && given.contains("the service is open"), "{given}");
     assert!(given.contains(&last), "{given}");
     let open = me.run_line("service recover").expect_exit(0);
     assert!(open.contains("the service is open"), "{open}");
@@ -149,25 +125,17 @@ fn service_is_recovered_from_backup_with_two_commands() {
     me.run_line("contract create second --file trial.json").expect_exit(0);
     let again = me.run_line("member recover").expect_exit(0);
     assert!(again.contains("the service is open"), "{again}");
-    let verified = me
-        .run_line("ledger verify new/ledger --service-cert new/service_cert.pem")
-        .expect_exit(0);
+    let verified = me.run_line("ledger verify new/ledger --service-cert new/service_cert.pem").expect_exit(0);
     assert!(verified.contains("recovered as:"), "{verified}");
     let grown = me.run_json("node backup copy");
-    assert!(
-        grown["files"].as_array().unwrap().len() > 1,
-        "the copy goes on: {grown:#}"
-    );
-    me.run_line("ledger verify copy --service-cert new/service_cert.pem")
-        .expect_exit(0);
+    assert!(grown["files"].as_array().unwrap().len() > 1, "the copy goes on: {grown:#}");
+    me.run_line("ledger verify copy --service-cert new/service_cert.pem").expect_exit(0);
 }
 
 /// Starts a node that is expected to refuse to run, and returns its error output.
 pub(crate) fn expect_startup_failure(directory: &Path) -> String {
     let mut command = Command::new(CGS);
-    command
-        .args(["node", "--config", "node.json", "--stop-with-parent"])
-        .current_dir(directory);
+    command.args(["node", "--config", "node.json", "--stop-with-parent"]).current_dir(directory);
     let ended = command.stdin(Stdio::null()).output().unwrap();
     let log = String::from_utf8_lossy(&ended.stderr).into_owned();
     assert_eq!(ended.status.code(), Some(1), "{log}");
@@ -184,11 +152,7 @@ fn profile_that_accepted_rollback_early_follows_service() {
     me.run_line("contract create late --file trial.json").expect_exit(0);
     lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
-    me.run_line(&format!(
-        "--accept-rollback service recover --url {} --no-wait",
-        successor.url
-    ))
-    .expect_exit(6);
+    me.run_line(&format!("--accept-rollback service recover --url {} --no-wait", successor.url)).expect_exit(6);
     me.run_line("contract list").expect_exit(6);
     me.run_line("--accept-rollback member recover --no-wait").expect_exit(0);
     let begun = Instant::now();
@@ -206,9 +170,7 @@ fn profile_that_accepted_rollback_early_follows_service() {
 fn recover_rejects_mismatched_service_certificate() {
     let (scratch, _node, me) = open_service();
     me.run_line("node backup copy").expect_exit(0);
-    let refused = me
-        .run_line("service recover new --from copy --service-cert node/nodecert.pem")
-        .expect_exit(2);
+    let refused = me.run_line("service recover new --from copy --service-cert node/nodecert.pem").expect_exit(2);
     assert!(refused.contains("belongs to a node"), "{refused}");
     assert!(!scratch.path().join("new").exists());
 }
@@ -243,12 +205,7 @@ fn member_refuses_to_open_duplicate_service() {
         files.map(|file| fs::read_to_string(me.profiles.join("me").join(file)).unwrap())
     };
     let before = profile();
-    for command in [
-        "member recover",
-        "service recover",
-        "--accept-rollback member recover",
-        "login me",
-    ] {
+    for command in ["member recover", "service recover", "--accept-rollback member recover", "login me"] {
         let refused = me.run_line(&format!("{command} --url {}", copy.url)).expect_exit(13);
         assert!(refused.contains(&format!("still running at {}", node.url)), "{refused}");
         assert_eq!(profile(), before, "{command}");
@@ -266,16 +223,11 @@ fn member_refuses_to_open_duplicate_service() {
         assert!(refused.contains(&format!("still running at {}", node.url)), "{refused}");
     }
     let proposals = me.run_json("proposal list");
-    assert_eq!(
-        proposals.as_array().unwrap().len(),
-        1,
-        "only the one that opened the earlier service: {proposals:#}"
-    );
+    assert_eq!(proposals.as_array().unwrap().len(), 1, "only the one that opened the earlier service: {proposals:#}");
 
     me.run_line("profile use me").expect_exit(0);
     node.kill();
-    me.run_line(&format!("member recover --url {}", copy.url))
-        .expect_exit(0);
+    me.run_line(&format!("member recover --url {}", copy.url)).expect_exit(0);
     me.run_line("contract list").expect_exit(0);
 }
 
@@ -316,8 +268,7 @@ fn recovery_of_sealed_keys_without_device_needs_new_directory() {
     let why = expect_startup_failure(&node.directory);
     assert!(why.contains("/dev/sev-guest does not exist"), "{why}");
 
-    me.run_line("node init strict --founder ada --require-tee")
-        .expect_exit(0);
+    me.run_line("node init strict --founder ada --require-tee").expect_exit(0);
     let why = expect_startup_failure(&scratch.path().join("strict"));
     assert!(why.contains("attestation.require_tee"), "{why}");
 }
@@ -330,8 +281,7 @@ fn reboot_does_not_repeat_recovery() {
     me.run_line("node backup copy").expect_exit(0);
     lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
-    me.run_line(&format!("member recover --url {}", successor.url))
-        .expect_exit(0);
+    me.run_line(&format!("member recover --url {}", successor.url)).expect_exit(0);
     let address = successor.url.trim_start_matches("https://").to_owned();
     drop(successor);
     let new = scratch.path().join("new");
@@ -341,10 +291,7 @@ fn reboot_does_not_repeat_recovery() {
 
     fs::remove_file(new.join("ledger.state/sealing.key")).unwrap();
     let why = expect_startup_failure(&new);
-    assert!(
-        why.contains("is not repeated on restart") && why.contains("`cgs service recover ."),
-        "{why}"
-    );
+    assert!(why.contains("is not repeated on restart") && why.contains("`cgs service recover ."), "{why}");
     me.run_line("service recover new").expect_exit(0);
     let _again = RecoveryNode::start(&new, &address);
     me.run_line("member recover").expect_exit(0);
@@ -358,10 +305,7 @@ fn node_without_keys_is_advised_to_join_running_service() {
     fs::remove_file(second.directory.join("ledger.state/sealing.key")).unwrap();
     let why = expect_startup_failure(&second.directory);
     let address = node.url.trim_start_matches("https://");
-    assert!(
-        why.contains(&format!("still running at {address}")) && why.contains("cgs node init"),
-        "{why}"
-    );
+    assert!(why.contains(&format!("still running at {address}")) && why.contains("cgs node init"), "{why}");
 }
 
 /// The service loses its only voting node. The remaining node has the whole ledger but cannot continue alone, so its
@@ -380,14 +324,10 @@ fn service_is_recovered_from_surviving_node() {
     let found = me.paste("cd second && cgs node check node.json").expect_exit(0);
     assert!(found.contains("rejoin the other nodes"), "{found}");
     let in_place = me.run_line("service recover second").expect_exit(1);
-    assert!(
-        in_place.contains("`cgs service recover NEW_DIRECTORY --from second`"),
-        "{in_place}"
-    );
+    assert!(in_place.contains("`cgs service recover NEW_DIRECTORY --from second`"), "{in_place}");
     let new = prepare(scratch.path(), &me, "second");
     let successor = RecoveryNode::start(&scratch.path().join("new"), &new);
-    me.run_line(&format!("member recover --url {}", successor.url))
-        .expect_exit(0);
+    me.run_line(&format!("member recover --url {}", successor.url)).expect_exit(0);
     assert_eq!(me.run_json("contract show trial")["data"]["text"], "§ 1");
 }
 
@@ -396,16 +336,11 @@ fn member_refuses_recovery_from_outdated_backup() {
     let (scratch, mut node, me) = open_service();
     me.run_line("node backup copy").expect_exit(0);
     me.write("trial.json", &json!({"text": "§ 1"}));
-    let missing = me.run_json("contract create trial --file trial.json")["version"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let missing = me.run_json("contract create trial --file trial.json")["version"].as_str().unwrap().to_owned();
     lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
     for command in ["service recover --no-wait", "member recover --no-wait"] {
-        let refused = me
-            .run_line(&format!("{command} --url {}", successor.url))
-            .expect_exit(11);
+        let refused = me.run_line(&format!("{command} --url {}", successor.url)).expect_exit(11);
         let seqno = |id: &str| id.split_once('.').unwrap().1.parse::<u64>().unwrap();
         let named = refused.split_whitespace().any(|word| {
             let word = word.trim_matches(|c: char| !c.is_ascii_digit());
@@ -413,19 +348,10 @@ fn member_refuses_recovery_from_outdated_backup() {
         });
         assert!(named, "the missing transaction: {refused}");
     }
-    let state = me.run_line(&format!(
-        "service recover --url {} --no-wait --accept-rollback",
-        successor.url
-    ));
-    assert!(
-        state.expect_exit(6).contains("recovery shares"),
-        "with the explicit consent"
-    );
+    let state = me.run_line(&format!("service recover --url {} --no-wait --accept-rollback", successor.url));
+    assert!(state.expect_exit(6).contains("recovery shares"), "with the explicit consent");
     let pinned = me.run_line("member recover --no-wait").expect_exit(1);
-    assert!(
-        pinned.contains("accept-rollback"),
-        "the loss is accepted once more before the share is given: {pinned}"
-    );
+    assert!(pinned.contains("accept-rollback"), "the loss is accepted once more before the share is given: {pinned}");
     me.run_line("member recover --accept-rollback").expect_exit(0);
     me.run_line("contract list").expect_exit(0);
     me.run_line("node backup copy").expect_exit(0);
@@ -451,9 +377,7 @@ fn d57_members_confirm_consents_separately_after_rollback() {
     lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
     let accept = format!("--url {} --accept-rollback", successor.url);
-    let proposed = ada
-        .run_line(&format!("service recover --no-wait {accept}"))
-        .expect_exit(6);
+    let proposed = ada.run_line(&format!("service recover --no-wait {accept}")).expect_exit(6);
     assert!(proposed.contains("none of your data will be released"), "{proposed}");
     me.run_line(&format!("member recover {accept}")).expect_exit(0);
     let (_, hint) = proposed.split_once("pass the flag again: ").unwrap();
@@ -469,11 +393,7 @@ fn d57_members_confirm_consents_separately_after_rollback() {
 
     let contract = json!({"contract": "trial", "kind": "contract", "name": "trial"});
     let secret = json!({"contract": "trial", "kind": "secret", "name": "key"});
-    assert!(
-        ada.run_line("member confirm")
-            .expect_exit(1)
-            .contains("cgs member review")
-    );
+    assert!(ada.run_line("member confirm").expect_exit(1).contains("cgs member review"));
     assert_eq!(ada.run_json("member review")["permissions"], json!([contract, secret]));
     let withdrawn = ada.run_line("consent withdraw trial").expect_exit(0);
     assert!(withdrawn.contains("you have withdrawn your consent"), "{withdrawn}");
@@ -481,15 +401,9 @@ fn d57_members_confirm_consents_separately_after_rollback() {
     ada.run_line("secret put trial other --value x").expect_exit(0);
     assert!(ada.run_line("member confirm").expect_exit(13).contains("secret other"));
     ada.run_line("secret delete trial other").expect_exit(0);
-    assert_eq!(
-        ada.run_json("member confirm"),
-        json!({"hasSigned": true, "permissions": []})
-    );
+    assert_eq!(ada.run_json("member confirm"), json!({"hasSigned": true, "permissions": []}));
     for member in [&me, &bob] {
-        assert_eq!(
-            me.run_json("consent show trial")["reason"]["code"],
-            "RecoveryNotConfirmed"
-        );
+        assert_eq!(me.run_json("consent show trial")["reason"]["code"], "RecoveryNotConfirmed");
         let inbox = member.run_json("inbox");
         let item = inbox.as_array().unwrap().iter().find(|item| item["kind"] == "rollback");
         let review = member.paste(item.unwrap()["next"][0].as_str().unwrap()).expect_exit(0);
@@ -509,9 +423,7 @@ fn d124_recovery_withholds_data_until_a_pending_withdrawal_arrives() {
     lose_machine(&mut node);
     me.run_line("consent withdraw trial").expect_exit(3);
     let successor = recover(scratch.path(), &me, "copy");
-    let recovered = me
-        .run_line(&format!("member recover --url {}", successor.url))
-        .expect_exit(0);
+    let recovered = me.run_line(&format!("member recover --url {}", successor.url)).expect_exit(0);
     assert!(recovered.contains("still being withheld"), "{recovered}");
     assert_eq!(me.run_json("member review")["permissions"], json!([]));
     me.run_line("member confirm").expect_exit(0);
@@ -533,11 +445,9 @@ fn assert_new_profile_needs_review(login: &str) {
     lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
     let url = &successor.url;
-    me.run_line(&format!("service recover --no-wait --url {url}"))
-        .expect_exit(6);
+    me.run_line(&format!("service recover --no-wait --url {url}")).expect_exit(6);
     ada.run_line(&format!("member recover --url {url}")).expect_exit(0);
-    me.run_line(&format!("member recover --url {url} --accept virtual-platform"))
-        .expect_exit(0);
+    me.run_line(&format!("member recover --url {url} --accept virtual-platform")).expect_exit(0);
     me.run_line("contract list").expect_exit(0);
     let certificate = me.online("me", async |service| Ok(service.connection().service().to_pem()));
     fs::write(me.directory.join("recovered.pem"), certificate).unwrap();
@@ -557,8 +467,7 @@ fn assert_new_profile_needs_review(login: &str) {
     }
     // The audit replays the strict profile's proposal to reopen, which is bound to the new service key (D86).
     me.run_line("ledger backup after").expect_exit(0);
-    me.run_line("audit report after --service-cert recovered.pem")
-        .expect_exit(0);
+    me.run_line("audit report after --service-cert recovered.pem").expect_exit(0);
 }
 
 /// The host recovers the service a second time, from a backup that lacks the absent member's rollback statement.
@@ -576,8 +485,7 @@ fn d57_host_cannot_erase_accepted_rollback() {
     let reopen = |copy: &str| {
         let successor = recover(scratch.path(), &me, copy);
         let url = &successor.url;
-        ada.run_line(&format!("service recover --no-wait --url {url}"))
-            .expect_exit(6);
+        ada.run_line(&format!("service recover --no-wait --url {url}")).expect_exit(6);
         for member in [&me, &ada] {
             member.run_line(&format!("member recover --url {url}")).expect_exit(0);
         }
@@ -600,23 +508,14 @@ fn d57_host_cannot_erase_accepted_rollback() {
     // stops withholding the member's data. The first profile must not mistake that for the host erasing the member's
     // rollback report.
     let other = TestUser::new(scratch.path(), "profiles-other");
-    copy(
-        &scratch.path().join("profiles-bob"),
-        &scratch.path().join("profiles-other"),
-    );
+    copy(&scratch.path().join("profiles-bob"), &scratch.path().join("profiles-other"));
     let review = other.run_line("member review").expect_exit(0);
-    let removals: Vec<&str> = review
-        .lines()
-        .filter_map(|line| line.strip_prefix("  to remove it: "))
-        .collect();
+    let removals: Vec<&str> = review.lines().filter_map(|line| line.strip_prefix("  to remove it: ")).collect();
     assert_eq!(removals.len(), 2, "{review}");
     for removal in removals {
         other.paste(removal).expect_exit(0);
     }
-    assert_eq!(
-        other.run_json("member confirm"),
-        json!({"hasSigned": true, "permissions": []})
-    );
+    assert_eq!(other.run_json("member confirm"), json!({"hasSigned": true, "permissions": []}));
     assert_eq!(bob.run_json("member review")["awaitsConfirmation"], false);
 }
 
@@ -625,9 +524,7 @@ fn store_under_foreign_ids(member: &TestUser, name: &str, url: &str) {
     let send = |method: &str, path: &str, body: &serde_json::Value| {
         let options = format!("--silent --fail --insecure --cert {name}_cert.pem --key {name}_privk.pem -X {method}");
         let body = format!("-H 'content-type: application/json' --data '{body}'");
-        member
-            .paste(&format!("curl {options} {body} '{url}/app/{path}'"))
-            .expect_exit(0)
+        member.paste(&format!("curl {options} {body} '{url}/app/{path}'")).expect_exit(0)
     };
     let certificate = fs::read_to_string(member.directory.join(format!("{name}_cert.pem"))).unwrap();
     let id = crypto::Certificate::from_pem(&certificate).unwrap().id();
@@ -639,11 +536,7 @@ fn store_under_foreign_ids(member: &TestUser, name: &str, url: &str) {
     let args = json!({"documentId": "d=1", "document": serde_json::from_str::<serde_json::Value>(&draft).unwrap()});
     let proposal = json!({"name": "set_user_document", "approvers": approvers, "args": args});
     send("PUT", "users/proposals/p1", &proposal);
-    send(
-        "POST",
-        "users/proposals/p1/ballots/submit",
-        &json!({"ballot": "accepted"}),
-    );
+    send("POST", "users/proposals/p1/ballots/submit", &json!({"ballot": "accepted"}));
 }
 
 #[test]
@@ -657,9 +550,7 @@ fn recovery_mistakes_suggest_correct_step() {
     assert!(open.contains("the service is open"), "{open}");
     me.run_line("node backup copy").expect_exit(0);
     me.run_line("member keygen other").expect_exit(0);
-    let other = me
-        .run_line("service recover new --from copy --service-cert other_cert.pem")
-        .expect_exit(14);
+    let other = me.run_line("service recover new --from copy --service-cert other_cert.pem").expect_exit(14);
     assert!(other.contains("identity at the last signature"), "{other}");
     assert!(!scratch.path().join("new").exists());
     let empty = me.run_line("service recover new --from keys").expect_exit(1);

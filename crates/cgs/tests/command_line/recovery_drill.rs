@@ -199,18 +199,9 @@ fn drill_compares_copy_with_running_service() {
     assert_eq!((code, &current["lostTransactions"]), (0, &json!(0)), "{current:#}");
 
     let (code, unmonitored) = drill(&member, "backup --metrics-file text.json/drill.prom");
-    assert_eq!(
-        (code, &unmonitored["isRecoverable"]),
-        (1, &json!(true)),
-        "{unmonitored:#}"
-    );
-    let misnamed = member
-        .run_line("service rehearse backup --metrics-file drill.txt")
-        .expect_exit(0);
-    assert!(
-        misnamed.contains("will ignore drill.txt") && !misnamed.contains("but the profile"),
-        "{misnamed}"
-    );
+    assert_eq!((code, &unmonitored["isRecoverable"]), (1, &json!(true)), "{unmonitored:#}");
+    let misnamed = member.run_line("service rehearse backup --metrics-file drill.txt").expect_exit(0);
+    assert!(misnamed.contains("will ignore drill.txt") && !misnamed.contains("but the profile"), "{misnamed}");
 
     // Both histories took the same steps from the same disk, so transaction IDs do not tell them apart.
     let (code, forked) = drill(&member, "abandoned --max-loss 2h");
@@ -222,23 +213,13 @@ fn drill_compares_copy_with_running_service() {
     });
     let written = member.run_json("contract create late --file text.json");
     let (code, behind) = drill(&member, "backup --max-loss 2h");
-    assert_eq!(
-        (code, &behind["firstLostTransaction"]),
-        (0, &written["version"]),
-        "{behind:#}"
-    );
+    assert_eq!((code, &behind["firstLostTransaction"]), (0, &written["version"]), "{behind:#}");
     // The first transaction that the stopped node's disk lacks is the restart, in a later view. A backup would not do,
     // because the node can commit a transaction of its own between the backup and its stop.
     let (code, early) = drill(&member, "disk --max-loss 2h");
     let id = |id: &Value| id.as_str().unwrap().parse::<client::TxId>().unwrap();
-    let (last, lost) = (
-        id(&early["remains"]["lastTransactionId"]),
-        id(&early["firstLostTransaction"]),
-    );
-    assert!(
-        code == 0 && lost.view > last.view && lost.seqno == last.seqno + 1,
-        "{early:#}"
-    );
+    let (last, lost) = (id(&early["remains"]["lastTransactionId"]), id(&early["firstLostTransaction"]));
+    assert!(code == 0 && lost.view > last.view && lost.seqno == last.seqno + 1, "{early:#}");
 
     // After the node moves, only the profile knows its address.
     node.kill();
@@ -250,29 +231,18 @@ fn drill_compares_copy_with_running_service() {
     node.start();
     member.run_line(&format!("login me --url {}", node.url)).expect_exit(0);
     let (code, moved) = drill(&member, "backup --max-loss 2h");
-    assert_eq!(
-        (code, &moved["firstLostTransaction"]),
-        (0, &written["version"]),
-        "{moved:#}"
-    );
+    assert_eq!((code, &moved["firstLostTransaction"]), (0, &written["version"]), "{moved:#}");
 
     node.kill();
     let (code, unreachable) = drill(&member, "backup --max-loss 2h");
-    assert!(
-        code == 13 && unreachable["lostSeconds"].as_u64() >= Some(86_400),
-        "{unreachable:#}"
-    );
+    assert!(code == 13 && unreachable["lostSeconds"].as_u64() >= Some(86_400), "{unreachable:#}");
 
     // A copy of the node's configuration alone must not pass for the files that it refers to.
     edit_json(&node.directory.join("node.json"), |config| {
         config["ledger"]["directory"] = json!(node.directory.join("ledger"));
     });
     fs::create_dir(scratch.path().join("hollow")).unwrap();
-    fs::copy(
-        node.directory.join("node.json"),
-        scratch.path().join("hollow/node.json"),
-    )
-    .unwrap();
+    fs::copy(node.directory.join("node.json"), scratch.path().join("hollow/node.json")).unwrap();
     assert_eq!(drill(&member, "node").0, 0);
     let (code, hollow) = drill(&member, "hollow");
     assert_eq!((code, &hollow["isRecoverable"]), (1, &json!(false)), "{hollow:#}");
@@ -302,10 +272,7 @@ fn drill_compares_copy_with_running_service() {
     member.run_line("ledger verify backup").expect_exit(0);
     let (code, partial) = drill(&member, "backup");
     let fault = partial["faults"][0].as_str().unwrap();
-    assert!(
-        code == 14 && fault.contains("no chunk file begins at seqno 1"),
-        "{partial:#}"
-    );
+    assert!(code == 14 && fault.contains("no chunk file begins at seqno 1"), "{partial:#}");
 }
 
 #[test]
@@ -318,14 +285,7 @@ fn d60_ccf_ledgers_are_verified_but_not_recovered() {
         copy(&ledgers.join(name), &scratch.path().join(name));
         // The samples may be read-only, and the copy has their permissions.
         let mut chmod = std::process::Command::new("chmod");
-        assert!(
-            chmod
-                .args(["-R", "u+w"])
-                .arg(scratch.path())
-                .status()
-                .unwrap()
-                .success()
-        );
+        assert!(chmod.args(["-R", "u+w"]).arg(scratch.path()).status().unwrap().success());
         assert_verified_but_not_recovered(&user, name);
     }
 }
@@ -341,11 +301,7 @@ fn d60_generated_ccf_ledgers_are_verified_but_not_recovered() {
         let directory = scratch.path().join(name);
         fs::create_dir_all(directory.join("ledger")).unwrap();
         // The header of an open chunk is zero.
-        fs::write(
-            directory.join("ledger/ledger_1"),
-            [vec![0; 8], ledger.entries.concat()].concat(),
-        )
-        .unwrap();
+        fs::write(directory.join("ledger/ledger_1"), [vec![0; 8], ledger.entries.concat()].concat()).unwrap();
         fs::write(directory.join("service_cert.pem"), ledger.certificate.to_pem()).unwrap();
         assert_verified_but_not_recovered(&user, name);
     }

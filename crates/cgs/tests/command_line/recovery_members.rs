@@ -35,13 +35,9 @@ fn profile_follows_recovery_opened_by_operator_that_it_never_saw() {
     lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
     let url = &successor.url;
-    helio
-        .run_line(&format!("service recover --no-wait --url {url}"))
-        .expect_exit(6);
+    helio.run_line(&format!("service recover --no-wait --url {url}")).expect_exit(6);
     // This profile discards its pinned receipt before the service is open, although nothing was lost.
-    cautious
-        .run_line(&format!("service recover --no-wait --url {url} --accept-rollback"))
-        .expect_exit(6);
+    cautious.run_line(&format!("service recover --no-wait --url {url} --accept-rollback")).expect_exit(6);
     me.run_line(&format!("member recover --url {url}")).expect_exit(0);
     absent.run_line(&format!("member recover --url {url}")).expect_exit(0);
     let followed = cautious.run_line("contract list").expect_exit(0);
@@ -58,12 +54,8 @@ fn older_ledger_cannot_reinstate_a_removed_operator() {
     lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
     let url = &successor.url;
-    helio
-        .run_line(&format!("service recover --no-wait --url {url}"))
-        .expect_exit(6);
-    let refused = me
-        .run_line(&format!("member recover --url {url} --accept-rollback"))
-        .expect_exit(10);
+    helio.run_line(&format!("service recover --no-wait --url {url}")).expect_exit(6);
+    let refused = me.run_line(&format!("member recover --url {url} --accept-rollback")).expect_exit(10);
     assert!(refused.contains("does not contain transaction"), "{refused}");
 }
 
@@ -98,11 +90,7 @@ fn keys_renewed_after_backup_are_reported_and_previous_keys_recover() {
     let command = format!("member recover --url {}", successor.url);
     me.run_line(&command).expect_exit(11);
     let refused = me.run_line(&format!("{command} --accept-rollback")).expect_exit(4);
-    fs::copy(
-        scratch.path().join("new/service_cert.pem"),
-        scratch.path().join("service_cert.pem"),
-    )
-    .unwrap();
+    fs::copy(scratch.path().join("new/service_cert.pem"), scratch.path().join("service_cert.pem")).unwrap();
     let steps: Vec<_> = refused.lines().filter(|line| line.starts_with("  cgs ")).collect();
     assert_eq!(steps.len(), 2, "{refused}");
     for step in steps {
@@ -114,8 +102,7 @@ fn keys_renewed_after_backup_are_reported_and_previous_keys_recover() {
     let port = successor.url.rsplit_once(':').unwrap().1;
     let options =
         format!("--silent --fail --noproxy '*' --cacert service_cert.pem --resolve cgs.example:{port}:127.0.0.1");
-    me.paste(&format!("curl {options} https://cgs.example:{port}/node/commit"))
-        .expect_exit(0);
+    me.paste(&format!("curl {options} https://cgs.example:{port}/node/commit")).expect_exit(0);
 }
 
 #[test]
@@ -126,24 +113,20 @@ fn only_successful_backups_and_drills_write_their_metric() {
         page.trim_end().rsplit_once(' ')?.1.parse::<i64>().ok()
     };
     let before = client::now();
-    me.run_line("ledger backup copy --metrics-file backup.prom")
-        .expect_exit(0);
+    me.run_line("ledger backup copy --metrics-file backup.prom").expect_exit(0);
     // No member has tested its recovery share yet.
-    me.run_line("service rehearse copy --metrics-file drill.prom")
-        .expect_exit(13);
+    me.run_line("service rehearse copy --metrics-file drill.prom").expect_exit(13);
     assert_eq!(timestamp("drill.prom"), None);
 
     me.run_line("member rehearse").expect_exit(0);
     me.run_line("ledger backup copy").expect_exit(0);
-    me.run_line("service rehearse copy --metrics-file drill.prom")
-        .expect_exit(0);
+    me.run_line("service rehearse copy --metrics-file drill.prom").expect_exit(0);
     for name in ["backup.prom", "drill.prom"] {
         assert!((before..=client::now()).contains(&timestamp(name).unwrap()), "{name}");
     }
 
     node.kill();
     fs::write(scratch.path().join("backup.prom"), "metric 1\n").unwrap();
-    me.run_line("ledger backup copy --metrics-file backup.prom")
-        .expect_exit(3);
+    me.run_line("ledger backup copy --metrics-file backup.prom").expect_exit(3);
     assert_eq!(timestamp("backup.prom"), Some(1));
 }

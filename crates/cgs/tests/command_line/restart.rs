@@ -96,10 +96,7 @@ fn last_node_reports_its_damaged_files() {
     // must also say that no other node is reachable.
     let segment = damage(&intact.join("ledger.state/log"), |_| 0);
     let why = expect_startup_failure(&intact);
-    assert!(
-        why.contains(&segment) && why.contains("recover the service with the members' recovery shares"),
-        "{why}"
-    );
+    assert!(why.contains(&segment) && why.contains("recover the service with the members' recovery shares"), "{why}");
     assert!(why.contains("No other node of the service is reachable"), "{why}");
 }
 
@@ -118,10 +115,7 @@ fn node_with_damaged_log_waits_for_peer_and_rejoins() {
     damage(&second.directory.join("ledger.state/log"), |_| 0);
     // The node that created the service has no join target, so it does not rejoin automatically.
     let why = expect_startup_failure(&first.directory);
-    assert!(
-        why.contains("If the service has other nodes, start them first"),
-        "{why}"
-    );
+    assert!(why.contains("If the service has other nodes, start them first"), "{why}");
 
     second.spawn();
     let begun = Instant::now();

@@ -1,11 +1,7 @@
 //! Tests that a restarted service releases nothing to clean rooms until its members confirm that no transactions are
 //! missing (D31).
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{
     fs::{self, File},
@@ -42,20 +38,11 @@ fn awaited(person: &TestUser) -> Vec<String> {
     let status = person.run_json("status");
     let members = person.run_json("member list");
     let name = |id: &Value| {
-        let member = members
-            .as_array()
-            .unwrap()
-            .iter()
-            .find(|member| member["memberId"] == *id)
-            .unwrap();
+        let member = members.as_array().unwrap().iter().find(|member| member["memberId"] == *id).unwrap();
         member["memberData"]["identifier"].as_str().unwrap().to_owned()
     };
-    let mut names: Vec<String> = status["service"]["awaitedAfterRestart"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(name)
-        .collect();
+    let mut names: Vec<String> =
+        status["service"]["awaitedAfterRestart"].as_array().unwrap().iter().map(name).collect();
     names.sort_unstable();
     names
 }
@@ -70,11 +57,7 @@ impl Agent {
     fn start(person: &TestUser, profile: &str) -> Self {
         let log = person.profiles.join("agent.log");
         let mut command = person.command(&["agent", "serve", "--address", "127.0.0.1:0", "--profile", profile]);
-        let child = command
-            .stdout(Stdio::null())
-            .stderr(File::create(&log).unwrap())
-            .spawn()
-            .unwrap();
+        let child = command.stdout(Stdio::null()).stderr(File::create(&log).unwrap()).spawn().unwrap();
         Self { child, log }
     }
 
@@ -104,8 +87,7 @@ fn d31_restart_blocks_key_release_until_all_members_confirm() {
     me.write("trial.json", &json!({"purpose": "trial"}));
     me.run_line("contract create trial --file trial.json").expect_exit(0);
     me.decide_with(&ada, "trial");
-    me.run_line(&format!("policy propose trial --host-data {HOST_DATA} --vote"))
-        .expect_exit(0);
+    me.run_line(&format!("policy propose trial --host-data {HOST_DATA} --vote")).expect_exit(0);
     ada.run_line("proposal show").expect_exit(0);
     ada.run_line("proposal vote --accept").expect_exit(0);
     let stored = me.run_json("secret put trial key --value very-secret");
@@ -123,20 +105,10 @@ fn d31_restart_blocks_key_release_until_all_members_confirm() {
     assert_eq!(awaited(&me), ["member0"]);
     assert_eq!(CleanRoom::connect(&node).request_status(&secret), 503);
     let refused = me.run_line("secret put trial other --value x").expect_exit(6);
-    assert!(
-        refused.contains("ServiceResuming") && refused.contains("cgs member confirm-restart"),
-        "{refused}"
-    );
+    assert!(refused.contains("ServiceResuming") && refused.contains("cgs member confirm-restart"), "{refused}");
     let status = me.run_line("status").expect_exit(0);
-    assert!(
-        status.contains("waiting for member0 (1 of 2 has confirmed)"),
-        "{status}"
-    );
-    assert!(
-        me.run_line("service info")
-            .expect_exit(0)
-            .contains("waiting for member0")
-    );
+    assert!(status.contains("waiting for member0 (1 of 2 has confirmed)"), "{status}");
+    assert!(me.run_line("service info").expect_exit(0).contains("waiting for member0"));
     let inbox = me.run_json("inbox");
     assert_eq!((&inbox[0]["kind"], &inbox[0]["id"]), (&json!("resume"), &json!("1")));
 
@@ -147,11 +119,7 @@ fn d31_restart_blocks_key_release_until_all_members_confirm() {
     me.run_line("secret put trial other --value x").expect_exit(0);
     assert_eq!(me.run_json("inbox"), json!([]));
     let again = me.run_json("member witness");
-    assert_eq!(
-        (&again["hasSigned"], &again["awaited"]),
-        (&json!(false), &json!([])),
-        "{again:#}"
-    );
+    assert_eq!((&again["hasSigned"], &again["awaited"]), (&json!(false), &json!([])), "{again:#}");
     drop(agent);
     withdrawals_outlast_a_restart(&mut node, &me, &ada, &secret);
 }
@@ -195,8 +163,7 @@ fn withdrawals_outlast_a_restart(node: &mut Node, me: &TestUser, ada: &TestUser,
 /// Adds a third member, with the votes of the first two.
 pub(crate) fn add_third_member(name: &str, me: &TestUser, ada: &TestUser) -> TestUser {
     write_keys(name, &me.directory);
-    me.run_line(&format!("member add {name} --cert {name}_cert.pem --vote"))
-        .expect_exit(0);
+    me.run_line(&format!("member add {name} --cert {name}_cert.pem --vote")).expect_exit(0);
     agree(&[ada]);
     me.welcome(name)
 }
@@ -214,32 +181,21 @@ fn d43_lost_key_does_not_block_other_members_contracts_after_restart() {
     let (_scratch, mut node, me, ada) = witnessed_service();
     let lost = add_third_member("birch", &me, &ada);
     me.write("trial.json", &json!({"purpose": "trial"}));
-    for (contract, parties, others) in [
-        ("pair", "--party member0 --party ada", &[&ada][..]),
-        ("all", "", &[&ada, &lost]),
-    ] {
-        me.run_line(&format!("contract create {contract} --file trial.json {parties}"))
-            .expect_exit(0);
-        me.run_line(&format!("contract propose {contract} --vote"))
-            .expect_exit(0);
+    for (contract, parties, others) in
+        [("pair", "--party member0 --party ada", &[&ada][..]), ("all", "", &[&ada, &lost])]
+    {
+        me.run_line(&format!("contract create {contract} --file trial.json {parties}")).expect_exit(0);
+        me.run_line(&format!("contract propose {contract} --vote")).expect_exit(0);
         agree(others);
-        me.run_line(&format!("policy propose {contract} --host-data {HOST_DATA} --vote"))
-            .expect_exit(0);
+        me.run_line(&format!("policy propose {contract} --host-data {HOST_DATA} --vote")).expect_exit(0);
         agree(others);
     }
     let secret = |contract: &str| {
         let stored = me.run_json(&format!("secret put {contract} key --value very-secret"));
-        format!(
-            "/app/contracts/{contract}/secrets/{}",
-            stored["secretId"].as_str().unwrap()
-        )
+        format!("/app/contracts/{contract}/secrets/{}", stored["secretId"].as_str().unwrap())
     };
     let secrets = ["pair", "all"].map(secret);
-    let released = |node: &Node| {
-        secrets
-            .each_ref()
-            .map(|secret| CleanRoom::connect(node).request_status(secret))
-    };
+    let released = |node: &Node| secrets.each_ref().map(|secret| CleanRoom::connect(node).request_status(secret));
     assert_eq!(released(&node), [200, 200]);
 
     node.kill();
@@ -250,31 +206,18 @@ fn d43_lost_key_does_not_block_other_members_contracts_after_restart() {
     assert_eq!((released(&node), awaited(&me)), ([200, 503], Vec::new()));
     me.run_line("member remove birch --vote").expect_exit(0);
     let status = me.run_line("status").expect_exit(0);
-    assert!(
-        status.contains("withholding the data and contracts of birch"),
-        "not all others have agreed: {status}"
-    );
+    assert!(status.contains("withholding the data and contracts of birch"), "not all others have agreed: {status}");
     agree(&[&ada]);
     assert_eq!((released(&node), awaited(&me)), ([200, 503], Vec::new()));
     let status = me.run_line("status").expect_exit(0);
-    assert!(
-        status.contains("withholding data that belongs to birch (pending removal)"),
-        "{status}"
-    );
+    assert!(status.contains("withholding data that belongs to birch (pending removal)"), "{status}");
 
     // The member whose key was thought to be lost still has it, and confirms the restart. That signature also cancels
     // the member's pending removal.
     lost.run_line("member witness").expect_exit(0);
     assert_eq!(released(&node), [200, 200]);
     let members = me.run_json("member list");
-    assert!(
-        members
-            .as_array()
-            .unwrap()
-            .iter()
-            .all(|member| member.get("removal").is_none()),
-        "{members:#}"
-    );
+    assert!(members.as_array().unwrap().iter().all(|member| member.get("removal").is_none()), "{members:#}");
 }
 
 #[test]
@@ -300,21 +243,13 @@ fn d31_member_refuses_to_confirm_restart_from_older_disk() {
     agent.wait_for_log("rolled back or forked");
     ada.run_line("member witness").expect_exit(0);
     assert_eq!(awaited(&ada), ["member0"]);
-    assert_eq!(
-        agent.log().matches("confirmed the service restart").count(),
-        0,
-        "{}",
-        agent.log()
-    );
+    assert_eq!(agent.log().matches("confirmed the service restart").count(), 0, "{}", agent.log());
 
     // A new profile has no pinned receipt, so confirming the restart needs the user's explicit consent.
     let fresh = TestUser::new(scratch.path(), "profiles-fresh");
     fresh.run_line(&login("me", &node)).expect_exit(0);
     let nothing_seen = fresh.run_line("member witness").expect_exit(1);
-    assert!(
-        nothing_seen.contains("no record of the service before the restart"),
-        "{nothing_seen}"
-    );
+    assert!(nothing_seen.contains("no record of the service before the restart"), "{nothing_seen}");
     fresh.run_line("member witness --accept-rollback").expect_exit(0);
     assert!(awaited(&ada).is_empty());
 }
@@ -327,8 +262,7 @@ fn d57_rollback_at_restart_blocks_release_until_consents_confirmed() {
     me.run_line("contract create trial --file trial.json").expect_exit(0);
     me.run_line("contract propose trial").expect_exit(0);
     me.run_line("contract vote trial --accept").expect_exit(0);
-    me.run_line(&format!("policy propose trial --host-data {HOST_DATA} --vote"))
-        .expect_exit(0);
+    me.run_line(&format!("policy propose trial --host-data {HOST_DATA} --vote")).expect_exit(0);
     let stored = me.run_json("secret put trial key --value very-secret");
     let secret = format!("/app/contracts/trial/secrets/{}", stored["secretId"].as_str().unwrap());
     node.kill();
@@ -352,10 +286,7 @@ fn d57_rollback_at_restart_blocks_release_until_consents_confirmed() {
     with_browser(&me, |browser| {
         assert!(browser.get("/ui").contains("/ui/rollback"));
         let page = browser.get("/ui/rollback");
-        assert!(
-            page.contains("Consent to the contract") && page.contains("Stored secret"),
-            "{page}"
-        );
+        assert!(page.contains("Consent to the contract") && page.contains("Stored secret"), "{page}");
         let confirm = |fields: &str| browser.post(&page, "/ui/rollback/confirmation", fields);
         assert!(confirm(&format!("to=on&seen={}", "ab".repeat(32))).starts_with("HTTP/1.1 409"));
         assert!(confirm(&format!("to=off&seen={}", seen(&page))).starts_with("HTTP/1.1 4"));
@@ -407,9 +338,7 @@ fn d88_second_restart_does_not_let_a_new_strict_profile_vouch_for_the_first() {
         open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
     let laptop = TestUser::new(&me.directory, "laptop");
     let profile = client::Profiles::in_directory(me.profiles.clone()).load("me").unwrap();
-    client::Profiles::in_directory(laptop.profiles.clone())
-        .save_strict("me", &profile)
-        .unwrap();
+    client::Profiles::in_directory(laptop.profiles.clone()).save_strict("me", &profile).unwrap();
     node.kill();
     node.start();
     laptop.online("me", async |service| {
@@ -439,10 +368,7 @@ fn d31_web_ui_signs_the_restart_it_displayed() {
     me.run_line("consent withdraw misspelt").expect_exit(6);
     with_browser(&me, |browser| {
         let inbox = browser.get("/ui");
-        assert!(
-            inbox.contains("The service has restarted") && inbox.contains("/ui/restart"),
-            "{inbox}"
-        );
+        assert!(inbox.contains("The service has restarted") && inbox.contains("/ui/restart"), "{inbox}");
         let page = browser.get("/ui/restart");
         assert!(
             page.contains("contains everything that you have seen")
@@ -452,17 +378,9 @@ fn d31_web_ui_signs_the_restart_it_displayed() {
         assert!(page.contains("consent to misspelt was refused"), "{page}");
         let other = browser.post(&page, "/ui/restart", &format!("seen={}", "ab".repeat(32)));
         assert!(other.starts_with("HTTP/1.1 409"), "{other}");
-        assert_eq!(
-            awaited(&me),
-            ["ada", "member0"],
-            "neither another form nor the agent of the page has signed"
-        );
+        assert_eq!(awaited(&me), ["ada", "member0"], "neither another form nor the agent of the page has signed");
         let seen = seen(&page);
-        assert!(
-            browser
-                .post(&page, "/ui/restart", &format!("seen={seen}"))
-                .starts_with("HTTP/1.1 303")
-        );
+        assert!(browser.post(&page, "/ui/restart", &format!("seen={seen}")).starts_with("HTTP/1.1 303"));
         let page = browser.get("/ui/restart");
         assert!(
             page.contains("The service is waiting for the other members") && !page.contains("name=\"seen\""),
@@ -474,19 +392,9 @@ fn d31_web_ui_signs_the_restart_it_displayed() {
 
 /// Runs `cgs ui` for `person` for the duration of `visit`.
 fn with_browser(person: &TestUser, visit: impl FnOnce(&Browser)) {
-    let mut serving = person
-        .command(&["ui", "--no-browser"])
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut lines = BufReader::new(serving.stdout.take().unwrap())
-        .lines()
-        .map(Result::unwrap);
-    let address = lines
-        .find(|line| line.contains("/ui/open?key="))
-        .unwrap()
-        .trim()
-        .to_owned();
+    let mut serving = person.command(&["ui", "--no-browser"]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(serving.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let address = lines.find(|line| line.contains("/ui/open?key=")).unwrap().trim().to_owned();
     let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| visit(&Browser::open(&address))));
     serving.kill().unwrap();
     serving.wait().unwrap();

@@ -1,10 +1,6 @@
 //! Tests `cgs room run` against a real service.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{
     fs,
@@ -58,9 +54,7 @@ fn clean_room_starts_its_workload_once_nothing_is_missing() {
     let (_scratch, _node, person) = open_service();
     person.write("trial.json", &json!({ "purpose": "testing" }));
     let create = ["contract", "create", "trial", "--file", "trial.json"];
-    person
-        .cgs(&[&create[..], &["--limit", "secrets: 11"]].concat())
-        .expect_exit(0);
+    person.cgs(&[&create[..], &["--limit", "secrets: 11"]].concat()).expect_exit(0);
     person.decide("contract propose trial");
     for name in ["claims", "visits", "wards"] {
         fs::write(person.directory.join(name), format!("rows of {name}\n")).unwrap();
@@ -100,9 +94,7 @@ fn withheld_data_is_for_its_owner_to_fix() {
     let (_scratch, _node, founder) = open_service();
     let birch = founder.with_member("birch");
     birch.online("birch", async |service| service.make_strict());
-    birch
-        .run_line("service verify --accept virtual-platform")
-        .expect_exit(0);
+    birch.run_line("service verify --accept virtual-platform").expect_exit(0);
     founder.write("trial.json", &json!({ "purpose": "testing" }));
     founder.run_json("contract create trial --file trial.json --party member0");
     founder.decide("contract propose trial");
@@ -112,9 +104,7 @@ fn withheld_data_is_for_its_owner_to_fix() {
     let said = report(&founder, &room_line());
     assert_contains(&said, &["who can fix it: birch, by reading `cgs policy show trial`"]);
 
-    birch
-        .run_line("member remove birch --vote --accept sole-decryptor")
-        .expect_exit(0);
+    birch.run_line("member remove birch --vote --accept sole-decryptor").expect_exit(0);
     founder.run_line("proposal vote --accept").expect_exit(0);
     let said = report(&founder, &room_line());
     assert_contains(&said, &["Otherwise the parties, with a replacement contract"]);
@@ -128,14 +118,8 @@ fn trusted_host_needs_a_vote_and_the_owners_permission(person: &TestUser, skip: 
     assert_contains(&report(person, &line), &["admits no evidence of the kind trusted-host"]);
     person.decide("policy propose trial --trusted-host operator.key.pub --operator Elm");
     let said = report(person, &line.replace("operator.key", "other.key"));
-    assert!(
-        said.contains("trusted-host-operator: expected") && !said.contains("nonce"),
-        "{said}"
-    );
-    assert_contains(
-        &report(person, &line),
-        &["✗ data member0/claims", "--allow-trusted-host"],
-    );
+    assert!(said.contains("trusted-host-operator: expected") && !said.contains("nonce"), "{said}");
+    assert_contains(&report(person, &line), &["✗ data member0/claims", "--allow-trusted-host"]);
     let grant = "data grant trial claims --key claims.key --allow-trusted-host";
     person.run_line(grant).expect_exit(0);
 }
@@ -145,10 +129,7 @@ fn policy_and_consent_are_reported_together(person: &TestUser) {
     assert_contains(&said, &["no new key or token is released", "15 minutes"]);
     let consent = ["✗ consent", "member0", "cgs consent give trial", "were not checked"];
     let port = free_port();
-    let said = report(
-        person,
-        &format!("room run trial --cvm-agent-port {port} --kata-port {port}"),
-    );
+    let said = report(person, &format!("room run trial --cvm-agent-port {port} --kata-port {port}"));
     assert_contains(&said, &["✗ evidence", "--trusted-host-key"]);
     assert_contains(&said, &consent);
     assert_contains(&report(person, &room_line()), &["trial has no attestation policy"]);
@@ -165,10 +146,7 @@ fn execution_is_recorded_before_the_workload_starts(person: &TestUser, skip: &st
     // The policy also admits hardware, so a trusted host's events have their own scope.
     let list = "event list trial --scope trusted-host";
     assert_eq!(person.run_json(list), json!([]), "a failed check is no execution");
-    let script = format!(
-        "{CGS} --profile-dir {} {list} --output json; exit 3",
-        person.profiles.display()
-    );
+    let script = format!("{CGS} --profile-dir {} {list} --output json; exit 3", person.profiles.display());
     for run in 0..2 {
         let output = room(person, skip, &script).output().unwrap();
         assert_eq!(output.status.code(), Some(3), "{output:?}");
@@ -176,29 +154,18 @@ fn execution_is_recorded_before_the_workload_starts(person: &TestUser, skip: &st
         assert_eq!(seen[run]["data"], json!({ "execution": "started", "workload": "sh" }));
         let end = person.run_json(&format!("{list} --id execution-end"))[run]["data"].take();
         assert_eq!(end["exitCode"], 3);
-        assert!(
-            end["start"]
-                .as_str()
-                .unwrap()
-                .ends_with(&format!(".{}", seen[run]["seqno"]))
-        );
+        assert!(end["start"].as_str().unwrap().ends_with(&format!(".{}", seen[run]["seqno"])));
     }
 }
 
 fn workload_reads_data_with_one_key_release(person: &TestUser, skip: &str) {
-    let left = || {
-        person
-            .online("me", async |service| service.contract_terms("trial").await)
-            .left[0]
-    };
+    let left = || person.online("me", async |service| service.contract_terms("trial").await).left[0];
     let before = left();
     let script = format!("{CGS} data open member0/claims claims.age --to opened && env; exit 7");
     let mut command = room(person, &format!("{skip} --keep-env AWS_REGION"), &script);
     let withheld = ["AWS_SECRET_ACCESS_KEY", "VAULT_TOKEN", "CGS_PASSPHRASE_FILE"];
     command.envs(withheld.map(|name| (name, "withheld")));
-    command
-        .env("CGS_PROFILE", "me")
-        .envs([("AWS_REGION", "r"), ("EPOCHS", "3")]);
+    command.env("CGS_PROFILE", "me").envs([("AWS_REGION", "r"), ("EPOCHS", "3")]);
     let output = command.output().unwrap();
     assert_eq!(output.status.code(), Some(7), "{output:?}");
     assert_contains(&String::from_utf8_lossy(&output.stderr), &["has no authentication"]);

@@ -16,11 +16,7 @@ use crate::support::{Node, TestUser, open_service, shell::project};
 /// Returns the guide's commands for an issuer, in the order in which they are run.
 fn guide(issuer: &str) -> Vec<String> {
     let page = fs::read_to_string(project().join("docs/reference/token-issuers.md")).unwrap();
-    let section = page
-        .split("\n## ")
-        .find(|section| section.starts_with(issuer))
-        .unwrap()
-        .replace("\\\n", "");
+    let section = page.split("\n## ").find(|section| section.starts_with(issuer)).unwrap().replace("\\\n", "");
     let is_vote = |line: &&str| line.starts_with("cgs ") && line.ends_with(" --vote");
     section
         .lines()
@@ -48,20 +44,10 @@ impl Issuer {
 
     pub(crate) fn token(&self, claims: &Value) -> String {
         let mut payload = json!({"exp": client::now() + 600, "nbf": client::now() - 10});
-        payload
-            .as_object_mut()
-            .unwrap()
-            .extend(claims.as_object().unwrap().clone());
+        payload.as_object_mut().unwrap().extend(claims.as_object().unwrap().clone());
         let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
-        let signed = format!(
-            "{}.{}",
-            part(&json!({"alg": "RS256", "kid": "k1", "typ": "JWT"})),
-            part(&payload)
-        );
-        format!(
-            "{signed}.{}",
-            URL_SAFE_NO_PAD.encode(sign_rs256(&self.private, signed.as_bytes()).unwrap())
-        )
+        let signed = format!("{}.{}", part(&json!({"alg": "RS256", "kid": "k1", "typ": "JWT"})), part(&payload));
+        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(sign_rs256(&self.private, signed.as_bytes()).unwrap()))
     }
 }
 
@@ -78,10 +64,7 @@ pub(crate) fn vote(founder: &TestUser, issuer: &str) {
 fn contracts(node: &Node, founder: &TestUser, token: &str, code: i32) -> String {
     fs::write(founder.directory.join("token.jwt"), token).unwrap();
     let user = TestUser::new(&founder.directory, "release");
-    let login = format!(
-        "login release --url {} --service-cert node/service_cert.pem --token-file token.jwt",
-        node.url
-    );
+    let login = format!("login release --url {} --service-cert node/service_cert.pem --token-file token.jwt", node.url);
     user.run_line(&login).expect_exit(0);
     user.run_line("contract list").expect_exit(code)
 }
@@ -92,30 +75,22 @@ fn contracts(node: &Node, founder: &TestUser, token: &str, code: i32) -> String 
 #[test]
 fn default_entra_app_registration_works_as_documented() {
     let (_scratch, node, founder) = open_service();
-    let entra = Issuer::with_published_keys(
-        &founder,
-        &json!({"issuer": "https://login.microsoftonline.com/{tenantid}/v2.0"}),
-    );
+    let entra =
+        Issuer::with_published_keys(&founder, &json!({"issuer": "https://login.microsoftonline.com/{tenantid}/v2.0"}));
     vote(&founder, "Microsoft Entra ID");
     let first =
         json!({"iss": "https://sts.windows.net/72f98/", "aud": "4711a", "oid": "8a384", "tid": "72f98", "ver": "1.0"});
     let second = json!({"iss": "https://login.microsoftonline.com/72f98/v2.0", "ver": "2.0"});
     for change in [json!({}), json!({"aud": "api://4711a"}), second] {
         let mut claims = first.clone();
-        claims
-            .as_object_mut()
-            .unwrap()
-            .extend(change.as_object().unwrap().clone());
+        claims.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
         let said = contracts(&node, &founder, &entra.token(&claims), 0);
         assert!(said.contains("no contracts found"), "{said}");
     }
     let mut other = first;
     other["aud"] = "https://graph.microsoft.com".into();
     let said = contracts(&node, &founder, &entra.token(&other), 4);
-    assert!(
-        said.contains("version 1.0 Microsoft Entra token") && said.contains("4711a, api://4711a"),
-        "{said}"
-    );
+    assert!(said.contains("version 1.0 Microsoft Entra token") && said.contains("4711a, api://4711a"), "{said}");
 }
 
 /// The subject includes numeric IDs for repositories from July 2026 onwards, but not for older repositories
@@ -146,8 +121,6 @@ fn github_workflow_signs_in_as_documented() {
         said.contains("identifies ada/trial by name, without IDs") && said.contains("gh api repos/ada/trial --jq"),
         "{said}"
     );
-    let said = founder
-        .run_line(&format!("{add} repo:ada@1/trial@2:ref:refs/heads/main"))
-        .expect_exit(0);
+    let said = founder.run_line(&format!("{add} repo:ada@1/trial@2:ref:refs/heads/main")).expect_exit(0);
     assert!(!said.contains("without IDs"), "{said}");
 }

@@ -1,10 +1,6 @@
 //! Tests that a second member's activation ends the use of the keys that the founder could read alone.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{
     fs,
@@ -28,10 +24,7 @@ fn public_keys(founder: &TestUser) -> [Value; 2] {
     founder.online("me", async |service| {
         let connection = service.connection();
         let mut tokens: Value = connection.get("/app/oidc/keys").await?.json("the key set")?;
-        let mut signing: Value = connection
-            .post("/app/signing/info", Body::Empty)
-            .await?
-            .json("the key")?;
+        let mut signing: Value = connection.post("/app/signing/info", Body::Empty).await?.json("the key")?;
         Ok([tokens["keys"].take(), signing["publicKeyPem"].take()])
     })
 }
@@ -47,13 +40,8 @@ fn connects(node: &Node, authority: &str) -> bool {
     let file = node.directory.join("pods.pem");
     fs::write(&file, authority).unwrap();
     let mut curl = Command::new("curl");
-    curl.args(["--silent", "--noproxy", "*", "--max-time", "20", "--cacert"])
-        .arg(file);
-    curl.arg(format!("{}/node/network", node.url))
-        .output()
-        .unwrap()
-        .status
-        .success()
+    curl.args(["--silent", "--noproxy", "*", "--max-time", "20", "--cacert"]).arg(file);
+    curl.arg(format!("{}/node/network", node.url)).output().unwrap().status.success()
 }
 
 #[track_caller]
@@ -102,10 +90,7 @@ fn ordinary_service_reports_stale_keys_until_members_replace_them() {
     let (_scratch, _node, founder) = open_service();
     let before = generate_keys(&founder);
     let birch = founder.with_member("birch");
-    assert_eq!(
-        stale_kinds(&founder),
-        [StaleKeyKind::TokenKey, StaleKeyKind::SigningKey]
-    );
+    assert_eq!(stale_kinds(&founder), [StaleKeyKind::TokenKey, StaleKeyKind::SigningKey]);
     assert_eq!(public_keys(&founder), before);
     for line in ["oidc rotate --compromised --vote", "signing rotate --vote"] {
         let proposed = founder.run_json(line);

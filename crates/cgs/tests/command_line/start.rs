@@ -21,32 +21,17 @@ use serde_json::json;
 
 /// Extracts the backquoted commands from a message.
 fn commands(text: &str) -> Vec<&str> {
-    text.split('`')
-        .filter(|part| part.starts_with("cgs ") || part.starts_with("cd "))
-        .collect()
+    text.split('`').filter(|part| part.starts_with("cgs ") || part.starts_with("cd ")).collect()
 }
 
 /// Runs a node command in a shell until the node is serving or exits, and returns its log.
 fn type_into_shell(command: &str, directory: &Path) -> String {
     let log = directory.join("typed.log");
-    let path = format!(
-        "{}:{}",
-        Path::new(CGS).parent().unwrap().display(),
-        std::env::var("PATH").unwrap()
-    );
+    let path = format!("{}:{}", Path::new(CGS).parent().unwrap().display(), std::env::var("PATH").unwrap());
     let file = fs::File::create(&log).unwrap();
     let mut shell = Command::new("sh");
-    shell
-        .args(["-c", command])
-        .current_dir(directory)
-        .env("PATH", path)
-        .process_group(0);
-    let mut child = shell
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(file)
-        .spawn()
-        .unwrap();
+    shell.args(["-c", command]).current_dir(directory).env("PATH", path).process_group(0);
+    let mut child = shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(file).spawn().unwrap();
     let started = Instant::now();
     let read = || fs::read_to_string(&log).unwrap();
     while !read().contains("serving interface")
@@ -65,34 +50,21 @@ fn starting_in_another_directory_creates_no_second_service() {
     node.kill();
     let other = scratch.path().join("other folder");
     fs::create_dir(&other).unwrap();
-    let refused = TestUser::new(&other, "nobody")
-        .run_line("node --config ../node/node.json")
-        .expect_exit(1);
+    let refused = TestUser::new(&other, "nobody").run_line("node --config ../node/node.json").expect_exit(1);
     assert!(!refused.contains("creating a new service"), "{refused}");
     assert_eq!(fs::read_dir(&other).unwrap().count(), 0, "something was written");
-    let [resume, found] = commands(&refused)[..] else {
-        panic!("there are not two ways out: {refused}")
-    };
+    let [resume, found] = commands(&refused)[..] else { panic!("there are not two ways out: {refused}") };
     let log = type_into_shell(resume, &other);
-    assert!(
-        log.contains("resuming the service") && log.contains("serving interface"),
-        "{log}"
-    );
+    assert!(log.contains("resuming the service") && log.contains("serving interface"), "{log}");
     // Founding a service from the wrong directory must fail with a hint, because the configuration also refers to the
     // founder's files by relative paths.
     let log = type_into_shell(found, &other);
-    assert!(
-        log.contains("member0_cert.pem") && log.contains("working directory"),
-        "{log}"
-    );
+    assert!(log.contains("member0_cert.pem") && log.contains("working directory"), "{log}");
     for name in ["member0_cert.pem", "member0_enc_pubk.pem", "member0_data.json"] {
         fs::copy(node.directory.join(name), other.join(name)).unwrap();
     }
     let log = type_into_shell(found, &other);
-    assert!(
-        log.contains("creating a new service") && log.contains("serving interface"),
-        "{log}"
-    );
+    assert!(log.contains("creating a new service") && log.contains("serving interface"), "{log}");
 }
 
 #[test]
@@ -106,20 +78,12 @@ fn emptied_volume_is_not_treated_as_first_start() {
     }
     let operator = TestUser::new(&node.directory, "nobody");
     let refused = operator.run_line("node --config node.json").expect_exit(1);
-    assert!(
-        refused.contains("service_cert.pem is the certificate of a previous service"),
-        "{refused}"
-    );
-    let [found] = commands(&refused)[..] else {
-        panic!("there is not one way out: {refused}")
-    };
+    assert!(refused.contains("service_cert.pem is the certificate of a previous service"), "{refused}");
+    let [found] = commands(&refused)[..] else { panic!("there is not one way out: {refused}") };
     let log = type_into_shell(found, &node.directory);
     assert!(log.contains("creating a new service"), "{log}");
     let again = type_into_shell(found, &node.directory);
-    assert!(
-        again.contains("without this option") && !again.contains("serving interface"),
-        "{again}"
-    );
+    assert!(again.contains("without this option") && !again.contains("serving interface"), "{again}");
 }
 
 #[test]
@@ -131,13 +95,7 @@ fn unrelated_files_in_ledger_directory_are_ignored() {
         .unwrap()
         .map(|file| file.unwrap().path())
         .find(|file| file.file_name().unwrap().to_str().unwrap().starts_with("ledger_1"));
-    let names = [
-        "ledger_1 (copy)",
-        "ledger_1.bak",
-        "ledger_1~",
-        ".ledger_1.swp",
-        "snapshot_1_2.committed.bak",
-    ];
+    let names = ["ledger_1 (copy)", "ledger_1.bak", "ledger_1~", ".ledger_1.swp", "snapshot_1_2.committed.bak"];
     for name in names {
         fs::copy(first.as_ref().unwrap(), ledger.join(name)).unwrap();
     }
@@ -162,9 +120,7 @@ fn unrelated_files_in_ledger_directory_are_ignored() {
     for command in ["ledger verify node", "ledger show node", "audit report node"] {
         let certificate = if command.contains("show") { "" } else { certificate };
         let of_node = person.run_line(&format!("{command} {certificate}")).expect_exit(0);
-        let of_ledger = person
-            .run_line(&format!("{command}/ledger {certificate}"))
-            .expect_exit(0);
+        let of_ledger = person.run_line(&format!("{command}/ledger {certificate}")).expect_exit(0);
         assert_eq!(of_node, of_ledger);
     }
     fs::create_dir(person.directory.join("empty")).unwrap();
@@ -180,14 +136,7 @@ fn node_runs_scripts_after_its_executable_is_deleted() {
     node.kill();
     let program = scratch.path().join("cgs");
     // If this process wrote the copy, another test's child could inherit the open file, and keep it from being executed.
-    assert!(
-        std::process::Command::new("cp")
-            .arg(CGS)
-            .arg(&program)
-            .status()
-            .unwrap()
-            .success()
-    );
+    assert!(std::process::Command::new("cp").arg(CGS).arg(&program).status().unwrap().success());
     let process = node.spawn_from(&program);
     node.wait_until_open();
     fs::remove_file(program).unwrap();

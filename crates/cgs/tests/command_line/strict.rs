@@ -47,10 +47,7 @@ impl Consortium {
             node.configure(|node| node["command"]["start"]["strict"] = true.into());
             start(node);
         });
-        succeed(
-            &founder,
-            &[&format!("service verify --accept {risk}"), "service acknowledge"],
-        );
+        succeed(&founder, &[&format!("service verify --accept {risk}"), "service acknowledge"]);
         write_keys("birch", scratch.path());
         let [certificate, key] = ["birch_cert.pem", "birch_privk.pem"].map(|file| scratch.path().join(file));
         founder.write("text.json", &json!("Counts of people."));
@@ -65,8 +62,7 @@ impl Consortium {
 
     /// Adds Birch with the `options` of `cgs member add`, and writes its invitation.
     fn invite(&self, options: &str) {
-        self.founder
-            .decide(&format!("member add birch --cert birch_cert.pem {options}"));
+        self.founder.decide(&format!("member add birch --cert birch_cert.pem {options}"));
         let invite = format!("member invite birch --file birch.json --url {}", self.recorder.url);
         let said = self.founder.run_line(&invite).expect_exit(0);
         assert!(said.contains("--strict --invitation birch.json"), "{said}");
@@ -81,10 +77,7 @@ impl Consortium {
     fn join(&self, options: &str) {
         self.invite(options);
         self.log_in("--strict");
-        succeed(
-            &self.birch,
-            &["service verify --accept virtual-platform", "member activate"],
-        );
+        succeed(&self.birch, &["service verify --accept virtual-platform", "member activate"]);
     }
 
     /// Has Birch join without accepting the risk of the node's platform, which needs a profile that is not strict.

@@ -53,8 +53,7 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     me.write("text.json", &json!("Counts of people."));
     let create = |contract: &str, more: &str| {
         let terms = format!("--party {id} --reviewer {id} --recipient {id} --budget privacy:8 {more}");
-        me.run_line(&format!("contract create {contract} --file text.json {terms}"))
-            .expect_exit(0);
+        me.run_line(&format!("contract create {contract} --file text.json {terms}")).expect_exit(0);
         me.decide(&format!("contract propose {contract}"));
     };
     let describe = |wards: &[&str]| {
@@ -77,11 +76,7 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     assert_eq!(me.run_json(publish)["document"], "study.patients");
 
     describe(&["lungs"]);
-    assert!(
-        me.run_line(publish)
-            .expect_exit(1)
-            .contains("must still list \"heart\"")
-    );
+    assert!(me.run_line(publish).expect_exit(1).contains("must still list \"heart\""));
     describe(&["heart", "lungs"]);
     assert!(me.run_line(publish).expect_exit(1).contains("First encrypt a file"));
     encrypt("wider.age");
@@ -108,9 +103,7 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     approve("patients", "study", "wards.json");
     let pinned = json!({"language": "people_1", "text": "people in patients", "tables": {"patients": versions[1]}});
     let pinned = json!({ "analysis": pinned });
-    let read = me.online("me", async |service| {
-        workflows::answers::tables_of_analysis(service, "study", &pinned).await
-    });
+    let read = me.online("me", async |service| workflows::answers::tables_of_analysis(service, "study", &pinned).await);
     assert!(read["patients"].to_document().to_string().contains("lungs"));
 
     create("study-2", "--replaces study");
@@ -120,10 +113,7 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     let carried = me.run_json("table carry-over study-2 patients-analysis");
     assert_eq!(carried["analyses"], json!(["study-2.patients-analysis"]));
     assert_eq!(me.run_json("table list study-2"), json!([]));
-    assert_eq!(
-        me.run_json("table carry-over study-2")["analyses"],
-        json!(["study-2.wards"])
-    );
+    assert_eq!(me.run_json("table carry-over study-2")["analyses"], json!(["study-2.wards"]));
     assert_eq!(digests(&me, "study-2"), versions);
     let copy = me.online("me", async |service| service.user_document("study-2.wards").await);
     assert_eq!(copy.data["analysis"]["tables"], json!({"patients": versions[0]}));
@@ -137,10 +127,7 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     approve("study-3.patients", "study-3", "text.json");
     let planned = me.run_json("table carry-over study-3 --dry-run");
     assert_eq!(planned["leftBehind"][0]["document"], "study-2.patients");
-    assert_eq!(
-        planned["analyses"],
-        json!(["study-3.patients-analysis", "study-3.wards"])
-    );
+    assert_eq!(planned["analyses"], json!(["study-3.patients-analysis", "study-3.wards"]));
     check_inherited_key(&me);
 }
 
@@ -155,10 +142,7 @@ fn check_inherited_key(me: &TestUser) {
     me.run_line("data remove study-3 patients").expect_exit(0);
     assert!(me.run_line(pause).err.contains("study-3 has no key for patients"));
     assert!(!me.run_line("table list study-3").out.contains("inherited"));
-    assert!(
-        me.online("me", async |service| service.secrets("study-3").await)
-            .is_empty()
-    );
+    assert!(me.online("me", async |service| service.secrets("study-3").await).is_empty());
 }
 
 #[test]
@@ -182,11 +166,7 @@ fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
             let here = location(&uploaded);
             let seen = format!("seen={}", field(&browser.get(here), "seen"));
             let preview = browser.post(&form, &format!("{here}/look"), &seen);
-            let signed = browser.post(
-                &form,
-                &format!("{here}/{step}"),
-                &format!("seen={}", field(&preview, "seen")),
-            );
+            let signed = browser.post(&form, &format!("{here}/{step}"), &format!("seen={}", field(&preview, "seen")));
             assert_eq!(location(&signed), "/ui/contracts/study/tables/patients");
         };
         let refresh = |contract: &str| {
@@ -201,21 +181,13 @@ fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
         let overview = browser.get("/ui/contracts/study");
         assert!(overview.contains("the clean room has your latest file"), "{overview}");
 
-        publish(
-            "/ui/contracts/study/tables/patients/wider",
-            "sign",
-            &["heart", "lungs", "brain"],
-        );
+        publish("/ui/contracts/study/tables/patients/wider", "sign", &["heart", "lungs", "brain"]);
         assert_ne!(key_transaction(&me, "study"), first_key);
 
         draft("id=study-2&budget=2&budget-unit=epsilon&after=study&replaces=study");
         let budgets = me.online("me", async |service| service.budgets("study-2").await);
         assert_eq!(budgets[0].unit.as_deref(), Some("rho"));
-        assert!(
-            browser
-                .get("/ui/contracts/study/data")
-                .contains("have ended. The parties can carry their tables")
-        );
+        assert!(browser.get("/ui/contracts/study/data").contains("have ended. The parties can carry their tables"));
         let page = browser.get("/ui/contracts/study-2/data");
         let carry_over = page.split_once("/carry-over").unwrap().1;
         let fields = format!("name=patients&seen={}", field(carry_over, "seen"));
@@ -227,8 +199,7 @@ fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
         check_states(&me, &browser);
 
         // The web UI notices that the key was replaced elsewhere, and then stores a new key.
-        me.run_line("secret put study-2 patients --value other --replace")
-            .expect_exit(0);
+        me.run_line("secret put study-2 patients --value other --replace").expect_exit(0);
         assert!(refresh("study-2").contains("Queries on the table fail until the file is there"));
 
         // The key is deleted although the withdrawal of consent, which comes first, is only pending.
@@ -261,22 +232,10 @@ fn check_states(me: &TestUser, browser: &Browser) {
     assert!(me.run_line(pause).err.contains("data remove study-2 patients"));
     for (line, state, sentence) in [
         (pause, "paused", "can still obtain its key"),
-        (
-            "consent give study-2 --document study-2.patients.v2",
-            "available",
-            "can be used in queries",
-        ),
-        (
-            "data remove study-2 patients",
-            "withdrawn",
-            "can no longer obtain its key",
-        ),
+        ("consent give study-2 --document study-2.patients.v2", "available", "can be used in queries"),
+        ("data remove study-2 patients", "withdrawn", "can no longer obtain its key"),
         ("data remove study-2 patients", "withdrawn", "Restore the table"),
-        (
-            "consent give study-2 --document study-2.patients",
-            "keyMissing",
-            "key is missing",
-        ),
+        ("consent give study-2 --document study-2.patients", "keyMissing", "key is missing"),
     ] {
         let said = me.run_line(line).expect_exit(0);
         assert_eq!(said.contains("key is missing"), state == "keyMissing", "{said}");

@@ -1,10 +1,6 @@
 //! Tests that mistakes in a contract are reported before all parties have signed it.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::fs;
 
@@ -30,23 +26,11 @@ fn undeployable_contract_is_reported_as_draft() {
         "contract vote trial --accept",
     ] {
         let said = founder.run_line(line).expect_exit(0);
-        assert_eq!(
-            said.matches("applications[0].command[2] must be a string").count(),
-            1,
-            "{line}: {said}"
-        );
+        assert_eq!(said.matches("applications[0].command[2] must be a string").count(), 1, "{line}: {said}");
     }
-    assert!(
-        !founder
-            .run_line("contract show trial")
-            .expect_exit(0)
-            .contains("cannot be deployed"),
-        "too late"
-    );
+    assert!(!founder.run_line("contract show trial").expect_exit(0).contains("cannot be deployed"), "too late");
     founder.write("prose.json", &json!({"purpose": "trial"}));
-    let prose = founder
-        .run_line("contract create prose --file prose.json")
-        .expect_exit(0);
+    let prose = founder.run_line("contract create prose --file prose.json").expect_exit(0);
     assert!(!prose.contains("cannot be deployed"), "{prose}");
 }
 
@@ -58,36 +42,21 @@ fn unworkable_terms_are_rejected_in_draft() {
     let create = "contract create trial --file c.json --party ada --party member0";
     let past = founder.run_line(&format!("{create} --until 2020-01-01")).expect_exit(2);
     assert!(past.contains("is in the past"), "{past}");
-    let endless = founder
-        .paste(&format!("cgs {create} --limit 'tokens: 1 an hour'"))
-        .expect_exit(2);
+    let endless = founder.paste(&format!("cgs {create} --limit 'tokens: 1 an hour'")).expect_exit(2);
     assert!(endless.contains("Add --until DATE"), "{endless}");
     let both = format!("{create} --reviewer ada --reviewer member0 --recipient ada --recipient member0");
     let stuck = founder.run_line(&both).expect_exit(2);
-    assert!(
-        stuck.contains("--first-reviewer") && stuck.contains("not a --recipient"),
-        "{stuck}"
-    );
+    assert!(stuck.contains("--first-reviewer") && stuck.contains("not a --recipient"), "{stuck}");
 
-    let written = founder
-        .run_line(&format!("{both} --first-reviewer ada --until 2099-06-30"))
-        .expect_exit(0);
+    let written = founder.run_line(&format!("{both} --first-reviewer ada --until 2099-06-30")).expect_exit(0);
     assert!(written.contains("its last day is 2099-06-29"), "{written}");
     let shown = ada.run_line("contract show trial").expect_exit(0);
-    assert!(
-        shown.contains("ada reviews each result first") && shown.contains("next: "),
-        "{shown}"
-    );
+    assert!(shown.contains("ada reviews each result first") && shown.contains("next: "), "{shown}");
 
     founder.write("past.json", &json!({"validUntil": "2020-01-01T00:00:00Z"}));
-    founder
-        .run_line("contract create past --file c.json --terms past.json")
-        .expect_exit(0);
+    founder.run_line("contract create past --file c.json --terms past.json").expect_exit(0);
     let refused = founder.run_line("contract propose past").expect_exit(4);
-    assert!(
-        refused.contains("ProposalFailedToValidate: set_contract: terms.validUntil is in the past"),
-        "{refused}"
-    );
+    assert!(refused.contains("ProposalFailedToValidate: set_contract: terms.validUntil is in the past"), "{refused}");
     assert!(!refused.contains("constitution["), "{refused}");
 }
 
@@ -97,18 +66,12 @@ fn approver_sees_the_cost_in_the_unit_of_the_budget() {
     founder.write("c.json", &json!({"purpose": "trial"}));
     founder.run_json("contract create one --file c.json --party member0 --budget people:rho1");
     founder.decide("contract propose one");
-    founder.write(
-        "a.json",
-        &json!({"analysis": {"language": "sql", "text": "select 1", "amounts": {"people": 20}}}),
-    );
+    founder.write("a.json", &json!({"analysis": {"language": "sql", "text": "select 1", "amounts": {"people": 20}}}));
     founder.run_json("user-document create count --contract one --file a.json");
     founder.run_json("user-document propose count");
     for command in ["user-document show count", "user-document vote count --accept"] {
         let said = founder.run_line(command).expect_exit(0);
-        assert!(
-            said.contains("uses rho 0.02 of the privacy budget “people”"),
-            "{command}: {said}"
-        );
+        assert!(said.contains("uses rho 0.02 of the privacy budget “people”"), "{command}: {said}");
     }
 }
 
@@ -126,40 +89,27 @@ fn renewal_requires_parties_of_both_contracts() {
             "contract create two --file c.json --party member0 --replaces one --budget privacy:3 --budget Privacy:rho1",
         )
         .expect_exit(0);
-    assert!(
-        !ada.run_line("contract show two").expect_exit(0).contains("next: "),
-        "she is no party"
-    );
+    assert!(!ada.run_line("contract show two").expect_exit(0).contains("next: "), "she is no party");
     let removal = "removes:  End: the last day is 29 June 2099";
     let proposed = founder.run_line("contract propose two --vote --output json");
     assert!(proposed.err.contains(removal), "{proposed:?}");
     let proposed = proposed.json(0);
     assert_eq!(proposed["waitingFor"], json!(["ada"]), "{proposed:#}");
     let shown = ada.run_line("proposal show two").expect_exit(0);
-    assert!(
-        shown.contains("parties:   member0 (only the parties vote") && shown.contains("ada:  "),
-        "{shown}"
-    );
+    assert!(shown.contains("parties:   member0 (only the parties vote") && shown.contains("ada:  "), "{shown}");
     assert!(
         shown.contains("budget:    privacy carries over, with 0 already spent")
             && shown.contains("budget:    Privacy starts from zero"),
         "{shown}"
     );
     assert!(!shown.contains("\"parties\"") && shown.contains("--details"), "{shown}");
-    assert!(
-        ada.run_line("proposal show two --details")
-            .expect_exit(0)
-            .contains("\"parties\"")
-    );
+    assert!(ada.run_line("proposal show two --details").expect_exit(0).contains("\"parties\""));
     assert!(shown.contains("one, which ends when"), "{shown}");
     let inbox = ada.run_line("inbox").expect_exit(0);
     assert!(inbox.contains("terms of one: Parties, End, Budgets"), "{inbox}");
     for command in ["contract show two", "proposal show two", "proposal vote two --accept"] {
         let said = ada.run_line(command).expect_exit(0);
-        assert!(
-            said.contains(removal) && said.contains("no result review"),
-            "{command}: {said}"
-        );
+        assert!(said.contains(removal) && said.contains("no result review"), "{command}: {said}");
     }
     let accepted = founder.run_line("contract show two").expect_exit(0);
     assert!(accepted.contains("one, which ended when"), "{accepted}");
@@ -172,10 +122,7 @@ fn renewal_requires_parties_of_both_contracts() {
     assert!(extended.contains("Privacy: rho 2 (epsilon 11.7"), "{extended}");
     let changed =
         founder.run_line("contract create three --file c.json --party member0 --replaces two --budget Privacy:2");
-    assert!(
-        changed.code != 0 && changed.err.contains("unit cannot change"),
-        "{changed:?}"
-    );
+    assert!(changed.code != 0 && changed.err.contains("unit cannot change"), "{changed:?}");
 }
 
 #[test]
@@ -184,27 +131,19 @@ fn members_are_warned_when_pods_would_serve_non_parties() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("c.json", &json!({"purpose": "trial"}));
-    founder
-        .run_line("contract create trial --file c.json --party member0")
-        .expect_exit(0);
+    founder.run_line("contract create trial --file c.json --party member0").expect_exit(0);
     founder.decide("contract propose trial");
     let store = "secret put trial key.1 --value x";
     let name = "kbs:///trial/";
     assert!(ada.run_line(store).err.contains(name), "she is no party");
     assert!(!founder.run_line(store).err.contains(name));
 
-    founder
-        .run_line("contract create pair --file c.json --party member0 --party ada")
-        .expect_exit(0);
+    founder.run_line("contract create pair --file c.json --party member0 --party ada").expect_exit(0);
     founder.decide_with(&ada, "pair");
     founder.write("anybody.json", &json!({"sample-svn": ["1"]}));
     let proposed = founder.run_json("policy propose pair --file anybody.json --kind sample --vote");
     let id = proposed["proposal"]["proposalId"].as_str().unwrap();
-    for line in [
-        "inbox",
-        &format!("proposal show {id}"),
-        &format!("proposal vote {id} --accept"),
-    ] {
+    for line in ["inbox", &format!("proposal show {id}"), &format!("proposal vote {id} --accept")] {
         let said = ada.run_line(line);
         assert!(said.code == 0 && said.err.contains(OPENED), "{line}: {said:?}");
     }
@@ -213,10 +152,7 @@ fn members_are_warned_when_pods_would_serve_non_parties() {
     // Every member gets the same certificate for the CA that pods trust, and the note printed when renewing the service
     // certificate mentions that CA.
     let authority = founder.run_line("service pod-authority");
-    assert!(
-        authority.out.starts_with("-----BEGIN CERTIFICATE-----"),
-        "{authority:?}"
-    );
+    assert!(authority.out.starts_with("-----BEGIN CERTIFICATE-----"), "{authority:?}");
     assert_eq!(ada.run_line("service pod-authority").out, authority.out);
     let renewal = founder.run_line("service set certificate-validity");
     assert!(renewal.err.contains("service pod-authority"), "{renewal:?}");

@@ -1,11 +1,7 @@
 //! Tests that members' content is preserved exactly: numbers, plain text, amendments, and files in the encodings that
 //! editors produce.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{fs, process::Command};
 
@@ -15,10 +11,7 @@ use serde_json::json;
 /// Runs each command suggested in the output `answer`, as if pasted into a shell.
 fn run_suggested_commands(person: &TestUser, answer: &str) {
     let commands: Vec<&str> = answer.lines().filter_map(|line| line.strip_prefix("  ")).collect();
-    assert!(
-        !commands.is_empty() && commands.iter().all(|line| line.starts_with("cgs ")),
-        "{answer}"
-    );
+    assert!(!commands.is_empty() && commands.iter().all(|line| line.starts_with("cgs ")), "{answer}");
     for command in commands {
         person.paste(command).expect_exit(0);
     }
@@ -33,25 +26,16 @@ fn numbers_are_stored_exactly_or_refused() {
         r#"{"share": 0.1, "rows": 1e3, "price": 1.50, "wei": 1000000000000000000}"#,
     )
     .unwrap();
-    person
-        .run_line("contract create trial --file exact.json")
-        .expect_exit(0);
+    person.run_line("contract create trial --file exact.json").expect_exit(0);
     let draft = person.run_line("contract show trial").expect_exit(0);
-    assert!(
-        draft.contains("\"price\": 1.5,") && draft.contains("\"wei\": 1000000000000000000"),
-        "{draft}"
-    );
+    assert!(draft.contains("\"price\": 1.5,") && draft.contains("\"wei\": 1000000000000000000"), "{draft}");
     person.decide("contract propose trial");
     for (number, becomes) in [
         ("9007199254740993", "9007199254740992"),
         ("18446744073709551617", "18446744073709552000"),
         ("1e400", "too large"),
     ] {
-        fs::write(
-            person.directory.join("odd.json"),
-            format!(r#"{{"pay": [{{"account": {number}}}]}}"#),
-        )
-        .unwrap();
+        fs::write(person.directory.join("odd.json"), format!(r#"{{"pay": [{{"account": {number}}}]}}"#)).unwrap();
         let proposal = format!(
             r#"{{"actions": [{{"name": "set_member_data", "args": {{"member_data": {{"pay": [{{"account": {number}}}]}}}}}}]}}"#
         );
@@ -99,14 +83,7 @@ fn service_rejects_number_it_cannot_store_exactly() {
         .arg(member("member0_cert.pem"))
         .arg("--key")
         .arg(member("member0_privk.pem"))
-        .args([
-            "-X",
-            "PUT",
-            "-H",
-            "content-type: application/json",
-            "--data-binary",
-            body,
-        ])
+        .args(["-X", "PUT", "-H", "content-type: application/json", "--data-binary", body])
         .arg(format!("{}/app/contracts/odd", node.url))
         .output()
         .unwrap();
@@ -125,21 +102,10 @@ fn contract_amendment_is_not_lost_during_vote() {
     founder.write("first.json", &json!({"price": 10}));
     founder.write("second version.json", &json!({"price": 20}));
     founder.write("third.json", &json!({"price": 30}));
-    let version = founder.run_json("contract create trial --file first.json")["version"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let version = founder.run_json("contract create trial --file first.json")["version"].as_str().unwrap().to_owned();
     founder.run_line("contract propose trial").expect_exit(0);
 
-    let update = [
-        "contract",
-        "update",
-        "trial",
-        "--file",
-        "second version.json",
-        "--version",
-        &version,
-    ];
+    let update = ["contract", "update", "trial", "--file", "second version.json", "--version", &version];
     let mine = founder.cgs(&update).expect_exit(5);
     assert!(
         mine.contains("nothing was written: trial is open for voting") && mine.contains("Withdraw your proposal"),
@@ -152,27 +118,16 @@ fn contract_amendment_is_not_lost_during_vote() {
         (json!("Proposed"), json!({"price": 20}))
     );
 
-    let version = ada.run_json("contract show trial")["version"]
-        .as_str()
-        .unwrap()
-        .to_owned();
-    let hers = ada
-        .run_line(&format!("contract update trial --file third.json --version {version}"))
-        .expect_exit(5);
-    assert!(
-        hers.contains("or ask member0 to withdraw it (`cgs proposal withdraw "),
-        "{hers}"
-    );
+    let version = ada.run_json("contract show trial")["version"].as_str().unwrap().to_owned();
+    let hers = ada.run_line(&format!("contract update trial --file third.json --version {version}")).expect_exit(5);
+    assert!(hers.contains("or ask member0 to withdraw it (`cgs proposal withdraw "), "{hers}");
     run_suggested_commands(&ada, &hers);
     founder.run_line("contract show trial").expect_exit(0);
     for person in [&founder, &ada] {
         person.run_line("contract vote trial --accept").expect_exit(0);
     }
     let accepted = founder.run_json("contract show trial");
-    assert_eq!(
-        (&accepted["state"], &accepted["data"]),
-        (&json!("Accepted"), &json!({"price": 30}))
-    );
+    assert_eq!((&accepted["state"], &accepted["data"]), (&json!("Accepted"), &json!({"price": 30})));
     drop(node);
 }
 
@@ -186,9 +141,7 @@ fn document_amendment_is_not_lost_during_vote() {
         let create = format!("{noun} create terms --contract trial --file a.json");
         let version = person.run_json(&create)["version"].as_str().unwrap().to_owned();
         person.run_line(&format!("{noun} propose terms")).expect_exit(0);
-        let said = person
-            .run_line(&format!("{noun} update terms --file b.json --version {version}"))
-            .expect_exit(5);
+        let said = person.run_line(&format!("{noun} update terms --file b.json --version {version}")).expect_exit(5);
         assert!(said.contains("terms is open for voting"), "{said}");
         run_suggested_commands(&person, &said);
         assert_eq!(person.run_json(&format!("{noun} show terms"))["data"], json!({"a": 2}));
@@ -201,57 +154,29 @@ fn document_amendment_is_not_lost_during_vote() {
 #[test]
 fn plain_text_contract_is_shown_and_diffed_by_line() {
     let (scratch, node, person) = open_service();
-    let text: String = (1..=300)
-        .map(|at| format!("§ {at}  At most {} people.\n", at * 7))
-        .collect();
+    let text: String = (1..=300).map(|at| format!("§ {at}  At most {} people.\n", at * 7)).collect();
     let changed = text.replace("At most 70 people", "At most 7000 people");
     // Windows line endings do not count as changes.
     fs::write(scratch.path().join("c.txt"), &text).unwrap();
-    fs::write(
-        scratch.path().join("d.txt"),
-        format!("\u{feff}{}", changed.replace('\n', "\r\n")),
-    )
-    .unwrap();
+    fs::write(scratch.path().join("d.txt"), format!("\u{feff}{}", changed.replace('\n', "\r\n"))).unwrap();
     let hint = person.run_line("contract create trial --file c.txt").expect_exit(1);
     assert!(hint.contains("pass --text"), "{hint}");
-    let version = person.run_json("contract create trial --text --file c.txt")["version"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let version = person.run_json("contract create trial --text --file c.txt")["version"].as_str().unwrap().to_owned();
     let shown = person.run_line("contract show trial --file back.txt").expect_exit(0);
     assert!(shown.contains("plain text"), "{shown}");
     assert_eq!(fs::read_to_string(scratch.path().join("back.txt")).unwrap(), text);
     assert!(person.run_line("contract show trial").expect_exit(0).contains(&text));
 
     let is_one_line = |difference: &str| {
-        let lines = |sign: char| {
-            difference
-                .lines()
-                .filter(|line| line.starts_with(sign) && line.contains('§'))
-                .count()
-        };
+        let lines = |sign: char| difference.lines().filter(|line| line.starts_with(sign) && line.contains('§')).count();
         assert_eq!((lines('-'), lines('+')), (1, 1), "{difference}");
         assert!(difference.contains("At most 7000 people."), "{difference}");
     };
-    is_one_line(
-        &person
-            .run_line("contract diff trial --text --file d.txt")
-            .expect_exit(0),
-    );
-    person
-        .run_line(&format!(
-            "contract update trial --text --file d.txt --version {version}"
-        ))
-        .expect_exit(0);
-    let conflict = person
-        .run_line(&format!(
-            "contract update trial --text --file c.txt --version {version}"
-        ))
-        .expect_exit(5);
-    assert!(
-        conflict.contains("\n-§ 10  At most 7000 people.\n+§ 10  At most 70 people.\n"),
-        "{conflict}"
-    );
+    is_one_line(&person.run_line("contract diff trial --text --file d.txt").expect_exit(0));
+    person.run_line(&format!("contract update trial --text --file d.txt --version {version}")).expect_exit(0);
+    let conflict =
+        person.run_line(&format!("contract update trial --text --file c.txt --version {version}")).expect_exit(5);
+    assert!(conflict.contains("\n-§ 10  At most 7000 people.\n+§ 10  At most 70 people.\n"), "{conflict}");
 
     let proposed = person.run_json("contract propose trial");
     let id = &proposed["proposal"]["proposalId"].as_str().unwrap()[..8];
@@ -264,23 +189,11 @@ fn plain_text_contract_is_shown_and_diffed_by_line() {
     let report = fs::read_to_string(scratch.path().join("report.json")).unwrap();
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();
     assert_eq!(report["contract"]["text"], changed);
-    let details = report["timeline"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .flat_map(|entry| entry["details"].as_array().unwrap());
-    let change = details
-        .clone()
-        .find(|detail| detail["name"] == "Changes to the draft")
-        .unwrap();
+    let details = report["timeline"].as_array().unwrap().iter().flat_map(|entry| entry["details"].as_array().unwrap());
+    let change = details.clone().find(|detail| detail["name"] == "Changes to the draft").unwrap();
     is_one_line(change["text"].as_str().unwrap());
     let mut proposed = details.filter(|detail| detail["name"] == "Proposal");
-    assert!(proposed.any(|detail| {
-        detail["text"]
-            .as_str()
-            .unwrap()
-            .contains("| § 10  At most 7000 people.\n")
-    }));
+    assert!(proposed.any(|detail| { detail["text"].as_str().unwrap().contains("| § 10  At most 7000 people.\n") }));
     drop(node);
 }
 
@@ -289,28 +202,14 @@ fn plain_text_contract_is_shown_and_diffed_by_line() {
 fn editor_encodings_and_line_endings_are_accepted() {
     let (scratch, node, person) = open_service();
     let text = "{\r\n  \"purpose\": \"größe\"\r\n}\r\n";
-    let utf16: Vec<u8> = format!("\u{feff}{text}")
-        .encode_utf16()
-        .flat_map(u16::to_le_bytes)
-        .collect();
-    for (number, content) in [text.into(), format!("\u{feff}{text}").into_bytes(), utf16]
-        .into_iter()
-        .enumerate()
-    {
+    let utf16: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (number, content) in [text.into(), format!("\u{feff}{text}").into_bytes(), utf16].into_iter().enumerate() {
         fs::write(scratch.path().join("c.json"), content).unwrap();
-        person
-            .run_line(&format!("contract create c{number} --file c.json"))
-            .expect_exit(0);
-        assert_eq!(
-            person.run_json(&format!("contract show c{number}"))["data"],
-            json!({"purpose": "größe"})
-        );
+        person.run_line(&format!("contract create c{number} --file c.json")).expect_exit(0);
+        assert_eq!(person.run_json(&format!("contract show c{number}"))["data"], json!({"purpose": "größe"}));
     }
     for (content, says) in [
-        (
-            &b"{\"purpose\": \"gr\xf6\xdfe\"}"[..],
-            "line 1 is not valid UTF-8 (byte 0xf6). Save the file",
-        ),
+        (&b"{\"purpose\": \"gr\xf6\xdfe\"}"[..], "line 1 is not valid UTF-8 (byte 0xf6). Save the file"),
         ("{“purpose”: 1}".as_bytes(), "quotation mark"),
         (b"{\"purpose\": 1,}", "trailing comma"),
         (b"%PDF-1.7", "a PDF document"),
@@ -318,10 +217,7 @@ fn editor_encodings_and_line_endings_are_accepted() {
     ] {
         fs::write(scratch.path().join("c.json"), content).unwrap();
         let said = person.run_line("contract create odd --file c.json").expect_exit(1);
-        assert!(
-            said.contains("c.json") && said.contains(says) && !said.contains("--text"),
-            "{said}"
-        );
+        assert!(said.contains("c.json") && said.contains(says) && !said.contains("--text"), "{said}");
     }
     drop(node);
 }

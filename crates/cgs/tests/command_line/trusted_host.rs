@@ -1,10 +1,6 @@
 //! Tests a trusted host from its operator's key to the audit report.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{fs, os::unix::fs::PermissionsExt as _, process::Command};
 
@@ -41,15 +37,10 @@ fn request_secret(node: &Node, person: &TestUser, key_file: &str, id: &str) -> R
 fn trusted_host_receives_only_allowed_secrets_and_every_view_names_its_operator() {
     let (_scratch, node, person) = open_service();
     person.write("trial.json", &json!({ "purpose": "testing" }));
-    person
-        .run_line("contract create trial --file trial.json")
-        .expect_exit(0);
+    person.run_line("contract create trial --file trial.json").expect_exit(0);
     person.decide("contract propose trial");
     let key = person.run_json("room keygen elm.key")["key"].clone();
-    let mode = fs::metadata(person.directory.join("elm.key"))
-        .unwrap()
-        .permissions()
-        .mode();
+    let mode = fs::metadata(person.directory.join("elm.key")).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     assert_ne!(person.run_json("room keygen oak.key")["key"], key);
     older_constitution_must_be_replaced_first(&person);
@@ -59,11 +50,7 @@ fn trusted_host_receives_only_allowed_secrets_and_every_view_names_its_operator(
     let shown = person.run_line(&format!("proposal show {proposal}")).expect_exit(0);
     assert_names_operator(&shown);
     assert!(shown.contains(key.as_str().unwrap()), "{shown}");
-    assert_names_operator(
-        &person
-            .run_line(&format!("proposal vote {proposal} --accept"))
-            .expect_exit(0),
-    );
+    assert_names_operator(&person.run_line(&format!("proposal vote {proposal} --accept")).expect_exit(0));
     assert_names_operator(&person.run_line("policy show trial").expect_exit(0));
     assert_names_operator(&person.run_line("contract show trial").expect_exit(0));
 
@@ -114,10 +101,7 @@ fn both_audits_name_the_operator(node: &Node, person: &TestUser) {
     person.run_line("contract evidence trial --to evidence").expect_exit(0);
     let expected = json!([{ "contract": "trial", "operator": "Elm-University", "records": 1 }]);
     let checks = ["program", "proven", "fresh"].map(|fact| json!({ "number": fact, "asks": fact, "facts": [fact] }));
-    person.write(
-        "own.json",
-        &json!({ "title": "t", "source": "s", "date": "2027", "rows": checks }),
-    );
+    person.write("own.json", &json!({ "title": "t", "source": "s", "date": "2027", "rows": checks }));
     let directory = node.directory.display();
     let report = person.run_json(&format!(
         "audit report {directory}/ledger --service-cert {directory}/service_cert.pem --evidence evidence --for own.json \
@@ -130,18 +114,9 @@ fn both_audits_name_the_operator(node: &Node, person: &TestUser) {
     assert_names_operator(&fs::read_to_string(person.directory.join("report.html")).unwrap());
 
     let mut independent = Command::new("node");
-    independent
-        .arg(project().join("tools/audit/recompute.mjs"))
-        .arg(node.directory.join("ledger"));
-    let output = independent
-        .args(["--json", "--evidence"])
-        .arg(person.directory.join("evidence"))
-        .output()
-        .unwrap();
+    independent.arg(project().join("tools/audit/recompute.mjs")).arg(node.directory.join("ledger"));
+    let output = independent.args(["--json", "--evidence"]).arg(person.directory.join("evidence")).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!(
-        (&report["trustedHosts"], &report["evidence"]["releases"]),
-        (&expected, &json!(1))
-    );
+    assert_eq!((&report["trustedHosts"], &report["evidence"]["releases"]), (&expected, &json!(1)));
 }

@@ -25,10 +25,7 @@ impl Browser {
     /// Opens a single-use login link and stores the session cookie.
     pub(crate) fn open(address: &str) -> Self {
         let (host, path) = address.strip_prefix("http://").unwrap().split_once('/').unwrap();
-        let mut browser = Self {
-            host: host.to_owned(),
-            cookie: String::new(),
-        };
+        let mut browser = Self { host: host.to_owned(), cookie: String::new() };
         let opened = browser.get(&format!("/{path}"));
         let cookie = opened.lines().find_map(|line| line.strip_prefix("set-cookie: "));
         browser.cookie = cookie.unwrap_or_default().split(';').next().unwrap().to_owned();
@@ -99,9 +96,7 @@ pub(crate) fn with_web_ui<T>(person: &TestUser, arguments: &[&str], work: impl F
         .stderr(log.reopen().unwrap())
         .spawn()
         .unwrap();
-    let mut lines = BufReader::new(serving.stdout.take().unwrap())
-        .lines()
-        .map(Result::unwrap);
+    let mut lines = BufReader::new(serving.stdout.take().unwrap()).lines().map(Result::unwrap);
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         let address = lines.find(|line| line.contains("/ui/open?key=")).unwrap();
         work(address.trim())
@@ -118,15 +113,10 @@ fn mistyped_profile_does_not_create_new_member() {
     let scratch = tempfile::tempdir().unwrap();
     let person = TestUser::new(scratch.path(), "profiles");
     let refused = person.run_line("--profile adda ui --no-browser").expect_exit(1);
-    assert!(
-        refused.contains("profile \"adda\" was not found") && refused.contains("--new NAME"),
-        "{refused}"
-    );
+    assert!(refused.contains("profile \"adda\" was not found") && refused.contains("--new NAME"), "{refused}");
     assert!(!person.profiles.join("adda").exists());
 
-    let page = with_web_ui(&person, &["--new", "ada"], |address| {
-        Browser::open(address).get("/ui/start")
-    });
+    let page = with_web_ui(&person, &["--new", "ada"], |address| Browser::open(address).get("/ui/start"));
     assert!(page.contains("Create the key"));
 }
 
@@ -154,23 +144,15 @@ fn contract_page_lists_first_page_of_secrets() {
     me.run_line("contract create trial --file trial.json").expect_exit(0);
     me.decide("contract propose trial");
     for number in 10..40 {
-        me.run_line(&format!("secret put trial key{number} --value x"))
-            .expect_exit(0);
+        me.run_line(&format!("secret put trial key{number} --value x")).expect_exit(0);
     }
     let [page, last, found] = with_web_ui(&me, &[], |address| {
         let browser = Browser::open(address);
-        [
-            "/ui/contracts/trial/data",
-            "/ui/contracts/trial/secrets?page=2",
-            "/ui/contracts/trial/secrets?find=key25",
-        ]
-        .map(|path| browser.get(path))
+        ["/ui/contracts/trial/data", "/ui/contracts/trial/secrets?page=2", "/ui/contracts/trial/secrets?find=key25"]
+            .map(|path| browser.get(path))
     });
     let all = "<a href=\"/ui/contracts/trial/secrets\">All 30 keys</a>";
-    assert!(
-        page.contains("<bdi>key29</bdi>") && page.contains(all) && !page.contains("key30"),
-        "{page}"
-    );
+    assert!(page.contains("<bdi>key29</bdi>") && page.contains(all) && !page.contains("key30"), "{page}");
     assert!(last.contains("key39") && !last.contains("key34"), "{last}");
     assert!(found.contains("key25") && found.contains("1 of 30"), "{found}");
 }
@@ -192,15 +174,8 @@ fn spare_key_is_created_in_web_ui() {
         assert!(differ.starts_with("HTTP/1.1 400"), "{differ}");
         let file = browser.post(&page, "/ui/spare-key", "passphrase=&again=");
         assert!(file.contains("_spare_privk.pem") && file.contains("no-store"), "{file}");
-        assert!(
-            browser.get(&own).contains("You do not have a spare key."),
-            "the file may not be saved yet"
-        );
-        assert!(
-            browser
-                .post(&page, "/ui/spare-key/name", "")
-                .starts_with("HTTP/1.1 303")
-        );
+        assert!(browser.get(&own).contains("You do not have a spare key."), "the file may not be saved yet");
+        assert!(browser.post(&page, "/ui/spare-key/name", "").starts_with("HTTP/1.1 303"));
         assert!(browser.get(&own).contains("You have a spare key."));
         let begin = file.find("-----BEGIN").unwrap();
         file[begin..].to_owned()
@@ -217,28 +192,13 @@ fn login_link_is_single_use_and_starts_with_key_creation() {
         let browser = Browser::open(address);
         let page = browser.get("/ui/start");
         assert!(page.contains("Create the key"), "{page}");
-        assert!(
-            browser
-                .post("", "/ui/start/key", "name=Ada")
-                .starts_with("HTTP/1.1 403"),
-            "a form of another site"
-        );
+        assert!(browser.post("", "/ui/start/key", "name=Ada").starts_with("HTTP/1.1 403"), "a form of another site");
         let differ = browser.post(&page, "/ui/start/key", "name=Ada+%3Cb%3E&passphrase=a&again=b");
-        assert!(
-            differ.starts_with("HTTP/1.1 400") && differ.contains("value=\"Ada &#60;b&#62;\""),
-            "{differ}"
-        );
-        assert!(
-            browser
-                .post(&page, "/ui/start/key", "name=Ada+Hospital")
-                .starts_with("HTTP/1.1 303")
-        );
+        assert!(differ.starts_with("HTTP/1.1 400") && differ.contains("value=\"Ada &#60;b&#62;\""), "{differ}");
+        assert!(browser.post(&page, "/ui/start/key", "name=Ada+Hospital").starts_with("HTTP/1.1 303"));
         assert!(browser.get("/ui/start").contains("once you receive it"));
         let public = browser.get("/ui/start/certificate");
-        assert!(
-            public.contains("filename=\"ada-hospital.pem\"") && public.contains("BEGIN PUBLIC KEY"),
-            "{public}"
-        );
+        assert!(public.contains("filename=\"ada-hospital.pem\"") && public.contains("BEGIN PUBLIC KEY"), "{public}");
         assert!(!public.contains("PRIVATE KEY"));
         assert!(browser.get("/show").starts_with("HTTP/1.1 403"), "the API is closed");
         let other = Browser::open(address);
@@ -246,11 +206,7 @@ fn login_link_is_single_use_and_starts_with_key_creation() {
         // A second `cgs ui` finds the running web UI instead of serving its own.
         let again = person.run_line("ui --no-browser --output json").json(0);
         assert_eq!(again["serving"], false);
-        assert!(
-            Browser::open(again["url"].as_str().unwrap())
-                .get("/ui/start")
-                .starts_with("HTTP/1.1 200")
-        );
+        assert!(Browser::open(again["url"].as_str().unwrap()).get("/ui/start").starts_with("HTTP/1.1 200"));
     });
 }
 
@@ -274,18 +230,12 @@ fn inbox_lists_exposed_deposit_until_it_has_a_new_value() {
     }
     // With a second share holder, the founder can no longer decrypt new deposits alone.
     write_keys("cedar", &me.directory);
-    me.run_line("member add cedar --cert cedar_cert.pem --encryption-key cedar_enc_pubk.pem --vote")
-        .expect_exit(0);
+    me.run_line("member add cedar --cert cedar_cert.pem --encryption-key cedar_enc_pubk.pem --vote").expect_exit(0);
     birch.run_line("proposal show").expect_exit(0);
     birch.run_line("proposal vote --accept").expect_exit(0);
     me.welcome("cedar");
 
-    let exposed = |owner: &TestUser| {
-        owner
-            .run_line("inbox")
-            .expect_exit(0)
-            .contains("replace: your secret key")
-    };
+    let exposed = |owner: &TestUser| owner.run_line("inbox").expect_exit(0).contains("replace: your secret key");
     let inbox = birch.run_line("inbox").expect_exit(0);
     let page = with_web_ui(&birch, &[], |address| Browser::open(address).get("/ui/risks"));
     for text in [inbox, page] {
@@ -302,15 +252,11 @@ fn inbox_lists_exposed_deposit_until_it_has_a_new_value() {
     // Follow the item's advice for a data key whose encrypted file still exists.
     std::fs::create_dir(birch.directory.join("new")).unwrap();
     birch.run_line("data keygen NEW_KEY").expect_exit(0);
-    birch
-        .run_line("data encrypt weather.csv --key NEW_KEY --to new/weather.csv.age")
-        .expect_exit(0);
+    birch.run_line("data encrypt weather.csv --key NEW_KEY --to new/weather.csv.age").expect_exit(0);
     let inbox = birch.run_json("inbox");
     let item = inbox.as_array().unwrap().iter().find(|item| item["id"] == "weather");
     let command = item.unwrap()["next"][0].as_str().unwrap();
-    let granted = birch
-        .paste(&command.replace("NEW_FILE", "new/weather.csv.age"))
-        .expect_exit(0);
+    let granted = birch.paste(&command.replace("NEW_FILE", "new/weather.csv.age")).expect_exit(0);
     assert!(granted.contains("allowed files: the version of"), "{granted}");
     assert!(!birch.run_line("inbox").expect_exit(0).contains("weather"));
 }
@@ -330,10 +276,7 @@ fn inbox_asks_to_update_pinned_token_keys_after_rotation() {
     me.decide("oidc rotate");
     me.run_line("oidc generate-key").expect_exit(0);
     let inbox = me.run_line("inbox").expect_exit(0);
-    assert!(
-        inbox.contains("update: the token keys") && inbox.contains("data setup trial"),
-        "{inbox}"
-    );
+    assert!(inbox.contains("update: the token keys") && inbox.contains("data setup trial"), "{inbox}");
     pin();
     assert_eq!(me.run_json("inbox"), json!([]));
 }

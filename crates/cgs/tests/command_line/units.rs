@@ -23,12 +23,8 @@ use tempfile::TempDir;
 
 use crate::support::{CGS, Node, ROOT_CERTIFICATES, TestUser, clean_room::genuine, free_port};
 
-const UNITS: [&str; 4] = [
-    "systemd/cgs-agent.service",
-    "systemd/cgs-desk.service",
-    "debian/cgs@.service",
-    "debian/cgs-room@.service",
-];
+const UNITS: [&str; 4] =
+    ["systemd/cgs-agent.service", "systemd/cgs-desk.service", "debian/cgs@.service", "debian/cgs-room@.service"];
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// systemd's default `TimeoutStopSec`: the seconds between asking a process to stop and killing it.
 const STOP_TIMEOUT: &str = "90";
@@ -45,9 +41,7 @@ impl Unit {
 
     /// Returns a setting's value. Prefix the name with `#` to read a commented-out, recommended setting.
     fn get(&self, setting: &str) -> Option<&str> {
-        self.0
-            .lines()
-            .find_map(|line| line.strip_prefix(setting)?.strip_prefix('='))
+        self.0.lines().find_map(|line| line.strip_prefix(setting)?.strip_prefix('='))
     }
 
     fn seconds(&self, setting: &str, default: &str) -> f64 {
@@ -59,10 +53,7 @@ impl Unit {
     fn command(&self, home: &Path, place: impl Fn(&str) -> Option<PathBuf>) -> Command {
         let mut words = self.get("ExecStart").unwrap().split_whitespace();
         let program = words.next().unwrap();
-        assert!(
-            ["%h/.cargo/bin/cgs", "/usr/bin/cgs", "/usr/bin/cgs-node"].contains(&program),
-            "{program}"
-        );
+        assert!(["%h/.cargo/bin/cgs", "/usr/bin/cgs", "/usr/bin/cgs-node"].contains(&program), "{program}");
         let mut command = Command::new(CGS);
         command
             .args(words.map(|word| place(word).unwrap_or_else(|| word.into())))
@@ -116,10 +107,7 @@ impl UnitProcess {
         };
         // A process that has just started may not have installed its signal handler yet. systemd also treats
         // termination by SIGTERM as a clean exit.
-        assert!(
-            status.success() || status.signal() == Some(Signal::TERM.as_raw()),
-            "{status}"
-        );
+        assert!(status.success() || status.signal() == Some(Signal::TERM.as_raw()), "{status}");
     }
 }
 
@@ -198,9 +186,7 @@ fn desk(unit: &Unit, home: &Path, passphrase: &Path) -> (Command, PathBuf) {
     let folder = home.join("cgs-desk");
     let file = folder.join("desk.json");
     fs::create_dir(&folder).unwrap();
-    TestUser::new(&folder, "nobody")
-        .run_line("agent init desk.json")
-        .expect_exit(0);
+    TestUser::new(&folder, "nobody").run_line("agent init desk.json").expect_exit(0);
     let mut settings: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     let port = free_port();
     settings["listen"] = json!({ "address": format!("127.0.0.1:{port}"), "behind_proxy": true });
@@ -231,15 +217,10 @@ fn portal_without_ca_certificates_suggests_package() {
     let unit = Unit::read("systemd/cgs-desk.service");
     let (home, passphrase) = user();
     let (mut command, folder) = desk(&unit, home.path(), &passphrase);
-    command
-        .env("SSL_CERT_FILE", "/dev/null")
-        .env("SSL_CERT_DIR", folder.join("absent"));
+    command.env("SSL_CERT_FILE", "/dev/null").env("SSL_CERT_DIR", folder.join("absent"));
     let ended = command.output().unwrap();
     let said = String::from_utf8_lossy(&ended.stderr);
-    assert!(
-        !ended.status.success() && said.contains("Install the ca-certificates package"),
-        "{said}"
-    );
+    assert!(!ended.status.success() && said.contains("Install the ca-certificates package"), "{said}");
 }
 
 /// With `Type=notify`, systemd waits until the node reports that it is ready.
@@ -251,10 +232,7 @@ fn node_unit_starts_and_stops() {
     let address = scratch.path().join("notify");
     let manager = UnixDatagram::bind(&address).unwrap();
     manager.set_read_timeout(Some(START_TIMEOUT)).unwrap();
-    assert_eq!(
-        (unit.get("Type"), unit.get("WorkingDirectory")),
-        (Some("notify"), Some("/var/lib/cgs/%i"))
-    );
+    assert_eq!((unit.get("Type"), unit.get("WorkingDirectory")), (Some("notify"), Some("/var/lib/cgs/%i")));
     let mut command = unit.command(scratch.path(), |_| None);
     command.env("NOTIFY_SOCKET", address).current_dir(&node.directory);
     let mut started = UnitProcess::new(&mut command, scratch.path().join("log"));

@@ -1,10 +1,6 @@
 //! Tests common mistakes. Each error must give the cause and the next step, and have a specific exit code.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
 use std::{fs, process::Command};
 
@@ -37,18 +33,8 @@ fn wrong_key_is_explained() {
     let unknown = login("me", &node).replace("node/member0", "stranger");
     stranger.run_line(&unknown).expect_exit(0);
     let said = stranger.run_line("contract list").expect_exit(4);
-    assert_contains_all(
-        &said,
-        &[
-            "Could not find matching member certificate",
-            "cgs member list",
-            "cgs proposal list",
-        ],
-    );
-    assert_contains_all(
-        &stranger.run_line("service refresh-shares").expect_exit(4),
-        &["cgs member list"],
-    );
+    assert_contains_all(&said, &["Could not find matching member certificate", "cgs member list", "cgs proposal list"]);
+    assert_contains_all(&stranger.run_line("service refresh-shares").expect_exit(4), &["cgs member list"]);
     let public = login("me", &node).replace("member0_privk.pem", "member0_cert.pem");
     assert_contains_all(
         &stranger.run_line(&public).expect_exit(1),
@@ -108,10 +94,7 @@ fn guessed_commands_suggest_correct_command() {
         let said = person.run_line(typed).expect_exit(2);
         assert!(said.contains(tip) && !said.contains("similar"), "{typed}: {said}");
     }
-    assert_contains_all(
-        &person.run_line("contrct list").expect_exit(2),
-        &["similar", "'contract'"],
-    );
+    assert_contains_all(&person.run_line("contrct list").expect_exit(2), &["similar", "'contract'"]);
 }
 
 #[test]
@@ -152,14 +135,9 @@ fn saving_the_constitution_keeps_local_edits_unless_forced() {
     let current = fs::read_to_string(&file).unwrap();
     for overwrite in ["--to rules.js --force", "--file rules.js"] {
         fs::write(&file, "// edited").unwrap();
-        assert_contains_all(
-            &founder.run_line("constitution show --to rules.js").expect_exit(1),
-            &["--force"],
-        );
+        assert_contains_all(&founder.run_line("constitution show --to rules.js").expect_exit(1), &["--force"]);
         assert_eq!(fs::read_to_string(&file).unwrap(), "// edited");
-        founder
-            .run_line(&format!("constitution show {overwrite}"))
-            .expect_exit(0);
+        founder.run_line(&format!("constitution show {overwrite}")).expect_exit(0);
         assert_eq!(fs::read_to_string(&file).unwrap(), current);
     }
 }
@@ -169,39 +147,23 @@ fn stopped_node_is_reported_as_unreachable() {
     let (_scratch, mut node, founder) = open_service();
     node.kill();
     let said = founder.run_line("contract list").expect_exit(3);
-    assert_contains_all(
-        &said,
-        &[
-            &format!("{} is unreachable", node.url),
-            "Check that the node is running",
-        ],
-    );
+    assert_contains_all(&said, &[&format!("{} is unreachable", node.url), "Check that the node is running"]);
 }
 
 #[test]
 fn unaccepted_contract_is_explained() {
     let (_scratch, node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
-    assert_contains_all(
-        &founder.run_line("policy show trial").expect_exit(0),
-        &["trial has no attestation policy"],
-    );
+    assert_contains_all(&founder.run_line("policy show trial").expect_exit(0), &["trial has no attestation policy"]);
     let policy = format!("policy propose trial --host-data {HOST_DATA}");
-    assert_contains_all(
-        &founder.run_line(&policy).expect_exit(4),
-        &["ContractNotFound", "cgs contract list"],
-    );
+    assert_contains_all(&founder.run_line(&policy).expect_exit(4), &["ContractNotFound", "cgs contract list"]);
     founder.run_json("contract create trial --file trial.json");
     assert_contains_all(
         &founder.run_line(&policy).expect_exit(1),
         &["trial is Draft", "First run: cgs contract propose trial"],
     );
     founder.run_json("contract propose trial");
-    for command in [
-        policy.as_str(),
-        "ca enable trial",
-        "option enable logging --contract trial",
-    ] {
+    for command in [policy.as_str(), "ca enable trial", "option enable logging --contract trial"] {
         let said = founder.run_line(command).expect_exit(1);
         assert_contains_all(&said, &["trial is Proposed", "First run: cgs status trial"]);
     }
@@ -218,18 +180,12 @@ fn missing_policy_and_mismatched_evidence_are_explained() {
     founder.write("trial.json", &json!({"purpose": "trial"}));
     founder.run_json("contract create trial --file trial.json");
     founder.decide("contract propose trial");
-    let explain = format!(
-        "policy explain trial --evidence {}",
-        genuine("caci/encryption/attestation.json")
-    );
+    let explain = format!("policy explain trial --evidence {}", genuine("caci/encryption/attestation.json"));
     assert_contains_all(
         &founder.run_line(&explain).expect_exit(13),
         &["trial has no attestation policy", "next: cgs policy propose trial"],
     );
-    assert_eq!(
-        CleanRoom::connect(&node).request_status("/app/contracts/trial/secrets/x"),
-        400
-    );
+    assert_eq!(CleanRoom::connect(&node).request_status("/app/contracts/trial/secrets/x"), 400);
 
     let other = "7ec5120f0f497e22b18e59ed702ed82e2732562245c9a944f54cd41db4f491af";
     founder.decide(&format!("policy propose trial --host-data {other}"));
@@ -245,30 +201,20 @@ fn expired_token_is_explained() {
     let issuer = "https://login.microsoftonline.com/t/v2.0";
     let spki = key.public().spki_der().to_vec();
     let [x, y] = [64, 32].map(|from| URL_SAFE_NO_PAD.encode(&spki[spki.len() - from..][..32]));
-    founder.write(
-        "keys.json",
-        &json!({"keys": [{"kid": "k", "kty": "EC", "crv": "P-256", "x": x, "y": y}]}),
-    );
+    founder.write("keys.json", &json!({"keys": [{"kid": "k", "kty": "EC", "crv": "P-256", "x": x, "y": y}]}));
     founder.decide(&format!("jwt-issuer add {issuer} --jwks keys.json --any-audience"));
     founder.decide("invitation create analyst --user-name ana@example.com");
     let write_token = |until: i64| {
         let part = |value: Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let claims =
             json!({"iss": issuer, "exp": until, "oid": "ana", "tid": "t", "preferred_username": "ana@example.com"});
-        let signed = format!(
-            "{}.{}",
-            part(json!({"alg": "ES256", "kid": "k", "typ": "JWT"})),
-            part(claims)
-        );
+        let signed = format!("{}.{}", part(json!({"alg": "ES256", "kid": "k", "typ": "JWT"})), part(claims));
         let signature = URL_SAFE_NO_PAD.encode(key.sign(signed.as_bytes()).unwrap());
         fs::write(founder.directory.join("token.jwt"), format!("{signed}.{signature}\n")).unwrap();
     };
     write_token(client::now() - 60);
     let ana = TestUser::new(&founder.directory, "ana");
-    let login = format!(
-        "login ana --url {} --service-cert node/service_cert.pem --token-file token.jwt",
-        node.url
-    );
+    let login = format!("login ana --url {} --service-cert node/service_cert.pem --token-file token.jwt", node.url);
     assert_contains_all(&ana.run_line(&login).expect_exit(0), &["the token's user"]);
     let said = ana.run_line("contract list").expect_exit(4);
     assert_contains_all(&said, &["after token's Expiration Time", "Get a new one", "token"]);
@@ -280,9 +226,7 @@ fn expired_token_is_explained() {
         &["CallerNotAuthorized", "cgs user invitation list"],
     );
     assert_contains_all(
-        &founder
-            .run_line("user identity add --invitation analyst")
-            .expect_exit(1),
+        &founder.run_line("user identity add --invitation analyst").expect_exit(1),
         &["cgs user invitation accept analyst"],
     );
     assert_contains_all(
@@ -291,10 +235,7 @@ fn expired_token_is_explained() {
     );
     founder.decide("user identity add --invitation analyst --name ana");
     assert_eq!(founder.run_json("invitation show analyst")["status"], "Finalized");
-    assert_contains_all(
-        &founder.run_line("user identity list").expect_exit(0),
-        &["ana", "TENANT"],
-    );
+    assert_contains_all(&founder.run_line("user identity list").expect_exit(0), &["ana", "TENANT"]);
     assert_contains_all(&ana.run_line("contract list").expect_exit(0), &["no contracts found"]);
     founder.decide("user identity remove ana");
     ana.run_line("contract list").expect_exit(4);
@@ -310,11 +251,7 @@ fn port_in_use_is_explained() {
     let address = taken.local_addr().unwrap().to_string();
     assert_contains_all(
         &said,
-        &[
-            &format!("cannot listen on {address}"),
-            "If another process is using",
-            "network.rpc_interfaces",
-        ],
+        &[&format!("cannot listen on {address}"), "If another process is using", "network.rpc_interfaces"],
     );
 }
 
@@ -324,10 +261,7 @@ fn full_disk_is_explained() {
     founder.write("trial.json", &json!({"purpose": "trial"}));
     founder.run_json("contract create trial --file trial.json");
     let said = founder.run_line("contract show trial --file /dev/full").expect_exit(1);
-    assert_contains_all(
-        &said,
-        &["/dev/full", "No space left on device", "next: free some disk space"],
-    );
+    assert_contains_all(&said, &["/dev/full", "No space left on device", "next: free some disk space"]);
     drop(node);
 }
 

@@ -25,10 +25,7 @@ impl Service {
             Some(ids) => ids,
             None => self.voting_member_ids().await?,
         };
-        let approver = |id| Approver {
-            id,
-            kind: ApproverKind::Member,
-        };
+        let approver = |id| Approver { id, kind: ApproverKind::Member };
         Ok(ids.into_iter().map(approver).collect())
     }
 
@@ -47,11 +44,7 @@ fn approvers_from_terms(terms: &Terms, data: &Value) -> Option<BTreeSet<String>>
     }
     let amounts = data.pointer("/analysis/amounts").and_then(Value::as_object);
     let is_charged = |name: &str| amounts.is_some_and(|amounts| amounts.contains_key(name));
-    let mut charged = terms
-        .budgets
-        .iter()
-        .filter(|budget| is_charged(&budget.name))
-        .peekable();
+    let mut charged = terms.budgets.iter().filter(|budget| is_charged(&budget.name)).peekable();
     if charged.peek().is_none() {
         return terms.parties.clone().map(|parties| parties.into_iter().collect());
     }
@@ -83,19 +76,13 @@ mod tests {
             (charging(json!({"vitals": 1})), "birch"),
             (charging(json!({"vitals": 1, "all": 1})), "ada birch cedar"),
             (charging(json!({})), "ada birch cedar"),
-            (
-                json!({"analysis": {"job": {"inputs": {"visits": {"owner": "cedar"}}}}}),
-                "cedar",
-            ),
+            (json!({"analysis": {"job": {"inputs": {"visits": {"owner": "cedar"}}}}}), "cedar"),
             (json!({"rows": 3}), "ada birch cedar"),
         ] {
             assert_eq!(asked(&terms, &data).as_deref(), Some(expected), "{data}");
         }
         let without_parties = Terms { parties: None, ..terms };
-        assert_eq!(
-            asked(&without_parties, &charging(json!({"vitals": 1}))).as_deref(),
-            Some("birch")
-        );
+        assert_eq!(asked(&without_parties, &charging(json!({"vitals": 1}))).as_deref(), Some("birch"));
         assert_eq!(asked(&without_parties, &charging(json!({"vitals": 1, "all": 1}))), None);
     }
 }

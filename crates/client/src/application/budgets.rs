@@ -138,8 +138,7 @@ impl BudgetStatus {
     pub fn is_low(&self) -> bool {
         let most = Amount::from_record(self.most, self.exact_most.as_deref());
         let spent = self.spent();
-        self.warn_at
-            .is_some_and(|share| spent.is_at_least_percent_of(most, share))
+        self.warn_at.is_some_and(|share| spent.is_at_least_percent_of(most, share))
     }
 }
 

@@ -45,11 +45,6 @@ impl Service {
     /// See [`Self::application`]. Includes 405 `CANotEnabled`.
     pub async fn generate_authority_key(&self, contract: &str) -> Result<String> {
         let path = path::contract(contract)? + "/ca/generateSigningKey";
-        Ok(self
-            .connection()
-            .post_change(&path, Body::Empty)
-            .await?
-            .json::<GeneratedCaKey>("the new key")?
-            .request_id)
+        Ok(self.connection().post_change(&path, Body::Empty).await?.json::<GeneratedCaKey>("the new key")?.request_id)
     }
 }

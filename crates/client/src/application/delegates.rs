@@ -35,8 +35,7 @@ impl Service {
     pub async fn inactive_delegates(&self, contract: &str) -> Result<Vec<InactiveDelegate>> {
         let path = path::contract(contract)? + "/cleanroompolicy/delegates?inactive=true";
         let mut list: DelegateList = self.connection().get(&path).await?.json("the list of delegates")?;
-        list.inactive
-            .sort_by(|entry, other| entry.delegate.cmp(&other.delegate));
+        list.inactive.sort_by(|entry, other| entry.delegate.cmp(&other.delegate));
         Ok(list.inactive)
     }
 }

@@ -110,10 +110,7 @@ impl Service {
             };
             let signed = self.sign_consent(deposit.contract, (deposit.item.clone(), action), deposit.read_at);
             let signed = signed.await?;
-            body = Map::from_iter([
-                ("deposit".into(), body.into()),
-                ("conditions".into(), json!(conditions)),
-            ]);
+            body = Map::from_iter([("deposit".into(), body.into()), ("conditions".into(), json!(conditions))]);
             add_some(&mut body, "request", signed);
             add_some(&mut body, "countersigner", countersigner);
         }

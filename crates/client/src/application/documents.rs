@@ -93,11 +93,7 @@ impl Service {
     pub(super) async fn put_draft(&self, path: &str, draft: Map<String, Value>) -> Result<TxId> {
         let draft = Value::from(draft);
         ClientError::check_public(draft.to_string().as_bytes())?;
-        let answer = self
-            .connection()
-            .send(Method::PUT, path, Body::Json(draft))
-            .await?
-            .success()?;
+        let answer = self.connection().send(Method::PUT, path, Body::Json(draft)).await?.success()?;
         answer
             .tx_id
             .ok_or_else(|| ClientError::malformed("the response to the draft request", "the transaction ID is missing"))
@@ -106,10 +102,7 @@ impl Service {
 
 /// Builds the JSON fields that member and user document drafts have in common.
 pub(super) fn draft_fields(contract: &str, data: &Value, version: Option<&str>) -> Map<String, Value> {
-    let mut draft = Map::from_iter([
-        ("contractId".to_owned(), contract.into()),
-        ("data".to_owned(), data.clone()),
-    ]);
+    let mut draft = Map::from_iter([("contractId".to_owned(), contract.into()), ("data".to_owned(), data.clone())]);
     draft.extend(version.map(|version| ("version".to_owned(), version.into())));
     draft
 }
@@ -212,10 +205,7 @@ impl Service {
         let query = path::query(&[("labelSelector", selector), ("limit", Some(FULL_PAGE))])?;
         let pages = Pages::new(self, format!("/app/userdocuments{query}"), "the list of documents");
         let documents: Vec<UserDocumentEntry> = pages.all().await?;
-        Ok(documents
-            .into_iter()
-            .map(|entry| (entry.id, entry.labels.unwrap_or_default()))
-            .collect())
+        Ok(documents.into_iter().map(|entry| (entry.id, entry.labels.unwrap_or_default())).collect())
     }
 
     /// Returns the IDs in `ids` that belong to a user document.
@@ -223,12 +213,7 @@ impl Service {
     /// # Errors
     /// The common request errors (see [`Self::application`]).
     pub async fn existing_user_documents(&self, ids: &[&str]) -> Result<Vec<String>> {
-        let found = self.select_ids(
-            "/app/userdocuments",
-            ids,
-            |entry: &NamedItem| &entry.id,
-            "the list of documents",
-        );
+        let found = self.select_ids("/app/userdocuments", ids, |entry: &NamedItem| &entry.id, "the list of documents");
         Ok(found.await?.into_iter().map(|entry| entry.id).collect())
     }
 
@@ -250,11 +235,7 @@ impl Service {
         if !of.labels.is_empty() {
             body.insert("labels".into(), json!(of.labels));
         }
-        body.extend(
-            of.approvers
-                .as_ref()
-                .map(|approvers| ("approvers".to_owned(), json!(approvers))),
-        );
+        body.extend(of.approvers.as_ref().map(|approvers| ("approvers".to_owned(), json!(approvers))));
         self.put_draft(&document_path(id)?, body).await
     }
 
@@ -276,10 +257,7 @@ impl Service {
         let body = json!({ "name": SET_DOCUMENT, "approvers": approvers, "args": args });
         let path = format!("/app/users/proposals/{id}");
         ClientError::check_public(body.to_string().as_bytes())?;
-        self.connection()
-            .send(http::Method::PUT, &path, Body::Json(body))
-            .await?
-            .success()?;
+        self.connection().send(http::Method::PUT, &path, Body::Json(body)).await?.success()?;
         Ok(id)
     }
 
@@ -301,18 +279,12 @@ impl Service {
     }
 
     pub(super) async fn post_to_user_proposal(&self, id: &str, what: &str, body: Body) -> Result<UserProposal> {
-        self.connection()
-            .post(&user_proposal_path(id, what)?, body)
-            .await?
-            .json("the proposal")
+        self.connection().post(&user_proposal_path(id, what)?, body).await?.json("the proposal")
     }
 }
 
 pub(super) fn user_proposal_path(id: &str, what: &str) -> Result<String> {
-    Ok(format!(
-        "/app/users/proposals/{}/{what}",
-        path::segment("proposal", id)?
-    ))
+    Ok(format!("/app/users/proposals/{}/{what}", path::segment("proposal", id)?))
 }
 
 fn document_path(id: &str) -> Result<String> {

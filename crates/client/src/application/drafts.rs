@@ -95,11 +95,7 @@ impl<'a> DraftId<'a> {
 
     fn path(self) -> Result<String> {
         let document = |contract: &str, collection: &str, id: &str| {
-            Ok(format!(
-                "{}/{collection}/{}",
-                path::contract(contract)?,
-                path::segment("document", id)?
-            ))
+            Ok(format!("{}/{collection}/{}", path::contract(contract)?, path::segment("document", id)?))
         };
         match self {
             Self::Contract(id) => path::contract(id),
@@ -163,11 +159,7 @@ impl Service {
         let version = version.map(|version| version.to_string());
         let query = path::query(&[("version", version.as_deref()), ("documents", Some(documents))])?;
         self.connection()
-            .send(
-                Method::POST,
-                &(path::contract(contract)? + "/delete" + &query),
-                Body::Empty,
-            )
+            .send(Method::POST, &(path::contract(contract)? + "/delete" + &query), Body::Empty)
             .await?
             .success()
             .map(drop)
@@ -183,24 +175,11 @@ mod tests {
     fn each_draft_kind_has_expected_path() {
         for (draft, path) in [
             (DraftId::Contract("c"), "/app/contracts/c"),
-            (
-                DraftId::MemberDocument { contract: "c", id: "d" },
-                "/app/contracts/c/memberdocuments/d",
-            ),
-            (
-                DraftId::UserDocument { contract: "c", id: "d" },
-                "/app/contracts/c/userdocuments/d",
-            ),
+            (DraftId::MemberDocument { contract: "c", id: "d" }, "/app/contracts/c/memberdocuments/d"),
+            (DraftId::UserDocument { contract: "c", id: "d" }, "/app/contracts/c/userdocuments/d"),
         ] {
             assert_eq!(draft.path().unwrap(), path);
         }
-        assert!(
-            DraftId::UserDocument {
-                contract: "c",
-                id: "../x"
-            }
-            .path()
-            .is_err()
-        );
+        assert!(DraftId::UserDocument { contract: "c", id: "../x" }.path().is_err());
     }
 }

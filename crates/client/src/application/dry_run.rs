@@ -22,13 +22,7 @@ impl DryRunStep {
     /// the drafts or the proposal.
     pub fn propose(proposer: &str, actions: &[Action]) -> Result<Self> {
         for action in actions {
-            let id = |field| {
-                action
-                    .args
-                    .as_ref()
-                    .and_then(|args| args.text(field))
-                    .unwrap_or_default()
-            };
+            let id = |field| action.args.as_ref().and_then(|args| args.text(field)).unwrap_or_default();
             match action.name.as_str() {
                 "set_contract" => drop(path::contract(id("contractId"))?),
                 "set_member_document" => path::segment("document", id("documentId")).map(|_| ())?,
@@ -66,9 +60,7 @@ impl Service {
         }
         let body = Body::Json(json!({ "steps": steps }));
         let connection = self.connection();
-        let answer = connection
-            .send_idempotent(Method::POST, "/app/proposals/dry-run", body)
-            .await?;
+        let answer = connection.send_idempotent(Method::POST, "/app/proposals/dry-run", body).await?;
         Ok(answer.success()?.json::<DryRunResult>("the dry run")?.refusal)
     }
 }

@@ -128,9 +128,5 @@ fn events_path(contract: &str, behind: &str, which: Events<'_>, from: Option<u64
 }
 
 fn releases_path(contract: &str, behind: &str, from: Option<u64>, to: Option<u64>) -> Result<String> {
-    Ok(format!(
-        "{}/releases{behind}{}",
-        path::contract(contract)?,
-        path::range_query(&[], from, to)?
-    ))
+    Ok(format!("{}/releases{behind}{}", path::contract(contract)?, path::range_query(&[], from, to)?))
 }

@@ -38,11 +38,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`]. Includes 403 `NotParty` and 404 `EvidenceNotFound`.
     pub async fn evidence(&self, contract: &str, digest: &str) -> Result<CleanRoomEvidence> {
-        let path = format!(
-            "{}/evidence/{}",
-            path::contract(contract)?,
-            path::segment("the digest", digest)?
-        );
+        let path = format!("{}/evidence/{}", path::contract(contract)?, path::segment("the digest", digest)?);
         self.fetch(&path, "the evidence").await
     }
 }

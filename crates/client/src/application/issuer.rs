@@ -71,10 +71,7 @@ impl Service {
     /// # Errors
     /// See [`Self::generate_issuer_key`].
     pub async fn make_issuer_key(&self) -> Result<IssuerKey> {
-        self.connection()
-            .post_change("/app/oidc/generateSigningKey", Body::Empty)
-            .await?
-            .json("the new key")
+        self.connection().post_change("/app/oidc/generateSigningKey", Body::Empty).await?.json("the new key")
     }
 
     /// Returns the token issuer's configuration.
@@ -101,10 +98,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`]. Includes 405 `OidcIssuerNotEnabled`.
     pub async fn generate_issuer_key(&self) -> Result<GeneratedKey> {
-        self.connection()
-            .post_change("/app/oidc/generateSigningKey", Body::Empty)
-            .await?
-            .json("the new key")
+        self.connection().post_change("/app/oidc/generateSigningKey", Body::Empty).await?.json("the new key")
     }
 
     /// Sets the issuer URL for the caller's tenant.
@@ -112,10 +106,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`]. Includes 400 `InvalidUrl` and `NoTenantId`.
     pub async fn set_tenant_issuer(&self, url: &str) -> Result<()> {
-        self.connection()
-            .post_change("/app/oidc/setIssuerUrl", Body::Json(json!({ "url": url })))
-            .await
-            .map(drop)
+        self.connection().post_change("/app/oidc/setIssuerUrl", Body::Json(json!({ "url": url }))).await.map(drop)
     }
 
     /// Returns the discovery document (OpenID Connect Discovery 1.0, section 3).
@@ -123,8 +114,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`].
     pub async fn issuer_discovery(&self) -> Result<Value> {
-        self.fetch("/app/oidc/.well-known/openid-configuration", "the discovery document")
-            .await
+        self.fetch("/app/oidc/.well-known/openid-configuration", "the discovery document").await
     }
 
     /// Returns the issuer's public keys as a JSON Web Key Set (RFC 7517).

@@ -94,27 +94,14 @@ impl Service {
     /// See [`Self::application`]. Includes 400 `UpgradeIncomplete`, 403 `CancellationNotAllowed`, and 409 if the run has
     /// already ended.
     pub async fn cancel_run(&self, contract: &str, id: &str) -> Result<Question> {
-        let path = format!(
-            "{}/questions/{}/cancel",
-            path::contract(contract)?,
-            path::segment("question", id)?
-        );
+        let path = format!("{}/questions/{}/cancel", path::contract(contract)?, path::segment("question", id)?);
         self.require_job_projects("cancelling a run").await?;
-        let payload = RunCancellation {
-            contract_id: contract,
-            question_id: id,
-        };
+        let payload = RunCancellation { contract_id: contract, question_id: id };
         let payload = json!(payload).to_string();
         let identity = self.connection().identity()?;
-        let signed = identity
-            .sign_request(RunCancellation::MESSAGE_TYPE, None, payload.as_bytes())
-            .await?;
+        let signed = identity.sign_request(RunCancellation::MESSAGE_TYPE, None, payload.as_bytes()).await?;
         let body = Body::Json(json!({ "request": STANDARD.encode(signed) }));
-        self.connection()
-            .send_repeatable(Method::POST, &path, body)
-            .await?
-            .success()?
-            .json("the run")
+        self.connection().send_repeatable(Method::POST, &path, body).await?.success()?.json("the run")
     }
 
     /// Rejects the proposed job `document`. The reason is signed with the ballot, and is public in the ledger.

@@ -57,9 +57,7 @@ pub(super) async fn check_output_keys(signer: &Identity, contract: &str, data: &
     let is_job = language.is_some_and(|language| language.starts_with("job_"));
     let outputs = data.pointer("/analysis/job/privateOutputs").and_then(Value::as_object);
     let outputs = outputs.filter(|_| is_job).into_iter().flatten();
-    let own: Vec<_> = outputs
-        .filter(|(_, output)| has_field(output, "recipient", signer.id()))
-        .collect();
+    let own: Vec<_> = outputs.filter(|(_, output)| has_field(output, "recipient", signer.id())).collect();
     if own.is_empty() {
         return Ok(());
     }
@@ -104,10 +102,7 @@ mod tests {
     #[tokio::test]
     async fn d66_output_key_is_checked_in_every_job_language() {
         let key = SigningKey::generate(Curve::P384).unwrap();
-        let validity = Validity {
-            from: 1_700_000_000,
-            days: 1,
-        };
+        let validity = Validity { from: 1_700_000_000, days: 1 };
         let signer = Identity::new(self_signed(&key, "member", &[], validity).unwrap(), key).unwrap();
         for (contract, expected) in [("study", None), ("other", Some("OutputKeyMismatch"))] {
             let key = derive(&signer, contract).await.unwrap().recipient().to_string();

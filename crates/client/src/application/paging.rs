@@ -30,11 +30,7 @@ pub struct ListPage<T> {
 
 impl<T> Default for ListPage<T> {
     fn default() -> Self {
-        Self {
-            items: Vec::new(),
-            total: 0,
-            next: None,
-        }
+        Self { items: Vec::new(), total: 0, next: None }
     }
 }
 
@@ -77,11 +73,7 @@ impl Service {
             let cursor = link.split(['?', '&']).find_map(|pair| pair.strip_prefix("after="));
             cursor.map(str::to_owned)
         };
-        Ok(PageResponse::Page(ListPage {
-            items: page.value,
-            total,
-            next: page.next_link.and_then(cursor),
-        }))
+        Ok(PageResponse::Page(ListPage { items: page.value, total, next: page.next_link.and_then(cursor) }))
     }
 
     /// Returns the records of a list that have the given IDs. `id_of` returns a record's ID.
@@ -149,13 +141,7 @@ struct Page<T> {
 
 impl<'a, T: DeserializeOwned> Pages<'a, T> {
     pub(crate) fn new(service: &'a Service, first: String, what: &'static str) -> Self {
-        Self {
-            service,
-            what,
-            next: Some(first),
-            has_no_end: false,
-            entries: PhantomData,
-        }
+        Self { service, what, next: Some(first), has_no_end: false, entries: PhantomData }
     }
 
     /// Sets whether the range is open-ended. An open-ended range that starts after the last entry is empty rather than
@@ -178,15 +164,8 @@ impl<'a, T: DeserializeOwned> Pages<'a, T> {
             answer => answer?,
         };
         let page: Page<T> = answer.json(self.what)?;
-        if page
-            .next_link
-            .as_ref()
-            .is_some_and(|next| *next == path || !next.starts_with('/'))
-        {
-            return Err(ClientError::malformed(
-                self.what,
-                "the link to the next page is invalid",
-            ));
+        if page.next_link.as_ref().is_some_and(|next| *next == path || !next.starts_with('/')) {
+            return Err(ClientError::malformed(self.what, "the link to the next page is invalid"));
         }
         self.next = page.next_link;
         Ok(Some(page.value))

@@ -14,10 +14,7 @@ const QUERY_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').rem
 pub(crate) fn contract(id: &str) -> Result<String> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     if id.is_empty() || id.len() > 128 || id.starts_with('.') || !id.chars().all(allowed) {
-        return Err(ClientError::Name {
-            what: "contract",
-            name: id.chars().take(128).collect(),
-        });
+        return Err(ClientError::Name { what: "contract", name: id.chars().take(128).collect() });
     }
     Ok(format!("/app/contracts/{id}"))
 }
@@ -28,10 +25,7 @@ pub(crate) fn segment<'a>(what: &'static str, id: &'a str) -> Result<&'a str> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "._-~:@+,".contains(c);
     let is_relative = matches!(id, "." | "..");
     if id.is_empty() || id.len() > MAX_ID_CHARS || is_relative || !id.chars().all(allowed) {
-        return Err(ClientError::Id {
-            what,
-            id: id.chars().take(MAX_ID_CHARS).collect(),
-        });
+        return Err(ClientError::Id { what, id: id.chars().take(MAX_ID_CHARS).collect() });
     }
     Ok(id)
 }
@@ -71,10 +65,7 @@ pub(crate) fn query(parameters: &[(&'static str, Option<&str>)]) -> Result<Strin
     for (name, value) in parameters {
         let Some(value) = value else { continue };
         if value.contains(['&', '=']) {
-            return Err(ClientError::Id {
-                what: name,
-                id: value.chars().take(MAX_ID_CHARS).collect(),
-            });
+            return Err(ClientError::Id { what: name, id: value.chars().take(MAX_ID_CHARS).collect() });
         }
         query.push(if query.is_empty() { '?' } else { '&' });
         query += &format!("{name}={}", utf8_percent_encode(value, QUERY_ESCAPED));
@@ -107,10 +98,7 @@ mod tests {
             assert_eq!(segment("secret", good).unwrap(), good);
         }
         for bad in ["", ".", "..", "a/b", "a?b", "a%2fb", "a b", "a#b", &"x".repeat(257)] {
-            assert!(
-                segment("secret", bad).unwrap_err().to_string().contains("secret"),
-                "{bad}"
-            );
+            assert!(segment("secret", bad).unwrap_err().to_string().contains("secret"), "{bad}");
         }
         for bad in ["", ".hidden", "a:b", "a/b"] {
             assert!(contract(bad).is_err(), "{bad}");
@@ -132,15 +120,7 @@ mod tests {
     #[test]
     fn query_values_are_encoded_and_cannot_add_parameters() {
         assert_eq!(query(&[("id", None), ("scope", None)]).unwrap(), "");
-        assert_eq!(
-            query(&[("id", Some("a b+ü")), ("n", None), ("s", Some(""))]).unwrap(),
-            "?id=a%20b%2B%C3%BC&s="
-        );
-        assert!(
-            query(&[("id", Some("a&scope=b"))])
-                .unwrap_err()
-                .to_string()
-                .contains("id")
-        );
+        assert_eq!(query(&[("id", Some("a b+ü")), ("n", None), ("s", Some(""))]).unwrap(), "?id=a%20b%2B%C3%BC&s=");
+        assert!(query(&[("id", Some("a&scope=b"))]).unwrap_err().to_string().contains("id"));
     }
 }

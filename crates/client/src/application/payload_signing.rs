@@ -30,9 +30,6 @@ impl Service {
     /// # Errors
     /// See [`Self::application`]. Includes 405 `SigningNotEnabled`.
     pub async fn generate_signing_key(&self) -> Result<GeneratedKey> {
-        self.connection()
-            .post_change("/app/signing/generateSigningKey", Body::Empty)
-            .await?
-            .json("the new key")
+        self.connection().post_change("/app/signing/generateSigningKey", Body::Empty).await?.json("the new key")
     }
 }

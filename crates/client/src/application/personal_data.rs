@@ -98,11 +98,7 @@ fn visit_values(
         let Some(id) = arguments.get(id).and_then(Value::as_str).map(str::to_owned) else {
             continue;
         };
-        let values = arguments
-            .get_mut(values)
-            .and_then(Value::as_object_mut)
-            .into_iter()
-            .flatten();
+        let values = arguments.get_mut(values).and_then(Value::as_object_mut).into_iter().flatten();
         for (name, value) in values.filter(|(name, _)| *name != TENANT_FIELD) {
             let field = PersonalField { kind, id: &id, name };
             match value {
@@ -120,8 +116,7 @@ fn visit_values(
 
 fn is_digest(text: &str) -> bool {
     let is_digit = |digit: u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
-    text.strip_prefix(DIGEST_PREFIX)
-        .is_some_and(|digits| digits.len() == 64 && digits.bytes().all(is_digit))
+    text.strip_prefix(DIGEST_PREFIX).is_some_and(|digits| digits.len() == 64 && digits.bytes().all(is_digit))
 }
 
 impl PrivateActions {
@@ -135,11 +130,7 @@ impl PrivateActions {
         let mut actions = actions.to_vec();
         let mut values = Vec::new();
         let removes = |action: &Action| {
-            action
-                .args
-                .as_ref()
-                .and_then(|arguments| arguments.get("type"))
-                .is_some_and(|change| change == "remove")
+            action.args.as_ref().and_then(|arguments| arguments.get("type")).is_some_and(|change| change == "remove")
         };
         for action in actions.iter_mut().filter(|action| !removes(action)) {
             visit_values(std::slice::from_mut(action), |field, text| {
@@ -149,11 +140,7 @@ impl PrivateActions {
                 let salt: [u8; 32] = random_bytes()?;
                 let digest = field.digest(&salt, text);
                 let value = std::mem::replace(text, digest.clone());
-                values.push(DigestOpening {
-                    digest,
-                    salt: hex::encode(salt),
-                    value,
-                });
+                values.push(DigestOpening { digest, salt: hex::encode(salt), value });
                 Ok(())
             })?;
         }
@@ -169,18 +156,14 @@ impl PrivateActions {
 
 impl fmt::Debug for PrivateActions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PrivateActions")
-            .field("actions", &self.actions)
-            .finish_non_exhaustive()
+        f.debug_struct("PrivateActions").field("actions", &self.actions).finish_non_exhaustive()
     }
 }
 
 /// Verifies the personal values returned by the service against the digests in the actions.
 fn verify(actions: &[Action], openings: Vec<DigestOpening>) -> Result<Vec<PersonalValue>> {
-    let mut openings: BTreeMap<String, DigestOpening> = openings
-        .into_iter()
-        .map(|opening| (opening.digest.clone(), opening))
-        .collect();
+    let mut openings: BTreeMap<String, DigestOpening> =
+        openings.into_iter().map(|opening| (opening.digest.clone(), opening)).collect();
     let mut found = Vec::new();
     visit_values(&mut actions.to_vec(), |field, digest| {
         if !is_digest(digest) {
@@ -196,14 +179,7 @@ fn verify(actions: &[Action], openings: Vec<DigestOpening>) -> Result<Vec<Person
             },
         };
         let [kind, id, name] = [field.kind, field.id, field.name].map(str::to_owned);
-        found.push(PersonalValue {
-            digest: digest.clone(),
-            kind,
-            id,
-            field: name,
-            value,
-            state,
-        });
+        found.push(PersonalValue { digest: digest.clone(), kind, id, field: name, value, state });
         Ok(())
     })?;
     Ok(found)
@@ -220,11 +196,7 @@ impl Service {
         }
         let payload = json!({ "actions": actions.actions }).to_string();
         ClientError::check_public(payload.as_bytes())?;
-        let message = self
-            .connection()
-            .identity()?
-            .sign_request("proposal", None, payload.as_bytes())
-            .await?;
+        let message = self.connection().identity()?.sign_request("proposal", None, payload.as_bytes()).await?;
         let body = json!({ "proposal": STANDARD.encode(message), "personalData": actions.values });
         let path = format!("/gov/members/proposals:createWithPersonalData?{API_VERSION}");
         match self.connection().post(&path, Body::Json(body)).await {
@@ -264,10 +236,7 @@ mod tests {
         vec![
             Action::new("set_user_invitation_by_jwt_claims", invitation),
             Action::new("set_user_identity", identity),
-            Action::new(
-                "set_member_data",
-                json!({"member_id": "m", "member_data": {"identifier": "birch"}}),
-            ),
+            Action::new("set_member_data", json!({"member_id": "m", "member_data": {"identifier": "birch"}})),
         ]
     }
 
@@ -276,19 +245,12 @@ mod tests {
         let private = PrivateActions::new(&actions()).unwrap();
         let signed = json!(private.actions()).to_string();
         assert!(!signed.contains("example.com") && !signed.contains("Ana"), "{signed}");
-        assert!(
-            signed.contains(r#""tenantId":"t""#) && signed.contains("birch"),
-            "{signed}"
-        );
+        assert!(signed.contains(r#""tenantId":"t""#) && signed.contains("birch"), "{signed}");
         assert_eq!(private.values.len(), 3);
         assert!(!format!("{private:?}").contains(NAME));
         let again = PrivateActions::new(private.actions()).unwrap();
         assert!(again.values.is_empty(), "digests are not replaced");
-        assert_ne!(
-            signed,
-            json!(PrivateActions::new(&actions()).unwrap().actions()).to_string(),
-            "the salt is random"
-        );
+        assert_ne!(signed, json!(PrivateActions::new(&actions()).unwrap().actions()).to_string(), "the salt is random");
     }
 
     #[test]
@@ -297,28 +259,11 @@ mod tests {
         let verified = verify(private.actions(), private.values.clone()).unwrap();
         let name = &verified[0];
         assert_eq!(
-            (
-                name.kind.as_str(),
-                name.id.as_str(),
-                name.field.as_str(),
-                name.value.as_deref(),
-                name.state
-            ),
-            (
-                "invitation",
-                "i",
-                "preferred_username",
-                Some(NAME),
-                PersonalValueState::Verified
-            )
+            (name.kind.as_str(), name.id.as_str(), name.field.as_str(), name.value.as_deref(), name.state),
+            ("invitation", "i", "preferred_username", Some(NAME), PersonalValueState::Verified)
         );
         assert!(verified.iter().all(|value| value.state == PersonalValueState::Verified));
-        assert!(
-            verify(private.actions(), Vec::new())
-                .unwrap()
-                .iter()
-                .all(|v| v.state == PersonalValueState::Missing)
-        );
+        assert!(verify(private.actions(), Vec::new()).unwrap().iter().all(|v| v.state == PersonalValueState::Missing));
         let mut forged = private.values.clone();
         forged[0].value = "mallory@example.com".into();
         let shown = &verify(private.actions(), forged).unwrap()[0];
@@ -326,19 +271,12 @@ mod tests {
         // A digest that is reused in a different invitation must be reported as forged.
         let mut moved = private.actions().to_vec();
         moved[0].args.as_mut().unwrap()["invitationId"] = "j".into();
-        assert_eq!(
-            verify(&moved, private.values.clone()).unwrap()[0].state,
-            PersonalValueState::Forged
-        );
+        assert_eq!(verify(&moved, private.values.clone()).unwrap()[0].state, PersonalValueState::Forged);
     }
 
     #[test]
     fn digest_format_is_stable() {
-        let field = PersonalField {
-            kind: "invitation",
-            id: "i",
-            name: "email",
-        };
+        let field = PersonalField { kind: "invitation", id: "i", name: "email" };
         let expected = "hmac-sha256:20d5525b77fb05d0d79649c2f91876f57a7ea31085be6911ddc50bfce044d083";
         assert_eq!(field.digest(&[7; 32], "ana@example.com"), expected);
     }

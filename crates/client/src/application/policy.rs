@@ -123,10 +123,7 @@ impl Service {
         let kind = path::stored_segment("delegate", &delegate.kind)?;
         let id = path::stored_segment("delegate", &delegate.id)?;
         let path = format!("{}/cleanroompolicy/delegates/{kind}/{id}", path::contract(contract)?);
-        Ok(self
-            .read::<DelegateClaims>(&path, "the delegate's policy")
-            .await?
-            .claims)
+        Ok(self.read::<DelegateClaims>(&path, "the delegate's policy").await?.claims)
     }
 
     /// Evaluates attestation evidence against a contract's policies. `evidence` is a JSON object with the `attestation`
@@ -137,9 +134,6 @@ impl Service {
     /// [`Judgement::failed`].
     pub async fn explain_policy(&self, contract: &str, evidence: Value) -> Result<Judgement> {
         let path = path::contract(contract)? + "/cleanroompolicy/explain";
-        self.connection()
-            .post_idempotent(&path, Body::Json(evidence))
-            .await?
-            .json("the policy comparison")
+        self.connection().post_idempotent(&path, Body::Json(evidence)).await?.json("the policy comparison")
     }
 }

@@ -143,20 +143,10 @@ impl Service {
             "contractId": contract, "questionId": id, "analysis": document, "digest": digest, "parameters": parameters,
         });
         let identity = self.connection().identity()?;
-        let signed = identity
-            .sign_request(MESSAGE_TYPE, None, payload.to_string().as_bytes())
-            .await?;
-        let path = format!(
-            "{}/questions/{}",
-            path::contract(contract)?,
-            path::segment("question", id)?
-        );
+        let signed = identity.sign_request(MESSAGE_TYPE, None, payload.to_string().as_bytes()).await?;
+        let path = format!("{}/questions/{}", path::contract(contract)?, path::segment("question", id)?);
         let body = Body::Json(json!({ "request": STANDARD.encode(signed) }));
-        self.connection()
-            .send_repeatable(Method::PUT, &path, body)
-            .await?
-            .success()?
-            .json("the query")
+        self.connection().send_repeatable(Method::PUT, &path, body).await?.success()?.json("the query")
     }
 
     /// Returns the digest by which a question refers to an accepted analysis document.
@@ -200,8 +190,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`].
     pub async fn questions_with_ids(&self, contract: &str, ids: &[&str]) -> Result<Vec<Question>> {
-        self.select_ids(&list_path(contract)?, ids, |question: &Question| &question.id, LIST)
-            .await
+        self.select_ids(&list_path(contract)?, ids, |question: &Question| &question.id, LIST).await
     }
 
     /// Returns up to `limit` (1 to 1,000) of a contract's questions, newest first. `after` is the cursor from the
@@ -246,9 +235,7 @@ impl Service {
         analysis: &str,
         parameters: &Map<String, Value>,
     ) -> Result<Option<Question>> {
-        let found = self
-            .identical_questions(contract, analysis, parameters, "oldest")
-            .await?;
+        let found = self.identical_questions(contract, analysis, parameters, "oldest").await?;
         Ok(found.into_iter().next())
     }
 
@@ -262,9 +249,7 @@ impl Service {
         analysis: &str,
         parameters: &Map<String, Value>,
     ) -> Result<Option<Question>> {
-        let mut found = self
-            .identical_questions(contract, analysis, parameters, "newest")
-            .await?;
+        let mut found = self.identical_questions(contract, analysis, parameters, "newest").await?;
         Ok(found.pop())
     }
 
@@ -280,10 +265,7 @@ impl Service {
         let mut questions = self.open_questions(contract).await?;
         let text = protocol::canonical_question(analysis, parameters);
         let fingerprint = hex::encode(crypto::sha256(text.as_bytes()));
-        let path = format!(
-            "{}?limit=1&order={order}&fingerprint={fingerprint}",
-            list_path(contract)?
-        );
+        let path = format!("{}?limit=1&order={order}&fingerprint={fingerprint}", list_path(contract)?);
         let answered: Vec<Question> = self.connection().get(&path).await?.list(LIST)?;
         questions.retain(|open| answered.iter().all(|other| other.id != open.id));
         questions.extend(answered);
@@ -347,10 +329,7 @@ mod tests {
             question("c", "Answered", "wards", 60),
         ];
         let identical = keep_identical(all.clone(), "wards", json!({"low": 60}).as_object().unwrap());
-        assert_eq!(
-            Vec::from_iter(identical.iter().map(|question| &question.id)),
-            ["c", "d"]
-        );
+        assert_eq!(Vec::from_iter(identical.iter().map(|question| &question.id)), ["c", "d"]);
         let charged = json!([
             {"by": "birch", "analysis": "costs", "count": 1}, {"by": "birch", "analysis": "wards", "count": 2},
         ]);

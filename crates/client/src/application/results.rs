@@ -153,8 +153,7 @@ impl Service {
     /// See [`Self::application`].
     pub async fn results_with_ids(&self, contract: &str, ids: &[&str]) -> Result<Vec<CleanRoomResult>> {
         let list = format!("{}/results", path::contract(contract)?);
-        self.select_ids(&list, ids, |result: &CleanRoomResult| &result.id, LIST)
-            .await
+        self.select_ids(&list, ids, |result: &CleanRoomResult| &result.id, LIST).await
     }
 
     /// Returns the contract's results that await review.
@@ -212,15 +211,8 @@ impl Service {
     /// # Errors
     /// See [`Self::application`]. Returns [`ClientError::Malformed`] if the description does not match the commitment.
     pub async fn result(&self, contract: &str, id: &str) -> Result<CleanRoomResult> {
-        let answer = self
-            .connection()
-            .post(&result_path(contract, id, "")?, Body::Empty)
-            .await?;
-        let CommittedResult {
-            result,
-            description,
-            salt,
-        } = answer.json("the result")?;
+        let answer = self.connection().post(&result_path(contract, id, "")?, Body::Empty).await?;
+        let CommittedResult { result, description, salt } = answer.json("the result")?;
         let malformed = |why: &str| ClientError::malformed("the result", why.to_owned());
         if result.id != id {
             return Err(malformed("the service returned a different result"));
@@ -233,16 +225,10 @@ impl Service {
         let is_of = |name: &str, id: &str| told.get(name).and_then(Value::as_str) == Some(id);
         let is_committed = hex::encode(hmac_sha256(&salt, text.as_bytes())) == result.commitment;
         if !is_committed || !is_of("contractId", contract) || !is_of("resultId", id) {
-            return Err(malformed(
-                "the description does not match the one that the clean room announced",
-            ));
+            return Err(malformed("the description does not match the one that the clean room announced"));
         }
         let description: ResultDescription = serde_json::from_value(told).map_err(|why| malformed(&why.to_string()))?;
-        Ok(CleanRoomResult {
-            name: Some(description.name.clone()),
-            description: Some(description),
-            ..result
-        })
+        Ok(CleanRoomResult { name: Some(description.name.clone()), description: Some(description), ..result })
     }
 
     /// Records in the profile that the caller has opened the currently announced version of a result. Does nothing if
@@ -254,9 +240,7 @@ impl Service {
         let Some((profiles, name)) = self.profile() else {
             return Ok(());
         };
-        let reviewed = ResultReviewRecord {
-            commitment: result.commitment.clone(),
-        };
+        let reviewed = ResultReviewRecord { commitment: result.commitment.clone() };
         profiles.remember(name, &review_file(contract, &result.id), &reviewed)
     }
 
@@ -284,8 +268,7 @@ impl Service {
         reason: Option<&str>,
     ) -> Result<CleanRoomResult> {
         let (share, _) = self.fetch_reviewer_share(contract, &result.id).await?;
-        self.decide_result(contract, result, ("approve", reason), Some(STANDARD.encode(&*share)))
-            .await
+        self.decide_result(contract, result, ("approve", reason), Some(STANDARD.encode(&*share))).await
     }
 
     /// Rejects the version of a result that was shown to the reviewer. Rejection is final and deletes the result's key.
@@ -313,19 +296,14 @@ impl Service {
             "contractId": contract, "resultId": result.id, "commitment": result.commitment, "decision": decision,
         });
         let identity = self.connection().identity()?;
-        let signed = identity
-            .sign_request(MESSAGE_TYPE, None, payload.to_string().as_bytes())
-            .await?;
+        let signed = identity.sign_request(MESSAGE_TYPE, None, payload.to_string().as_bytes()).await?;
         let mut body = json!({ "request": STANDARD.encode(signed) });
         if let Some(body) = body.as_object_mut() {
             body.extend(share.map(|share| ("share".to_owned(), share.into())));
             body.extend(reason.map(|reason| ("reason".to_owned(), reason.into())));
         }
         let path = result_path(contract, &result.id, &format!("/{decision}"))?;
-        self.connection()
-            .post(&path, Body::Json(body))
-            .await?
-            .json("the result")
+        self.connection().post(&path, Body::Json(body)).await?.json("the result")
     }
 
     /// Returns the key that decrypts a result's file. Reviewers can obtain the key before approval, and recipients only
@@ -356,14 +334,9 @@ impl Service {
             body.extend(share.map(|share| ("share".to_owned(), share.into())));
         }
         let path = result_path(contract, &result.id, "/open")?;
-        let wrapped: WrappedResultKey = self
-            .connection()
-            .post(&path, Body::Json(body))
-            .await?
-            .json("the result key")?;
-        let wrapped = STANDARD
-            .decode(wrapped.value)
-            .map_err(|why| ClientError::malformed("the result key", why))?;
+        let wrapped: WrappedResultKey =
+            self.connection().post(&path, Body::Json(body)).await?.json("the result key")?;
+        let wrapped = STANDARD.decode(wrapped.value).map_err(|why| ClientError::malformed("the result key", why))?;
         parse_result_key(&wrap::unwrap_with(&private, &wrapped)?)
     }
 
@@ -380,9 +353,7 @@ impl Service {
         }
         let what = "the result content";
         let answer: EncryptedContent = self.fetch(&result_path(contract, id, "/content")?, what).await?;
-        STANDARD
-            .decode(answer.content)
-            .map_err(|why| ClientError::malformed(what, why))
+        STANDARD.decode(answer.content).map_err(|why| ClientError::malformed(what, why))
     }
 
     /// Fetches the caller's share of a pending result's key, as one of its reviewers. Also returns the result key
@@ -397,24 +368,14 @@ impl Service {
             sealed: String,
         }
         let malformed = |why: String| ClientError::malformed("the key share", why);
-        let answer = self
-            .connection()
-            .post(&result_path(contract, id, "/review")?, Body::Empty)
-            .await?;
+        let answer = self.connection().post(&result_path(contract, id, "/review")?, Body::Empty).await?;
         let sealed: SealedShare = answer.json("the key share")?;
-        let sealed = STANDARD
-            .decode(sealed.sealed)
-            .map_err(|why| malformed(why.to_string()))?;
+        let sealed = STANDARD.decode(sealed.sealed).map_err(|why| malformed(why.to_string()))?;
         let opened = self.decrypt_as_caller(&share_context(contract, id), sealed).await;
         let opened = opened.map_err(|why| explain_lost_key(why, contract, id))?;
-        let (share, key) = opened
-            .split_at_checked(KEY_SHARE_LEN)
-            .ok_or_else(|| malformed("the share is too short".into()))?;
-        let key = if key.is_empty() {
-            None
-        } else {
-            Some(parse_result_key(key)?)
-        };
+        let (share, key) =
+            opened.split_at_checked(KEY_SHARE_LEN).ok_or_else(|| malformed("the share is too short".into()))?;
+        let key = if key.is_empty() { None } else { Some(parse_result_key(key)?) };
         Ok((Zeroizing::new(share.to_vec()), key))
     }
 
@@ -444,13 +405,7 @@ fn parse_result_key(bytes: &[u8]) -> Result<Zeroizing<[u8; 32]>> {
 /// bytes, the contract ID and the result ID.
 fn share_context(contract: &str, id: &str) -> Vec<u8> {
     let length = u32::try_from(contract.len()).unwrap_or(u32::MAX);
-    [
-        b"cgs result share",
-        &length.to_be_bytes()[..],
-        contract.as_bytes(),
-        id.as_bytes(),
-    ]
-    .concat()
+    [b"cgs result share", &length.to_be_bytes()[..], contract.as_bytes(), id.as_bytes()].concat()
 }
 
 /// Explains a key share that none of the reviewer's keys decrypts.
@@ -468,19 +423,11 @@ fn explain_lost_key(error: ClientError, contract: &str, id: &str) -> ClientError
 }
 
 fn result_path(contract: &str, id: &str, rest: &str) -> Result<String> {
-    Ok(format!(
-        "{}/results/{}{rest}",
-        path::contract(contract)?,
-        path::segment("result", id)?
-    ))
+    Ok(format!("{}/results/{}{rest}", path::contract(contract)?, path::segment("result", id)?))
 }
 
 pub(super) fn steps_path(contract: &str, rest: &str, from: Option<u64>, to: Option<u64>) -> Result<String> {
-    Ok(format!(
-        "{}/resultsteps{rest}{}",
-        path::contract(contract)?,
-        path::range_query(&[], from, to)?
-    ))
+    Ok(format!("{}/resultsteps{rest}{}", path::contract(contract)?, path::range_query(&[], from, to)?))
 }
 
 #[cfg(test)]
@@ -490,10 +437,7 @@ mod tests {
     #[test]
     fn result_for_a_lost_key_must_be_rejected_and_run_again() {
         let said = explain_lost_key(CryptoError::Decryption.into(), "study", "r").to_string();
-        assert!(
-            said.contains("run again") && said.contains("cgs result reject study r"),
-            "{said}"
-        );
+        assert!(said.contains("run again") && said.contains("cgs result reject study r"), "{said}");
         let other = explain_lost_key(ClientError::NoIdentity, "study", "r");
         assert!(matches!(other, ClientError::NoIdentity));
     }
@@ -502,18 +446,12 @@ mod tests {
     fn results_parse_with_and_without_description() {
         let listed = json!({"id": "r", "state": "Pending", "commitment": "ab", "needs": 2, "approvals": ["m"]});
         let result: CleanRoomResult = serde_json::from_value(listed.clone()).unwrap();
-        assert_eq!(
-            (result.state, result.needs, &result.description),
-            (ResultState::Pending, 2, &None)
-        );
+        assert_eq!((result.state, result.needs, &result.description), (ResultState::Pending, 2, &None));
         assert_eq!(serde_json::to_value(&result).unwrap(), listed);
         let mut shown = listed;
         shown["description"] = "{}".into();
         shown["salt"] = "00".into();
         let committed: CommittedResult = serde_json::from_value(shown).unwrap();
-        assert_eq!(
-            (committed.description.as_deref(), committed.result),
-            (Some("{}"), result)
-        );
+        assert_eq!((committed.description.as_deref(), committed.result), (Some("{}"), result));
     }
 }

@@ -72,11 +72,7 @@ impl Service {
     /// The errors of [`Self::result_key`] and [`Self::receipt`], and 404 `RunNotFound` if the result is not the output
     /// of a job.
     pub async fn run_records(&self, contract: &str, run: &str) -> Result<RunRecords> {
-        let path = format!(
-            "{}/results/{}/proof",
-            path::contract(contract)?,
-            path::segment("run", run)?
-        );
+        let path = format!("{}/results/{}/proof", path::contract(contract)?, path::segment("run", run)?);
         let response: ProofResponse = self.fetch(&path, RECORDS).await?;
         let parse = |id: &str| id.parse::<TxId>().map_err(|why| ClientError::malformed(RECORDS, why));
         let answered = parse(&response.question_transaction_id)?;
@@ -84,10 +80,7 @@ impl Service {
         Ok(RunRecords {
             document: response.document,
             ballots: response.ballots,
-            question: RecordWithReceipt {
-                record: response.question,
-                receipt: self.receipt(answered).await?,
-            },
+            question: RecordWithReceipt { record: response.question, receipt: self.receipt(answered).await? },
             approval: RecordWithReceipt {
                 record: self.result_step_text(contract, approved).await?,
                 receipt: self.receipt(approved).await?,

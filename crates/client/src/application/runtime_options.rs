@@ -96,8 +96,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`].
     pub async fn contract_option(&self, contract: &str, option: &str) -> Result<Status> {
-        self.read_option(&option_path(&path::stored_contract(contract)?, option, "status")?)
-            .await
+        self.read_option(&option_path(&path::stored_contract(contract)?, option, "status")?).await
     }
 
     /// Withdraws or restores the caller's consent to execute a contract.
@@ -123,8 +122,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`].
     pub async fn document_option(&self, contract: &str, document: &str, option: &str) -> Result<Status> {
-        self.read_option(&option_path(&document_path(contract, document)?, option, "status")?)
-            .await
+        self.read_option(&option_path(&document_path(contract, document)?, option, "status")?).await
     }
 
     /// Sets a user document's runtime option on behalf of the caller, who must be one of the document's approvers.
@@ -156,10 +154,7 @@ impl Service {
     ) -> Result<Answer> {
         let (resource, item) = match document {
             Some(document) => {
-                let item = ConsentItem::Document {
-                    document_id: document.to_owned(),
-                    option: option.to_owned(),
-                };
+                let item = ConsentItem::Document { document_id: document.to_owned(), option: option.to_owned() };
                 (document_path(contract, document)?, item)
             }
             None => (path::stored_contract(contract)?, ConsentItem::Execution),
@@ -178,11 +173,7 @@ impl Service {
             }
             Switch::Disabled if document.is_some() || option == "execution" => self.send_withdrawal(&withdrawal).await,
             // A contract's other options need a vote, as the service's refusal explains.
-            Switch::Disabled => {
-                self.connection()
-                    .send_repeatable(Method::POST, &path, Body::Empty)
-                    .await
-            }
+            Switch::Disabled => self.connection().send_repeatable(Method::POST, &path, Body::Empty).await,
         }
     }
 
@@ -196,18 +187,11 @@ fn verb(to: Switch) -> &'static str {
 }
 
 fn option_path(of: &str, option: &str, what: &str) -> Result<String> {
-    Ok(format!(
-        "{of}/runtimeoptions/{}/{what}",
-        path::segment("option", option)?
-    ))
+    Ok(format!("{of}/runtimeoptions/{}/{what}", path::segment("option", option)?))
 }
 
 fn document_path(contract: &str, document: &str) -> Result<String> {
-    Ok(format!(
-        "{}/userdocuments/{}",
-        path::stored_contract(contract)?,
-        path::stored_segment("document", document)?
-    ))
+    Ok(format!("{}/userdocuments/{}", path::stored_contract(contract)?, path::stored_segment("document", document)?))
 }
 
 #[cfg(test)]
@@ -217,10 +201,7 @@ mod tests {
     use super::*;
 
     fn disabled_by(answer: Value) -> Vec<String> {
-        serde_json::from_value::<Consent>(answer)
-            .unwrap()
-            .with_ids_from_reason()
-            .disabled_by
+        serde_json::from_value::<Consent>(answer).unwrap().with_ids_from_reason().disabled_by
     }
 
     #[test]
@@ -230,10 +211,7 @@ mod tests {
         let answer = json!({"status": "disabled", "reason": reason, "disabledBy": ["ab", "cd"]});
         assert_eq!(disabled_by(answer), ["ab", "cd"]);
         // Older services list the IDs only in the reason message.
-        assert_eq!(
-            disabled_by(json!({"status": "disabled", "reason": reason})),
-            ["ab", "cd"]
-        );
+        assert_eq!(disabled_by(json!({"status": "disabled", "reason": reason})), ["ab", "cd"]);
         let other = json!({"code": "PartyMissing", "message": "The contract needs m[ab]."});
         assert!(disabled_by(json!({"status": "disabled", "reason": other})).is_empty());
         assert!(disabled_by(json!({"status": "enabled"})).is_empty());

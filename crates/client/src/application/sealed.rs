@@ -56,10 +56,7 @@ impl SealedText {
         if sealed_commitment(data) == Some(self.commitment()?.as_str()) && text.contract_id == contract {
             return Ok(text);
         }
-        Err(ClientError::malformed(
-            TEXT,
-            "the text does not match the contract's commitment",
-        ))
+        Err(ClientError::malformed(TEXT, "the text does not match the contract's commitment"))
     }
 }
 
@@ -118,29 +115,12 @@ mod tests {
 
     #[test]
     fn sealed_text_opens_only_with_matching_commitment() {
-        let text = SealedText {
-            document: r#"{"contractId":"c","terms":{},"data":"x"}"#.into(),
-            salt: "ab".repeat(32),
-        };
+        let text = SealedText { document: r#"{"contractId":"c","terms":{},"data":"x"}"#.into(), salt: "ab".repeat(32) };
         let data = json!({ "sealed": text.commitment().unwrap() });
         assert_eq!(text.open("c", &data).unwrap().data, "x");
         assert!(text.open("d", &data).is_err() && text.open("c", &json!({"sealed": "ab".repeat(32)})).is_err());
-        assert!(
-            SealedText {
-                document: text.document.replace('x', "y"),
-                ..text.clone()
-            }
-            .open("c", &data)
-            .is_err()
-        );
-        assert!(
-            SealedText {
-                salt: "ab".into(),
-                ..text
-            }
-            .commitment()
-            .is_err()
-        );
+        assert!(SealedText { document: text.document.replace('x', "y"), ..text.clone() }.open("c", &data).is_err());
+        assert!(SealedText { salt: "ab".into(), ..text }.commitment().is_err());
         assert_eq!(sealed_commitment(&json!({"sealed": "yes"})), None);
         assert_eq!(sealed_commitment(&json!({"sealed": "ab".repeat(32), "more": 1})), None);
     }

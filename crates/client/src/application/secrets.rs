@@ -47,10 +47,7 @@ impl SecretOptions {
     /// protects a trusted host, so its operator can read the secret.
     #[must_use]
     pub fn allow_trusted_host(self, allows_trusted_host: bool) -> Self {
-        Self {
-            allows_trusted_host,
-            ..self
-        }
+        Self { allows_trusted_host, ..self }
     }
 }
 
@@ -72,8 +69,7 @@ impl Service {
     /// # Errors
     /// See [`Self::put_secret`]. Includes 409 `SecretExists` if a different value is stored.
     pub async fn put_new_secret(&self, contract: &str, name: &str, value: &str) -> Result<String> {
-        self.put_secret_with(contract, name, value, SecretOptions::default())
-            .await
+        self.put_secret_with(contract, name, value, SecretOptions::default()).await
     }
 
     /// Stores a base64-encoded secret. Confidential Containers pods receive the decoded bytes, and other clean rooms
@@ -122,9 +118,7 @@ impl Service {
     pub async fn send_secret(&self, contract: &str, name: &str, body: Map<String, Value>) -> Result<Answer> {
         let path = secret_path(contract, name)?;
         let precondition = self.precondition(contract).await?;
-        let value = ["value", "valueIfAbsent"]
-            .iter()
-            .find_map(|field| body.get(*field)?.as_str());
+        let value = ["value", "valueIfAbsent"].iter().find_map(|field| body.get(*field)?.as_str());
         let keys = DataKeys::find(value.unwrap_or_default());
         let deposit = DepositRequest {
             contract,
@@ -135,14 +129,9 @@ impl Service {
         };
         // The gate's future is large, and would otherwise be part of every caller's future.
         let sending = Box::pin(self.send_deposit(deposit));
-        let sent = self
-            .superseding(AccessWithdrawal::secret(contract, name), sending)
-            .await;
+        let sent = self.superseding(AccessWithdrawal::secret(contract, name), sending).await;
         let is_refusal = |answer: &Answer| (400..500).contains(&answer.status);
-        if sent
-            .as_ref()
-            .map_or_else(ClientError::is_outcome_unknown, |answer| !is_refusal(answer))
-        {
+        if sent.as_ref().map_or_else(ClientError::is_outcome_unknown, |answer| !is_refusal(answer)) {
             self.note_held_keys(&keys);
         }
         sent
@@ -178,9 +167,7 @@ impl Service {
             member.and_then(Member::name).unwrap_or(id).to_owned()
         };
         if let Some(member) = members.iter().find(|member| is_of(member)) {
-            return Err(ClientError::MemberKey {
-                owner: name(&member.id),
-            });
+            return Err(ClientError::MemberKey { owner: name(&member.id) });
         }
         let spare_keys = self.members_keys().await?.unwrap_or_default();
         let spare_key = spare_keys.iter().find(|keys| {
@@ -188,9 +175,7 @@ impl Service {
             keys.spare_key.iter().chain(next).any(|key| is_pem_here(key))
         });
         match spare_key {
-            Some(keys) => Err(ClientError::MemberKey {
-                owner: name(&keys.member_id),
-            }),
+            Some(keys) => Err(ClientError::MemberKey { owner: name(&keys.member_id) }),
             None => Ok(()),
         }
     }
@@ -202,21 +187,13 @@ impl Service {
             Err(ClientError::Refused { code, .. }) if code == "ValueMissing" && !value.is_empty() => {
                 // A secret's ID is its owner's ID, an underscore and its name. The client does not know the ID of a
                 // token-authenticated user, so for such a user another owner's secret with the same name may match.
-                let owner = self
-                    .connection()
-                    .identity()
-                    .map(crate::Identity::id)
-                    .unwrap_or_default();
+                let owner = self.connection().identity().map(crate::Identity::id).unwrap_or_default();
                 let end = format!("{owner}_{name}");
                 if self.secrets(contract).await?.iter().any(|id| id.ends_with(&end)) {
                     let message = format!(
                         "The secret '{end}' already has a value, and this node cannot compare it with the new one."
                     );
-                    return Err(ClientError::Refused {
-                        status: 409,
-                        code: "SecretExists".into(),
-                        message,
-                    });
+                    return Err(ClientError::Refused { status: 409, code: "SecretExists".into(), message });
                 }
                 self.store(contract, name, value, options.replace(true)).await
             }
@@ -261,10 +238,7 @@ impl Service {
     /// See [`Self::application`]. Includes 404 `SecretNotFound`.
     pub async fn delete_secret(&self, contract: &str, name: &str) -> Result<String> {
         let answer = self.send_withdrawal(&AccessWithdrawal::secret(contract, name)).await?;
-        Ok(answer
-            .success()?
-            .json::<SecretIdResponse>("the response to the deletion request")?
-            .secret_id)
+        Ok(answer.success()?.json::<SecretIdResponse>("the response to the deletion request")?.secret_id)
     }
 
     /// Returns the IDs of a contract's secrets in sorted order.

@@ -58,9 +58,7 @@ impl Service {
     /// See [`Self::application`]. Includes 404 if the transaction did not register a statement.
     pub async fn registered_statement(&self, transaction: TxId) -> Result<Vec<u8>> {
         let path = format!("/app/entries/{transaction}/statement");
-        let answer = self
-            .get_when_available(&path, &format!("the statement in transaction {transaction}"))
-            .await?;
+        let answer = self.get_when_available(&path, &format!("the statement in transaction {transaction}")).await?;
         Ok(answer.body.to_vec())
     }
 

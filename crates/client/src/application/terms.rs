@@ -119,12 +119,7 @@ impl Limit {
     /// Creates a limit of `most` key releases of the given kind.
     #[must_use]
     pub fn new(kind: impl Into<String>, most: u64) -> Self {
-        Self {
-            kind: kind.into(),
-            item: None,
-            most,
-            per_seconds: None,
-        }
+        Self { kind: kind.into(), item: None, most, per_seconds: None }
     }
 }
 
@@ -179,9 +174,8 @@ impl Service {
         let requests = contracts.iter().map(|contract| self.parties_in_force(contract));
         let parties = join_all(requests.collect()).await;
         let in_force = contracts.iter().zip(parties);
-        let in_force: Result<BTreeMap<String, Parties>> = in_force
-            .map(|(contract, parties)| Ok(((*contract).to_owned(), parties?)))
-            .collect();
+        let in_force: Result<BTreeMap<String, Parties>> =
+            in_force.map(|(contract, parties)| Ok(((*contract).to_owned(), parties?))).collect();
         Ok(matter.deciders(&in_force?))
     }
 
@@ -236,10 +230,7 @@ impl Service {
             for budget in status.budgets {
                 // Use the highest amount that any contract in the chain of replacements reports, because a later
                 // contract with a smaller budget reports only part of the total spent.
-                if budgets
-                    .get(&budget.name)
-                    .is_none_or(|later| later.spent() < budget.spent())
-                {
+                if budgets.get(&budget.name).is_none_or(|later| later.spent() < budget.spent()) {
                     budgets.insert(budget.name.clone(), budget);
                 }
             }

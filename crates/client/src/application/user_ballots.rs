@@ -118,8 +118,7 @@ impl Service {
         if self.connection().identity().is_err() {
             return Ok(None);
         }
-        self.sign_ballot_on(id, self.proposed_document(id).await?, ballot, None)
-            .await
+        self.sign_ballot_on(id, self.proposed_document(id).await?, ballot, None).await
     }
 
     /// Returns the IDs of the members that signed their ballots on a user document proposal. All other ballots are
@@ -165,8 +164,7 @@ impl Service {
     }
 
     async fn submit_user_ballot(&self, id: &str, body: Map<String, Value>) -> Result<UserProposal> {
-        self.post_to_user_proposal(id, "ballots/submit", Body::Json(body.into()))
-            .await
+        self.post_to_user_proposal(id, "ballots/submit", Body::Json(body.into())).await
     }
 }
 

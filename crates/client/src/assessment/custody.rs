@@ -28,18 +28,10 @@ pub(super) fn findings(
 ) -> Vec<Finding> {
     let is_refused = |risk: &RiskFinding| risk.risk == Some(Risk::UnprovenCustody) && risk.is_blocking();
     // Without an attested program, the caller has not asked for proof.
-    let is_attested = report
-        .risks
-        .iter()
-        .all(|risk| risk.concern != Concern::UnattestedProgram);
+    let is_attested = report.risks.iter().all(|risk| risk.concern != Concern::UnattestedProgram);
     let needs_proof = is_strict && is_attested && report.risks.iter().any(is_refused);
-    let mut findings: Vec<Finding> = report
-        .custody
-        .keys
-        .keys()
-        .iter()
-        .map(|key| describe_key(key, needs_proof))
-        .collect();
+    let mut findings: Vec<Finding> =
+        report.custody.keys.keys().iter().map(|key| describe_key(key, needs_proof)).collect();
     findings.extend(report.risks.iter().filter_map(|risk| describe_risk(risk, is_strict)));
     if report.custody.is_strict {
         findings.push(Finding::new(Level::Good, CUSTODY, "the service is strict"));
@@ -56,11 +48,7 @@ pub(super) fn findings(
     let quorums = &report.quorums;
     let upcoming = quorums.after_activation.as_ref();
     if let Some(quorum) = upcoming.or(quorums.current.as_ref()) {
-        let when = if upcoming.is_some() {
-            "once you are active, "
-        } else {
-            ""
-        };
+        let when = if upcoming.is_some() { "once you are active, " } else { "" };
         let text = format!("{when}a new deposit can be decrypted by {}", quorum.describe(names));
         findings.push(Finding::new(Level::Note, QUORUMS, text));
     }
@@ -110,10 +98,7 @@ pub(super) fn powers(report: &CustodyReport, names: &Names) -> Vec<Power> {
         }
     }
     for (reader, deposits) in readable {
-        let what = format!(
-            "decrypt these deposits of yours from a copy of the ledger: {}",
-            deposits.join(", ")
-        );
+        let what = format!("decrypt these deposits of yours from a copy of the ledger: {}", deposits.join(", "));
         powers.push(Power::new(names.of(reader), what));
     }
     powers
@@ -143,11 +128,7 @@ fn describe_risk(risk: &RiskFinding, is_strict: bool) -> Option<Finding> {
         Concern::OldService | Concern::Unchecked => (Level::Warning, CUSTODY),
         _ => (Level::Warning, RISK),
     };
-    let accepted = if risk.is_accepted {
-        ", which you have accepted"
-    } else {
-        ""
-    };
+    let accepted = if risk.is_accepted { ", which you have accepted" } else { "" };
     let name = risk.risk.map(risk_suffix).unwrap_or_default();
     Some(Finding::new(level, what, format!("{}{accepted}{name}", risk.text)))
 }
@@ -157,14 +138,8 @@ fn describe_deposits(deposits: &[DepositReaders], names: &Names) -> Vec<Finding>
     let mut by_readers: BTreeMap<(Level, String), Vec<String>> = BTreeMap::new();
     for deposit in deposits {
         let recorded = deposit.quorums.iter().map(|quorum| quorum.describe(names));
-        let unrecorded = deposit
-            .is_unrecorded
-            .then(|| "an earlier quorum, possibly the founder alone".to_owned());
-        let readers = unrecorded
-            .into_iter()
-            .chain(recorded)
-            .collect::<Vec<_>>()
-            .join(", or by ");
+        let unrecorded = deposit.is_unrecorded.then(|| "an earlier quorum, possibly the founder alone".to_owned());
+        let readers = unrecorded.into_iter().chain(recorded).collect::<Vec<_>>().join(", or by ");
         let key = if deposit.is_unrecorded || !deposit.sole_readers.is_empty() {
             let (level, advice) = match deposit.state {
                 DepositState::Stored => (
@@ -176,9 +151,7 @@ fn describe_deposits(deposits: &[DepositReaders], names: &Names) -> Vec<Finding>
                 }
             };
             let alone = deposit.sole_readers.iter();
-            let alone: Vec<String> = alone
-                .map(|id| format!(". {} needs nobody else", names.of(id)))
-                .collect();
+            let alone: Vec<String> = alone.map(|id| format!(". {} needs nobody else", names.of(id))).collect();
             (level, format!("{readers}{}. {advice}", alone.concat()))
         } else if deposit.possible_readers.is_empty() {
             (Level::Note, readers)
@@ -193,11 +166,7 @@ fn describe_deposits(deposits: &[DepositReaders], names: &Names) -> Vec<Finding>
         by_readers.entry(key).or_default().push(label(deposit));
     }
     let describe = |((level, readers), labels): ((Level, String), Vec<String>)| {
-        Finding::new(
-            level,
-            DEPOSITS,
-            format!("{} can be decrypted by {readers}", labels.join(", ")),
-        )
+        Finding::new(level, DEPOSITS, format!("{} can be decrypted by {readers}", labels.join(", ")))
     };
     by_readers.into_iter().map(describe).collect()
 }
@@ -209,11 +178,7 @@ fn describe_constitutions(report: &CustodyReport) -> Option<Finding> {
         _ => all,
     };
     let described = earlier.iter().map(|constitution| {
-        let kind = if constitution.is_released {
-            "a default"
-        } else {
-            "NOT a default"
-        };
+        let kind = if constitution.is_released { "a default" } else { "NOT a default" };
         format!("{} ({kind} constitution)", constitution.digest)
     });
     let is_released = earlier.iter().all(|constitution| constitution.is_released);

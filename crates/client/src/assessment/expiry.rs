@@ -28,10 +28,7 @@ mod tests {
     fn d38_certificates_near_expiry_produce_warning() {
         let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
         let ends = |days| {
-            let validity = crypto::issue::Validity {
-                from: 1_700_000_000,
-                days,
-            };
+            let validity = crypto::issue::Validity { from: 1_700_000_000, days };
             crypto::issue::self_signed(&key, "x", &[], validity).unwrap()
         };
         let of = |days: u32, hours: i64| expiry(&ends(days), 1_700_000_000 + hours * 3600);

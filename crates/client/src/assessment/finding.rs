@@ -110,11 +110,7 @@ pub struct Finding {
 
 impl Finding {
     pub(super) fn new(level: Level, what: &'static str, text: impl Into<String>) -> Self {
-        Self {
-            level,
-            what,
-            text: text.into(),
-        }
+        Self { level, what, text: text.into() }
     }
 
     /// Returns the factual part of the message without the advice: when a certificate expires, which issuers' tokens
@@ -124,9 +120,9 @@ impl Finding {
         let subject = match self.what {
             PRIVATE_KEYS => self.text.split_once(": ").map(|(_, places)| places),
             TOKEN_AUDIENCE => self.text.split_once(FOR_ANY_AUDIENCE).map(|(tokens, _)| tokens),
-            RISK | CUSTODY | RECOVERY_KEY => Risk::ALL
-                .into_iter()
-                .find_map(|risk| self.text.strip_suffix(&risk_suffix(risk))),
+            RISK | CUSTODY | RECOVERY_KEY => {
+                Risk::ALL.into_iter().find_map(|risk| self.text.strip_suffix(&risk_suffix(risk)))
+            }
             _ => self.text.strip_suffix(RENEWABLE),
         };
         subject.unwrap_or(&self.text)

@@ -50,12 +50,7 @@ pub(super) fn run_checks(
     }
     findings.extend(facts.join_program.as_deref().map(join_program_warning));
     findings.extend(check_certificate_expiry(SERVICE_CERTIFICATE, connection.service(), now));
-    findings.extend(
-        facts
-            .tls
-            .as_ref()
-            .and_then(|tls| check_certificate_expiry("node certificate", tls, now)),
-    );
+    findings.extend(facts.tls.as_ref().and_then(|tls| check_certificate_expiry("node certificate", tls, now)));
     if let Some(invitation) = expectations.invitation {
         let caller = connection.identity().ok().map(crate::Identity::id);
         findings.extend(compare_invitation(invitation, connection, judged, caller)?);
@@ -71,17 +66,10 @@ fn check_identity(pinned: &Certificate, facts: &ServiceFacts) -> Result<Finding>
         Finding::new(
             Level::Good,
             what,
-            format!(
-                "the TLS connection and the governance records match the pinned certificate {}",
-                pinned.id()
-            ),
+            format!("the TLS connection and the governance records match the pinned certificate {}", pinned.id()),
         )
     } else if shown.public_key()? == pinned.public_key()? {
-        Finding::new(
-            Level::Note,
-            what,
-            "the service certificate was renewed, but it still has the pinned key",
-        )
+        Finding::new(Level::Note, what, "the service certificate was renewed, but it still has the pinned key")
     } else {
         Finding::new(
             Level::Failure,
@@ -161,10 +149,7 @@ fn check_node_key(facts: &ServiceFacts) -> Result<Option<Finding>> {
     if let Some(tls) = &facts.tls {
         let id = tls.public_key()?.id();
         if id != facts.quote.node_id {
-            let text = format!(
-                "the TLS connection uses key {id}, but the evidence binds key {}",
-                facts.quote.node_id
-            );
+            let text = format!("the TLS connection uses key {id}, but the evidence binds key {}", facts.quote.node_id);
             return Ok(Some(Finding::new(Level::Failure, what, text)));
         }
     }
@@ -173,11 +158,7 @@ fn check_node_key(facts: &ServiceFacts) -> Result<Option<Finding>> {
     }
     let bound = bound_node_id(&facts.quote.raw);
     Ok(Some(if bound.as_deref() == Some(facts.quote.node_id.as_str()) {
-        Finding::new(
-            Level::Good,
-            what,
-            "the evidence binds the key used by the TLS connection",
-        )
+        Finding::new(Level::Good, what, "the evidence binds the key used by the TLS connection")
     } else {
         Finding::new(
             Level::Failure,
@@ -203,10 +184,7 @@ const MAX_PROGRAM_CHARS: usize = 4000;
 fn join_program_warning(program: &str) -> Finding {
     let shown: String = program.chars().take(MAX_PROGRAM_CHARS).collect();
     let rest = if shown.len() < program.len() {
-        format!(
-            "… ({} bytes in total; see GET /gov/service/join-policy for the rest)",
-            program.len()
-        )
+        format!("… ({} bytes in total; see GET /gov/service/join-policy for the rest)", program.len())
     } else {
         String::new()
     };
@@ -221,16 +199,9 @@ fn join_program_warning(program: &str) -> Finding {
 fn check_constitution(judged: &Judged, shipped: &str) -> Finding {
     let what = "constitution";
     if judged.constitution_digest == hex::encode(crypto::sha256(shipped.as_bytes())) {
-        Finding::new(
-            Level::Good,
-            what,
-            format!("the default constitution, {}", judged.constitution_digest),
-        )
+        Finding::new(Level::Good, what, format!("the default constitution, {}", judged.constitution_digest))
     } else {
-        let text = format!(
-            "NOT the default constitution: {}. Review the differences",
-            judged.constitution_digest
-        );
+        let text = format!("NOT the default constitution: {}. Review the differences", judged.constitution_digest);
         Finding::new(Level::Warning, what, text)
     }
 }
@@ -294,19 +265,11 @@ pub(super) fn check_private_keys(exposed: Result<Vec<ExposedRecord>>) -> Result<
     const MAX_LISTED_RECORDS: usize = 10;
     let what = PRIVATE_KEYS;
     let exposed = match exposed {
-        Err(ClientError::Refused {
-            status: 401 | 403 | 404,
-            ..
-        }) => return Ok(None),
+        Err(ClientError::Refused { status: 401 | 403 | 404, .. }) => return Ok(None),
         exposed => exposed?,
     };
     let place = |record: &ExposedRecord| {
-        let ExposedRecord {
-            table,
-            key,
-            transaction_id,
-            form,
-        } = record;
+        let ExposedRecord { table, key, transaction_id, form } = record;
         format!("{form} in {table}, record {key:?}, transaction {transaction_id}")
     };
     let mut places: Vec<String> = exposed.iter().take(MAX_LISTED_RECORDS).map(place).collect();
@@ -344,27 +307,15 @@ pub(super) fn compare_invitation(
             &invitation.constitution_digest,
             &judged.constitution_digest,
         ),
-        Finding::from_comparison(
-            "invitation: version",
-            &invitation.application.version,
-            &judged.application.version,
-        ),
-        Finding::from_comparison(
-            "invitation: build",
-            &invitation.application.build,
-            &judged.application.build,
-        ),
+        Finding::from_comparison("invitation: version", &invitation.application.version, &judged.application.version),
+        Finding::from_comparison("invitation: build", &invitation.application.build, &judged.application.build),
         Finding::from_comparison("invitation: resume", &invitation.resume, &judged.resume),
     ];
     if !judged.members.contains_key(&invitation.member_id) {
         let text = format!("{} is not a member of this service", invitation.member_id);
         findings.push(Finding::new(Level::Failure, "invitation: member", text));
     } else if let Some(caller) = caller {
-        findings.push(Finding::from_comparison(
-            "invitation: member",
-            &invitation.member_id,
-            caller,
-        ));
+        findings.push(Finding::from_comparison("invitation: member", &invitation.member_id, caller));
     }
     Ok(findings)
 }
@@ -373,11 +324,7 @@ pub(super) fn compare_invitation(
 /// accepted too. Returns `None` if there are no issuers.
 pub(super) fn check_audiences(voted: &BTreeMap<String, Vec<String>>) -> Option<Finding> {
     let what = TOKEN_AUDIENCE;
-    let open: Vec<&str> = voted
-        .iter()
-        .filter(|(_, voted)| voted.is_empty())
-        .map(|(name, _)| name.as_str())
-        .collect();
+    let open: Vec<&str> = voted.iter().filter(|(_, voted)| voted.is_empty()).map(|(name, _)| name.as_str()).collect();
     let Some(first) = open.first() else {
         return (!voted.is_empty())
             .then(|| Finding::new(Level::Good, what, "user tokens must be issued for this service"));
@@ -437,10 +384,7 @@ mod tests {
             check_bare_measurement(endorsement.as_ref()).map(|finding| finding.level)
         };
         assert_eq!(level(None), Some(Level::Warning));
-        assert_eq!(
-            level(Some("did:x509:0:sha256:other::subject:CN:host")),
-            Some(Level::Warning)
-        );
+        assert_eq!(level(Some("did:x509:0:sha256:other::subject:CN:host")), Some(Level::Warning));
         assert_eq!(level(Some(uvm::AZURE_ISSUER)), None);
     }
 
@@ -462,20 +406,10 @@ mod tests {
         };
         let found = check_private_keys(Ok((0..12).map(record).collect())).unwrap().unwrap();
         assert_eq!(found.level, Level::Warning);
-        assert!(
-            found
-                .text
-                .contains("PEM in certs, record \"9\", transaction 2.1; and 2 more"),
-            "{}",
-            found.text
-        );
+        assert!(found.text.contains("PEM in certs, record \"9\", transaction 2.1; and 2 more"), "{}", found.text);
         assert!(found.subject().starts_with("PEM in certs"), "{}", found.subject());
         assert_eq!(check_private_keys(Ok(Vec::new())).unwrap().unwrap().level, Level::Good);
-        let refused = ClientError::Refused {
-            status: 404,
-            code: "ResourceNotFound".into(),
-            message: String::new(),
-        };
+        let refused = ClientError::Refused { status: 404, code: "ResourceNotFound".into(), message: String::new() };
         assert_eq!(check_private_keys(Err(refused)).unwrap(), None);
         assert!(check_private_keys(Err(ClientError::NoIdentity)).is_err());
     }
@@ -495,40 +429,23 @@ mod tests {
     fn issuers_without_audiences_are_reported() {
         let of = |voted: &[(&str, &[&str])]| {
             let own = |list: &[&str]| list.iter().map(|audience| (*audience).to_owned()).collect();
-            check_audiences(
-                &voted
-                    .iter()
-                    .map(|(issuer, list)| ((*issuer).to_owned(), own(list)))
-                    .collect(),
-            )
+            check_audiences(&voted.iter().map(|(issuer, list)| ((*issuer).to_owned(), own(list))).collect())
         };
         assert_eq!(of(&[]), None);
         assert_eq!(of(&[("https://a", &["x"])]).unwrap().level, Level::Good);
         let found = of(&[("https://a", &["x"]), ("https://b", &[]), ("https://c", &[])]).unwrap();
         assert_eq!(found.level, Level::Warning);
-        assert!(
-            found.text.starts_with("tokens from https://b, https://c are"),
-            "{}",
-            found.text
-        );
+        assert!(found.text.starts_with("tokens from https://b, https://c are"), "{}", found.text);
         assert_eq!(found.subject(), "tokens from https://b, https://c");
         assert!(found.text.contains("set-audiences https://b "), "{}", found.text);
     }
 
     #[test]
     fn only_automatic_resume_is_a_warning_in_a_tee() {
-        for (mode, level) in [
-            ("auto", Level::Warning),
-            ("witnessed", Level::Good),
-            ("recovery", Level::Good),
-        ] {
+        for (mode, level) in [("auto", Level::Warning), ("witnessed", Level::Good), ("recovery", Level::Good)] {
             let told = serde_json::json!({"mode": mode, "platform": "snp", "warning": "text"});
             let told: Resume = serde_json::from_value(told).unwrap();
-            let judged = Judged {
-                resume: mode.into(),
-                platform: "AMD_SEV_SNP_v1".into(),
-                ..judged()
-            };
+            let judged = Judged { resume: mode.into(), platform: "AMD_SEV_SNP_v1".into(), ..judged() };
             assert_eq!(check_resume_mode(&judged, Some(&told)).level, level, "{mode}");
         }
     }

@@ -57,11 +57,8 @@ impl Judged {
         members: &[Member],
         proposals: Vec<Proposal>,
     ) -> Self {
-        let mut accepted: Vec<String> = proposals
-            .into_iter()
-            .filter(|proposal| proposal.state == "Accepted")
-            .map(|proposal| proposal.id)
-            .collect();
+        let mut accepted: Vec<String> =
+            proposals.into_iter().filter(|proposal| proposal.state == "Accepted").map(|proposal| proposal.id).collect();
         accepted.sort();
         Self {
             transaction_id: service.connection().highest_seen().unwrap_or_default().to_string(),
@@ -71,16 +68,9 @@ impl Judged {
             application,
             platform: facts.quote.format.clone(),
             measurement: facts.quote.measurement.clone().unwrap_or_default(),
-            resume: facts
-                .node
-                .resume
-                .as_ref()
-                .map_or_else(|| "unknown".into(), |resume| resume.mode.clone()),
+            resume: facts.node.resume.as_ref().map_or_else(|| "unknown".into(), |resume| resume.mode.clone()),
             recovery_threshold: facts.info.configuration.recovery_threshold,
-            members: members
-                .iter()
-                .map(|member| (member.id.clone(), JudgedMember::from(member)))
-                .collect(),
+            members: members.iter().map(|member| (member.id.clone(), JudgedMember::from(member))).collect(),
             accepted_proposals: accepted,
         }
     }
@@ -97,11 +87,7 @@ impl Judged {
         };
         compare("the service certificate", &self.service, &later.service);
         compare("the status", &self.status, &later.status);
-        compare(
-            "the constitution",
-            &self.constitution_digest,
-            &later.constitution_digest,
-        );
+        compare("the constitution", &self.constitution_digest, &later.constitution_digest);
         compare("the cgs version", &self.application.version, &later.application.version);
         compare("the cgs build", &self.application.build, &later.application.build);
         compare("the platform", &self.platform, &later.platform);
@@ -110,10 +96,7 @@ impl Judged {
         let threshold = |judged: &Self| judged.recovery_threshold.to_string();
         compare("the recovery threshold", &threshold(self), &threshold(later));
         changes.extend(self.changed_members(later));
-        let decided = later
-            .accepted_proposals
-            .iter()
-            .filter(|id| !self.accepted_proposals.contains(id));
+        let decided = later.accepted_proposals.iter().filter(|id| !self.accepted_proposals.contains(id));
         changes.extend(decided.map(|id| format!("proposal {id} was accepted")));
         changes
     }
@@ -121,14 +104,11 @@ impl Judged {
     fn changed_members(&self, later: &Self) -> Vec<String> {
         let removed = self.members.keys().filter(|id| !later.members.contains_key(*id));
         let removed = removed.map(|id| format!("member {id} was removed"));
-        let added = later
-            .members
-            .iter()
-            .filter_map(|(id, member)| match self.members.get(id) {
-                None => Some(format!("member {id} was added")),
-                Some(before) if before != member => Some(format!("the data or role of member {id} changed")),
-                Some(_) => None,
-            });
+        let added = later.members.iter().filter_map(|(id, member)| match self.members.get(id) {
+            None => Some(format!("member {id} was added")),
+            Some(before) if before != member => Some(format!("the data or role of member {id} changed")),
+            Some(_) => None,
+        });
         removed.chain(added).collect()
     }
 }
@@ -148,21 +128,13 @@ pub(crate) mod tests {
     use super::*;
 
     pub(crate) fn judged() -> Judged {
-        let member = JudgedMember {
-            name: None,
-            data_digest: "d".into(),
-            recovery_role: "Participant".into(),
-        };
+        let member = JudgedMember { name: None, data_digest: "d".into(), recovery_role: "Participant".into() };
         Judged {
             transaction_id: "2.5".into(),
             service: "s".into(),
             status: "Opening".into(),
             constitution_digest: "c".into(),
-            application: AppVersion {
-                name: "cgs".into(),
-                version: "0.1.0".into(),
-                build: "b".into(),
-            },
+            application: AppVersion { name: "cgs".into(), version: "0.1.0".into(), build: "b".into() },
             platform: "Insecure_Virtual".into(),
             measurement: "m".into(),
             resume: "auto".into(),
@@ -174,10 +146,7 @@ pub(crate) mod tests {
 
     #[test]
     fn d42_later_transaction_id_is_not_reported_as_change() {
-        let later = Judged {
-            transaction_id: "2.9".into(),
-            ..judged()
-        };
+        let later = Judged { transaction_id: "2.9".into(), ..judged() };
         assert!(judged().changes(&later).is_empty());
     }
 
@@ -191,19 +160,12 @@ pub(crate) mod tests {
             ("resume mode", |judged| judged.resume = "recovery".into()),
             ("recovery threshold", |judged| judged.recovery_threshold = 2),
             ("was removed", |judged| judged.members.clear()),
-            ("role of member one", |judged| {
-                judged
-                    .members
-                    .values_mut()
-                    .for_each(|m| m.recovery_role = "Owner".into())
-            }),
+            ("role of member one", |judged| judged.members.values_mut().for_each(|m| m.recovery_role = "Owner".into())),
             ("member two was added", |judged| {
                 let member = judged.members["one"].clone();
                 judged.members.insert("two".into(), member);
             }),
-            ("proposal p2 was accepted", |judged| {
-                judged.accepted_proposals.push("p2".into())
-            }),
+            ("proposal p2 was accepted", |judged| judged.accepted_proposals.push("p2".into())),
         ];
         for (word, change) in cases {
             let mut later = judged();

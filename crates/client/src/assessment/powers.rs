@@ -36,10 +36,7 @@ impl Power {
     }
 
     pub(super) fn new(who: impl Into<String>, what: impl Into<String>) -> Self {
-        Self {
-            who: who.into(),
-            what: what.into(),
-        }
+        Self { who: who.into(), what: what.into() }
     }
 }
 
@@ -90,11 +87,7 @@ pub fn powers(members: &[Member], recovery_threshold: u64, shipped: bool, is_vir
     let names = Names::new(members);
     if shipped {
         let active = members.iter().filter(|member| member.decides()).count();
-        powers.extend(
-            members
-                .iter()
-                .flat_map(|member| powers_by_role(names.of(&member.id), member, active)),
-        );
+        powers.extend(members.iter().flat_map(|member| powers_by_role(names.of(&member.id), member, active)));
         powers.push(Power::new(EACH_MEMBER, OWN_KEYS));
         let voters = members.iter().filter(|member| member.decides());
         match active {
@@ -108,11 +101,7 @@ pub fn powers(members: &[Member], recovery_threshold: u64, shipped: bool, is_vir
             "unknown, because this service does not use the default constitution. Review its constitution",
         ));
     }
-    powers.extend(
-        members
-            .iter()
-            .filter_map(|member| power_by_share(names.of(&member.id), member, recovery_threshold)),
-    );
+    powers.extend(members.iter().filter_map(|member| power_by_share(names.of(&member.id), member, recovery_threshold)));
     merge(powers)
 }
 
@@ -121,11 +110,7 @@ pub fn powers(members: &[Member], recovery_threshold: u64, shipped: bool, is_vir
 pub(super) fn restrict_removals(powers: &mut Vec<Power>, is_quorum: impl Fn(&str) -> bool) {
     for power in powers.iter_mut() {
         if power.what == OTHER_OF_TWO {
-            power.who = power
-                .parties()
-                .filter(|name| is_quorum(name))
-                .collect::<Vec<_>>()
-                .join(", ");
+            power.who = power.parties().filter(|name| is_quorum(name)).collect::<Vec<_>>().join(", ");
         } else if power.what == ALL_OTHERS {
             power.what += ", provided that they already form a recovery quorum";
         }
@@ -148,11 +133,7 @@ fn powers_by_role(name: &str, member: &Member, active: usize) -> Vec<Power> {
     let power = |what: &str| Power::new(name, what);
     let mut powers = Vec::new();
     if member.flag("isOperator") {
-        powers.push(power(if active == 0 {
-            OPERATOR_BEFORE_ACTIVATION
-        } else {
-            OPERATOR
-        }));
+        powers.push(power(if active == 0 { OPERATOR_BEFORE_ACTIVATION } else { OPERATOR }));
     }
     if member.has_role("cgsOperator") {
         powers.push(power(CGS_OPERATOR));
@@ -213,19 +194,9 @@ mod tests {
 
     #[test]
     fn d32_sole_active_voter_can_make_any_decision() {
-        let alone = powers(
-            &[member("a", "Active", json!({})), member("b", "Accepted", json!({}))],
-            1,
-            true,
-            false,
-        );
+        let alone = powers(&[member("a", "Active", json!({})), member("b", "Accepted", json!({}))], 1, true, false);
         assert!(has_power(&alone, "a", "only active voting member") && has_power(&alone, "b", "drafts"));
-        let two = powers(
-            &[member("a", "Active", json!({})), member("b", "Active", json!({}))],
-            1,
-            true,
-            false,
-        );
+        let two = powers(&[member("a", "Active", json!({})), member("b", "Active", json!({}))], 1, true, false);
         assert!(!two.iter().any(|power| power.what.contains("only active voting member")));
         let role = member("c", "Active", json!({"cgsRoles": {"cgsOperator": "true"}}));
         assert!(has_power(&powers(&[role], 1, true, false), "c", "constitution"));
@@ -238,9 +209,7 @@ mod tests {
         let days = format!("{} days", crate::REMOVAL_DAYS);
         assert!(ALL_OTHERS.contains(&days) && OTHER_OF_TWO.contains(&days));
         let of = |number: usize| {
-            let members: Vec<_> = (0..number)
-                .map(|at| member(&format!("m{at}"), "Active", json!({})))
-                .collect();
+            let members: Vec<_> = (0..number).map(|at| member(&format!("m{at}"), "Active", json!({}))).collect();
             powers(&members, 1, true, false)
         };
         assert!(!of(1).iter().any(|power| power.what.contains("remove")));
@@ -267,23 +236,11 @@ mod tests {
             member.recovery_role = role.into();
             member
         };
-        let members = [
-            holder("a", "Participant"),
-            holder("b", "Participant"),
-            holder("c", "NonParticipant"),
-        ];
-        assert!(has_power(
-            &powers(&members, 1, true, false),
-            "a, b",
-            "one recovery share"
-        ));
+        let members = [holder("a", "Participant"), holder("b", "Participant"), holder("c", "NonParticipant")];
+        assert!(has_power(&powers(&members, 1, true, false), "a, b", "one recovery share"));
         assert!(has_power(&powers(&members, 1, true, false), "a, b, c", "drafts"));
         assert!(!powers(&members, 2, true, false).iter().any(|power| power.what == SHARE));
-        assert!(has_power(
-            &powers(&[holder("o", "Owner")], 2, true, false),
-            "o",
-            "recovery share"
-        ));
+        assert!(has_power(&powers(&[holder("o", "Owner")], 2, true, false), "o", "recovery share"));
     }
 
     #[test]

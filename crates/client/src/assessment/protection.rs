@@ -82,22 +82,14 @@ impl ClusterFacts {
     pub(super) async fn read(service: &Service) -> Result<Self> {
         let path = format!("/gov/service/join-policy?{API_VERSION}");
         let (nodes, policy) = tokio::try_join!(service.nodes(), service.connection().get(&path))?;
-        Ok(Self {
-            nodes,
-            join_policy: policy.json("the join policy")?,
-        })
+        Ok(Self { nodes, join_policy: policy.json("the join policy")? })
     }
 }
 
 /// Returns the `remove_…` actions of the accepted proposals. This needs one request for each proposal that `service`
 /// has not examined yet.
 async fn accepted_removals(service: &Service) -> Result<Vec<Action>> {
-    let examined = || {
-        service
-            .examined_proposals()
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    };
+    let examined = || service.examined_proposals().lock().unwrap_or_else(PoisonError::into_inner);
     let mut new = service.proposals().await?;
     new.retain(|proposal| proposal.state == "Accepted" && !examined().contains_key(&proposal.id));
     let mut requests = Vec::new();

@@ -10,13 +10,7 @@ use crate::{
 
 /// Reports how many recovery shares are needed to recover the service.
 pub(super) fn check_recovery_threshold(judged: &Judged) -> Finding {
-    let holds = |role: &str| {
-        judged
-            .members
-            .values()
-            .filter(|member| member.recovery_role == role)
-            .count()
-    };
+    let holds = |role: &str| judged.members.values().filter(|member| member.recovery_role == role).count();
     let owners = holds("Owner");
     let holders = holds("Participant");
     let threshold = judged.recovery_threshold;
@@ -25,18 +19,15 @@ pub(super) fn check_recovery_threshold(judged: &Judged) -> Finding {
             Level::Warning,
             "no member holds a recovery share, so all secrets will be lost if the node's disk is lost".into(),
         ),
-        (0, 1) if threshold <= 1 => (
-            Level::Warning,
-            "a single member holds the only recovery share and can recover the service alone".into(),
-        ),
-        (0, _) if threshold <= 1 => (
-            Level::Warning,
-            format!("any one of the {holders} recovery shares is enough to recover the service"),
-        ),
-        (0, _) => (
-            Level::Good,
-            format!("recovering the service requires {threshold} of the {holders} recovery shares"),
-        ),
+        (0, 1) if threshold <= 1 => {
+            (Level::Warning, "a single member holds the only recovery share and can recover the service alone".into())
+        }
+        (0, _) if threshold <= 1 => {
+            (Level::Warning, format!("any one of the {holders} recovery shares is enough to recover the service"))
+        }
+        (0, _) => {
+            (Level::Good, format!("recovering the service requires {threshold} of the {holders} recovery shares"))
+        }
         _ => (
             Level::Warning,
             "a recovery owner holds the entire recovery secret and can recover the service alone".into(),
@@ -63,11 +54,7 @@ pub(super) fn share_holders(members: &[Member], threshold: u64, constitution: &s
     };
     let by_owners = (!owners.is_empty()).then(|| format_sole_recoverers(&owners));
     let ways: Vec<String> = by_holders.into_iter().chain(by_owners).collect();
-    if ways.is_empty()
-        && members
-            .iter()
-            .any(|member| !member.is_active() && member.recovery_role != "NonParticipant")
-    {
+    if ways.is_empty() && members.iter().any(|member| !member.is_active() && member.recovery_role != "NonParticipant") {
         return Finding::new(
             Level::Note,
             "who can recover",
@@ -106,11 +93,7 @@ fn format_sole_recoverers(names: &[&str]) -> String {
 fn describe_reopen_votes(members: &[Member], threshold: u64, constitution: &str, shipped: &str) -> String {
     let needed = votes_to_reopen(members, threshold, constitution);
     let is_enough = u64::try_from(needed).unwrap_or(u64::MAX) <= threshold.max(1);
-    if is_enough
-        || members
-            .iter()
-            .any(|member| member.is_active() && member.flag("isOperator"))
-    {
+    if is_enough || members.iter().any(|member| member.is_active() && member.flag("isOperator")) {
         return String::new();
     }
     let voters = members.iter().filter(|member| member.decides());
@@ -134,22 +117,14 @@ pub(super) fn check_recovery_drills(
     rehearsals: &BTreeMap<String, i64>,
     now: i64,
 ) -> Option<Finding> {
-    let holders: Vec<&Member> = members
-        .iter()
-        .filter(|member| member.holds_share() || member.holds_recovery_secret())
-        .collect();
+    let holders: Vec<&Member> =
+        members.iter().filter(|member| member.holds_share() || member.holds_recovery_secret()).collect();
     let since = now - REHEARSAL_DAYS * 86_400;
     let is_proven = |member: &&&Member| rehearsals.get(&member.id).is_some_and(|at| *at >= since);
     let proven = holders.iter().filter(is_proven).count();
-    let advice = if proven < holders.len() {
-        ". To test a share, run `cgs member rehearse`"
-    } else {
-        ""
-    };
-    let text = format!(
-        "recovery shares tested in the last {REHEARSAL_DAYS} days: {proven} of {}{advice}",
-        holders.len()
-    );
+    let advice = if proven < holders.len() { ". To test a share, run `cgs member rehearse`" } else { "" };
+    let text =
+        format!("recovery shares tested in the last {REHEARSAL_DAYS} days: {proven} of {}{advice}", holders.len());
     (!holders.is_empty()).then(|| Finding::new(Level::Note, super::RECOVERY_DRILLS, text))
 }
 
@@ -168,10 +143,7 @@ mod tests {
         assert_eq!(check_recovery_threshold(&judged).level, Level::Warning);
         judged.recovery_threshold = 2;
         assert_eq!(check_recovery_threshold(&judged).level, Level::Good);
-        judged
-            .members
-            .values_mut()
-            .for_each(|member| member.recovery_role = "Owner".into());
+        judged.members.values_mut().for_each(|member| member.recovery_role = "Owner".into());
         assert!(check_recovery_threshold(&judged).text.contains("owner"));
         judged.members.clear();
         assert!(check_recovery_threshold(&judged).text.contains("no member"));
@@ -190,26 +162,10 @@ mod tests {
             member("cedar", "Participant", "Accepted"),
             member("dora", "NonParticipant", "Active"),
         ];
-        assert!(
-            share_holders(&members, 1, "", RULES)
-                .text
-                .contains("To require a majority of the shares")
-        );
-        assert!(
-            share_holders(&members, 2, RULES, RULES)
-                .text
-                .ends_with("ada, birch together")
-        );
-        assert!(
-            share_holders(&members[2..], 1, RULES, RULES)
-                .text
-                .starts_with("no one yet")
-        );
-        assert!(
-            share_holders(&members[..1], 1, RULES, RULES)
-                .text
-                .ends_with(": ada alone")
-        );
+        assert!(share_holders(&members, 1, "", RULES).text.contains("To require a majority of the shares"));
+        assert!(share_holders(&members, 2, RULES, RULES).text.ends_with("ada, birch together"));
+        assert!(share_holders(&members[2..], 1, RULES, RULES).text.starts_with("no one yet"));
+        assert!(share_holders(&members[..1], 1, RULES, RULES).text.ends_with(": ada alone"));
         assert_eq!(share_holders(&members[3..], 1, RULES, RULES).level, Level::Warning);
     }
 

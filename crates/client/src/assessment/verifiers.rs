@@ -50,10 +50,7 @@ impl TrustedVerifiers {
             }
             changes.extend(status.next.map(|next| next.from));
         }
-        Ok(Self {
-            finding: describe(&trusted, rest),
-            changes,
-        })
+        Ok(Self { finding: describe(&trusted, rest), changes })
     }
 }
 
@@ -73,10 +70,8 @@ fn describe(trusted: &BTreeMap<String, Vec<String>>, rest: usize) -> Option<Find
         1 => ". The policy of 1 more contract was not checked".to_owned(),
         rest => format!(". The policies of {rest} more contracts were not checked"),
     };
-    let text = format!(
-        "the service trusts whatever these verifiers report about clean rooms: {}{rest}",
-        each.join("; ")
-    );
+    let text =
+        format!("the service trusts whatever these verifiers report about clean rooms: {}{rest}", each.join("; "));
     (!trusted.is_empty()).then(|| Finding::new(Level::Note, "trusted verifiers", one_line(&text)))
 }
 
@@ -89,10 +84,7 @@ mod tests {
         let contracts = ["trial", "study"].map(str::to_owned).to_vec();
         let trusted = BTreeMap::from([("Intel Trust Authority".to_owned(), contracts)]);
         let text = describe(&trusted, 3).unwrap().text;
-        assert!(
-            text.contains("Intel Trust Authority for trial, study. The policies of 3 more"),
-            "{text}"
-        );
+        assert!(text.contains("Intel Trust Authority for trial, study. The policies of 3 more"), "{text}");
         assert_eq!(describe(&BTreeMap::new(), 3), None);
     }
 }

@@ -60,18 +60,14 @@ impl BackupDirectory {
         fs::create_dir_all(path).map_err(BackupError::file(path))?;
         let lock = path.join(LOCK_FILE);
         if !lock.exists() && has_files(path)? {
-            return Err(BackupError::NoBackup {
-                directory: path.to_owned(),
-            });
+            return Err(BackupError::NoBackup { directory: path.to_owned() });
         }
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(&lock);
         let file = file.map_err(BackupError::file(&lock))?;
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                return Err(BackupError::InUse {
-                    directory: path.to_owned(),
-                });
+                return Err(BackupError::InUse { directory: path.to_owned() });
             }
             // Network file systems often do not support locking.
             Err(TryLockError::Error(why)) if is_locking_unsupported(&why) => {
@@ -83,15 +79,8 @@ impl BackupDirectory {
             }
             Err(TryLockError::Error(why)) => return Err(BackupError::file(&lock)(why)),
         }
-        let directory = Self {
-            path: path.to_owned(),
-            _lock: file,
-        };
-        for part in [
-            directory.ledger(),
-            directory.snapshot_dir(),
-            directory.path.join("incoming"),
-        ] {
+        let directory = Self { path: path.to_owned(), _lock: file };
+        for part in [directory.ledger(), directory.snapshot_dir(), directory.path.join("incoming")] {
             fs::create_dir_all(&part).map_err(BackupError::file(&part))?;
         }
         Ok(directory)
@@ -116,11 +105,7 @@ impl BackupDirectory {
 
     /// Returns the final path of a complete chunk or snapshot.
     pub(super) fn final_path(&self, name: &str) -> PathBuf {
-        let folder = if SnapshotName::is_snapshot(name) {
-            self.snapshot_dir()
-        } else {
-            self.ledger()
-        };
+        let folder = if SnapshotName::is_snapshot(name) { self.snapshot_dir() } else { self.ledger() };
         folder.join(name)
     }
 
@@ -128,9 +113,8 @@ impl BackupDirectory {
     pub(super) fn chunks(&self) -> Result<Vec<ChunkName>, BackupError> {
         let names = files::names(&self.ledger()).map_err(BackupError::damaged("ledger"))?;
         let chunks = names.iter().filter_map(|name| name.parse::<ChunkName>().ok());
-        let mut complete: Vec<ChunkName> = chunks
-            .filter(|name| name.committed && !name.recovery && !name.ignored)
-            .collect();
+        let mut complete: Vec<ChunkName> =
+            chunks.filter(|name| name.committed && !name.recovery && !name.ignored).collect();
         complete.sort_unstable();
         Ok(complete)
     }
@@ -164,12 +148,7 @@ impl BackupDirectory {
     pub(super) fn verify_chunks(&self, mut complete: Continuation) -> Result<VerifiedPart, BackupError> {
         let chunks: BTreeMap<u64, ChunkName> = self.chunks()?.into_iter().map(|name| (name.start, name)).collect();
         let last_start = chunks.keys().last().copied().unwrap_or_default();
-        let damage = |name: ChunkName, why: String| {
-            Some(Damage {
-                file: name.to_string(),
-                fault: why,
-            })
-        };
+        let damage = |name: ChunkName, why: String| Some(Damage { file: name.to_string(), fault: why });
         let damaged = loop {
             let next = complete.next_seqno();
             let Some(name) = chunks.get(&next).copied() else {
@@ -181,11 +160,7 @@ impl BackupDirectory {
                 break damage(name, why.source.to_string());
             }
         };
-        let mut verified = VerifiedPart {
-            last: None,
-            complete,
-            damaged,
-        };
+        let mut verified = VerifiedPart { last: None, complete, damaged };
         if verified.damaged.is_none() {
             self.verify_open(&mut verified)?;
         }
@@ -202,10 +177,7 @@ impl BackupDirectory {
             Ok(chunk) => all.add(chunk).map_err(|why| why.source),
         };
         if let Err(why) = added {
-            verified.damaged = Some(Damage {
-                file: name.to_string(),
-                fault: why.to_string(),
-            });
+            verified.damaged = Some(Damage { file: name.to_string(), fault: why.to_string() });
         }
         verified.last = all.report().map_err(BackupError::damaged(name))?.verified;
         Ok(())
@@ -222,10 +194,7 @@ impl BackupDirectory {
             };
             let mut last = None;
             while let Ok(Some(entry)) = chunk.next_entry() {
-                last = ledger::entry::decode(&entry.bytes)
-                    .ok()
-                    .map(|entry| entry.tx_id)
-                    .or(last);
+                last = ledger::entry::decode(&entry.bytes).ok().map(|entry| entry.tx_id).or(last);
             }
             if last.is_some() {
                 return Ok(last);
@@ -246,11 +215,7 @@ impl BackupDirectory {
     /// Moves a downloaded replacement into place. The replacement must have the digest that was recorded for the
     /// damaged file.
     pub(super) fn replace(&self, name: &str) -> Result<(), BackupError> {
-        let folder = if SnapshotName::is_snapshot(name) {
-            self.snapshot_dir()
-        } else {
-            self.ledger()
-        };
+        let folder = if SnapshotName::is_snapshot(name) { self.snapshot_dir() } else { self.ledger() };
         rename(&self.incoming(name), &folder, name)
     }
 
@@ -258,9 +223,7 @@ impl BackupDirectory {
     pub(super) async fn digest(&self, name: ChunkName) -> Result<String, BackupError> {
         let path = self.ledger().join(name.to_string());
         blocking(move || {
-            let digest = File::open(&path)
-                .and_then(sha256_of)
-                .map_err(BackupError::file(&path))?;
+            let digest = File::open(&path).and_then(sha256_of).map_err(BackupError::file(&path))?;
             Ok(format!("sha-256=:{}:", BASE64_STANDARD.encode(digest)))
         })
         .await
@@ -279,10 +242,7 @@ impl BackupDirectory {
     pub(super) fn refuse(&self, file: &str, why: impl ToString) -> BackupError {
         let kept = self.incoming(&format!("{file}.refused"));
         match fs::rename(self.incoming(file), &kept) {
-            Ok(()) => BackupError::Refused {
-                kept,
-                why: why.to_string(),
-            },
+            Ok(()) => BackupError::Refused { kept, why: why.to_string() },
             Err(failed) => BackupError::file(kept)(failed),
         }
     }
@@ -349,26 +309,17 @@ impl BackupDirectory {
 
     /// Moves a verified snapshot to its final name.
     pub(super) fn install_snapshot(&self, name: SnapshotName) -> Result<(), BackupError> {
-        rename(
-            &self.incoming(&name.to_string()),
-            &self.snapshot_dir(),
-            &name.to_string(),
-        )
+        rename(&self.incoming(&name.to_string()), &self.snapshot_dir(), &name.to_string())
     }
 }
 
 fn read_error(file: impl ToString, source: std::io::Error) -> LedgerError {
-    LedgerError::Io {
-        file: file.to_string(),
-        source,
-    }
+    LedgerError::Io { file: file.to_string(), source }
 }
 
 fn has_files(path: &Path) -> Result<bool, BackupError> {
     let entries = fs::read_dir(path).map_err(BackupError::file(path))?;
-    Ok(entries
-        .flatten()
-        .any(|entry| !is_system_file(&entry.file_name().to_string_lossy())))
+    Ok(entries.flatten().any(|entry| !is_system_file(&entry.file_name().to_string_lossy())))
 }
 
 /// Returns whether a file with this name was created by an operating system or storage device rather than by a user.
@@ -431,10 +382,7 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let node = base.path().join("node");
         fs::create_dir_all(node.join("ledger")).unwrap();
-        assert!(matches!(
-            BackupDirectory::open(&node),
-            Err(BackupError::NoBackup { .. })
-        ));
+        assert!(matches!(BackupDirectory::open(&node), Err(BackupError::NoBackup { .. })));
         let copy = base.path().join("deep/copy");
         let first = BackupDirectory::open(&copy).unwrap();
         assert!(matches!(BackupDirectory::open(&copy), Err(BackupError::InUse { .. })));
@@ -446,24 +394,14 @@ mod tests {
 
     #[test]
     fn backup_can_start_in_directory_with_only_system_files() {
-        for name in [
-            "lost+found",
-            ".DS_Store",
-            "@eaDir",
-            "#recycle",
-            "$RECYCLE.BIN",
-            "Thumbs.db",
-        ] {
+        for name in ["lost+found", ".DS_Store", "@eaDir", "#recycle", "$RECYCLE.BIN", "Thumbs.db"] {
             let base = tempfile::tempdir().unwrap();
             fs::write(base.path().join(name), "").unwrap();
             BackupDirectory::open(base.path()).unwrap_or_else(|why| panic!("{name}: {why}"));
         }
         let base = tempfile::tempdir().unwrap();
         fs::write(base.path().join("node.json"), "").unwrap();
-        assert!(matches!(
-            BackupDirectory::open(base.path()),
-            Err(BackupError::NoBackup { .. })
-        ));
+        assert!(matches!(BackupDirectory::open(base.path()), Err(BackupError::NoBackup { .. })));
     }
 
     #[test]
@@ -472,13 +410,7 @@ mod tests {
         let directory = BackupDirectory::open(base.path()).unwrap();
         fs::write(directory.final_path("ledger_5-9.committed"), "").unwrap();
         let verified = directory.verify_chunks(Continuation::default()).unwrap();
-        assert_eq!(
-            verified.damaged,
-            Some(Damage {
-                file: "ledger_1".into(),
-                fault: "the file is missing".into()
-            })
-        );
+        assert_eq!(verified.damaged, Some(Damage { file: "ledger_1".into(), fault: "the file is missing".into() }));
     }
 
     #[test]
@@ -493,17 +425,11 @@ mod tests {
         directory.install_chunk("x", name).unwrap();
         for other in ["11111111one", "11111111two, two, two"] {
             write(other);
-            assert!(
-                matches!(directory.install_chunk("x", name), Err(BackupError::Changed { .. })),
-                "{other}"
-            );
+            assert!(matches!(directory.install_chunk("x", name), Err(BackupError::Changed { .. })), "{other}");
         }
         write("22222222one, two, three");
         directory.install_chunk("x", ChunkName::committed(1, 3)).unwrap();
-        let left: Vec<_> = fs::read_dir(directory.ledger())
-            .unwrap()
-            .map(|file| file.unwrap().file_name())
-            .collect();
+        let left: Vec<_> = fs::read_dir(directory.ledger()).unwrap().map(|file| file.unwrap().file_name()).collect();
         assert_eq!(left, ["ledger_1-3.committed"]);
     }
 }

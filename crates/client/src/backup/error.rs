@@ -108,9 +108,6 @@ impl BackupError {
 
     pub(super) fn damaged<E: Display>(file: impl Display) -> impl FnOnce(E) -> Self {
         let file = file.to_string();
-        move |why| Self::Damaged {
-            file,
-            why: why.to_string(),
-        }
+        move |why| Self::Damaged { file, why: why.to_string() }
     }
 }

@@ -48,12 +48,7 @@ pub(super) async fn fetch(
         return Err(ClientError::malformed("the file size", format!("{total} bytes")).into());
     }
     let failed = || BackupError::file(to);
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .open(to)
-        .map_err(failed())?;
+    let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(to).map_err(failed())?;
     let mut done = file.seek(SeekFrom::End(0)).map_err(failed())?;
     if done > total {
         file.set_len(0).map_err(failed())?;
@@ -70,11 +65,7 @@ pub(super) async fn fetch(
                 let piece = piece.unwrap_or_default();
                 file.write_all(piece).map_err(failed())?;
                 done += piece.len() as u64;
-                progress(Progress {
-                    file: name.to_owned(),
-                    done,
-                    total,
-                });
+                progress(Progress { file: name.to_owned(), done, total });
             }
             Ok::<(), BackupError>(())
         }
@@ -87,17 +78,14 @@ pub(super) async fn fetch(
             }
             Ok(()) => {
                 return Err(
-                    ClientError::malformed("a ledger file", "the file is shorter than its reported size").into(),
+                    ClientError::malformed("a ledger file", "the file is shorter than its reported size").into()
                 );
             }
             Err(why) => return Err(why),
         }
     }
     file.sync_all().map_err(failed())?;
-    Ok(CompletedDownload {
-        length: total,
-        is_resumed,
-    })
+    Ok(CompletedDownload { length: total, is_resumed })
 }
 
 // Selecting the node to back up from.
@@ -143,11 +131,7 @@ async fn probe_node(connection: Connection) -> Result<CandidateNode> {
     // Read the node's last commit only after it has reached the primary. By then, the node has every transaction that
     // was committed before the primary responded.
     let last = service.commit().await?;
-    Ok(CandidateNode {
-        url: service.connection().url().to_owned(),
-        is_confirmed,
-        last,
-    })
+    Ok(CandidateNode { url: service.connection().url().to_owned(), is_confirmed, last })
 }
 
 // Replacing lost or damaged backup files.
@@ -213,11 +197,7 @@ impl Backup {
         file: &str,
         progress: &mut (dyn FnMut(Progress) + Send),
     ) -> Result<bool, BackupError> {
-        let folder = if SnapshotName::is_snapshot(file) {
-            "snapshot"
-        } else {
-            "ledger-chunk"
-        };
+        let folder = if SnapshotName::is_snapshot(file) { "snapshot" } else { "ledger-chunk" };
         let path = format!("/node/{folder}/{file}");
         let incoming = self.directory.incoming(file);
         loop {
@@ -253,22 +233,14 @@ impl Backup {
             self.directory.set_aside(&damage.file)?;
             return Ok((self.complete.clone(), damage));
         }
-        let found = connection
-            .file_name(&format!("/node/ledger-chunk?since={next}"))
-            .await?;
+        let found = connection.file_name(&format!("/node/ledger-chunk?since={next}")).await?;
         let Some(NextChunk::Complete(name)) = found.map(|file| parse_next_chunk(&file, next)).transpose()? else {
             return Err(BackupError::damaged(damage.file)(damage.fault));
         };
         let (verified, ..) = self.fetch_complete(connection, name, &self.complete, progress).await?;
         self.directory.set_aside(&damage.file)?;
         self.directory.install_chunk(&name.to_string(), name)?;
-        Ok((
-            verified,
-            Damage {
-                file: name.to_string(),
-                ..damage
-            },
-        ))
+        Ok((verified, Damage { file: name.to_string(), ..damage }))
     }
 
     /// Verifies the chunks that follow the verification state `complete`.
@@ -287,16 +259,9 @@ impl Backup {
                 continue;
             }
             let services = self.snapshot_signers(connection, name)?;
-            if let Err(why) = self
-                .directory
-                .verify_snapshot(name, self.directory.final_path(&file), services)
-                .await
-            {
+            if let Err(why) = self.directory.verify_snapshot(name, self.directory.final_path(&file), services).await {
                 self.directory.set_aside(&file)?;
-                update.restored.push(Damage {
-                    file,
-                    fault: why.to_string(),
-                });
+                update.restored.push(Damage { file, fault: why.to_string() });
             }
         }
         Ok(())

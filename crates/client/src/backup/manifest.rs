@@ -58,15 +58,8 @@ impl RecordedEnd {
     /// Fails if the manifest exists but cannot be read.
     pub fn read(directory: &Path) -> Result<Option<Self>, BackupError> {
         let manifest = Manifest::read(directory)?;
-        let root = manifest
-            .root
-            .as_ref()
-            .and_then(|root| hex::decode(root).ok()?.try_into().ok());
-        Ok(manifest.verified().map(|last| Self {
-            last,
-            root,
-            complete_at: manifest.complete_at,
-        }))
+        let root = manifest.root.as_ref().and_then(|root| hex::decode(root).ok()?.try_into().ok());
+        Ok(manifest.verified().map(|last| Self { last, root, complete_at: manifest.complete_at }))
     }
 
     /// Returns whether a ledger that ends at `last` with Merkle root `root` has lost or changed recorded transactions.
@@ -201,12 +194,7 @@ impl Manifest {
         let metadata = fs::metadata(path)?;
         let bytes = metadata.len();
         let modified = modified_nanos(&metadata);
-        Ok(FileRecord {
-            bytes,
-            sha256: digest(path)?,
-            modified,
-            read_by: self.checks,
-        })
+        Ok(FileRecord { bytes, sha256: digest(path)?, modified, read_by: self.checks })
     }
 
     /// Returns whether the manifest lists a snapshot and all the chunks up to it.
@@ -222,17 +210,10 @@ impl Manifest {
     ) -> Result<Vec<Damage>, BackupError> {
         self.checks += 1;
         let total: u64 = self.files.values().map(|record| record.bytes).sum();
-        let mut left = if reading == RereadScope::All {
-            total
-        } else {
-            MIN_REREAD_BYTES.max(total / REREAD_DIVISOR)
-        };
+        let mut left = if reading == RereadScope::All { total } else { MIN_REREAD_BYTES.max(total / REREAD_DIVISOR) };
         let mut records: Vec<(&String, &mut FileRecord)> = self.files.iter_mut().collect();
         records.sort_by_key(|(_, record)| record.read_by);
-        let newest = records
-            .iter()
-            .filter_map(|(name, _)| name.parse::<SnapshotName>().ok())
-            .max();
+        let newest = records.iter().filter_map(|(name, _)| name.parse::<SnapshotName>().ok()).max();
         let mut damaged = Vec::new();
         let mut deleted = Vec::new();
         for (name, record) in records {
@@ -247,10 +228,7 @@ impl Manifest {
                 }
                 Ok(Comparison::Differs(fault)) => Some(fault),
                 Err(why) if why.kind() == ErrorKind::NotFound => {
-                    if name
-                        .parse::<SnapshotName>()
-                        .is_ok_and(|snapshot| Some(snapshot) < newest)
-                    {
+                    if name.parse::<SnapshotName>().is_ok_and(|snapshot| Some(snapshot) < newest) {
                         // A missing snapshot is not damage if the backup has a newer one, because the user may delete
                         // old snapshots.
                         deleted.push(name.clone());
@@ -261,10 +239,7 @@ impl Manifest {
                 Err(why) if why.kind() == ErrorKind::PermissionDenied => return Err(BackupError::file(path)(why)),
                 Err(why) => Some(format!("the file cannot be read: {why}")),
             };
-            damaged.extend(fault.map(|fault| Damage {
-                file: name.clone(),
-                fault,
-            }));
+            damaged.extend(fault.map(|fault| Damage { file: name.clone(), fault }));
         }
         self.files.retain(|name, _| !deleted.contains(name));
         Ok(damaged)
@@ -290,10 +265,7 @@ impl FileRecord {
         let is_same = match metadata.len() {
             0 if self.bytes > 0 => return Ok(Comparison::Differs("the file is empty".into())),
             bytes if bytes != self.bytes => {
-                return Ok(Comparison::Differs(format!(
-                    "the file is {bytes} bytes long, expected {}",
-                    self.bytes
-                )));
+                return Ok(Comparison::Differs(format!("the file is {bytes} bytes long, expected {}", self.bytes)));
             }
             _ => modified == self.modified,
         };
@@ -302,23 +274,14 @@ impl FileRecord {
         }
         let is_whole = digest(path)? == self.sha256;
         let changed = || Comparison::Differs("the file has changed since it was verified".into());
-        Ok(if is_whole {
-            Comparison::Read(modified)
-        } else {
-            changed()
-        })
+        Ok(if is_whole { Comparison::Read(modified) } else { changed() })
     }
 }
 
 /// Returns whether a file belongs in the manifest, that is, whether it is a complete chunk or a snapshot.
 fn belongs_in_manifest(name: &str) -> bool {
-    let chunk = name
-        .parse::<ChunkName>()
-        .is_ok_and(|chunk| chunk.committed && !chunk.recovery && !chunk.ignored);
-    chunk
-        || name
-            .parse::<SnapshotName>()
-            .is_ok_and(|snapshot| snapshot.to_string() == name)
+    let chunk = name.parse::<ChunkName>().is_ok_and(|chunk| chunk.committed && !chunk.recovery && !chunk.ignored);
+    chunk || name.parse::<SnapshotName>().is_ok_and(|snapshot| snapshot.to_string() == name)
 }
 
 fn digest(path: &Path) -> std::io::Result<String> {
@@ -327,13 +290,8 @@ fn digest(path: &Path) -> std::io::Result<String> {
 
 /// Returns the modification time in nanoseconds since the Unix epoch, or 0 if it is unknown.
 fn modified_nanos(metadata: &Metadata) -> u64 {
-    let since = metadata
-        .modified()
-        .ok()
-        .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    since
-        .and_then(|since| u64::try_from(since.as_nanos()).ok())
-        .unwrap_or_default()
+    let since = metadata.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    since.and_then(|since| u64::try_from(since.as_nanos()).ok()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -362,10 +320,7 @@ mod tests {
         for (content, fault) in [
             (Some(""), "the file is empty"),
             (Some("ledger"), "the file is 6 bytes long, expected 20"),
-            (
-                Some("ledger_1-4.committeD"),
-                "the file has changed since it was verified",
-            ),
+            (Some("ledger_1-4.committeD"), "the file has changed since it was verified"),
             (None, "the file is missing"),
         ] {
             match content {
@@ -373,13 +328,7 @@ mod tests {
                 None => fs::remove_file(&path).unwrap(),
             }
             let damaged = manifest.check(&directory, RereadScope::Share).unwrap();
-            assert_eq!(
-                damaged,
-                [Damage {
-                    file: FIRST.into(),
-                    fault: fault.into()
-                }]
-            );
+            assert_eq!(damaged, [Damage { file: FIRST.into(), fault: fault.into() }]);
         }
     }
 
@@ -388,21 +337,11 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let (directory, mut manifest) = sample_backup(base.path());
         let [old, new] = ["snapshot_4_5.committed", "snapshot_9_10.committed"];
-        [old, new]
-            .iter()
-            .for_each(|name| fs::write(directory.final_path(name), "").unwrap());
+        [old, new].iter().for_each(|name| fs::write(directory.final_path(name), "").unwrap());
         manifest.record_new(&directory).unwrap();
-        [old, new]
-            .iter()
-            .for_each(|name| fs::remove_file(directory.final_path(name)).unwrap());
+        [old, new].iter().for_each(|name| fs::remove_file(directory.final_path(name)).unwrap());
         let damaged = manifest.check(&directory, RereadScope::Share).unwrap();
-        assert_eq!(
-            damaged,
-            [Damage {
-                file: new.into(),
-                fault: "the file is missing".into()
-            }]
-        );
+        assert_eq!(damaged, [Damage { file: new.into(), fault: "the file is missing".into() }]);
         assert!(!manifest.contains(old) && manifest.contains(FIRST));
     }
 
@@ -413,12 +352,7 @@ mod tests {
         let last_read = |manifest: &Manifest| [FIRST, SECOND].map(|name| manifest.files[name].read_by);
         // Use sparse files, each as large as the amount that one check re-reads.
         for name in [FIRST, SECOND] {
-            File::options()
-                .write(true)
-                .open(directory.final_path(name))
-                .unwrap()
-                .set_len(MIN_REREAD_BYTES)
-                .unwrap();
+            File::options().write(true).open(directory.final_path(name)).unwrap().set_len(MIN_REREAD_BYTES).unwrap();
             manifest.forget(name);
         }
         manifest.record_new(&directory).unwrap();
@@ -440,11 +374,7 @@ mod tests {
         assert_eq!((&read, read.verified()), (&manifest, Some(TxId::new(2, 9))));
         assert_eq!([0, 4, 9, 10].map(|seqno| read.covers(seqno)), [true, true, true, false]);
         assert!(read.matches(FIRST, &directory.final_path(FIRST)).unwrap());
-        for text in [
-            "",
-            "{",
-            r#"{"files": {"../x": {"bytes": 1, "sha256": "", "modified": 0, "readBy": 0}}}"#,
-        ] {
+        for text in ["", "{", r#"{"files": {"../x": {"bytes": 1, "sha256": "", "modified": 0, "readBy": 0}}}"#] {
             fs::write(base.path().join(MANIFEST_FILE), text).unwrap();
             assert_eq!(Manifest::read(base.path()).unwrap(), Manifest::default(), "{text}");
         }

@@ -29,9 +29,7 @@ impl Connection {
         let (response, endpoint) = self.request_file(Method::GET, path, &[]).await?;
         if response.status().is_redirection() {
             let location = text_of(response.headers(), "location").and_then(|location| location.rsplit_once('/'));
-            let name = location
-                .map(|(_, name)| name.to_owned())
-                .filter(|name| !name.is_empty());
+            let name = location.map(|(_, name)| name.to_owned()).filter(|name| !name.is_empty());
             return name
                 .map(Some)
                 .ok_or_else(|| ClientError::malformed("the file redirect", "the redirect has no target"));
@@ -39,11 +37,7 @@ impl Connection {
         let refusal = endpoint.read_response(response, path).await?.refusal();
         // Only `FileMissing` means that the file does not exist. Any other 404 response comes from a node that does not
         // serve files, and is an error.
-        if refusal.cause() == Some(RefusalCause::FileMissing) {
-            Ok(None)
-        } else {
-            Err(refusal)
-        }
+        if refusal.cause() == Some(RefusalCause::FileMissing) { Ok(None) } else { Err(refusal) }
     }
 
     /// Returns a file's size and, if `with_digest` is set, its digest.
@@ -58,10 +52,7 @@ impl Connection {
         let length = text_of(response.headers(), header::CONTENT_LENGTH.as_str()).and_then(|text| text.parse().ok());
         let length =
             length.ok_or_else(|| ClientError::malformed("the file size", "the response does not include it"))?;
-        Ok(FileInfo {
-            length,
-            digest: text_of(response.headers(), "repr-digest").map(str::to_owned),
-        })
+        Ok(FileInfo { length, digest: text_of(response.headers(), "repr-digest").map(str::to_owned) })
     }
 
     /// Starts downloading a file from byte offset `from`.
@@ -72,10 +63,7 @@ impl Connection {
         match response.status().as_u16() {
             206 => Ok(ResponseStream { response, url }),
             200 if from == 0 => Ok(ResponseStream { response, url }),
-            200..400 => Err(ClientError::malformed(
-                "part of a file",
-                "the service sent the wrong byte range",
-            )),
+            200..400 => Err(ClientError::malformed("part of a file", "the service sent the wrong byte range")),
             _ => Err(endpoint.read_response(response, path).await?.refusal()),
         }
     }
@@ -96,10 +84,7 @@ impl ResponseStream {
     /// Like [`Self::next`], but fails if no data arrives within `READ_TIMEOUT`.
     pub(crate) async fn next_with_timeout(&mut self) -> Result<Option<bytes::Bytes>> {
         let why = || format!("no data received for {} seconds", READ_TIMEOUT.as_secs());
-        let late = |_| ClientError::Unreachable {
-            url: self.url.clone(),
-            why: why(),
-        };
+        let late = |_| ClientError::Unreachable { url: self.url.clone(), why: why() };
         let late = timeout(READ_TIMEOUT, self.response.chunk()).await.map_err(late)?;
         late.map_err(|error| crate::tls::to_client_error(&self.url, &error))
     }

@@ -109,10 +109,7 @@ impl Connection {
             };
             if Instant::now() >= deadline {
                 let why = format!("the request was redirected to {url}, which did not respond");
-                return Err(ClientError::Unreachable {
-                    url: endpoint.url().to_owned(),
-                    why,
-                });
+                return Err(ClientError::Unreachable { url: endpoint.url().to_owned(), why });
             }
             if !std::mem::take(&mut is_first) {
                 sleep(REDIRECT_PAUSE).await;
@@ -150,11 +147,7 @@ impl Connection {
             request.timeout = timeout.or(can_fail_over.then_some(FAILOVER_TIMEOUT));
             // An endpoint that was skipped for connecting too slowly is retried only as a last resort.
             let is_last_resort = overtaken.contains(&index);
-            let others = turns
-                .iter()
-                .copied()
-                .filter(|other| !is_last_resort && !overtaken.contains(other))
-                .collect();
+            let others = turns.iter().copied().filter(|other| !is_last_resort && !overtaken.contains(other)).collect();
             let failure = match self.attempt(endpoint, others, request, repeat).await {
                 AttemptOutcome::Done(Ok(response)) => {
                     request.timeout = timeout;
@@ -177,10 +170,7 @@ impl Connection {
                     turns.push_front(other);
                     let url = endpoint.url().to_owned();
                     let why = "this node is not responding, although other nodes are".into();
-                    SendFailure {
-                        error: ClientError::Unreachable { url, why },
-                        was_sent: true,
-                    }
+                    SendFailure { error: ClientError::Unreachable { url, why }, was_sent: true }
                 }
                 AttemptOutcome::Done(Err(failure)) => failure,
             };
@@ -330,12 +320,7 @@ pub(crate) struct LagBackoff {
 impl LagBackoff {
     /// Starts a wait that lasts at most `max`.
     pub(crate) fn new(max: Duration) -> Self {
-        Self {
-            since: Instant::now(),
-            max,
-            pause: MIN_PAUSE,
-            attempts: 0,
-        }
+        Self { since: Instant::now(), max, pause: MIN_PAUSE, attempts: 0 }
     }
 
     /// Switches to the next node after the current node rejected a request because it is lagging. There is no need to

@@ -69,9 +69,8 @@ impl LearnedEndpoints {
             let endpoint = match place.get() {
                 Some(known) => known,
                 None => {
-                    let created = create()
-                        .inspect_err(|why| tracing::debug!(url, %why, "ignoring an unusable address"))
-                        .ok()?;
+                    let created =
+                        create().inspect_err(|why| tracing::debug!(url, %why, "ignoring an unusable address")).ok()?;
                     // A concurrent request may have filled this slot with a different URL, so the endpoint's URL is
                     // compared below.
                     place.get_or_init(|| created)
@@ -140,16 +139,11 @@ impl Connection {
         let present = self.published.lock().present.clone();
         let further = present.iter().filter(|url| !is_given(url));
         let learned = further.filter_map(|url| self.learned.get_or_insert(url, || self.failover_endpoint(url)));
-        given
-            .clone()
-            .chain(learned.map(|position| FIRST_LEARNED + position))
-            .collect()
+        given.clone().chain(learned.map(|position| FIRST_LEARNED + position)).collect()
     }
 
     pub(super) fn index_of(&self, url: &str) -> Option<usize> {
-        self.indices()
-            .into_iter()
-            .find(|index| self.endpoint(*index).url() == url)
+        self.indices().into_iter().find(|index| self.endpoint(*index).url() == url)
     }
 
     pub(super) fn endpoint(&self, index: usize) -> &Arc<Endpoint> {
@@ -214,10 +208,7 @@ mod tests {
 
     fn connection() -> Connection {
         let key = crypto::SigningKey::generate(crypto::Curve::P384).unwrap();
-        let validity = crypto::issue::Validity {
-            from: 1_700_000_000,
-            days: 1,
-        };
+        let validity = crypto::issue::Validity { from: 1_700_000_000, days: 1 };
         let service = crypto::issue::service_certificate(&key, "CN=s", validity).unwrap();
         Connection::new("a:1", service, None).unwrap()
     }
@@ -232,17 +223,10 @@ mod tests {
         let connection = connection().also_at(["b:1", "c:1"]).unwrap();
         connection.record_responder(2);
         connection.use_next_node();
-        assert_eq!(
-            (connection.url(), connection.preferred()),
-            ("https://a:1", Some("https://c:1"))
-        );
+        assert_eq!((connection.url(), connection.preferred()), ("https://a:1", Some("https://c:1")));
         connection.endpoint(1).record_outcome(false);
         connection.use_next_node();
-        assert_eq!(
-            connection.url(),
-            "https://c:1",
-            "an address that has just failed is skipped"
-        );
+        assert_eq!(connection.url(), "https://c:1", "an address that has just failed is skipped");
     }
 
     #[test]

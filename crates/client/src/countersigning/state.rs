@@ -196,10 +196,7 @@ impl State {
     /// Returns the withdrawals under their lineages' first contracts, which every copy knows.
     pub(super) fn withdrawn_items(&self) -> Vec<WithdrawnItem> {
         let item = |withdrawal: &AccessWithdrawal| WithdrawnItem {
-            contract_id: self
-                .first_contract(&withdrawal.contract)
-                .unwrap_or(&withdrawal.contract)
-                .clone(),
+            contract_id: self.first_contract(&withdrawal.contract).unwrap_or(&withdrawal.contract).clone(),
             item: withdrawal.item.clone(),
         };
         let in_force = self.withdrawals.iter().filter(|kept| kept.decisions > kept.undone);
@@ -272,10 +269,7 @@ impl StateFile {
     pub(super) fn add_lineage(&self, first: &str, contracts: &[String]) -> Result<PublicKey> {
         self.update(|state| {
             if state.lineages.is_empty() && !self.key_path().exists() {
-                files::replace(
-                    &self.key_path(),
-                    SigningKey::generate(Curve::P384)?.to_pem()?.as_bytes(),
-                )?;
+                files::replace(&self.key_path(), SigningKey::generate(Curve::P384)?.to_pem()?.as_bytes())?;
             }
             let key = self.key()?.public().clone();
             let lineage = state.lineages.entry(first.to_owned()).or_default();
@@ -285,11 +279,7 @@ impl StateFile {
     }
 
     pub(super) fn forget_unused(&self, first: &str) -> Result<()> {
-        self.update(|state| {
-            state
-                .lineages
-                .retain(|id, lineage| id != first || lineage.position.is_some())
-        })
+        self.update(|state| state.lineages.retain(|id, lineage| id != first || lineage.position.is_some()))
     }
 
     /// Follows the copies if the owner `accepts` and was shown their losses. Otherwise, records the losses as shown.
@@ -368,9 +358,7 @@ impl StateFile {
     }
 
     fn key(&self) -> Result<SigningKey> {
-        Ok(SigningKey::from_pem(&Zeroizing::new(files::read_text(
-            &self.key_path(),
-        )?))?)
+        Ok(SigningKey::from_pem(&Zeroizing::new(files::read_text(&self.key_path())?))?)
     }
 
     fn key_path(&self) -> PathBuf {

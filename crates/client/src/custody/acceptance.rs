@@ -26,19 +26,13 @@ impl Acceptance {
     /// Accepts whatever is currently found under these risks.
     #[must_use]
     pub fn from_risks(risks: &[Risk]) -> Self {
-        Self {
-            risks: risks.iter().copied().collect(),
-            ..Self::default()
-        }
+        Self { risks: risks.iter().copied().collect(), ..Self::default() }
     }
 
     /// Accepts only these [causes](RiskFinding::causes), for example those that a form has displayed.
     #[must_use]
     pub fn from_causes(causes: impl IntoIterator<Item = String>) -> Self {
-        Self {
-            causes: causes.into_iter().collect(),
-            ..Self::default()
-        }
+        Self { causes: causes.into_iter().collect(), ..Self::default() }
     }
 
     /// Returns whether this acceptance, together with the `earlier` accepted causes, covers a finding.
@@ -126,11 +120,7 @@ impl Service {
             Some(request) => AcceptedRisks::from_request(request, self.connection().identity()?.key().public()),
             None => None,
         };
-        let mut all = AcceptedRisks {
-            service_key,
-            custody: survey.custody.chain.head(),
-            ..AcceptedRisks::default()
-        };
+        let mut all = AcceptedRisks { service_key, custody: survey.custody.chain.head(), ..AcceptedRisks::default() };
         let sources = signed.into_iter().chain(survey.state.accepted.clone());
         for accepted in sources.filter(|accepted| accepted.applies_to(&keys, &survey.custody.chain)) {
             all.risks.extend(accepted.risks);
@@ -159,10 +149,7 @@ impl Service {
         findings.retain(|finding| acceptance.covers(finding, &accepted.causes));
         for finding in findings {
             let is_new = finding.causes.iter().any(|cause| !accepted.causes.contains(cause));
-            let named = acceptance
-                .risks
-                .iter()
-                .find(|risk| finding.concern.is_covered_by(**risk));
+            let named = acceptance.risks.iter().find(|risk| finding.concern.is_covered_by(**risk));
             let risk = named.copied().or(finding.risk).filter(|_| is_new);
             accepted.risks.extend(risk.map(|risk| risk.name().to_owned()));
             accepted.causes.extend(finding.causes);
@@ -263,10 +250,7 @@ mod tests {
         let chain = CustodyChain::default();
         assert!(accepted.applies_to(&["service".into()], &chain));
         assert!(!accepted.applies_to(&["other".into()], &chain));
-        let elsewhere = AcceptedRisks {
-            custody: CustodyHead::default().extended(&[1; 32]),
-            ..accepted
-        };
+        let elsewhere = AcceptedRisks { custody: CustodyHead::default().extended(&[1; 32]), ..accepted };
         assert!(!elsewhere.applies_to(&["service".into()], &chain));
     }
 }

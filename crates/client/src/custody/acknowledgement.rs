@@ -33,19 +33,13 @@ impl Acknowledge {
     /// Requires that every recovery quorum includes this member, now and after later activations.
     #[must_use]
     pub fn require_all_shares(self, requires_all_shares: bool) -> Self {
-        Self {
-            requires_all_shares,
-            ..self
-        }
+        Self { requires_all_shares, ..self }
     }
 
     /// Compares the registered recovery key with this key, instead of the [profile's](crate::Profile::recovery_key_file).
     #[must_use]
     pub fn recovery_key(self, key: RecoveryKey) -> Self {
-        Self {
-            recovery_key: Some(key),
-            ..self
-        }
+        Self { recovery_key: Some(key), ..self }
     }
 }
 
@@ -200,11 +194,7 @@ impl Service {
                 warnings,
                 needs_spare_key: is_strict && keys?.iter().flatten().any(lacks_spare),
             };
-            Ok(PreparedAcknowledgement {
-                fields,
-                accepted: Some(accepted),
-                outcome,
-            })
+            Ok(PreparedAcknowledgement { fields, accepted: Some(accepted), outcome })
         })
     }
 
@@ -224,10 +214,7 @@ impl Service {
                 state.accepted = Some(accepted);
             })?;
         }
-        Ok(Acknowledged {
-            state_digest: state_digest.to_owned(),
-            ..prepared.outcome
-        })
+        Ok(Acknowledged { state_digest: state_digest.to_owned(), ..prepared.outcome })
     }
 }
 
@@ -243,10 +230,7 @@ fn not_verified() -> RiskFinding {
 
 fn check_verification(verification: Verification, is_verified: bool, acceptance: &Acceptance) -> Option<RiskFinding> {
     let unproven = |concern| {
-        let finding = RiskFinding::new(
-            concern,
-            "the last verification could not prove which software is running",
-        );
+        let finding = RiskFinding::new(concern, "the last verification could not prove which software is running");
         Some(finding).filter(|finding| !acceptance.covers(finding, &std::collections::BTreeSet::new()))
     };
     match verification {

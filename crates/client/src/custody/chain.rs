@@ -29,10 +29,7 @@ pub struct Custody {
 impl Custody {
     /// Returns whether the member receives a recovery share under a key that it has not confirmed as its own.
     pub(crate) fn lacks_key_confirmation(&self, member: &Member) -> bool {
-        let confirmed = self
-            .confirmations
-            .get(&member.id)
-            .and_then(|confirmation| confirmation.recovery_key.as_ref());
+        let confirmed = self.confirmations.get(&member.id).and_then(|confirmation| confirmation.recovery_key.as_ref());
         registered_key(member).is_some_and(|key| confirmed != Some(&key))
     }
 
@@ -52,11 +49,7 @@ impl Profiles {
                 break;
             }
         }
-        if chain.head() == *head {
-            chain
-        } else {
-            CustodyChain::default()
-        }
+        if chain.head() == *head { chain } else { CustodyChain::default() }
     }
 
     /// Returns the chain that a profile last verified, as far as it is cached.
@@ -125,10 +118,7 @@ impl Service {
 
     /// Appends the service's further entries to `chain` and `fetched`. Also returns the head that the service reports.
     async fn extend_chain(&self, chain: CustodyChain, fetched: &mut Vec<PageEntry>) -> Result<(Custody, CustodyHead)> {
-        let mut custody = Custody {
-            chain,
-            ..Custody::default()
-        };
+        let mut custody = Custody { chain, ..Custody::default() };
         for _ in 0..MAX_PAGES {
             let path = format!("/node/custody?from={}", custody.chain.head().length);
             let page: CustodyPage = match self.connection().get(&path).await {
@@ -147,9 +137,6 @@ impl Service {
                 return Ok((custody, page.head));
             }
         }
-        Err(ClientError::malformed(
-            WHAT,
-            format!("it has more than {MAX_PAGES} pages"),
-        ))
+        Err(ClientError::malformed(WHAT, format!("it has more than {MAX_PAGES} pages")))
     }
 }

@@ -127,12 +127,8 @@ impl Consortium {
         is_strict: bool,
     ) -> Self {
         let seat = |member: &Member| Seat::new(member, confirmations.get(&member.id).cloned().unwrap_or_default());
-        let mut consortium = Self {
-            seats: members.iter().map(seat).collect(),
-            threshold,
-            threshold_follows,
-            is_strict,
-        };
+        let mut consortium =
+            Self { seats: members.iter().map(seat).collect(), threshold, threshold_follows, is_strict };
         // A service that has not opened yet raises its threshold when it opens.
         consortium.follow_majority();
         consortium
@@ -202,10 +198,7 @@ impl Consortium {
         let decryptor = |seat: &Seat| {
             let is_doubtful = |holder: &Holder| self.is_doubtful(holder);
             self.means(seat, depositor, recorded, is_doubtful)
-                .map(|means| SoleDecryptor {
-                    member: seat.id.clone(),
-                    means,
-                })
+                .map(|means| SoleDecryptor { member: seat.id.clone(), means })
         };
         others.filter_map(decryptor).collect()
     }
@@ -253,9 +246,7 @@ impl Consortium {
         for operator in (self.seats.iter()).filter(|seat| has_remover && seat.is_operator && !holds(seat)) {
             later.remove(operator);
         }
-        let mut invited: Vec<&Seat> = (self.seats.iter())
-            .filter(|seat| !seat.is_active && holds(seat))
-            .collect();
+        let mut invited: Vec<&Seat> = (self.seats.iter()).filter(|seat| !seat.is_active && holds(seat)).collect();
         invited.sort_by_key(|seat| seat.share.as_ref().is_some_and(|share| !share.owner));
         later.epoch().is_quorum(&is_held)
             || invited.iter().any(|seat| {

@@ -45,10 +45,7 @@ pub(super) fn downgrades<'a>(history: impl IntoIterator<Item = &'a str>) -> Vec<
 }
 
 fn release_number(digest: &str) -> Option<usize> {
-    RELEASED
-        .into_iter()
-        .chain([CURRENT.as_str()])
-        .position(|released| released == digest)
+    RELEASED.into_iter().chain([CURRENT.as_str()]).position(|released| released == digest)
 }
 
 /// Returns the hex-encoded SHA-256 digest of a text.

@@ -69,12 +69,7 @@ impl Service {
             return Ok(None);
         };
         let (contract, has_voted_for_policy) = tokio::join!(self.contract(id), self.has_voted_for_policy(id));
-        Ok(Some(ContractFacts {
-            is_countersigned: self.countersigns(id)?,
-            policy,
-            contract,
-            has_voted_for_policy,
-        }))
+        Ok(Some(ContractFacts { is_countersigned: self.countersigns(id)?, policy, contract, has_voted_for_policy }))
     }
 
     /// Returns whether the caller has voted for every proposal that has shaped a contract's policy. Call this after
@@ -90,22 +85,13 @@ impl Service {
         };
         let unvoted: Vec<&Proposal> = proposals.iter().filter(is_unvoted).collect();
         let decisions = self.decisions(&unvoted).await?;
-        Ok(!decisions
-            .iter()
-            .flat_map(|decision| &decision.policies)
-            .any(|changed| changed == contract))
+        Ok(!decisions.iter().flat_map(|decision| &decision.policies).any(|changed| changed == contract))
     }
 }
 
 impl ContractFacts {
     pub(super) fn check(facts: Option<Self>, survey: &Survey, id: &str) -> Result<ContractCheck> {
-        let Some(Self {
-            policy,
-            contract,
-            has_voted_for_policy,
-            is_countersigned,
-        }) = facts
-        else {
+        let Some(Self { policy, contract, has_voted_for_policy, is_countersigned }) = facts else {
             return Ok(ContractCheck::default());
         };
         let parties = policy.parties();
@@ -127,11 +113,7 @@ impl ContractFacts {
         let admits_software = !policy.claims.is_empty() || next.is_some() || !policy.delegates.is_empty();
         let cause = policy_cause(id, &policy.claims, next, &policy.delegates);
         if admits_software && is_unseen(&cause) && !has_voted_for_policy? {
-            let delegates = if policy.delegates.is_empty() {
-                ""
-            } else {
-                ", and check its delegates"
-            };
+            let delegates = if policy.delegates.is_empty() { "" } else { ", and check its delegates" };
             let text = format!(
                 "you have neither voted for nor been shown the policy of contract {id}. Review it with `cgs policy \
                  show {id}`{delegates}"
@@ -145,10 +127,7 @@ impl ContractFacts {
             findings.push(RiskFinding::caused_by(Concern::UnrestrictedVerifier, text, [cause]));
         }
         let is_party = |member: &Member| parties.as_ref().is_none_or(|parties| parties.contains(&member.id));
-        let has_say = survey
-            .caller
-            .as_ref()
-            .is_some_and(|member| member.decides() && is_party(member));
+        let has_say = survey.caller.as_ref().is_some_and(|member| member.decides() && is_party(member));
         if policy.accepted && !has_say {
             let text = format!(
                 "you are not a party to contract {id}, so others can change its policy without you. A strict \
@@ -160,22 +139,10 @@ impl ContractFacts {
         if policy.accepted && !is_countersigned {
             let terms = policy.terms.as_ref().map(Terms::from_json_lossy);
             let names = Names::new(&survey.members);
-            let is_virtual = survey
-                .setup
-                .iter()
-                .any(|found| found.concern == Concern::VirtualPlatform);
-            findings.extend(copies::exposure(
-                id,
-                terms.as_ref(),
-                survey.caller_id(),
-                &names,
-                is_virtual,
-            ));
+            let is_virtual = survey.setup.iter().any(|found| found.concern == Concern::VirtualPlatform);
+            findings.extend(copies::exposure(id, terms.as_ref(), survey.caller_id(), &names, is_virtual));
         }
-        Ok(ContractCheck {
-            policy: Some(policy),
-            findings,
-        })
+        Ok(ContractCheck { policy: Some(policy), findings })
     }
 }
 

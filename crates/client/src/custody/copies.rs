@@ -21,8 +21,7 @@ impl Service {
     /// # Errors
     /// Fails if a request fails.
     pub async fn copy_exposure(&self, contract: &str, terms: Option<&Value>) -> Result<Option<RiskFinding>> {
-        self.copy_exposure_under(contract, terms.map(Terms::from_json_lossy))
-            .await
+        self.copy_exposure_under(contract, terms.map(Terms::from_json_lossy)).await
     }
 
     /// Returns the exposure under the terms that `action` sets, or to which it adds first reviewers.
@@ -47,13 +46,7 @@ impl Service {
         }
         let (members, quote) = tokio::try_join!(self.members(), self.quote())?;
         let names = Names::new(&members);
-        Ok(exposure(
-            contract,
-            terms.as_ref(),
-            self.calling_member(),
-            &names,
-            quote.is_virtual(),
-        ))
+        Ok(exposure(contract, terms.as_ref(), self.calling_member(), &names, quote.is_virtual()))
     }
 }
 
@@ -71,19 +64,11 @@ pub(super) fn exposure(
         return None;
     }
     let Some(review) = terms.and_then(|terms| terms.results.as_ref()) else {
-        return warning(format!(
-            "the contract {contract} has no result review, so whoever hosts the nodes {ABUSE}"
-        ));
+        return warning(format!("the contract {contract} has no result review, so whoever hosts the nodes {ABUSE}"));
     };
-    let others: Vec<&String> = review
-        .reviewers
-        .iter()
-        .filter(|id| Some(id.as_str()) != owner)
-        .collect();
+    let others: Vec<&String> = review.reviewers.iter().filter(|id| Some(id.as_str()) != owner).collect();
     let needs_owner = others.len() < review.needed();
-    let readers = others
-        .iter()
-        .filter(|id| !needs_owner || review.looks_early(&Principal::member(id.as_str())));
+    let readers = others.iter().filter(|id| !needs_owner || review.looks_early(&Principal::member(id.as_str())));
     let readers: Vec<&str> = readers.map(|id| names.of(id)).collect();
     if readers.is_empty() {
         let text = format!(
@@ -113,10 +98,7 @@ fn extend_review(mut terms: Terms, extension: &Value) -> Terms {
         let first = review.first_reviewers.get_or_insert_default();
         let recipients = review.recipients.iter_mut().map(|recipient| &mut recipient.id);
         for id in review.reviewers.iter_mut().chain(first.iter_mut()).chain(recipients) {
-            let party = extension
-                .list(key::PARTIES)
-                .iter()
-                .find(|party| party.text("id") == Some(id.as_str()));
+            let party = extension.list(key::PARTIES).iter().find(|party| party.text("id") == Some(id.as_str()));
             if let Some(new) = party.and_then(|party| party.text("newId")) {
                 *id = new.to_owned();
             }
@@ -148,10 +130,7 @@ mod tests {
     #[test]
     fn d126_everyone_who_reads_without_the_owner_is_named() {
         let both = ["me", "ada"];
-        let private = Terms {
-            private_outputs: true,
-            ..terms(&both, &["ada"], 2)
-        };
+        let private = Terms { private_outputs: true, ..terms(&both, &["ada"], 2) };
         for (terms, expected) in [
             (Terms::from_json_lossy(&json!({})), "no result review"),
             (terms(&both, &both, 2), "before you approve them. If ada hosts"),
@@ -162,10 +141,7 @@ mod tests {
             (private, "private outputs reviews last). If ada hosts"),
         ] {
             let found = finding(&terms);
-            assert!(
-                found.concern == Concern::UnreviewedResults && found.text.contains(expected),
-                "{found}"
-            );
+            assert!(found.concern == Concern::UnreviewedResults && found.text.contains(expected), "{found}");
         }
     }
 
@@ -186,10 +162,7 @@ mod tests {
     #[test]
     fn contract_without_terms_has_a_finding_only_in_a_tee() {
         for is_virtual in [false, true] {
-            assert_eq!(
-                exposure("c", None, None, &Names::default(), is_virtual).is_none(),
-                is_virtual
-            );
+            assert_eq!(exposure("c", None, None, &Names::default(), is_virtual).is_none(), is_virtual);
         }
     }
 }

@@ -8,12 +8,8 @@ use super::{cache::Decision, constitutions::digest, state::DECISIONS_FILE};
 use crate::{Action, Proposal, Result, Service, concurrent::join_all, same_copy};
 
 /// The actions that can let other software receive a contract's secrets.
-const POLICY_ACTIONS: [&str; 4] = [
-    "set_clean_room_policy",
-    "set_transparency_ledger",
-    "admit_software",
-    "restore_software",
-];
+const POLICY_ACTIONS: [&str; 4] =
+    ["set_clean_room_policy", "set_transparency_ledger", "admit_software", "restore_software"];
 
 impl Service {
     /// Returns the decisions of these accepted proposals.

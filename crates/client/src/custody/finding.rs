@@ -107,10 +107,9 @@ impl Concern {
                 risk == Risk::VirtualPlatform
             }
             // Each of these risks already gives up the proof of who holds the service key.
-            Self::ForgeableEvidence => matches!(
-                risk,
-                Risk::VirtualPlatform | Risk::UnattestedProgram | Risk::UnprovenCustody
-            ),
+            Self::ForgeableEvidence => {
+                matches!(risk, Risk::VirtualPlatform | Risk::UnattestedProgram | Risk::UnprovenCustody)
+            }
             _ => false,
         };
         is_implied || self.risk() == Some(risk)

@@ -80,10 +80,7 @@ impl Clearance {
 /// Runs `requests`, accepting risks for their deposits only. Also returns the gate's warnings without duplicates, which
 /// are otherwise only logged. Tasks that the future spawns are not affected.
 pub async fn with_gate<T>(acceptance: Acceptance, requests: impl Future<Output = T>) -> (T, Vec<RiskFinding>) {
-    let scope = GateScope {
-        acceptance,
-        warnings: Mutex::default(),
-    };
+    let scope = GateScope { acceptance, warnings: Mutex::default() };
     let collecting = async {
         let output = requests.await;
         let take =
@@ -174,12 +171,7 @@ impl Service {
         let checked = refusals.apply(checked, "the contract", &mut findings)?;
         findings.extend(checked.findings);
         current_acceptance().mark(&mut findings, &self.accepted_risks(&survey)?.causes);
-        Ok(Clearance {
-            is_strict,
-            head: survey.custody.head(),
-            policy: checked.policy,
-            findings,
-        })
+        Ok(Clearance { is_strict, head: survey.custody.head(), policy: checked.policy, findings })
     }
 }
 

@@ -18,9 +18,7 @@ impl DataKeys {
     /// Finds the keys in a value, which can be base64-encoded.
     pub(crate) fn find(value: &str) -> Self {
         let decoded = Zeroizing::new(BASE64_STANDARD.decode(value.trim_end()).unwrap_or_default());
-        let lines = value
-            .lines()
-            .chain(std::str::from_utf8(&decoded).unwrap_or_default().lines());
+        let lines = value.lines().chain(std::str::from_utf8(&decoded).unwrap_or_default().lines());
         let keys = lines.map(str::trim).filter(|line| line.starts_with(KEY_PREFIX));
         Self(keys.map(|key| hex::encode(crypto::sha256(key.as_bytes()))).collect())
     }

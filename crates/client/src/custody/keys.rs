@@ -45,11 +45,7 @@ pub struct KeyRecord {
     /// The reason for `custody`, without a final full stop.
     pub text: String,
     /// The flaws of a key that is otherwise [`KeyCustody::Bound`], apart from Milan's.
-    #[serde(
-        rename = "missingFixes",
-        serialize_with = "flaw_ids",
-        skip_serializing_if = "Shortfalls::is_empty"
-    )]
+    #[serde(rename = "missingFixes", serialize_with = "flaw_ids", skip_serializing_if = "Shortfalls::is_empty")]
     missing_fixes: Shortfalls,
 }
 
@@ -116,10 +112,7 @@ impl KeyHistory {
     pub(crate) fn findings(&self, nodes: Option<Concern>) -> Vec<RiskFinding> {
         let current = self.0.last().and_then(|key| key.binding.as_ref());
         let runs_current = |key: &KeyRecord| {
-            key.binding
-                .as_ref()
-                .zip(current)
-                .is_some_and(|(own, current)| own.program == current.program)
+            key.binding.as_ref().zip(current).is_some_and(|(own, current)| own.program == current.program)
         };
         let describe = |key: &KeyRecord| match (key.custody, nodes) {
             (KeyCustody::Invalid, _) => Some(RiskFinding::new(Concern::InvalidOrigin, &key.text)),
@@ -129,11 +122,7 @@ impl KeyHistory {
             (KeyCustody::Transferable, _) if key.entry == 0 => {
                 Some(RiskFinding::new(Concern::TransferableKey, &key.text))
             }
-            _ => Some(RiskFinding::caused_by(
-                Concern::UnprovenKey,
-                &key.text,
-                [format!("unproven-key:{}", key.entry)],
-            )),
+            _ => Some(RiskFinding::caused_by(Concern::UnprovenKey, &key.text, [format!("unproven-key:{}", key.entry)])),
         };
         let firmware = self.milan_finding().into_iter().chain(self.fixes_finding());
         self.0.iter().filter_map(describe).chain(firmware).collect()
@@ -191,8 +180,7 @@ impl KeyHistory {
             "an earlier service key admitted AMD Milan processors, whose evidence a published attack can forge, so \
              anyone who owns one could have forged the ledger"
         };
-        self.has_admitted_milan()
-            .then(|| RiskFinding::new(Concern::ForgeableEvidence, text))
+        self.has_admitted_milan().then(|| RiskFinding::new(Concern::ForgeableEvidence, text))
     }
 }
 

@@ -26,11 +26,7 @@ impl From<&Epoch> for Quorum {
             let holders = epoch.holders.iter().filter(|holder| holder.owner == owner);
             holders.map(|holder| holder.member.clone()).collect()
         };
-        Self {
-            threshold: epoch.threshold,
-            participants: ids(false),
-            owners: ids(true),
-        }
+        Self { threshold: epoch.threshold, participants: ids(false), owners: ids(true) }
     }
 }
 

@@ -83,9 +83,7 @@ impl RecoveryKey {
             KeyFile::read(file, pem.as_bytes(), &|| Err("the key is encrypted".to_owned())).map_err(invalid)?;
         let public = decrypted.derived_public_keys().pop();
         let public = public.ok_or_else(|| invalid(KeyFileError::Content("it has no public key".into())))?;
-        Ok(Self {
-            digest: hex::encode(crypto::sha256(&public)),
-        })
+        Ok(Self { digest: hex::encode(crypto::sha256(&public)) })
     }
 }
 
@@ -122,9 +120,7 @@ impl Profiles {
                      profile remove {other}`"
                 );
                 let findings = vec![RiskFinding::new(Concern::SharedRecoveryKey, text)];
-                return Err(ClientError::Blocked {
-                    refusal: Refusal { findings },
-                });
+                return Err(ClientError::Blocked { refusal: Refusal { findings } });
             }
         }
         Ok(())
@@ -136,10 +132,7 @@ impl Profiles {
 
     /// Returns the public keys of a profile's service, including those from before its recoveries.
     fn service_keys(&self, name: &str) -> Result<BTreeSet<Vec<u8>>> {
-        let earlier = self
-            .earlier_services(name)?
-            .into_iter()
-            .map(|earlier| earlier.service_certificate);
+        let earlier = self.earlier_services(name)?.into_iter().map(|earlier| earlier.service_certificate);
         earlier
             .chain([self.load(name)?.service_certificate])
             .map(|pem| Ok(Certificate::from_pem(&pem)?.spki_der().to_vec()))

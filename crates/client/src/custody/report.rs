@@ -124,9 +124,7 @@ impl Service {
         requires_all_shares: bool,
     ) -> Reporting<'a> {
         Box::pin(async move {
-            let mut survey = self
-                .survey_trusting(self.custody().await?, Refusals::Report, programs)
-                .await?;
+            let mut survey = self.survey_trusting(self.custody().await?, Refusals::Report, programs).await?;
             let mut key = RecoveryKeyStatus::NoShare;
             if let Some(caller) = &survey.caller {
                 let confirmation = survey.custody.confirmations.get(&caller.id);
@@ -147,11 +145,7 @@ impl Service {
             } else {
                 Vec::new()
             };
-            Ok(CustodyReport {
-                quorums: quorums(&survey, deposits),
-                custody: summarise(survey, key),
-                risks,
-            })
+            Ok(CustodyReport { quorums: quorums(&survey, deposits), custody: summarise(survey, key), risks })
         })
     }
 
@@ -193,17 +187,11 @@ fn quorums(survey: &Survey, deposits: Vec<DepositReaders>) -> Quorums {
     Quorums {
         current: survey.custody.chain.current_epoch().map(Quorum::from),
         after_activation: (has_chain && survey.is_projected).then(|| Quorum::from(&survey.consortium.epoch())),
-        sole_decryptors: if has_chain {
-            survey.sole_decryptors()
-        } else {
-            Vec::new()
-        },
+        sole_decryptors: if has_chain { survey.sole_decryptors() } else { Vec::new() },
         unconfirmed_keys: unconfirmed.collect(),
         deposits,
         pending_change: survey.consortium.pending_change(),
-        without_caller: caller
-            .map(|id| survey.consortium.quorums_without(id))
-            .unwrap_or_default(),
+        without_caller: caller.map(|id| survey.consortium.quorums_without(id)).unwrap_or_default(),
     }
 }
 

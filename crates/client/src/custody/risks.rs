@@ -158,9 +158,6 @@ impl Survey {
             );
             RiskFinding::caused_by(Concern::CustomConstitution, text, [format!("constitution:{digest}")])
         };
-        BTreeSet::from_iter(downgrades(history))
-            .into_iter()
-            .map(describe)
-            .collect()
+        BTreeSet::from_iter(downgrades(history)).into_iter().map(describe).collect()
     }
 }

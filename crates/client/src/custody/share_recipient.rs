@@ -37,15 +37,13 @@ impl Profiles {
         let is_attested = pinned.is_some_and(|binding| !trusted.is_empty() || is_trusted(&binding.program, &trusted));
         let trusts_hosts = (has_accepted(Concern::VirtualPlatform) && !has_tee)
             || (has_accepted(Concern::UnattestedProgram) && !is_attested);
-        Ok(
-            if trusts_hosts || now.contains(&Risk::VirtualPlatform) || now.contains(&Risk::UnattestedProgram) {
-                RequiredProof::Pinned
-            } else if now.contains(&Risk::UnprovenCustody) {
-                RequiredProof::CurrentProgram
-            } else {
-                RequiredProof::WholeHistory
-            },
-        )
+        Ok(if trusts_hosts || now.contains(&Risk::VirtualPlatform) || now.contains(&Risk::UnattestedProgram) {
+            RequiredProof::Pinned
+        } else if now.contains(&Risk::UnprovenCustody) {
+            RequiredProof::CurrentProgram
+        } else {
+            RequiredProof::WholeHistory
+        })
     }
 
     /// Returns the findings about a recovering service's keys, marking those that are accepted in the profile or `now`.
@@ -66,10 +64,7 @@ impl Profiles {
             }
             earlier.retain(|cause| !cause.starts_with(super::keys::MISSING_FIX));
         }
-        for found in findings
-            .iter_mut()
-            .filter(|found| found.concern == Concern::ForgeableEvidence)
-        {
+        for found in findings.iter_mut().filter(|found| found.concern == Concern::ForgeableEvidence) {
             found.text += ". If your service never admitted such machines, treat this recovery as a forgery";
         }
         Acceptance::from_risks(now).mark(&mut findings, &earlier);
@@ -118,20 +113,15 @@ mod tests {
 
     #[test]
     fn d96_only_a_handover_reinstates_a_retired_program() {
-        let [old, new] = ["old", "new"].map(|name| Program::Image {
-            measurement: name.into(),
-            host_data: String::new(),
-        });
+        let [old, new] =
+            ["old", "new"].map(|name| Program::Image { measurement: name.into(), host_data: String::new() });
         let retired = |later: &[(&Program, bool)]| {
             let keys = [(&old, false)].into_iter().chain(later.iter().copied());
             Vec::from_iter(retired_programs(keys).into_iter().cloned())
         };
         assert_eq!(retired(&[(&old, false)]), []);
         assert_eq!(retired(&[(&new, false)]), std::slice::from_ref(&old));
-        assert_eq!(
-            retired(&[(&new, true), (&old, false), (&old, false)]),
-            std::slice::from_ref(&old)
-        );
+        assert_eq!(retired(&[(&new, true), (&old, false), (&old, false)]), std::slice::from_ref(&old));
         assert_eq!(retired(&[(&new, true), (&old, true)]), std::slice::from_ref(&new));
     }
 
@@ -149,10 +139,7 @@ mod tests {
         };
         profiles.save_strict("a", &profile).unwrap();
         let bound = Binding {
-            program: Program::Image {
-                measurement: "00".repeat(48),
-                host_data: String::new(),
-            },
+            program: Program::Image { measurement: "00".repeat(48), host_data: String::new() },
             minimum_tcb: Default::default(),
         };
         for (concern, pinned, expected) in [
@@ -166,23 +153,11 @@ mod tests {
                 causes: concern.cause().into_iter().collect(),
                 ..AcceptedRisks::default()
             };
-            profiles
-                .update_gate_state("a", |state| state.accepted = Some(accepted))
-                .unwrap();
-            assert_eq!(
-                profiles.required_proof("a", pinned, &[]).unwrap(),
-                expected,
-                "{concern:?}"
-            );
-            let other = TrustedPrograms {
-                host_data: ["ab".repeat(32)].into(),
-                ..TrustedPrograms::default()
-            };
+            profiles.update_gate_state("a", |state| state.accepted = Some(accepted)).unwrap();
+            assert_eq!(profiles.required_proof("a", pinned, &[]).unwrap(), expected, "{concern:?}");
+            let other = TrustedPrograms { host_data: ["ab".repeat(32)].into(), ..TrustedPrograms::default() };
             profiles.set_trusted_programs("a", &other).unwrap();
-            assert_eq!(
-                profiles.required_proof("a", Some(&bound), &[]).unwrap(),
-                RequiredProof::WholeHistory
-            );
+            assert_eq!(profiles.required_proof("a", Some(&bound), &[]).unwrap(), RequiredProof::WholeHistory);
             profiles.set_trusted_programs("a", &TrustedPrograms::default()).unwrap();
         }
     }

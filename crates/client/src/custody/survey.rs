@@ -120,8 +120,7 @@ impl Service {
     /// Reads the rest of the state after `custody`. If the chain grows in between, the service refuses the deposit that
     /// names its previous head.
     pub(super) async fn survey(&self, custody: Custody, refusals: Refusals) -> Result<Survey> {
-        self.survey_trusting(custody, refusals, &TrustedPrograms::default())
-            .await
+        self.survey_trusting(custody, refusals, &TrustedPrograms::default()).await
     }
 
     /// Like [`Self::survey`], but trusts `programs` in addition to the profile's.
@@ -132,18 +131,14 @@ impl Service {
         programs: &TrustedPrograms,
     ) -> Result<Survey> {
         let head = custody.chain.head();
-        same_copy::watch(head, self.read_survey(custody, refusals, programs))
-            .await
-            .0
+        same_copy::watch(head, self.read_survey(custody, refusals, programs)).await.0
     }
 
     async fn read_survey(&self, custody: Custody, refusals: Refusals, programs: &TrustedPrograms) -> Result<Survey> {
         let state = self.gate_state()?;
         // The proposals are read first, so that one which is accepted meanwhile is not missed.
         let proposals = self.proposals().await?;
-        let accepted: Vec<&Proposal> = (proposals.iter())
-            .filter(|proposal| proposal.state == "Accepted")
-            .collect();
+        let accepted: Vec<&Proposal> = (proposals.iter()).filter(|proposal| proposal.state == "Accepted").collect();
         let trusted = self.gate_programs()?.union(programs);
         let version = SetupVersion {
             head: custody.chain.head(),
@@ -153,11 +148,7 @@ impl Service {
         };
         let cached = self.gate_cache().setup.clone().filter(|(cached, _)| *cached == version);
         let is_authenticated = self.calling_member().is_some() || self.connection().has_token();
-        let unrecorded = if custody.chain.is_complete() {
-            &[][..]
-        } else {
-            &accepted
-        };
+        let unrecorded = if custody.chain.is_complete() { &[][..] } else { &accepted };
         // These requests do not wait for the service's status. A response that does not apply to it is ignored.
         let (info, members, setup, stale_keys, decisions, supported) = tokio::join!(
             self.service_info(),
@@ -194,9 +185,7 @@ impl Service {
             false => Vec::new(),
         };
         let decisions = decisions?;
-        let caller = members
-            .iter()
-            .find(|member| Some(member.id.as_str()) == self.calling_member());
+        let caller = members.iter().find(|member| Some(member.id.as_str()) == self.calling_member());
         let consortium = Consortium::new(
             &members,
             &custody.confirmations,
@@ -236,16 +225,9 @@ impl Service {
     }
 
     async fn read_setup(&self, trusted: &TrustedPrograms) -> SetupFacts {
-        let (protection, node, approvals) = tokio::join!(
-            self.protection_trusting(trusted),
-            self.node_state(),
-            self.automatic_approvals()
-        );
-        SetupFacts {
-            protection,
-            node,
-            approvals,
-        }
+        let (protection, node, approvals) =
+            tokio::join!(self.protection_trusting(trusted), self.node_state(), self.automatic_approvals());
+        SetupFacts { protection, node, approvals }
     }
 
     /// Checks the nodes, the resume mode and the automatic approvals.
@@ -256,21 +238,14 @@ impl Service {
         is_open: bool,
         refusals: Refusals,
     ) -> Result<Vec<RiskFinding>> {
-        let SetupFacts {
-            protection,
-            node,
-            approvals,
-        } = facts;
+        let SetupFacts { protection, node, approvals } = facts;
         let approvals = if is_open { approvals } else { Ok(Vec::new()) };
         let protection = protection?;
         let mut findings = Vec::new();
         match protection.level {
             Protection::None => findings.push(RiskFinding::new(
                 Concern::VirtualPlatform,
-                format!(
-                    "the service's host can read every secret ({})",
-                    protection.explanation()
-                ),
+                format!("the service's host can read every secret ({})", protection.explanation()),
             )),
             Protection::MemoryEncrypted => findings.push(RiskFinding::new(
                 Concern::UnattestedProgram,
@@ -290,11 +265,7 @@ impl Service {
             let text = format!(
                 "an operator can decide without a vote while {option} is enabled. Propose `cgs option disable {option}`"
             );
-            findings.push(RiskFinding::caused_by(
-                Concern::AutomaticApproval,
-                text,
-                [option.to_owned()],
-            ));
+            findings.push(RiskFinding::caused_by(Concern::AutomaticApproval, text, [option.to_owned()]));
         }
         if is_complete {
             self.gate_cache().setup = Some((version, findings.clone()));

@@ -133,13 +133,7 @@ impl Service {
             custody.threshold_follows || custody.head().is_none(),
             custody.chain.is_strict() || custody.head().is_none(),
         );
-        let outlook = Outlook {
-            me,
-            custody,
-            members: &members,
-            consortium: &consortium,
-            supported: &supported,
-        };
+        let outlook = Outlook { me, custody, members: &members, consortium: &consortium, supported: &supported };
         let mut findings = self.exposure_risks(&outlook, Some(actions))?;
         findings.extend(new_quorums(&outlook, actions));
         Ok(findings)
@@ -150,11 +144,7 @@ impl Service {
         let mut findings = self.exposure_risks(outlook, None)?;
         for proposal in outlook.supported {
             let ids = [proposal.id.as_str()];
-            let rules = rule_risks(
-                &format!("{},", describe_open(&ids)),
-                &proposal.actions,
-                &outlook.custody.chain,
-            );
+            let rules = rule_risks(&format!("{},", describe_open(&ids)), &proposal.actions, &outlook.custody.chain);
             findings.extend(rules.into_iter().map(|finding| with_remedy(finding, &ids)));
         }
         Ok(findings)
@@ -176,10 +166,7 @@ impl Service {
         if matches!(self.ballot(id, me).await?, None | Some(Ballot::Reject)) {
             return Ok(None);
         }
-        Ok(Some(Supported {
-            id: id.to_owned(),
-            actions: self.proposal_actions(id).await?,
-        }))
+        Ok(Some(Supported { id: id.to_owned(), actions: self.proposal_actions(id).await? }))
     }
 
     /// Returns the exposures that need the `new` proposal, or all exposures if there is none.
@@ -285,11 +272,7 @@ fn describe_open(ids: &[&str]) -> String {
 /// Adds how to get rid of the open proposals. They stay open on a copy of the service, which a rekey cuts off from later
 /// deposits.
 fn with_remedy(mut finding: RiskFinding, ids: &[&str]) -> RiskFinding {
-    let them = if ids.len() > 1 {
-        "those proposals"
-    } else {
-        "that proposal"
-    };
+    let them = if ids.len() > 1 { "those proposals" } else { "that proposal" };
     finding.text += &format!(". Have {them} withdrawn or rejected");
     finding
 }

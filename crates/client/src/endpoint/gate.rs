@@ -22,11 +22,7 @@ pub(crate) struct AttestationGate {
 
 impl AttestationGate {
     pub(crate) fn new(anonymous: Endpoint, policy: NodePolicy) -> Self {
-        Self {
-            policy,
-            anonymous: Box::new(anonymous),
-            proven: Arc::default(),
-        }
+        Self { policy, anonymous: Box::new(anonymous), proven: Arc::default() }
     }
 
     /// Returns the set of attested keys, which the TLS certificate verifier consults.
@@ -44,11 +40,7 @@ impl AttestationGate {
     /// # Errors
     /// See [`Self::attest`].
     pub(crate) async fn ensure_attested(&self) -> Result<()> {
-        if self.proven.is_empty() {
-            self.attest().await
-        } else {
-            Ok(())
-        }
+        if self.proven.is_empty() { self.attest().await } else { Ok(()) }
     }
 
     /// Fetches evidence from the node that currently serves the URL, and trusts the node's key if the evidence
@@ -58,9 +50,7 @@ impl AttestationGate {
     /// [`ClientError::NotProven`](crate::ClientError::NotProven), or a connection error.
     pub(crate) async fn attest(&self) -> Result<()> {
         let (proven, key) = fetch_verified_evidence(&self.anonymous).await?;
-        self.policy
-            .check(&proven)?
-            .map_err(|why| self.anonymous.attestation_error(why))?;
+        self.policy.check(&proven)?.map_err(|why| self.anonymous.attestation_error(why))?;
         self.proven.replace(&key);
         Ok(())
     }

@@ -53,42 +53,22 @@ const CAUSE_PATTERNS: [(&str, &str, Cause); 18] = [
     // From `validate.js` in CCF's default constitution.
     ("ProposalFailedToValidate", "no such action", Cause::UnknownAction),
     // From `policy.js` in the default constitution of cgs.
-    (
-        "ProposalFailedToValidate",
-        "Unknown policyType",
-        Cause::UnknownEvidenceKind,
-    ),
+    ("ProposalFailedToValidate", "Unknown policyType", Cause::UnknownEvidenceKind),
     // From `verifyAttestation` in Azure CGS.
-    (
-        "VerifySnpAttestationFailed",
-        "clean room policy is missing",
-        Cause::PolicyMissing,
-    ),
+    ("VerifySnpAttestationFailed", "clean room policy is missing", Cause::PolicyMissing),
     // From the historical range queries in CCF's sample application, which Azure CGS uses for its events.
-    (
-        "InvalidQueryParameterValue",
-        "to_seqno must be >= from_seqno",
-        Cause::EmptyRange,
-    ),
+    ("InvalidQueryParameterValue", "to_seqno must be >= from_seqno", Cause::EmptyRange),
     // From `oauth/token` in Azure CGS.
     ("InvalidInput", "Value for exp", Cause::LifetimeTooLong),
     // From `file_serving_handlers.h` in CCF.
     ("ResourceNotFound", "This node has no ", Cause::FileMissing),
     // From `frontend.h` in CCF.
-    (
-        "TransactionReplicationFailed",
-        "failed to replicate",
-        Cause::NodeStopping,
-    ),
+    ("TransactionReplicationFailed", "failed to replicate", Cause::NodeStopping),
     // From CCF's authentication policies in `jwt_auth.cpp`, `cert_auth.cpp` and `cose_auth.cpp`. A route with several
     // policies returns the message from each.
     (INVALID_CREDENTIALS, "Expiration Time", Cause::TokenExpired),
     // From `node::api::authn` in cgs.
-    (
-        INVALID_CREDENTIALS,
-        "has replaced this certificate",
-        Cause::CertificateReplaced,
-    ),
+    (INVALID_CREDENTIALS, "has replaced this certificate", Cause::CertificateReplaced),
     (INVALID_CREDENTIALS, "not an ACTIVE member", Cause::MemberNotActive),
     (INVALID_CREDENTIALS, "not a known member", Cause::CallerUnknown),
     (INVALID_CREDENTIALS, "Could not find matching", Cause::CallerUnknown),
@@ -132,10 +112,7 @@ const STACK_FRAME_PREFIX: &str = "    at ";
 /// Returns a constitution's error message if it contains a stack trace, which is useful to constitution authors.
 #[must_use]
 pub fn script_trace(text: &str) -> Option<&str> {
-    text.lines()
-        .skip(1)
-        .any(|line| line.starts_with(STACK_FRAME_PREFIX))
-        .then_some(text)
+    text.lines().skip(1).any(|line| line.starts_with(STACK_FRAME_PREFIX)).then_some(text)
 }
 
 /// Extracts the reason from a constitution's error message. Removes the stack trace, which only constitution authors
@@ -167,9 +144,7 @@ fn without_positions(text: &str) -> String {
     let mut rest = text;
     while let Some((before, after)) = rest.split_once(POSITION) {
         plain.push_str(before);
-        let position = after
-            .split_once(FAILED)
-            .and_then(|(digits, why)| Some((digits.parse::<usize>().ok()?, why)));
+        let position = after.split_once(FAILED).and_then(|(digits, why)| Some((digits.parse::<usize>().ok()?, why)));
         let Some((position, why)) = position else {
             plain.push_str(POSITION);
             rest = after;

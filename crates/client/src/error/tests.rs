@@ -1,10 +1,7 @@
 use super::{plain_reason, *};
 
 fn unreachable(url: &str) -> ClientError {
-    ClientError::Unreachable {
-        url: url.into(),
-        why: "silence".into(),
-    }
+    ClientError::Unreachable { url: url.into(), why: "silence".into() }
 }
 
 #[test]
@@ -27,21 +24,12 @@ fn unknown_outcome_suggests_status_command() {
 
 #[test]
 fn combine_keeps_most_informative_error() {
-    let changed = || ClientError::ServiceChanged {
-        url: "https://b".into(),
-        why: "key".into(),
-    };
-    for (first, second) in [
-        (unreachable("https://a"), changed()),
-        (changed(), unreachable("https://a")),
-    ] {
+    let changed = || ClientError::ServiceChanged { url: "https://b".into(), why: "key".into() };
+    for (first, second) in [(unreachable("https://a"), changed()), (changed(), unreachable("https://a"))] {
         assert!(matches!(combine(first, second), ClientError::ServiceChanged { .. }));
     }
     let text = combine(unreachable("https://a"), unreachable("https://b")).to_string();
-    assert!(
-        text.contains("https://a is unreachable: silence; https://b is also unreachable: silence"),
-        "{text}"
-    );
+    assert!(text.contains("https://a is unreachable: silence; https://b is also unreachable: silence"), "{text}");
 }
 
 #[test]
@@ -60,22 +48,13 @@ fn plain_reason_strips_stack_trace_and_boilerplate() {
             ),
             "a: x, b (action 2): y",
         ),
-        (
-            format!("Failed to apply(): Error: no such member{trace}"),
-            "no such member",
-        ),
-        (
-            "Proposal failed to validate: ".to_owned(),
-            "Proposal failed to validate: ",
-        ),
+        (format!("Failed to apply(): Error: no such member{trace}"), "no such member"),
+        ("Proposal failed to validate: ".to_owned(), "Proposal failed to validate: "),
         (
             "It stands at position 7 of the list\nand goes on".to_owned(),
             "It stands at position 7 of the list\nand goes on",
         ),
-        (
-            "TypeError: x is not a function".to_owned(),
-            "TypeError: x is not a function",
-        ),
+        ("TypeError: x is not a function".to_owned(), "TypeError: x is not a function"),
     ] {
         assert_eq!(plain_reason(&text), plain);
     }

@@ -18,11 +18,7 @@ impl Token {
     /// [`ClientError::File`], or [`ClientError::Content`] if the file does not contain a token.
     pub fn read(path: &Path) -> Result<Self> {
         let text = Zeroizing::new(files::read_text(path)?);
-        let malformed = |why| ClientError::Content {
-            path: path.to_path_buf(),
-            what: "a JSON Web Token",
-            why,
-        };
+        let malformed = |why| ClientError::Content { path: path.to_path_buf(), what: "a JSON Web Token", why };
         Self::parse(&text).map_err(malformed)
     }
 
@@ -36,10 +32,7 @@ impl Token {
 
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let token = text.trim();
-        let is_plain = |part: &str| {
-            part.bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
-        };
+        let is_plain = |part: &str| part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
         if token.split('.').count() != 3 || !token.split('.').all(is_plain) {
             return Err("a token must consist of three base64 parts separated by dots".into());
         }
@@ -66,17 +59,11 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "aGVhZA.Ym9keQ.c2ln\n").unwrap();
         let token = Token::read(file.path()).unwrap();
-        assert_eq!(
-            (token.text(), format!("{token:?}").as_str()),
-            ("aGVhZA.Ym9keQ.c2ln", "Token")
-        );
+        assert_eq!((token.text(), format!("{token:?}").as_str()), ("aGVhZA.Ym9keQ.c2ln", "Token"));
         for bad in ["", "a.b", "a.b.c d", "-----BEGIN", "a.b.c\nd.e.f"] {
             std::fs::write(file.path(), bad).unwrap();
             let error = Token::read(file.path()).unwrap_err().to_string();
-            assert!(
-                error.contains("JSON Web Token") && (bad.is_empty() || !error.contains(bad)),
-                "{error}"
-            );
+            assert!(error.contains("JSON Web Token") && (bad.is_empty() || !error.contains(bad)), "{error}");
         }
     }
 }

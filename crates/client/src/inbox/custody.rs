@@ -58,13 +58,7 @@ impl Service {
             self.outdated_token_keys(),
             self.upgrades(|_| true)
         );
-        CustodyFacts {
-            custody,
-            deposits,
-            stale,
-            token_keys,
-            upgrades,
-        }
+        CustodyFacts { custody, deposits, stale, token_keys, upgrades }
     }
 
     /// Returns the items that follow from the custody chain, which is empty below format level 3.
@@ -86,13 +80,7 @@ impl Service {
         if me.is_some_and(|me| !me.is_active()) {
             return Ok(Vec::new());
         }
-        let CustodyFacts {
-            custody,
-            deposits,
-            stale,
-            token_keys,
-            upgrades,
-        } = facts;
+        let CustodyFacts { custody, deposits, stale, token_keys, upgrades } = facts;
         let custody = custody?;
         let chain = &custody.chain;
         if chain.current_epoch().is_none() {
@@ -179,11 +167,8 @@ fn exposed_item(deposit: &Deposit, custody: &Custody, owner: Option<&str>, names
         several => format!("each of {} can decrypt alone", several.join(", ")),
     };
     let summary = format!("your secret {}, which {who}", deposit.name);
-    let advice = if can_be_protected {
-        REPLACE_DEPOSIT.to_owned()
-    } else {
-        format!("{REPLACE_DEPOSIT} {RAISE_QUORUM_FIRST}")
-    };
+    let advice =
+        if can_be_protected { REPLACE_DEPOSIT.to_owned() } else { format!("{REPLACE_DEPOSIT} {RAISE_QUORUM_FIRST}") };
     Some(deposit_item(InboxKind::ExposedDeposit, deposit, summary, advice))
 }
 
@@ -229,11 +214,8 @@ mod tests {
 
     /// Builds a chain whose epochs start at the sequence numbers 10, 20 and so on.
     fn chain(upgraded: bool, epochs: &[(u64, &[&str])]) -> CustodyChain {
-        let holder = |member: &&str| Holder {
-            member: (*member).to_owned(),
-            key: format!("key of {member}"),
-            owner: false,
-        };
+        let holder =
+            |member: &&str| Holder { member: (*member).to_owned(), key: format!("key of {member}"), owner: false };
         let epochs = epochs.iter().map(|(threshold, members)| {
             CustodyEvent::Epoch(Epoch {
                 threshold: *threshold,
@@ -241,10 +223,7 @@ mod tests {
                 ..Epoch::default()
             })
         });
-        let start = CustodyEvent::Start {
-            strict: false,
-            upgraded,
-        };
+        let start = CustodyEvent::Start { strict: false, upgraded };
         let mut chain = CustodyChain::default();
         for (event, number) in std::iter::once(start).chain(epochs).zip(0..) {
             let nonce = String::new();
@@ -262,10 +241,7 @@ mod tests {
     fn item(chain: &CustodyChain, owner: &str, seqno: u64) -> Option<InboxItem> {
         let deposit = json!({"contractId": "study", "name": "key", "seqno": seqno, "state": "stored"});
         let deposit = serde_json::from_value(deposit).unwrap();
-        let custody = Custody {
-            chain: chain.clone(),
-            ..Custody::default()
-        };
+        let custody = Custody { chain: chain.clone(), ..Custody::default() };
         exposed_item(&deposit, &custody, Some(owner), &Names::default())
     }
 
@@ -275,10 +251,7 @@ mod tests {
         // The transaction that starts an epoch is still encrypted with the previous secret.
         for seqno in [5, 10] {
             let item = item(&chain, "birch", seqno).unwrap();
-            assert_eq!(
-                item.summary,
-                "your secret key, which one member may be able to decrypt alone"
-            );
+            assert_eq!(item.summary, "your secret key, which one member may be able to decrypt alone");
             assert_eq!(item.advice.as_deref(), Some(REPLACE_DEPOSIT));
         }
         assert_eq!(item(&chain, "birch", 11), None);
@@ -297,11 +270,7 @@ mod tests {
         let chain = chain(false, &[(2, &["ada", "birch"]), (1, &["ada", "birch"])]);
         let advice = item(&chain, "birch", 15).unwrap().advice.unwrap();
         assert!(advice.ends_with(RAISE_QUORUM_FIRST), "{advice}");
-        assert_eq!(
-            item(&chain, "birch", 25),
-            None,
-            "the gate has reported this deposit's risk"
-        );
+        assert_eq!(item(&chain, "birch", 25), None, "the gate has reported this deposit's risk");
     }
 
     #[test]

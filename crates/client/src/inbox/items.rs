@@ -79,12 +79,8 @@ impl Service {
             self.token_issuers(),
             Box::pin(self.custody_facts())
         );
-        let mut ending = members
-            .as_ref()
-            .map_or_else(|_| Vec::new(), |members| self.expiring_certificates(members));
-        let is_member = members
-            .as_ref()
-            .is_ok_and(|members| members.iter().any(|member| self.is_caller(&member.id)));
+        let mut ending = members.as_ref().map_or_else(|_| Vec::new(), |members| self.expiring_certificates(members));
+        let is_member = members.as_ref().is_ok_and(|members| members.iter().any(|member| self.is_caller(&member.id)));
         ending.extend(issuers.ok().filter(|_| is_member).iter().flat_map(expiring_bundles));
         if ending.iter().any(|item| item.kind == InboxKind::ServiceCertificate) && self.is_renewal_proposed().await? {
             ending.retain(|item| item.kind != InboxKind::ServiceCertificate);
@@ -106,12 +102,8 @@ impl Service {
         self.add_timestamps(&mut items).await?;
         // List the caller's own removal first. A restart comes next, because clean rooms receive nothing until it is
         // confirmed.
-        let rank = |kind| {
-            [InboxKind::OwnRemoval, InboxKind::Resume]
-                .iter()
-                .position(|first| *first == kind)
-                .unwrap_or(2)
-        };
+        let rank =
+            |kind| [InboxKind::OwnRemoval, InboxKind::Resume].iter().position(|first| *first == kind).unwrap_or(2);
         items.sort_by_key(|item| (rank(item.kind), std::cmp::Reverse(item.since)));
         items.extend(ending);
         Ok(Inbox { items })
@@ -121,12 +113,7 @@ impl Service {
     /// separate inbox item.
     async fn is_renewal_proposed(&self) -> Result<bool> {
         let open = self.open_proposals().await?;
-        let actions = join_all(
-            open.iter()
-                .map(|proposal| self.proposal_actions(&proposal.id))
-                .collect(),
-        )
-        .await;
+        let actions = join_all(open.iter().map(|proposal| self.proposal_actions(&proposal.id)).collect()).await;
         let mut actions = actions.into_iter().filter_map(Result::ok).flatten();
         Ok(actions.any(|action| action.name == "set_service_certificate_validity"))
     }
@@ -144,11 +131,7 @@ impl Service {
     }
 
     async fn open_invitations(&self) -> Result<Vec<InboxItem>> {
-        let open = self
-            .user_invitations()
-            .await?
-            .into_iter()
-            .filter(|invitation| invitation.status == "Open");
+        let open = self.user_invitations().await?.into_iter().filter(|invitation| invitation.status == "Open");
         let item = |id: String| InboxItem::new(InboxKind::Invitation, id, "invitation to become a user".into());
         Ok(open.map(|invitation| item(invitation.id)).collect())
     }
@@ -167,10 +150,7 @@ impl Service {
             }
             items.push(item);
         }
-        let opened = starts
-            .iter()
-            .map(|(contract, from)| self.opened_results(contract, *from))
-            .collect();
+        let opened = starts.iter().map(|(contract, from)| self.opened_results(contract, *from)).collect();
         let opened = join_all(opened).await;
         let opened: BTreeMap<String, BTreeSet<String>> = opened.into_iter().collect::<Result<_>>()?;
         let is_opened = |item: &InboxItem| {
@@ -225,25 +205,12 @@ impl Service {
 /// Returns an item for each CA bundle that a token issuer uses and whose certificates have all expired or will expire
 /// soon.
 fn expiring_bundles(issuers: &TokenIssuers) -> Vec<InboxItem> {
-    let used = |name: &String| {
-        issuers
-            .issuers
-            .values()
-            .any(|issuer| issuer.ca_cert_bundle_name.as_ref() == Some(name))
-    };
+    let used = |name: &String| issuers.issuers.values().any(|issuer| issuer.ca_cert_bundle_name.as_ref() == Some(name));
     let bundles = issuers.ca_cert_bundles.iter().filter(|(name, _)| used(name));
-    let last = |pem: &String| {
-        certificates_from_pem(pem)
-            .ok()?
-            .into_iter()
-            .max_by_key(Certificate::not_after)
-    };
+    let last = |pem: &String| certificates_from_pem(pem).ok()?.into_iter().max_by_key(Certificate::not_after);
     let item = |(name, pem): (&String, &String)| {
         let item = expiry_item(InboxKind::CaBundle, &format!("the CA bundle {name}"), &last(pem)?)?;
-        Some(InboxItem {
-            id: name.clone(),
-            ..item
-        })
+        Some(InboxItem { id: name.clone(), ..item })
     };
     bundles.filter_map(item).collect()
 }
@@ -252,10 +219,7 @@ fn expiring_bundles(issuers: &TokenIssuers) -> Vec<InboxItem> {
 fn expiry_item(kind: InboxKind, what: &str, certificate: &Certificate) -> Option<InboxItem> {
     let ends = expiry(certificate, now())?;
     let since = Some(certificate.expiry_warning_from());
-    Some(InboxItem {
-        since,
-        ..InboxItem::new(kind, certificate.id(), format!("{what}, which {ends}"))
-    })
+    Some(InboxItem { since, ..InboxItem::new(kind, certificate.id(), format!("{what}, which {ends}")) })
 }
 
 /// Returns the kind of change record that provides an item's timestamp.
@@ -316,32 +280,23 @@ impl InboxEntry {
                 // cancels the removal.
                 describe_removal(member, until, kind == InboxKind::Removal && until <= now())
             }
-            InboxKind::SpareKey => format!(
-                "replacement of your spare key on {}",
-                format_date(self.until.unwrap_or_default())
-            ),
-            InboxKind::Budget => format!(
-                "budget {} is at least {}% spent",
-                self.id,
-                self.share.unwrap_or_default()
-            ),
+            InboxKind::SpareKey => {
+                format!("replacement of your spare key on {}", format_date(self.until.unwrap_or_default()))
+            }
+            InboxKind::Budget => format!("budget {} is at least {}% spent", self.id, self.share.unwrap_or_default()),
             InboxKind::Limit => self.describe_limit(names),
             InboxKind::Software => {
                 // Include the digest, because a publisher can sign two builds with the same version number.
-                let digest = self
-                    .digest
-                    .as_deref()
-                    .map(|digest| format!(" ({})", abbreviate_id(digest)));
+                let digest = self.digest.as_deref().map(|digest| format!(" ({})", abbreviate_id(digest)));
                 let version = self.version.unwrap_or_default();
                 format!("version {version} of {}{}", self.id, digest.unwrap_or_default())
             }
             InboxKind::Recovery if self.contract_id.is_none() => {
                 "the service was recovered without you, so nothing you own is being released".to_owned()
             }
-            InboxKind::Recovery => format!(
-                "contract {}, which has been on hold since the service was recovered",
-                self.id
-            ),
+            InboxKind::Recovery => {
+                format!("contract {}, which has been on hold since the service was recovered", self.id)
+            }
             InboxKind::Withdrawal => {
                 let version = self.version.map(|version| format!("version {version} of "));
                 format!("withdrawal of {}{}", version.unwrap_or_default(), self.id)
@@ -349,10 +304,7 @@ impl InboxEntry {
             InboxKind::Blocked => self.describe_block(),
             InboxKind::TokenIssuer => {
                 let since = format_date(self.since.unwrap_or_default());
-                format!(
-                    "token issuer {}, whose keys have been unavailable since {since}",
-                    self.id
-                )
+                format!("token issuer {}, whose keys have been unavailable since {since}", self.id)
             }
             InboxKind::Date => {
                 let date = format_date(self.until.unwrap_or_default());
@@ -421,11 +373,7 @@ impl InboxEntry {
             Some((owner, name)) if self.id != released => format!("{released} {name} of {}", names.of(owner)),
             _ => format!("{released}s"),
         };
-        let window = if self.per_seconds.is_some() {
-            " in the current period"
-        } else {
-            ""
-        };
+        let window = if self.per_seconds.is_some() { " in the current period" } else { "" };
         let left = self.left.unwrap_or_default();
         let most = self.most.unwrap_or_default();
         format!("release limit for {counted}: {left} of {most} remaining{window}")
@@ -464,9 +412,7 @@ mod tests {
         let made = |days: u32| {
             let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
             let validity = crypto::issue::Validity { from: now(), days };
-            crypto::issue::self_signed(&key, "CN=root", &[], validity)
-                .unwrap()
-                .to_pem()
+            crypto::issue::self_signed(&key, "CN=root", &[], validity).unwrap().to_pem()
         };
         let items = |bundle: &str, used: &str| {
             let issuers = json!({
@@ -485,10 +431,7 @@ mod tests {
     #[test]
     fn overdue_removal_explains_it_needs_signed_request() {
         let due = describe_removal("ada", 1_800_000_000, true);
-        assert!(
-            due.contains("due since 2027-01-15") && due.contains("signs a request"),
-            "{due}"
-        );
+        assert!(due.contains("due since 2027-01-15") && due.contains("signs a request"), "{due}");
     }
 
     #[test]
@@ -507,14 +450,8 @@ mod tests {
         ]);
         let names = Names::new(&[types::member("m", "Active", json!({"identifier": "ada"}))]);
         let entries: Vec<InboxEntry> = serde_json::from_value(entries).unwrap();
-        let items: Vec<InboxItem> = entries
-            .into_iter()
-            .filter_map(|entry| entry.into_item(&names))
-            .collect();
-        let shown: Vec<_> = items
-            .iter()
-            .map(|item| (item.summary.as_str(), item.by_name.as_deref()))
-            .collect();
+        let items: Vec<InboxItem> = entries.into_iter().filter_map(|entry| entry.into_item(&names)).collect();
+        let shown: Vec<_> = items.iter().map(|item| (item.summary.as_str(), item.by_name.as_deref())).collect();
         assert_eq!(
             shown,
             [

@@ -22,10 +22,7 @@ pub async fn trust_on_first_use(url: &str, service: &Certificate) -> Result<Opti
     if quote.is_virtual() {
         return Ok(None);
     }
-    let gate = AttestationGate::new(
-        Endpoint::new(url, service, None, None)?,
-        fetch_node_policy(&connection).await?,
-    );
+    let gate = AttestationGate::new(Endpoint::new(url, service, None, None)?, fetch_node_policy(&connection).await?);
     gate.attest().await?;
     Ok(Some(gate.policy))
 }

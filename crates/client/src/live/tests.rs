@@ -10,10 +10,7 @@ use super::*;
 const ATTEMPT_DURATION: Duration = Duration::from_millis(20);
 
 fn unreachable_error() -> ClientError {
-    ClientError::Unreachable {
-        url: "https://service".into(),
-        why: "silence".into(),
-    }
+    ClientError::Unreachable { url: "https://service".into(), why: "silence".into() }
 }
 
 /// Runs ten concurrent callers, and returns their results and the number of attempts made.
@@ -70,15 +67,9 @@ async fn concurrent_callers_share_success_but_not_fast_errors() {
 
 #[tokio::test]
 async fn concurrent_callers_share_one_hardware_token_timeout() {
-    let untouched = || crate::SignerError::Unreachable {
-        key: "card".into(),
-        why: "nobody has touched it".into(),
-    };
+    let untouched = || crate::SignerError::Unreachable { key: "card".into(), why: "nobody has touched it".into() };
     let (got, attempts) = run_ten_callers(move || Err(untouched().into())).await;
-    assert!(
-        got.iter().all(|got| matches!(got, Err(ClientError::Signer(_)))),
-        "{got:?}"
-    );
+    assert!(got.iter().all(|got| matches!(got, Err(ClientError::Signer(_)))), "{got:?}");
     assert_eq!(attempts, 1);
 }
 
@@ -99,10 +90,7 @@ impl ServiceSource for ChangingCertificateSource {
 
     async fn open(&self, _: Option<Arc<Service>>) -> Result<Service> {
         let key = crypto::SigningKey::generate(crypto::Curve::P256)?;
-        let validity = crypto::issue::Validity {
-            from: 1_700_000_000,
-            days: 9,
-        };
+        let validity = crypto::issue::Validity { from: 1_700_000_000, days: 9 };
         let certificate = crypto::issue::self_signed(&key, "service", &[], validity)?;
         let connection = crate::Connection::new("https://service.example", certificate, None)?;
         Ok(Service::without_pin(connection))
@@ -110,10 +98,7 @@ impl ServiceSource for ChangingCertificateSource {
 
     async fn keep_pin(&self, _: &Service) -> Result<()> {
         tokio::time::sleep(ATTEMPT_DURATION).await;
-        Err(ClientError::ServiceChanged {
-            url: "https://service.example".into(),
-            why: "another certificate".into(),
-        })
+        Err(ClientError::ServiceChanged { url: "https://service.example".into(), why: "another certificate".into() })
     }
 }
 
@@ -123,12 +108,7 @@ async fn waiting_request_uses_new_service_after_certificate_change() {
     let answered = |service: Arc<Service>| async move {
         let detector = service.connection().rollback_detector();
         detector.record(kv::TxId::new(2, 1), Some(kv::TxId::new(2, 9)));
-        Ok(Answer {
-            status: 200,
-            tx_id: None,
-            retry_after: None,
-            body: bytes::Bytes::new(),
-        })
+        Ok(Answer { status: 200, tx_id: None, retry_after: None, body: bytes::Bytes::new() })
     };
     let waiting = async {
         tokio::time::sleep(ATTEMPT_DURATION / 4).await;
@@ -154,10 +134,6 @@ fn only_idempotent_requests_retry_after_unknown_outcome() {
         (200, "", false, false),
     ] {
         let answer = answer(status, code);
-        assert_eq!(
-            (is_busy(&answer, false), is_busy(&answer, true)),
-            (once, repeatable),
-            "{code}"
-        );
+        assert_eq!((is_busy(&answer, false), is_busy(&answer, true)), (once, repeatable), "{code}");
     }
 }

@@ -37,9 +37,7 @@ impl Names {
             Some(name) => format!("{} ({})", escape_name(name), abbreviate_id(&member.id)),
             None => abbreviate_id(&member.id).to_owned(),
         };
-        Self {
-            names: members.iter().map(|member| (member.id.clone(), name(member))).collect(),
-        }
+        Self { names: members.iter().map(|member| (member.id.clone(), name(member))).collect() }
     }
 
     /// Returns a member's display name, or the abbreviated ID if the member is unknown.
@@ -72,17 +70,9 @@ fn escape_name(name: &str) -> String {
     let mut shown = String::new();
     for c in name.chars().take(MAX_SHOWN_NAME_CHARS) {
         // Quotation marks are harmless, so leave them unescaped.
-        if matches!(c, '"' | '\'') {
-            shown.push(c)
-        } else {
-            shown.extend(c.escape_debug())
-        }
+        if matches!(c, '"' | '\'') { shown.push(c) } else { shown.extend(c.escape_debug()) }
     }
-    if name.chars().nth(MAX_SHOWN_NAME_CHARS).is_some() {
-        shown + "…"
-    } else {
-        shown
-    }
+    if name.chars().nth(MAX_SHOWN_NAME_CHARS).is_some() { shown + "…" } else { shown }
 }
 
 #[cfg(test)]
@@ -97,15 +87,8 @@ mod tests {
         let member = |id: &str, name: Option<&str>| types::member(id, "Active", json!({ "identifier": name }));
         let a = "a".repeat(64);
         let b = "b".repeat(64);
-        let names = Names::new(&[
-            member(&a, Some("ada")),
-            member(&b, Some("ada")),
-            member("c", Some("birch")),
-        ]);
-        assert_eq!(
-            (names.of(&a), names.of(&b)),
-            ("ada (aaaaaaaaaaaa)", "ada (bbbbbbbbbbbb)")
-        );
+        let names = Names::new(&[member(&a, Some("ada")), member(&b, Some("ada")), member("c", Some("birch"))]);
+        assert_eq!((names.of(&a), names.of(&b)), ("ada (aaaaaaaaaaaa)", "ada (bbbbbbbbbbbb)"));
         assert_eq!((names.of("c"), names.of(&"d".repeat(64))), ("birch", "dddddddddddd"));
         assert_eq!(Names::new(&[member(&a, None)]).of(&a), "aaaaaaaaaaaa");
     }
@@ -128,11 +111,7 @@ mod tests {
             assert!(names.of(&a).ends_with(" (aaaaaaaaaaaa)"), "{name:?}: {}", names.of(&a));
             assert!(!names.of(&a).contains('\n'));
         }
-        let quoted = Names::new(&[types::member(
-            &a,
-            "Active",
-            json!({ "identifier": "O'Neill \"& Co\"," }),
-        )]);
+        let quoted = Names::new(&[types::member(&a, "Active", json!({ "identifier": "O'Neill \"& Co\"," }))]);
         assert_eq!(quoted.of(&a), "O'Neill \"& Co\", (aaaaaaaaaaaa)");
         let long = Names::new(&[types::member(&a, "Active", json!({ "identifier": "x".repeat(1000) }))]);
         assert!(long.of(&a).chars().count() < 80);

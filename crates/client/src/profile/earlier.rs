@@ -28,10 +28,8 @@ impl Profiles {
     pub(crate) fn switch_to_successor(&self, name: &str, profile: &Profile, known: &KnownService) -> Result<()> {
         let previous = self.load(name)?;
         self.retain_binding(name, &previous)?;
-        let before = EarlierService {
-            service_certificate: previous.service_certificate,
-            pin: self.recall(name, PIN_FILE)?,
-        };
+        let before =
+            EarlierService { service_certificate: previous.service_certificate, pin: self.recall(name, PIN_FILE)? };
         let mut earlier: Vec<EarlierService> = self.earlier_services(name)?;
         earlier.insert(0, before);
         earlier.truncate(MAX_PREVIOUS_SERVICES);
@@ -58,10 +56,7 @@ impl Profiles {
     /// See [`Self::save`].
     pub fn return_to(&self, name: &str, profile: &Profile, earlier: &EarlierService) -> Result<Profile> {
         let service_certificate = earlier.service_certificate.clone();
-        let profile = Profile {
-            service_certificate,
-            ..profile.clone()
-        };
+        let profile = Profile { service_certificate, ..profile.clone() };
         let copy = self.load(name).and_then(|copy| key_id(&copy.service()?));
         self.save(name, &profile)?;
         if let Ok(key) = copy {

@@ -46,11 +46,7 @@ impl ProfileWatch {
     /// # Errors
     /// See [`Profiles::load`].
     pub fn new(profiles: &Profiles, name: &str) -> Result<Self> {
-        Ok(Self {
-            last: Mutex::new(Reading::take(profiles, name)?),
-            profiles: profiles.clone(),
-            name: name.to_owned(),
-        })
+        Ok(Self { last: Mutex::new(Reading::take(profiles, name)?), profiles: profiles.clone(), name: name.to_owned() })
     }
 
     /// Reports each change once. The profile is read unless that was done within `interval`, and counts as unchanged
@@ -69,21 +65,12 @@ impl ProfileWatch {
         }
         let pin = self.profiles.pin(&self.name).ok()?;
         *last = now;
-        Some(ProfileChange {
-            profile: last.profile.clone(),
-            pin,
-            has_new_key,
-            has_accepted_rollback,
-        })
+        Some(ProfileChange { profile: last.profile.clone(), pin, has_new_key, has_accepted_rollback })
     }
 }
 
 impl Reading {
     fn take(profiles: &Profiles, name: &str) -> Result<Self> {
-        Ok(Self {
-            pin_resets: profiles.pin_file(name)?.resets()?,
-            profile: profiles.load(name)?,
-            at: Instant::now(),
-        })
+        Ok(Self { pin_resets: profiles.pin_file(name)?.resets()?, profile: profiles.load(name)?, at: Instant::now() })
     }
 }

@@ -69,9 +69,7 @@ impl AdmittedNodes {
     /// Returns a limit for each kind of admitted node whose program is not attested. Each reason starts with `subject`.
     pub(crate) fn describe_limits(&self, subject: &str, trusted: &TrustedPrograms) -> Vec<ProtectionLimit> {
         let limit = |level, nodes: &str| ProtectionLimit::new(level, format!("{subject} {}", one_line(nodes)));
-        let unprotected = self
-            .has_virtual_nodes
-            .then(|| limit(Protection::None, "nodes without a TEE"));
+        let unprotected = self.has_virtual_nodes.then(|| limit(Protection::None, "nodes without a TEE"));
         let unattested = self.unattested_nodes(trusted);
         let unattested = unattested.iter().map(|nodes| limit(Protection::MemoryEncrypted, nodes));
         unprotected.into_iter().chain(unattested).collect()
@@ -84,10 +82,8 @@ impl AdmittedNodes {
                 "the launch measurement {measurement}, which was not computed from an image that you supplied"
             ));
         }
-        let (microsoft, others): (Vec<_>, Vec<_>) = self
-            .endorsers
-            .iter()
-            .partition(|(did, feed)| is_microsoft_uvm(did, feed));
+        let (microsoft, others): (Vec<_>, Vec<_>) =
+            self.endorsers.iter().partition(|(did, feed)| is_microsoft_uvm(did, feed));
         for (did, feed) in others {
             found.push(format!("any utility VM that {did} endorses as {feed}"));
         }

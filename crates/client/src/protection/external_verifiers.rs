@@ -8,12 +8,7 @@ const TDX_HARDWARE: [(&str, &str); 2] = [("hwmodel", "GCP_INTEL_TDX"), ("atteste
 /// A claim that only tokens for Intel TDX have.
 const TDX_FIRMWARE: &str = "tdx_mrtd";
 
-const DSTACK_WITHOUT_AMD: [&str; 4] = [
-    "dstack-tdx",
-    "dstack-gcp-tdx",
-    "dstack-nitro-enclave",
-    "dstack-aws-nitro-tpm",
-];
+const DSTACK_WITHOUT_AMD: [&str; 4] = ["dstack-tdx", "dstack-gcp-tdx", "dstack-nitro-enclave", "dstack-aws-nitro-tpm"];
 
 /// Returns a warning for each part of an attestation policy that lets an external verifier admit Milan processors.
 #[must_use]
@@ -26,9 +21,7 @@ pub fn external_verifier_warnings(policy: &Map<String, Value>) -> Vec<String> {
 /// Warns if a policy accepts verifier tokens for other hardware than Intel TDX. No claim gives an AMD processor's model.
 pub(crate) fn token_warning(policy: &Map<String, Value>) -> Option<String> {
     let requires_tdx = lists_only(policy, TDX_FIRMWARE, |_| true)
-        || TDX_HARDWARE
-            .iter()
-            .any(|&(claim, tdx)| lists_only(policy, claim, |value| value == tdx));
+        || TDX_HARDWARE.iter().any(|&(claim, tdx)| lists_only(policy, claim, |value| value == tdx));
     let text = "the policy lets the verifier admit machines without Intel TDX, which may have no TEE or an AMD Milan \
                 processor, whose evidence can be forged. Restrict hwmodel to GCP_INTEL_TDX, or attester_type to TDX";
     // Hardware values count even without a verifier, because they take effect as soon as one is added.
@@ -100,20 +93,14 @@ mod tests {
             (json!({"verifier": ["v"]}), 1),
             (json!({"hwmodel": ["GCP_SHIELDED_VM"]}), 1),
             (json!({"verifier": ["v"], "hwmodel": "GCP_INTEL_TDX"}), 0),
-            (
-                json!({"verifier": ["v"], "hwmodel": ["GCP_INTEL_TDX", "GCP_AMD_SEV"]}),
-                1,
-            ),
+            (json!({"verifier": ["v"], "hwmodel": ["GCP_INTEL_TDX", "GCP_AMD_SEV"]}), 1),
             (json!({"verifier": ["v"], "hwmodel": ["GCP_SHIELDED_VM"]}), 1),
             (json!({"verifier": ["v"], "attester_type": ["TDX"]}), 0),
             (json!({"verifier": ["v"], "tdx_mrtd": ["a"]}), 0),
             // This claim belongs to another kind of evidence.
             (json!({"verifier": ["v"], "tdx-mrtd": ["a"]}), 1),
             (json!({"dstack-app-id": ["a"], "dstack-kms-mr-aggregated": ["a"]}), 2),
-            (
-                json!({"dstack-app-id": ["a"], "dstack-kms-tee-variant": ["dstack-tdx"]}),
-                1,
-            ),
+            (json!({"dstack-app-id": ["a"], "dstack-kms-tee-variant": ["dstack-tdx"]}), 1),
             (json!({"dstack-app-tee-variant": ["dstack-tdx"]}), 0),
             (json!({"dstack-app-tee-variant": ["dstack-amd-sev-snp"]}), 1),
         ] {

@@ -51,9 +51,6 @@ impl ProtectionLimit {
     /// Creates a limit.
     #[must_use]
     pub fn new(level: Protection, reason: impl Into<String>) -> Self {
-        Self {
-            level,
-            reason: reason.into(),
-        }
+        Self { level, reason: reason.into() }
     }
 }

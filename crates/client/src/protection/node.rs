@@ -80,24 +80,15 @@ impl NodeProtection {
     }
 
     fn new(node_id: &str, level: Protection, reason: impl Into<String>) -> Self {
-        Self {
-            node_id: node_id.to_owned(),
-            level,
-            reason: reason.into(),
-            image: None,
-        }
+        Self { node_id: node_id.to_owned(), level, reason: reason.into(), image: None }
     }
 
     pub(super) fn from_verified(node_id: &str, proven: &Proven, trusted: &TrustedPrograms) -> Self {
         // A node that generates its key binds the digest of the key's DER encoding, which is its ID. The recorded
         // samples, whose private keys are published, bind the digest of a PEM file. Connections accept both.
         let report = proven.snp.as_ref().map(|snp| &snp.report);
-        let report = report.filter(|report| {
-            report
-                .report_data()
-                .get(..32)
-                .is_some_and(|id| hex::encode(id) == node_id)
-        });
+        let report =
+            report.filter(|report| report.report_data().get(..32).is_some_and(|id| hex::encode(id) == node_id));
         let Some(report) = report else {
             let reason = "its evidence does not bind the node ID, so the evidence was recorded earlier or belongs to \
                           another machine";
@@ -106,18 +97,11 @@ impl NodeProtection {
         let measurement = hex::encode(report.measurement());
         if let Some(image) = trusted.image(&measurement) {
             let reason = format!("it booted the image of {image}");
-            return Self {
-                image: Some(image.clone()),
-                ..Self::new(node_id, Protection::ProgramAttested, reason)
-            };
+            return Self { image: Some(image.clone()), ..Self::new(node_id, Protection::ProgramAttested, reason) };
         }
         let encrypted = |reason: String| Self::new(node_id, Protection::MemoryEncrypted, reason);
         // The host chooses the host data. It identifies a program only if the guest is known to enforce it.
-        if !proven
-            .uvm
-            .as_ref()
-            .is_some_and(|uvm| is_microsoft_uvm(&uvm.did, &uvm.feed))
-        {
+        if !proven.uvm.as_ref().is_some_and(|uvm| is_microsoft_uvm(&uvm.did, &uvm.feed)) {
             return encrypted(format!(
                 "its launch measurement {measurement} was not computed from an image that you supplied"
             ));

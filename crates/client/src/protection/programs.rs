@@ -56,19 +56,14 @@ impl TrustedPrograms {
     /// images are searched instead.
     #[must_use]
     pub fn image(&self, measurement: &str) -> Option<&TrustedImage> {
-        let images = if self.is_empty() {
-            &*RELEASED_IMAGES
-        } else {
-            &self.images
-        };
+        let images = if self.is_empty() { &*RELEASED_IMAGES } else { &self.images };
         images.iter().find(|image| image.measurement == measurement)
     }
 
     /// Returns the programs that are in either set. If both describe the same launch measurement, `other` prevails.
     #[must_use]
     pub fn union(mut self, other: &Self) -> Self {
-        self.images
-            .retain(|image| other.images.iter().all(|new| new.measurement != image.measurement));
+        self.images.retain(|image| other.images.iter().all(|new| new.measurement != image.measurement));
         self.images.extend(other.images.iter().cloned());
         self.host_data.extend(other.host_data.iter().cloned());
         self

@@ -113,10 +113,7 @@ fn join_policy_limits_level_to_weakest_admitted_node() {
     ] {
         assert_eq!(levels(json!({ "snp": permissive })), [MemoryEncrypted], "{permissive}");
     }
-    assert_eq!(
-        levels(json!({"virtual": {"measurements": ["any"]}})),
-        [Protection::None]
-    );
+    assert_eq!(levels(json!({"virtual": {"measurements": ["any"]}})), [Protection::None]);
 }
 
 #[test]
@@ -132,15 +129,8 @@ fn values_removed_from_join_policy_are_restored() {
         ("remove_node", json!({"node_id": "other"}), 0),
     ] {
         let mut admitted = AdmittedNodes::from_join_policy(&policy);
-        admitted.restore(&Action {
-            name: name.into(),
-            args: Some(args),
-        });
-        assert_eq!(
-            admitted.limits(&trusting(&["image"], &[POLICY])).len(),
-            limits,
-            "{name}"
-        );
+        admitted.restore(&Action { name: name.into(), args: Some(args) });
+        assert_eq!(admitted.limits(&trusting(&["image"], &[POLICY])).len(), limits, "{name}");
     }
 }
 
@@ -150,15 +140,9 @@ fn service_has_level_of_weakest_node_or_limit() {
     let service = ServiceProtection::new(vec![attested.clone()], Vec::new());
     assert_eq!(service.level, ProgramAttested);
     let limited = service.with_limit(ProtectionLimit::new(MemoryEncrypted, "a limit"));
-    assert_eq!(
-        (limited.level, limited.explanation().as_str()),
-        (MemoryEncrypted, "a limit")
-    );
+    assert_eq!((limited.level, limited.explanation().as_str()), (MemoryEncrypted, "a limit"));
     let weak = ["a", "b"].map(|id| NodeProtection::unprotected(id, "weak"));
     let mixed = ServiceProtection::new([attested].into_iter().chain(weak).collect(), limited.limits);
-    assert_eq!(
-        (mixed.level, mixed.explanation().as_str()),
-        (Protection::None, "node a, node b: weak")
-    );
+    assert_eq!((mixed.level, mixed.explanation().as_str()), (Protection::None, "node a, node b: weak"));
     assert_eq!(ServiceProtection::new(Vec::new(), Vec::new()).level, Protection::None);
 }

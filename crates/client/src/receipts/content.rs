@@ -12,11 +12,8 @@ use text_diff::one_line;
 
 const USER_PROPOSALS: &str = "public:user_proposals_info";
 /// Prefixes of internal tables, which hold raw signed requests and indexes.
-const INTERNAL_TABLE_PREFIXES: [&str; 3] = [
-    "public:ccf.internal.",
-    "public:ccf.gov.cose_",
-    "public:cgs.open_user_proposals",
-];
+const INTERNAL_TABLE_PREFIXES: [&str; 3] =
+    ["public:ccf.internal.", "public:ccf.gov.cose_", "public:cgs.open_user_proposals"];
 /// The key used by single-value tables.
 const SINGLE_VALUE_KEY: &str = "0x0000000000000000";
 /// Maximum number of characters shown for a value. Contracts and documents are never truncated.
@@ -39,11 +36,7 @@ pub struct Fact {
 
 impl Fact {
     pub(super) fn new(name: &'static str, text: impl Into<String>) -> Self {
-        Self {
-            name,
-            text: text.into(),
-            cut: None,
-        }
+        Self { name, text: text.into(), cut: None }
     }
 }
 
@@ -74,10 +67,7 @@ impl Content {
             (name.to_owned(), Value::Object(records))
         });
         let members = members.iter().map(|member| (member.id(), member.subject().to_owned()));
-        Self {
-            writes: writes.collect(),
-            members: members.collect(),
-        }
+        Self { writes: writes.collect(), members: members.collect() }
     }
 
     /// Returns the written values as JSON, by table name and then by key.
@@ -89,10 +79,7 @@ impl Content {
     pub(crate) fn difference(&self, said: &Value) -> Option<String> {
         match said {
             Value::Object(said) => object_difference("writes", said, &self.writes),
-            said => Some(format!(
-                "writes is {} in the file, but an object in the ledger",
-                truncate_json(said)
-            )),
+            said => Some(format!("writes is {} in the file, but an object in the ledger", truncate_json(said))),
         }
     }
 
@@ -104,10 +91,7 @@ impl Content {
 
     /// Returns the IDs of the members that voted on a proposal in this transaction.
     pub(crate) fn voters(&self) -> Vec<&str> {
-        self.proposals()
-            .flat_map(|(_, record)| votes(record))
-            .map(|(voter, _)| voter)
-            .collect()
+        self.proposals().flat_map(|(_, record)| votes(record)).map(|(voter, _)| voter).collect()
     }
 
     fn records(&self, table: &str) -> impl Iterator<Item = (&String, &Value)> {
@@ -115,9 +99,7 @@ impl Content {
     }
 
     fn proposals(&self) -> impl Iterator<Item = (&String, &Value)> {
-        [PROPOSALS, USER_PROPOSALS]
-            .into_iter()
-            .flat_map(|table| self.records(table))
+        [PROPOSALS, USER_PROPOSALS].into_iter().flat_map(|table| self.records(table))
     }
 
     /// Describes the writes and the votes.
@@ -127,11 +109,7 @@ impl Content {
         let is_machinery = |name: &String| INTERNAL_TABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         if self.writes.keys().all(is_machinery) {
             let names: Vec<&str> = self.writes.keys().map(String::as_str).collect();
-            let names = if names.is_empty() {
-                "no public table".to_owned()
-            } else {
-                names.join(", ")
-            };
+            let names = if names.is_empty() { "no public table".to_owned() } else { names.join(", ") };
             let text = format!("only internal service records, in {names}");
             facts.push(Fact::new("content", one_line(&text)));
         }
@@ -150,10 +128,7 @@ impl Content {
             let state = proposal.get("state").and_then(Value::as_str).unwrap_or("changed");
             facts.push(Fact::new("proposal", one_line(&format!("{id} is {state}"))));
             facts.extend(votes(proposal).into_iter().map(|(voter, vote)| {
-                let subject = self
-                    .members
-                    .get(voter)
-                    .map(|subject| format!(", certificate subject {subject}"));
+                let subject = self.members.get(voter).map(|subject| format!(", certificate subject {subject}"));
                 Fact::new(vote, one_line(&format!("{voter}{}", subject.unwrap_or_default())))
             }));
         }
@@ -174,21 +149,11 @@ fn describe_record(name: &str, key: &str, value: &Value) -> Vec<Fact> {
         _ => "",
     };
     if let Some(data) = value.get("data").filter(|_| !noun.is_empty()) {
-        let of = value
-            .get("contractId")
-            .and_then(Value::as_str)
-            .map(|contract| format!(" for contract {contract}"));
+        let of = value.get("contractId").and_then(Value::as_str).map(|contract| format!(" for contract {contract}"));
         let accepted = format!("{key}{} was accepted", of.unwrap_or_default());
-        return vec![
-            Fact::new(noun, one_line(&accepted)),
-            Fact::new("its text", text_diff::lines(data)),
-        ];
+        return vec![Fact::new(noun, one_line(&accepted)), Fact::new("its text", text_diff::lines(data))];
     }
-    let key = if key == SINGLE_VALUE_KEY {
-        String::new()
-    } else {
-        format!(" {key}")
-    };
+    let key = if key == SINGLE_VALUE_KEY { String::new() } else { format!(" {key}") };
     let headline = one_line(&format!("{name}{key}")).into_owned();
     if value.is_null() {
         return vec![Fact::new("removed", headline)];
@@ -196,11 +161,7 @@ fn describe_record(name: &str, key: &str, value: &Value) -> Vec<Fact> {
     let text = text_diff::lines(value);
     let end = text.char_indices().nth(MAX_VALUE_CHARS).map(|(end, _)| end);
     let begin = end.and_then(|end| text.get(..end)).unwrap_or(&text);
-    vec![Fact {
-        name: "wrote",
-        text: format!("{headline}\n{begin}"),
-        cut: end.map(|_| text.len()),
-    }]
+    vec![Fact { name: "wrote", text: format!("{headline}\n{begin}"), cut: end.map(|_| text.len()) }]
 }
 
 /// Returns each member's vote on a proposal: `yes`, `no`, or `voted` while the proposal is undecided.
@@ -208,16 +169,11 @@ fn votes(proposal: &Value) -> Vec<(&str, &'static str)> {
     let decided = proposal.get("final_votes").and_then(Value::as_object);
     let says = |yes: bool| if yes { "yes" } else { "no" };
     match (decided, proposal.get("ballots")) {
-        (Some(votes), _) => votes
-            .iter()
-            .map(|(id, vote)| (id.as_str(), says(*vote == true)))
-            .collect(),
+        (Some(votes), _) => votes.iter().map(|(id, vote)| (id.as_str(), says(*vote == true))).collect(),
         (None, Some(Value::Object(ballots))) => ballots.keys().map(|id| (id.as_str(), "voted")).collect(),
         (None, Some(Value::Array(ballots))) => {
             let vote = |ballot: &Value| Some(says(ballot.get("ballot")? == "accepted"));
-            let ballots = ballots
-                .iter()
-                .map(|ballot| Some((ballot.get("approverId")?.as_str()?, vote(ballot)?)));
+            let ballots = ballots.iter().map(|ballot| Some((ballot.get("approverId")?.as_str()?, vote(ballot)?)));
             ballots.flatten().collect()
         }
         _ => Vec::new(),
@@ -233,11 +189,7 @@ fn difference(path: &str, said: &Value, written: &Value) -> Option<String> {
             pairs.find_map(|(index, (said, written))| difference(&format!("{path}/{index}"), said, written))
         }
         (Value::String(said), Value::String(written)) if said != written => {
-            let same = said
-                .chars()
-                .zip(written.chars())
-                .take_while(|(one, other)| one == other)
-                .count();
+            let same = said.chars().zip(written.chars()).take_while(|(one, other)| one == other).count();
             let around = |text: &str| {
                 text.chars()
                     .skip(same.saturating_sub(DIFFERENCE_CONTEXT))
@@ -252,11 +204,9 @@ fn difference(path: &str, said: &Value, written: &Value) -> Option<String> {
             ))
         }
         (said, written) if said == written => None,
-        (said, written) => Some(format!(
-            "{path} is {} in the file, but {} in the ledger",
-            truncate_json(said),
-            truncate_json(written)
-        )),
+        (said, written) => {
+            Some(format!("{path} is {} in the file, but {} in the ledger", truncate_json(said), truncate_json(written)))
+        }
     }
 }
 
@@ -285,18 +235,10 @@ mod tests {
     use super::*;
 
     fn content(writes: Value, members: &[(&str, &str)]) -> String {
-        let Value::Object(writes) = writes else {
-            panic!("no tables")
-        };
-        let members = members
-            .iter()
-            .map(|(id, subject)| ((*id).to_owned(), (*subject).to_owned()))
-            .collect();
+        let Value::Object(writes) = writes else { panic!("no tables") };
+        let members = members.iter().map(|(id, subject)| ((*id).to_owned(), (*subject).to_owned())).collect();
         let facts = Content { writes, members }.facts();
-        facts
-            .iter()
-            .map(|Fact { name, text, cut }| format!("{name}: {text} {cut:?}\n"))
-            .collect()
+        facts.iter().map(|Fact { name, text, cut }| format!("{name}: {text} {cut:?}\n")).collect()
     }
 
     #[test]
@@ -317,14 +259,9 @@ mod tests {
             }),
             &[("aa", "CN=ada")],
         );
-        for part in [
-            "trial was accepted",
-            "\"price\": 10",
-            "p is Accepted",
-            "aa, certificate subject CN=ada",
-            "no: ",
-            "bb",
-        ] {
+        for part in
+            ["trial was accepted", "\"price\": 10", "p is Accepted", "aa, certificate subject CN=ada", "no: ", "bb"]
+        {
             assert!(shown.contains(part), "{part}: {shown}");
         }
         assert!(!shown.contains("signed") && !shown.contains("cgs_open"), "{shown}");
@@ -363,9 +300,7 @@ mod tests {
             forged: {forged: forged, "gone": null},
             PROPOSALS: {forged: {"state": forged, "final_votes": {forged: true}}},
         });
-        let Value::Object(writes) = writes else {
-            panic!("no tables")
-        };
+        let Value::Object(writes) = writes else { panic!("no tables") };
         let members = [(forged.to_owned(), forged.to_owned())].into();
         for fact in (Content { writes, members }).facts() {
             let headline = fact.text.lines().next().unwrap_or_default();
@@ -395,10 +330,7 @@ mod tests {
         assert!(change("/t/k/data/list", json!([1, 3])).starts_with("writes/t/k/data/list/1 is 3"));
         assert!(change("/t/k/data/list", json!([1])).starts_with("writes/t/k/data/list is [1] in the file"));
         let text = change("/t/k/data/text", "you pay two euros".into());
-        assert!(
-            text.contains("\"you pay two euros\"") && text.ends_with("(character 10)"),
-            "{text}"
-        );
+        assert!(text.contains("\"you pay two euros\"") && text.ends_with("(character 10)"), "{text}");
         assert!(
             change("/t/k/data", json!({"price": 10}))
                 .contains("writes/t/k/data/text is in the ledger, but missing from the file")

@@ -43,10 +43,7 @@ impl Proof {
     #[must_use]
     pub fn content(&self) -> Option<Content> {
         let components = self.receipt.components().ok().flatten()?;
-        Some(Content::new(
-            &components.read_entry(self.entry.as_ref()?).ok()?,
-            &self.members,
-        ))
+        Some(Content::new(&components.read_entry(self.entry.as_ref()?).ok()?, &self.members))
     }
 
     /// Returns the receipt in CCF's JSON format, extended with the `writes`, `members` and `entry` fields.
@@ -55,21 +52,14 @@ impl Proof {
         let receipt = json!(self.receipt);
         let mut file = Map::new();
         let components = self.receipt.components().ok().flatten();
-        let entry = self
-            .entry
-            .as_ref()
-            .and_then(|bytes| components.as_ref()?.read_entry(bytes).ok());
+        let entry = self.entry.as_ref().and_then(|bytes| components.as_ref()?.read_entry(bytes).ok());
         if let Some(entry) = entry {
             file.insert("writes".into(), Content::new(&entry, &[]).writes());
             let members = self.members.iter().map(|member| (member.id(), member.to_pem().into()));
             file.insert("members".into(), Value::Object(members.collect()));
         }
         file.extend(receipt.as_object().cloned().unwrap_or_default());
-        file.extend(
-            self.entry
-                .as_ref()
-                .map(|bytes| ("entry".to_owned(), BASE64_STANDARD.encode(bytes).into())),
-        );
+        file.extend(self.entry.as_ref().map(|bytes| ("entry".to_owned(), BASE64_STANDARD.encode(bytes).into())));
         file.into()
     }
 
@@ -147,14 +137,8 @@ pub fn verify(file: Vec<u8>, service: &Certificate) -> Result<Proven, VerifyErro
 /// receipt or to a member that the receipt file lists. Returns `None` otherwise.
 fn certificate_owner(receipt: &Receipt, file: &Value, certificate: &Certificate) -> Option<&'static str> {
     let is_node = Certificate::from_pem(&receipt.cert).is_ok_and(|node| node.spki_der() == certificate.spki_der());
-    let is_member = file
-        .get("members")
-        .is_some_and(|members| members.get(certificate.id()).is_some());
-    if is_node {
-        Some("a node")
-    } else {
-        is_member.then_some("a member")
-    }
+    let is_member = file.get("members").is_some_and(|members| members.get(certificate.id()).is_some());
+    if is_node { Some("a node") } else { is_member.then_some("a member") }
 }
 
 fn verify_json(found: &Receipt, file: &Value, service: &Certificate) -> Result<Proven, ReceiptError> {
@@ -180,14 +164,7 @@ fn verify_json(found: &Receipt, file: &Value, service: &Certificate) -> Result<P
     let tx_id = verified.tx_id;
     let root = verified.root;
     let claims_digest = verified.claims_digest;
-    Ok(Proven {
-        tx_id,
-        root,
-        claims_digest,
-        node_id: Some(verified.node_id),
-        content,
-        statement: None,
-    })
+    Ok(Proven { tx_id, root, claims_digest, node_id: Some(verified.node_id), content, statement: None })
 }
 
 fn verify_cose(found: &[u8], service: &Certificate) -> Result<Proven, ReceiptError> {
@@ -197,16 +174,9 @@ fn verify_cose(found: &[u8], service: &Certificate) -> Result<Proven, ReceiptErr
         [] => None,
         [entry] => {
             let members = attached(COSE_MEMBERS)?;
-            let members = members
-                .iter()
-                .map(|der| Certificate::from_der(der))
-                .collect::<Result<Vec<_>, _>>();
+            let members = members.iter().map(|der| Certificate::from_der(der)).collect::<Result<Vec<_>, _>>();
             let members = members.map_err(|why| tampered_error(format!("{COSE_MEMBERS}: {why}")))?;
-            Some(verify_entry(
-                &cose_components(found).map_err(ReceiptError::Cose)?,
-                entry,
-                &members,
-            )?)
+            Some(verify_entry(&cose_components(found).map_err(ReceiptError::Cose)?, entry, &members)?)
         }
         _ => return Err(tampered_error(format!("{COSE_ENTRY} must contain exactly one entry"))),
     };
@@ -234,9 +204,7 @@ fn verify_statement(found: &[u8], service: &Certificate) -> Result<Proven, Recei
 }
 
 fn verify_entry(of: &Components, entry: &[u8], members: &[Certificate]) -> Result<Content, ReceiptError> {
-    let entry = of
-        .read_entry(entry)
-        .map_err(|why| tampered_error(format!("\"entry\": {why}")))?;
+    let entry = of.read_entry(entry).map_err(|why| tampered_error(format!("\"entry\": {why}")))?;
     Ok(Content::new(&entry, members))
 }
 
@@ -253,12 +221,7 @@ fn parse_member_certificates(members: Option<&Value>) -> Result<Vec<Certificate>
             certificate.id()
         )))
     };
-    members
-        .and_then(Value::as_object)
-        .into_iter()
-        .flatten()
-        .map(read)
-        .collect()
+    members.and_then(Value::as_object).into_iter().flatten().map(read).collect()
 }
 
 /// Fetches and verifies a transaction's receipt, along with its writes if the service provides them.
@@ -266,10 +229,7 @@ fn parse_member_certificates(members: Option<&Value>) -> Result<Vec<Certificate>
 /// # Errors
 /// See [`Service::receipt`].
 pub async fn fetch(service: &Service, tx_id: TxId) -> crate::Result<Proof> {
-    let malformed = |why| ClientError::Receipt {
-        tx_id,
-        source: ReceiptError::Malformed(why),
-    };
+    let malformed = |why| ClientError::Receipt { tx_id, source: ReceiptError::Malformed(why) };
     let receipt = service.receipt(tx_id).await?;
     let bare = |missing: &str| Proof {
         receipt: receipt.clone(),
@@ -278,9 +238,7 @@ pub async fn fetch(service: &Service, tx_id: TxId) -> crate::Result<Proof> {
         missing: Some(missing.into()),
     };
     let Some(components) = receipt.components().map_err(malformed)? else {
-        return Ok(bare(
-            "this is a signature transaction, which only signs the preceding transactions",
-        ));
+        return Ok(bare("this is a signature transaction, which only signs the preceding transactions"));
     };
     let entry = match service.entry(&components).await {
         Ok(entry) => entry,
@@ -288,12 +246,7 @@ pub async fn fetch(service: &Service, tx_id: TxId) -> crate::Result<Proof> {
     };
     let written = Content::new(&components.read_entry(&entry).map_err(malformed)?, &[]);
     let members = fetch_voter_certificates(service, &written.voters()).await?;
-    Ok(Proof {
-        receipt,
-        entry: Some(entry),
-        members,
-        missing: None,
-    })
+    Ok(Proof { receipt, entry: Some(entry), members, missing: None })
 }
 
 /// Explains an expected refusal by the service to return a ledger entry. Returns `None` if the refusal is a real error.

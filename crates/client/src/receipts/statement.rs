@@ -51,10 +51,8 @@ impl ProvenStatement {
     /// Describes the statement in human-readable form.
     #[must_use]
     pub fn facts(&self) -> Vec<Fact> {
-        let mut facts = vec![
-            Fact::new("subject", one_line(&self.subject)),
-            Fact::new("issuer", one_line(&self.issuer)),
-        ];
+        let mut facts =
+            vec![Fact::new("subject", one_line(&self.subject)), Fact::new("issuer", one_line(&self.issuer))];
         facts.extend(self.svn.map(|svn| Fact::new("version", svn.to_string())));
         match strict_input::json::from_unique_json(&self.payload) {
             Ok(decision) if self.is_decision => facts.extend(decision_facts(&decision)),
@@ -71,17 +69,12 @@ fn decision_facts(decision: &Value) -> Vec<Fact> {
     let proposal = text(decision, "proposalId");
     let state = text(decision, "state");
     let transaction = text(decision, "transactionId");
-    let mut facts = vec![Fact::new(
-        "proposal",
-        one_line(&format!("{proposal} has been {state} since transaction {transaction}")),
-    )];
+    let mut facts =
+        vec![Fact::new("proposal", one_line(&format!("{proposal} has been {state} since transaction {transaction}")))];
     for (member, vote) in decision.get("votes").and_then(Value::as_object).into_iter().flatten() {
         let accepts = vote.get("accepts") == Some(&Value::Bool(true));
         let who = format!("{} {member}", text(vote, "name"));
-        facts.push(Fact::new(
-            if accepts { "yes" } else { "no" },
-            one_line(who.trim_start()),
-        ));
+        facts.push(Fact::new(if accepts { "yes" } else { "no" }, one_line(who.trim_start())));
     }
     let actions = decision.get("actions").and_then(Value::as_array);
     for action in actions.into_iter().flatten() {

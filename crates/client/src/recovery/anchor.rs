@@ -48,9 +48,7 @@ impl AnchoredSuccessor {
     /// Returns whether a receipt was issued before such a recovery, so that the service need not have it any more.
     #[must_use]
     pub fn supersedes(&self, pin: &Pin) -> bool {
-        self.recovered
-            .iter()
-            .any(|earlier| receipt::verify(&pin.receipt, earlier).is_ok())
+        self.recovered.iter().any(|earlier| receipt::verify(&pin.receipt, earlier).is_ok())
     }
 }
 
@@ -66,16 +64,13 @@ impl Service {
         if !is_supported {
             return Ok(Err("the service runs an older version of cgs".into()));
         }
-        let voters = members
-            .into_iter()
-            .filter(|member| member.decides() && signers.is_none_or(|ids| ids.contains(&member.id)));
+        let voters =
+            members.into_iter().filter(|member| member.decides() && signers.is_none_or(|ids| ids.contains(&member.id)));
         let certificates: BTreeMap<_, _> = voters.map(|member| (member.id, member.certificate)).collect();
-        Ok(
-            match signers.into_iter().flatten().find(|id| !certificates.contains_key(*id)) {
-                Some(id) => Err(format!("{id} is not a voting member")),
-                None => Anchor::new(self.connection().service().clone(), &custody.chain, certificates),
-            },
-        )
+        Ok(match signers.into_iter().flatten().find(|id| !certificates.contains_key(*id)) {
+            Some(id) => Err(format!("{id} is not a voting member")),
+            None => Anchor::new(self.connection().service().clone(), &custody.chain, certificates),
+        })
     }
 }
 
@@ -92,9 +87,7 @@ pub async fn anchored_successor(
 ) -> Result<AnchoredSuccessor> {
     let attempts = urls.iter().map(|url| async move {
         let candidate = CandidateService::fetch(url, policy).await?;
-        let line = candidate
-            .recovery_chain(policy, Some(&key_id(anchor.certificate())?))
-            .await?;
+        let line = candidate.recovery_chain(policy, Some(&key_id(anchor.certificate())?)).await?;
         let signers = fetch_certificates(&candidate.connection(policy)?, anchor, &line).await?;
         let checked =
             check_line(anchor, &line, &signers).and_then(|()| recovered_since(known, &line, &candidate.certificate));
@@ -110,22 +103,15 @@ pub async fn anchored_successor(
 /// Follows each signer's renewals until its certificates verify all of its approvals.
 async fn fetch_certificates(connection: &Connection, anchor: &Anchor, line: &[Recovery]) -> Result<SignerCertificates> {
     let origins = line.iter().filter_map(|recovery| Some(&recovery.key.as_ref()?.origin));
-    let keys = origins
-        .flat_map(|origin| origin.previous_key.iter().chain([&origin.service_key]))
-        .collect();
+    let keys = origins.flat_map(|origin| origin.previous_key.iter().chain([&origin.service_key])).collect();
     let mut signers = SignerCertificates::new();
     for (member, first) in anchor.signers() {
         let mut certificates = vec![first.clone()];
         while certificates.len() <= MAX_RENEWALS
-            && line
-                .iter()
-                .any(|recovery| approval(recovery, member, &certificates).is_none())
+            && line.iter().any(|recovery| approval(recovery, member, &certificates).is_none())
             && let Some(last) = certificates.last()
         {
-            let renewal = match connection
-                .get(&format!("/node/service/renewals/{member}/{}", last.id()))
-                .await
-            {
+            let renewal = match connection.get(&format!("/node/service/renewals/{member}/{}", last.id())).await {
                 Err(ClientError::Refused { status: 404, .. }) => break,
                 answer => answer?.json("a member's renewal")?,
             };
@@ -156,15 +142,11 @@ fn renewed_certificate(
     let request = verified_message(&renewal.request, "certificate", replaced)?;
     let statement: Statement = serde_json::from_slice(Sign1::from_bytes(request.payload()?).ok()?.payload()?).ok()?;
     let is_for_service = statement.member_id == member && keys.contains(&statement.service);
-    Certificate::from_pem(&statement.certificate)
-        .ok()
-        .filter(|_| is_for_service)
+    Certificate::from_pem(&statement.certificate).ok().filter(|_| is_for_service)
 }
 
 fn approval(recovery: &Recovery, member: &str, certificates: &[Certificate]) -> Option<Sign1> {
-    certificates
-        .iter()
-        .find_map(|certificate| recovery.approval_by(member, certificate))
+    certificates.iter().find_map(|certificate| recovery.approval_by(member, certificate))
 }
 
 /// Checks every key, because a forged link could otherwise lead to a key that the signers approved before the anchor.
@@ -173,29 +155,20 @@ fn check_line(anchor: &Anchor, line: &[Recovery], signers: &SignerCertificates) 
     for recovery in line {
         let key = recovery.linked_key()?.ok_or(NOT_BOUND)?;
         verify_evidence(key)?;
-        if let Some((member, _)) = signers
-            .iter()
-            .find(|(id, certificates)| approval(recovery, id, certificates).is_none())
+        if let Some((member, _)) =
+            signers.iter().find(|(id, certificates)| approval(recovery, id, certificates).is_none())
         {
             let can_sign =
                 !key.origin.is_handover() && line.last() == Some(recovery) && !recovery.approvals.contains_key(member);
-            let remedy = if can_sign {
-                "That member must run `cgs member recover`"
-            } else {
-                REPLACE_ANCHOR
-            };
-            return Err(format!(
-                "the anchor's signer m[{member}] has not approved the service's new key. {remedy}"
-            ));
+            let remedy = if can_sign { "That member must run `cgs member recover`" } else { REPLACE_ANCHOR };
+            return Err(format!("the anchor's signer m[{member}] has not approved the service's new key. {remedy}"));
         }
         let is_retired =
             key.origin.is_handover() && recovery.approvals.values().any(|request| retires_anchors(request));
         if let Some(why) =
             retirement(previous, &key.origin).or(is_retired.then_some("an upgrade has fixed a vulnerability"))
         {
-            return Err(format!(
-                "this clean room's anchor is retired, because {why}. {REPLACE_ANCHOR}"
-            ));
+            return Err(format!("this clean room's anchor is retired, because {why}. {REPLACE_ANCHOR}"));
         }
         previous = key.origin.binding.as_ref().ok_or(NOT_BOUND)?;
     }
@@ -204,29 +177,17 @@ fn check_line(anchor: &Anchor, line: &[Recovery], signers: &SignerCertificates) 
 
 /// Any voter can retire the anchors. Its signature needs no check, because a forgery only stops the clean room.
 fn retires_anchors(request: &str) -> bool {
-    let message = BASE64_STANDARD
-        .decode(request)
-        .ok()
-        .and_then(|bytes| Sign1::from_bytes(&bytes).ok());
-    message
-        .and_then(|message| UpgradeTerms::of_message(&message).ok()?)
-        .is_some_and(|terms| terms.retire_anchors)
+    let message = BASE64_STANDARD.decode(request).ok().and_then(|bytes| Sign1::from_bytes(&bytes).ok());
+    message.and_then(|message| UpgradeTerms::of_message(&message).ok()?).is_some_and(|terms| terms.retire_anchors)
 }
 
 /// Returns [`AnchoredSuccessor::recovered`]. Fails if the line does not contain `known`, so that nothing leads back.
 fn recovered_since(known: &Certificate, line: &[Recovery], current: &Certificate) -> Result<Vec<Certificate>, String> {
-    let replaced = line
-        .iter()
-        .map(|recovery| Certificate::from_pem(&recovery.previous_service_identity));
+    let replaced = line.iter().map(|recovery| Certificate::from_pem(&recovery.previous_service_identity));
     let replaced = replaced.collect::<Result<Vec<_>, _>>().map_err(|why| why.to_string())?;
-    let from = replaced
-        .iter()
-        .chain([current])
-        .position(|key| key.spki_der() == known.spki_der());
+    let from = replaced.iter().chain([current]).position(|key| key.spki_der() == known.spki_der());
     let from = from.ok_or("its key does not continue the key that this clean room has used")?;
-    let last = line
-        .iter()
-        .rposition(|recovery| recovery.key.as_ref().is_some_and(|key| !key.origin.is_handover()));
+    let last = line.iter().rposition(|recovery| recovery.key.as_ref().is_some_and(|key| !key.origin.is_handover()));
     // The pinned receipt can be older than the known key.
     let count = last.filter(|last| *last >= from).map_or(0, |last| last + 1);
     Ok(replaced.into_iter().take(count).collect())

@@ -21,9 +21,7 @@ impl Profiles {
             return Ok(Some(binding));
         }
         let chain = self.verified_chain(name)?;
-        let verified = chain
-            .origins()
-            .find(|(_, origin)| origin.service_key == known.service_key);
+        let verified = chain.origins().find(|(_, origin)| origin.service_key == known.service_key);
         Ok(verified.and_then(|(_, origin)| origin.binding.clone()))
     }
 
@@ -71,9 +69,7 @@ fn downgrade(earlier: &Bindings, new: Option<&Binding>) -> Option<String> {
         return (!earlier.is_empty()).then(|| "any program, but the previous key was bound to one".into());
     };
     let new = Admission::from_binding(new);
-    earlier
-        .values()
-        .find_map(|before| check_no_downgrade(&Admission::from_binding(before), &new).err())
+    earlier.values().find_map(|before| check_no_downgrade(&Admission::from_binding(before), &new).err())
 }
 
 #[cfg(test)]
@@ -84,10 +80,7 @@ mod tests {
 
     fn binding(models: &[&str]) -> Binding {
         Binding {
-            program: Program::Image {
-                measurement: "00".repeat(48),
-                host_data: "00".repeat(32),
-            },
+            program: Program::Image { measurement: "00".repeat(48), host_data: "00".repeat(32) },
             minimum_tcb: key_origin::BASELINE.minimums(|model| models.contains(&&*model.cpuid)),
         }
     }

@@ -14,12 +14,7 @@ impl Service {
     /// # Errors
     /// Fails if the request fails. An older service has no successors.
     pub async fn successors(&self) -> Result<Vec<WaitingSuccessor>> {
-        Ok(self
-            .listed_successors()
-            .await?
-            .into_iter()
-            .map(|listed| listed.waiting)
-            .collect())
+        Ok(self.listed_successors().await?.into_iter().map(|listed| listed.waiting).collect())
     }
 
     pub(super) async fn listed_successors(&self) -> Result<Vec<ListedSuccessor>> {
@@ -35,8 +30,7 @@ impl Service {
     /// [`ClientError::NotProven`] if the profile does not trust the successor's program or firmware, or
     /// [`ClientError::Refused`] if the service is not ready to hand over.
     pub async fn approve_successor(&self, offer: &Offer) -> Result<()> {
-        self.check_successor(offer, &self.gate_programs()?, self.connection().required())
-            .await?;
+        self.check_successor(offer, &self.gate_programs()?, self.connection().required()).await?;
         self.sign_successor(offer, None).await
     }
 
@@ -47,10 +41,7 @@ impl Service {
         trusted: &TrustedPrograms,
         policy: Option<&NodePolicy>,
     ) -> Result<()> {
-        let refusal = |why: String| ClientError::NotProven {
-            url: text_diff::one_line(&offer.url).into_owned(),
-            why,
-        };
+        let refusal = |why: String| ClientError::NotProven { url: text_diff::one_line(&offer.url).into_owned(), why };
         let origin = &offer.key.origin;
         if !origin.is_handover() || origin.previous_key != Some(key_id(self.connection().service())?) {
             return Err(refusal("its key was not generated for this service".into()));
@@ -59,9 +50,7 @@ impl Service {
             return Err(refusal("it runs on a machine without a TEE".into()));
         }
         let pinned = Witnesses::of(self).await?.binding;
-        let proof = self
-            .gate_profile()
-            .map(|(profiles, name)| profiles.required_proof(name, pinned.as_ref(), &[]));
+        let proof = self.gate_profile().map(|(profiles, name)| profiles.required_proof(name, pinned.as_ref(), &[]));
         let chain = match pinned {
             Some(_) => self.custody().await?.chain,
             None => protocol::custody::CustodyChain::default(),
@@ -81,10 +70,7 @@ impl Service {
         // After the handover, the key that it replaces can no longer be approved.
         self.approve_missed_recovery().await;
         self.deliver_withdrawals().await?;
-        let approval = KeyApproval {
-            origin: offer.key.origin.clone(),
-            custody: self.custody().await?.head(),
-        };
+        let approval = KeyApproval { origin: offer.key.origin.clone(), custody: self.custody().await?.head() };
         self.send_approval(&approval, terms).await
     }
 }

@@ -66,12 +66,7 @@ pub(super) struct MemberHistory {
 
 impl MemberHistory {
     pub(super) fn new(pin: Pin) -> Self {
-        Self {
-            pin,
-            has_pin: false,
-            verified: Continuation::new(),
-            tables: State::default(),
-        }
+        Self { pin, has_pin: false, verified: Continuation::new(), tables: State::default() }
     }
 
     /// Continues reading the ledger up to `recovery`, and returns the members at that point. `trusted` lists the
@@ -213,15 +208,11 @@ async fn download_chunk(
     start: u64,
     limit: usize,
 ) -> Result<(ChunkName, Vec<u8>), HistoryError> {
-    let file = connection
-        .file_name(&format!("/node/ledger-chunk?since={start}"))
-        .await?;
+    let file = connection.file_name(&format!("/node/ledger-chunk?since={start}")).await?;
     let name = file.and_then(|file| file.parse::<ChunkName>().ok());
     let name = name.filter(|name| name.committed && name.start == start && name.end >= Some(start));
     let name = name.ok_or(HistoryError::MissingChunk(start))?;
-    let mut stream = connection
-        .download_from(&format!("/node/ledger-chunk/{name}"), 0)
-        .await?;
+    let mut stream = connection.download_from(&format!("/node/ledger-chunk/{name}"), 0).await?;
     let mut bytes = Vec::new();
     while let Some(piece) = stream.next_with_timeout().await? {
         if bytes.len() + piece.len() > limit {

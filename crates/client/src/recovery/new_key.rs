@@ -41,11 +41,7 @@ impl KeyRequirements<'_> {
     pub(crate) fn check(&self, key: Option<&AttestedOrigin>) -> Result<(), String> {
         let proven = key.map(verify_evidence).transpose()?.flatten();
         let Some((binding, proven)) = key.and_then(|key| key.origin.binding.as_ref()).zip(proven) else {
-            return if self.pinned.is_some() {
-                Err(NOT_BOUND.into())
-            } else {
-                Ok(())
-            };
+            return if self.pinned.is_some() { Err(NOT_BOUND.into()) } else { Ok(()) };
         };
         let program = &binding.program;
         let meets_policy = self.policy.map(|policy| matches!(policy.check(&proven), Ok(Ok(()))));
@@ -57,9 +53,7 @@ impl KeyRequirements<'_> {
         let is_known = is_trusted(program, self.trusted)
             || (self.proof == RequiredProof::Pinned && self.pinned.is_none_or(is_familiar));
         if !is_known || meets_policy == Some(false) {
-            return Err(format!(
-                "its new key is bound to {program}, which your profile does not trust"
-            ));
+            return Err(format!("its new key is bound to {program}, which your profile does not trust"));
         }
         let Some(pinned) = self.pinned else { return Ok(()) };
         let origin = self.chain.entries().iter().find_map(|entry| match &entry.event {
@@ -112,11 +106,8 @@ impl Recovery {
             Certificate::from_pem(&voter.certificate)
                 .is_ok_and(|certificate| self.approval_by(&voter.id, &certificate).is_some())
         };
-        let (signers, others): (Vec<_>, Vec<_>) = witnesses
-            .members
-            .iter()
-            .filter(|member| member.is_counted)
-            .partition(has_approved);
+        let (signers, others): (Vec<_>, Vec<_>) =
+            witnesses.members.iter().filter(|member| member.is_counted).partition(has_approved);
         if signers.len() > others.len() {
             return Ok(signers);
         }
@@ -151,9 +142,8 @@ impl Service {
         let identity = self.connection().identity()?;
         let payload = serde_json::json!(approval).to_string();
         let terms = terms.map(|terms| serde_json::json!(terms).to_string());
-        let message = identity
-            .sign_with_headers(APPROVAL_TYPE, None, None, None, terms.as_deref(), payload.as_bytes())
-            .await?;
+        let message =
+            identity.sign_with_headers(APPROVAL_TYPE, None, None, None, terms.as_deref(), payload.as_bytes()).await?;
         let path = format!("/gov/recovery/members/{}:approve?{API_VERSION}", identity.id());
         self.connection().post(&path, Body::Cose(message)).await.map(drop)
     }

@@ -47,11 +47,7 @@ pub(crate) struct Predecessor {
 impl Predecessor {
     /// Creates the predecessor for a service certificate, using every URL that any of the profiles has for it.
     pub(crate) fn from_profiles(profiles: &Profiles, service: Certificate) -> Result<Self> {
-        Ok(Self {
-            urls: profiles.urls_for_service(&service)?,
-            service,
-            ended: Arc::default(),
-        })
+        Ok(Self { urls: profiles.urls_for_service(&service)?, service, ended: Arc::default() })
     }
 
     /// Returns the original service that the recovering service at `current` claims to replace, or `None` if it lists
@@ -128,10 +124,7 @@ pub async fn check_address(profiles: &Profiles, name: &str, url: &str) -> Result
 async fn has_majority(endpoint: &Endpoint) -> bool {
     let begin = Instant::now();
     loop {
-        let request = NodeRequest {
-            seen: Some(MAX_TX_ID),
-            ..NodeRequest::get("/node/commit")
-        };
+        let request = NodeRequest { seen: Some(MAX_TX_ID), ..NodeRequest::get("/node/commit") };
         match endpoint.send(&request).await {
             Ok(response) if response.status().is_success() => return true,
             Ok(response) if response.status().as_u16() == 503 && begin.elapsed() < ELECTION_TIMEOUT => {

@@ -79,10 +79,7 @@ impl Recovering {
     pub(crate) async fn connect_with_predecessor(profiles: &Profiles, name: &str, known: &Predecessor) -> Result<Self> {
         let profile = profiles.load(name)?;
         let service = profiles.known_service(name, &profile)?;
-        let others = service
-            .addresses
-            .iter()
-            .filter(|other| base_url(&profile.url).ok().as_ref() != Some(*other));
+        let others = service.addresses.iter().filter(|other| base_url(&profile.url).ok().as_ref() != Some(*other));
         let urls = std::iter::once(&profile.url).chain(others).cloned().collect();
         Self::connect_to_first(profiles, name, &profile, urls, known).await
     }
@@ -119,26 +116,17 @@ impl Recovering {
             };
             let earlier = profile.service()?;
             let is_same = candidate.certificate.spki_der() == earlier.spki_der();
-            let found = Profile {
-                url: candidate.url,
-                service_certificate: candidate.certificate.to_pem(),
-                ..profile.clone()
-            };
+            let found =
+                Profile { url: candidate.url, service_certificate: candidate.certificate.to_pem(), ..profile.clone() };
             let service = Service::without_pin(found.connection()?);
-            let predecessor = if is_same {
-                service.find_predecessor(profiles).await?
-            } else {
-                Some(known.clone())
-            };
+            let predecessor = if is_same { service.find_predecessor(profiles).await? } else { Some(known.clone()) };
             if let Some(predecessor) = &predecessor {
                 predecessor.check_ended().await?;
             }
             let stored = profiles.pin_file(name)?;
             let rollback_file = profiles.rollback_file(name)?;
             return Ok(Self {
-                service: service
-                    .with_predecessor(predecessor)
-                    .with_rollback_file(rollback_file.clone()),
+                service: service.with_predecessor(predecessor).with_rollback_file(rollback_file.clone()),
                 earlier,
                 pin: stored.read()?,
                 stored,
@@ -154,10 +142,7 @@ impl Recovering {
     /// Accepts these risks for this recovery, in addition to those that the profile has accepted.
     #[must_use]
     pub fn accepting(self, risks: &[Risk]) -> Self {
-        Self {
-            accepted: risks.to_vec(),
-            ..self
-        }
+        Self { accepted: risks.to_vec(), ..self }
     }
 
     /// Returns the service under its new identity, for governance API requests.
@@ -190,26 +175,15 @@ impl Recovering {
         let Some(pin) = &self.pin else { return Ok(None) };
         let tx_id = pin.tx_id().unwrap_or_default();
         let path = format!("/node/service/continuity?transaction_id={tx_id}");
-        let answer = match self
-            .service
-            .get_when_available(&path, &format!("the continuity proof for {tx_id}"))
-            .await
-        {
+        let answer = match self.service.get_when_available(&path, &format!("the continuity proof for {tx_id}")).await {
             Err(ClientError::Refused { status: 404, code, .. }) if code.starts_with("Transaction") => {
-                return Err(ClientError::Forked {
-                    fork: Fork::Missing { tx_id, code },
-                });
+                return Err(ClientError::Forked { fork: Fork::Missing { tx_id, code } });
             }
             answer => answer?,
         };
         let continuity: Continuity = answer.json("the continuity proof")?;
         let verified = continuity.verify(&pin.receipt, self.service.connection().service());
-        verified.map_err(|why| ClientError::Forked {
-            fork: Fork::NotContinued {
-                tx_id,
-                why: why.to_string(),
-            },
-        })?;
+        verified.map_err(|why| ClientError::Forked { fork: Fork::NotContinued { tx_id, why: why.to_string() } })?;
         Ok(Some(tx_id))
     }
 
@@ -220,10 +194,7 @@ impl Recovering {
     /// [`ClientError::NotProven`]
     pub async fn check_key(&self) -> Result<Option<Origin>> {
         let connection = self.service.connection();
-        let refusal = |why: String| ClientError::NotProven {
-            url: connection.url().to_owned(),
-            why,
-        };
+        let refusal = |why: String| ClientError::NotProven { url: connection.url().to_owned(), why };
         let profile = self.profiles.load(&self.name)?;
         let known = self.profiles.known_service(&self.name, &profile)?;
         let pinned = self.profiles.pinned_binding(&self.name, &known)?;
@@ -233,26 +204,17 @@ impl Recovering {
             pinned_key: &known.service_key,
             trusted: &self.profiles.trusted_programs(&self.name)?,
             policy: profile.nodes.as_ref(),
-            proof: self
-                .profiles
-                .required_proof(&self.name, pinned.as_ref(), &self.accepted)?,
+            proof: self.profiles.required_proof(&self.name, pinned.as_ref(), &self.accepted)?,
         };
         let recoveries = self.recoveries().await?;
         let last = recoveries.recoveries.last().cloned();
         if requirements.pinned.is_some() {
             let linked = link_recoveries(recoveries, &known.service_key, connection.service());
             for recovery in linked.map_err(|why| refusal(format!("{why}. {OUTDATED_BACKUP}")))? {
-                recovery
-                    .linked_key()
-                    .and_then(|key| requirements.check(key))
-                    .map_err(refusal)?;
+                recovery.linked_key().and_then(|key| requirements.check(key)).map_err(refusal)?;
             }
         }
-        let Some(key) = last
-            .as_ref()
-            .map_or(Ok(None), |last| last.linked_key())
-            .map_err(refusal)?
-        else {
+        let Some(key) = last.as_ref().map_or(Ok(None), |last| last.linked_key()).map_err(refusal)? else {
             return Ok(None);
         };
         if key.origin.service_key != key_id(connection.service())? {
@@ -270,13 +232,9 @@ impl Recovering {
     /// [`ClientError::NotProven`], or [`ClientError::Blocked`] for a risk that can be [accepted](Self::accepting).
     pub async fn check_recipient(&self) -> Result<()> {
         let mut binding = self.check_key().await?.and_then(|origin| origin.binding);
-        let known = self
-            .profiles
-            .known_service(&self.name, &self.profiles.load(&self.name)?)?;
+        let known = self.profiles.known_service(&self.name, &self.profiles.load(&self.name)?)?;
         let pinned = self.profiles.pinned_binding(&self.name, &known)?;
-        let proof = self
-            .profiles
-            .required_proof(&self.name, pinned.as_ref(), &self.accepted)?;
+        let proof = self.profiles.required_proof(&self.name, pinned.as_ref(), &self.accepted)?;
         let needs_history = proof == RequiredProof::WholeHistory;
         let current = key_id(self.service.connection().service())?;
         let mut findings = Vec::new();
@@ -287,9 +245,7 @@ impl Recovering {
                 // The ledger of a service that has had a key outside the trusted programs may be a forgery that
                 // contains the member's encrypted share from the real service.
                 let history = KeyHistory::verify(&chain, &current, &self.profiles.trusted_programs(&self.name)?);
-                findings = self
-                    .profiles
-                    .history_findings(&self.name, &chain, &history, &self.accepted)?;
+                findings = self.profiles.history_findings(&self.name, &chain, &history, &self.accepted)?;
                 // The node can omit the key from its list of recoveries, but not from a history of bound keys.
                 binding = history.keys().last().and_then(|key| key.binding.clone()).or(binding);
             }
@@ -318,13 +274,7 @@ impl Recovering {
             return Ok(None);
         };
         let me = self.service.connection().identity()?.id();
-        if !self
-            .service
-            .members()
-            .await?
-            .iter()
-            .any(|member| member.id == me && member.decides())
-        {
+        if !self.service.members().await?.iter().any(|member| member.id == me && member.decides()) {
             return Ok(None);
         }
         self.service.check_predecessor().await?;
@@ -355,9 +305,7 @@ impl Recovering {
     pub fn forget_pin(&self) -> Result<()> {
         self.rollback_file.record_in_recovery()?;
         if let Some(pin) = &self.pin {
-            let mut known = self
-                .profiles
-                .known_service(&self.name, &self.profiles.load(&self.name)?)?;
+            let mut known = self.profiles.known_service(&self.name, &self.profiles.load(&self.name)?)?;
             known.discarded_pin = Some(Box::new(pin.clone()));
             self.profiles.save_known_service(&self.name, &known)?;
         }
@@ -393,9 +341,7 @@ impl Recovering {
         let identity = self.service.connection().identity()?;
         let share = Zeroizing::new(BASE64_STANDARD.encode(share));
         let payload = Zeroizing::new(format!(r#"{{"share":"{}"}}"#, share.as_str()));
-        let message = identity
-            .sign_request("recovery_share", None, payload.as_bytes())
-            .await?;
+        let message = identity.sign_request("recovery_share", None, payload.as_bytes()).await?;
         let path = format!("/gov/recovery/members/{}:recover?{API_VERSION}", identity.id());
         self.service
             .connection()

@@ -53,9 +53,8 @@ impl Service {
         loop {
             attempts += 1;
             let encrypted = self.encrypted_recovery_share().await?;
-            let encrypted = BASE64_STANDARD
-                .decode(encrypted)
-                .map_err(|why| ClientError::malformed("the recovery share", why))?;
+            let encrypted =
+                BASE64_STANDARD.decode(encrypted).map_err(|why| ClientError::malformed("the recovery share", why))?;
             let share = open(&encrypted)?;
             match self.submit_share_proof(&share).await {
                 Ok(true) => return Ok(()),
@@ -83,15 +82,10 @@ impl Service {
         }
         let identity = self.connection().identity()?;
         let payload = format!(r#"{{"proof":"{}"}}"#, hex::encode(share.proof()));
-        let message = identity
-            .sign_request("recovery_rehearsal", None, payload.as_bytes())
-            .await?;
+        let message = identity.sign_request("recovery_rehearsal", None, payload.as_bytes()).await?;
         let path = format!("/gov/recovery/members/{}:rehearse?{API_VERSION}", identity.id());
-        let answer: RecoveryDrillResponse = self
-            .connection()
-            .post(&path, Body::Cose(message))
-            .await?
-            .json("the response to the recovery drill")?;
+        let answer: RecoveryDrillResponse =
+            self.connection().post(&path, Body::Cose(message)).await?.json("the response to the recovery drill")?;
         Ok(answer.state == "Rehearsed")
     }
 }

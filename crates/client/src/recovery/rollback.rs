@@ -62,10 +62,7 @@ impl Service {
             return Ok(network.is_recovering());
         }
         match self.inbox().await {
-            Err(ClientError::Refused {
-                status: 401 | 403 | 404,
-                ..
-            }) => Ok(false),
+            Err(ClientError::Refused { status: 401 | 403 | 404, .. }) => Ok(false),
             inbox => Ok(inbox?.items.iter().any(|item| item.kind == InboxKind::Recovery)),
         }
     }
@@ -144,12 +141,7 @@ impl Service {
             file.remove()?;
             return Ok(report);
         }
-        file.write(&RollbackNote {
-            needs_hold: true,
-            reported_to: Some(service_key),
-            is_new: false,
-            hold: None,
-        })?;
+        file.write(&RollbackNote { needs_hold: true, reported_to: Some(service_key), is_new: false, hold: None })?;
         if !is_recovering && let Err(why) = self.pin_hold().await {
             // Failing to pin a receipt for the hold on the member's data is not fatal. The stored rollback note
             // protects the member in the meantime, and the next rollback report retries the pinning.
@@ -171,16 +163,11 @@ impl Service {
         let seen = self.connection().highest_seen();
         self.keep_pin().await?;
         let pin = self.pins()?.pop().filter(|pin| pin.tx_id() >= seen);
-        let pin = pin.ok_or_else(|| ClientError::NotYet {
-            what: "the receipt for the accepted rollback".into(),
-        })?;
+        let pin = pin.ok_or_else(|| ClientError::NotYet { what: "the receipt for the accepted rollback".into() })?;
         // Re-read the rollback note before updating it, because another process that shares the profile may have
         // confirmed the member's consents or discarded the pinned receipt in the meantime.
         match file.read()? {
-            Some(note) if !note.is_new => file.write(&RollbackNote {
-                hold: Some(pin),
-                ..note
-            }),
+            Some(note) if !note.is_new => file.write(&RollbackNote { hold: Some(pin), ..note }),
             _ => Ok(()),
         }
     }

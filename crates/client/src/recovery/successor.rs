@@ -65,10 +65,7 @@ impl CandidateService {
                     url,
                     why: format!("the service has handed over to this successor, which does not respond: {why}"),
                 }),
-                found => found.map(|found| Self {
-                    has_moved: true,
-                    ..found
-                }),
+                found => found.map(|found| Self { has_moved: true, ..found }),
             };
         }
         found
@@ -84,17 +81,9 @@ impl CandidateService {
         let network: Network = endpoint.get_unattested_json("/node/network").await?;
         let url = endpoint.url().to_owned();
         let certificate = Certificate::from_pem(&network.service_certificate).map_err(|why| {
-            service_changed_error(
-                &url,
-                &format!("the node did not report a valid service certificate: {why}"),
-            )
+            service_changed_error(&url, &format!("the node did not report a valid service certificate: {why}"))
         })?;
-        Ok(Self {
-            url,
-            certificate,
-            network,
-            has_moved: false,
-        })
+        Ok(Self { url, certificate, network, has_moved: false })
     }
 
     pub(super) fn connection(&self, policy: Option<&NodePolicy>) -> Result<Connection> {
@@ -105,9 +94,7 @@ impl CandidateService {
     pub(super) async fn claims_to_replace(&self, earlier: &Certificate, policy: Option<&NodePolicy>) -> Result<bool> {
         let key = key_id(earlier)?;
         let recoveries = fetch_recoveries(&self.connection(policy)?).await?.recoveries;
-        Ok(recoveries
-            .iter()
-            .any(|recovery| has_key(&recovery.previous_service_identity, &key)))
+        Ok(recoveries.iter().any(|recovery| has_key(&recovery.previous_service_identity, &key)))
     }
 
     /// Fetches the recoveries that lead from the key with the ID `known` up to this service, oldest first. Their
@@ -118,10 +105,7 @@ impl CandidateService {
         known: Option<&str>,
     ) -> Result<Vec<Recovery>> {
         if self.network.is_recovering() {
-            return Err(ClientError::Recovering {
-                url: self.url.clone(),
-                status: self.network.service_status.clone(),
-            });
+            return Err(ClientError::Recovering { url: self.url.clone(), status: self.network.service_status.clone() });
         }
         let recoveries = fetch_recoveries(&self.connection(policy)?).await?;
         let known = known.ok_or_else(|| service_changed_error(&self.url, NO_WITNESSES_MESSAGE))?;
@@ -130,14 +114,10 @@ impl CandidateService {
 
     /// Fetches and verifies the proof that this service is the successor to the service that `witnesses` belong to.
     async fn verify_succession(self, policy: Option<&NodePolicy>, witnesses: Option<&Witnesses>) -> Result<Successor> {
-        let chain = self
-            .recovery_chain(policy, witnesses.map(|known| known.service_key.as_str()))
-            .await?;
+        let chain = self.recovery_chain(policy, witnesses.map(|known| known.service_key.as_str())).await?;
         let witnesses = witnesses.ok_or_else(|| service_changed_error(&self.url, NO_WITNESSES_MESSAGE))?;
         let mut witnesses = witnesses.clone();
-        let recoveries = chain
-            .iter()
-            .map(|recovery| self.verify_recovery(recovery, &mut witnesses));
+        let recoveries = chain.iter().map(|recovery| self.verify_recovery(recovery, &mut witnesses));
         let recoveries = recoveries.collect::<Result<_>>()?;
         self.into_successor(recoveries, witnesses)
     }
@@ -150,9 +130,7 @@ impl CandidateService {
         witnesses: &Witnesses,
         pin: &Pin,
     ) -> Result<Successor> {
-        let chain = self
-            .recovery_chain(profile.nodes.as_ref(), Some(&witnesses.service_key))
-            .await?;
+        let chain = self.recovery_chain(profile.nodes.as_ref(), Some(&witnesses.service_key)).await?;
         let mut witnesses = witnesses.clone();
         let mut history = MemberHistory::new(pin.clone());
         let mut trusted = Vec::new();
@@ -280,12 +258,7 @@ pub(super) fn link_recoveries(
         key = Certificate::from_pem(&next.service_identity)
             .map_err(ClientError::from)
             .and_then(|certificate| key_id(&certificate))
-            .map_err(|why| {
-                format!(
-                    "the service identity after recovery {} is invalid: {why}",
-                    next.recovery
-                )
-            })?;
+            .map_err(|why| format!("the service identity after recovery {} is invalid: {why}", next.recovery))?;
         followed.push(next);
     }
     Ok(followed)
@@ -296,10 +269,7 @@ fn has_key(certificate: &str, key: &str) -> bool {
 }
 
 pub(super) fn service_changed_error(url: &str, why: &str) -> ClientError {
-    ClientError::ServiceChanged {
-        url: url.to_owned(),
-        why: why.to_owned(),
-    }
+    ClientError::ServiceChanged { url: url.to_owned(), why: why.to_owned() }
 }
 
 impl Recovered {
@@ -356,11 +326,7 @@ fn supporters<'a>(
         let votes = votes.iter().filter(|(id, _)| **id == proposal.proposal_id);
         ids.extend(votes.map(|(_, witness)| witness.id.as_str()));
     }
-    let supporters: Vec<_> = witnesses
-        .members
-        .iter()
-        .filter(|witness| ids.contains(witness.id.as_str()))
-        .collect();
+    let supporters: Vec<_> = witnesses.members.iter().filter(|witness| ids.contains(witness.id.as_str())).collect();
     let needed = witnesses.recovery_threshold.max(1);
     // Signatures from all voting members are enough even below the recovery threshold. Some recovery share holders
     // cannot vote, so there may be fewer voting members than the threshold.
@@ -399,13 +365,10 @@ fn verify_member_signature<'a>(
         format!("a {kind} was signed by {member}, who was not an active member when this client last connected")
     })?;
     let invalid = |why: String| format!("the signature of {} on a {kind} is invalid: {why}", witness.label());
-    let bytes = BASE64_STANDARD
-        .decode(&request.request)
-        .map_err(|why| invalid(why.to_string()))?;
+    let bytes = BASE64_STANDARD.decode(&request.request).map_err(|why| invalid(why.to_string()))?;
     let message = Sign1::from_bytes(&bytes).map_err(|why| invalid(why.to_string()))?;
     let key = Certificate::from_pem(&witness.certificate).and_then(|certificate| certificate.public_key());
-    key.and_then(|key| message.verify(&key))
-        .map_err(|why| invalid(why.to_string()))?;
+    key.and_then(|key| message.verify(&key)).map_err(|why| invalid(why.to_string()))?;
     match message.text_header("ccf.gov.msg.type") {
         Some(found) if found == kind => Ok((witness, message)),
         found => Err(invalid(format!("the message has type {found:?}"))),
@@ -419,18 +382,15 @@ fn check_identities(payload: &[u8], recovery: &Recovery) -> Result<(), String> {
     let actions = proposal.get("actions").and_then(Value::as_array).into_iter().flatten();
     let mut opening = actions.filter(|action| action.get("name").and_then(Value::as_str) == Some(OPEN_SERVICE_ACTION));
     let args = opening.next().and_then(|action| action.get("args"));
-    let args = args
-        .filter(|_| opening.next().is_none())
-        .ok_or("the signed proposal is not a proposal to open the service")?;
+    let args =
+        args.filter(|_| opening.next().is_none()).ok_or("the signed proposal is not a proposal to open the service")?;
     for (argument, expected) in [
         ("previous_service_identity", &recovery.previous_service_identity),
         ("next_service_identity", &recovery.service_identity),
     ] {
         let named = args.get(argument).and_then(Value::as_str).and_then(pem_key_id);
         if named.is_none() || named != pem_key_id(expected) {
-            return Err(format!(
-                "the signed proposal to open the service specifies a different {argument}"
-            ));
+            return Err(format!("the signed proposal to open the service specifies a different {argument}"));
         }
     }
     Ok(())
@@ -443,10 +403,6 @@ fn pem_key_id(certificate: &str) -> Option<String> {
 /// Returns whether a proposal's claimed ID is genuine, which ties ballots with that ID to this proposal. CCF derives
 /// the ID from the Merkle root before the proposal and from the proposal's signature.
 fn has_valid_proposal_id(proposal: &SignedRequest, message: &Sign1) -> bool {
-    let root = proposal
-        .root
-        .as_deref()
-        .and_then(|root| hex::decode(root).ok())
-        .filter(|root| root.len() == 32);
+    let root = proposal.root.as_deref().and_then(|root| hex::decode(root).ok()).filter(|root| root.len() == 32);
     root.is_some_and(|root| hex::encode(sha256_parts(&[&root, &sha256(message.signature())])) == proposal.proposal_id)
 }

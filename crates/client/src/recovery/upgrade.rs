@@ -33,33 +33,17 @@ impl Upgrade {
         let offers: Vec<Offer> = listed.iter().map(|listed| listed.waiting.offer.clone()).collect();
         listed.sort_by_cached_key(|ListedSuccessor { waiting, .. }| {
             let admitted = offers.iter().filter(|other| admits(&waiting.offer, other)).count();
-            (
-                waiting.awaited.len(),
-                Reverse(admitted),
-                waiting.offer.key.origin.node.clone(),
-            )
+            (waiting.awaited.len(), Reverse(admitted), waiting.offer.key.origin.node.clone())
         });
         let mut upgrades: Vec<Self> = Vec::new();
-        for ListedSuccessor {
-            waiting,
-            upgrade: status,
-        } in listed
-        {
+        for ListedSuccessor { waiting, upgrade: status } in listed {
             let identity = program_identity(&waiting.offer);
-            match upgrades
-                .iter_mut()
-                .find(|upgrade| program_identity(&upgrade.successor.offer) == identity)
-            {
+            match upgrades.iter_mut().find(|upgrade| program_identity(&upgrade.successor.offer) == identity) {
                 Some(upgrade) if upgrade.takes_terms() && admits(&upgrade.successor.offer, &waiting.offer) => {
                     upgrade.joining.push(waiting.offer)
                 }
                 Some(upgrade) => upgrade.excluded.push(waiting.offer),
-                None => upgrades.push(Self {
-                    successor: waiting,
-                    joining: Vec::new(),
-                    excluded: Vec::new(),
-                    status,
-                }),
+                None => upgrades.push(Self { successor: waiting, joining: Vec::new(), excluded: Vec::new(), status }),
             }
         }
         upgrades
@@ -104,11 +88,7 @@ impl Upgrade {
     /// Returns whether to bring the upgrade to a member's attention. An outsider can offer any other program.
     pub(crate) fn is_credible(&self, members: &[Member], trusted: &TrustedPrograms) -> bool {
         let is_admitted = self.program().is_some() && self.status.is_none_or(|status| status.is_admitted);
-        is_admitted
-            || self.runs(trusted)
-            || members
-                .iter()
-                .any(|member| member.decides() && !self.awaits(&member.id))
+        is_admitted || self.runs(trusted) || members.iter().any(|member| member.decides() && !self.awaits(&member.id))
     }
 }
 
@@ -146,20 +126,10 @@ impl Service {
         // The service can hand over as soon as it has the signature, so the profile must be ready first.
         if let Some((profiles, name)) = self.gate_profile() {
             profiles.set_trusted_programs(name, &trusted)?;
-            profiles.replace(
-                name,
-                &Profile {
-                    nodes,
-                    ..profiles.load(name)?
-                },
-            )?;
+            profiles.replace(name, &Profile { nodes, ..profiles.load(name)? })?;
         }
         let terms = upgrade.takes_terms().then(|| UpgradeTerms {
-            nodes: upgrade
-                .joining
-                .iter()
-                .map(|offer| offer.key.origin.node.clone())
-                .collect(),
+            nodes: upgrade.joining.iter().map(|offer| offer.key.origin.node.clone()).collect(),
             retire_anchors,
         });
         self.sign_successor(&upgrade.successor.offer, terms.as_ref()).await
@@ -189,13 +159,10 @@ impl Service {
             added.retain(|claims| !policy.any_of.contains(claims));
             policy.any_of.extend(added);
         }
-        self.check_successor(&upgrade.successor.offer, &trusted, nodes.as_ref())
-            .await?;
+        self.check_successor(&upgrade.successor.offer, &trusted, nodes.as_ref()).await?;
         for offer in &upgrade.joining {
-            verify_evidence(&offer.key).map_err(|why| ClientError::NotProven {
-                url: one_line(&offer.url).into_owned(),
-                why,
-            })?;
+            verify_evidence(&offer.key)
+                .map_err(|why| ClientError::NotProven { url: one_line(&offer.url).into_owned(), why })?;
         }
         Ok((trusted, nodes))
     }
@@ -210,7 +177,5 @@ fn program_identity(offer: &Offer) -> Option<(Option<&str>, &str)> {
 }
 
 fn admits(successor: &Offer, other: &Offer) -> bool {
-    binding(successor)
-        .zip(binding(other))
-        .is_some_and(|(own, other)| own.admits(other).is_ok())
+    binding(successor).zip(binding(other)).is_some_and(|(own, other)| own.admits(other).is_ok())
 }

@@ -56,10 +56,7 @@ impl Service {
         if shown.spki_der() != known.spki_der() || shown.not_after() <= known.not_after() {
             return Ok(self);
         }
-        let profile = Profile {
-            service_certificate: shown.to_pem(),
-            ..profile
-        };
+        let profile = Profile { service_certificate: shown.to_pem(), ..profile };
         stored.profiles.replace(&stored.name, &profile)?;
         Self::from_profile(&stored.profiles, &stored.name, &profile, &stored.known)
     }
@@ -69,11 +66,7 @@ impl Service {
     /// # Errors
     /// See [`Self::open`]. Also returns [`ClientError::ServiceChanged`] if the service was recovered.
     pub async fn open_without_identity(profiles: &Profiles, name: &str, policy: PinPolicy) -> Result<Self> {
-        let profile = Profile {
-            member_certificate_file: None,
-            member_key_file: None,
-            ..profiles.load(name)?
-        };
+        let profile = Profile { member_certificate_file: None, member_key_file: None, ..profiles.load(name)? };
         let known = profiles.known_service(name, &profile)?;
         let service = Self::from_profile(profiles, name, &profile, &known)?;
         service.apply_pin_policy(policy).await.map(|()| service)
@@ -176,10 +169,7 @@ impl Service {
         if !is_newer && stored.known.witnesses.is_some() {
             let preferred = self.connection.preferred();
             if stored.known.preferred.as_deref() != preferred {
-                let known = KnownService {
-                    preferred: preferred.map(str::to_owned),
-                    ..stored.known.clone()
-                };
+                let known = KnownService { preferred: preferred.map(str::to_owned), ..stored.known.clone() };
                 stored.profiles.save_known_service(&stored.name, &known)?;
             }
             return Ok(());
@@ -219,10 +209,7 @@ async fn follow_recovery(
     known: KnownService,
     policy: PinPolicy,
 ) -> Result<Service> {
-    let urls: Vec<&str> = std::iter::once(&profile.url)
-        .chain(&known.addresses)
-        .map(String::as_str)
-        .collect();
+    let urls: Vec<&str> = std::iter::once(&profile.url).chain(&known.addresses).map(String::as_str).collect();
     let predecessor = Predecessor::from_profiles(profiles, profile.service()?)?;
     let pin = profiles.pin_file(name)?.read();
     // `PinPolicy::Forget` must also get past a pin file that cannot be read. Otherwise, the pin check below reports it.
@@ -239,14 +226,8 @@ async fn follow_recovery(
     let found = match found {
         Err(recovering @ ClientError::Recovering { .. }) if policy == PinPolicy::Enforce => {
             // Report a rolled-back ledger now, before the members open the recovered service.
-            let checked = Recovering::connect_with_predecessor(profiles, name, &predecessor)
-                .await?
-                .check_pin()
-                .await;
-            return Err(checked
-                .err()
-                .filter(|why| matches!(why, ClientError::Forked { .. }))
-                .unwrap_or(recovering));
+            let checked = Recovering::connect_with_predecessor(profiles, name, &predecessor).await?.check_pin().await;
+            return Err(checked.err().filter(|why| matches!(why, ClientError::Forked { .. })).unwrap_or(recovering));
         }
         found => found?,
     };

@@ -51,10 +51,7 @@ impl AccessWithdrawal {
     }
 
     pub(crate) fn new(contract: &str, item: ConsentItem) -> Self {
-        Self {
-            contract: contract.to_owned(),
-            item,
-        }
+        Self { contract: contract.to_owned(), item }
     }
 
     pub(super) fn is_deletion(&self) -> bool {
@@ -169,11 +166,7 @@ impl WithdrawalFile {
 
     /// Returns whether an earlier attempt at this deletion took effect.
     pub(super) fn is_unreported(&self, deletion: &PendingWithdrawal) -> Result<bool> {
-        Ok(self
-            .read()?
-            .unreported_deletions
-            .iter()
-            .any(|kept| kept.is_repeated_by(deletion)))
+        Ok(self.read()?.unreported_deletions.iter().any(|kept| kept.is_repeated_by(deletion)))
     }
 
     /// Sets whether a deletion took effect without its caller being told, and returns the previous value.

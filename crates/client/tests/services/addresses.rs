@@ -20,10 +20,7 @@ const NODES: &str = "/node/network/nodes";
 
 fn responses() -> CannedResponses {
     let list = json!({ "value": [{ "id": "c" }] }).to_string();
-    CannedResponses::from([
-        (LIST.into(), ("200 OK", "", list)),
-        (DRAFT.into(), ("200 OK", "", "{}".into())),
-    ])
+    CannedResponses::from([(LIST.into(), ("200 OK", "", list)), (DRAFT.into(), ("200 OK", "", "{}".into()))])
 }
 
 /// Returns a URL at which connections are refused.
@@ -42,20 +39,12 @@ async fn request_fails_over_when_node_does_not_respond() {
     let server = MockServer::start(&keys, responses()).await;
     let intercepted = MockServer::start(&other, responses()).await;
     let connection = Connection::new(&closed_url(), keys.service.clone(), None).unwrap();
-    let connection = connection
-        .also_at([&intercepted.url, &server.url, &server.url])
-        .unwrap();
+    let connection = connection.also_at([&intercepted.url, &server.url, &server.url]).unwrap();
     assert_eq!(connection.urls().count(), 3, "each address is used once");
-    connection
-        .send(Method::PUT, DRAFT, Body::Json(json!({})))
-        .await
-        .unwrap();
+    connection.send(Method::PUT, DRAFT, Body::Json(json!({}))).await.unwrap();
     let service = Service::without_pin(connection);
     assert_eq!(service.contracts(None).await.unwrap(), ["c"]);
-    assert_eq!(
-        (service.connection().url(), intercepted.take_requested_paths().len()),
-        (server.url.as_str(), 0)
-    );
+    assert_eq!((service.connection().url(), intercepted.take_requested_paths().len()), (server.url.as_str(), 0));
     assert_eq!(server.take_requested_paths(), [DRAFT, LIST]);
 }
 
@@ -65,27 +54,13 @@ async fn write_without_response_is_not_retried() {
     let server = MockServer::start(&keys, responses()).await;
     let silence = |path: &str| (path.to_owned(), (NO_RESPONSE, "", String::new()));
     let silent = MockServer::start(&keys, CannedResponses::from([LIST, DRAFT].map(silence))).await;
-    let connect = || {
-        Connection::new(&silent.url, keys.service.clone(), None)
-            .unwrap()
-            .also_at([&server.url])
-            .unwrap()
-    };
-    let error = connect()
-        .send(Method::PUT, DRAFT, Body::Json(json!({})))
-        .await
-        .unwrap_err();
+    let connect = || Connection::new(&silent.url, keys.service.clone(), None).unwrap().also_at([&server.url]).unwrap();
+    let error = connect().send(Method::PUT, DRAFT, Body::Json(json!({}))).await.unwrap_err();
     assert!(matches!(error, ClientError::OutcomeUnknown { .. }), "{error}");
     let text = error.to_string();
-    assert!(
-        text.contains("did not respond to PUT /app/contracts/c") && text.contains("`cgs contract show`"),
-        "{text}"
-    );
+    assert!(text.contains("did not respond to PUT /app/contracts/c") && text.contains("`cgs contract show`"), "{text}");
     assert!(server.take_requested_paths().is_empty());
-    connect()
-        .send_idempotent(Method::PUT, DRAFT, Body::Json(json!({})))
-        .await
-        .unwrap();
+    connect().send_idempotent(Method::PUT, DRAFT, Body::Json(json!({}))).await.unwrap();
     connect().get(LIST).await.unwrap();
     assert_eq!(server.take_requested_paths(), [DRAFT, LIST]);
 }
@@ -108,10 +83,7 @@ async fn write_error_indicates_whether_node_may_have_received_it() {
     for body in [Body::Empty, Body::Cose(vec![1])] {
         for urls in [[silent.url.as_str(), &refusing], [&refusing, &silent.url]] {
             let error = change(urls, body.clone()).await;
-            assert!(
-                matches!(&error, ClientError::OutcomeUnknown { url, .. } if *url == silent.url),
-                "{error}"
-            );
+            assert!(matches!(&error, ClientError::OutcomeUnknown { url, .. } if *url == silent.url), "{error}");
         }
         let error = change([&refusing, &closed_url()], body).await;
         assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");
@@ -126,10 +98,7 @@ async fn key_change_without_response_is_not_retried() {
     let before = json!({ "memberId": "ab", "change": 0 }).to_string();
     let silent = CannedResponses::from([
         (format!("/gov/members/keys/ab?{API_VERSION}"), ("200 OK", "", before)),
-        (
-            format!("/gov/members/keys/ab:renew?{API_VERSION}"),
-            (NO_RESPONSE, "", String::new()),
-        ),
+        (format!("/gov/members/keys/ab:renew?{API_VERSION}"), (NO_RESPONSE, "", String::new())),
     ]);
     let silent = MockServer::start(&keys, silent).await;
     let server = MockServer::start(&keys, responses()).await;
@@ -139,10 +108,7 @@ async fn key_change_without_response_is_not_retried() {
     let certificate = self_signed(&key, "ada", &[], validity()).unwrap();
     let new = Identity::new(certificate, key).unwrap();
     let spare = SpareKey::new(SigningKey::generate(Curve::P384).unwrap());
-    let error = service
-        .renew_certificate("ab", &new, None, Some(&spare))
-        .await
-        .unwrap_err();
+    let error = service.renew_certificate("ab", &new, None, Some(&spare)).await.unwrap_err();
     assert!(matches!(error, ClientError::OutcomeUnknown { .. }), "{error}");
     assert!(server.take_requested_paths().is_empty());
 }
@@ -158,19 +124,11 @@ async fn lagging_node_causes_failover_not_fork_error() {
     let lagging = MockServer::start(&keys, behind()).await;
     let server = MockServer::start(&keys, current()).await;
     let connect = |urls: &[&String]| {
-        Service::without_pin(
-            Connection::new(&lagging.url, keys.service.clone(), None)
-                .unwrap()
-                .also_at(urls)
-                .unwrap(),
-        )
+        Service::without_pin(Connection::new(&lagging.url, keys.service.clone(), None).unwrap().also_at(urls).unwrap())
     };
     let service = connect(&[&server.url]);
     service.check_pin(&pin).await.unwrap();
-    assert_eq!(
-        (lagging.take_requested_paths().len(), service.connection().url()),
-        (2, server.url.as_str())
-    );
+    assert_eq!((lagging.take_requested_paths().len(), service.connection().url()), (2, server.url.as_str()));
 
     let service = connect(&[]);
     let catches_up = async {
@@ -182,10 +140,7 @@ async fn lagging_node_causes_failover_not_fork_error() {
     lagging.replace_node(&keys, behind());
     let error = connect(&[]).check_pin(&pin).await.unwrap_err();
     assert!(matches!(error, ClientError::Forked { .. }), "{error}");
-    assert!(
-        lagging.take_requested_paths().len() > 5,
-        "the node is asked again for some time"
-    );
+    assert!(lagging.take_requested_paths().len() > 5, "the node is asked again for some time");
 }
 
 #[tokio::test]
@@ -198,10 +153,7 @@ async fn node_behind_response_causes_failover() {
     let server = MockServer::start(&keys, responses()).await;
     let connect = || Connection::new(&lagging.url, keys.service.clone(), None).unwrap();
     let connection = connect().also_at([&server.url]).unwrap();
-    connection
-        .send(Method::PUT, DRAFT, Body::Json(json!({})))
-        .await
-        .unwrap();
+    connection.send(Method::PUT, DRAFT, Body::Json(json!({}))).await.unwrap();
     connection.get(LIST).await.unwrap();
     assert_eq!(
         (lagging.take_requested_paths(), server.take_requested_paths()),
@@ -209,10 +161,7 @@ async fn node_behind_response_causes_failover() {
     );
     let error = connect().get(LIST).await.unwrap_err();
     assert_eq!(error.code(), Some("NodeBehind"), "{error}");
-    assert!(
-        lagging.take_requested_paths().len() > 2,
-        "the only node is asked again for some time"
-    );
+    assert!(lagging.take_requested_paths().len() > 2, "the only node is asked again for some time");
 }
 
 #[tokio::test]
@@ -250,14 +199,8 @@ async fn node_that_accepts_but_never_responds_is_abandoned() {
     });
     let keys = Keys::generate();
     let server = MockServer::start(&keys, responses()).await;
-    let connection = Connection::new(&hangs, keys.service.clone(), None)
-        .unwrap()
-        .also_at([&server.url])
-        .unwrap();
-    connection
-        .send(Method::PUT, DRAFT, Body::Json(json!({})))
-        .await
-        .unwrap();
+    let connection = Connection::new(&hangs, keys.service.clone(), None).unwrap().also_at([&server.url]).unwrap();
+    connection.send(Method::PUT, DRAFT, Body::Json(json!({}))).await.unwrap();
     assert_eq!(server.take_requested_paths(), [DRAFT]);
 }
 
@@ -277,10 +220,7 @@ impl BlackholeListener {
         while let Ok(stream) = timeout(Duration::from_millis(200), TcpStream::connect(address)).await {
             waiting.push(stream.unwrap());
         }
-        Self {
-            url: format!("https://{address}"),
-            _queue: (listener, waiting),
-        }
+        Self { url: format!("https://{address}"), _queue: (listener, waiting) }
     }
 }
 
@@ -293,20 +233,14 @@ async fn blackholed_node_is_skipped_quickly() {
     let connection = Connection::new(&silent.url, keys.service.clone(), None).unwrap();
     let connection = connection.also_at([&another.url, &server.url]).unwrap();
     let started = Instant::now();
-    connection
-        .send(Method::PUT, DRAFT, Body::Json(json!({})))
-        .await
-        .unwrap();
+    connection.send(Method::PUT, DRAFT, Body::Json(json!({}))).await.unwrap();
     let first = started.elapsed();
     // The request must finish well before the connect timeouts, which add up to several seconds.
     assert!(first < Duration::from_secs(3), "{first:?}");
     assert_eq!(connection.url(), server.url);
     let started = Instant::now();
     connection.get(LIST).await.unwrap();
-    assert!(
-        started.elapsed() < first,
-        "the next request begins with the node that answered"
-    );
+    assert!(started.elapsed() < first, "the next request begins with the node that answered");
     assert_eq!(server.take_requested_paths(), [DRAFT, LIST]);
 }
 
@@ -345,15 +279,8 @@ async fn unresponsive_node_delays_only_first_request() {
     stoppable.is_stopped.send(true).unwrap();
     for limit in [1500, 400] {
         let started = Instant::now();
-        connection
-            .send_repeatable(Method::PUT, DRAFT, Body::Json(json!({})))
-            .await
-            .unwrap();
-        assert!(
-            started.elapsed() < Duration::from_millis(limit),
-            "{:?}",
-            started.elapsed()
-        );
+        connection.send_repeatable(Method::PUT, DRAFT, Body::Json(json!({}))).await.unwrap();
+        assert!(started.elapsed() < Duration::from_millis(limit), "{:?}", started.elapsed());
     }
     assert_eq!(
         (node.take_requested_paths(), server.take_requested_paths()),
@@ -366,10 +293,7 @@ async fn write_is_sent_once_when_first_node_is_slow() {
     let keys = Keys::generate();
     let slow = MockServer::start(&keys, responses()).await;
     let server = MockServer::start(&keys, responses()).await;
-    for (delay, expected) in [
-        (Duration::from_millis(600), [0, 1]),
-        (Duration::from_millis(100), [1, 0]),
-    ] {
+    for (delay, expected) in [(Duration::from_millis(600), [0, 1]), (Duration::from_millis(100), [1, 0])] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}", listener.local_addr().unwrap());
         let node = slow.url.trim_start_matches("https://").to_owned();
@@ -380,20 +304,10 @@ async fn write_is_sent_once_when_first_node_is_slow() {
                 tokio::spawn(async move { copy_bidirectional(&mut client, &mut node).await });
             }
         });
-        let connection = Connection::new(&url, keys.service.clone(), None)
-            .unwrap()
-            .also_at([&server.url])
-            .unwrap();
-        connection
-            .send(Method::PUT, DRAFT, Body::Json(json!({})))
-            .await
-            .unwrap();
+        let connection = Connection::new(&url, keys.service.clone(), None).unwrap().also_at([&server.url]).unwrap();
+        connection.send(Method::PUT, DRAFT, Body::Json(json!({}))).await.unwrap();
         sleep(Duration::from_millis(700)).await;
-        assert_eq!(
-            [slow.take_requested_paths().len(), server.take_requested_paths().len()],
-            expected,
-            "{delay:?}"
-        );
+        assert_eq!([slow.take_requested_paths().len(), server.take_requested_paths().len()], expected, "{delay:?}");
     }
 }
 
@@ -403,10 +317,7 @@ async fn profile_remembers_last_responding_node() {
     let pinned = receipt(&keys, 1);
     let network = json!({ "service_status": "Open", "service_certificate": "" }).to_string();
     let answers = CannedResponses::from([
-        (
-            "/node/network".into(),
-            ("200 OK", "x-ms-ccf-transaction-id: 2.5\r\n", network),
-        ),
+        ("/node/network".into(), ("200 OK", "x-ms-ccf-transaction-id: 2.5\r\n", network)),
         (receipt_path("2.5"), ("200 OK", "", json(&pinned))),
     ]);
     let lost = closed_url();
@@ -414,13 +325,7 @@ async fn profile_remembers_last_responding_node() {
     let directory = tempfile::tempdir().unwrap();
     let profiles = test_support::service::profiles(directory.path(), &lost, &keys.service);
     let id = keys.service.public_key().unwrap().id();
-    profiles
-        .remember(
-            "me",
-            "service.json",
-            &json!({ "serviceKey": id, "addresses": [server.url] }),
-        )
-        .unwrap();
+    profiles.remember("me", "service.json", &json!({ "serviceKey": id, "addresses": [server.url] })).unwrap();
     for first_asked in [&lost, &server.url] {
         let service = Service::open(&profiles, "me", PinPolicy::Enforce).await.unwrap();
         assert_eq!(service.connection().url(), first_asked);
@@ -429,10 +334,7 @@ async fn profile_remembers_last_responding_node() {
         service.keep_pin().await.unwrap();
     }
     let stored = std::fs::read_to_string(directory.path().join("me/service.json")).unwrap();
-    assert!(
-        stored.contains(&format!("\"preferred\": \"{}\"", server.url)),
-        "{stored}"
-    );
+    assert!(stored.contains(&format!("\"preferred\": \"{}\"", server.url)), "{stored}");
 }
 
 /// Returns the responses of a node that publishes `urls` as the cluster's node URLs.
@@ -457,18 +359,12 @@ async fn connection_survives_replacement_of_all_original_nodes() {
     let service = Service::without_pin(Connection::new(&first.url, keys.service.clone(), None).unwrap());
     let anonymous = Service::without_pin(service.connection().without_identity().unwrap());
 
-    first.replace_node(
-        &keys,
-        responses_with_nodes(&[&first.url, &intercepted.url, &second.url]),
-    );
+    first.replace_node(&keys, responses_with_nodes(&[&first.url, &intercepted.url, &second.url]));
     assert_eq!(service.addresses().await.unwrap().len(), 3);
     // A different service has taken over the first node's address.
     first.replace_node(&other, responses());
     second.replace_node(&keys, responses_with_nodes(&[&second.url, &third.url]));
-    assert_eq!(
-        service.addresses().await.unwrap(),
-        [&second.url, &third.url].map(String::clone)
-    );
+    assert_eq!(service.addresses().await.unwrap(), [&second.url, &third.url].map(String::clone));
     second.replace_node(&other, responses());
     first.take_requested_paths();
     for service in [&service, &anonymous] {

@@ -15,10 +15,7 @@ const JOIN_POLICY: &str = "/gov/service/join-policy?api-version=2024-07-01";
 
 /// Returns the recorded evidence, formatted as a node's response, and the key that it binds.
 fn recorded_evidence() -> (String, SigningKey) {
-    let file = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../tests/data/attestation/caci/signing/attestation.json"
-    );
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/attestation/caci/signing/attestation.json");
     let file: Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
     let report = &file["report"]["snpCACI"];
     let quote = json!({
@@ -28,10 +25,7 @@ fn recorded_evidence() -> (String, SigningKey) {
         "endorsements": report["platformCertificates"],
         "uvm_endorsements": report["uvmEndorsements"],
     });
-    (
-        quote.to_string(),
-        SigningKey::from_pem(file["privateKey"].as_str().unwrap()).unwrap(),
-    )
+    (quote.to_string(), SigningKey::from_pem(file["privateKey"].as_str().unwrap()).unwrap())
 }
 
 fn responses(quote: &str) -> CannedResponses {
@@ -44,10 +38,7 @@ fn responses(quote: &str) -> CannedResponses {
 
 fn connect_requiring_host_data(server: &MockServer, keys: &Keys, host_data: &str) -> Connection {
     let policy = NodePolicy::promised(None, Some(host_data)).unwrap();
-    Connection::new(&server.url, keys.service.clone(), None)
-        .unwrap()
-        .requiring(policy)
-        .unwrap()
+    Connection::new(&server.url, keys.service.clone(), None).unwrap().requiring(policy).unwrap()
 }
 
 async fn attestation_failure(connection: &Connection) -> String {
@@ -83,18 +74,8 @@ async fn no_request_is_sent_to_node_that_fails_attestation() {
     for (node, quote, host_data, expected) in [
         (&own, &quote, "ab".repeat(32), "x-ms-sevsnpvm-hostdata is \"73973b78"),
         (&own, &unendorsed, HOST_DATA.into(), "uvm_endorsements-did is missing"),
-        (
-            &keys,
-            &quote,
-            HOST_DATA.into(),
-            "does not bind the TLS connection's key",
-        ),
-        (
-            &own,
-            &unprotected,
-            HOST_DATA.into(),
-            "Insecure_Virtual format, which provides no hardware attestation",
-        ),
+        (&keys, &quote, HOST_DATA.into(), "does not bind the TLS connection's key"),
+        (&own, &unprotected, HOST_DATA.into(), "Insecure_Virtual format, which provides no hardware attestation"),
         (&own, &changed, HOST_DATA.into(), "did not sign"),
     ] {
         let server = MockServer::start(node, responses(quote)).await;
@@ -115,11 +96,7 @@ async fn replacement_node_is_attested_too() {
     server.take_requested_paths();
     // The replacement node has a valid service-issued certificate, but replays another node's evidence.
     server.replace_node(&other, responses(&quote));
-    assert!(
-        attestation_failure(&connection)
-            .await
-            .contains("does not bind the TLS connection's key")
-    );
+    assert!(attestation_failure(&connection).await.contains("does not bind the TLS connection's key"));
     assert_eq!(server.take_requested_paths(), [QUOTE]);
     server.replace_node(&keys, responses(&quote));
     connection.get("/node/network").await.unwrap();
@@ -144,12 +121,7 @@ async fn request_reaches_only_the_attested_node_behind_a_load_balancer() {
     });
     let policy = NodePolicy::promised(None, Some(HOST_DATA)).unwrap();
     let connection = Connection::new(&url, keys.service.clone(), None).unwrap();
-    connection
-        .requiring(policy)
-        .unwrap()
-        .get("/node/network")
-        .await
-        .unwrap();
+    connection.requiring(policy).unwrap().get("/node/network").await.unwrap();
     assert_eq!(attested.take_requested_paths(), [QUOTE, QUOTE, "/node/network"]);
     assert!(other.take_requested_paths().is_empty());
 }
@@ -175,24 +147,14 @@ async fn trust_on_first_use_returns_join_policy_that_node_meets() {
     assert!(!policy.promised, "the policy comes from the service only");
     server.replace_node(&keys, voted(&other, HOST_DATA, "100"));
     let by_statement = trust_on_first_use(&server.url, &keys.service).await.unwrap();
-    assert_eq!(
-        by_statement,
-        Some(policy),
-        "it does not matter how the host data were admitted"
-    );
+    assert_eq!(by_statement, Some(policy), "it does not matter how the host data were admitted");
     for (host_data, svn, part) in [(HOST_DATA, "104", "uvm_endorsements-svn"), (&*other, "1", "hostdata")] {
         server.replace_node(&keys, voted(host_data, &other, svn));
-        let why = trust_on_first_use(&server.url, &keys.service)
-            .await
-            .unwrap_err()
-            .to_string();
+        let why = trust_on_first_use(&server.url, &keys.service).await.unwrap_err().to_string();
         assert!(why.contains(part), "{why}");
     }
     let unprotected = Keys::generate().with_node(SigningKey::generate(Curve::P384).unwrap());
     let quote = json!({"format": "Insecure_Virtual", "node_id": "", "raw": ""}).to_string();
     let server = MockServer::start(&unprotected, responses(&quote)).await;
-    assert_eq!(
-        trust_on_first_use(&server.url, &unprotected.service).await.unwrap(),
-        None
-    );
+    assert_eq!(trust_on_first_use(&server.url, &unprotected.service).await.unwrap(), None);
 }

@@ -14,16 +14,9 @@ use test_support::service::{CannedResponses, Keys, MockServer, profiles};
 /// Returns the responses of a service whose chain has one entry for each nonce, and one entry on each page.
 fn chain(nonces: &[&str]) -> CannedResponses {
     let entry = |nonce: &&str| {
-        let record = CustodyRecord {
-            event: CustodyEvent::Restart,
-            nonce: (*nonce).to_owned(),
-        };
+        let record = CustodyRecord { event: CustodyEvent::Restart, nonce: (*nonce).to_owned() };
         let record = json!(record).to_string();
-        PageEntry {
-            digest: hex::encode(crypto::sha256(record.as_bytes())),
-            seqno: 1,
-            record: Some(record),
-        }
+        PageEntry { digest: hex::encode(crypto::sha256(record.as_bytes())), seqno: 1, record: Some(record) }
     };
     let entries: Vec<PageEntry> = nonces.iter().map(entry).collect();
     let head = (entries.iter()).fold(CustodyHead::default(), |head, entry| entry.link(&head).unwrap());
@@ -36,10 +29,7 @@ fn chain(nonces: &[&str]) -> CannedResponses {
 
 /// Returns the responses of a node that has no custody route.
 fn old_service() -> CannedResponses {
-    chain(&[])
-        .into_keys()
-        .map(|path| (path, ("404 Not Found", "", String::new())))
-        .collect()
+    chain(&[]).into_keys().map(|path| (path, ("404 Not Found", "", String::new()))).collect()
 }
 
 async fn open(
@@ -77,12 +67,7 @@ async fn chain_must_extend_the_last_one_until_a_rollback_is_accepted() {
     let (keys, directory) = (Keys::generate(), tempfile::tempdir().unwrap());
     let read = async |responses, policy| open(&keys, directory.path(), responses, policy).await.1.custody().await;
     read(chain(&["a", "b"]), PinPolicy::Enforce).await.unwrap();
-    for other in [
-        chain(&["a"]),
-        chain(&["a", "x"]),
-        chain(&["a", "x", "c"]),
-        old_service(),
-    ] {
+    for other in [chain(&["a"]), chain(&["a", "x"]), chain(&["a", "x", "c"]), old_service()] {
         let why = read(other, PinPolicy::Enforce).await.unwrap_err();
         let ClientError::Forked { fork } = why else {
             panic!("{why}");
@@ -118,10 +103,7 @@ async fn old_service_stops_only_a_strict_profile() {
     let twice = async { (service.check_deposit("c").await, service.check_deposit("c").await) };
     let ((clearance, _), warnings) = with_gate(Acceptance::default(), twice).await;
     assert_eq!(clearance.unwrap().head(), None);
-    assert_eq!(
-        Vec::from_iter(warnings.iter().map(|found| found.concern)),
-        [Concern::OldService]
-    );
+    assert_eq!(Vec::from_iter(warnings.iter().map(|found| found.concern)), [Concern::OldService]);
 
     service.make_strict().unwrap();
     let user = service.with_connection(service.connection().without_identity().unwrap());
@@ -129,12 +111,7 @@ async fn old_service_stops_only_a_strict_profile() {
         let (stored, _) = with_gate(Acceptance::from_risks(&Risk::ALL), service.put_secret("c", "s", "v")).await;
         assert!(matches!(stored, Err(ClientError::Blocked { .. })), "{stored:?}");
     }
-    assert!(
-        !server
-            .take_requested_paths()
-            .iter()
-            .any(|path| path.contains("/secrets/"))
-    );
+    assert!(!server.take_requested_paths().iter().any(|path| path.contains("/secrets/")));
 }
 
 #[tokio::test]
@@ -144,9 +121,7 @@ async fn failed_check_stops_only_a_strict_profile() {
     let (_server, service) = open(&keys, directory.path(), chain(&["a"]), PinPolicy::Enforce).await;
     let clearance = service.check_deposit("c").await.unwrap();
     assert_eq!(clearance.warnings()[0].concern, Concern::Unchecked);
-    Profiles::in_directory(directory.path().into())
-        .make_strict("me")
-        .unwrap();
+    Profiles::in_directory(directory.path().into()).make_strict("me").unwrap();
     let why = service.check_deposit("c").await.unwrap_err();
     assert!(matches!(why, ClientError::Refused { status: 500, .. }), "{why}");
 }

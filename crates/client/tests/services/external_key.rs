@@ -28,10 +28,7 @@ impl ExternalKey for SlowKey {
     fn sign(&self, message: &[u8]) -> signer::Result<Vec<u8>> {
         thread::sleep(DELAY);
         if self.broken {
-            return Err(SignerError::Unreachable {
-                key: "the token".into(),
-                why: "it was unplugged".into(),
-            });
+            return Err(SignerError::Unreachable { key: "the token".into(), why: "it was unplugged".into() });
         }
         Ok(self.key.sign(message).unwrap())
     }

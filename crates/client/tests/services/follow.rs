@@ -14,14 +14,8 @@ fn event(seqno: u64, data: &str) -> String {
 fn responses(committed: &str, from: u64, told: &str) -> CannedResponses {
     let stream = format!("id: {from}\ndata: {told}\n\n");
     CannedResponses::from([
-        (
-            "/node/commit".into(),
-            ("200 OK", "", format!(r#"{{"transaction_id":"{committed}"}}"#)),
-        ),
-        (
-            format!("/app/contracts/c/events/stream?from_seqno={from}"),
-            ("200 OK", "", stream),
-        ),
+        ("/node/commit".into(), ("200 OK", "", format!(r#"{{"transaction_id":"{committed}"}}"#))),
+        (format!("/app/contracts/c/events/stream?from_seqno={from}"), ("200 OK", "", stream)),
     ])
 }
 
@@ -61,9 +55,6 @@ async fn d31_stream_resumes_only_if_last_entry_still_exists() {
     for lost in [with("3.5", ""), with("3.9", ""), with("3.9", &event(7, "x"))] {
         let error = resume_after_disconnect(lost).await.unwrap_err();
         assert!(matches!(error, ClientError::Forked { .. }), "{error}");
-        assert!(
-            error.to_string().contains("the entry with sequence number 7"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("the entry with sequence number 7"), "{error}");
     }
 }

@@ -53,11 +53,7 @@ impl LiveFixture {
 
     /// Returns how many test requests have arrived since the last call, ignoring the requests sent to open the service.
     fn take_request_count(&self) -> usize {
-        self.server
-            .take_requested_paths()
-            .iter()
-            .filter(|path| *path == PATH)
-            .count()
+        self.server.take_requested_paths().iter().filter(|path| *path == PATH).count()
     }
 
     /// Sends a POST request, and makes the server respond successfully once the first attempt has arrived.

@@ -28,14 +28,7 @@ impl PinnedServiceFixture {
         let receipt = receipt(&keys, 1);
         let server = MockServer::start(&keys, consortium.responses(&keys.service, &receipt)).await;
         let profiles = profiles(directory.path(), &server.url, &keys.service);
-        let pinned = Self {
-            directory,
-            consortium,
-            keys,
-            receipt,
-            server,
-            profiles,
-        };
+        let pinned = Self { directory, consortium, keys, receipt, server, profiles };
         pinned.contact().await;
         pinned
     }
@@ -90,21 +83,13 @@ async fn profile_follows_service_recovered_by_its_members() {
     for (opening, openers) in [(by_members, names(&["Ada", "Grace"])), (by_operator, names(&["Olga"]))] {
         pinned.recover(&next, &[recovery(1, &pinned.keys, &next, &opening.requests)]);
         let service = pinned.open().await.unwrap();
-        let [recovered] = service.recovered() else {
-            panic!("{:?}", service.recovered())
-        };
+        let [recovered] = service.recovered() else { panic!("{:?}", service.recovered()) };
         let mut opened_by = recovered.opened_by.clone();
         opened_by.sort();
         assert_eq!((recovered.last_transaction_id.as_str(), opened_by), ("2.8", openers));
-        assert_eq!(
-            pinned.profiles.load("me").unwrap().service_certificate,
-            next.service.to_pem()
-        );
+        assert_eq!(pinned.profiles.load("me").unwrap().service_certificate, next.service.to_pem());
         assert_eq!(pinned.files()[1], pin, "the pin is kept");
-        assert!(
-            pinned.open().await.unwrap().recovered().is_empty(),
-            "the next call finds the new certificate"
-        );
+        assert!(pinned.open().await.unwrap().recovered().is_empty(), "the next call finds the new certificate");
         for (name, text) in [("profile.json", &profile), ("service.json", &known)] {
             std::fs::write(pinned.directory.path().join("me").join(name), text).unwrap();
         }
@@ -133,10 +118,7 @@ async fn new_identity_without_known_member_signatures_is_rejected() {
         (None, "it did not provide a member's signed proposal to open it"),
         (Some(earlier), "specifies a different previous_service_identity"),
         (Some(elsewhere), "specifies a different next_service_identity"),
-        (
-            Some(OpenServiceProposal::new(&stranger, &pinned.keys, &next)),
-            "who was not an active member when",
-        ),
+        (Some(OpenServiceProposal::new(&stranger, &pinned.keys, &next)), "who was not an active member when"),
         (Some(forged), "the signature of Ada on a proposal is invalid"),
         (Some(alone()), few),
         (Some(alone().with_ballot(grace, NO)), few),
@@ -152,13 +134,7 @@ async fn new_identity_without_known_member_signatures_is_rejected() {
         assert!(error.to_string().contains(why), "{why}: {error}");
     }
     pinned.recover(&next, &[]);
-    assert!(
-        pinned
-            .expect_open_error()
-            .await
-            .to_string()
-            .contains("no recovery links that key to the pinned key")
-    );
+    assert!(pinned.expect_open_error().await.to_string().contains("no recovery links that key to the pinned key"));
 }
 
 /// Grace holds a recovery share but cannot vote, so Ada's signature is enough even though the threshold is two.
@@ -169,9 +145,7 @@ async fn signatures_of_all_voting_members_are_sufficient() {
     let next = Keys::generate();
     let mut answers = pinned.consortium.responses(&pinned.keys.service, &pinned.receipt);
     let members = answers.get_mut(&format!("/gov/service/members?{API_VERSION}")).unwrap();
-    members.2 = members
-        .2
-        .replace(r#"{"name":"Grace"}"#, r#"{"name":"Grace","isRecoveryOperator":true}"#);
+    members.2 = members.2.replace(r#"{"name":"Grace"}"#, r#"{"name":"Grace","isRecoveryOperator":true}"#);
     std::fs::remove_file(pinned.directory.path().join("me/service.json")).unwrap();
     pinned.server.replace_node(&pinned.keys, answers);
     pinned.contact().await;
@@ -198,27 +172,16 @@ async fn recovered_ledger_without_pinned_transaction_is_rejected() {
     pinned.recover_with(&next, &all, older());
     let error = pinned.expect_open_error().await;
     assert!(matches!(error, ClientError::Forked { .. }), "{error}");
-    assert!(
-        error
-            .to_string()
-            .contains("no longer has a receipt for transaction 2.5"),
-        "{error}"
-    );
+    assert!(error.to_string().contains("no longer has a receipt for transaction 2.5"), "{error}");
 
     pinned.recover_with(&next, &all, pinned.consortium.responses(&next.service, &pinned.receipt));
     let error = pinned.expect_open_error().await;
-    assert!(
-        matches!(error, ClientError::Receipt { .. }),
-        "the earlier identity is not endorsed: {error}"
-    );
+    assert!(matches!(error, ClientError::Receipt { .. }), "the earlier identity is not endorsed: {error}");
 
     // If the members agree to the rollback, discarding the pinned receipt accepts the older ledger.
     pinned.recover_with(&next, &all, older());
     Service::open(&pinned.profiles, "me", PinPolicy::Forget).await.unwrap();
-    assert_eq!(
-        pinned.profiles.load("me").unwrap().service_certificate,
-        next.service.to_pem()
-    );
+    assert_eq!(pinned.profiles.load("me").unwrap().service_certificate, next.service.to_pem());
     assert_eq!(pinned.files()[1], "", "the pin is removed");
 }
 
@@ -255,13 +218,7 @@ async fn profile_follows_multiple_recoveries_in_one_open() {
     let receipt = with_endorsements(&pinned.receipt, &[&pinned.keys, &second], &third);
     let answers = || pinned.consortium.responses(&third.service, &receipt);
     pinned.recover_with(&third, std::slice::from_ref(&last), answers());
-    assert!(
-        pinned
-            .expect_open_error()
-            .await
-            .to_string()
-            .contains("no recovery links that key to the pinned key")
-    );
+    assert!(pinned.expect_open_error().await.to_string().contains("no recovery links that key to the pinned key"));
     pinned.recover_with(&third, &[first, last], answers());
     let service = pinned.open().await.unwrap();
     let numbers: Vec<u64> = service.recovered().iter().map(|recovered| recovered.recovery).collect();
@@ -282,16 +239,10 @@ async fn opening_recovering_service_returns_recovering_error() {
 
     // A ledger that does not extend the pinned receipt is reported before the members open the service.
     let unknown = json!({ "error": { "code": "TransactionPendingOrUnknown", "message": "Unknown" } }).to_string();
-    answers.insert(
-        "/node/service/continuity?transaction_id=2.5".into(),
-        ("404 NOT_FOUND", "", unknown),
-    );
+    answers.insert("/node/service/continuity?transaction_id=2.5".into(), ("404 NOT_FOUND", "", unknown));
     pinned.recover_with(&next, &[], answers);
     let error = pinned.expect_open_error().await;
-    assert!(
-        matches!(error, ClientError::Forked { .. }) && error.to_string().contains("2.5"),
-        "{error}"
-    );
+    assert!(matches!(error, ClientError::Forked { .. }) && error.to_string().contains("2.5"), "{error}");
 }
 
 /// Profiles created by older versions have a pinned receipt but no member certificates.
@@ -306,15 +257,9 @@ async fn member_certificates_are_stored_on_next_trusted_contact() {
     std::fs::remove_file(&known).unwrap();
     pinned.recover(&next, &all);
     let error = pinned.expect_open_error().await;
-    assert!(
-        error.to_string().contains("has not stored the members' certificates"),
-        "{error}"
-    );
+    assert!(error.to_string().contains("has not stored the members' certificates"), "{error}");
 
-    pinned.server.replace_node(
-        &pinned.keys,
-        pinned.consortium.responses(&pinned.keys.service, &pinned.receipt),
-    );
+    pinned.server.replace_node(&pinned.keys, pinned.consortium.responses(&pinned.keys.service, &pinned.receipt));
     pinned.contact().await;
     assert!(read(&known).contains(operator.id()));
     pinned.recover(&next, &all);
@@ -341,10 +286,7 @@ async fn profile_does_not_switch_while_original_has_quorum_at_old_url() {
 
     earlier("200 OK");
     let error = pinned.expect_open_error().await;
-    assert!(
-        matches!(&error, ClientError::ServiceLives { url } if *url == pinned.server.url),
-        "{error}"
-    );
+    assert!(matches!(&error, ClientError::ServiceLives { url } if *url == pinned.server.url), "{error}");
     // The original service has now lost its quorum, with only one node left.
     earlier("503 SERVICE_UNAVAILABLE");
     assert_eq!(pinned.open().await.unwrap().recovered().len(), 1);

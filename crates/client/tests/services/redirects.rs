@@ -9,19 +9,12 @@ const DRAFT: &str = "/app/contracts/c?a=%C3%A9&b";
 
 async fn start_redirecting_node(keys: &Keys, location: String) -> MockServer {
     let header: &'static str = Box::leak(format!("location: {location}\r\n").into_boxed_str());
-    MockServer::start(
-        keys,
-        CannedResponses::from([(DRAFT.into(), ("307 TEMPORARY_REDIRECT", header, String::new()))]),
-    )
-    .await
+    MockServer::start(keys, CannedResponses::from([(DRAFT.into(), ("307 TEMPORARY_REDIRECT", header, String::new()))]))
+        .await
 }
 
 async fn primary(keys: &Keys) -> MockServer {
-    MockServer::start(
-        keys,
-        CannedResponses::from([(DRAFT.into(), ("200 OK", "", "{}".into()))]),
-    )
-    .await
+    MockServer::start(keys, CannedResponses::from([(DRAFT.into(), ("200 OK", "", "{}".into()))])).await
 }
 
 async fn write(connection: &Connection) -> client::Result<u16> {
@@ -47,10 +40,7 @@ async fn write_follows_redirect_to_primary() {
     for backup_is_asked in [true, false] {
         assert_eq!(write(&connection).await.unwrap(), 200);
         assert_eq!(
-            (
-                backup.take_requested_paths().len() == 1,
-                primary.take_requested_paths().len()
-            ),
+            (backup.take_requested_paths().len() == 1, primary.take_requested_paths().len()),
             (backup_is_asked, 1)
         );
     }

@@ -51,10 +51,8 @@ impl MemberFixture {
         std::fs::write(&file, [key.to_pem().unwrap().as_str(), &certificate.to_pem()].concat()).unwrap();
         let me = Identity::read(&file, &file).unwrap();
         std::fs::create_dir(directory.path().join("me")).unwrap();
-        let mut pins: Vec<Value> = pins
-            .iter()
-            .map(|(tx_id, receipt)| json!({ "transaction_id": tx_id, "receipt": receipt }))
-            .collect();
+        let mut pins: Vec<Value> =
+            pins.iter().map(|(tx_id, receipt)| json!({ "transaction_id": tx_id, "receipt": receipt })).collect();
         if let Some(mut stored) = pins.pop() {
             stored["earlier"] = pins.into();
             std::fs::write(directory.path().join("me/pin.json"), stored.to_string()).unwrap();
@@ -70,11 +68,7 @@ impl MemberFixture {
         let profiles = profiles(self.path(), url, &keys.service);
         let file = self.path().join("ada.pem");
         let known = profiles.load("me").unwrap();
-        let named = Profile {
-            member_certificate_file: Some(file.clone()),
-            member_key_file: Some(file),
-            ..known
-        };
+        let named = Profile { member_certificate_file: Some(file.clone()), member_key_file: Some(file), ..known };
         profiles.save("me", &named).unwrap();
         Service::open(&profiles, "me", PinPolicy::Enforce).await
     }
@@ -97,22 +91,16 @@ async fn d31_restart_is_signed_after_all_pins_are_verified() {
     let before = receipt(&keys, 1);
     let after = receipt(&keys, 2);
     let member = MemberFixture::with_pins(&[("2.5", &before), ("4.9", &after)]);
-    let server = MockServer::start(
-        &keys,
-        restarted_responses(&member.me, &[("2.5", &before, "aa"), ("4.9", &after, "aa")]),
-    )
-    .await;
+    let server =
+        MockServer::start(&keys, restarted_responses(&member.me, &[("2.5", &before, "aa"), ("4.9", &after, "aa")]))
+            .await;
     let (service, checked) = check_restart(&keys, &member, &server).await.unwrap();
     assert_eq!(checked.last_seen.unwrap().to_string(), "2.5");
     let signatures = service.witness_resume(&checked).await.unwrap();
     assert_eq!(signatures.signed, [member.me.id()]);
     assert!(server.take_requested_paths().last().unwrap().contains(":witness"));
     let pin: Value = serde_json::from_slice(&std::fs::read(member.path().join("me/pin.json")).unwrap()).unwrap();
-    assert_eq!(
-        (&pin["transaction_id"], pin.get("earlier")),
-        (&json!("4.9"), None),
-        "{pin}"
-    );
+    assert_eq!((&pin["transaction_id"], pin.get("earlier")), (&json!("4.9"), None), "{pin}");
 }
 
 #[tokio::test]
@@ -123,19 +111,15 @@ async fn d31_host_with_two_copies_gets_no_signature() {
     let member = MemberFixture::with_pins(&[("2.5", &before), ("4.9", &after)]);
     // Simulate a host with two copies of the service. The older receipt comes from a different copy than the copy whose
     // restart the member would sign.
-    let server = MockServer::start(
-        &keys,
-        restarted_responses(&member.me, &[("2.5", &before, "bb"), ("4.9", &after, "aa")]),
-    )
-    .await;
+    let server =
+        MockServer::start(&keys, restarted_responses(&member.me, &[("2.5", &before, "bb"), ("4.9", &after, "aa")]))
+            .await;
     let refused = check_restart(&keys, &member, &server).await.unwrap_err();
     assert!(refused.to_string().contains("two copies"), "{refused}");
     let other = receipt(&keys, 3);
-    let server = MockServer::start(
-        &keys,
-        restarted_responses(&member.me, &[("2.5", &other, "aa"), ("4.9", &after, "aa")]),
-    )
-    .await;
+    let server =
+        MockServer::start(&keys, restarted_responses(&member.me, &[("2.5", &other, "aa"), ("4.9", &after, "aa")]))
+            .await;
     let refused = check_restart(&keys, &member, &server).await.unwrap_err();
     assert!(refused.to_string().contains("receipt for transaction 2.5"), "{refused}");
 }
@@ -159,10 +143,7 @@ async fn d31_profile_without_pre_restart_history_does_not_sign() {
         let member = MemberFixture::with_pins(pins);
         let server = MockServer::start(&keys, restarted_responses(&member.me, &[("4.9", &after, "aa")])).await;
         let refused = check_restart(&keys, &member, &server).await.unwrap_err();
-        assert!(
-            matches!(&refused, ClientError::NothingSeen { transaction } if transaction == "4.8"),
-            "{refused}"
-        );
+        assert!(matches!(&refused, ClientError::NothingSeen { transaction } if transaction == "4.8"), "{refused}");
     }
     let member = MemberFixture::with_pins(&[]);
     let server = MockServer::start(&keys, restarted_responses(&member.me, &[])).await;
@@ -175,10 +156,7 @@ async fn d31_profile_without_pre_restart_history_does_not_sign() {
 async fn unwitnessed_restart_needs_no_signature() {
     let keys = Keys::generate();
     let member = MemberFixture::with_pins(&[]);
-    for answer in [
-        ("200 OK", "", r#"{"resume":null}"#.to_owned()),
-        ("404 NOT_FOUND", "", String::new()),
-    ] {
+    for answer in [("200 OK", "", r#"{"resume":null}"#.to_owned()), ("404 NOT_FOUND", "", String::new())] {
         let server = MockServer::start(&keys, CannedResponses::from([(PATH.into(), answer)])).await;
         let service = member.open(&keys, &server.url).await.unwrap();
         assert_eq!(service.check_resume(PinPolicy::Enforce).await.unwrap(), None);
@@ -208,21 +186,12 @@ impl PendingFixture {
         let server = MockServer::start(&keys, answers).await;
         let (service, checked) = check_restart(&keys, &member, &server).await.unwrap();
         let profiles = Profiles::in_directory(member.path().into());
-        profiles
-            .keep_withdrawal("me", None, &AccessWithdrawal::contract("c"))
-            .unwrap();
-        Self {
-            member,
-            server,
-            service,
-            checked,
-        }
+        profiles.keep_withdrawal("me", None, &AccessWithdrawal::contract("c")).unwrap();
+        Self { member, server, service, checked }
     }
 
     fn pending(&self) -> Vec<AccessWithdrawal> {
-        Profiles::in_directory(self.member.path().into())
-            .pending_withdrawals("me")
-            .unwrap()
+        Profiles::in_directory(self.member.path().into()).pending_withdrawals("me").unwrap()
     }
 }
 
@@ -246,16 +215,8 @@ async fn d124_only_the_copy_that_processed_a_withdrawal_is_confirmed() {
     ] {
         let fixture = PendingFixture::new(&[(WITHDRAW, status, "", body.clone())]).await;
         let outcome = fixture.service.witness_resume(&fixture.checked).await;
-        let has_signed = fixture
-            .server
-            .take_requested_paths()
-            .iter()
-            .any(|path| path.contains(":witness"));
-        assert_eq!(
-            (outcome.is_ok(), has_signed, fixture.pending().len()),
-            (signs, signs, 1),
-            "{body}"
-        );
+        let has_signed = fixture.server.take_requested_paths().iter().any(|path| path.contains(":witness"));
+        assert_eq!((outcome.is_ok(), has_signed, fixture.pending().len()), (signs, signs, 1), "{body}");
     }
 }
 
@@ -287,11 +248,7 @@ async fn d124_withdrawal_is_kept_until_the_pinned_copy_settles_it() {
         ])
         .await;
         let outcome = fixture.service.set_consent("c", Switch::Disabled).await;
-        assert_eq!(
-            (outcome.is_ok(), fixture.pending().len()),
-            (code.is_empty(), kept),
-            "{code} {header} {granted}"
-        );
+        assert_eq!((outcome.is_ok(), fixture.pending().len()), (code.is_empty(), kept), "{code} {header} {granted}");
     }
 }
 

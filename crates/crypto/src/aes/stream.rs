@@ -47,10 +47,7 @@ pub struct GcmStream {
 
 impl fmt::Debug for GcmStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GcmStream")
-            .field("aad", &self.aad)
-            .field("data", &self.data)
-            .finish_non_exhaustive()
+        f.debug_struct("GcmStream").field("aad", &self.aad).field("data", &self.data).finish_non_exhaustive()
     }
 }
 
@@ -60,22 +57,11 @@ impl GcmStream {
         let mut scratch = Zeroizing::new(vec![0; CHUNK_LEN + BLOCK_LEN]);
         apply_keystream(&mut ctr(key, [0; BLOCK_LEN])?, &mut scratch, subkey.as_mut_slice())?;
         let mut first = [0; BLOCK_LEN];
-        first
-            .iter_mut()
-            .zip(iv.iter().chain(&[0, 0, 0, 1]))
-            .for_each(|(to, from)| *to = *from);
+        first.iter_mut().zip(iv.iter().chain(&[0, 0, 0, 1])).for_each(|(to, from)| *to = *from);
         let mut ctr = ctr(key, first)?;
         let mut mask = Zeroizing::new([0; BLOCK_LEN]);
         apply_keystream(&mut ctr, &mut scratch, mask.as_mut_slice())?;
-        Ok(Self {
-            ctr,
-            hash: Authenticator::new(&subkey),
-            mask,
-            scratch,
-            aad: 0,
-            data: 0,
-            in_data: false,
-        })
+        Ok(Self { ctr, hash: Authenticator::new(&subkey), mask, scratch, aad: 0, data: 0, in_data: false })
     }
 
     /// Adds the next chunk of additional data, which is authenticated but not encrypted.
@@ -83,9 +69,7 @@ impl GcmStream {
     /// # Errors
     /// Returns [`CryptoError::Encryption`] if called after the first chunk of data.
     pub fn aad(&mut self, piece: &[u8]) -> Result<()> {
-        self.aad = checked_total(self.aad, piece, MAX_AAD)
-            .filter(|_| !self.in_data)
-            .ok_or(CryptoError::Encryption)?;
+        self.aad = checked_total(self.aad, piece, MAX_AAD).filter(|_| !self.in_data).ok_or(CryptoError::Encryption)?;
         self.hash.update(piece);
         Ok(())
     }
@@ -121,16 +105,11 @@ impl GcmStream {
     fn tag(&mut self) -> [u8; BLOCK_LEN] {
         self.hash.pad();
         let mut lengths = [0; BLOCK_LEN];
-        let fields = (self.aad * 8)
-            .to_be_bytes()
-            .into_iter()
-            .chain((self.data * 8).to_be_bytes());
+        let fields = (self.aad * 8).to_be_bytes().into_iter().chain((self.data * 8).to_be_bytes());
         lengths.iter_mut().zip(fields).for_each(|(to, from)| *to = from);
         self.hash.update(&lengths);
         let mut tag: [u8; BLOCK_LEN] = self.hash.hash.clone().finalize().into();
-        tag.iter_mut()
-            .zip(self.mask.iter())
-            .for_each(|(tag, mask)| *tag ^= mask);
+        tag.iter_mut().zip(self.mask.iter()).for_each(|(tag, mask)| *tag ^= mask);
         tag
     }
 
@@ -141,11 +120,7 @@ impl GcmStream {
     /// Returns [`CryptoError::Decryption`] if the key, IV or additional data is wrong, or the ciphertext was modified.
     pub fn open(mut self, tag: &[u8; BLOCK_LEN]) -> Result<GcmOpened> {
         verify_slices_are_equal(&self.tag(), tag).map_err(|_| CryptoError::Decryption)?;
-        Ok(GcmOpened {
-            ctr: self.ctr,
-            scratch: self.scratch,
-            left: self.data,
-        })
+        Ok(GcmOpened { ctr: self.ctr, scratch: self.scratch, left: self.data })
     }
 
     /// Adds a chunk's length to the data total. The first data chunk also finalises the AAD.
@@ -179,9 +154,7 @@ pub struct GcmOpened {
 
 impl fmt::Debug for GcmOpened {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GcmOpened")
-            .field("left", &self.left)
-            .finish_non_exhaustive()
+        f.debug_struct("GcmOpened").field("left", &self.left).finish_non_exhaustive()
     }
 }
 
@@ -191,10 +164,7 @@ impl GcmOpened {
     /// # Errors
     /// Returns [`CryptoError::Decryption`] if the total exceeds the number of authenticated bytes.
     pub fn decrypt(&mut self, piece: &mut [u8]) -> Result<()> {
-        self.left = self
-            .left
-            .checked_sub(piece.len() as u64)
-            .ok_or(CryptoError::Decryption)?;
+        self.left = self.left.checked_sub(piece.len() as u64).ok_or(CryptoError::Decryption)?;
         apply_keystream(&mut self.ctr, &mut self.scratch, piece)
     }
 }
@@ -235,11 +205,7 @@ impl Authenticator {
         let mut key = Block::from(*subkey);
         let hash = <GHash as KeyInit>::new(&key);
         zeroize::Zeroize::zeroize(key.as_mut_slice());
-        Self {
-            hash,
-            rest: [0; BLOCK_LEN],
-            waiting: 0,
-        }
+        Self { hash, rest: [0; BLOCK_LEN], waiting: 0 }
     }
 
     fn update(&mut self, mut bytes: &[u8]) {
@@ -280,11 +246,7 @@ mod tests {
         stream.encrypt(&mut []).unwrap();
         assert_eq!(stream.aad(b"late"), Err(CryptoError::Encryption));
         stream.data = MAX_DATA;
-        assert_eq!(
-            stream.encrypt(&mut [0]),
-            Err(CryptoError::Encryption),
-            "the counter would wrap"
-        );
+        assert_eq!(stream.encrypt(&mut [0]), Err(CryptoError::Encryption), "the counter would wrap");
         assert!(!format!("{stream:?}").contains("mask"));
     }
 }

@@ -95,11 +95,7 @@ fn stream_handles_chunks_larger_than_scratch_buffer() {
         let mut whole = plain.clone();
         let tag = key.seal_in_place(&[1; 12], b"aad", &mut whole).unwrap();
         for cut in [length, 5 * CHUNK_LEN, CHUNK_LEN + 3, 1000] {
-            assert_eq!(
-                seal(&key, &[1; 12], b"aad", &plain, &[cut]),
-                (whole.clone(), tag),
-                "{length} {cut}"
-            );
+            assert_eq!(seal(&key, &[1; 12], b"aad", &plain, &[cut]), (whole.clone(), tag), "{length} {cut}");
         }
     }
 }
@@ -116,14 +112,7 @@ fn stream_matches_nist_test_vectors() {
     let iv = "cafebabefacedbaddecaf888";
     let aad = "feedfacedeadbeeffeedfacedeadbeefabaddad2";
     let cases = [
-        (
-            &*zeros,
-            &*"00".repeat(12),
-            "",
-            "",
-            "",
-            "530f8afbc74536b9a963b4f1c4cb738b",
-        ),
+        (&*zeros, &*"00".repeat(12), "", "", "", "530f8afbc74536b9a963b4f1c4cb738b"),
         (
             &zeros,
             &"00".repeat(12),
@@ -133,14 +122,7 @@ fn stream_matches_nist_test_vectors() {
             "d0d1c8a799996bf0265b98b5d48ab919",
         ),
         (key, iv, "", plain, cipher, "b094dac5d93471bdec1a502270e3cc6c"),
-        (
-            key,
-            iv,
-            aad,
-            &plain[..120],
-            &cipher[..120],
-            "76fc6ece0f4e1768cddf8853bb2d551b",
-        ),
+        (key, iv, aad, &plain[..120], &cipher[..120], "76fc6ece0f4e1768cddf8853bb2d551b"),
     ];
     let bytes = |text: &str| hex::decode(text.replace(' ', "")).unwrap();
     for (key, iv, aad, plain, cipher, tag) in cases {
@@ -148,10 +130,7 @@ fn stream_matches_nist_test_vectors() {
         let iv = bytes(iv).try_into().unwrap();
         for cut in [1, 16, 64] {
             let (sealed, computed) = seal(&key, &iv, &bytes(aad), &bytes(plain), &[cut]);
-            assert_eq!(
-                (hex::encode(sealed), hex::encode(computed)),
-                (cipher.replace(' ', ""), tag.to_owned())
-            );
+            assert_eq!((hex::encode(sealed), hex::encode(computed)), (cipher.replace(' ', ""), tag.to_owned()));
         }
     }
 }

@@ -78,41 +78,25 @@ pub(super) fn write(key: &FileKey, recipients: &[Recipient], label: Option<&[u8]
 
 /// Reads and verifies a header, unwrapping the file key with one of `identities`.
 pub(super) fn read(input: &mut impl BufRead, identities: &[Identity]) -> Result<AgeHeader, AgeError> {
-    let mut lines = HeaderReader {
-        input,
-        read: Vec::new(),
-    };
+    let mut lines = HeaderReader { input, read: Vec::new() };
     lines.version()?;
     let mut stanzas = Vec::new();
     let given = loop {
         let line = lines.next()?;
         if let Some(arguments) = line.strip_prefix(b"-> ") {
-            let arguments = arguments
-                .split(|byte| *byte == b' ')
-                .map(<[u8]>::to_vec)
-                .collect::<Vec<_>>();
-            if arguments
-                .iter()
-                .any(|argument| argument.is_empty() || !argument.iter().all(u8::is_ascii_graphic))
-            {
+            let arguments = arguments.split(|byte| *byte == b' ').map(<[u8]>::to_vec).collect::<Vec<_>>();
+            if arguments.iter().any(|argument| argument.is_empty() || !argument.iter().all(u8::is_ascii_graphic)) {
                 return Err(AgeError::Header("a recipient has an invalid name"));
             }
-            stanzas.push(Stanza {
-                arguments,
-                body: lines.body()?,
-            });
+            stanzas.push(Stanza { arguments, body: lines.body()? });
         } else {
             break line
                 .strip_prefix(b"--- ")
-                .ok_or(AgeError::Header(
-                    "a line is neither a recipient nor the end of the header",
-                ))?
+                .ok_or(AgeError::Header("a line is neither a recipient nor the end of the header"))?
                 .to_vec();
         }
     };
-    let given = decode(&given)
-        .filter(|mac| mac.len() == 32)
-        .ok_or(AgeError::Header("the checksum is malformed"))?;
+    let given = decode(&given).filter(|mac| mac.len() == 32).ok_or(AgeError::Header("the checksum is malformed"))?;
     let key = unwrap_file_key(&stanzas, identities)?;
     // The MAC covers the whole header except its own 43 characters, the preceding space and the trailing newline.
     let end = lines.read.len().saturating_sub(45);
@@ -143,9 +127,7 @@ fn open_label(key: &FileKey, sealed: &[u8]) -> Result<Vec<u8>, AgeError> {
     let mut label = sealed.to_vec();
     let nonce = Nonce::assume_unique_for_key([0; 12]);
     let opened = label_key(key)?.open_in_place(nonce, Aad::empty(), &mut label);
-    opened
-        .map(|label| label.to_vec())
-        .map_err(|_| AgeError::Header("the label is damaged"))
+    opened.map(|label| label.to_vec()).map_err(|_| AgeError::Header("the label is damaged"))
 }
 
 fn label_key(key: &FileKey) -> crate::Result<LessSafeKey> {
@@ -179,17 +161,13 @@ fn unwrap_file_key(stanzas: &[Stanza], identities: &[Identity]) -> Result<FileKe
         let [_, share] = stanza.arguments.as_slice() else {
             return Err(AgeError::Header("a recipient has invalid arguments"));
         };
-        let share = decode(share)
-            .and_then(|share| share.try_into().ok())
-            .map(Recipient::from_bytes);
+        let share = decode(share).and_then(|share| share.try_into().ok()).map(Recipient::from_bytes);
         let share = share.ok_or(AgeError::Header("a recipient's key share is invalid"))?;
         if stanza.body.len() != FILE_KEY_LEN + TAG_LEN {
             return Err(AgeError::Header("a wrapped key has the wrong length"));
         }
         for identity in identities {
-            let secret = identity
-                .agree(&share)
-                .ok_or(AgeError::Header("a recipient's key share is invalid"))?;
+            let secret = identity.agree(&share).ok_or(AgeError::Header("a recipient's key share is invalid"))?;
             let cipher = derive_wrapping_key(&secret, &share, &identity.recipient())?;
             let mut body = Zeroizing::new(stanza.body.clone());
             let nonce = Nonce::assume_unique_for_key([0; 12]);
@@ -212,16 +190,11 @@ fn derive_wrapping_key(secret: &[u8; 32], share: &Recipient, recipient: &Recipie
 }
 
 pub(super) fn cipher(key: &[u8; 32]) -> crate::Result<LessSafeKey> {
-    UnboundKey::new(&CHACHA20_POLY1305, key)
-        .map(LessSafeKey::new)
-        .map_err(|_| CryptoError::Encryption)
+    UnboundKey::new(&CHACHA20_POLY1305, key).map(LessSafeKey::new).map_err(|_| CryptoError::Encryption)
 }
 
 fn mac(key: &FileKey, header: &[u8]) -> crate::Result<[u8; 32]> {
-    Ok(hmac_sha256(
-        &*Zeroizing::new(hkdf_sha256(&**key, b"", b"header")?),
-        header,
-    ))
+    Ok(hmac_sha256(&*Zeroizing::new(hkdf_sha256(&**key, b"", b"header")?), header))
 }
 
 /// Decodes canonical base64 without padding.

@@ -60,11 +60,7 @@ impl<W: Write> Encryptor<W> {
         output.write_all(&header::write(&key, recipients, label)?)?;
         output.write_all(&nonce)?;
         let buffer = Zeroizing::new(Vec::with_capacity(CHUNK_LEN));
-        Ok(Self {
-            output,
-            chunks: ChunkCipher::new(&key, &nonce)?,
-            buffer,
-        })
+        Ok(Self { output, chunks: ChunkCipher::new(&key, &nonce)?, buffer })
     }
 
     /// Writes the final chunk and returns the underlying writer.
@@ -79,10 +75,7 @@ impl<W: Write> Encryptor<W> {
 
     fn seal(&mut self, is_last: bool) -> io::Result<()> {
         let nonce = self.chunks.next(is_last).map_err(AgeError::from)?;
-        let tag = self
-            .chunks
-            .key
-            .seal_in_place_separate_tag(nonce, Aad::empty(), &mut self.buffer);
+        let tag = self.chunks.key.seal_in_place_separate_tag(nonce, Aad::empty(), &mut self.buffer);
         let tag = tag.map_err(|_| AgeError::from(CryptoError::Encryption))?;
         self.output.write_all(&self.buffer)?;
         self.output.write_all(tag.as_ref())?;
@@ -96,9 +89,7 @@ impl<W: Write> Write for Encryptor<W> {
         if self.buffer.len() == CHUNK_LEN && !data.is_empty() {
             self.seal(false)?;
         }
-        let part = data
-            .get(..data.len().min(CHUNK_LEN - self.buffer.len()))
-            .unwrap_or_default();
+        let part = data.get(..data.len().min(CHUNK_LEN - self.buffer.len())).unwrap_or_default();
         self.buffer.extend_from_slice(part);
         Ok(part.len())
     }
@@ -157,9 +148,7 @@ impl<R: Read> Decryptor<R> {
             start: header.length + NONCE_LEN as u64,
             last: None,
             length: None,
-            id: *hkdf_sha256(&*header.key, &nonce, b"cgs-id")?
-                .first_chunk()
-                .unwrap_or(&[0; FILE_ID_LEN]),
+            id: *hkdf_sha256(&*header.key, &nonce, b"cgs-id")?.first_chunk().unwrap_or(&[0; FILE_ID_LEN]),
             label: header.label,
             buffer: Zeroizing::new(Vec::with_capacity(CHUNK_LEN + TAG_LEN)),
             passed: 0,
@@ -211,10 +200,7 @@ impl<R: Read> Decryptor<R> {
         self.before += self.buffer.len() as u64;
         self.buffer.clear();
         self.passed = 0;
-        self.input
-            .by_ref()
-            .take((CHUNK_LEN + TAG_LEN) as u64)
-            .read_to_end(&mut self.buffer)?;
+        self.input.by_ref().take((CHUNK_LEN + TAG_LEN) as u64).read_to_end(&mut self.buffer)?;
         self.is_last = match self.last {
             Some(last) => self.chunks.next == last,
             None => self.input.fill_buf()?.is_empty(),
@@ -225,9 +211,7 @@ impl<R: Read> Decryptor<R> {
         }
         let nonce = self.chunks.next(self.is_last)?;
         let opened = self.chunks.key.open_in_place(nonce, Aad::empty(), &mut self.buffer);
-        let length = opened
-            .map(|plain| plain.len())
-            .map_err(|_| AgeError::Damaged(self.before))?;
+        let length = opened.map(|plain| plain.len()).map_err(|_| AgeError::Damaged(self.before))?;
         self.buffer.truncate(length);
         self.check_length()
     }
@@ -236,10 +220,7 @@ impl<R: Read> Decryptor<R> {
     fn check_length(&self) -> Result<(), AgeError> {
         let end = self.before + self.buffer.len() as u64;
         let fits = |length| if self.is_last { end == length } else { end < length };
-        self.length
-            .is_none_or(fits)
-            .then_some(())
-            .ok_or(AgeError::Damaged(self.before))
+        self.length.is_none_or(fits).then_some(()).ok_or(AgeError::Damaged(self.before))
     }
 }
 
@@ -287,10 +268,7 @@ impl Parts {
         let before = number * CHUNK_LEN as u64;
         let mut content = Decryptor {
             input: BufReader::with_capacity(CHUNK_LEN, input),
-            chunks: ChunkCipher {
-                key: self.key.clone(),
-                next: number,
-            },
+            chunks: ChunkCipher { key: self.key.clone(), next: number },
             start: self.start,
             last: Some(last),
             length: Some(self.content),
@@ -343,10 +321,7 @@ struct ChunkCipher {
 impl ChunkCipher {
     fn new(key: &header::FileKey, nonce: &[u8; NONCE_LEN]) -> crate::Result<Self> {
         let key = Zeroizing::new(hkdf_sha256(&**key, nonce, b"payload")?);
-        Ok(Self {
-            key: Arc::new(header::cipher(&key)?),
-            next: 0,
-        })
+        Ok(Self { key: Arc::new(header::cipher(&key)?), next: 0 })
     }
 
     /// Returns the next nonce: an 11-byte big-endian chunk index, followed by a byte that is 1 for the final chunk and
@@ -369,10 +344,7 @@ mod tests {
         for length in [0, 1, CHUNK_LEN, CHUNK_LEN + 1] {
             let mut encryptor = Encryptor::new(&[Identity::generate().unwrap().recipient()], Vec::new()).unwrap();
             encryptor.write_all(&vec![1; length]).unwrap();
-            assert_eq!(
-                encryptor.finish().unwrap().len() as u64,
-                encrypted_length(length as u64)
-            );
+            assert_eq!(encryptor.finish().unwrap().len() as u64, encrypted_length(length as u64));
         }
     }
 

@@ -40,37 +40,20 @@ fn decrypt_to_vec(identities: &[Identity], sealed: &[u8]) -> Result<Vec<u8>, Age
 #[test]
 fn reads_files_and_keys_from_age_cli() {
     let keys = read_key_file(KEY_FILE).unwrap();
-    assert_eq!(
-        decrypt_to_vec(&keys, &hex::decode(AGE_CLI_CIPHERTEXT).unwrap()).unwrap(),
-        b"row 1\n"
-    );
+    assert_eq!(decrypt_to_vec(&keys, &hex::decode(AGE_CLI_CIPHERTEXT).unwrap()).unwrap(), b"row 1\n");
     let written = keys[0].to_key_file().unwrap();
     assert_eq!(*written, KEY_FILE.split_once('\n').unwrap().1);
-    assert_eq!(
-        format!("{:?}", keys[0]),
-        format!("Identity(… of {})", keys[0].recipient())
-    );
+    assert_eq!(format!("{:?}", keys[0]), format!("Identity(… of {})", keys[0].recipient()));
 }
 
 #[test]
 fn files_of_any_length_round_trip_for_each_recipient() {
     let keys = [(); 2].map(|()| Identity::generate().unwrap());
     let recipients = keys.each_ref().map(Identity::recipient);
-    for length in [
-        0,
-        1,
-        CHUNK_LEN - 1,
-        CHUNK_LEN,
-        CHUNK_LEN + 1,
-        3 * CHUNK_LEN,
-        3 * CHUNK_LEN + 5,
-    ] {
+    for length in [0, 1, CHUNK_LEN - 1, CHUNK_LEN, CHUNK_LEN + 1, 3 * CHUNK_LEN, 3 * CHUNK_LEN + 5] {
         let file = encrypt_to_vec(&recipients, &data(length));
         for key in &keys {
-            assert!(
-                decrypt_to_vec(std::slice::from_ref(key), &file).unwrap() == data(length),
-                "{length}"
-            );
+            assert!(decrypt_to_vec(std::slice::from_ref(key), &file).unwrap() == data(length), "{length}");
         }
     }
 }
@@ -102,9 +85,7 @@ fn decrypts_from_any_offset() {
         for from in [0, 1, length / 2, length.saturating_sub(1), length, length + 9] {
             let end = usize::try_from(parts.end_in_file(length as u64)).unwrap();
             let mut rest = Vec::new();
-            let mut reader = parts
-                .read_from(from as u64, Cursor::new(&file[..end.max(file.len())]))
-                .unwrap();
+            let mut reader = parts.read_from(from as u64, Cursor::new(&file[..end.max(file.len())])).unwrap();
             reader.read_to_end(&mut rest).unwrap();
             assert!(rest == data(length)[from.min(length)..], "{length} from {from}");
         }
@@ -113,10 +94,7 @@ fn decrypts_from_any_offset() {
             let cut = &file[..file.len() - 1];
             let parts = Decryptor::new(&key, cut).unwrap().parts(cut.len() as u64).unwrap();
             let end = parts.read_from(parts.content_length(), Cursor::new(cut));
-            assert!(
-                matches!(end, Err(AgeError::Damaged(_) | AgeError::Truncated)),
-                "{end:?}"
-            );
+            assert!(matches!(end, Err(AgeError::Damaged(_) | AgeError::Truncated)), "{end:?}");
         }
     }
 }
@@ -127,10 +105,7 @@ fn modified_and_truncated_files_fail_with_reason() {
     let file = encrypt_to_vec(&[key[0].recipient()], &data(2 * CHUNK_LEN + 5));
     let end = file.len() - (2 * CHUNK_LEN + 5 + 3 * TAG_LEN);
     let said = |file: &[u8]| decrypt_to_vec(&key, file).unwrap_err().to_string();
-    for at in (0..end)
-        .step_by(7)
-        .chain([end, end + CHUNK_LEN + TAG_LEN, file.len() - 1])
-    {
+    for at in (0..end).step_by(7).chain([end, end + CHUNK_LEN + TAG_LEN, file.len() - 1]) {
         let mut changed = file.clone();
         changed[at] ^= 1;
         assert!(!said(&changed).is_empty(), "{at}");
@@ -140,12 +115,8 @@ fn modified_and_truncated_files_fail_with_reason() {
     assert!(said(&file[..end + CHUNK_LEN + TAG_LEN]).contains("truncated"));
     assert!(said(&file[..file.len() - 1]).contains("at byte 131072"));
     assert!(said(&file[..30]).contains("truncated"));
-    let swapped = [
-        &file[..end],
-        &file[end + CHUNK_LEN + TAG_LEN..end + 2 * (CHUNK_LEN + TAG_LEN)],
-        &file[end..],
-    ]
-    .concat();
+    let swapped =
+        [&file[..end], &file[end + CHUNK_LEN + TAG_LEN..end + 2 * (CHUNK_LEN + TAG_LEN)], &file[end..]].concat();
     assert!(said(&swapped).contains("at byte 0"));
     assert!(said(b"PK\x03\x04").contains("not encrypted in the age format") && said(b"").contains("truncated"));
     assert!(said(b"-----BEGIN AGE ENCRYPTED FILE-----\n").contains("--armor"));
@@ -164,17 +135,9 @@ fn invalid_keys_are_rejected_without_being_echoed() {
         (&line.replace("VG2F", "VG2G"), "mistyped"),
     ] {
         let said = read_key_file(text).unwrap_err().to_string();
-        assert!(
-            said.contains(says) && !said.contains("VG2") && !said.contains("password"),
-            "{said}"
-        );
+        assert!(said.contains(says) && !said.contains("VG2") && !said.contains("password"), "{said}");
     }
-    assert!(
-        line.parse::<Recipient>()
-            .unwrap_err()
-            .to_string()
-            .contains("must be kept secret")
-    );
+    assert!(line.parse::<Recipient>().unwrap_err().to_string().contains("must be kept secret"));
     assert!("age1ns2".parse::<Recipient>().is_err());
     assert!(is_key_file(KEY_FILE) && !is_key_file("age1ns2"));
 }
@@ -193,10 +156,7 @@ fn matches_published_test_vectors() {
         let end = file.windows(2).position(|bytes| bytes == b"\n\n").unwrap();
         let about = String::from_utf8(file[..end].to_vec()).unwrap();
         let values = |name: &str| {
-            let with_name = about
-                .lines()
-                .filter_map(|line| line.split_once(": "))
-                .filter(|(key, _)| *key == name);
+            let with_name = about.lines().filter_map(|line| line.split_once(": ")).filter(|(key, _)| *key == name);
             with_name.map(|(_, value)| value.to_owned()).collect::<Vec<_>>()
         };
         let identities: Vec<Identity> = values("identity").iter().filter_map(|text| text.parse().ok()).collect();
@@ -207,9 +167,7 @@ fn matches_published_test_vectors() {
         let mut content = file[end + 2..].to_vec();
         if !values("compressed").is_empty() {
             let mut whole = Vec::new();
-            flate2::read::ZlibDecoder::new(&*content)
-                .read_to_end(&mut whole)
-                .unwrap();
+            flate2::read::ZlibDecoder::new(&*content).read_to_end(&mut whole).unwrap();
             content = whole;
         }
         let mut released = Vec::new();
@@ -218,10 +176,8 @@ fn matches_published_test_vectors() {
             .and_then(|mut opened| opened.read_to_end(&mut released).map_err(AgeError::Io));
         let name = path.display();
         assert_eq!(outcome.is_ok(), expected == "success", "{name}: {outcome:?}");
-        let is_of_header = matches!(
-            outcome,
-            Err(AgeError::Header(_) | AgeError::NotAge | AgeError::Truncated | AgeError::Passphrase)
-        );
+        let is_of_header =
+            matches!(outcome, Err(AgeError::Header(_) | AgeError::NotAge | AgeError::Truncated | AgeError::Passphrase));
         match expected.as_str() {
             "header failure" | "HMAC failure" => assert!(is_of_header, "{name}: {outcome:?}"),
             "no match" => assert!(matches!(outcome, Err(AgeError::OtherKey)), "{name}: {outcome:?}"),

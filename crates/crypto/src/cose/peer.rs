@@ -105,19 +105,12 @@ impl Sign1 {
     #[must_use]
     pub fn has_claim(&self, name: &str) -> bool {
         let claims = self.protected_header(CWT_CLAIMS).and_then(Value::as_map);
-        claims
-            .into_iter()
-            .flatten()
-            .any(|(label, _)| label.as_text() == Some(name))
+        claims.into_iter().flatten().any(|(label, _)| label.as_text() == Some(name))
     }
 
     /// Returns a CWT claim. A duplicated claim is ambiguous, so it is treated as missing.
     fn claim(&self, name: &Value) -> Option<&Value> {
-        let mut found = self
-            .protected_header(CWT_CLAIMS)?
-            .as_map()?
-            .iter()
-            .filter(|(one, _)| one == name);
+        let mut found = self.protected_header(CWT_CLAIMS)?.as_map()?.iter().filter(|(one, _)| one == name);
         match (found.next(), found.next()) {
             (Some((_, value)), None) => Some(value),
             _ => None,
@@ -127,13 +120,7 @@ impl Sign1 {
     /// Returns the value of a protected header with an integer label.
     pub(super) fn protected_header(&self, label: i64) -> Option<&Value> {
         let wanted = Label::Int(label);
-        self.inner
-            .protected
-            .header
-            .rest
-            .iter()
-            .find(|(one, _)| *one == wanted)
-            .map(|(_, value)| value)
+        self.inner.protected.header.rest.iter().find(|(one, _)| *one == wanted).map(|(_, value)| value)
     }
 
     /// Returns whether the message marks any header as critical (RFC 9052, `crit`) that this crate does not process.
@@ -159,10 +146,7 @@ impl Sign1 {
             // -8 is EdDSA (RFC 9053 section 2.2), and -19 is the curve-specific Ed25519 (RFC 9864).
             Some(-8 | -19) => Scheme::Ed25519,
             Some(-7 | -35 | -36 | -9 | -51 | -52) => {
-                return key
-                    .as_ecdsa()
-                    .ok_or(CryptoError::Signature)
-                    .and_then(|key| self.verify(key));
+                return key.as_ecdsa().ok_or(CryptoError::Signature).and_then(|key| self.verify(key));
             }
             other => {
                 let alg = other.map_or_else(|| "none".to_owned(), |alg| alg.to_string());
@@ -175,8 +159,7 @@ impl Sign1 {
         if self.inner.payload.is_none() {
             return Err(CryptoError::Cose("the payload is detached".into()));
         }
-        self.inner
-            .verify_signature(b"", |signature, data| key.verify(scheme, data, signature))
+        self.inner.verify_signature(b"", |signature, data| key.verify(scheme, data, signature))
     }
 
     /// Renamed to [`Self::verify_peer`].

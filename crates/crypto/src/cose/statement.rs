@@ -20,19 +20,13 @@ const DIGESTS: [(i64, usize); 3] = [(SHA256, 32), (-43, 48), (-44, 64)];
 /// Returns the COSE ID of the hash algorithm whose digests are `length` bytes long.
 #[must_use]
 pub fn digest_algorithm(length: usize) -> Option<i64> {
-    DIGESTS
-        .iter()
-        .find(|(_, one)| *one == length)
-        .map(|(algorithm, _)| *algorithm)
+    DIGESTS.iter().find(|(_, one)| *one == length).map(|(algorithm, _)| *algorithm)
 }
 
 /// Returns the digest length in bytes for a COSE hash algorithm ID.
 #[must_use]
 pub fn digest_length(algorithm: i64) -> Option<usize> {
-    DIGESTS
-        .iter()
-        .find(|(one, _)| *one == algorithm)
-        .map(|(_, length)| *length)
+    DIGESTS.iter().find(|(one, _)| *one == algorithm).map(|(_, length)| *length)
 }
 
 /// The protected header of a signed statement, in which the issuer describes the payload.
@@ -127,9 +121,7 @@ fn cose_key(key: &PublicKey) -> Value {
 /// # Errors
 /// Fails in the same cases as [`key_set`].
 pub fn text_map(members: &[(&str, &str)]) -> Result<Vec<u8>> {
-    let members = members
-        .iter()
-        .map(|(name, value)| (Value::from(*name), Value::from(*value)));
+    let members = members.iter().map(|(name, value)| (Value::from(*name), Value::from(*value)));
     to_bytes(&Value::Map(members.collect()))
 }
 
@@ -138,10 +130,7 @@ pub fn text_map(members: &[(&str, &str)]) -> Result<Vec<u8>> {
 /// # Errors
 /// Fails in the same cases as [`key_set`].
 pub fn problem_details(title: &str, detail: &str) -> Result<Vec<u8>> {
-    let members = vec![
-        (Value::from(-1), Value::from(title)),
-        (Value::from(-2), Value::from(detail)),
-    ];
+    let members = vec![(Value::from(-1), Value::from(title)), (Value::from(-2), Value::from(detail))];
     to_bytes(&Value::Map(members))
 }
 

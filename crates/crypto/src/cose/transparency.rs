@@ -42,9 +42,7 @@ impl Sign1 {
     pub fn receipts(&self) -> Vec<&[u8]> {
         let lists = [RECEIPTS, PROOFS].map(|label| self.unprotected(label).and_then(Value::as_array));
         let entries = lists.into_iter().flatten().flatten();
-        entries
-            .map(|entry| entry.as_bytes().map(Vec::as_slice).unwrap_or_default())
-            .collect()
+        entries.map(|entry| entry.as_bytes().map(Vec::as_slice).unwrap_or_default()).collect()
     }
 
     /// Encodes the statement in the form that a ledger registers, which has an empty unprotected header.
@@ -52,10 +50,7 @@ impl Sign1 {
     /// # Errors
     /// Returns [`CryptoError::Cose`] if the headers cannot be encoded.
     pub fn registered(&self) -> Result<Vec<u8>> {
-        encode(CoseSign1 {
-            unprotected: Header::default(),
-            ..self.inner.clone()
-        })
+        encode(CoseSign1 { unprotected: Header::default(), ..self.inner.clone() })
     }
 
     /// Encodes the statement with `receipts` in its unprotected header, replacing any existing receipts.
@@ -68,10 +63,7 @@ impl Sign1 {
         let is_of_receipts = |label: &Label| [RECEIPTS, PROOFS].map(Label::Int).contains(label);
         unprotected.rest.retain(|(label, _)| !is_of_receipts(label));
         unprotected.rest.push((Label::Int(RECEIPTS), Value::Array(list)));
-        encode(CoseSign1 {
-            unprotected,
-            ..self.inner.clone()
-        })
+        encode(CoseSign1 { unprotected, ..self.inner.clone() })
     }
 
     /// Returns whether this receipt declares a CCF ledger as its verifiable data structure.
@@ -87,17 +79,12 @@ impl Sign1 {
         if proofs.is_empty() || proofs.len() > MAX_PROOFS {
             return None;
         }
-        proofs
-            .iter()
-            .map(|proof| InclusionProof::from_bytes(proof.as_bytes()?))
-            .collect()
+        proofs.iter().map(|proof| InclusionProof::from_bytes(proof.as_bytes()?)).collect()
     }
 
     pub(super) fn unprotected(&self, label: i64) -> Option<&Value> {
         let mut headers = self.inner.unprotected.rest.iter();
-        headers
-            .find(|(found, _)| *found == Label::Int(label))
-            .map(|(_, value)| value)
+        headers.find(|(found, _)| *found == Label::Int(label)).map(|(_, value)| value)
     }
 }
 
@@ -108,11 +95,7 @@ impl InclusionProof {
         let evidence = sha256(self.commit_evidence.as_bytes());
         let leaf = sha256_parts(&[&self.write_set_digest, &evidence, &self.claims_digest]);
         self.path.iter().fold(leaf, |node, (is_left, sibling)| {
-            if *is_left {
-                sha256_parts(&[sibling, &node])
-            } else {
-                sha256_parts(&[&node, sibling])
-            }
+            if *is_left { sha256_parts(&[sibling, &node]) } else { sha256_parts(&[&node, sibling]) }
         })
     }
 
@@ -147,9 +130,7 @@ fn digest(value: &Value) -> Option<Digest> {
 }
 
 fn field(map: &[(Value, Value)], label: i64) -> Option<&Value> {
-    map.iter()
-        .find(|(found, _)| *found == Value::from(label))
-        .map(|(_, value)| value)
+    map.iter().find(|(found, _)| *found == Value::from(label)).map(|(_, value)| value)
 }
 
 /// Parses an ECDSA public key from a COSE_Key (RFC 9053 section 7.1.1).
@@ -164,9 +145,7 @@ pub fn ec_key(key: &Value) -> Result<PublicKey> {
         (Some(2), Some(2)) => Curve::P384,
         (Some(2), Some(3)) => Curve::P521,
         _ => {
-            return Err(CryptoError::Cose(
-                "the key is not an ECDSA key on P-256, P-384 or P-521".into(),
-            ));
+            return Err(CryptoError::Cose("the key is not an ECDSA key on P-256, P-384 or P-521".into()));
         }
     };
     let coordinate = |label| field(fields, label).and_then(Value::as_bytes);

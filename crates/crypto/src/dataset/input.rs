@@ -111,10 +111,7 @@ mod tests {
     #[test]
     fn stated_root_must_belong_to_the_digests() {
         let version = |content: &[u8]| Arc::new(DataVersion::of(content, 3).unwrap());
-        let input = InputVersion {
-            version: version(b"abc"),
-            format: "csv".into(),
-        };
+        let input = InputVersion { version: version(b"abc"), format: "csv".into() };
         for files in [GrantedFiles::Any, GrantedFiles::Only(version(b"abc"))] {
             let mut value = input.to_json(&files);
             assert_eq!(value.get("digests").is_some(), files == GrantedFiles::Any);

@@ -53,13 +53,7 @@ impl Part {
 
     fn parse(line: &str) -> Option<Self> {
         let value: Value = serde_json::from_str(line).ok()?;
-        let path = |field: &str| {
-            value
-                .get(field)?
-                .as_str()
-                .filter(|path| Self::is_valid_path(path))
-                .map(str::to_owned)
-        };
+        let path = |field: &str| value.get(field)?.as_str().filter(|path| Self::is_valid_path(path)).map(str::to_owned);
         let version = DataVersion::from_json(value.get("version")?)?;
         Some(Self {
             path: path("path")?,
@@ -77,14 +71,7 @@ impl Part {
 /// Fails if writing fails, or if the index is too large to be read.
 pub fn write_index(parts: &[Part], mut output: impl Write) -> io::Result<()> {
     let mut length = 0;
-    for Part {
-        path,
-        size,
-        object,
-        key,
-        version,
-    } in parts
-    {
+    for Part { path, size, object, key, version } in parts {
         let key = key.to_text().map_err(io::Error::other)?;
         let part = json!({ "path": path, "size": size, "object": object, "key": *key, "version": version.to_json() });
         let line = Zeroizing::new(format!("{part}\n"));
@@ -121,9 +108,7 @@ fn check_size(parts: usize, length: u64) -> io::Result<()> {
         return Ok(());
     }
     let megabytes = MAX_INDEX_BYTES >> 20;
-    Err(io::Error::other(format!(
-        "an index is limited to {MAX_PARTS} parts and {megabytes} MiB. Split the data set"
-    )))
+    Err(io::Error::other(format!("an index is limited to {MAX_PARTS} parts and {megabytes} MiB. Split the data set")))
 }
 
 /// Returns the format of a data set with these paths, such as `parquet.parts`, or `files.parts` if they differ. As in
@@ -132,9 +117,7 @@ pub fn format_of_parts<'a>(paths: impl IntoIterator<Item = &'a str>) -> String {
     let is_hidden = |name: &str| name.starts_with('.') || (name.starts_with('_') && !name.contains('='));
     let data = paths.into_iter().filter(|path| !path.split('/').any(is_hidden));
     let formats: BTreeSet<String> = data.map(format_of).collect();
-    let common = formats
-        .first()
-        .filter(|format| formats.len() == 1 && (1..=MAX_FORMAT_BYTES).contains(&format.len()));
+    let common = formats.first().filter(|format| formats.len() == 1 && (1..=MAX_FORMAT_BYTES).contains(&format.len()));
     format!("{}.parts", common.map_or("files", String::as_str))
 }
 
@@ -166,10 +149,7 @@ mod tests {
 
     #[test]
     fn format_ignores_markers_and_checksums() {
-        assert_eq!(
-            format_of_parts(["_SUCCESS", "_d=1/.0.crc", "_d=1/0.snappy.parquet"]),
-            "parquet.parts"
-        );
+        assert_eq!(format_of_parts(["_SUCCESS", "_d=1/.0.crc", "_d=1/0.snappy.parquet"]), "parquet.parts");
         assert_eq!(format_of_parts(["a.csv", "b.json"]), "files.parts");
     }
 }

@@ -124,11 +124,7 @@ impl DataVersion {
         let (digests, rest) = digests.as_chunks::<DIGEST_LEN>();
         let is_allowed = (MIN_CHUNK_SIZE..=MAX_CHUNK_SIZE).contains(&piece);
         let is_whole = is_allowed && rest.is_empty() && digests.len() as u64 == length.div_ceil(piece);
-        is_whole.then(|| Self {
-            length,
-            piece,
-            digests: digests.to_vec(),
-        })
+        is_whole.then(|| Self { length, piece, digests: digests.to_vec() })
     }
 }
 
@@ -143,16 +139,9 @@ pub struct VersionHasher<W> {
 impl<W> VersionHasher<W> {
     /// Wraps `output`. The chunk size depends on the file's length, so it is chosen from `expected_length`.
     pub fn new(output: W, expected_length: u64) -> Self {
-        let version = DataVersion {
-            length: 0,
-            piece: chunk_size_for(expected_length).min(MAX_CHUNK_SIZE),
-            digests: Vec::new(),
-        };
-        Self {
-            output,
-            version,
-            chunk: Hasher::default(),
-        }
+        let version =
+            DataVersion { length: 0, piece: chunk_size_for(expected_length).min(MAX_CHUNK_SIZE), digests: Vec::new() };
+        Self { output, version, chunk: Hasher::default() }
     }
 
     /// Returns the version of the written bytes, or `None` if their length needs another chunk size than expected.
@@ -227,23 +216,13 @@ impl<R: Read + Seek> VersionedFile<R> {
             let granted = version.length;
             return Err(ExchangedData::Length { found: length, granted }.into());
         }
-        Ok(Self {
-            file,
-            version,
-            position: 0,
-            present: None,
-            piece: Arc::default(),
-            cache: None,
-        })
+        Ok(Self { file, version, position: 0, present: None, piece: Arc::default(), cache: None })
     }
 
     /// Shares the verified chunks with the other readers of the same file.
     #[must_use]
     pub fn with_cache(self, cache: Arc<dyn ChunkCache>) -> Self {
-        Self {
-            cache: Some(cache),
-            ..self
-        }
+        Self { cache: Some(cache), ..self }
     }
 
     /// Reads and verifies the chunk with index `number`, unless it is already in memory.
@@ -349,10 +328,7 @@ mod tests {
         let version = DataVersion::of(&*file, file.len() as u64).unwrap();
         let mut changed = file.clone();
         changed[CHUNK_SIZE + 7] ^= 1;
-        assert_ne!(
-            DataVersion::of(&*changed, file.len() as u64).unwrap().root(),
-            version.root()
-        );
+        assert_ne!(DataVersion::of(&*changed, file.len() as u64).unwrap().root(), version.root());
         let mut reader = open_versioned(&changed, &version).unwrap();
         let mut before = vec![0; CHUNK_SIZE];
         reader.read_exact(&mut before).unwrap();

@@ -124,10 +124,7 @@ impl Leaf {
         params.is_ca = IsCa::ExplicitNoCa;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
-        Ok(Self {
-            key: PeerPublicKey::from_pem(public_key)?,
-            params,
-        })
+        Ok(Self { key: PeerPublicKey::from_pem(public_key)?, params })
     }
 
     /// Issues the leaf certificate, signed by `authority`.
@@ -182,10 +179,7 @@ pub fn endorse_earlier_service(
     service: &SigningKey,
     current: &Certificate,
 ) -> Result<Certificate> {
-    let period = Period {
-        from: current.not_before(),
-        until: current.not_after(),
-    };
+    let period = Period { from: current.not_before(), until: current.not_after() };
     certify_service(earlier, period, service, current)
 }
 
@@ -201,13 +195,7 @@ pub fn certify_service(
     issuer: &SigningKey,
     certificate: &Certificate,
 ) -> Result<Certificate> {
-    let mut params = service_params(
-        issue::subject_of(service)?,
-        Validity {
-            from: period.from,
-            days: 1,
-        },
-    )?;
+    let mut params = service_params(issue::subject_of(service)?, Validity { from: period.from, days: 1 })?;
     params.not_after = OffsetDateTime::from_unix_timestamp(period.until).map_err(certificate_error)?;
     signed_by(issuer, certificate, &params, service.spki_der())
 }
@@ -220,10 +208,7 @@ mod tests {
         issue::{node_certificate, service_certificate},
     };
 
-    const PERIOD: Period = Period {
-        from: 1_700_000_000,
-        until: 1_700_086_399,
-    };
+    const PERIOD: Period = Period { from: 1_700_000_000, until: 1_700_086_399 };
 
     fn test_authority() -> (SigningKey, Certificate) {
         let key = SigningKey::generate(Curve::P384).unwrap();
@@ -234,11 +219,8 @@ mod tests {
     /// Returns each extension's OID and whether it is critical.
     fn extensions(certificate: &Certificate) -> Vec<(String, bool)> {
         let (_, parsed) = x509_parser::parse_x509_certificate(certificate.der()).unwrap();
-        let mut all: Vec<_> = parsed
-            .extensions()
-            .iter()
-            .map(|extension| (extension.oid.to_id_string(), extension.critical))
-            .collect();
+        let mut all: Vec<_> =
+            parsed.extensions().iter().map(|extension| (extension.oid.to_id_string(), extension.critical)).collect();
         all.sort();
         all
     }
@@ -251,10 +233,7 @@ mod tests {
             (certificate.subject(), &certificate.public_key().unwrap()),
             ("CN=Azure Clean Room CA", key.public())
         );
-        assert_eq!(
-            (certificate.not_before(), certificate.not_after()),
-            (PERIOD.from, PERIOD.until)
-        );
+        assert_eq!((certificate.not_before(), certificate.not_after()), (PERIOD.from, PERIOD.until));
         let (_, parsed) = x509_parser::parse_x509_certificate(certificate.der()).unwrap();
         let constraints = parsed.basic_constraints().unwrap().unwrap().value;
         assert_eq!((constraints.ca, constraints.path_len_constraint), (true, Some(0)));
@@ -262,16 +241,8 @@ mod tests {
         let usage = parsed.key_usage().unwrap().unwrap().value;
         assert!(usage.key_cert_sign() && usage.crl_sign() && !usage.digital_signature());
         assert!(certificate.may_sign_certificates());
-        let expected = [
-            ("2.5.29.14", false),
-            ("2.5.29.15", true),
-            ("2.5.29.19", true),
-            ("2.5.29.35", false),
-        ];
-        assert_eq!(
-            extensions(&certificate),
-            expected.map(|(id, critical)| (id.to_owned(), critical))
-        );
+        let expected = [("2.5.29.14", false), ("2.5.29.15", true), ("2.5.29.19", true), ("2.5.29.35", false)];
+        assert_eq!(extensions(&certificate), expected.map(|(id, critical)| (id.to_owned(), critical)));
     }
 
     #[test]
@@ -282,15 +253,10 @@ mod tests {
         let ec = SigningKey::generate(Curve::P256).unwrap().public().to_pem();
         for public in [rsa, ec] {
             let leaf = Leaf::new(&public, "CN=Test, O=One", &names).unwrap();
-            let leaf = leaf
-                .endorse(PERIOD, &serial_from(&[7; 32]), &key, &certificate)
-                .unwrap();
+            let leaf = leaf.endorse(PERIOD, &serial_from(&[7; 32]), &key, &certificate).unwrap();
             leaf.verify_issued_by(&certificate).unwrap();
             assert_eq!(leaf.subject(), "CN=Test, O=One");
-            assert_eq!(
-                leaf.peer_public_key().unwrap(),
-                PeerPublicKey::from_pem(&public).unwrap()
-            );
+            assert_eq!(leaf.peer_public_key().unwrap(), PeerPublicKey::from_pem(&public).unwrap());
             let expected = ["2.5.29.14", "2.5.29.17", "2.5.29.19", "2.5.29.35", "2.5.29.37"];
             assert_eq!(extensions(&leaf), expected.map(|id| (id.to_owned(), id == "2.5.29.19")));
             let (_, parsed) = x509_parser::parse_x509_certificate(leaf.der()).unwrap();
@@ -320,10 +286,7 @@ mod tests {
         assert!(Leaf::new("no key", "CN=a", &[]).is_err());
     }
 
-    const VALIDITY: Validity = Validity {
-        from: 1_700_000_000,
-        days: 2,
-    };
+    const VALIDITY: Validity = Validity { from: 1_700_000_000, days: 2 };
 
     fn key() -> SigningKey {
         SigningKey::generate(Curve::P384).unwrap()
@@ -335,29 +298,17 @@ mod tests {
         let current_key = key();
         let node = key();
         let earlier = service_certificate(&earlier_key, "My Service", VALIDITY).unwrap();
-        let later = Validity {
-            from: VALIDITY.from + 86_400,
-            days: 30,
-        };
+        let later = Validity { from: VALIDITY.from + 86_400, days: 30 };
         let current = successor_certificate(&current_key, &earlier, later).unwrap();
-        assert_eq!(
-            (current.subject(), current.public_key().as_ref()),
-            ("CN=My Service", Ok(current_key.public()))
-        );
+        assert_eq!((current.subject(), current.public_key().as_ref()), ("CN=My Service", Ok(current_key.public())));
         let node = node_certificate(node.public(), "n", &[], VALIDITY, &earlier_key, &earlier).unwrap();
         node.verify_issued_by(&current).unwrap_err();
 
         let endorsement = endorse_earlier_service(&earlier, &current_key, &current).unwrap();
         node.verify_issued_by(&endorsement).unwrap();
         endorsement.verify_issued_by(&current).unwrap();
-        assert_eq!(
-            (endorsement.subject(), endorsement.public_key()),
-            (earlier.subject(), earlier.public_key())
-        );
-        assert_eq!(
-            (endorsement.not_before(), endorsement.not_after()),
-            (current.not_before(), current.not_after())
-        );
+        assert_eq!((endorsement.subject(), endorsement.public_key()), (earlier.subject(), earlier.public_key()));
+        assert_eq!((endorsement.not_before(), endorsement.not_after()), (current.not_before(), current.not_after()));
         assert!(endorsement.may_sign_certificates());
         assert!(endorse_earlier_service(&earlier, &earlier_key, &current).is_err());
     }
@@ -371,10 +322,7 @@ mod tests {
         let certified = certify_service(&service, PERIOD, &authority_key, &authority).unwrap();
         certified.verify_issued_by(&authority).unwrap();
         node.verify_issued_by(&certified).unwrap();
-        assert_eq!(
-            (certified.subject(), certified.not_after()),
-            (service.subject(), PERIOD.until)
-        );
+        assert_eq!((certified.subject(), certified.not_after()), (service.subject(), PERIOD.until));
         let (_, parsed) = x509_parser::parse_x509_certificate(authority.der()).unwrap();
         let constraints = parsed.basic_constraints().unwrap().unwrap().value;
         assert_eq!(constraints.path_len_constraint, Some(1));

@@ -66,19 +66,12 @@ impl SigningRequest {
     fn from_pem(text: &str) -> Result<Self> {
         let block = pem_file::parse_first(text).map_err(request_error)?;
         if block.tag() != REQUEST_TAG {
-            return Err(request_error(format!(
-                "expected a {REQUEST_TAG:?} PEM block, but found {:?}",
-                block.tag()
-            )));
+            return Err(request_error(format!("expected a {REQUEST_TAG:?} PEM block, but found {:?}", block.tag())));
         }
         let key = key_in_request(block.contents())?;
         // `from_der` also verifies the request's signature.
         let asked = CertificateSigningRequestParams::from_der(&block.contents().into()).map_err(request_error)?;
-        Ok(Self {
-            key,
-            name: asked.params.distinguished_name,
-            names: asked.params.subject_alt_names,
-        })
+        Ok(Self { key, name: asked.params.distinguished_name, names: asked.params.subject_alt_names })
     }
 }
 

@@ -29,14 +29,8 @@ enum AttributeFormat {
 /// Returns [`CryptoError::Certificate`] if the name is empty or longer than 64 characters.
 pub(super) fn from_common_name(name: &str) -> Result<DistinguishedName> {
     let mut subject = DistinguishedName::new();
-    subject.push(
-        DnType::CommonName,
-        encode(
-            "CN",
-            &AttributeFormat::Text(64),
-            name.strip_prefix("CN=").unwrap_or(name),
-        )?,
-    );
+    subject
+        .push(DnType::CommonName, encode("CN", &AttributeFormat::Text(64), name.strip_prefix("CN=").unwrap_or(name))?);
     Ok(subject)
 }
 
@@ -77,21 +71,18 @@ fn attribute(name: &str) -> Option<(DnType, AttributeFormat)> {
 
 fn encode(name: &str, form: &AttributeFormat, value: &str) -> Result<DnValue> {
     match form {
-        AttributeFormat::Country if value.len() == 2 && value.bytes().all(|byte| byte.is_ascii_alphabetic()) => value
-            .try_into()
-            .map(DnValue::PrintableString)
-            .map_err(certificate_error),
-        AttributeFormat::Country => Err(certificate_error(format!(
-            "{name}={value} must be a two-letter country code, such as DE"
-        ))),
+        AttributeFormat::Country if value.len() == 2 && value.bytes().all(|byte| byte.is_ascii_alphabetic()) => {
+            value.try_into().map(DnValue::PrintableString).map_err(certificate_error)
+        }
+        AttributeFormat::Country => {
+            Err(certificate_error(format!("{name}={value} must be a two-letter country code, such as DE")))
+        }
         AttributeFormat::Text(most) if (1..=*most).contains(&value.chars().count()) => {
             Ok(DnValue::Utf8String(value.to_owned()))
         }
         AttributeFormat::Text(most) => {
             let count = value.chars().count();
-            Err(certificate_error(format!(
-                "the subject's {name} must be 1 to {most} characters long, but has {count}"
-            )))
+            Err(certificate_error(format!("the subject's {name} must be 1 to {most} characters long, but has {count}")))
         }
     }
 }
@@ -119,9 +110,7 @@ impl Validity {
             CryptoError::Certificate(format!("invalid validity start time {from:?}. Use {forms}, in UTC"))
         };
         if days == 0 {
-            return Err(CryptoError::Certificate(
-                "a certificate must be valid for at least one day".into(),
-            ));
+            return Err(CryptoError::Certificate("a certificate must be valid for at least one day".into()));
         }
         let time = if from.contains('-') {
             PrimitiveDateTime::parse(from, SPACED)
@@ -129,10 +118,7 @@ impl Validity {
             PrimitiveDateTime::parse(&with_century(from), COMPACT)
         };
         let time: OffsetDateTime = time.map_err(|_| refused())?.assume_utc();
-        Ok(Self {
-            from: time.unix_timestamp(),
-            days,
-        })
+        Ok(Self { from: time.unix_timestamp(), days })
     }
 }
 
@@ -142,11 +128,7 @@ fn with_century(text: &str) -> String {
         return text.to_owned();
     }
     let year = text.get(..2).and_then(|year| year.parse::<u32>().ok());
-    let century = if year.is_some_and(|year| year >= TWO_DIGIT_YEAR_PIVOT) {
-        "19"
-    } else {
-        "20"
-    };
+    let century = if year.is_some_and(|year| year >= TWO_DIGIT_YEAR_PIVOT) { "19" } else { "20" };
     format!("{century}{text}")
 }
 
@@ -169,16 +151,10 @@ mod tests {
     fn subject_attributes_use_rfc_5280_string_types() {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let subject = parse("C=DE, ST=Bayern, L=München, O=Ä, OU=b, CN=c").unwrap();
-        let made = params(subject, Validity { from: 0, days: 1 })
-            .unwrap()
-            .self_signed(&key_pair(&key).unwrap());
+        let made = params(subject, Validity { from: 0, days: 1 }).unwrap().self_signed(&key_pair(&key).unwrap());
         let made = finish(made).unwrap();
         let (_, parsed) = x509_parser::parse_x509_certificate(made.der()).unwrap();
-        let tags: Vec<Tag> = parsed
-            .subject()
-            .iter_attributes()
-            .map(|attribute| attribute.attr_value().tag())
-            .collect();
+        let tags: Vec<Tag> = parsed.subject().iter_attributes().map(|attribute| attribute.attr_value().tag()).collect();
         assert_eq!(tags, [&[Tag::PrintableString][..], &[Tag::Utf8String; 5]].concat());
         assert_eq!(made.subject(), "C=DE, ST=Bayern, L=München, O=Ä, OU=b, CN=c");
     }
@@ -232,13 +208,7 @@ mod tests {
             "-6112403475Z",
             "éé1124034Z",
         ] {
-            assert!(
-                Validity::starting(text, 1)
-                    .unwrap_err()
-                    .to_string()
-                    .contains("YYMMDDHHMMSSZ"),
-                "{text}"
-            );
+            assert!(Validity::starting(text, 1).unwrap_err().to_string().contains("YYMMDDHHMMSSZ"), "{text}");
         }
         assert!(Validity::starting("261124034750Z", 0).is_err());
     }

@@ -24,21 +24,11 @@ fn check(scheme: Scheme, key: &str, signature: &[u8]) {
     assert_eq!(key.verify(scheme, b"massage", signature), Err(CryptoError::Signature));
     let mut changed = signature.to_vec();
     changed[9] ^= 1;
-    for wrong in [
-        &changed[..],
-        &signature[1..],
-        &[],
-        &[0; 64],
-        &[0xff; 64],
-        &[signature, &[0]].concat(),
-    ] {
+    for wrong in [&changed[..], &signature[1..], &[], &[0; 64], &[0xff; 64], &[signature, &[0]].concat()] {
         assert_eq!(key.verify(scheme, b"message", wrong), Err(CryptoError::Signature));
     }
     for other in SCHEMES.into_iter().filter(|other| *other != scheme) {
-        assert!(
-            key.verify(other, b"message", signature).is_err(),
-            "{scheme:?} as {other:?}"
-        );
+        assert!(key.verify(other, b"message", signature).is_err(), "{scheme:?} as {other:?}");
     }
 }
 
@@ -53,14 +43,10 @@ fn verifies_rsa_pkcs1_and_pss_signatures() {
     check(Scheme::RS256, &public, &sign_rs256(&private, b"message").unwrap());
     let key = RsaKeyPair::from_pkcs8(pem::parse(&*private).unwrap().contents()).unwrap();
     let mut signature = vec![0; key.public_modulus_len()];
-    key.sign(&RSA_PSS_SHA256, &SystemRandom::new(), b"message", &mut signature)
-        .unwrap();
+    key.sign(&RSA_PSS_SHA256, &SystemRandom::new(), b"message", &mut signature).unwrap();
     check(Scheme::RsaPss(Hash::Sha256), &public, &signature);
     let other = rsa().0;
-    assert_eq!(
-        other.verify(Scheme::RsaPss(Hash::Sha256), b"message", &signature),
-        Err(CryptoError::Signature)
-    );
+    assert_eq!(other.verify(Scheme::RsaPss(Hash::Sha256), b"message", &signature), Err(CryptoError::Signature));
 }
 
 #[test]
@@ -73,23 +59,14 @@ fn verifies_ecdsa_with_key_or_certificate() {
     };
     let (key, signature) = of(Curve::P256, &ECDSA_P256_SHA256_FIXED_SIGNING);
     check(Scheme::ES256, &key.public().to_pem(), &signature);
-    let certificate = issue::self_signed(&key, "x", &[], issue::Validity { from: 0, days: 1 })
-        .unwrap()
-        .to_pem();
+    let certificate = issue::self_signed(&key, "x", &[], issue::Validity { from: 0, days: 1 }).unwrap().to_pem();
     check(Scheme::ES256, &certificate, &signature);
     let (key, signature) = of(Curve::P521, &ECDSA_P521_SHA256_FIXED_SIGNING);
-    check(
-        Scheme::EcdsaFixed(Curve::P521, Hash::Sha256),
-        &key.public().to_pem(),
-        &signature,
-    );
+    check(Scheme::EcdsaFixed(Curve::P521, Hash::Sha256), &key.public().to_pem(), &signature);
     let (key, signature) = of(Curve::P384, &ECDSA_P384_SHA384_FIXED_SIGNING);
     let key = PeerPublicKey::from_spki_der(key.public().spki_der()).unwrap();
     let verify = |hash| key.verify(Scheme::EcdsaFixed(Curve::P384, hash), b"message", &signature);
-    assert_eq!(
-        (verify(Hash::Sha384), verify(Hash::Sha256)),
-        (Ok(()), Err(CryptoError::Signature))
-    );
+    assert_eq!((verify(Hash::Sha384), verify(Hash::Sha256)), (Ok(()), Err(CryptoError::Signature)));
 }
 
 #[test]
@@ -107,10 +84,7 @@ fn es256_accepts_only_p256_keys() {
         let signature = signer.sign(b"m").unwrap();
         let key = PeerPublicKey::from_spki_der(signer.public().spki_der()).unwrap();
         assert_eq!(key.verify(Scheme::ES256, b"m", &signature).is_ok(), good);
-        assert_eq!(
-            key.verify(Scheme::RS256, b"m", &signature),
-            Err(scheme_mismatch_error())
-        );
+        assert_eq!(key.verify(Scheme::RS256, b"m", &signature), Err(scheme_mismatch_error()));
     }
 }
 
@@ -118,28 +92,16 @@ fn es256_accepts_only_p256_keys() {
 fn verifies_ed25519_signatures() {
     let key = Ed25519KeyPair::generate().unwrap();
     let x = key.public_key().as_ref().try_into().unwrap();
-    let public = KeyParts::Okp {
-        curve: OkpCurve::Ed25519,
-        x,
-    }
-    .to_pem()
-    .unwrap();
+    let public = KeyParts::Okp { curve: OkpCurve::Ed25519, x }.to_pem().unwrap();
     check(Scheme::Ed25519, &public, key.sign(b"message").as_ref());
-    let agreement = KeyParts::Okp {
-        curve: OkpCurve::X25519,
-        x,
-    }
-    .to_pem()
-    .unwrap();
+    let agreement = KeyParts::Okp { curve: OkpCurve::X25519, x }.to_pem().unwrap();
     assert_eq!(PeerPublicKey::from_pem(&agreement), Err(scheme_mismatch_error()));
 }
 
 #[test]
 fn keys_from_components_equal_keys_from_der() {
     let (key, _) = rsa();
-    let KeyParts::Rsa { n, e } = KeyParts::from_spki_der(key.spki_der()).unwrap() else {
-        panic!("not RSA")
-    };
+    let KeyParts::Rsa { n, e } = KeyParts::from_spki_der(key.spki_der()).unwrap() else { panic!("not RSA") };
     assert_eq!(PeerPublicKey::from_rsa(&n, &e).unwrap(), key);
     let ec = SigningKey::generate(Curve::P384).unwrap();
     let point = &ec.public().spki_der()[ec.public().spki_der().len() - 96..];
@@ -147,10 +109,7 @@ fn keys_from_components_equal_keys_from_der() {
     assert_eq!(key.spki_der(), ec.public().spki_der());
     assert_eq!(key.as_ecdsa(), Some(ec.public()));
     assert!(PeerPublicKey::from_ec(Curve::P384, &point[..47], &point[47..]).is_err());
-    assert!(
-        PeerPublicKey::from_ec(Curve::P384, &point[..48], &point[..48]).is_err(),
-        "not on the curve"
-    );
+    assert!(PeerPublicKey::from_ec(Curve::P384, &point[..48], &point[..48]).is_err(), "not on the curve");
 }
 
 #[test]

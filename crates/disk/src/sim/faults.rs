@@ -40,18 +40,9 @@ pub(super) struct Change {
 }
 
 impl Change {
-    pub(super) const CREATE: Self = Self {
-        action: "create",
-        grows: true,
-    };
-    pub(super) const RENAME: Self = Self {
-        action: "rename",
-        grows: false,
-    };
-    pub(super) const REMOVE: Self = Self {
-        action: "remove",
-        grows: false,
-    };
+    pub(super) const CREATE: Self = Self { action: "create", grows: true };
+    pub(super) const RENAME: Self = Self { action: "rename", grows: false };
+    pub(super) const REMOVE: Self = Self { action: "remove", grows: false };
 }
 
 /// Injected faults and the counters that trigger them.
@@ -127,14 +118,7 @@ impl Faults {
         let seen = std::mem::take(&mut self.seen);
         let full = self.full;
         let read_only = self.read_only;
-        *self = Self {
-            ignored,
-            late,
-            seen,
-            full,
-            read_only,
-            ..Self::default()
-        };
+        *self = Self { ignored, late, seen, full, read_only, ..Self::default() };
     }
 
     /// Makes the file system read-only after a failed directory sync. A journalling file system behaves the same way
@@ -158,11 +142,7 @@ impl Faults {
 
     /// Fails if the disk has crashed.
     pub(super) fn check_alive(&self, path: &Path) -> Result<()> {
-        if self.dead {
-            Err(DiskError::io("reach", path, io::Error::other("the disk has crashed")))
-        } else {
-            Ok(())
-        }
+        if self.dead { Err(DiskError::io("reach", path, io::Error::other("the disk has crashed"))) } else { Ok(()) }
     }
 
     /// Counts a read, and fails if an injected read error is due.
@@ -186,10 +166,7 @@ impl Faults {
 
     /// Like [`Self::operation`], but for writes, which can succeed partially.
     pub(super) fn write(&mut self, path: &Path, grows: bool) -> Result<WriteOutcome> {
-        let change = Change {
-            action: "write to",
-            grows,
-        };
+        let change = Change { action: "write to", grows };
         match self.next(path, change)? {
             None => Ok(WriteOutcome::Work),
             Some(DiskFault::ShortWrite) => Ok(WriteOutcome::Half),
@@ -198,13 +175,7 @@ impl Faults {
     }
 
     pub(super) fn sync(&mut self, path: &Path, what: &'static str) -> Result<SyncOutcome> {
-        let ordered = self.next(
-            path,
-            Change {
-                action: what,
-                grows: false,
-            },
-        )?;
+        let ordered = self.next(path, Change { action: what, grows: false })?;
         self.seen.insert(what);
         if ordered.is_some() || self.syncs_left == Some(0) {
             self.syncs_left = None;
@@ -221,11 +192,7 @@ impl Faults {
 
     pub(super) fn record_failure(&mut self, action: &'static str, path: &Path) -> DiskError {
         self.failures.push((action, path.to_owned()));
-        DiskError::io(
-            action,
-            path,
-            io::Error::other("input/output error (injected by the test)"),
-        )
+        DiskError::io(action, path, io::Error::other("input/output error (injected by the test)"))
     }
 
     /// Counts a mutating operation and returns the injected fault that is due, if any.

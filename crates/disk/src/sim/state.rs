@@ -54,16 +54,8 @@ impl DiskState {
         self.apply_due_syncs();
         self.repair();
         self.faults.remount();
-        self.files = self
-            .files
-            .into_iter()
-            .map(|(id, file)| (id, file.after_power_loss(random)))
-            .collect();
-        self.dirs = self
-            .dirs
-            .into_iter()
-            .map(|(id, dir)| (id, dir.after_power_loss(random)))
-            .collect();
+        self.files = self.files.into_iter().map(|(id, file)| (id, file.after_power_loss(random))).collect();
+        self.dirs = self.dirs.into_iter().map(|(id, dir)| (id, dir.after_power_loss(random))).collect();
         self
     }
 
@@ -150,9 +142,7 @@ impl DiskState {
 
     pub(super) fn content(&mut self, id: FileId, path: &Path) -> Result<&mut Content> {
         self.faults.check_alive(path)?;
-        self.files
-            .get_mut(&id)
-            .ok_or_else(|| DiskError::NotFound { path: path.to_owned() })
+        self.files.get_mut(&id).ok_or_else(|| DiskError::NotFound { path: path.to_owned() })
     }
 
     pub(super) fn write(&mut self, id: FileId, path: &Path, offset: u64, bytes: &[u8]) -> Result<()> {
@@ -172,13 +162,7 @@ impl DiskState {
 
     pub(super) fn set_len(&mut self, id: FileId, path: &Path, len: u64) -> Result<()> {
         let grows = len > self.content(id, path)?.now().len() as u64;
-        self.operation(
-            path,
-            faults::Change {
-                action: "resize",
-                grows,
-            },
-        )?;
+        self.operation(path, faults::Change { action: "resize", grows })?;
         self.content(id, path)?.set_len(len);
         Ok(())
     }
@@ -221,11 +205,7 @@ impl DiskState {
         if !self.exists(path)? {
             self.create(path)?;
         }
-        if self.locks.insert(path.to_owned()) {
-            Ok(())
-        } else {
-            Err(DiskError::Locked { path: path.to_owned() })
-        }
+        if self.locks.insert(path.to_owned()) { Ok(()) } else { Err(DiskError::Locked { path: path.to_owned() }) }
     }
 
     pub(super) fn unlock(&mut self, path: &Path) {
@@ -246,9 +226,7 @@ impl DiskState {
 
     fn dir(&mut self, path: &Path) -> Result<&mut Directory> {
         let id = self.dir_id(path)?;
-        self.dirs
-            .get_mut(&id)
-            .ok_or_else(|| DiskError::NotFound { path: path.to_owned() })
+        self.dirs.get_mut(&id).ok_or_else(|| DiskError::NotFound { path: path.to_owned() })
     }
 
     fn resolve(&self, path: &Path) -> Result<Option<Node>> {
@@ -257,10 +235,7 @@ impl DiskState {
         for component in path.components() {
             let Component::Normal(name) = component else { continue };
             let Node::Dir(id) = node else { return Ok(None) };
-            let found = self
-                .dirs
-                .get(&id)
-                .and_then(|dir| dir.now().get(name.to_string_lossy().as_ref()));
+            let found = self.dirs.get(&id).and_then(|dir| dir.now().get(name.to_string_lossy().as_ref()));
             let Some(found) = found else { return Ok(None) };
             node = *found;
         }
@@ -269,19 +244,13 @@ impl DiskState {
 }
 
 fn name(path: &Path) -> Result<String> {
-    let name = path
-        .file_name()
-        .ok_or_else(|| DiskError::io("name", path, io::ErrorKind::InvalidFilename.into()))?;
+    let name = path.file_name().ok_or_else(|| DiskError::io("name", path, io::ErrorKind::InvalidFilename.into()))?;
     Ok(name.to_string_lossy().into_owned())
 }
 
 fn sync_failed(path: &Path, what: &'static str) -> DiskError {
     let source = io::Error::other("input/output error (injected by the test)");
-    DiskError::SyncFailed {
-        path: path.to_owned(),
-        what,
-        source,
-    }
+    DiskError::SyncFailed { path: path.to_owned(), what, source }
 }
 
 #[derive(Clone, Copy)]
@@ -343,10 +312,7 @@ impl Directory {
                 apply(&mut self.synced, &change);
             }
         }
-        Self {
-            now: self.synced.clone(),
-            ..self
-        }
+        Self { now: self.synced.clone(), ..self }
     }
 }
 

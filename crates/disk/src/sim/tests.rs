@@ -42,16 +42,8 @@ fn unsynced_write_is_lost_preserved_or_torn() {
     let written = |left: &Vec<u8>| left.iter().filter(|byte| **byte == b'b').count();
     assert!(outcomes.iter().any(|left| written(left) == 0), "lost");
     assert!(outcomes.iter().any(|left| written(left) == 1500), "kept");
-    assert!(
-        outcomes
-            .iter()
-            .any(|left| left[100] == b'b' && written(left) % 512 != 412),
-        "a beginning"
-    );
-    assert!(
-        outcomes.iter().any(|left| left[100] == b'a' && written(left) > 0),
-        "later sectors without the first"
-    );
+    assert!(outcomes.iter().any(|left| left[100] == b'b' && written(left) % 512 != 412), "a beginning");
+    assert!(outcomes.iter().any(|left| left[100] == b'a' && written(left) > 0), "later sectors without the first");
 }
 
 #[test]
@@ -65,12 +57,7 @@ fn unsynced_directory_entry_is_lost_or_preserved() {
         disk.crash(seed).list(Path::new("/")).unwrap()
     };
     let outcomes: HashSet<_> = (0..100).map(survivors).collect();
-    for expected in [
-        vec!["file"],
-        vec!["file", "other"],
-        vec!["renamed"],
-        vec!["other", "renamed"],
-    ] {
+    for expected in [vec!["file"], vec!["file", "other"], vec!["renamed"], vec!["other", "renamed"]] {
         assert!(outcomes.iter().any(|names| *names == expected), "{expected:?}");
     }
     assert_eq!(outcomes.len(), 4, "a rename loses no file");
@@ -207,23 +194,11 @@ fn disk_copy_is_independent() {
     file.write_at(0, b"b").unwrap();
     let copy = disk.copy();
     file.write_at(0, b"c").unwrap();
-    assert_eq!(
-        (disk.read(path()).unwrap()[0], copy.read(path()).unwrap()[0]),
-        (b'c', b'b')
-    );
+    assert_eq!((disk.read(path()).unwrap()[0], copy.read(path()).unwrap()[0]), (b'c', b'b'));
     let _lock = copy.lock(Path::new("/lock")).unwrap();
-    let left: HashSet<_> = (0..40)
-        .map(|seed| copy.copy().crash(seed).read(path()).unwrap()[0])
-        .collect();
-    assert_eq!(
-        left,
-        HashSet::from([b'a', b'b']),
-        "what was not durable is not durable in the copy"
-    );
-    assert_eq!(
-        copy.copy().crash(3).read(path()).unwrap(),
-        copy.copy().crash(3).read(path()).unwrap()
-    );
+    let left: HashSet<_> = (0..40).map(|seed| copy.copy().crash(seed).read(path()).unwrap()[0]).collect();
+    assert_eq!(left, HashSet::from([b'a', b'b']), "what was not durable is not durable in the copy");
+    assert_eq!(copy.copy().crash(3).read(path()).unwrap(), copy.copy().crash(3).read(path()).unwrap());
 }
 
 #[test]
@@ -231,29 +206,14 @@ fn injected_error_occurs_once_and_has_no_effect() {
     let (disk, mut file) = durable_file();
     disk.fail_operation(1, DiskFault::InputOutput);
     file.write_at(0, b"b").unwrap();
-    assert!(matches!(
-        disk.create_new(Path::new("/new")),
-        Err(DiskError::Io { action: "create", .. })
-    ));
-    assert_eq!(
-        (disk.failures().len(), disk.exists(Path::new("/new")).unwrap()),
-        (1, false)
-    );
+    assert!(matches!(disk.create_new(Path::new("/new")), Err(DiskError::Io { action: "create", .. })));
+    assert_eq!((disk.failures().len(), disk.exists(Path::new("/new")).unwrap()), (1, false));
     disk.fail_operation(0, DiskFault::InputOutput);
-    assert!(matches!(
-        disk.rename(path(), Path::new("/new")),
-        Err(DiskError::Io { action: "rename", .. })
-    ));
+    assert!(matches!(disk.rename(path(), Path::new("/new")), Err(DiskError::Io { action: "rename", .. })));
     disk.rename(path(), Path::new("/new")).unwrap();
     disk.fail_operation(0, DiskFault::InputOutput);
-    assert!(matches!(
-        disk.sync_dir(Path::new("/"), "name"),
-        Err(DiskError::SyncFailed { .. })
-    ));
-    assert!(
-        (0..20).all(|seed| disk.copy().crash(seed).exists(path()).unwrap()),
-        "the rename is lost"
-    );
+    assert!(matches!(disk.sync_dir(Path::new("/"), "name"), Err(DiskError::SyncFailed { .. })));
+    assert!((0..20).all(|seed| disk.copy().crash(seed).exists(path()).unwrap()), "the rename is lost");
 
     let (disk, mut file) = durable_file();
     disk.fail_operation(0, DiskFault::ShortWrite);
@@ -263,10 +223,7 @@ fn injected_error_occurs_once_and_has_no_effect() {
     disk.read(path()).unwrap();
     disk.read(path()).unwrap_err();
     disk.read(path()).unwrap();
-    assert_eq!(
-        disk.failures(),
-        [("write to", path().to_owned()), ("read", path().to_owned())]
-    );
+    assert_eq!(disk.failures(), [("write to", path().to_owned()), ("read", path().to_owned())]);
 }
 
 #[test]
@@ -291,10 +248,7 @@ fn full_disk_allows_operations_that_need_no_space() {
     disk.rename(path(), Path::new("/new")).unwrap();
     assert!(disk.create_dir(Path::new("/dir")).is_err());
     let disk = disk.restart();
-    assert!(
-        disk.create_new(Path::new("/other")).is_err(),
-        "a restart makes no space"
-    );
+    assert!(disk.create_new(Path::new("/other")).is_err(), "a restart makes no space");
     disk.clear_no_space();
     disk.create_new(Path::new("/other")).unwrap();
 }

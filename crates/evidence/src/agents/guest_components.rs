@@ -60,10 +60,7 @@ impl KataAgent {
 
     pub(super) async fn request_evidence(&self, report_data: [u8; 64]) -> Result<Value> {
         let data = BASE64_URL_SAFE_NO_PAD.encode(report_data);
-        let answer = self
-            .http
-            .get(&format!("{}?runtime_data={data}&encoding=base64", self.url), &[])
-            .await;
+        let answer = self.http.get(&format!("{}?runtime_data={data}&encoding=base64", self.url), &[]).await;
         let answer = answer.map_err(|why| self.explain(why))?;
         from_unique_json(&answer)
             .map_err(|why| EvidenceError::malformed(&self.url, format!("invalid SEV-SNP evidence: {why}")))

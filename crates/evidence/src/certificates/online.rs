@@ -86,10 +86,7 @@ impl Server {
     #[must_use]
     pub fn with_default_retries(services: Vec<Online>) -> Vec<Self> {
         let count = services.len();
-        let server = |(at, online)| Self {
-            online,
-            retries: if at + 1 == count { LAST_RETRIES } else { RETRIES },
-        };
+        let server = |(at, online)| Self { online, retries: if at + 1 == count { LAST_RETRIES } else { RETRIES } };
         services.into_iter().enumerate().map(server).collect()
     }
 
@@ -100,12 +97,8 @@ impl Server {
 
     pub(super) async fn chain(&self, asking: &ChainRequest<'_>) -> Result<String> {
         let base = self.url().trim_end_matches('/');
-        let mut retrying = RetryingClient {
-            http: asking.http,
-            retries: self.retries,
-            is_last: asking.is_last,
-            refusals: 0,
-        };
+        let mut retrying =
+            RetryingClient { http: asking.http, retries: self.retries, is_last: asking.is_last, refusals: 0 };
         match &self.online {
             Online::Amd(_) => fetch_from_amd(base, &mut retrying, asking).await,
             Online::Azure(_) => fetch_from_azure(base, &mut retrying, asking.wanted).await,
@@ -214,23 +207,11 @@ mod tests {
     fn server_types_match_ccf_configuration() {
         for (name, address, expected) in [
             ("AMD", None, Some(Online::Amd("https://kdsintf.amd.com".into()))),
-            (
-                "Azure",
-                None,
-                Some(Online::Azure("https://global.acccache.azure.net".into())),
-            ),
+            ("Azure", None, Some(Online::Azure("https://global.acccache.azure.net".into()))),
             ("THIM", None, Some(Online::Thim("http://169.254.169.254".into()))),
-            (
-                "AMD",
-                Some("cache:8443"),
-                Some(Online::Amd("https://cache:8443".into())),
-            ),
+            ("AMD", Some("cache:8443"), Some(Online::Amd("https://cache:8443".into()))),
             ("THIM", Some("10.0.0.1"), Some(Online::Thim("http://10.0.0.1".into()))),
-            (
-                "Azure",
-                Some("http://127.0.0.1:9"),
-                Some(Online::Azure("http://127.0.0.1:9".into())),
-            ),
+            ("Azure", Some("http://127.0.0.1:9"), Some(Online::Azure("http://127.0.0.1:9".into()))),
             ("azure", None, None),
         ] {
             assert_eq!(Online::of_type(name, address), expected);

@@ -33,8 +33,7 @@ pub(super) fn host_certificates() -> Result<CertificateTable> {
 
 pub(super) fn derive_key(inputs: KeyInputs) -> Result<Zeroizing<[u8; 32]>> {
     let key = open()?.get_derived_key(MESSAGE_VERSION, key_request(inputs));
-    key.map(Zeroizing::new)
-        .map_err(|why| EvidenceError::DerivedKey { why: describe(&why) })
+    key.map(Zeroizing::new).map_err(|why| EvidenceError::DerivedKey { why: describe(&why) })
 }
 
 fn open() -> Result<Firmware> {
@@ -96,14 +95,8 @@ mod tests {
 
     #[test]
     fn key_request_selects_chip_policy_measurement_and_tcb() {
-        let message = key_request(KeyInputs {
-            tcb: 0xdb18_0000_0000_0004,
-            vmpl: 2,
-        });
-        assert_eq!(
-            (message.get_root_key_select(), message.tcb_version, message.vmpl),
-            (0, 0xdb18_0000_0000_0004, 2)
-        );
+        let message = key_request(KeyInputs { tcb: 0xdb18_0000_0000_0004, vmpl: 2 });
+        assert_eq!((message.get_root_key_select(), message.tcb_version, message.vmpl), (0, 0xdb18_0000_0000_0004, 2));
         // Bits 0, 3 and 5 of GUEST_FIELD_SELECT.
         assert_eq!(message.guest_field_select.0, 0b10_1001);
     }

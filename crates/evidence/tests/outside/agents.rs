@@ -45,18 +45,11 @@ async fn skr_agent_receives_public_key() {
     let agent = SkrAgent::at(&format!("{}/", server.url)).unwrap();
     let document = agent.evidence(b"a key", None).await.unwrap();
     assert_binds_key(&document, "caci/encryption/pub_key.pem");
-    let Document::Caci(evidence) = &document else {
-        panic!("{document:?}")
-    };
+    let Document::Caci(evidence) = &document else { panic!("{document:?}") };
     assert_eq!(evidence.endorsed_tcb.as_deref(), Some("db18000000000004"));
-    let [request] = &server.requests()[..] else {
-        panic!("one request")
-    };
+    let [request] = &server.requests()[..] else { panic!("one request") };
     assert_eq!(request.line, "POST /attest/combined");
-    assert_eq!(
-        serde_json::from_slice::<Value>(&request.body).unwrap(),
-        json!({"runtime_data": "YSBrZXk="})
-    );
+    assert_eq!(serde_json::from_slice::<Value>(&request.body).unwrap(), json!({"runtime_data": "YSBrZXk="}));
     let error = agent.evidence(b"a key", Some(&[7; 32])).await.unwrap_err();
     assert!(matches!(error, EvidenceError::NoNonce { .. }), "{error}");
 }
@@ -64,15 +57,9 @@ async fn skr_agent_receives_public_key() {
 #[tokio::test]
 async fn cvm_agent_receives_key_digest() {
     let server = serve_json(&machine());
-    let document = CvmAgent::at(&server.url)
-        .unwrap()
-        .evidence(b"a key", None)
-        .await
-        .unwrap();
+    let document = CvmAgent::at(&server.url).unwrap().evidence(b"a key", None).await.unwrap();
     assert_binds_key(&document, "simulated/cvm/encryption/pub_key.pem");
-    let [request] = &server.requests()[..] else {
-        panic!("one request")
-    };
+    let [request] = &server.requests()[..] else { panic!("one request") };
     assert_eq!(request.line, "POST /snp/attest");
     let body: Value = serde_json::from_slice(&request.body).unwrap();
     // This is the nonce in the quotes of Azure's own clean rooms.
@@ -81,19 +68,11 @@ async fn cvm_agent_receives_key_digest() {
     let decoded = base64(&body["reportData"]);
     assert_eq!(decoded, attestation::report_data_of(b"a key", None));
     assert_eq!(decoded[32..], [0; 32]);
-    CvmAgent::at(&server.url)
-        .unwrap()
-        .evidence(b"a key", Some(&[7; 32]))
-        .await
-        .unwrap();
+    CvmAgent::at(&server.url).unwrap().evidence(b"a key", Some(&[7; 32])).await.unwrap();
     let body: Value = serde_json::from_slice(&server.requests().last().unwrap().body).unwrap();
     let fresh = base64(&body["reportData"]);
     assert_eq!(fresh, [&decoded[..32], &[7; 32]].concat());
-    assert_eq!(
-        base64(&body["nonce"]),
-        crypto::sha256(&fresh),
-        "d28: the registers are of the same day"
-    );
+    assert_eq!(base64(&body["nonce"]), crypto::sha256(&fresh), "d28: the registers are of the same day");
 }
 
 fn base64(value: &Value) -> Vec<u8> {
@@ -104,28 +83,13 @@ fn base64(value: &Value) -> Vec<u8> {
 #[tokio::test]
 async fn evidence_from_wrong_platform_is_rejected() {
     let server = serve_json(&machine());
-    let error = SkrAgent::at(&server.url)
-        .unwrap()
-        .evidence(b"k", None)
-        .await
-        .unwrap_err();
-    assert!(
-        matches!(&error, EvidenceError::Malformed { place, .. } if place.ends_with("/attest/combined")),
-        "{error}"
-    );
+    let error = SkrAgent::at(&server.url).unwrap().evidence(b"k", None).await.unwrap_err();
+    assert!(matches!(&error, EvidenceError::Malformed { place, .. } if place.ends_with("/attest/combined")), "{error}");
     let server = serve_json(&container());
-    let error = CvmAgent::at(&server.url)
-        .unwrap()
-        .evidence(b"k", None)
-        .await
-        .unwrap_err();
+    let error = CvmAgent::at(&server.url).unwrap().evidence(b"k", None).await.unwrap_err();
     assert!(matches!(error, EvidenceError::Malformed { .. }), "{error}");
     let twice = Server::start(|_| Reply::Ok(br#"{"evidence":"","evidence":"","endorsements":""}"#.to_vec()));
-    let error = SkrAgent::at(&twice.url)
-        .unwrap()
-        .evidence(b"k", None)
-        .await
-        .unwrap_err();
+    let error = SkrAgent::at(&twice.url).unwrap().evidence(b"k", None).await.unwrap_err();
     assert!(error.to_string().contains("duplicate member"), "{error}");
 }
 
@@ -140,10 +104,7 @@ async fn errors_include_agent_url() {
             r#"responded with status 500: the "device"\r\n\u{202e}is busy"#,
         ),
         (Reply::Status(429), "too many requests"),
-        (
-            Reply::Elsewhere("http://127.0.0.1:9/".into()),
-            "responded with status 302",
-        ),
+        (Reply::Elsewhere("http://127.0.0.1:9/".into()), "responded with status 302"),
         (Reply::Ok(b"x".to_vec()), "expected value"),
         (Reply::Endless, "is larger than 262144 bytes"),
         (Reply::Never, "no complete response within 2s"),
@@ -151,29 +112,17 @@ async fn errors_include_agent_url() {
         let server = Server::start(move |_| reply.clone());
         let agent = SkrAgent::within(&server.url, Duration::from_secs(2)).unwrap();
         let error = agent.evidence(b"k", None).await.unwrap_err().to_string();
-        assert!(
-            error.contains(expected) && error.contains(&server.url),
-            "{expected}: {error}"
-        );
+        assert!(error.contains(expected) && error.contains(&server.url), "{expected}: {error}");
         assert!(!error.contains("a secret"), "of a success nothing is shown: {error}");
     }
-    let error = CvmAgent::within("http://127.0.0.1:9", LIMIT)
-        .unwrap()
-        .evidence(b"k", None)
-        .await
-        .unwrap_err();
+    let error = CvmAgent::within("http://127.0.0.1:9", LIMIT).unwrap().evidence(b"k", None).await.unwrap_err();
     assert!(matches!(error, EvidenceError::Unreachable { .. }), "{error}");
 }
 
 #[tokio::test]
 async fn long_error_bodies_are_truncated() {
     let server = Server::start(|_| Reply::Said(400, "x-a: b", "é".repeat(100_000).leak()));
-    let error = SkrAgent::at(&server.url)
-        .unwrap()
-        .evidence(b"k", None)
-        .await
-        .unwrap_err()
-        .to_string();
+    let error = SkrAgent::at(&server.url).unwrap().evidence(b"k", None).await.unwrap_err().to_string();
     assert_eq!(error.chars().filter(|character| *character == 'é').count(), 300);
 }
 
@@ -185,19 +134,10 @@ async fn first_reachable_agent_is_used() {
     let either = FirstOf::new(vec![at(silent), at(&machine.url)]);
     assert!(matches!(either.evidence(b"k", None).await.unwrap(), Document::Cvm(_)));
     let refusing = Server::start(|_| Reply::Status(500));
-    let error = FirstOf::new(vec![at(&refusing.url), at(&machine.url)])
-        .evidence(b"k", None)
-        .await
-        .unwrap_err();
+    let error = FirstOf::new(vec![at(&refusing.url), at(&machine.url)]).evidence(b"k", None).await.unwrap_err();
     assert!(matches!(error, EvidenceError::Refused { status: 500, .. }), "{error}");
-    let error = FirstOf::new(vec![at(silent), at(silent)])
-        .evidence(b"k", None)
-        .await
-        .unwrap_err();
-    assert!(
-        matches!(&error, EvidenceError::Several(all) if all.len() == 2),
-        "{error}"
-    );
+    let error = FirstOf::new(vec![at(silent), at(silent)]).evidence(b"k", None).await.unwrap_err();
+    assert!(matches!(&error, EvidenceError::Several(all) if all.len() == 2), "{error}");
 }
 
 /// Simulates a host that still provides certificates from before a firmware update.
@@ -220,10 +160,7 @@ async fn outdated_certificates_are_replaced(origin: Origin) {
         }
         let agent = serve_json(&stale);
         let cache = Server::start(move |_| Reply::Ok(right.clone().into_bytes()));
-        let source = evidence::Server {
-            online: Online::Azure(cache.url.clone()),
-            retries: 0,
-        };
+        let source = evidence::Server { online: Online::Azure(cache.url.clone()), retries: 0 };
         let certificates = Certificates::new(None, vec![source], LIMIT).unwrap();
         let agent: Box<dyn Source> = match name {
             "caci" => Box::new(Certified::new(SkrAgent::at(&agent.url).unwrap(), certificates)),

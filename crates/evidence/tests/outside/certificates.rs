@@ -79,14 +79,7 @@ fn report(name: &str) -> Vec<u8> {
 /// Starts a mock of AMD's Key Distribution Service for the sample reports. It serves the chip certificate as DER and
 /// the CA certificates as PEM (`group/rats/referencevalues/amd-key-distribution-service.md` in ietf/wiki.ietf.org).
 fn amd(origin: Origin) -> Server {
-    let Processors {
-        vcek,
-        family,
-        chip_id,
-        tcb_query,
-        vlek,
-        ..
-    } = processors(origin);
+    let Processors { vcek, family, chip_id, tcb_query, vlek, .. } = processors(origin);
     let (chip, authorities, _) = parts(vcek);
     let (_, lent, _) = parts(vlek);
     Server::start(move |request| match request.line.as_str() {
@@ -103,10 +96,7 @@ fn certificates_from(online: Online) -> Certificates {
 
 /// Creates a `Certificates` that queries `servers`, each given with its retry limit.
 fn certificates_with_retries(servers: &[(Online, u32)]) -> Certificates {
-    let servers = servers.iter().map(|(online, retries)| Source {
-        online: online.clone(),
-        retries: *retries,
-    });
+    let servers = servers.iter().map(|(online, retries)| Source { online: online.clone(), retries: *retries });
     Certificates::new(None, servers.collect(), LIMIT).unwrap()
 }
 
@@ -133,18 +123,10 @@ test_each_origin!(async chains_from_amd_are_cached);
 
 /// AMD may issue a certificate under an authority that is not built in.
 async fn authorities_are_fetched_if_built_in_ones_do_not_fit(origin: Origin) {
-    let Processors {
-        vcek,
-        family,
-        other_family,
-        ..
-    } = processors(origin);
+    let Processors { vcek, family, other_family, .. } = processors(origin);
     let (stranger, _, _) = parts(other_family);
     let (_, authorities, _) = parts(vcek);
-    let server = serve_sequence(vec![
-        Reply::Ok(stranger.der().to_vec()),
-        Reply::Ok(authorities.into_bytes()),
-    ]);
+    let server = serve_sequence(vec![Reply::Ok(stranger.der().to_vec()), Reply::Ok(authorities.into_bytes())]);
     let certificates = certificates_from(Online::Amd(server.url.clone()));
     let error = certificates.chain_of(&report(vcek), None).await.unwrap_err();
     assert!(matches!(error, EvidenceError::NotProven { .. }), "{error}");
@@ -158,9 +140,7 @@ async fn host_chip_certificate_is_completed_without_any_server(origin: Origin) {
     // The authorities of the simulated VLEK are not built in.
     for name in origin.pick(vec![vcek], vec![vlek, vcek]) {
         let (chip, _, whole) = parts(name);
-        let chain = certificates_with_retries(&[])
-            .chain_of(&report(name), Some(&chip))
-            .await;
+        let chain = certificates_with_retries(&[]).chain_of(&report(name), Some(&chip)).await;
         assert_eq!(chain.unwrap(), whole, "{name}");
     }
 }
@@ -189,12 +169,7 @@ async fn remembered_file_is_used_only_if_it_verifies_report(origin: Origin) {
 test_each_origin!(async remembered_file_is_used_only_if_it_verifies_report);
 
 async fn vlek_certificate_must_come_from_host(origin: Origin) {
-    let Processors {
-        vcek,
-        other_family,
-        vlek,
-        ..
-    } = processors(origin);
+    let Processors { vcek, other_family, vlek, .. } = processors(origin);
     let server = amd(origin);
     let certificates = certificates_from(Online::Amd(server.url.clone()));
     let (chip, _, whole) = parts(vlek);
@@ -232,9 +207,7 @@ async fn chain_is_fetched_from_thim(origin: Origin) {
     let certificates = certificates_from(Online::Thim(server.url.clone()));
     let chain = certificates.chain_of(&report(vcek), None).await.unwrap();
     assert_eq!(chain.replace('\n', ""), whole.replace('\n', ""));
-    let [request] = &server.requests()[..] else {
-        panic!("one request")
-    };
+    let [request] = &server.requests()[..] else { panic!("one request") };
     let asked = format!("platformId={chip_id}&tcbVersion={tcb}");
     assert_eq!(request.line, format!("GET /metadata/THIM/amd/certification?{asked}"));
 }
@@ -248,9 +221,7 @@ async fn chain_is_fetched_from_azure_cache(origin: Origin) {
     let server = Server::start(move |_| Reply::Ok(answer.clone().into_bytes()));
     let certificates = certificates_from(Online::Azure(server.url.clone()));
     assert_eq!(certificates.chain_of(&report(vcek), None).await.unwrap(), whole);
-    let [request] = &server.requests()[..] else {
-        panic!("one request")
-    };
+    let [request] = &server.requests()[..] else { panic!("one request") };
     let path = format!("/SevSnpVM/certificates/{chip_id}/{tcb}?api-version=2020-10-15-preview");
     assert_eq!(request.line, format!("GET {path}"));
 }
@@ -270,23 +241,11 @@ async fn servers_are_tried_in_order_until_chain_is_found(origin: Origin) {
         (Online::Amd(unasked.url.clone()), 0),
     ];
     let (_, _, whole) = parts(vcek);
-    assert_eq!(
-        certificates_with_retries(&servers)
-            .chain_of(&report(vcek), None)
-            .await
-            .unwrap(),
-        whole
-    );
+    assert_eq!(certificates_with_retries(&servers).chain_of(&report(vcek), None).await.unwrap(), whole);
     let counts = [&outdated, &missing, &known, &unasked].map(|server| server.requests().len());
     assert_eq!(counts, [1, 1, 1, 0], "what will not change is not asked again");
-    let error = certificates_with_retries(&servers[..2])
-        .chain_of(&report(vcek), None)
-        .await
-        .unwrap_err();
-    assert!(
-        matches!(&error, EvidenceError::Several(all) if all.len() == 2),
-        "{error}"
-    );
+    let error = certificates_with_retries(&servers[..2]).chain_of(&report(vcek), None).await.unwrap_err();
+    assert!(matches!(&error, EvidenceError::Several(all) if all.len() == 2), "{error}");
     let text = error.to_string();
     assert!(
         text.contains("chain.family") && text.contains(r"responded with status 404: no such\u{1b}[31m chip"),
@@ -299,13 +258,8 @@ async fn retries_honour_retry_after_and_configured_limit(origin: Origin) {
     let Processors { vcek, .. } = processors(origin);
     let (_, _, whole) = parts(vcek);
     let later = |seconds: &'static str| Reply::Said(429, seconds, "slow down");
-    let busy = || {
-        vec![
-            later("retry-after: 0"),
-            Reply::Said(503, "retry-after: 0", ""),
-            Reply::Ok(whole.clone().into_bytes()),
-        ]
-    };
+    let busy =
+        || vec![later("retry-after: 0"), Reply::Said(503, "retry-after: 0", ""), Reply::Ok(whole.clone().into_bytes())];
     for (retries, is_enough) in [(1, false), (2, true)] {
         let server = serve_sequence(busy());
         let found = certificates_with_retries(&[(Online::Azure(server.url.clone()), retries)])
@@ -317,27 +271,11 @@ async fn retries_honour_retry_after_and_configured_limit(origin: Origin) {
     // If a server asks for a one-hour delay, the next server is used instead.
     let rationed = serve_sequence(vec![later("retry-after: 3600")]);
     let known = amd(origin);
-    let servers = [
-        (Online::Azure(rationed.url.clone()), 9),
-        (Online::Amd(known.url.clone()), 0),
-    ];
-    assert_eq!(
-        certificates_with_retries(&servers)
-            .chain_of(&report(vcek), None)
-            .await
-            .unwrap(),
-        whole
-    );
+    let servers = [(Online::Azure(rationed.url.clone()), 9), (Online::Amd(known.url.clone()), 0)];
+    assert_eq!(certificates_with_retries(&servers).chain_of(&report(vcek), None).await.unwrap(), whole);
     assert_eq!(rationed.requests().len(), 1);
-    let error = certificates_with_retries(&servers[..1])
-        .chain_of(&report(vcek), None)
-        .await
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.contains("(too many requests; try again in 3600s): slow down"),
-        "{error}"
-    );
+    let error = certificates_with_retries(&servers[..1]).chain_of(&report(vcek), None).await.unwrap_err().to_string();
+    assert!(error.contains("(too many requests; try again in 3600s): slow down"), "{error}");
 }
 test_each_origin!(async retries_honour_retry_after_and_configured_limit);
 
@@ -348,10 +286,7 @@ async fn invalid_chains_are_neither_returned_nor_cached(origin: Origin) {
     let certificates = certificates_from(Online::Thim(server.url.clone()));
     for _ in 0..2 {
         let error = certificates.chain_of(&report(vcek), None).await.unwrap_err();
-        assert!(
-            matches!(&error, EvidenceError::NotProven { place, .. } if *place == server.url),
-            "{error}"
-        );
+        assert!(matches!(&error, EvidenceError::NotProven { place, .. } if *place == server.url), "{error}");
         let check = origin.pick(Check::ReportSigningKey, Check::ChainFamily);
         assert!(error.to_string().contains(check.name()), "{error}");
     }
@@ -361,13 +296,7 @@ test_each_origin!(async invalid_chains_are_neither_returned_nor_cached);
 
 /// Populates `directory` with certificates, using the path layout of AMD's Key Distribution Service.
 fn populate_directory(origin: Origin, directory: &Path) {
-    let Processors {
-        vcek,
-        family,
-        chip_id,
-        tcb,
-        ..
-    } = processors(origin);
+    let Processors { vcek, family, chip_id, tcb, .. } = processors(origin);
     let (chip, authorities, _) = parts(vcek);
     let place = directory.join(format!("vcek/v1/{family}"));
     fs::create_dir_all(&place).unwrap();
@@ -376,23 +305,11 @@ fn populate_directory(origin: Origin, directory: &Path) {
 }
 
 async fn chain_is_read_from_directory_without_servers(origin: Origin) {
-    let Processors {
-        vcek,
-        family,
-        chip_id,
-        tcb,
-        vlek,
-        ..
-    } = processors(origin);
+    let Processors { vcek, family, chip_id, tcb, vlek, .. } = processors(origin);
     let directory = tempfile::tempdir().unwrap();
     let certificates = Certificates::new(Some(directory.path().to_path_buf()), Vec::new(), LIMIT).unwrap();
     let error = certificates.chain_of(&report(vcek), None).await.unwrap_err();
-    assert!(
-        error
-            .to_string()
-            .contains(&format!("vcek/v1/{family}/{chip_id}-{tcb}.der")),
-        "{error}"
-    );
+    assert!(error.to_string().contains(&format!("vcek/v1/{family}/{chip_id}-{tcb}.der")), "{error}");
     populate_directory(origin, directory.path());
     let (_, _, whole) = parts(vcek);
     assert_eq!(certificates.chain_of(&report(vcek), None).await.unwrap(), whole);
@@ -408,21 +325,12 @@ async fn chain_is_read_from_directory_without_servers(origin: Origin) {
 test_each_origin!(async chain_is_read_from_directory_without_servers);
 
 async fn directory_is_tried_first_and_invalid_entries_are_refetched(origin: Origin) {
-    let Processors {
-        vcek,
-        family,
-        chip_id,
-        tcb,
-        ..
-    } = processors(origin);
+    let Processors { vcek, family, chip_id, tcb, .. } = processors(origin);
     let directory = tempfile::tempdir().unwrap();
     populate_directory(origin, directory.path());
     let server = amd(origin);
     let both = || {
-        let source = Source {
-            online: Online::Amd(server.url.clone()),
-            retries: 0,
-        };
+        let source = Source { online: Online::Amd(server.url.clone()), retries: 0 };
         Certificates::new(Some(directory.path().to_path_buf()), vec![source], LIMIT).unwrap()
     };
     both().chain_of(&report(vcek), None).await.unwrap();
@@ -441,21 +349,12 @@ async fn directory_is_tried_first_and_invalid_entries_are_refetched(origin: Orig
 test_each_origin!(async directory_is_tried_first_and_invalid_entries_are_refetched);
 
 async fn fetched_chain_is_saved_for_next_process(origin: Origin) {
-    let Processors {
-        vcek,
-        family,
-        chip_id,
-        tcb,
-        ..
-    } = processors(origin);
+    let Processors { vcek, family, chip_id, tcb, .. } = processors(origin);
     let directory = tempfile::tempdir().unwrap();
     let place = directory.path().join("new");
     let server = amd(origin);
     let start = || {
-        let source = Source {
-            online: Online::Amd(server.url.clone()),
-            retries: 0,
-        };
+        let source = Source { online: Online::Amd(server.url.clone()), retries: 0 };
         Certificates::new(Some(place.clone()), vec![source], LIMIT).unwrap()
     };
     let (chip, authorities, whole) = parts(vcek);
@@ -464,10 +363,7 @@ async fn fetched_chain_is_saved_for_next_process(origin: Origin) {
     }
     assert_eq!(server.requests().len(), 1, "the first process has asked");
     let folder = place.join(format!("vcek/v1/{family}"));
-    assert_eq!(
-        fs::read(folder.join(format!("{chip_id}-{tcb}.der"))).unwrap(),
-        chip.der()
-    );
+    assert_eq!(fs::read(folder.join(format!("{chip_id}-{tcb}.der"))).unwrap(), chip.der());
     assert_eq!(fs::read_to_string(folder.join("cert_chain")).unwrap(), authorities);
     assert_eq!(fs::read_dir(folder).unwrap().count(), 2, "nothing else is left");
     // The chain is still returned if the directory is not writable.
@@ -479,25 +375,15 @@ test_each_origin!(async fetched_chain_is_saved_for_next_process);
 
 /// After a firmware update, the host's CA certificates are still correct but its chip certificate is outdated.
 async fn known_ca_certificates_are_not_fetched_again(origin: Origin) {
-    let Processors {
-        vcek,
-        chip_id,
-        other_family,
-        ..
-    } = processors(origin);
+    let Processors { vcek, chip_id, other_family, .. } = processors(origin);
     let (_, authorities, whole) = parts(vcek);
     let (other, _, _) = parts(other_family);
     let outdated = other.to_pem() + &authorities;
     let server = amd(origin);
     let certificates = certificates_from(Online::Amd(server.url.clone()));
-    let chain = certificates
-        .chain_for(&report(vcek), Some(&outdated), None)
-        .await
-        .unwrap();
+    let chain = certificates.chain_for(&report(vcek), Some(&outdated), None).await.unwrap();
     assert_eq!(chain, whole);
-    let [request] = &server.requests()[..] else {
-        panic!("one request")
-    };
+    let [request] = &server.requests()[..] else { panic!("one request") };
     assert!(request.line.contains(chip_id), "{request:?}");
 }
 test_each_origin!(async known_ca_certificates_are_not_fetched_again);
@@ -507,11 +393,7 @@ async fn reports_without_chip_id_cause_no_request(origin: Origin) {
     let server = amd(origin);
     let certificates = certificates_from(Online::Amd(server.url.clone()));
     let ask = async |report: Vec<u8>| certificates.chain_of(&report, None).await.unwrap_err().to_string();
-    assert!(
-        ask(report(&origin.name("milan-v2")))
-            .await
-            .contains("does not specify the processor family")
-    );
+    assert!(ask(report(&origin.name("milan-v2"))).await.contains("does not specify the processor family"));
     assert!(ask(vec![0; 10]).await.contains("1184"));
     let mut hidden = report(vcek);
     hidden[0x1a0..0x1e0].fill(0);
@@ -535,20 +417,10 @@ async fn slow_oversized_and_invalid_amd_responses_are_errors(origin: Origin) {
         (Reply::Ok(b"no certificate".to_vec()), "not a usable certificate"),
     ] {
         let server = Server::start(move |_| reply.clone());
-        let source = Source {
-            online: Online::Amd(server.url.clone()),
-            retries: 0,
-        };
+        let source = Source { online: Online::Amd(server.url.clone()), retries: 0 };
         let certificates = Certificates::new(None, vec![source], Duration::from_secs(2)).unwrap();
-        let error = certificates
-            .chain_of(&report(vcek), None)
-            .await
-            .unwrap_err()
-            .to_string();
-        assert!(
-            error.contains(expected) && error.contains(&format!("/vcek/v1/{family}/")),
-            "{expected}: {error}"
-        );
+        let error = certificates.chain_of(&report(vcek), None).await.unwrap_err().to_string();
+        assert!(error.contains(expected) && error.contains(&format!("/vcek/v1/{family}/")), "{expected}: {error}");
     }
 }
 test_each_origin!(async slow_oversized_and_invalid_amd_responses_are_errors);

@@ -41,16 +41,9 @@ fn intel(collateral: &Value) -> Server {
     let info = signed("tcbInfo", "tcb_info");
     let info = headed("TCB-Info-Issuer-Chain", "tcb_info_issuer_chain", info);
     let identity = signed("enclaveIdentity", "qe_identity");
-    let identity = headed(
-        "SGX-Enclave-Identity-Issuer-Chain",
-        "qe_identity_issuer_chain",
-        identity,
-    );
+    let identity = headed("SGX-Enclave-Identity-Issuer-Chain", "qe_identity_issuer_chain", identity);
     let list = hex::decode(text("pck_crl")).unwrap();
-    let pem = format!(
-        "-----BEGIN X509 CRL-----\n{}\n-----END X509 CRL-----\n",
-        STANDARD.encode(&list)
-    );
+    let pem = format!("-----BEGIN X509 CRL-----\n{}\n-----END X509 CRL-----\n", STANDARD.encode(&list));
     let list = headed("SGX-PCK-CRL-Issuer-Chain", "pck_crl_issuer_chain", list);
     let list_in_pem = headed("SGX-PCK-CRL-Issuer-Chain", "pck_crl_issuer_chain", pem.into_bytes());
     let root_list = Reply::Ok(text("root_ca_crl").into_bytes());
@@ -79,9 +72,7 @@ async fn tdx_evidence_includes_cpu_collateral() {
     let service = intel(&evidence.collateral.to_json());
     let answer = json!({ "cc_eventlog": null, "quote": STANDARD.encode(&evidence.quote) }).to_string();
     let agent = Server::start(move |_| Reply::Ok(answer.clone().into_bytes()));
-    let agent = KataAgent::at(&agent.url)
-        .unwrap()
-        .with_intel(IntelService::at(&service.url).unwrap());
+    let agent = KataAgent::at(&agent.url).unwrap().with_intel(IntelService::at(&service.url).unwrap());
     for _ in 0..2 {
         assert_eq!(ask(agent.clone()).await.platform().name(), "tdx");
     }
@@ -103,15 +94,6 @@ async fn unknown_cpu_is_reported_as_service_error() {
     let machine = TdxMachine::new(NOW).unwrap();
     let evidence = machine.evidence(&[0; 64]).unwrap();
     let service = Server::start(|_| Reply::Status(404));
-    let error = IntelService::at(&service.url)
-        .unwrap()
-        .collateral(&evidence.quote)
-        .await
-        .unwrap_err();
-    assert!(
-        error
-            .to_string()
-            .contains("tcb?fmspc=510000000000 responded with status 404"),
-        "{error}"
-    );
+    let error = IntelService::at(&service.url).unwrap().collateral(&evidence.quote).await.unwrap_err();
+    assert!(error.to_string().contains("tcb?fmspc=510000000000 responded with status 404"), "{error}");
 }

@@ -43,44 +43,26 @@ fn agent_response(name: &str, kinds: [&str; 3]) -> Value {
     let entry = |(kind, one): (&str, &crypto::Certificate)| json!({"cert_type": kind, "data": one.der()});
     // Hosts can list the certificates in a different order, with unrelated certificates in between.
     let mut entries: Vec<Value> = kinds.into_iter().zip(&chain).map(entry).rev().collect();
-    entries.insert(
-        1,
-        json!({"cert_type": {"OTHER": "00000000-0000-0000-0000-000000000001"}, "data": [1]}),
-    );
+    entries.insert(1, json!({"cert_type": {"OTHER": "00000000-0000-0000-0000-000000000001"}, "data": [1]}));
     json!({"attestation_report": fields(&genuine(&format!("{name}/report.bin"))), "cert_chain": entries})
 }
 
 async fn ask(answer: &Value) -> (Result<Document, EvidenceError>, Server) {
     let answer = answer.to_string().into_bytes();
     let server = Server::start(move |_| Reply::Ok(answer.clone()));
-    (
-        KataAgent::at(&server.url)
-            .unwrap()
-            .evidence(b"a key", Some(&[7; 32]))
-            .await,
-        server,
-    )
+    (KataAgent::at(&server.url).unwrap().evidence(b"a key", Some(&[7; 32])).await, server)
 }
 
 async fn signed_report_is_rebuilt_from_json_fields(origin: Origin) {
     for (name, kinds) in [("genoa", ["VCEK", "ASK", "ARK"]), ("vlek", ["VLEK", "ASK", "ARK"])] {
         let name = origin.name(name);
         let (document, server) = ask(&agent_response(&name, kinds)).await;
-        let Document::Caci(evidence) = document.unwrap() else {
-            panic!("a report")
-        };
+        let Document::Caci(evidence) = document.unwrap() else { panic!("a report") };
         assert_eq!(evidence.report, genuine(&format!("{name}/report.bin")));
-        Verifier::new(0)
-            .verify(&Document::Caci(evidence), &mut Trail::new())
-            .unwrap();
-        let [request] = &server.requests()[..] else {
-            panic!("one request")
-        };
+        Verifier::new(0).verify(&Document::Caci(evidence), &mut Trail::new()).unwrap();
+        let [request] = &server.requests()[..] else { panic!("one request") };
         let bound = URL_SAFE_NO_PAD.encode(report_data_of(b"a key", Some(&[7; 32])));
-        assert_eq!(
-            request.line,
-            format!("GET /aa/evidence?runtime_data={bound}&encoding=base64")
-        );
+        assert_eq!(request.line, format!("GET /aa/evidence?runtime_data={bound}&encoding=base64"));
     }
 }
 test_each_origin!(async signed_report_is_rebuilt_from_json_fields);
@@ -97,15 +79,9 @@ async fn malformed_responses_are_reported(origin: Origin) {
     let mut short = agent_response(&origin.name("genoa"), ["VCEK", "ASK", "ARK"]);
     short["attestation_report"]["measurement"] = json!([1]);
     let quote = json!({"quote": "AA==", "cc_eventlog": null});
-    for (answer, expected) in [
-        (short, "fields with the wrong sizes"),
-        (quote, "missing field `attestation_report`"),
-    ] {
+    for (answer, expected) in [(short, "fields with the wrong sizes"), (quote, "missing field `attestation_report`")] {
         let error = ask(&answer).await.0.unwrap_err().to_string();
-        assert!(
-            error.contains("invalid SEV-SNP evidence") && error.contains(expected),
-            "{error}"
-        );
+        assert!(error.contains("invalid SEV-SNP evidence") && error.contains(expected), "{error}");
     }
 }
 test_each_origin!(async malformed_responses_are_reported);
@@ -113,18 +89,10 @@ test_each_origin!(async malformed_responses_are_reported);
 #[tokio::test]
 async fn disabled_evidence_api_error_includes_fix() {
     let disabled = Server::start(|_| Reply::Said(404, "x-a: b", "Attestation Feature Not Enabled"));
-    let error = KataAgent::at(&disabled.url)
-        .unwrap()
-        .evidence(b"k", None)
-        .await
-        .unwrap_err()
-        .to_string();
-    for part in [
-        "/aa/evidence",
-        "Attestation Feature Not Enabled",
-        "agent.guest_components_rest_api=all",
-        "kernel_params",
-    ] {
+    let error = KataAgent::at(&disabled.url).unwrap().evidence(b"k", None).await.unwrap_err().to_string();
+    for part in
+        ["/aa/evidence", "Attestation Feature Not Enabled", "agent.guest_components_rest_api=all", "kernel_params"]
+    {
         assert!(error.contains(part), "{part}: {error}");
     }
 }

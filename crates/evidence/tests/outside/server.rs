@@ -127,16 +127,10 @@ fn read(stream: &TcpStream) -> Option<Request> {
             line => lines.push(line.to_owned()),
         }
     }
-    let length = lines
-        .iter()
-        .find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
+    let length = lines.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];
     reader.read_exact(&mut body).ok()?;
     let mut headers = lines.into_iter();
     let line = headers.next()?.trim_end_matches(" HTTP/1.1").to_owned();
-    Some(Request {
-        line,
-        headers: headers.collect(),
-        body,
-    })
+    Some(Request { line, headers: headers.collect(), body })
 }

@@ -33,9 +33,7 @@ fn launcher(socket: &std::path::Path, make: impl FnOnce(&str, Value) -> String +
             let read = stream.read(&mut piece).unwrap();
             request.extend_from_slice(&piece[..read]);
             let text = String::from_utf8_lossy(&request).into_owned();
-            let parts = text
-                .split_once("\r\n\r\n")
-                .map(|(head, body)| (head.to_owned(), body.to_owned()));
+            let parts = text.split_once("\r\n\r\n").map(|(head, body)| (head.to_owned(), body.to_owned()));
             match parts.map(|(head, body)| (head, serde_json::from_str::<Value>(&body))) {
                 Some((head, Ok(body))) => break (head, body),
                 _ => assert_ne!(read, 0, "the request ends early"),
@@ -58,9 +56,7 @@ async fn confidential_space_token_binds_key_and_nonce() {
         assert_eq!((&body["token_type"], &body["audience"]), (&json!("PKI"), &json!("cgs")));
         let nonces = body["nonces"].as_array().unwrap();
         assert!(nonces.iter().all(|nonce| nonce.as_str().unwrap().len() <= 74));
-        signer
-            .token(&json!({"iat": NOW, "eat_nonce": nonces, "dbgstat": "disabled-since-boot"}))
-            .unwrap()
+        signer.token(&json!({"iat": NOW, "eat_nonce": nonces, "dbgstat": "disabled-since-boot"})).unwrap()
     });
     let source = ConfidentialSpace::at(&socket).unwrap();
     let evidence = source.any_evidence(b"key", Some(&NONCE)).await.unwrap();
@@ -106,9 +102,7 @@ async fn trust_authority_quote_binds_its_nonce_and_key() {
             }
             let claims =
                 json!({"attester_held_data": body["tdx"]["runtime_data"], "tdx_mrtd": "ab", "attester_type": "TDX"});
-            let token = signer
-                .token(&json!({"iat": NOW, "dbgstat": "disabled", "tdx": claims}))
-                .unwrap();
+            let token = signer.token(&json!({"iat": NOW, "dbgstat": "disabled", "tdx": claims})).unwrap();
             Reply::Ok(json!({ "token": token }).to_string().into_bytes())
         }
         _ => Reply::Status(404),
@@ -118,10 +112,7 @@ async fn trust_authority_quote_binds_its_nonce_and_key() {
     let evidence = source.any_evidence(b"key", Some(&NONCE)).await.unwrap();
     let proven = evidence.verify(&mut Verifier::new(0), &mut Trail::new()).unwrap();
     assert_eq!(proven.bound.check_key_and_nonce(b"key", Some(&NONCE)), Ok(()));
-    assert_eq!(
-        (&proven.claims["tdx_mrtd"], &proven.claims["dbgstat"]),
-        (&json!("ab"), &json!("disabled"))
-    );
+    assert_eq!((&proven.claims["tdx_mrtd"], &proven.claims["dbgstat"]), (&json!("ab"), &json!("disabled")));
 
     let requests = api.requests();
     let sent: Value = serde_json::from_slice(&requests.last().unwrap().body).unwrap();
@@ -148,11 +139,7 @@ async fn gpu_evidence_includes_matching_reference_values() {
 
     let [driver, firmware] = gpu.references().unwrap().map(|text| {
         let rim = STANDARD.encode(text);
-        Reply::Ok(
-            json!({ "id": "", "rim": rim, "rim_format": "TCG", "sha256": "" })
-                .to_string()
-                .into_bytes(),
-        )
+        Reply::Ok(json!({ "id": "", "rim": rim, "rim_format": "TCG", "sha256": "" }).to_string().into_bytes())
     });
     let service = Server::start(rate_limit_first_request(move |request| match request.line.as_str() {
         "GET /v1/rim/NV_GPU_CC_DRIVER_SIM100_590.12" => driver.clone(),
@@ -171,9 +158,5 @@ async fn gpu_evidence_includes_matching_reference_values() {
         assert_eq!(result(&known).await, Some(json!("success")));
     }
     assert_eq!(service.requests().len(), 1 + 2, "reference values are kept");
-    assert_eq!(
-        result(&tool(&format!("{}/elsewhere", service.url))).await,
-        None,
-        "the reports are sent without them"
-    );
+    assert_eq!(result(&tool(&format!("{}/elsewhere", service.url))).await, None, "the reports are sent without them");
 }

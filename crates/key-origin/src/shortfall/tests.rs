@@ -90,10 +90,7 @@ fn d156_each_model_passes_at_every_minimum_and_fails_just_below_it() {
         check(&|guest| guest.mitigations = !(1 << mior_bit), &[mior]);
         check(&|guest| guest.version = 3, &[rmp, mior]);
         let unchecked = [alias];
-        check(
-            &|guest| guest.platform = !(1 << 5),
-            if is_turin { &[] } else { &unchecked },
-        );
+        check(&|guest| guest.platform = !(1 << 5), if is_turin { &[] } else { &unchecked });
     }
 }
 
@@ -143,10 +140,7 @@ fn data_file_is_consistent_and_the_independent_audit_has_the_same_file() {
     for rule in BASELINE.flaws.iter().flat_map(|flaw| &flaw.rules) {
         let is_family = |name: &String| Family::ALL.iter().any(|family| family.name() == name);
         assert!(rule.families.iter().all(is_family), "{rule:?}");
-        assert!(
-            rule.models.iter().all(|cpuid| BASELINE.model(cpuid).is_some()),
-            "{rule:?}"
-        );
+        assert!(rule.models.iter().all(|cpuid| BASELINE.model(cpuid).is_some()), "{rule:?}");
     }
     assert_eq!(BASELINE.minimums(|_| true).len(), BASELINE.models.len());
 }

@@ -60,11 +60,7 @@ impl<R: Read + Seek> ChunkReader<R> {
         let mut header = [0; 8];
         reader.read_exact(&mut header).map_err(io)?;
         let table = u64::from_le_bytes(header);
-        let positions = if table == 0 {
-            None
-        } else {
-            Some(read_positions(&mut reader, name, table, len)?)
-        };
+        let positions = if table == 0 { None } else { Some(read_positions(&mut reader, name, table, len)?) };
         check_positions(name, positions.as_deref())?;
         reader.seek(SeekFrom::Start(CHUNK_HEADER_LEN)).map_err(io)?;
         let end = if table == 0 { len } else { table };
@@ -129,11 +125,7 @@ impl<R: Read + Seek> ChunkReader<R> {
             let got = listed.map_or("missing".to_owned(), |position| position.to_string());
             return Err(LedgerError::differs("entry offset in the position table", self.at, got));
         }
-        let entry = Positioned {
-            seqno: self.next_seqno,
-            offset: self.at,
-            bytes: self.read_entry()?,
-        };
+        let entry = Positioned { seqno: self.next_seqno, offset: self.at, bytes: self.read_entry()? };
         self.at += entry.bytes.len() as u64;
         self.next_seqno += 1;
         Ok(Some(entry))
@@ -156,9 +148,7 @@ impl<R: Read + Seek> ChunkReader<R> {
 
     fn cut_off(&self, bytes: u64) -> LedgerError {
         match self.positions {
-            Some(_) => LedgerError::Truncated {
-                field: "entry (the position table follows)",
-            },
+            Some(_) => LedgerError::Truncated { field: "entry (the position table follows)" },
             None => LedgerError::IncompleteTail { offset: self.at, bytes },
         }
     }
@@ -191,11 +181,7 @@ fn read_rest(reader: &mut impl Read, header: [u8; HEADER_LEN], size: u64) -> std
     let mut bytes = Vec::with_capacity(MAX_TRUSTED_SIZE);
     bytes.extend_from_slice(&header);
     let read = reader.take(size).read_to_end(&mut bytes)?;
-    if read as u64 == size {
-        Ok(bytes)
-    } else {
-        Err(std::io::ErrorKind::UnexpectedEof.into())
-    }
+    if read as u64 == size { Ok(bytes) } else { Err(std::io::ErrorKind::UnexpectedEof.into()) }
 }
 
 fn read_positions(reader: &mut (impl Read + Seek), name: ChunkName, at: u64, len: u64) -> Result<Vec<u32>> {
@@ -217,11 +203,7 @@ fn check_positions(name: ChunkName, positions: Option<&[u32]>) -> Result {
     match positions {
         Some(positions) if positions.len() as u64 == expected => Ok(()),
         Some(positions) => Err(LedgerError::differs("number of positions", expected, positions.len())),
-        None => Err(LedgerError::differs(
-            "position table offset",
-            "the offset for a complete chunk",
-            0,
-        )),
+        None => Err(LedgerError::differs("position table offset", "the offset for a complete chunk", 0)),
     }
 }
 
@@ -255,11 +237,7 @@ fn holds(chunk: ChunkName, seqno: u64) -> bool {
 /// Parses the leading number of a malformed chunk name.
 fn seqno(name: &str) -> Option<u64> {
     let rest = name.strip_prefix(super::PREFIX)?;
-    rest.split(|character: char| !character.is_ascii_digit())
-        .next()?
-        .parse()
-        .ok()
-        .filter(|seqno| *seqno > 0)
+    rest.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok().filter(|seqno| *seqno > 0)
 }
 
 #[cfg(test)]
@@ -304,11 +282,9 @@ mod tests {
 
     #[test]
     fn renamed_ledger_files_are_not_strays() {
-        for (missing, renamed) in [
-            (0, "ledger_1-9.commited"),
-            (1, "ledger_10-14.committed.bak"),
-            (1, "ledger_10-14 (copy)"),
-        ] {
+        for (missing, renamed) in
+            [(0, "ledger_1-9.commited"), (1, "ledger_10-14.committed.bak"), (1, "ledger_10-14 (copy)")]
+        {
             let mut names = LEDGER.to_vec();
             names[missing] = renamed;
             assert!(strays(&names).is_empty(), "{renamed}");

@@ -23,10 +23,7 @@ pub struct ChunkWriter {
 
 impl std::fmt::Debug for ChunkWriter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ChunkWriter")
-            .field("name", &self.name)
-            .field("len", &self.len)
-            .finish_non_exhaustive()
+        f.debug_struct("ChunkWriter").field("name", &self.name).field("len", &self.len).finish_non_exhaustive()
     }
 }
 
@@ -45,26 +42,13 @@ impl ChunkWriter {
     /// # Errors
     /// Fails in the same cases as [`ChunkWriter::create`].
     pub fn create_in_recovery(disk: &dyn Disk, directory: &Path, start: u64) -> Result<Self> {
-        Self::create_as(
-            disk,
-            directory,
-            ChunkName {
-                recovery: true,
-                ..ChunkName::open(start)
-            },
-        )
+        Self::create_as(disk, directory, ChunkName { recovery: true, ..ChunkName::open(start) })
     }
 
     fn create_as(disk: &dyn Disk, directory: &Path, name: ChunkName) -> Result<Self> {
         let mut file = disk.create_new(&directory.join(name.to_string()))?;
         file.append(&EMPTY_HEADER)?;
-        Ok(Self {
-            file,
-            directory: directory.to_owned(),
-            name,
-            positions: Vec::new(),
-            len: CHUNK_HEADER_LEN,
-        })
+        Ok(Self { file, directory: directory.to_owned(), name, positions: Vec::new(), len: CHUNK_HEADER_LEN })
     }
 
     /// Reopens `ledger_<start>` for appending after the entries at `positions`, which end at offset `len`. The rest of
@@ -77,13 +61,7 @@ impl ChunkWriter {
         let mut file = disk.open(&directory.join(name.to_string()))?;
         file.write_at(0, &EMPTY_HEADER)?;
         file.set_len(len)?;
-        Ok(Self {
-            file,
-            directory: directory.to_owned(),
-            name,
-            positions,
-            len,
-        })
+        Ok(Self { file, directory: directory.to_owned(), name, positions, len })
     }
 
     /// Removes the `.recovery` suffix from the file name, if present. The caller must sync the directory.
@@ -91,15 +69,9 @@ impl ChunkWriter {
     /// # Errors
     /// Fails if the file cannot be renamed.
     pub fn end_recovery(&mut self, disk: &dyn Disk) -> Result<ChunkName> {
-        let name = ChunkName {
-            recovery: false,
-            ..self.name
-        };
+        let name = ChunkName { recovery: false, ..self.name };
         if name != self.name {
-            disk.rename(
-                &self.directory.join(self.name.to_string()),
-                &self.directory.join(name.to_string()),
-            )?;
+            disk.rename(&self.directory.join(self.name.to_string()), &self.directory.join(name.to_string()))?;
             self.name = name;
         }
         Ok(name)
@@ -167,29 +139,16 @@ impl ChunkWriter {
     /// Fails if the chunk has no entries, or on a file system error.
     pub fn complete(mut self, disk: &dyn Disk) -> Result<ChunkName> {
         if self.is_empty() {
-            return Err(LedgerError::differs(
-                "number of entries in a complete chunk",
-                "at least one",
-                0,
-            ));
+            return Err(LedgerError::differs("number of entries in a complete chunk", "at least one", 0));
         }
-        let done = ChunkName {
-            recovery: self.name.recovery,
-            ..ChunkName::committed(self.start(), self.next_seqno() - 1)
-        };
-        let table: Vec<u8> = self
-            .positions
-            .iter()
-            .flat_map(|position| position.to_le_bytes())
-            .collect();
+        let done =
+            ChunkName { recovery: self.name.recovery, ..ChunkName::committed(self.start(), self.next_seqno() - 1) };
+        let table: Vec<u8> = self.positions.iter().flat_map(|position| position.to_le_bytes()).collect();
         self.file.write_at(self.len, &table)?;
         self.file.write_at(0, &self.len.to_le_bytes())?;
         // Sync before the rename, so that no crash leaves an incomplete file under a committed name.
         self.file.sync_all("entries and positions of a complete chunk")?;
-        disk.rename(
-            &self.directory.join(self.name.to_string()),
-            &self.directory.join(done.to_string()),
-        )?;
+        disk.rename(&self.directory.join(self.name.to_string()), &self.directory.join(done.to_string()))?;
         disk.sync_dir(&self.directory, "name of a complete chunk")?;
         Ok(done)
     }
@@ -201,11 +160,8 @@ fn positions(entries: &[u8], at: u64) -> Result<Vec<u32>> {
     let mut at = at;
     let mut positions = Vec::new();
     while !rest.is_empty() {
-        let too_large = |_| LedgerError::TooLarge {
-            field: "entry offset in the chunk",
-            value: at,
-            max: u64::from(u32::MAX),
-        };
+        let too_large =
+            |_| LedgerError::TooLarge { field: "entry offset in the chunk", value: at, max: u64::from(u32::MAX) };
         positions.push(u32::try_from(at).map_err(too_large)?);
         let (entry, behind) = split_first(rest)?;
         at += entry.len() as u64;
@@ -223,11 +179,8 @@ mod tests {
     use super::*;
     use crate::chunk::ChunkReader;
 
-    const ENTRIES: [&[u8]; 3] = [
-        &[1, 0, 3, 0, 0, 0, 0, 0, 7, 7, 7],
-        &[1, 0, 0, 0, 0, 0, 0, 0],
-        &[1, 0, 1, 0, 0, 0, 0, 0, 9],
-    ];
+    const ENTRIES: [&[u8]; 3] =
+        [&[1, 0, 3, 0, 0, 0, 0, 0, 7, 7, 7], &[1, 0, 0, 0, 0, 0, 0, 0], &[1, 0, 1, 0, 0, 0, 0, 0, 9]];
 
     fn root() -> &'static Path {
         Path::new("/")
@@ -268,11 +221,8 @@ mod tests {
         let mut file = disk.open(&root().join("ledger_5")).unwrap();
         file.append(&[1, 0, 3, 0]).unwrap();
 
-        let mut reader = ChunkReader::open(
-            ChunkName::open(5),
-            Cursor::new(disk.read(&root().join("ledger_5")).unwrap()),
-        )
-        .unwrap();
+        let mut reader =
+            ChunkReader::open(ChunkName::open(5), Cursor::new(disk.read(&root().join("ledger_5")).unwrap())).unwrap();
         let mut positions = Vec::new();
         let cut = loop {
             match reader.next_entry() {
@@ -327,10 +277,7 @@ mod tests {
         let syncs = disk.syncs_seen();
         assert_eq!(syncs.len(), 2);
         for what in syncs {
-            assert!(
-                (0..400).any(|seed| !survives(seed, Some(what))),
-                "no test fails without this sync: {what}"
-            );
+            assert!((0..400).any(|seed| !survives(seed, Some(what))), "no test fails without this sync: {what}");
         }
     }
 }

@@ -134,9 +134,7 @@ impl<'a> Entry<'a> {
     fn open_private(&self, secrets: &LedgerSecrets) -> Result<zeroize::Zeroizing<Vec<u8>>> {
         let secret = secrets.require(self.tx_id.seqno)?;
         let mut plain = zeroize::Zeroizing::new(self.private.to_vec());
-        secret
-            .key()
-            .open_in_place(&self.iv, self.public_domain, &mut plain, &self.tag)?;
+        secret.key().open_in_place(&self.iv, self.public_domain, &mut plain, &self.tag)?;
         Ok(plain)
     }
 }
@@ -155,11 +153,7 @@ impl PublicDomain {
         let [entry_type] = cursor.array("entry type")?;
         let entry_type = EntryType::from_byte(entry_type)?;
         if entry_type == EntryType::Snapshot {
-            return Err(LedgerError::differs(
-                "entry type",
-                "a transaction (0, 2, 3 or 4)",
-                "a snapshot (1)",
-            ));
+            return Err(LedgerError::differs("entry type", "a transaction (0, 2, 3 or 4)", "a snapshot (1)"));
         }
         let version = cursor.u64("version")?;
         let mut digest = |present: bool, field| present.then(|| cursor.array(field)).transpose();
@@ -167,13 +161,7 @@ impl PublicDomain {
         let commit_evidence_digest = digest(entry_type.has_commit_evidence(), "commit evidence digest")?;
         let max_conflict_version = check_max_conflict_version(entry_type, version, cursor.u64(CONFLICTS)?)?;
         read_maps(&mut cursor, true, visitor)?;
-        Ok(Self {
-            entry_type,
-            version,
-            claims_digest,
-            commit_evidence_digest,
-            max_conflict_version,
-        })
+        Ok(Self { entry_type, version, claims_digest, commit_evidence_digest, max_conflict_version })
     }
 }
 
@@ -199,11 +187,7 @@ fn tx_id(iv: [u8; 12], version: u64) -> Result<TxId> {
         return Err(LedgerError::differs("seqno in the IV", version, seqno));
     }
     if view > MAX_VIEW {
-        return Err(LedgerError::differs(
-            "view in the IV",
-            "a transaction view",
-            "a snapshot view",
-        ));
+        return Err(LedgerError::differs("view in the IV", "a transaction view", "a snapshot view"));
     }
     Ok(TxId::new(view, seqno))
 }
@@ -212,11 +196,7 @@ fn tx_id(iv: [u8; 12], version: u64) -> Result<TxId> {
 fn collect(writes: &mut WriteSet) -> impl FnMut(&str, &[u8], Option<&[u8]>) -> Result {
     move |map: &str, key: &[u8], value: Option<&[u8]>| {
         if value.is_none() && writes.get(map, key).is_some() {
-            return Err(LedgerError::differs(
-                "removed key",
-                "a key that is not also written",
-                hex::encode(key),
-            ));
+            return Err(LedgerError::differs("removed key", "a key that is not also written", hex::encode(key)));
         }
         writes.set(map, Bytes::copy_from_slice(key), value.map(Bytes::copy_from_slice));
         Ok(())

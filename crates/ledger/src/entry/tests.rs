@@ -12,18 +12,8 @@ fn headers_round_trip() {
         let header = Header { flags: 1, size };
         assert_eq!(Header::from_bytes(header.to_bytes().unwrap()).unwrap(), header);
     }
-    assert_eq!(
-        hex::encode(Header { flags: 0, size: 0xbb }.to_bytes().unwrap()),
-        "0100bb0000000000"
-    );
-    assert!(
-        Header {
-            flags: 0,
-            size: MAX_SIZE + 1
-        }
-        .to_bytes()
-        .is_err()
-    );
+    assert_eq!(hex::encode(Header { flags: 0, size: 0xbb }.to_bytes().unwrap()), "0100bb0000000000");
+    assert!(Header { flags: 0, size: MAX_SIZE + 1 }.to_bytes().is_err());
     assert!(Header::from_bytes([2, 0, 0, 0, 0, 0, 0, 0]).is_err());
     assert!(Header::from_bytes([1, 4, 0, 0, 0, 0, 0, 0]).is_err());
 }
@@ -71,20 +61,9 @@ fn framed(text: &str) -> Vec<u8> {
 /// Builds a serialised map that writes the keys in `written` and removes the keys in `removed`.
 fn map(name: &str, written: &[&str], removed: &[&str]) -> Vec<u8> {
     let count = |keys: &[&str]| (keys.len() as u64).to_le_bytes().to_vec();
-    let written_keys: Vec<u8> = written
-        .iter()
-        .flat_map(|key| [framed(key), framed("value")].concat())
-        .collect();
+    let written_keys: Vec<u8> = written.iter().flat_map(|key| [framed(key), framed("value")].concat()).collect();
     let removed_keys: Vec<u8> = removed.iter().flat_map(|key| framed(key)).collect();
-    [
-        framed(name),
-        vec![0; 16],
-        count(written),
-        written_keys,
-        count(removed),
-        removed_keys,
-    ]
-    .concat()
+    [framed(name), vec![0; 16], count(written), written_keys, count(removed), removed_keys].concat()
 }
 
 #[test]
@@ -92,21 +71,13 @@ fn legacy_types_have_fewer_digests() {
     let maps = map("public:m", &["k"], &[]);
     let evidence = [1; 32];
     let claims = [2; 32];
-    for (kind, digests) in [
-        (0, vec![]),
-        (2, vec![claims]),
-        (3, vec![evidence]),
-        (4, vec![claims, evidence]),
-    ] {
+    for (kind, digests) in [(0, vec![]), (2, vec![claims]), (3, vec![evidence]), (4, vec![claims, evidence])] {
         let bytes = build_entry(kind, &digests, &maps);
         let entry = decode(&bytes).unwrap();
         assert_eq!((entry.entry_type as u8, entry.tx_id), (kind, TxId::new(3, 9)));
         assert_eq!(entry.claims_digest, (kind == 2 || kind == 4).then_some(claims));
         assert_eq!(entry.commit_evidence_digest, (kind >= 3).then_some(evidence));
-        assert_eq!(
-            entry.open(&secrets()).unwrap().get("public:m", b"k"),
-            Some(Some(&Bytes::from("value")))
-        );
+        assert_eq!(entry.open(&secrets()).unwrap().get("public:m", b"k"), Some(Some(&Bytes::from("value"))));
         let digest = entry.write_set_digest();
         let expected = match kind {
             0 => digest,
@@ -116,12 +87,7 @@ fn legacy_types_have_fewer_digests() {
         };
         assert_eq!(entry.leaf(), expected);
     }
-    assert!(
-        decode(&build_entry(1, &[], &maps))
-            .unwrap_err()
-            .to_string()
-            .contains("snapshot")
-    );
+    assert!(decode(&build_entry(1, &[], &maps)).unwrap_err().to_string().contains("snapshot"));
     assert!(decode(&build_entry(5, &[], &maps)).is_err());
 }
 
@@ -149,36 +115,18 @@ fn wrong_secret_or_modified_entry_fails_to_decrypt() {
     let mut writes = WriteSet::default();
     writes.put("private", "key", "value");
     let claims_digest = [0; 32];
-    let input = EntryInput {
-        tx_id: TxId::new(2, 5),
-        flags: 0,
-        writes: &writes,
-        claims_digest,
-        secrets: &secrets(),
-    };
+    let input = EntryInput { tx_id: TxId::new(2, 5), flags: 0, writes: &writes, claims_digest, secrets: &secrets() };
     let sealed = encode(input).unwrap();
     assert_eq!(decode(&sealed.bytes).unwrap().open(&secrets()).unwrap(), writes);
     let other = LedgerSecrets::from_keys([(1, AesKey::from_bytes([8; 32]).unwrap())]).unwrap();
     assert!(decode(&sealed.bytes).unwrap().open(&other).is_err());
     let later = LedgerSecrets::from_keys([(6, AesKey::from_bytes([7; 32]).unwrap())]).unwrap();
-    assert!(matches!(
-        decode(&sealed.bytes).unwrap().open(&later),
-        Err(LedgerError::NoSecret { seqno: 5 })
-    ));
-    assert!(matches!(
-        encode(EntryInput {
-            secrets: &later,
-            ..input
-        }),
-        Err(LedgerError::NoSecret { seqno: 5 })
-    ));
+    assert!(matches!(decode(&sealed.bytes).unwrap().open(&later), Err(LedgerError::NoSecret { seqno: 5 })));
+    assert!(matches!(encode(EntryInput { secrets: &later, ..input }), Err(LedgerError::NoSecret { seqno: 5 })));
     for at in HEADER_LEN..sealed.bytes.len() {
         let mut changed = sealed.bytes.clone();
         changed[at] ^= 1;
-        assert!(
-            decode(&changed).and_then(|entry| entry.open(&secrets())).is_err(),
-            "byte {at}"
-        );
+        assert!(decode(&changed).and_then(|entry| entry.open(&secrets())).is_err(), "byte {at}");
     }
 }
 
@@ -188,9 +136,7 @@ fn write_sets() -> impl Strategy<Value = WriteSet> {
     let change = ("(public:)?[a-c]{1,2}", prop::collection::vec(any::<u8>(), 0..3), value);
     prop::collection::vec(change, 0..20).prop_map(|changes| {
         let mut writes = WriteSet::default();
-        changes
-            .into_iter()
-            .for_each(|(map, key, value)| writes.set(&map, key.into(), value.map(Bytes::from)));
+        changes.into_iter().for_each(|(map, key, value)| writes.set(&map, key.into(), value.map(Bytes::from)));
         writes
     })
 }

@@ -44,18 +44,8 @@ pub fn cose_receipt(signature: &[u8], components: &Components, proof: &[Step]) -
             Step::Right(sibling) => (false, *sibling),
         })
         .collect();
-    let Components {
-        write_set_digest,
-        commit_evidence,
-        ..
-    } = components;
-    Ok(cose::attach_proof(
-        signature,
-        write_set_digest,
-        commit_evidence,
-        claims,
-        &path,
-    )?)
+    let Components { write_set_digest, commit_evidence, .. } = components;
+    Ok(cose::attach_proof(signature, write_set_digest, commit_evidence, claims, &path)?)
 }
 
 /// The contents of a verified COSE receipt.
@@ -89,11 +79,7 @@ type ParseKey<K> = fn(&[u8]) -> crypto::Result<K>;
 fn verify_with<K: Verifier>(receipt: &[u8], service: K, parse: ParseKey<K>) -> Result<CoseReceipt> {
     let message = decode_message(receipt)?;
     if header(&message.protected.header, VDS.0) != Some(&Value::from(VDS.1)) {
-        return Err(LedgerError::differs(
-            "header 395 of the COSE receipt",
-            VDS.1,
-            "missing or different",
-        ));
+        return Err(LedgerError::differs("header 395 of the COSE receipt", VDS.1, "missing or different"));
     }
     let kid = String::from_utf8_lossy(&message.protected.header.key_id).into_owned();
     let key = follow_endorsements(service, &kid, &attached_to_cose(receipt, SERVICE_ENDORSEMENTS)?, parse)?;
@@ -103,11 +89,7 @@ fn verify_with<K: Verifier>(receipt: &[u8], service: K, parse: ParseKey<K>) -> R
     let proof = inclusion_proof(&message)?;
     let root = proof.root();
     cose::Sign1::from_bytes(receipt)?.verify_detached(&root, &key)?;
-    Ok(CoseReceipt {
-        tx_id: evidence_tx_id(&proof.commit_evidence)?,
-        root,
-        claims_digest: proof.claims_digest,
-    })
+    Ok(CoseReceipt { tx_id: evidence_tx_id(&proof.commit_evidence)?, root, claims_digest: proof.claims_digest })
 }
 
 /// Follows the endorsement chain from the `current` service key, and returns the key reached. Stops early at the key
@@ -161,9 +143,7 @@ pub fn attached_to_cose(receipt: &[u8], name: &str) -> Result<Vec<Vec<u8>>> {
     let label = Label::Text(name.to_owned());
     let found = message.unprotected.rest.iter().find(|(found, _)| *found == label);
     let Some((_, items)) = found else { return Ok(Vec::new()) };
-    let items = items
-        .as_array()
-        .and_then(|items| items.iter().map(|item| item.as_bytes().cloned()).collect());
+    let items = items.as_array().and_then(|items| items.iter().map(|item| item.as_bytes().cloned()).collect());
     items.ok_or_else(|| malformed(format!("header {name:?} must be a list of byte strings")))
 }
 
@@ -176,20 +156,14 @@ fn malformed(reason: String) -> LedgerError {
 }
 
 fn header(headers: &coset::Header, label: i64) -> Option<&Value> {
-    headers
-        .rest
-        .iter()
-        .find(|(found, _)| *found == Label::Int(label))
-        .map(|(_, value)| value)
+    headers.rest.iter().find(|(found, _)| *found == Label::Int(label)).map(|(_, value)| value)
 }
 
 /// Returns a receipt's inclusion proof, of which there must be exactly one.
 fn inclusion_proof(message: &CoseSign1) -> Result<InclusionProof> {
-    let proof = header(&message.unprotected, VDP.0)
-        .and_then(only_proof)
-        .ok_or_else(|| {
-            malformed("header 396 must contain exactly one inclusion proof (a signature transaction has none)".into())
-        })?;
+    let proof = header(&message.unprotected, VDP.0).and_then(only_proof).ok_or_else(|| {
+        malformed("header 396 must contain exactly one inclusion proof (a signature transaction has none)".into())
+    })?;
     InclusionProof::from_bytes(proof).ok_or_else(|| malformed("the inclusion proof".into()))
 }
 
@@ -221,29 +195,17 @@ impl Components {
         let expected = self.write_set_digest;
         let got = sha256(bytes);
         if got != expected {
-            return Err(LedgerError::differs(
-                "SHA-256 of the ledger entry",
-                hex::encode(expected),
-                hex::encode(got),
-            ));
+            return Err(LedgerError::differs("SHA-256 of the ledger entry", hex::encode(expected), hex::encode(got)));
         }
         let entry = decode(bytes)?;
         let expected = self.leaf();
         let got = entry.leaf();
         if got != expected {
-            return Err(LedgerError::differs(
-                "leaf of the ledger entry",
-                hex::encode(expected),
-                hex::encode(got),
-            ));
+            return Err(LedgerError::differs("leaf of the ledger entry", hex::encode(expected), hex::encode(got)));
         }
         let expected = self.tx_id()?;
         if entry.tx_id != expected {
-            return Err(LedgerError::differs(
-                "transaction of the ledger entry",
-                expected,
-                entry.tx_id,
-            ));
+            return Err(LedgerError::differs("transaction of the ledger entry", expected, entry.tx_id));
         }
         Ok(entry)
     }

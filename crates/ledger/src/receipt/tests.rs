@@ -15,16 +15,10 @@ fn recorded_ccf_receipt_has_expected_leaf_and_root() {
     )
     .unwrap();
     let (leaf, tx_id, _) = receipt.leaf().unwrap();
-    assert_eq!(
-        hex::encode(leaf),
-        "1d397f659a3c82ac47b31091300ea0d7533359c8c459bc493af030081b71e0fe"
-    );
+    assert_eq!(hex::encode(leaf), "1d397f659a3c82ac47b31091300ea0d7533359c8c459bc493af030081b71e0fe");
     assert_eq!(tx_id, Some(TxId::new(2, 28)));
     let root = root_from_proof(leaf, &receipt.steps().unwrap());
-    assert_eq!(
-        hex::encode(root),
-        "f0a0732c5d82a6472060ecc4b66046a825b6ea269f4e46aff4116eb5e1097541"
-    );
+    assert_eq!(hex::encode(root), "f0a0732c5d82a6472060ecc4b66046a825b6ea269f4e46aff4116eb5e1097541");
 }
 
 #[test]

@@ -53,14 +53,9 @@ impl PreviousSecret {
     /// # Errors
     /// Fails if the value is malformed or `next` is the wrong key.
     pub fn open(&self, next: &AesKey) -> Result<AesKey> {
-        let blob = BASE64_STANDARD
-            .decode(&self.encrypted_data)
-            .map_err(|error| malformed(&error.to_string()))?;
+        let blob = BASE64_STANDARD.decode(&self.encrypted_data).map_err(|error| malformed(&error.to_string()))?;
         let plain = next.open_blob(b"", &blob)?;
-        let key = plain
-            .as_slice()
-            .try_into()
-            .map_err(|_| malformed("a ledger secret must be 32 bytes long"))?;
+        let key = plain.as_slice().try_into().map_err(|_| malformed("a ledger secret must be 32 bytes long"))?;
         Ok(AesKey::from_bytes(key)?)
     }
 }
@@ -79,9 +74,7 @@ impl HistoricalSecret {
     /// # Errors
     /// See [`HistoricalSecret::from_json`].
     pub fn in_writes(writes: &WriteSet) -> Result<Option<Self>> {
-        let written = writes
-            .get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY)
-            .flatten();
+        let written = writes.get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY).flatten();
         written.map(|json| Self::from_json(json)).transpose()
     }
 
@@ -107,10 +100,7 @@ impl HistoricalSecret {
     /// Returns whether decrypting this record with `next` yields the secret `previous`.
     #[must_use]
     pub fn links(&self, previous: &Secret, next: &AesKey) -> bool {
-        let sealed = self
-            .previous_ledger_secret
-            .as_ref()
-            .filter(|sealed| sealed.version == previous.version());
+        let sealed = self.previous_ledger_secret.as_ref().filter(|sealed| sealed.version == previous.version());
         sealed.is_some_and(|sealed| sealed.open(next).is_ok_and(|key| key == *previous.key()))
     }
 
@@ -137,11 +127,7 @@ pub fn decrypt_chain(latest: AesKey, records: &[(u64, HistoricalSecret)]) -> Res
     let mut known = last.introduces(*seqno);
     let mut keys = vec![(known, latest.clone())];
     let mut next = latest;
-    for previous in records
-        .iter()
-        .rev()
-        .map_while(|(_, record)| record.previous_ledger_secret.as_ref())
-    {
+    for previous in records.iter().rev().map_while(|(_, record)| record.previous_ledger_secret.as_ref()) {
         // A reopened CCF service repeats its previous secret chain record. Skip such records, whose secret has already
         // been decrypted.
         if previous.version < known {
@@ -179,11 +165,7 @@ pub fn check_chain(records: &[(u64, HistoricalSecret)]) -> Result {
         let previous =
             previous.ok_or_else(|| malformed("a record other than the first is missing previous_ledger_secret"))?;
         if previous != expected {
-            return Err(LedgerError::differs(
-                "version of the previous ledger secret",
-                expected,
-                previous,
-            ));
+            return Err(LedgerError::differs("version of the previous ledger secret", expected, previous));
         }
     }
     Ok(())
@@ -199,45 +181,25 @@ mod tests {
 
     fn link(version: u64, previous: u8, next: u8, next_version: Option<u64>) -> HistoricalSecret {
         let previous = PreviousSecret::seal((version, &key(previous)), &key(next), [next; 12], Some(1)).unwrap();
-        HistoricalSecret {
-            next_version,
-            previous_ledger_secret: Some(previous),
-        }
+        HistoricalSecret { next_version, previous_ledger_secret: Some(previous) }
     }
 
     #[test]
     fn chain_decrypts_across_opening_recovery_and_rekey() {
-        let opening = HistoricalSecret {
-            next_version: Some(1),
-            previous_ledger_secret: None,
-        };
+        let opening = HistoricalSecret { next_version: Some(1), previous_ledger_secret: None };
         assert_eq!(opening.to_json().unwrap(), br#"{"next_version":1}"#);
         let records = [(20, opening), (58, link(1, 1, 2, Some(44))), (64, link(44, 2, 3, None))];
         let secrets = decrypt_chain(key(3), &records).unwrap();
-        let found: Vec<_> = secrets
-            .iter()
-            .map(|secret| (secret.version(), secret.key().as_bytes()[0]))
-            .collect();
+        let found: Vec<_> = secrets.iter().map(|secret| (secret.version(), secret.key().as_bytes()[0])).collect();
         assert_eq!(found, [(1, 1), (44, 2), (65, 3)]);
         assert!(decrypt_chain(key(4), &records).is_err(), "another latest secret");
-        assert!(
-            decrypt_chain(key(3), &[records[0].clone(), records[2].clone()]).is_err(),
-            "a link is missing"
-        );
+        assert!(decrypt_chain(key(3), &[records[0].clone(), records[2].clone()]).is_err(), "a link is missing");
         assert!(decrypt_chain(key(3), &[]).is_err());
         let mut repeated = records.to_vec();
         repeated.insert(1, (21, records[0].1.clone()));
         repeated.insert(3, (59, link(1, 1, 2, Some(44))));
-        let found: Vec<_> = decrypt_chain(key(3), &repeated)
-            .unwrap()
-            .iter()
-            .map(Secret::version)
-            .collect();
-        assert_eq!(
-            found,
-            [1, 44, 65],
-            "a service that was opened again writes its record again"
-        );
+        let found: Vec<_> = decrypt_chain(key(3), &repeated).unwrap().iter().map(Secret::version).collect();
+        assert_eq!(found, [1, 44, 65], "a service that was opened again writes its record again");
         for (_, record) in records {
             assert_eq!(HistoricalSecret::from_json(&record.to_json().unwrap()).unwrap(), record);
         }

@@ -37,9 +37,7 @@ pub struct Contents<'a> {
 
 impl fmt::Debug for Contents<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Contents")
-            .field("state", &self.state.tx_id())
-            .finish_non_exhaustive()
+        f.debug_struct("Contents").field("state", &self.state.tx_id()).finish_non_exhaustive()
     }
 }
 
@@ -57,12 +55,7 @@ impl<'a> Contents<'a> {
         let views = ViewHistory::up_to(tx_id, self.view_history)?;
         check_views(self.state, &views)?;
         let maps: Vec<_> = self.state.maps().map(|(name, map)| MapRecord::new(name, map)).collect();
-        let len = |public| {
-            maps.iter()
-                .filter(|map| map.is_public() == public)
-                .map(MapRecord::len)
-                .sum::<u64>()
-        };
+        let len = |public| maps.iter().filter(|map| map.is_public() == public).map(MapRecord::len).sum::<u64>();
         let public_len = FIXED_FIELDS_LEN + 8 * views.starts().count() as u64 + len(true);
         let size = PREFIX_LEN + public_len + len(false);
         Header { flags: 0, size }.to_bytes()?;
@@ -109,10 +102,7 @@ pub struct Sealed<'a> {
 
 impl fmt::Debug for Sealed<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Sealed")
-            .field("seqno", &self.seqno)
-            .field("size", &self.size)
-            .finish_non_exhaustive()
+        f.debug_struct("Sealed").field("seqno", &self.seqno).field("size", &self.size).finish_non_exhaustive()
     }
 }
 
@@ -132,23 +122,14 @@ impl Sealed<'_> {
         let mut hasher = Hasher::default();
         let mut put = |piece: &[u8]| {
             hasher.update(piece);
-            out.write_all(piece)
-                .map_err(|error| LedgerError::io(format_args!("snapshot at {}", self.seqno), error))
+            out.write_all(piece).map_err(|error| LedgerError::io(format_args!("snapshot at {}", self.seqno), error))
         };
-        let header = Header {
-            flags: 0,
-            size: self.size,
-        }
-        .to_bytes()?;
+        let header = Header { flags: 0, size: self.size }.to_bytes()?;
         let length = self.public_len.to_le_bytes();
         put(&[&header[..], &self.tag, &snapshot_iv(self.seqno), &length].concat())?;
         let tag = self.stream_domains(&mut put)?;
         if tag != self.tag {
-            return Err(LedgerError::differs(
-                "GCM tag of the second pass",
-                hex::encode(self.tag),
-                hex::encode(tag),
-            ));
+            return Err(LedgerError::differs("GCM tag of the second pass", hex::encode(self.tag), hex::encode(tag)));
         }
         Ok(hasher.finish())
     }
@@ -163,15 +144,9 @@ impl Sealed<'_> {
         pieces.put(&self.leaf)?;
         pieces.put_number(8 * self.views.starts().count() as u64)?;
         self.views.starts().try_for_each(|start| pieces.put_number(start))?;
-        self.maps
-            .iter()
-            .filter(|map| map.is_public())
-            .try_for_each(|map| map.put(&mut pieces))?;
+        self.maps.iter().filter(|map| map.is_public()).try_for_each(|map| map.put(&mut pieces))?;
         pieces.begin_private()?;
-        self.maps
-            .iter()
-            .filter(|map| !map.is_public())
-            .try_for_each(|map| map.put(&mut pieces))?;
+        self.maps.iter().filter(|map| !map.is_public()).try_for_each(|map| map.put(&mut pieces))?;
         pieces.finish()
     }
 }

@@ -28,14 +28,8 @@ pub(super) struct MapRecord<'a> {
 impl<'a> MapRecord<'a> {
     pub(super) fn new(name: &'a str, map: &'a Map) -> Self {
         let padded = |len: usize| len as u64 + padding(len as u64);
-        let entries = map
-            .iter()
-            .map(|(key, versioned)| 24 + padded(key.len()) + padded(versioned.value.len()));
-        Self {
-            name,
-            map,
-            entries_len: entries.sum(),
-        }
+        let entries = map.iter().map(|(key, versioned)| 24 + padded(key.len()) + padded(versioned.value.len()));
+        Self { name, map, entries_len: entries.sum() }
     }
 
     pub(super) fn is_public(&self) -> bool {
@@ -73,12 +67,7 @@ pub(super) struct BlockWriter<'o> {
 
 impl<'o> BlockWriter<'o> {
     pub(super) fn new(gcm: GcmStream, out: &'o mut dyn FnMut(&[u8]) -> Result) -> Self {
-        Self {
-            piece: Zeroizing::new(Vec::with_capacity(BLOCK_LEN)),
-            gcm,
-            is_private: false,
-            out,
-        }
+        Self { piece: Zeroizing::new(Vec::with_capacity(BLOCK_LEN)), gcm, is_private: false, out }
     }
 
     /// Starts the private domain, which is encrypted.
@@ -167,9 +156,7 @@ impl BackgroundHasher {
         };
         drop(pieces.send(self.piece));
         drop(pieces);
-        digest
-            .join()
-            .map_err(|_| io::Error::other("the hashing thread panicked; try again"))
+        digest.join().map_err(|_| io::Error::other("the hashing thread panicked; try again"))
     }
 }
 
@@ -218,13 +205,7 @@ impl MapsReader {
     pub(super) fn new(seqno: u64, views: ViewHistory, keep: bool) -> Result<Self> {
         views.check_last(seqno)?;
         let at = views.tx_id_at(seqno)?;
-        Ok(Self {
-            seqno,
-            views,
-            builder: StateBuilder::new(at),
-            keep,
-            verified: StateBuilder::new(at),
-        })
+        Ok(Self { seqno, views, builder: StateBuilder::new(at), keep, verified: StateBuilder::new(at) })
     }
 
     /// Reads all maps of a domain.
@@ -259,18 +240,13 @@ impl MapsReader {
             self.verified.map(name, changed).map_err(malformed_state)?;
         }
         let len = fields.u64("map length")?;
-        let end = fields
-            .remaining()
-            .checked_sub(len)
-            .ok_or(LedgerError::Truncated { field: "map entries" })?;
+        let end = fields.remaining().checked_sub(len).ok_or(LedgerError::Truncated { field: "map entries" })?;
         while fields.remaining() > end {
             self.read_entry(fields, is_verified)?;
         }
         // Reject an entry that extends past the declared end of its map.
         if fields.remaining() < end {
-            return Err(malformed(format_args!(
-                "the entries of map {name:?} exceed its declared length"
-            )));
+            return Err(malformed(format_args!("the entries of map {name:?} exceed its declared length")));
         }
         Ok(())
     }
@@ -280,9 +256,7 @@ impl MapsReader {
         let key = fields.read_padded(len, "key")?;
         // The declared value length includes the 8-byte version.
         let len = fields.u64("value length")?;
-        let len = len
-            .checked_sub(8)
-            .ok_or_else(|| LedgerError::differs("value length", "at least 8", len))?;
+        let len = len.checked_sub(8).ok_or_else(|| LedgerError::differs("value length", "at least 8", len))?;
         let version = fields.u64("value version")?;
         // CCF 1 and 2 store removed keys as tombstones, with no value and the negated version of the removal.
         if !self.keep && len == 0 && version > u64::MAX / 2 {
@@ -292,9 +266,7 @@ impl MapsReader {
         let key = Bytes::from(key);
         let value = Bytes::from(fields.read_padded(len, "value")?);
         if is_verified {
-            self.verified
-                .entry(key.clone(), value.clone(), written)
-                .map_err(malformed_state)?;
+            self.verified.entry(key.clone(), value.clone(), written).map_err(malformed_state)?;
         }
         self.builder.entry(key, value, written).map_err(malformed_state)
     }
@@ -352,18 +324,11 @@ mod tests {
     fn hashing_thread_panic_returns_error() {
         let (pieces, _incoming) = sync_channel(1);
         let digest = std::thread::spawn(|| panic!("as the test wants it"));
-        let hashing = BackgroundHasher {
-            thread: Some(HashThread { pieces, digest }),
-            ..BackgroundHasher::default()
-        };
+        let hashing = BackgroundHasher { thread: Some(HashThread { pieces, digest }), ..BackgroundHasher::default() };
         assert!(hashing.finish().is_err());
     }
 
-    const NAME: SnapshotName = SnapshotName {
-        seqno: 9,
-        evidence: 10,
-        committed: true,
-    };
+    const NAME: SnapshotName = SnapshotName { seqno: 9, evidence: 10, committed: true };
 
     fn views() -> ViewHistory {
         ViewHistory::up_to(TxId::new(3, 9), &[TxId::new(2, 1), TxId::new(3, 6)]).unwrap()
@@ -387,14 +352,9 @@ mod tests {
             bytes.extend_from_slice(piece);
             Ok(())
         };
-        let gcm = crypto::AesKey::from_bytes([0; 32])
-            .unwrap()
-            .gcm_stream(&[0; 12])
-            .unwrap();
+        let gcm = crypto::AesKey::from_bytes([0; 32]).unwrap().gcm_stream(&[0; 12]).unwrap();
         let mut pieces = BlockWriter::new(gcm, &mut take);
-        state
-            .maps()
-            .for_each(|(name, map)| MapRecord::new(name, map).put(&mut pieces).unwrap());
+        state.maps().for_each(|(name, map)| MapRecord::new(name, map).put(&mut pieces).unwrap());
         pieces.finish().unwrap();
         bytes
     }

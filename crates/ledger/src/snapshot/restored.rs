@@ -38,10 +38,7 @@ impl fmt::Debug for Restored {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = self.state.tx_id();
         let digest = hex::encode(self.digest);
-        f.debug_struct("Restored")
-            .field("state", &state)
-            .field("digest", &digest)
-            .finish_non_exhaustive()
+        f.debug_struct("Restored").field("state", &state).field("digest", &digest).finish_non_exhaustive()
     }
 }
 
@@ -108,12 +105,7 @@ fn restore_if(
     candidates: &[AesKey],
     check: impl FnOnce(&mut ScannedSnapshot) -> Result<TxId>,
 ) -> Result<Restored> {
-    let keys: Vec<_> = secrets
-        .for_seqno(name.seqno)
-        .map(Secret::key)
-        .into_iter()
-        .chain(candidates)
-        .collect();
+    let keys: Vec<_> = secrets.for_seqno(name.seqno).map(Secret::key).into_iter().chain(candidates).collect();
     let mut scan = ScannedSnapshot::read(name, reader, Some(&keys))?;
     let evidence = check(&mut scan)?;
     let secrets = apply_latest_secret_record(scan.maps.so_far(), secrets, candidates)?;
@@ -124,15 +116,7 @@ fn restore_if(
     let (state, views) = scan.maps.finish();
     let tree = frontier(&state, scan.leaf)?;
     let ScannedSnapshot { digest, leaf, .. } = scan;
-    Ok(Restored {
-        state,
-        leaf,
-        tree,
-        view_history: views.into_firsts(),
-        secrets,
-        digest,
-        evidence,
-    })
+    Ok(Restored { state, leaf, tree, view_history: views.into_firsts(), secrets, digest, evidence })
 }
 
 fn check_receipt(scan: &ScannedSnapshot, service: &Certificate) -> Result<TxId> {
@@ -161,9 +145,7 @@ fn decrypt(
 ) -> Result<PrivateReader> {
     // The snapshot's receipt has already authenticated the file, so a GCM tag mismatch here means that the ledger
     // secret is wrong.
-    let unknown = || LedgerError::UnknownSecret {
-        version: secret.version(),
-    };
+    let unknown = || LedgerError::UnknownSecret { version: secret.version() };
     let stream = streams.into_iter().zip(keys).find(|(_, key)| **key == secret.key());
     let (mut gcm, _) = stream.ok_or_else(unknown)?;
     private.iter().try_for_each(|piece| gcm.authenticate(piece))?;
@@ -180,11 +162,7 @@ struct PrivateReader {
 
 impl PrivateReader {
     fn new(opened: GcmOpened, pieces: Vec<Vec<u8>>) -> Self {
-        Self {
-            opened,
-            pieces: pieces.into_iter().map(Zeroizing::new).collect(),
-            read: 0,
-        }
+        Self { opened, pieces: pieces.into_iter().map(Zeroizing::new).collect(), read: 0 }
     }
 
     fn len(&self) -> u64 {
@@ -236,11 +214,7 @@ pub(super) fn frontier(state: &State, leaf: Digest) -> Result<Tree> {
     };
     if (at, tree.size()) != (last, last.seqno) || signed != root {
         let got = format!("a signature at {at} over {}", hex::encode(signed));
-        let expected = format!(
-            "a signature at {last} over {}, the root of {} leaves",
-            hex::encode(root),
-            tree.size()
-        );
+        let expected = format!("a signature at {last} over {}, the root of {} leaves", hex::encode(root), tree.size());
         return Err(LedgerError::differs("signature in the snapshot", expected, got));
     }
     tree.append(leaf);

@@ -42,11 +42,7 @@ impl ScannedSnapshot {
     /// `keys` lists all candidate ledger secrets, because the file itself may determine which one applies. If `keys` is
     /// `None`, the contents are not retained and only one map is in memory at a time.
     pub(super) fn read(name: SnapshotName, reader: impl Read, keys: Option<&[&AesKey]>) -> Result<Self> {
-        let mut source = HashingReader {
-            reader,
-            hasher: BackgroundHasher::default(),
-            streams: Vec::new(),
-        };
+        let mut source = HashingReader { reader, hasher: BackgroundHasher::default(), streams: Vec::new() };
         let front = SnapshotPreamble::read(&mut FieldReader::new(name, &mut source, FRONT_LEN as u64))?;
         for key in keys.unwrap_or_default() {
             source.streams.push(key.gcm_stream(&snapshot_iv(name.seqno))?);
@@ -54,23 +50,10 @@ impl ScannedSnapshot {
         let keep = keys.is_some();
         let (leaf, maps) = read_public(name, &mut source, front.public_len, keep)?;
         let private = source.read_private(name, front.private_len, keep)?;
-        let HashingReader {
-            mut reader,
-            hasher,
-            streams,
-        } = source;
+        let HashingReader { mut reader, hasher, streams } = source;
         let digest = hasher.finish().map_err(|why| LedgerError::io(name, why))?;
         let receipt = read_receipt(name, &mut reader, &digest)?;
-        Ok(Self {
-            name,
-            digest,
-            leaf,
-            maps,
-            streams,
-            tag: front.tag,
-            private,
-            receipt,
-        })
+        Ok(Self { name, digest, leaf, maps, streams, tag: front.tag, private, receipt })
     }
 }
 
@@ -91,23 +74,13 @@ impl SnapshotPreamble {
         let iv = fields.array("IV")?;
         let expected = snapshot_iv(fields.name().seqno);
         if iv != expected {
-            return Err(LedgerError::differs(
-                "snapshot IV",
-                hex::encode(expected),
-                hex::encode(iv),
-            ));
+            return Err(LedgerError::differs("snapshot IV", hex::encode(expected), hex::encode(iv)));
         }
         let public_len = fields.u64("public domain length")?;
         let domains = header.size.checked_sub((FRONT_LEN - HEADER_LEN) as u64);
         let private_len = domains.and_then(|domains| domains.checked_sub(public_len));
-        let private_len = private_len.ok_or(LedgerError::Truncated {
-            field: "snapshot public domain",
-        })?;
-        Ok(Self {
-            tag,
-            public_len,
-            private_len,
-        })
+        let private_len = private_len.ok_or(LedgerError::Truncated { field: "snapshot public domain" })?;
+        Ok(Self { tag, public_len, private_len })
     }
 }
 
@@ -153,21 +126,12 @@ fn read_views(fields: &mut FieldReader<impl Read>) -> Result<ViewHistory> {
 /// Reads the receipt of a committed snapshot.
 fn read_receipt(name: SnapshotName, reader: &mut impl Read, digest: &Digest) -> Result<Option<SnapshotReceipt>> {
     let mut bytes = Vec::new();
-    reader
-        .take(MAX_RECEIPT_LEN + 1)
-        .read_to_end(&mut bytes)
-        .map_err(|error| LedgerError::io(name, error))?;
+    reader.take(MAX_RECEIPT_LEN + 1).read_to_end(&mut bytes).map_err(|error| LedgerError::io(name, error))?;
     match (name.committed, bytes.len() as u64) {
         (false, 0) => Ok(None),
-        (false, _) => Err(malformed(
-            "the snapshot has a receipt, but its name does not end in .committed",
-        )),
+        (false, _) => Err(malformed("the snapshot has a receipt, but its name does not end in .committed")),
         (true, 0..=MAX_RECEIPT_LEN) => SnapshotReceipt::read(name, bytes, digest).map(Some),
-        (true, value) => Err(LedgerError::TooLarge {
-            field: "receipt",
-            value,
-            max: MAX_RECEIPT_LEN,
-        }),
+        (true, value) => Err(LedgerError::TooLarge { field: "receipt", value, max: MAX_RECEIPT_LEN }),
     }
 }
 
@@ -183,10 +147,7 @@ impl<R: Read> Read for HashingReader<R> {
         let len = self.reader.read(buffer)?;
         let read = buffer.get(..len).unwrap_or_default();
         self.hasher.update(read);
-        self.streams
-            .iter_mut()
-            .try_for_each(|gcm| gcm.aad(read))
-            .map_err(io::Error::other)?;
+        self.streams.iter_mut().try_for_each(|gcm| gcm.aad(read)).map_err(io::Error::other)?;
         Ok(len)
     }
 }

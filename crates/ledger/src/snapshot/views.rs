@@ -26,10 +26,7 @@ impl ViewHistory {
         }
         views.check_last(last.seqno)?;
         if views.firsts.last().map(|first| first.view) != Some(last.view) {
-            let shown = views
-                .firsts
-                .last()
-                .map_or_else(|| "nothing".into(), ToString::to_string);
+            let shown = views.firsts.last().map_or_else(|| "nothing".into(), ToString::to_string);
             return Err(LedgerError::differs("last view in the view history", last.view, shown));
         }
         Ok(views)
@@ -72,10 +69,7 @@ impl ViewHistory {
     /// first seqno of the next non-empty view.
     pub(super) fn starts(&self) -> impl Iterator<Item = u64> {
         let before = [0].into_iter().chain(self.firsts.iter().map(|first| first.view));
-        self.firsts
-            .iter()
-            .zip(before)
-            .flat_map(|(first, before)| (before..first.view).map(|_| first.seqno))
+        self.firsts.iter().zip(before).flat_map(|(first, before)| (before..first.view).map(|_| first.seqno))
     }
 
     pub(super) fn into_firsts(self) -> Vec<TxId> {
@@ -98,10 +92,7 @@ mod tests {
     #[test]
     fn empty_views_do_not_affect_history() {
         let short = views(&["2.1", "5.29"], "5.61").unwrap();
-        assert_eq!(
-            short,
-            views(&["1.1", "2.1", "3.29", "4.29", "5.29", "6.62"], "5.61").unwrap()
-        );
+        assert_eq!(short, views(&["1.1", "2.1", "3.29", "4.29", "5.29", "6.62"], "5.61").unwrap());
         assert_eq!(short.starts().collect::<Vec<_>>(), [1, 1, 29, 29, 29]);
         let of = |seqno| short.tx_id_at(seqno).unwrap().view;
         assert_eq!([1, 28, 29, 61].map(of), [2, 2, 5, 5]);

@@ -30,24 +30,11 @@ const MAX_WAITING: usize = 4096;
 #[derive(Debug, Clone)]
 pub(super) enum SignatureCheck {
     /// A node's signature over the Merkle root in its signature record.
-    Node {
-        signature: Box<NodeSignature>,
-        key: Arc<PublicKey>,
-    },
+    Node { signature: Box<NodeSignature>, key: Arc<PublicKey> },
     /// The service's COSE signature.
-    Service {
-        cose: Vec<u8>,
-        key: Arc<PublicKey>,
-        root: Digest,
-        tx_id: TxId,
-    },
+    Service { cose: Vec<u8>, key: Arc<PublicKey>, root: Digest, tx_id: TxId },
     /// The COSE signature made with the service's ML-DSA key.
-    PostQuantum {
-        cose: Vec<u8>,
-        key: MlDsaKey,
-        root: Digest,
-        tx_id: TxId,
-    },
+    PostQuantum { cose: Vec<u8>, key: MlDsaKey, root: Digest, tx_id: TxId },
 }
 
 impl SignatureCheck {
@@ -261,10 +248,7 @@ mod tests {
         let signature = Box::new(NodeSignature::sign(TxId::new(2, 1), &[7; 32], &key, "").unwrap());
         for seqno in 1..=count {
             let key = if invalid.contains(&seqno) { &other } else { &key };
-            let check = SignatureCheck::Node {
-                signature: signature.clone(),
-                key: Arc::new(key.public().clone()),
-            };
+            let check = SignatureCheck::Node { signature: signature.clone(), key: Arc::new(key.public().clone()) };
             checks.add(ChunkName::open(1), seqno, check);
         }
         checks.finish().map_err(|fault| fault.seqno.unwrap())

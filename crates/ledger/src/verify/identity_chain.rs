@@ -75,10 +75,7 @@ impl IdentityChain {
         network: &LedgerSigners,
         signed: Option<Digest>,
     ) -> Result<Option<VerifiedEndorsement>> {
-        if let Some(json) = writes
-            .get(tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT, &UNIT_KEY)
-            .flatten()
-        {
+        if let Some(json) = writes.get(tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT, &UNIT_KEY).flatten() {
             self.previous_root = Some(last_signed_root(json, signed)?);
         }
         // Read only the endorsement of the elliptic curve identity. Endorsements of ML-DSA keys are stored under a
@@ -101,10 +98,8 @@ impl IdentityChain {
     }
 
     fn check(&self, link: &EndorsementRecord, network: &LedgerSigners) -> Result<IdentityEpoch> {
-        let service = network
-            .service()
-            .ok_or_else(|| malformed("no service identity has been recorded yet"))?
-            .public_key()?;
+        let service =
+            network.service().ok_or_else(|| malformed("no service identity has been recorded yet"))?.public_key()?;
         let key = link.key()?;
         if key != service {
             return Err(LedgerError::differs("endorsing_key", service.id(), key.id()));
@@ -123,20 +118,14 @@ impl IdentityChain {
                 (last.epoch_before(begin, self.previous_root), &last.key)
             }
             Some(last) => {
-                let got = link
-                    .previous_version
-                    .map_or("missing".into(), |version| version.to_string());
+                let got = link.previous_version.map_or("missing".into(), |version| version.to_string());
                 return Err(LedgerError::differs("previous_version", last.version, got));
             }
             None => return Err(malformed("the endorsed key is unknown")),
         };
         let signed = IdentityEpoch::from_endorsement(link, &message)?;
         epoch.check(&signed)?;
-        if endorsed == *whom {
-            Ok(signed)
-        } else {
-            Err(LedgerError::differs("endorsed key", whom.id(), endorsed.id()))
-        }
+        if endorsed == *whom { Ok(signed) } else { Err(LedgerError::differs("endorsed key", whom.id(), endorsed.id())) }
     }
 }
 
@@ -151,9 +140,7 @@ impl EndorsementRecord {
     }
 
     fn key(&self) -> Result<PublicKey> {
-        Ok(PublicKey::from_spki_der(
-            &BASE64_STANDARD.decode(&self.endorsing_key).map_err(malformed)?,
-        )?)
+        Ok(PublicKey::from_spki_der(&BASE64_STANDARD.decode(&self.endorsing_key).map_err(malformed)?)?)
     }
 
     fn last(&self, written: TxId) -> Result<LastEndorsement> {
@@ -173,14 +160,8 @@ impl LastEndorsement {
     fn epoch_before(&self, begin: TxId, root: Option<Digest>) -> IdentityEpoch {
         // Use view 0, which matches any view, because the view recorded for the end of the previous epoch is only an
         // estimate of the last view that the previous service could have reached.
-        let own = self
-            .end
-            .map_or(self.begin, |end| TxId::new(0, end.seqno.saturating_add(1)));
-        IdentityEpoch {
-            begin: own,
-            end: Some(TxId::new(0, begin.seqno.saturating_sub(1))),
-            root,
-        }
+        let own = self.end.map_or(self.begin, |end| TxId::new(0, end.seqno.saturating_add(1)));
+        IdentityEpoch { begin: own, end: Some(TxId::new(0, begin.seqno.saturating_sub(1))), root }
     }
 }
 
@@ -195,45 +176,26 @@ pub(super) struct IdentityEpoch {
 
 impl IdentityEpoch {
     pub(super) fn for_self_endorsement(begin: TxId) -> Self {
-        Self {
-            begin,
-            end: None,
-            root: None,
-        }
+        Self { begin, end: None, root: None }
     }
 
     /// Reads the epoch from an endorsement's signed message, and checks that it matches the unsigned fields in `link`.
     pub(super) fn from_endorsement(link: &EndorsementRecord, message: &Sign1) -> Result<Self> {
         let fields = message.header("ccf.v1").and_then(|value| value.as_map());
         let fields = fields.ok_or_else(|| malformed("the endorsement is missing the ccf.v1 header"))?;
-        let field = |wanted: &str| {
-            fields
-                .iter()
-                .find(|(name, _)| name.as_text() == Some(wanted))
-                .map(|(_, value)| value)
-        };
+        let field =
+            |wanted: &str| fields.iter().find(|(name, _)| name.as_text() == Some(wanted)).map(|(_, value)| value);
         let signed = |name: &str| field(name).and_then(|value| value.as_text());
         let begin = signed("epoch.start.txid");
         let end = signed("epoch.end.txid");
         if begin != Some(&link.endorsement_epoch_begin) || end != link.endorsement_epoch_end.as_deref() {
             let stands = format!("{} to {:?}", link.endorsement_epoch_begin, link.endorsement_epoch_end);
-            return Err(LedgerError::differs(
-                "epoch in the endorsement",
-                stands,
-                format!("{begin:?} to {end:?}"),
-            ));
+            return Err(LedgerError::differs("epoch in the endorsement", stands, format!("{begin:?} to {end:?}")));
         }
-        let root = field("epoch.end.merkle.root")
-            .and_then(|value| value.as_bytes())
-            .map(Vec::as_slice);
-        let root = root
-            .map(|root| root.try_into().map_err(|_| malformed("the root must be 32 bytes long")))
-            .transpose()?;
-        Ok(Self {
-            begin: tx_id(&link.endorsement_epoch_begin)?,
-            end: end.map(tx_id).transpose()?,
-            root,
-        })
+        let root = field("epoch.end.merkle.root").and_then(|value| value.as_bytes()).map(Vec::as_slice);
+        let root =
+            root.map(|root| root.try_into().map_err(|_| malformed("the root must be 32 bytes long"))).transpose()?;
+        Ok(Self { begin: tx_id(&link.endorsement_epoch_begin)?, end: end.map(tx_id).transpose()?, root })
     }
 
     pub(super) fn check(&self, got: &Self) -> Result {
@@ -242,26 +204,17 @@ impl IdentityEpoch {
         if same_begin && seqno(self) == seqno(got) && self.root == got.root {
             return Ok(());
         }
-        Err(LedgerError::differs(
-            "epoch of the endorsed identity",
-            self.describe(),
-            got.describe(),
-        ))
+        Err(LedgerError::differs("epoch of the endorsed identity", self.describe(), got.describe()))
     }
 
     fn describe(&self) -> String {
         let end = self.end.map_or("open".into(), |end| end.seqno.to_string());
-        format!(
-            "{} to {end} with root {}",
-            self.begin,
-            self.root.map_or("none".into(), hex::encode)
-        )
+        format!("{} to {end} with root {}", self.begin, self.root.map_or("none".into(), hex::encode))
     }
 }
 
 fn tx_id(text: &str) -> Result<TxId> {
-    text.parse()
-        .map_err(|_| malformed(format!("{text:?} is not in the form VIEW.SEQNO")))
+    text.parse().map_err(|_| malformed(format!("{text:?} is not in the form VIEW.SEQNO")))
 }
 
 fn last_signed_root(json: &[u8], signed: Option<Digest>) -> Result<Digest> {
@@ -322,9 +275,7 @@ impl PostQuantumKeys {
         let mut restored = Self::default();
         restored.update(&writes)?;
         let link = state.get(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, &POST_QUANTUM);
-        restored.endorser = link
-            .map(|link| endorsing_key(&EndorsementRecord::from_json(&link.value)?))
-            .transpose()?;
+        restored.endorser = link.map(|link| endorsing_key(&EndorsementRecord::from_json(&link.value)?)).transpose()?;
         Ok(restored)
     }
 
@@ -334,9 +285,7 @@ impl PostQuantumKeys {
             let info: ServiceInfo = parse_record(tables::SERVICE_INFO, json)?;
             let certificate = info.pq_cert.map(|pem| Certificate::from_pem(&pem)).transpose();
             let certificate = certificate.map_err(|why| LedgerError::malformed(tables::SERVICE_INFO, why))?;
-            self.certified = certificate
-                .map(|found| MlDsaKey::from_spki_der(found.spki_der()))
-                .transpose()?;
+            self.certified = certificate.map(|found| MlDsaKey::from_spki_der(found.spki_der())).transpose()?;
         }
         if let Some(json) = writes.get(IDENTITIES, &POST_QUANTUM) {
             self.published = json.map(|json| published_key(json)).transpose()?;
@@ -350,11 +299,7 @@ impl PostQuantumKeys {
             return Ok(self.certified.as_ref());
         }
         let id = |key: &Option<MlDsaKey>| key.as_ref().map_or("none".into(), MlDsaKey::id);
-        Err(LedgerError::differs(
-            "ML-DSA key in the list of identities",
-            id(&self.certified),
-            id(&self.published),
-        ))
+        Err(LedgerError::differs("ML-DSA key in the list of identities", id(&self.certified), id(&self.published)))
     }
 
     /// Verifies a transaction's endorsement of a previous ML-DSA key.
@@ -367,9 +312,7 @@ impl PostQuantumKeys {
         beside: Option<&VerifiedEndorsement>,
         begin: TxId,
     ) -> Result {
-        let json = writes
-            .get(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, &POST_QUANTUM)
-            .flatten();
+        let json = writes.get(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, &POST_QUANTUM).flatten();
         let Some(json) = json else { return Ok(()) };
         let beside = beside.ok_or_else(|| malformed("an ML-DSA key is endorsed without an elliptic curve key"))?;
         let link = EndorsementRecord::from_json(json)?;
@@ -385,9 +328,7 @@ impl PostQuantumKeys {
         if link.previous_version.is_none() && endorsed == *key {
             IdentityEpoch::for_self_endorsement(begin).check(&epoch)?;
         } else if link.previous_version != beside.link.previous_version || Some(&endorsed) != self.endorser.as_ref() {
-            return Err(malformed(
-                "the endorsement does not follow on from the previous ML-DSA endorsement",
-            ));
+            return Err(malformed("the endorsement does not follow on from the previous ML-DSA endorsement"));
         } else {
             beside.epoch.check(&epoch)?;
         }
@@ -397,18 +338,14 @@ impl PostQuantumKeys {
 }
 
 fn endorsing_key(link: &EndorsementRecord) -> Result<MlDsaKey> {
-    Ok(MlDsaKey::from_spki_der(
-        &BASE64_STANDARD.decode(&link.endorsing_key).map_err(malformed)?,
-    )?)
+    Ok(MlDsaKey::from_spki_der(&BASE64_STANDARD.decode(&link.endorsing_key).map_err(malformed)?)?)
 }
 
 /// Parses the ML-DSA key from an entry of the signing identities table.
 fn published_key(json: &[u8]) -> Result<MlDsaKey> {
     let malformed = |why: String| LedgerError::malformed(IDENTITIES, why);
     let found: PublishedIdentity = parse_record(IDENTITIES, json)?;
-    let value = BASE64_STANDARD
-        .decode(&found.value)
-        .map_err(|why| malformed(why.to_string()))?;
+    let value = BASE64_STANDARD.decode(&found.value).map_err(|why| malformed(why.to_string()))?;
     Ok(match found.kind.as_str() {
         "COSE_KEY" => MlDsaKey::from_cose_key(&value)?,
         "X509_SPKI_DER" => MlDsaKey::from_spki_der(&value)?,

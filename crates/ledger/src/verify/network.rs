@@ -50,18 +50,13 @@ pub enum WrongService {
 /// so a renewed certificate matches.
 pub(super) fn check_service(services: &[ServiceSeen], expected: &Certificate) -> Result<(), WrongService> {
     let is_expected = |seen: &ServiceSeen| seen.certificate.spki_der() == expected.spki_der();
-    let present = services
-        .last()
-        .map_or_else(|| "none".to_owned(), |last| last.certificate.id());
+    let present = services.last().map_or_else(|| "none".to_owned(), |last| last.certificate.id());
     let Some(last) = services.iter().rposition(is_expected) else {
         return Err(WrongService::Unknown { present });
     };
     match services.get(last + 1) {
         None => Ok(()),
-        Some(next) => Err(WrongService::Earlier {
-            recovered: next.since,
-            present,
-        }),
+        Some(next) => Err(WrongService::Earlier { recovered: next.since, present }),
     }
 }
 
@@ -165,27 +160,17 @@ impl LedgerSigners {
         let info = info.ok_or_else(|| LedgerError::malformed(tables::SERVICE_INFO, "the value is missing"))?;
         let info: ServiceInfo = parse_record(tables::SERVICE_INFO, info)?;
         let certificate = parse_certificate(tables::SERVICE_INFO, info.cert.as_bytes())?;
-        let before = self
-            .services
-            .last()
-            .filter(|seen| seen.certificate.spki_der() == certificate.spki_der());
+        let before = self.services.last().filter(|seen| seen.certificate.spki_der() == certificate.spki_der());
         if let Some(before) = before.filter(|before| is_status_regression(&before.status, &info.status)) {
             let expected = format!("a status that can follow {}", before.status);
             return Err(LedgerError::differs("service status", expected, info.status));
         }
         if before.is_none() && self.begin_of(certificate.spki_der()).is_none() {
-            let begin = info
-                .current_service_create_txid
-                .and_then(|created| created.parse().ok());
-            self.begins
-                .push((certificate.spki_der().to_vec(), begin.unwrap_or(since)));
+            let begin = info.current_service_create_txid.and_then(|created| created.parse().ok());
+            self.begins.push((certificate.spki_der().to_vec(), begin.unwrap_or(since)));
         }
         self.service_key = None;
-        self.services.push(ServiceSeen {
-            since,
-            status: info.status,
-            certificate,
-        });
+        self.services.push(ServiceSeen { since, status: info.status, certificate });
         Ok(())
     }
 
@@ -205,11 +190,7 @@ impl LedgerSigners {
 
     /// Returns the service records that are covered by a signature at `seqno`.
     pub(super) fn services_before(&self, seqno: u64) -> Vec<ServiceSeen> {
-        self.services
-            .iter()
-            .take_while(|seen| seen.since.seqno < seqno)
-            .cloned()
-            .collect()
+        self.services.iter().take_while(|seen| seen.since.seqno < seqno).cloned().collect()
     }
 
     /// Returns whether the current service issued the node's certificate. A certificate's presence in the ledger proves
@@ -221,17 +202,12 @@ impl LedgerSigners {
 
     /// Returns the current service's first transaction, or `0.0` if no service has been recorded.
     pub(super) fn current_begin(&self) -> TxId {
-        self.service()
-            .and_then(|service| self.begin_of(service.spki_der()))
-            .unwrap_or_default()
+        self.service().and_then(|service| self.begin_of(service.spki_der())).unwrap_or_default()
     }
 
     /// Returns the first transaction of the service whose public key is `key` (SPKI DER).
     pub(super) fn begin_of(&self, key: &[u8]) -> Option<TxId> {
-        self.begins
-            .iter()
-            .find(|(known, _)| known == key)
-            .map(|(_, begin)| *begin)
+        self.begins.iter().find(|(known, _)| known == key).map(|(_, begin)| *begin)
     }
 
     /// Returns whether a service identity starts at `seqno`.
@@ -249,28 +225,17 @@ impl LedgerSigners {
         // A retired node can sign until its retirement is committed. `Learner` is a CCF 2 status for nodes that do not
         // yet take part in consensus.
         if ["Pending", "Learner"].contains(&status.as_str()) {
-            return Err(LedgerError::differs(
-                "status of the signing node",
-                "Trusted or Retired",
-                status,
-            ));
+            return Err(LedgerError::differs("status of the signing node", "Trusted or Retired", status));
         }
         let key = endorsed.key()?;
         if let Some(own) = signature.cert.as_ref().filter(|own| endorsed.own.as_ref() != Some(own)) {
             let own_key = Certificate::from_pem(own)?.public_key()?;
             if own_key != *key {
-                return Err(LedgerError::differs(
-                    "key in the signature certificate",
-                    key.id(),
-                    own_key.id(),
-                ));
+                return Err(LedgerError::differs("key in the signature certificate", key.id(), own_key.id()));
             }
             endorsed.own = Some(own.clone());
         }
-        checks.push(SignatureCheck::Node {
-            signature: Box::new(signature.clone()),
-            key,
-        });
+        checks.push(SignatureCheck::Node { signature: Box::new(signature.clone()), key });
         Ok(())
     }
 
@@ -291,22 +256,14 @@ impl LedgerSigners {
         if named.is_some_and(|named| named.certificates.contains(&certificate)) {
             return Ok(());
         }
-        let issuers: Vec<_> = certificates(&self.services)
-            .into_iter()
-            .chain([certificate.clone()])
-            .collect();
+        let issuers: Vec<_> = certificates(&self.services).into_iter().chain([certificate.clone()]).collect();
         issued_by_any(&certificate, &issuers)
     }
 }
 
 impl NodeCertificates {
     fn none() -> Self {
-        Self {
-            certificates: Vec::new(),
-            key: None,
-            own: None,
-            issuer: None,
-        }
+        Self { certificates: Vec::new(), key: None, own: None, issuer: None }
     }
 
     /// Returns whether `service` issued the node's newest certificate, whose key is used to verify signatures.
@@ -316,10 +273,7 @@ impl NodeCertificates {
         {
             return *issued;
         }
-        let issued = self
-            .certificates
-            .last()
-            .is_some_and(|newest| newest.verify_issued_by(service).is_ok());
+        let issued = self.certificates.last().is_some_and(|newest| newest.verify_issued_by(service).is_ok());
         self.issuer = Some((service.clone(), issued));
         issued
     }

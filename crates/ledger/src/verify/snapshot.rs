@@ -49,12 +49,7 @@ pub(super) struct SnapshotCheck {
 
 impl SnapshotCheck {
     pub(super) fn new(snapshot: Snapshot) -> Self {
-        Self {
-            snapshot,
-            evidence_seen: false,
-            signature_seen: false,
-            fault: None,
-        }
+        Self { snapshot, evidence_seen: false, signature_seen: false, fault: None }
     }
 
     pub(super) fn name(&self) -> SnapshotName {
@@ -73,17 +68,11 @@ impl SnapshotCheck {
     }
 
     fn try_compare(&mut self, entry: &Entry<'_>, leaf: &Digest) -> Result {
-        let Snapshot {
-            name, leaf: expected, ..
-        } = &self.snapshot;
+        let Snapshot { name, leaf: expected, .. } = &self.snapshot;
         if entry.tx_id.seqno == name.seqno && leaf != expected {
             let stands = hex::encode(expected);
             let is = hex::encode(leaf);
-            return Err(LedgerError::differs(
-                "leaf of the snapshot's transaction in the ledger",
-                stands,
-                is,
-            ));
+            return Err(LedgerError::differs("leaf of the snapshot's transaction in the ledger", stands, is));
         }
         if entry.tx_id.seqno == name.evidence {
             self.compare_evidence(entry)?;
@@ -106,11 +95,7 @@ impl SnapshotCheck {
         let claims = entry.claims_digest.map_or_else(|| digest.clone(), hex::encode);
         if (evidence.version, &evidence.hash, &claims) != (self.snapshot.name.seqno, &digest, &digest) {
             let got = format!("{} with digest {} (claims {claims})", evidence.version, evidence.hash);
-            return Err(LedgerError::differs(
-                "snapshot in the evidence",
-                format!("this snapshot, {digest}"),
-                got,
-            ));
+            return Err(LedgerError::differs("snapshot in the evidence", format!("this snapshot, {digest}"), got));
         }
         let Some(SnapshotReceipt::Node(receipt)) = &self.snapshot.receipt else {
             return Ok(());
@@ -119,23 +104,11 @@ impl SnapshotCheck {
             return Ok(());
         };
         let same = |field, receipt: String, ledger: String| {
-            if receipt == ledger {
-                Ok(())
-            } else {
-                Err(LedgerError::differs(field, ledger, receipt))
-            }
+            if receipt == ledger { Ok(()) } else { Err(LedgerError::differs(field, ledger, receipt)) }
         };
         let commit = entry.commit_evidence_digest.map(hex::encode).unwrap_or_default();
-        same(
-            "commit evidence in the receipt",
-            hex::encode(sha256(parts.commit_evidence.as_bytes())),
-            commit,
-        )?;
-        same(
-            "write_set_digest in the receipt",
-            parts.write_set_digest.clone(),
-            hex::encode(entry.write_set_digest()),
-        )
+        same("commit evidence in the receipt", hex::encode(sha256(parts.commit_evidence.as_bytes())), commit)?;
+        same("write_set_digest in the receipt", parts.write_set_digest.clone(), hex::encode(entry.write_set_digest()))
     }
 
     /// Returns whether `entry` contains the signature that appears in the snapshot's receipt.
@@ -169,9 +142,7 @@ impl SnapshotCheck {
         let voucher = match &self.snapshot.receipt {
             Some(SnapshotReceipt::Node(_)) if is_seen => Voucher::Ledger,
             Some(_) if evidence_signed && !is_seen => {
-                return Err(malformed(
-                    "the ledger does not contain the signature from the snapshot's receipt",
-                ));
+                return Err(malformed("the ledger does not contain the signature from the snapshot's receipt"));
             }
             Some(proof) => {
                 verify_snapshot_receipt(&self.snapshot, proof, services)?;

@@ -82,9 +82,7 @@ impl<'a> Validator<'a> {
         validator.tree = snapshot.tree()?;
         let mut nodes = WriteSet::default();
         for table in [tables::NODES_INFO, tables::NODES_ENDORSED_CERTIFICATES] {
-            state
-                .iter(table)
-                .for_each(|(key, stored)| nodes.put(table, key.clone(), stored.value.clone()));
+            state.iter(table).for_each(|(key, stored)| nodes.put(table, key.clone(), stored.value.clone()));
         }
         validator.network.update_nodes(&nodes)?;
         let only = |table| state.get(table, &UNIT_KEY);
@@ -103,12 +101,7 @@ impl<'a> Validator<'a> {
         }
         let at = Some(state.tx_id());
         validator.signed = validator.tree.root_at(state.tx_id().seqno).ok();
-        validator.report = Report {
-            last: at,
-            verified: at,
-            root: Some(validator.tree.root()),
-            ..Report::default()
-        };
+        validator.report = Report { last: at, verified: at, root: Some(validator.tree.root()), ..Report::default() };
         Ok(validator)
     }
 
@@ -137,11 +130,8 @@ impl<'a> Validator<'a> {
         self.network.update_nodes(&entry.public)?;
         self.network.update_service(entry.tx_id, &entry.public)?;
         self.post_quantum.update(&entry.public)?;
-        let link = self
-            .identities
-            .update(entry.tx_id, &entry.public, &self.network, self.signed)?;
-        self.post_quantum
-            .check_endorsement(&entry.public, link.as_ref(), self.network.current_begin())?;
+        let link = self.identities.update(entry.tx_id, &entry.public, &self.network, self.signed)?;
+        self.post_quantum.check_endorsement(&entry.public, link.as_ref(), self.network.current_begin())?;
         self.check_secret_chain(entry)?;
         if let Some(signature) = SignatureTx::read(entry)? {
             self.check_signature(signature, checks)?;
@@ -177,19 +167,11 @@ impl<'a> Validator<'a> {
             let form = last.check_encoding(&self.network, may_name_one.then_some(&self.earlier));
             form.map_err(|source| (Some(last.tx_id.seqno), source))?;
         }
-        let services = self
-            .network
-            .services_before(self.report.verified.map_or(0, |verified| verified.seqno));
-        let report = Report {
-            services,
-            endorsements: self.identities.links(),
-            ..self.report.clone()
-        };
+        let services = self.network.services_before(self.report.verified.map_or(0, |verified| verified.seqno));
+        let report = Report { services, endorsements: self.identities.links(), ..self.report.clone() };
         if let Some(expected) = self.options.service {
             report.check_signers().map_err(|fault| (fault.seqno, fault.source))?;
-            report
-                .check_service(expected)
-                .map_err(|wrong| (None, wrong_service_error(expected, &wrong)))?;
+            report.check_service(expected).map_err(|wrong| (None, wrong_service_error(expected, &wrong)))?;
         }
         Ok(report)
     }
@@ -204,11 +186,7 @@ impl<'a> Validator<'a> {
         }
         let view = self.report.last.map_or(1, |last| last.view);
         if tx_id.view < view {
-            return Err(LedgerError::differs(
-                "entry view",
-                format!("at least {view}"),
-                tx_id.view,
-            ));
+            return Err(LedgerError::differs("entry view", format!("at least {view}"), tx_id.view));
         }
         Ok(())
     }
@@ -217,10 +195,7 @@ impl<'a> Validator<'a> {
     ///
     /// A service that was never opened leaves no record of its secret, but the next service still links to that secret.
     fn check_secret_chain(&mut self, entry: &Entry<'_>) -> Result {
-        let json = entry
-            .public
-            .get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY)
-            .flatten();
+        let json = entry.public.get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY).flatten();
         let Some(json) = json else { return Ok(()) };
         let record = (entry.tx_id.seqno, HistoricalSecret::from_json(json)?);
         if let Some(before) = self.secret.take() {
@@ -257,11 +232,7 @@ impl<'a> Validator<'a> {
         self.report.verified = Some(signature.tx_id);
         self.signed = Some(root);
         if let Some(before) = self.last.replace(signature) {
-            self.without_commit = if before.reports_commit() {
-                0
-            } else {
-                self.without_commit.saturating_add(1)
-            };
+            self.without_commit = if before.reports_commit() { 0 } else { self.without_commit.saturating_add(1) };
             self.earlier.push(before.tx_id);
             if before.cose.is_some() {
                 self.earlier.clear();
@@ -308,11 +279,7 @@ impl<'a> Validator<'a> {
         let named = signature.node().map(|node| node.root()).transpose()?;
         let first = Tree::serialised_first(&signature.tree)?;
         self.tree_starts = (self.tree_starts.1, first);
-        let is_ours = || {
-            self.tree
-                .serialise(first, size)
-                .is_ok_and(|ours| ours == *signature.tree)
-        };
+        let is_ours = || self.tree.serialise(first, size).is_ok_and(|ours| ours == *signature.tree);
         if named.is_none_or(|named| named == root) && is_ours() {
             return Ok(root);
         }
@@ -343,15 +310,9 @@ impl<'a> Validator<'a> {
     fn root_mismatch_error(&self, theirs: &Tree, signed: Digest) -> LedgerError {
         let first = theirs.first().max(self.tree.first());
         let leaves = (first..theirs.size().min(self.tree.size())).filter(|_| theirs.root() == signed);
-        let differing = leaves
-            .map(|seqno| (seqno, theirs.leaf(seqno), self.tree.leaf(seqno)))
-            .find(|(_, a, b)| a != b);
+        let differing = leaves.map(|seqno| (seqno, theirs.leaf(seqno), self.tree.leaf(seqno))).find(|(_, a, b)| a != b);
         if let Some((seqno, Some(expected), Some(got))) = differing {
-            return LedgerError::Changed {
-                seqno,
-                expected: hex::encode(expected),
-                got: hex::encode(got),
-            };
+            return LedgerError::Changed { seqno, expected: hex::encode(expected), got: hex::encode(got) };
         }
         LedgerError::differs(
             "root of all transactions before the signature",
@@ -373,11 +334,9 @@ pub(super) fn check_private(entry: &Entry<'_>, secrets: Option<&LedgerSecrets>) 
     entry.open(secrets)?;
     let expected = secrets.require(entry.tx_id.seqno)?.commit_evidence_digest(entry.tx_id);
     match entry.commit_evidence_digest {
-        Some(got) if got != expected => Err(LedgerError::differs(
-            "commit evidence digest",
-            hex::encode(expected),
-            hex::encode(got),
-        )),
+        Some(got) if got != expected => {
+            Err(LedgerError::differs("commit evidence digest", hex::encode(expected), hex::encode(got)))
+        }
         _ => Ok(()),
     }
 }

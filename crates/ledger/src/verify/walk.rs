@@ -69,11 +69,7 @@ impl<'a, 'b> LedgerWalk<'a, 'b> {
 
     /// Passes every batch of transactions to `take`, and runs signature checks at low priority.
     pub(super) fn with_consumer(self, take: &'b mut dyn FnMut(&[EntrySeen<'_>])) -> Self {
-        Self {
-            take: Some(take),
-            checks: SignatureCheckPool::low_priority(),
-            ..self
-        }
+        Self { take: Some(take), checks: SignatureCheckPool::low_priority(), ..self }
     }
 
     /// Resumes verification from the state of `validator`.
@@ -97,16 +93,10 @@ impl<'a, 'b> LedgerWalk<'a, 'b> {
         if first.start == 1 {
             return Ok(());
         }
-        let before = self
-            .snapshots
-            .iter()
-            .map(SnapshotCheck::snapshot)
-            .find(|snapshot| snapshot.name.seqno + 1 == first.start);
+        let before =
+            self.snapshots.iter().map(SnapshotCheck::snapshot).find(|snapshot| snapshot.name.seqno + 1 == first.start);
         let before = before.ok_or_else(|| {
-            let expected = format!(
-                "ledger_1…, or a snapshot of transaction {} (snapshot_{0}_…)",
-                first.start - 1
-            );
+            let expected = format!("ledger_1…, or a snapshot of transaction {} (snapshot_{0}_…)", first.start - 1);
             VerifyError::new(first, None, LedgerError::differs("first chunk", expected, first))
         })?;
         let after = Validator::from_snapshot(before, self.options);
@@ -121,21 +111,13 @@ impl<'a, 'b> LedgerWalk<'a, 'b> {
         let expected = self.validator.tree().size();
         let is_last = self.names.last() == Some(&name);
         if next != expected {
-            return Err(self.fault(
-                name,
-                None,
-                LedgerError::differs("first transaction in the chunk", expected, next),
-            ));
+            return Err(self.fault(name, None, LedgerError::differs("first transaction in the chunk", expected, next)));
         }
         loop {
             let (batch, stop) = read_batch(&mut reader);
             ends_signed = self.verify_batch(name, &batch)?.unwrap_or(ends_signed);
             next += batch.len() as u64;
-            (self.progress)(Progress {
-                file: name,
-                seqno: next - 1,
-                bytes: self.bytes,
-            });
+            (self.progress)(Progress { file: name, seqno: next - 1, bytes: self.bytes });
             match stop {
                 BatchEnd::Full => {}
                 BatchEnd::End => break,
@@ -185,10 +167,7 @@ impl<'a, 'b> LedgerWalk<'a, 'b> {
         if let Some(take) = self.take.as_deref_mut() {
             take(&seen);
         }
-        self.bytes += batch
-            .iter()
-            .map(|positioned| positioned.bytes.len() as u64)
-            .sum::<u64>();
+        self.bytes += batch.iter().map(|positioned| positioned.bytes.len() as u64).sum::<u64>();
         self.validator.prune_tree();
         Ok(ends_signed)
     }
@@ -204,9 +183,7 @@ impl<'a, 'b> LedgerWalk<'a, 'b> {
             return Err(LedgerError::differs("entry seqno", positioned.seqno, entry.tx_id.seqno));
         }
         self.validator.add_deferred(entry, *leaf, checks)?;
-        self.snapshots
-            .iter_mut()
-            .for_each(|snapshot| snapshot.compare(entry, leaf));
+        self.snapshots.iter_mut().for_each(|snapshot| snapshot.compare(entry, leaf));
         Ok(is_signature(&entry.public))
     }
 
@@ -229,20 +206,12 @@ impl<'a, 'b> LedgerWalk<'a, 'b> {
         let names_offset = matches!(source, LedgerError::IncompleteTail { .. });
         let fault = self.fault(name, Some(seqno), source);
         let is_here = fault.seqno == Some(seqno) && fault.file == name.to_string();
-        VerifyError {
-            offset: Some(offset).filter(|_| is_here && !names_offset),
-            ..fault
-        }
+        VerifyError { offset: Some(offset).filter(|_| is_here && !names_offset), ..fault }
     }
 
     /// Builds an error for `seqno`, attributed to the chunk that contains it, which is `name` or a previous chunk.
     fn fault_at(&self, name: ChunkName, seqno: u64, source: LedgerError) -> VerifyError {
-        let file = self
-            .names
-            .iter()
-            .rev()
-            .find(|name| name.start <= seqno)
-            .unwrap_or(&name);
+        let file = self.names.iter().rev().find(|name| name.start <= seqno).unwrap_or(&name);
         VerifyError::new(file, Some(seqno), source)
     }
 
@@ -250,13 +219,10 @@ impl<'a, 'b> LedgerWalk<'a, 'b> {
     pub(super) fn finish(mut self) -> Result<Report, VerifyError> {
         self.checks.finish()?;
         let last = self.names.last().map_or_else(|| ChunkName::open(1), |name| *name);
-        let report = self
-            .validator
-            .finish_with_seqno()
-            .map_err(|(seqno, source)| match seqno {
-                Some(seqno) => self.fault_at(last, seqno, source),
-                None => VerifyError::new(last, None, source),
-            })?;
+        let report = self.validator.finish_with_seqno().map_err(|(seqno, source)| match seqno {
+            Some(seqno) => self.fault_at(last, seqno, source),
+            None => VerifyError::new(last, None, source),
+        })?;
         if report.last.is_none() {
             let bytes = report.incomplete_tail;
             return Err(VerifyError::new(last, None, LedgerError::NoTransaction { bytes }));
@@ -268,21 +234,14 @@ impl<'a, 'b> LedgerWalk<'a, 'b> {
             let seen = snapshot.finish(verified, &services);
             seen.map_err(|source| VerifyError::new(name, Some(name.evidence), source))
         });
-        Ok(Report {
-            chunks: self.names.len(),
-            snapshots: snapshots.collect::<Result<_, _>>()?,
-            ..report
-        })
+        Ok(Report { chunks: self.names.len(), snapshots: snapshots.collect::<Result<_, _>>()?, ..report })
     }
 }
 
 fn prepare<'e>(positioned: &'e Positioned, secrets: Option<&LedgerSecrets>) -> Result<EntrySeen<'e>> {
     let entry = entry::decode(&positioned.bytes)?;
     check_private(&entry, secrets)?;
-    Ok(EntrySeen {
-        leaf: entry.leaf(),
-        entry,
-    })
+    Ok(EntrySeen { leaf: entry.leaf(), entry })
 }
 
 /// Reads the next batch of entries, and returns it with the reason why reading stopped.

@@ -107,11 +107,7 @@ fn take_snapshot(ledger: &mut CcfLedger, view_history: &[TxId]) -> Vec<u8> {
         tree.append(entry.leaf());
     }
     let seqno = state.tx_id().seqno;
-    let contents = Contents {
-        state: &state,
-        leaf: *tree.leaf(seqno).unwrap(),
-        view_history,
-    };
+    let contents = Contents { state: &state, leaf: *tree.leaf(seqno).unwrap(), view_history };
     let mut snapshot = Vec::new();
     let digest = contents.seal(&secrets).unwrap().write(&mut snapshot).unwrap();
 
@@ -139,10 +135,7 @@ fn write_service(ledger: &CcfLedger, chunk_ends: &[u64]) -> GeneratedService {
     }
     fs::write(directory.path().join("service_cert.pem"), ledger.certificate.to_pem()).unwrap();
     write_chunks(&ledger.entries, chunk_ends, &directory.path().join("ledger"));
-    GeneratedService {
-        directory,
-        secrets: ledger.secrets(),
-    }
+    GeneratedService { directory, secrets: ledger.secrets() }
 }
 
 /// Writes a committed chunk up to each seqno in `chunk_ends`, and any remaining entries to an open chunk.

@@ -81,19 +81,13 @@ pub fn secrets(name: &str, entries: &[Entry<'_>]) -> LedgerSecrets {
 fn recover_secrets(name: &str, entries: &[Entry<'_>]) -> LedgerSecrets {
     let (_, json) = latest(entries, tables::RECOVERY_SHARES).unwrap();
     let record = RecoveryShares::from_json(&json).unwrap();
-    let shares: Vec<Share> = record
-        .encrypted_shares
-        .iter()
-        .map(|(id, share)| open_share(name, id, share))
-        .collect();
+    let shares: Vec<Share> = record.encrypted_shares.iter().map(|(id, share)| open_share(name, id, share)).collect();
     let wrapped = STANDARD.decode(&record.wrapped_latest_ledger_secret).unwrap();
     let latest = combine(&shares).unwrap().unwrap(&wrapped).unwrap();
     let records: Vec<_> = entries
         .iter()
         .filter_map(|entry| {
-            let json = entry
-                .public
-                .get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY)??;
+            let json = entry.public.get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY)??;
             Some((entry.tx_id.seqno, HistoricalSecret::from_json(json).unwrap()))
         })
         .collect();
@@ -116,11 +110,7 @@ pub fn open_share(name: &str, member: &str, share: &str) -> Share {
 
 /// Returns the step between the byte offsets to test: `sampled` by default, or 1 if `EVERY_BYTE=1` is set.
 pub fn stride(sampled: usize) -> usize {
-    if std::env::var_os("EVERY_BYTE").is_some() {
-        1
-    } else {
-        sampled
-    }
+    if std::env::var_os("EVERY_BYTE").is_some() { 1 } else { sampled }
 }
 
 /// Returns a proptest configuration with `usual` cases, unless `PROPTEST_CASES` overrides the number.

@@ -21,10 +21,7 @@ use ledger::{
     verify::{Options, Validator},
 };
 
-pub const VALIDITY: Validity = Validity {
-    from: 1_700_000_000,
-    days: 365,
-};
+pub const VALIDITY: Validity = Validity { from: 1_700_000_000, days: 365 };
 
 /// A single-node test service that can also write invalid transactions.
 pub struct TestService {
@@ -49,17 +46,7 @@ impl TestService {
         let secrets = LedgerSecrets::from_keys([(1, AesKey::from_bytes([7; 32]).unwrap())]).unwrap();
         let node_pem = endorsed.to_pem();
         let entries = Vec::new();
-        Self {
-            key,
-            certificate,
-            node,
-            node_pem,
-            secrets,
-            tree: Tree::new(),
-            view: 2,
-            signed: 0,
-            entries,
-        }
+        Self { key, certificate, node, node_pem, secrets, tree: Tree::new(), view: 2, signed: 0, entries }
     }
 
     pub fn genesis(&self) -> WriteSet {
@@ -86,13 +73,7 @@ impl TestService {
 
     pub fn commit_claiming(&mut self, writes: &WriteSet, flags: u8, claims_digest: Digest) -> TxId {
         let tx_id = self.next();
-        let input = EntryInput {
-            tx_id,
-            flags,
-            writes,
-            claims_digest,
-            secrets: &self.secrets,
-        };
+        let input = EntryInput { tx_id, flags, writes, claims_digest, secrets: &self.secrets };
         let sealed = encode(input).unwrap();
         let secret = self.secrets.for_seqno(tx_id.seqno).unwrap();
         let domains = Domains::from_writes(writes);
@@ -118,13 +99,8 @@ impl TestService {
     }
 
     pub fn validate(&self) -> Result<(), LedgerError> {
-        let mut validator = Validator::new(Options {
-            secrets: Some(&self.secrets),
-            ..Options::default()
-        });
-        self.entries
-            .iter()
-            .try_for_each(|bytes| validator.add(&decode(bytes)?))?;
+        let mut validator = Validator::new(Options { secrets: Some(&self.secrets), ..Options::default() });
+        self.entries.iter().try_for_each(|bytes| validator.add(&decode(bytes)?))?;
         validator.finish().map(drop)
     }
 }
@@ -155,10 +131,7 @@ pub fn build(directory: &Path) -> TestService {
         service.commit(&both, 0);
         service.commit(&write("private", &format!("only{round}"), ""), 0);
         if round == 20 {
-            service
-                .secrets
-                .push(service.tree.size(), AesKey::from_bytes([8; 32]).unwrap())
-                .unwrap();
+            service.secrets.push(service.tree.size(), AesKey::from_bytes([8; 32]).unwrap()).unwrap();
             service.view = 5;
         }
         service.sign(if round % 15 == 14 { FLAG_CHUNK_AFTER } else { 0 });

@@ -34,11 +34,7 @@ fn check_incremental_verification(names: &[&str]) {
         }
         let report = continuation.report().unwrap();
         let expected = verify_directory(&ledger(name), Options::default()).unwrap();
-        assert_eq!(
-            (report.verified, report.root),
-            (expected.verified, expected.root),
-            "{name}"
-        );
+        assert_eq!((report.verified, report.root), (expected.verified, expected.root), "{name}");
         assert_eq!(report.services, expected.services, "{name}");
     }
 }
@@ -48,14 +44,9 @@ fn rejected_chunk_leaves_continuation_unchanged() {
     let names = chunks(PLAIN);
     let other = chunks(RECOVERED);
     let mut continuation = Continuation::new();
-    let error = continuation
-        .add(files::open(&ledger(PLAIN), names[1]).unwrap())
-        .unwrap_err()
-        .to_string();
+    let error = continuation.add(files::open(&ledger(PLAIN), names[1]).unwrap()).unwrap_err().to_string();
     assert!(error.contains("first transaction in the chunk"), "{error}");
-    continuation
-        .add(files::open(&ledger(PLAIN), names[0]).unwrap())
-        .unwrap();
+    continuation.add(files::open(&ledger(PLAIN), names[0]).unwrap()).unwrap();
     // A chunk with the expected name but modified contents.
     let next = continuation.next_seqno();
     let mut bytes = std::fs::read(ledger(PLAIN).join(names[1].to_string())).unwrap();
@@ -63,15 +54,9 @@ fn rejected_chunk_leaves_continuation_unchanged() {
     bytes[middle] ^= 1;
     let changed = ChunkReader::open(names[1], Cursor::new(bytes));
     assert!(changed.is_err() || continuation.add(changed.unwrap()).is_err());
-    assert!(
-        continuation
-            .add(files::open(&ledger(RECOVERED), other[1]).unwrap())
-            .is_err()
-    );
+    assert!(continuation.add(files::open(&ledger(RECOVERED), other[1]).unwrap()).is_err());
     assert_eq!(continuation.next_seqno(), next);
-    continuation
-        .add(files::open(&ledger(PLAIN), names[1]).unwrap())
-        .unwrap();
+    continuation.add(files::open(&ledger(PLAIN), names[1]).unwrap()).unwrap();
     assert!(continuation.report().unwrap().is_of(&certificate(PLAIN)));
     assert!(!continuation.report().unwrap().is_of(&certificate(RECOVERED)));
 }

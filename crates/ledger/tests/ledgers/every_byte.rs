@@ -50,21 +50,13 @@ fn detect_change(
     // If the modification makes the last signature transaction unrecognisable as a signature, the report shows it as an
     // unverified transaction at the end of the ledger. That counts as detected.
     let tail = report.unverified_tail();
-    (tail > 0).then_some((
-        seqno,
-        LedgerError::Truncated {
-            field: "the last signature",
-        },
-    ))
+    (tail > 0).then_some((seqno, LedgerError::Truncated { field: "the last signature" }))
 }
 
 /// Flips a bit in each sampled byte of every transaction. Returns the offsets in the last transaction at which the
 /// change went undetected.
 fn flip_all(name: &str, entries: &[Vec<u8>], secrets: Option<&LedgerSecrets>, step: usize) -> BTreeSet<usize> {
-    let mut validator = Validator::new(Options {
-        secrets,
-        ..Options::default()
-    });
+    let mut validator = Validator::new(Options { secrets, ..Options::default() });
     let mut unfound = BTreeSet::new();
     let mut phase = 0;
     for (seqno, bytes) in (1..).zip(entries) {
@@ -108,9 +100,7 @@ fn flip_all(name: &str, entries: &[Vec<u8>], secrets: Option<&LedgerSecrets>, st
 /// tag and commit evidence digest, which can only be verified with the ledger secret.
 fn uncovered_offsets(entry: &Entry<'_>, with_secrets: bool) -> BTreeSet<usize> {
     assert!(entry.public.map(tables::TREE).is_some());
-    let flags = [1]
-        .into_iter()
-        .filter(|_| entry.header.flags == 0 || entry.header.flags == 1);
+    let flags = [1].into_iter().filter(|_| entry.header.flags == 0 || entry.header.flags == 1);
     if with_secrets {
         return flags.collect();
     }
@@ -134,11 +124,7 @@ fn modified_bytes_are_detected_in_ccf_ledgers() {
         for (secrets, step) in [(None, stride(499)), (Some(&secrets), stride(1499))] {
             let unfound = flip_all(name, &bytes, secrets, step);
             let allowed = uncovered_offsets(entries.last().unwrap(), secrets.is_some());
-            assert!(
-                unfound.is_subset(&allowed),
-                "{name}: {:?}",
-                unfound.difference(&allowed)
-            );
+            assert!(unfound.is_subset(&allowed), "{name}: {:?}", unfound.difference(&allowed));
         }
     }
 }
@@ -156,13 +142,7 @@ fn modified_bytes_are_detected_in_ccf_1_ledger() {
 
 #[test]
 fn modified_bytes_are_detected_in_each_ccf_format() {
-    for release in [
-        CcfVersion::One,
-        CcfVersion::Two,
-        CcfVersion::Three,
-        CcfVersion::Six,
-        CcfVersion::Seven,
-    ] {
+    for release in [CcfVersion::One, CcfVersion::Two, CcfVersion::Three, CcfVersion::Six, CcfVersion::Seven] {
         let mut ledger = CcfLedger::create(release, Curve::P384);
         ledger.open();
         ledger.write("private", "a");
@@ -174,11 +154,7 @@ fn modified_bytes_are_detected_in_each_ccf_format() {
             let unfound = flip_all(&format!("{release:?}"), &ledger.entries, secrets, step);
             let entry = decode(ledger.entries.last().unwrap()).unwrap();
             let allowed = uncovered_offsets(&entry, secrets.is_some());
-            assert!(
-                unfound.is_subset(&allowed),
-                "{release:?}: {:?}",
-                unfound.difference(&allowed)
-            );
+            assert!(unfound.is_subset(&allowed), "{release:?}: {:?}", unfound.difference(&allowed));
         }
     }
 }
@@ -208,18 +184,10 @@ fn structural_offsets(name: &str, bytes: &[u8]) -> Vec<usize> {
 
 /// Checks that changes to file headers, position tables and entry headers are detected.
 fn flip_structure(original: &LedgerCopy, step: usize) {
-    let last_file = original
-        .files
-        .keys()
-        .max_by_key(|name| name.parse::<ChunkName>().unwrap().start)
-        .unwrap();
+    let last_file = original.files.keys().max_by_key(|name| name.parse::<ChunkName>().unwrap().start).unwrap();
     for (file, bytes) in &original.files {
         let offsets = structural_offsets(file, bytes);
-        for (index, offset) in offsets
-            .iter()
-            .enumerate()
-            .filter(|(index, _)| index % step == 0 || *index < 8)
-        {
+        for (index, offset) in offsets.iter().enumerate().filter(|(index, _)| index % step == 0 || *index < 8) {
             let mut copy = original.clone();
             copy.files.get_mut(file).unwrap()[*offset] ^= 1 << (index / step % 8);
             let what = format!("{file} offset {offset}");
@@ -242,11 +210,7 @@ fn table_len(bytes: &[u8]) -> usize {
 
 fn last_entry(file: &str, bytes: &[u8]) -> usize {
     let mut reader = ChunkReader::open(file.parse().unwrap(), Cursor::new(bytes)).unwrap();
-    std::iter::from_fn(|| reader.next_entry().unwrap())
-        .last()
-        .unwrap()
-        .bytes
-        .len()
+    std::iter::from_fn(|| reader.next_entry().unwrap()).last().unwrap().bytes.len()
 }
 
 #[test]
@@ -301,8 +265,7 @@ fn truncated_files_are_detected() {
 fn modified_or_truncated_ccf_chunks_are_detected() {
     for (name, flip_step, truncate_step) in [(EXPIRED, 127, 3001), (FLIPFLOP, 89, 4001), (EOL, 613, 40009)] {
         let mut copy = LedgerCopy::from_fixture(name);
-        copy.files
-            .retain(|file, _| file.parse::<ChunkName>().unwrap().start <= EOL_PREFIX);
+        copy.files.retain(|file, _| file.parse::<ChunkName>().unwrap().start <= EOL_PREFIX);
         flip_structure(&copy, stride(flip_step));
         truncate(&copy, stride(truncate_step));
     }
@@ -315,17 +278,9 @@ fn duplicated_or_renamed_files_are_rejected() {
         let name: ChunkName = file.parse().unwrap();
         let fails = |other: String, keep: bool| {
             let mut copy = original.clone();
-            let bytes = if keep {
-                copy.files[file].clone()
-            } else {
-                copy.files.remove(file).unwrap()
-            };
+            let bytes = if keep { copy.files[file].clone() } else { copy.files.remove(file).unwrap() };
             copy.files.insert(other.clone(), bytes);
-            assert!(
-                copy.verify(Options::default()).is_err(),
-                "{file} {} {other}",
-                if keep { "and" } else { "as" }
-            );
+            assert!(copy.verify(Options::default()).is_err(), "{file} {} {other}", if keep { "and" } else { "as" });
         };
         let end = name.end.unwrap_or(74);
         fails(format!("ledger_{}-{end}", name.start), true);
@@ -356,9 +311,7 @@ fn verify_with_snapshot(ledger: &Path, snapshot: &[u8], name: &str) -> Result<Vo
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join(name), snapshot).unwrap();
     let report = verify_directories(ledger, &[directory.path()], Options::default(), &mut |_| {});
-    report
-        .map(|report| report.snapshots[0].voucher)
-        .map_err(|error| (error.file.clone(), error.to_string()))
+    report.map(|report| report.snapshots[0].voucher).map_err(|error| (error.file.clone(), error.to_string()))
 }
 
 #[test]
@@ -374,39 +327,20 @@ fn ccf_snapshot_verifies_with_and_without_later_transactions() {
 
 fn check_snapshot_against_ledger(fixture: &str) {
     let bytes = std::fs::read(service(fixture).join("snapshots").join(SNAPSHOT)).unwrap();
-    assert_eq!(
-        verify_with_snapshot(&ledger(fixture), &bytes, SNAPSHOT),
-        Ok(Voucher::Ledger)
-    );
+    assert_eq!(verify_with_snapshot(&ledger(fixture), &bytes, SNAPSHOT), Ok(Voucher::Ledger));
     let shorter = tempfile::tempdir().unwrap();
-    for (file, bytes) in LedgerCopy::from_fixture(fixture)
-        .files
-        .iter()
-        .filter(|(file, _)| *file != "ledger_62")
-    {
+    for (file, bytes) in LedgerCopy::from_fixture(fixture).files.iter().filter(|(file, _)| *file != "ledger_62") {
         std::fs::write(shorter.path().join(file), bytes).unwrap();
     }
-    assert_eq!(
-        verify_with_snapshot(shorter.path(), &bytes, SNAPSHOT),
-        Ok(Voucher::Receipt)
-    );
+    assert_eq!(verify_with_snapshot(shorter.path(), &bytes, SNAPSHOT), Ok(Voucher::Receipt));
 
     let (file, error) = verify_with_snapshot(&ledger(PLAIN), &bytes, SNAPSHOT).unwrap_err();
-    assert!(
-        file == SNAPSHOT && error.contains("was not issued by the service"),
-        "another's: {error}"
-    );
+    assert!(file == SNAPSHOT && error.contains("was not issued by the service"), "another's: {error}");
     let entry =
         HEADER_LEN + u64::from_le_bytes([bytes[2], bytes[3], bytes[4], bytes[5], bytes[6], bytes[7], 0, 0]) as usize;
     let body = &bytes[..entry];
-    assert_eq!(
-        verify_with_snapshot(&ledger(fixture), body, "snapshot_61_62"),
-        Ok(Voucher::Ledger)
-    );
-    assert_eq!(
-        verify_with_snapshot(shorter.path(), body, "snapshot_61_62"),
-        Ok(Voucher::Nothing)
-    );
+    assert_eq!(verify_with_snapshot(&ledger(fixture), body, "snapshot_61_62"), Ok(Voucher::Ledger));
+    assert_eq!(verify_with_snapshot(shorter.path(), body, "snapshot_61_62"), Ok(Voucher::Nothing));
     for (bytes, name) in [
         (body, SNAPSHOT),
         (&bytes, "snapshot_61_62"),
@@ -429,26 +363,16 @@ fn modified_snapshot_bytes_are_detected() {
     let body_end = bytes.windows(9).rposition(|part| part == b"{\"cert\":\"").unwrap();
     assert!(receipt <= body_end);
     let shorter = tempfile::tempdir().unwrap();
-    for (file, bytes) in LedgerCopy::from_fixture(RECOVERED)
-        .files
-        .iter()
-        .filter(|(file, _)| *file != "ledger_62")
-    {
+    for (file, bytes) in LedgerCopy::from_fixture(RECOVERED).files.iter().filter(|(file, _)| *file != "ledger_62") {
         std::fs::write(shorter.path().join(file), bytes).unwrap();
     }
     let front = (0..200).step_by(stride(3));
     for offset in front.chain((200..body_end).step_by(stride(1499))) {
         let mut changed = bytes.clone();
         changed[offset] ^= 1 << (offset % 8);
-        assert!(
-            Snapshot::read(name, changed.as_slice()).is_err(),
-            "offset {offset} of the body"
-        );
+        assert!(Snapshot::read(name, changed.as_slice()).is_err(), "offset {offset} of the body");
     }
-    for length in (0..bytes.len())
-        .step_by(stride(5981))
-        .chain([body_end, body_end + 1, bytes.len() - 1])
-    {
+    for length in (0..bytes.len()).step_by(stride(5981)).chain([body_end, body_end + 1, bytes.len() - 1]) {
         assert!(Snapshot::read(name, &bytes[..length]).is_err(), "cut off at {length}");
     }
     for (index, offset) in (body_end..bytes.len()).enumerate().step_by(stride(83)) {
@@ -478,18 +402,8 @@ fn recovery_chunks_are_read_only_when_selected() {
         copy.files.insert(to.into(), bytes);
     }
     let verified = |recovery| {
-        let selection = ledger::chunk::Selection {
-            recovery,
-            ..Default::default()
-        };
-        copy.verify(Options {
-            selection,
-            ..Options::default()
-        })
-        .unwrap()
-        .verified
-        .unwrap()
-        .seqno
+        let selection = ledger::chunk::Selection { recovery, ..Default::default() };
+        copy.verify(Options { selection, ..Options::default() }).unwrap().verified.unwrap().seqno
     };
     assert_eq!((verified(false), verified(true)), (28, 74));
 }

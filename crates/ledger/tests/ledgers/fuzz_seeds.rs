@@ -117,10 +117,7 @@ fn member_seeds() -> Seeds {
         sign_governance(&key, MEMBER_ID, kind, VALIDITY.from, proposal_id, payload.as_bytes()).unwrap()
     };
     Seeds::from([
-        (
-            "certificate/encryption-key",
-            generate_rsa_pair().unwrap().0.into_bytes(),
-        ),
+        ("certificate/encryption-key", generate_rsa_pair().unwrap().0.into_bytes()),
         ("certificate/member", member.to_pem().into_bytes()),
         ("certificate/member-der", member.der().to_vec()),
         ("cose/ack", sign("ack", None, &ack)),

@@ -81,11 +81,7 @@ fn verify_recovered_ledger(
     };
     let mut writes = WriteSet::default();
     put(&mut writes, tables::SERVICE_INFO, service.info("Open"));
-    put(
-        &mut writes,
-        tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT,
-        link(&of_itself).to_string(),
-    );
+    put(&mut writes, tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, link(&of_itself).to_string());
     service.commit(&writes, 0);
     let signed = service.tree.root();
     service.sign(0);
@@ -106,11 +102,7 @@ fn verify_recovered_ledger(
     edit(&mut record);
     let mut writes = WriteSet::default();
     put(&mut writes, tables::SERVICE_INFO, service.info("Open"));
-    put(
-        &mut writes,
-        tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT,
-        record.to_string(),
-    );
+    put(&mut writes, tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, record.to_string());
     commit_signed(&mut service, &writes);
     verify_ledger(&service)
 }
@@ -126,31 +118,18 @@ fn recover(service: &mut TestService, key: SigningKey, last_root: Digest) {
     service.node_pem = endorsed.to_pem();
     let mut writes = service.genesis();
     put(&mut writes, tables::SERVICE_INFO, service.info("Recovering"));
-    put(
-        &mut writes,
-        tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT,
-        format!("\"{}\"", hex::encode(last_root)),
-    );
+    put(&mut writes, tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT, format!("\"{}\"", hex::encode(last_root)));
     commit_signed(service, &writes);
     let mut writes = WriteSet::default();
-    put(
-        &mut writes,
-        tables::SERVICE_INFO,
-        service.info("WaitingForRecoveryShares"),
-    );
+    put(&mut writes, tables::SERVICE_INFO, service.info("WaitingForRecoveryShares"));
     commit_signed(service, &writes);
 }
 
 fn verify_ledger(service: &TestService) -> Result<Report, String> {
-    let mut validator = Validator::new(Options {
-        service: Some(&service.certificate),
-        ..Options::default()
-    });
+    let mut validator = Validator::new(Options { service: Some(&service.certificate), ..Options::default() });
     for bytes in &service.entries {
         let entry = decode(bytes).unwrap();
-        validator
-            .add(&entry)
-            .map_err(|error| format!("{}: {error}", entry.tx_id.seqno))?;
+        validator.add(&entry).map_err(|error| format!("{}: {error}", entry.tx_id.seqno))?;
     }
     validator.finish().map_err(|error| error.to_string())
 }
@@ -159,11 +138,7 @@ fn verify_ledger(service: &TestService) -> Result<Report, String> {
 fn recovered_service_endorses_previous_identity() {
     let report = verify_recovered_ledger(&|_| {}, &|_| {}).unwrap();
     assert_eq!((report.endorsements, report.signatures), (2, 5));
-    let keys: Vec<_> = report
-        .services
-        .iter()
-        .map(|seen| seen.certificate.spki_der().to_vec())
-        .collect();
+    let keys: Vec<_> = report.services.iter().map(|seen| seen.certificate.spki_der().to_vec()).collect();
     assert!(keys[0] == keys[1] && keys[1] != keys[2] && keys[2] == keys[4]);
 }
 
@@ -174,50 +149,20 @@ fn endorsement_that_breaks_chain_is_rejected() {
         assert!(error.contains(expected), "expected {expected}, got {error}");
     };
     let as_it_is = |_: &mut Value| {};
-    fails(
-        "9: endorsed key",
-        &|claims| claims.endorsed = another_key().public().clone(),
-        &as_it_is,
-    );
+    fails("9: endorsed key", &|claims| claims.endorsed = another_key().public().clone(), &as_it_is);
     fails("9: endorsing_key", &|claims| claims.signer = another_key(), &as_it_is);
-    fails(
-        "9: epoch of the endorsed",
-        &|claims| claims.begin = "2.2".into(),
-        &as_it_is,
-    );
-    fails(
-        "9: epoch of the endorsed",
-        &|claims| claims.end = Some("2.3".into()),
-        &as_it_is,
-    );
+    fails("9: epoch of the endorsed", &|claims| claims.begin = "2.2".into(), &as_it_is);
+    fails("9: epoch of the endorsed", &|claims| claims.end = Some("2.3".into()), &as_it_is);
     fails("9: epoch of the endorsed", &|claims| claims.end = None, &as_it_is);
     fails("9: epoch of the endorsed", &|claims| claims.root = [1; 32], &as_it_is);
-    fails(
-        "9: previous_version is missing",
-        &|claims| claims.previous_version = None,
-        &as_it_is,
-    );
-    fails(
-        "9: previous_version is 2",
-        &|claims| claims.previous_version = Some(2),
-        &as_it_is,
-    );
-    fails(
-        "5: public:ccf.internal.previous_service_last_signed_root",
-        &|claims| claims.last_root = [1; 32],
-        &as_it_is,
-    );
+    fails("9: previous_version is missing", &|claims| claims.previous_version = None, &as_it_is);
+    fails("9: previous_version is 2", &|claims| claims.previous_version = Some(2), &as_it_is);
+    fails("5: public:ccf.internal.previous_service_last_signed_root", &|claims| claims.last_root = [1; 32], &as_it_is);
     let same = |_: &mut EndorsementFields| {};
-    fails("9: epoch in the endorsement", &same, &|record| {
-        record["endorsement_epoch_end"] = "2.5".into()
-    });
-    fails("9: epoch in the endorsement", &same, &|record| {
-        record["endorsement_epoch_begin"] = "2.5".into()
-    });
+    fails("9: epoch in the endorsement", &same, &|record| record["endorsement_epoch_end"] = "2.5".into());
+    fails("9: epoch in the endorsement", &same, &|record| record["endorsement_epoch_begin"] = "2.5".into());
     let stranger = STANDARD.encode(another_key().public().spki_der());
-    fails("9: endorsing_key", &same, &|record| {
-        record["endorsing_key"] = stranger.as_str().into()
-    });
+    fails("9: endorsing_key", &same, &|record| record["endorsing_key"] = stranger.as_str().into());
     let other = link(&EndorsementFields {
         endorsed: another_key().public().clone(),
         signer: another_key(),
@@ -227,7 +172,5 @@ fn endorsement_that_breaks_chain_is_rejected() {
         last_root: [0; 32],
         previous_version: None,
     });
-    fails("9: ", &same, &|record| {
-        record["endorsement"] = other["endorsement"].clone()
-    });
+    fails("9: ", &same, &|record| record["endorsement"] = other["endorsement"].clone());
 }

@@ -43,10 +43,7 @@ fn chunk(entries: &[Vec<u8>], complete: bool) -> Vec<u8> {
 fn seqno_at(copy: &LedgerCopy, name: &str, offset: usize) -> Option<u64> {
     let within =
         |entry: &Positioned| (entry.offset..entry.offset + entry.bytes.len() as u64).contains(&(offset as u64));
-    positioned(copy, name)
-        .iter()
-        .find(|entry| within(entry))
-        .map(|entry| entry.seqno)
+    positioned(copy, name).iter().find(|entry| within(entry)).map(|entry| entry.seqno)
 }
 
 fn last_seqno(name: &str) -> u64 {
@@ -79,10 +76,7 @@ fn flip(name: &str, at: usize, with: u8, options: Options<'_>) {
             assert_eq!(seqno, Some(last_seqno(name)), "{what}: not found");
             assert!(report.verified.unwrap().seqno <= last_seqno(name));
             let entry = positioned(&original, &file).pop().unwrap();
-            assert!(
-                options.secrets.is_none() || offset as u64 == entry.offset + 1,
-                "{what}: not found with secrets"
-            );
+            assert!(options.secrets.is_none() || offset as u64 == entry.offset + 1, "{what}: not found with secrets");
         }
     }
 }
@@ -103,10 +97,7 @@ fn every_modified_byte_is_located() {
     for name in [RECOVERED, PLAIN] {
         let bytes = entries(name);
         let secrets = secrets(name, &decoded(&bytes));
-        let with_secrets = Options {
-            secrets: Some(&secrets),
-            ..Options::default()
-        };
+        let with_secrets = Options { secrets: Some(&secrets), ..Options::default() };
         runner
             .run(&(any::<usize>(), 1u8.., any::<bool>()), |(at, with, secret)| {
                 flip(name, at, with, if secret { with_secrets } else { Options::default() });
@@ -121,19 +112,11 @@ fn every_modified_byte_is_located() {
 fn bit_flips_at_end_of_ledger_are_detected() {
     for (name, file) in [(RECOVERED, OPEN), (PLAIN, "ledger_15-46.committed")] {
         let copy = LedgerCopy::from_fixture(name);
-        let before: usize = copy
-            .files
-            .iter()
-            .take_while(|(name, _)| name.as_str() != file)
-            .map(|(_, b)| b.len())
-            .sum();
+        let before: usize = copy.files.iter().take_while(|(name, _)| name.as_str() != file).map(|(_, b)| b.len()).sum();
         let from = positioned(&copy, file).pop().unwrap().offset as usize;
         let bytes = entries(name);
         let secrets = secrets(name, &decoded(&bytes));
-        let options = Options {
-            secrets: Some(&secrets),
-            ..Options::default()
-        };
+        let options = Options { secrets: Some(&secrets), ..Options::default() };
         for offset in (0..8).chain((from..copy.files[file].len()).step_by(stride(127))) {
             flip(name, before + offset, 1 << (offset % 8), options);
         }
@@ -147,20 +130,15 @@ fn ledger_prefix_verifies_up_to_its_end() {
     let report = copy.verify(Options::default()).unwrap();
     assert_eq!(report.verified.unwrap().seqno, 61);
 
-    let entries: Vec<Vec<u8>> = positioned(&LedgerCopy::from_fixture(RECOVERED), OPEN)
-        .into_iter()
-        .map(|entry| entry.bytes)
-        .collect();
+    let entries: Vec<Vec<u8>> =
+        positioned(&LedgerCopy::from_fixture(RECOVERED), OPEN).into_iter().map(|entry| entry.bytes).collect();
     // Try every prefix of the open chunk, starting with no entries.
     for count in 0..entries.len() {
         copy.files.insert(OPEN.into(), chunk(&entries[..count], false));
         let report = copy.verify(Options::default()).unwrap();
         assert_eq!(report.last.unwrap().seqno, 61 + count as u64);
         assert!(report.verified.unwrap().seqno >= 61);
-        assert_eq!(
-            report.verified.unwrap().seqno + report.unverified_tail(),
-            report.last.unwrap().seqno
-        );
+        assert_eq!(report.verified.unwrap().seqno + report.unverified_tail(), report.last.unwrap().seqno);
     }
 }
 
@@ -171,32 +149,18 @@ fn incomplete_tail_is_accepted_only_when_allowed() {
     bytes.truncate(bytes.len() - 100);
     let error = copy.verify(Options::default()).unwrap_err();
     assert_eq!((error.file.as_str(), error.seqno), (OPEN, Some(74)));
-    let report = copy
-        .verify(Options {
-            incomplete_tail: true,
-            ..Options::default()
-        })
-        .unwrap();
+    let report = copy.verify(Options { incomplete_tail: true, ..Options::default() }).unwrap();
     assert_eq!((report.verified.unwrap().seqno, report.last.unwrap().seqno), (72, 73));
     assert!(report.incomplete_tail > 100);
 
     let committed = copy.files.get_mut("ledger_1-4.committed").unwrap();
     committed.truncate(committed.len() - 100);
-    assert!(
-        copy.verify(Options {
-            incomplete_tail: true,
-            ..Options::default()
-        })
-        .is_err()
-    );
+    assert!(copy.verify(Options { incomplete_tail: true, ..Options::default() }).is_err());
 }
 
 #[test]
 fn ledger_without_transactions_is_rejected() {
-    let options = Options {
-        incomplete_tail: true,
-        ..Options::default()
-    };
+    let options = Options { incomplete_tail: true, ..Options::default() };
     // The second input parses as the start of a long, incomplete transaction.
     for rubbish in [vec![0; 8], [vec![0; 8], vec![1, 0], vec![b'x'; 1014]].concat()] {
         let mut copy = LedgerCopy::from_fixture(RECOVERED);
@@ -211,10 +175,7 @@ fn ledger_without_transactions_is_rejected() {
 fn removed_added_or_reordered_transactions_are_rejected() {
     let name = "ledger_15-46.committed";
     let original = LedgerCopy::from_fixture(PLAIN);
-    let entries: Vec<Vec<u8>> = positioned(&original, name)
-        .into_iter()
-        .map(|entry| entry.bytes)
-        .collect();
+    let entries: Vec<Vec<u8>> = positioned(&original, name).into_iter().map(|entry| entry.bytes).collect();
     let fails = |change: &dyn Fn(&mut Vec<Vec<u8>>), file: &str, expected: &str| {
         let mut entries = entries.clone();
         change(&mut entries);
@@ -229,16 +190,8 @@ fn removed_added_or_reordered_transactions_are_rejected() {
     fails(&|e| drop(e.remove(3)), "ledger_15-45.committed", &fault);
     fails(&|e| drop(e.remove(3)), name, "number of positions is 31, expected 32");
     fails(&|e| e.swap(2, 3), name, "entry seqno is 18, expected 17");
-    fails(
-        &|e| e.insert(3, e[2].clone()),
-        "ledger_15-47.committed",
-        "entry seqno is 17, expected 18",
-    );
-    fails(
-        &|e| e.truncate(31),
-        "ledger_15-45.committed",
-        "seqno 45: last entry in a committed chunk is a regular",
-    );
+    fails(&|e| e.insert(3, e[2].clone()), "ledger_15-47.committed", "entry seqno is 17, expected 18");
+    fails(&|e| e.truncate(31), "ledger_15-45.committed", "seqno 45: last entry in a committed chunk is a regular");
 }
 
 #[test]
@@ -253,25 +206,13 @@ fn missing_or_misnamed_files_are_rejected() {
         let bytes = copy.files.remove(from).unwrap();
         copy.files.insert(to.into(), bytes);
     };
-    fails(
-        &|c| drop(c.files.remove("ledger_5-15.committed")),
-        "ledger_5… after ledger_1-4.committed",
-    );
-    fails(
-        &|c| drop(c.files.remove("ledger_1-4.committed")),
-        "first chunk is ledger_5-15.committed",
-    );
+    fails(&|c| drop(c.files.remove("ledger_5-15.committed")), "ledger_5… after ledger_1-4.committed");
+    fails(&|c| drop(c.files.remove("ledger_1-4.committed")), "first chunk is ledger_5-15.committed");
     fails(&|c| c.files.clear(), "first chunk is nothing");
     fails(&|c| rename(c, OPEN, "ledger_62.commited"), "chunk file name");
     fails(&|c| rename(c, OPEN, "ledger_62-74"), "position table offset is 0");
-    fails(
-        &|c| rename(c, "ledger_29-46.committed", "ledger_29-45.committed"),
-        "chunk is ledger_47-48.committed",
-    );
-    fails(
-        &|c| drop(c.files.insert(OPEN.into(), vec![0; 7])),
-        "the file ends 7 bytes into the entry at offset 0",
-    );
+    fails(&|c| rename(c, "ledger_29-46.committed", "ledger_29-45.committed"), "chunk is ledger_47-48.committed");
+    fails(&|c| drop(c.files.insert(OPEN.into(), vec![0; 7])), "the file ends 7 bytes into the entry at offset 0");
 }
 
 proptest! {

@@ -25,20 +25,11 @@ use crate::own::{TestService, VALIDITY, build, single, write};
 fn written_ledger_verifies() {
     let directory = tempfile::tempdir().unwrap();
     let service = build(directory.path());
-    let options = Options {
-        service: Some(&service.certificate),
-        secrets: Some(&service.secrets),
-        ..Options::default()
-    };
+    let options =
+        Options { service: Some(&service.certificate), secrets: Some(&service.secrets), ..Options::default() };
     let report = verify_directory(directory.path(), options).unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(
-        (report.chunks, report.signatures, report.cose_signatures, report.private),
-        (3, 41, 41, 80)
-    );
-    assert_eq!(
-        (report.verified, report.last),
-        (Some(TxId::new(5, 162)), Some(TxId::new(5, 162)))
-    );
+    assert_eq!((report.chunks, report.signatures, report.cose_signatures, report.private), (3, 41, 41, 80));
+    assert_eq!((report.verified, report.last), (Some(TxId::new(5, 162)), Some(TxId::new(5, 162))));
 }
 
 #[test]
@@ -49,10 +40,7 @@ fn verify_and_read_yields_every_transaction() {
     let report = verify_and_read(directory.path(), Options::default(), &mut |seen| {
         leaves.extend(seen.iter().map(|seen| (seen.entry.tx_id.seqno, seen.leaf)));
     });
-    assert_eq!(
-        report.unwrap(),
-        verify_directory(directory.path(), Options::default()).unwrap()
-    );
+    assert_eq!(report.unwrap(), verify_directory(directory.path(), Options::default()).unwrap());
     let expected = (1..service.tree.size()).map(|seqno| (seqno, *service.tree.leaf(seqno).unwrap()));
     assert_eq!(leaves, expected.collect::<Vec<_>>());
 }
@@ -62,14 +50,8 @@ fn receipts_with_parts_of_another_transaction_are_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let service = build(directory.path());
     let signature = |seqno: u64| {
-        let later = service
-            .entries
-            .iter()
-            .skip(seqno as usize)
-            .map(|bytes| decode(bytes).unwrap());
-        let json = later
-            .filter_map(|entry| entry.public.get(tables::SIGNATURES, &UNIT_KEY).flatten().cloned())
-            .next();
+        let later = service.entries.iter().skip(seqno as usize).map(|bytes| decode(bytes).unwrap());
+        let json = later.filter_map(|entry| entry.public.get(tables::SIGNATURES, &UNIT_KEY).flatten().cloned()).next();
         NodeSignature::from_json(&json.unwrap()).unwrap()
     };
     for seqno in 1..160 {
@@ -86,10 +68,7 @@ fn receipts_with_parts_of_another_transaction_are_rejected() {
         assert_eq!((verified.tx_id, verified.claims_digest), (Some(entry.tx_id), claims));
         assert_eq!(receipt.components().unwrap(), Some(components.clone()));
         assert_eq!(components.read_entry(entry.bytes()).unwrap().public, entry.public);
-        let another = components
-            .read_entry(&service.entries[seqno as usize])
-            .unwrap_err()
-            .to_string();
+        let another = components.read_entry(&service.entries[seqno as usize]).unwrap_err().to_string();
         assert!(another.starts_with("SHA-256 of the ledger entry is "), "{another}");
         let other = Receipt::of_transaction(seqno + 1, &components, &service.tree, &signature(seqno + 1), Vec::new());
         assert!(other.is_err());
@@ -108,14 +87,8 @@ fn entry_with_wrong_claims_or_evidence_is_rejected() {
         claims_digest: entry.claims_digest,
     };
     components.read_entry(entry.bytes()).unwrap();
-    let other_claims = Components {
-        claims_digest: Some([9; 32]),
-        ..components.clone()
-    };
-    let other_evidence = Components {
-        commit_evidence: evidence(TxId::new(2, 11)),
-        ..components
-    };
+    let other_claims = Components { claims_digest: Some([9; 32]), ..components.clone() };
+    let other_evidence = Components { commit_evidence: evidence(TxId::new(2, 11)), ..components };
     for other in [other_claims, other_evidence] {
         let error = other.read_entry(entry.bytes()).unwrap_err().to_string();
         assert!(error.starts_with("leaf of the ledger entry is "), "{error}");
@@ -128,15 +101,9 @@ fn entry_with_wrong_claims_or_evidence_is_rejected() {
 fn cose_receipt_carries_attachments() {
     let service = build(tempfile::tempdir().unwrap().path());
     let seqno = 10;
-    let entries = service
-        .entries
-        .iter()
-        .map(|bytes| decode(bytes).unwrap())
-        .collect::<Vec<_>>();
+    let entries = service.entries.iter().map(|bytes| decode(bytes).unwrap()).collect::<Vec<_>>();
     let mut later = entries.iter().skip(seqno as usize);
-    let signed = later
-        .find(|entry| entry.public.get(tables::COSE_SIGNATURES, &UNIT_KEY).is_some())
-        .unwrap();
+    let signed = later.find(|entry| entry.public.get(tables::COSE_SIGNATURES, &UNIT_KEY).is_some()).unwrap();
     let signature = cose_bytes(signed.public.get(tables::COSE_SIGNATURES, &UNIT_KEY).flatten().unwrap()).unwrap();
     let entry = &entries[seqno as usize - 1];
     let components = Components {
@@ -154,12 +121,7 @@ fn cose_receipt_carries_attachments() {
     assert_eq!(attached_to_cose(&twice, "x").unwrap(), items);
     let [before, after] = [&receipt, &twice].map(|encoded| verify_cose_receipt(encoded, &service.certificate).unwrap());
     assert_eq!((&before, before.tx_id), (&after, entry.tx_id));
-    assert!(
-        cose_components(&signature)
-            .unwrap_err()
-            .to_string()
-            .contains("a signature transaction has none")
-    );
+    assert!(cose_components(&signature).unwrap_err().to_string().contains("a signature transaction has none"));
 }
 
 /// Uses a receipt signed under a previous service identity, which the current identity has endorsed.
@@ -171,14 +133,7 @@ fn receipt_verifies_through_endorsements_to_current_service() {
     let current = SigningKey::generate(Curve::P384).unwrap();
     let certificate = service_certificate(&current, "CCF Service", VALIDITY).unwrap();
     let names = [];
-    let endorsement = node_certificate(
-        service.key.public(),
-        "CCF Service",
-        &names,
-        VALIDITY,
-        &current,
-        &certificate,
-    );
+    let endorsement = node_certificate(service.key.public(), "CCF Service", &names, VALIDITY, &current, &certificate);
     let endorsement = endorsement.unwrap().to_pem();
     let receipt = |endorsements| Receipt::of_signature(&signature, endorsements).unwrap();
     verify(&receipt(Vec::new()), &service.certificate).unwrap();
@@ -208,10 +163,7 @@ fn only_endorsed_and_trusted_nodes_can_sign() {
         s.sign(0);
     });
     assert_rejected("status of the signing node is Pending", &|s| {
-        s.commit(
-            &write(tables::NODES_INFO, &s.node.public().id(), r#"{"status":"Pending"}"#),
-            0,
-        );
+        s.commit(&write(tables::NODES_INFO, &s.node.public().id(), r#"{"status":"Pending"}"#), 0);
         s.sign(0);
     });
     assert_rejected("key in the signature certificate", &|s| {
@@ -252,10 +204,7 @@ fn invalid_service_status_changes_are_rejected() {
     assert_rejected("version of the previous ledger secret is 2, expected 1", &|s| {
         let table = tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET;
         s.commit(&single(table, r#"{"next_version":1}"#), 0);
-        s.commit(
-            &single(table, r#"{"previous_ledger_secret":{"encrypted_data":"","version":2}}"#),
-            0,
-        );
+        s.commit(&single(table, r#"{"previous_ledger_secret":{"encrypted_data":"","version":2}}"#), 0);
     });
     assert_rejected("entry view", &|s| {
         s.view = 1;
@@ -278,9 +227,7 @@ fn signature_transaction_must_write_only_its_three_tables() {
     let without = |s: &TestService, left_out: &str| {
         let mut writes = WriteSet::default();
         for (table, values) in s.signature().maps().filter(|(table, _)| *table != left_out) {
-            values
-                .iter()
-                .for_each(|(key, value)| writes.set(table, key.clone(), value.clone()));
+            values.iter().for_each(|(key, value)| writes.set(table, key.clone(), value.clone()));
         }
         writes
     };
@@ -322,13 +269,7 @@ fn error_identifies_replaced_transaction() {
     let replaced = write("public:app", "b", "false");
     let tx_id = TxId::new(2, 4);
     let secrets = &service.secrets;
-    let input = EntryInput {
-        tx_id,
-        flags: 0,
-        writes: &replaced,
-        claims_digest: [0; 32],
-        secrets,
-    };
+    let input = EntryInput { tx_id, flags: 0, writes: &replaced, claims_digest: [0; 32], secrets };
     service.entries[3] = encode(input).unwrap().bytes;
     assert!(matches!(service.validate(), Err(LedgerError::Changed { seqno: 4, .. })));
 }

@@ -18,34 +18,20 @@ use crate::common::{EXPIRED, FLIPFLOP, PLAIN, RECOVERED, certificate, decoded, e
 #[test]
 #[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
 fn ccf_sample_ledgers_verify_completely() {
-    for (name, last, signatures, cose, private) in [
-        (EXPIRED, TxId::new(4, 74), 26, 18, 3),
-        (FLIPFLOP, TxId::new(2, 46), 23, 5, 13),
-    ] {
+    for (name, last, signatures, cose, private) in
+        [(EXPIRED, TxId::new(4, 74), 26, 18, 3), (FLIPFLOP, TxId::new(2, 46), 23, 5, 13)]
+    {
         let bytes = entries(name);
         let secrets = secrets(name, &decoded(&bytes));
         let service = certificate(name);
         for secrets in [None, Some(&secrets)] {
-            let options = Options {
-                service: Some(&service),
-                secrets,
-                ..Options::default()
-            };
+            let options = Options { service: Some(&service), secrets, ..Options::default() };
             let report = verify_directory(&ledger(name), options).unwrap_or_else(|error| panic!("{error}"));
             assert_eq!((report.first, report.last), (Some(TxId::new(2, 1)), Some(last)));
             assert_eq!((report.verified, report.unverified_tail()), (Some(last), 0));
-            assert_eq!(
-                report.nodes_alone, None,
-                "where the service did not sign, it issued the node's certificate"
-            );
-            assert_eq!(
-                (report.signatures, report.cose_signatures, report.private),
-                (signatures, cose, private)
-            );
-            assert_eq!(
-                report.endorsements, 1,
-                "each was opened once by a node that endorses itself"
-            );
+            assert_eq!(report.nodes_alone, None, "where the service did not sign, it issued the node's certificate");
+            assert_eq!((report.signatures, report.cose_signatures, report.private), (signatures, cose, private));
+            assert_eq!(report.endorsements, 1, "each was opened once by a node that endorses itself");
         }
     }
 }
@@ -53,10 +39,7 @@ fn ccf_sample_ledgers_verify_completely() {
 #[test]
 fn wrong_service_certificate_is_rejected() {
     let other = certificate(PLAIN);
-    let options = Options {
-        service: Some(&other),
-        ..Options::default()
-    };
+    let options = Options { service: Some(&other), ..Options::default() };
     let error = verify_directory(&ledger(RECOVERED), options).unwrap_err().to_string();
     assert!(error.contains("identity at the last signature"), "{error}");
 }
@@ -65,18 +48,8 @@ fn wrong_service_certificate_is_rejected() {
 #[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
 fn report_lists_statuses_of_recovered_service() {
     let report = verify_directory(&ledger(EXPIRED), Options::default()).unwrap();
-    let seen: Vec<_> = report
-        .services
-        .iter()
-        .map(|seen| (seen.since.seqno, seen.status.as_str()))
-        .collect();
-    let expected = [
-        (1, "Opening"),
-        (17, "Open"),
-        (29, "Recovering"),
-        (52, "WaitingForRecoveryShares"),
-        (60, "Open"),
-    ];
+    let seen: Vec<_> = report.services.iter().map(|seen| (seen.since.seqno, seen.status.as_str())).collect();
+    let expected = [(1, "Opening"), (17, "Open"), (29, "Recovering"), (52, "WaitingForRecoveryShares"), (60, "Open")];
     assert_eq!(seen, expected);
     let certificates: Vec<String> = report.services.iter().map(|seen| seen.certificate.id()).collect();
     assert_ne!(certificates[1], certificates[2]);
@@ -160,10 +133,7 @@ fn signatures_serialise_identically_to_ccf() {
         let mut found = 0;
         for entry in decoded(&bytes) {
             if let Some(Some(json)) = entry.public.get(tables::SIGNATURES, &UNIT_KEY) {
-                assert_eq!(
-                    NodeSignature::from_json(json).unwrap().to_json().unwrap(),
-                    json.as_ref()
-                );
+                assert_eq!(NodeSignature::from_json(json).unwrap().to_json().unwrap(), json.as_ref());
                 found += 1;
             }
         }
@@ -209,10 +179,7 @@ fn check_receipts(ledgers: [(&str, usize); 2]) {
             let receipt: Receipt = serde_json::from_str(&json).unwrap();
             let verified = verify(&receipt, &service(signature.seqno)).unwrap();
             assert_eq!(verified.tx_id, Some(entry.tx_id));
-            assert_eq!(
-                verified.claims_digest,
-                entry.claims_digest.filter(|digest| *digest != [0; 32])
-            );
+            assert_eq!(verified.claims_digest, entry.claims_digest.filter(|digest| *digest != [0; 32]));
 
             let signed = Receipt::of_signature(&signature, Vec::new()).unwrap();
             assert_eq!(verify(&signed, &service(signature.seqno)).unwrap().root, verified.root);
@@ -223,14 +190,8 @@ fn check_receipts(ledgers: [(&str, usize); 2]) {
             let proof = tree.proof(seqno, signature.seqno).unwrap();
             let receipt = cose_receipt(&cose, &components, &proof).unwrap();
             let verified = verify_cose_receipt(&receipt, &service(signature.seqno)).unwrap();
-            assert_eq!(
-                (verified.tx_id, verified.root),
-                (entry.tx_id, root_from_proof(components.leaf(), &proof))
-            );
-            assert!(
-                verify_cose_receipt(&cose, &service(signature.seqno)).is_err(),
-                "a signature is no receipt"
-            );
+            assert_eq!((verified.tx_id, verified.root), (entry.tx_id, root_from_proof(components.leaf(), &proof)));
+            assert!(verify_cose_receipt(&cose, &service(signature.seqno)).is_err(), "a signature is no receipt");
             cose_receipts += 1;
         }
         assert_eq!(cose_receipts, expected_cose, "{name}");
@@ -271,18 +232,9 @@ fn modified_receipt_error_identifies_failed_step() {
         &|r| r.leaf_components.as_mut().unwrap().claims_digest = Some(hex::encode(sha256(b"x"))),
         "does not match the root",
     );
-    fails(
-        &|r| r.leaf_components.as_mut().unwrap().claims_digest = None,
-        "does not match the root",
-    );
-    fails(
-        &|r| r.leaf_components.as_mut().unwrap().commit_evidence = "ce:2.17:00".into(),
-        "does not match the root",
-    );
-    fails(
-        &|r| r.leaf_components.as_mut().unwrap().write_set_digest.truncate(10),
-        "write_set_digest",
-    );
+    fails(&|r| r.leaf_components.as_mut().unwrap().claims_digest = None, "does not match the root");
+    fails(&|r| r.leaf_components.as_mut().unwrap().commit_evidence = "ce:2.17:00".into(), "does not match the root");
+    fails(&|r| r.leaf_components.as_mut().unwrap().write_set_digest.truncate(10), "write_set_digest");
     fails(&|r| drop(r.proof.pop()), "does not match the root");
     fails(&|r| r.proof.reverse(), "does not match the root");
     fails(&|r| r.proof = vec![r.proof[0].clone(); 65], "proof");
@@ -290,74 +242,43 @@ fn modified_receipt_error_identifies_failed_step() {
     fails(&|r| r.signature = "?".into(), "signature is malformed");
     fails(&|r| r.node_id = "0".repeat(64), "node_id");
     fails(&|r| r.cert = service.to_pem(), "node_id");
-    fails(
-        &|r| r.service_endorsements = vec![service.to_pem(), r.cert.clone()],
-        "was not issued by",
-    );
+    fails(&|r| r.service_endorsements = vec![service.to_pem(), r.cert.clone()], "was not issued by");
     fails(&|r| r.service_endorsements = vec!["x".into()], "service endorsement 0");
     assert_eq!(leaf(&mut receipt.clone()).commit_evidence, components.commit_evidence);
 
-    let error = verify(&receipt, &crate::common::certificate(RECOVERED))
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.contains("the node certificate was not issued by the service"),
-        "{error}"
-    );
+    let error = verify(&receipt, &crate::common::certificate(RECOVERED)).unwrap_err().to_string();
+    assert!(error.contains("the node certificate was not issued by the service"), "{error}");
 
-    let another = Components {
-        claims_digest: Some(sha256(b"x")),
-        ..components
-    };
+    let another = Components { claims_digest: Some(sha256(b"x")), ..components };
     assert!(Receipt::of_transaction(17, &another, &tree, &signature, Vec::new()).is_err());
-    assert!(
-        Receipt::of_transaction(18, &another, &tree, &signature, Vec::new()).is_err(),
-        "not covered"
-    );
+    assert!(Receipt::of_transaction(18, &another, &tree, &signature, Vec::new()).is_err(), "not covered");
 }
 
 #[test]
 fn show_directory_lists_transaction_contents() {
     let mut records = Vec::new();
     show_directory(&ledger(PLAIN), &Filter::default(), |record| records.push(record)).unwrap();
-    assert_eq!(
-        records.iter().map(|record| record.seqno).collect::<Vec<_>>(),
-        (1..=46).collect::<Vec<_>>()
-    );
-    assert_eq!(
-        (records[16].tables.len(), records[16].private_bytes, records[16].size),
-        (0, 70, 195)
-    );
+    assert_eq!(records.iter().map(|record| record.seqno).collect::<Vec<_>>(), (1..=46).collect::<Vec<_>>());
+    assert_eq!((records[16].tables.len(), records[16].private_bytes, records[16].size), (0, 70, 195));
 
     let bytes = entries(PLAIN);
     let secrets = secrets(PLAIN, &decoded(&bytes));
     let table: &dyn Fn(&str) -> bool = &|name| name == "records";
-    let filter = Filter {
-        seqnos: 16..=20,
-        table: Some(table),
-        secrets: Some(&secrets),
-        ..Filter::default()
-    };
+    let filter = Filter { seqnos: 16..=20, table: Some(table), secrets: Some(&secrets), ..Filter::default() };
     let mut records = Vec::new();
     show_directory(&ledger(PLAIN), &filter, |record| records.push(record)).unwrap();
     assert_eq!(records.iter().map(|record| record.seqno).collect::<Vec<_>>(), [17, 19]);
     let json = serde_json::to_value(&records[0]).unwrap();
-    assert_eq!(
-        json["tables"][0]["writes"][0],
-        serde_json::json!({"key": "42", "value": "hello"})
-    );
+    assert_eq!(json["tables"][0]["writes"][0], serde_json::json!({"key": "42", "value": "hello"}));
 }
 
 /// Returns the first node signature after `seqno`, with the service's COSE signature if there is one.
 fn signature_after(entries: &[ledger::entry::Entry<'_>], seqno: u64) -> Option<(NodeSignature, Option<Vec<u8>>)> {
-    entries
-        .iter()
-        .filter(|entry| entry.tx_id.seqno > seqno)
-        .find_map(|entry| {
-            let signature = NodeSignature::from_json(entry.public.get(tables::SIGNATURES, &UNIT_KEY)??).unwrap();
-            let cose = entry.public.get(tables::COSE_SIGNATURES, &UNIT_KEY).flatten();
-            Some((signature, cose.map(|json| cose_bytes(json).unwrap())))
-        })
+    entries.iter().filter(|entry| entry.tx_id.seqno > seqno).find_map(|entry| {
+        let signature = NodeSignature::from_json(entry.public.get(tables::SIGNATURES, &UNIT_KEY)??).unwrap();
+        let cose = entry.public.get(tables::COSE_SIGNATURES, &UNIT_KEY).flatten();
+        Some((signature, cose.map(|json| cose_bytes(json).unwrap())))
+    })
 }
 
 fn service_at(entries: &[ledger::entry::Entry<'_>], seqno: u64) -> Certificate {

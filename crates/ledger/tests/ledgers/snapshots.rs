@@ -41,11 +41,7 @@ struct SnapshotFile {
 
 impl SnapshotFixture {
     fn new() -> Self {
-        let mut world = Self {
-            service: TestService::new(),
-            state: State::default(),
-            views: vec![TxId::new(2, 1)],
-        };
+        let mut world = Self { service: TestService::new(), state: State::default(), views: vec![TxId::new(2, 1)] };
         let genesis = world.service.genesis();
         world.commit(&genesis);
         world
@@ -72,11 +68,7 @@ impl SnapshotFixture {
     }
 
     fn entry(&self) -> (Vec<u8>, Digest) {
-        let contents = Contents {
-            state: &self.state,
-            leaf: self.leaf(),
-            view_history: &self.views,
-        };
+        let contents = Contents { state: &self.state, leaf: self.leaf(), view_history: &self.views };
         let sealed = contents.seal(&self.service.secrets).unwrap();
         let mut bytes = Vec::new();
         let digest = sealed.write(&mut bytes).unwrap();
@@ -113,16 +105,7 @@ impl SnapshotFixture {
             bytes.extend(receipt_bytes(&receipt).unwrap());
         }
         self.service.signed = self.service.commit(&signature, 0).seqno;
-        SnapshotFile {
-            name: SnapshotName {
-                seqno,
-                evidence: at.seqno,
-                committed: true,
-            },
-            bytes,
-            entry_len,
-            digest,
-        }
+        SnapshotFile { name: SnapshotName { seqno, evidence: at.seqno, committed: true }, bytes, entry_len, digest }
     }
 
     fn restore(&self, name: SnapshotName, bytes: &[u8]) -> Result<Restored, LedgerError> {
@@ -177,10 +160,8 @@ fn play(world: &mut SnapshotFixture, steps: &[Step]) {
             Step::Sign => world.sign(),
             Step::Views(count) => world.skip_views(*count),
             Step::Rekey(byte) => {
-                let _ = world
-                    .service
-                    .secrets
-                    .push(world.service.next().seqno, AesKey::from_bytes([*byte; 32]).unwrap());
+                let _ =
+                    world.service.secrets.push(world.service.next().seqno, AesKey::from_bytes([*byte; 32]).unwrap());
             }
         }
     }
@@ -224,12 +205,7 @@ proptest! {
 #[test]
 fn values_larger_than_one_block_round_trip() {
     let mut world = SnapshotFixture::new();
-    for (map, len) in [
-        ("public:a", 65_536),
-        ("public:b", 300_001),
-        ("p", 200_003),
-        ("q", 65_535),
-    ] {
+    for (map, len) in [("public:a", 65_536), ("public:b", 300_001), ("p", 200_003), ("q", 65_535)] {
         world.commit(&write(map, &"k".repeat(len / 2), &"v".repeat(len)));
     }
     world.sign();
@@ -237,14 +213,7 @@ fn values_larger_than_one_block_round_trip() {
     assert_eq!(world.restore(taken.name, &taken.bytes).unwrap().state, world.state);
     // Restore again through a reader that returns only a few bytes at a time.
     let drip = ShortReader(&taken.bytes, 1);
-    let read = restore(
-        taken.name,
-        drip,
-        &world.service.secrets,
-        &[],
-        &world.service.certificate,
-    )
-    .unwrap();
+    let read = restore(taken.name, drip, &world.service.secrets, &[], &world.service.certificate).unwrap();
     assert_eq!(read.state, world.state);
 }
 
@@ -279,19 +248,12 @@ fn every_modified_byte_is_detected() {
             for bit in (0..8).filter(|bit| stride(2) == 1 || *bit == offset % 8) {
                 let mut changed = taken.bytes.clone();
                 changed[offset] ^= 1 << bit;
-                let what = format!(
-                    "offset {offset} of {} (receipt at {}), bit {bit}",
-                    changed.len(),
-                    taken.entry_len
-                );
+                let what = format!("offset {offset} of {} (receipt at {}), bit {bit}", changed.len(), taken.entry_len);
                 assert!(world.restore(taken.name, &changed).is_err(), "{what}");
             }
         }
         for length in (0..taken.bytes.len()).step_by(stride(29)) {
-            assert!(
-                world.restore(taken.name, &taken.bytes[..length]).is_err(),
-                "cut off at {length}"
-            );
+            assert!(world.restore(taken.name, &taken.bytes[..length]).is_err(), "cut off at {length}");
         }
         assert!(world.restore(taken.name, &[&taken.bytes[..], b"\n"].concat()).is_err());
     }
@@ -323,50 +285,21 @@ fn restore_rejects_wrong_name_secret_or_service() {
     let mut world = small();
     let taken = world.take();
     let SnapshotName { seqno, evidence, .. } = taken.name;
-    let name = |seqno, evidence, committed| SnapshotName {
-        seqno,
-        evidence,
-        committed,
-    };
-    for name in [
-        name(seqno - 1, evidence, true),
-        name(seqno, evidence + 1, true),
-        name(seqno, evidence, false),
-    ] {
+    let name = |seqno, evidence, committed| SnapshotName { seqno, evidence, committed };
+    for name in [name(seqno - 1, evidence, true), name(seqno, evidence + 1, true), name(seqno, evidence, false)] {
         assert!(world.restore(name, &taken.bytes).is_err(), "{name}");
     }
-    let error = world
-        .restore(name(seqno, evidence, false), &taken.bytes[..taken.entry_len])
-        .unwrap_err();
+    let error = world.restore(name(seqno, evidence, false), &taken.bytes[..taken.entry_len]).unwrap_err();
     assert!(error.to_string().contains("no receipt"), "{error}");
 
     let others = LedgerSecrets::from_keys([(1, AesKey::from_bytes([9; 32]).unwrap())]).unwrap();
-    let error = restore(
-        taken.name,
-        taken.bytes.as_slice(),
-        &others,
-        &[],
-        &world.service.certificate,
-    )
-    .unwrap_err();
+    let error = restore(taken.name, taken.bytes.as_slice(), &others, &[], &world.service.certificate).unwrap_err();
     assert!(matches!(error, LedgerError::UnknownSecret { version: 1 }), "{error}");
     let later = LedgerSecrets::from_keys([(seqno + 1, AesKey::from_bytes([7; 32]).unwrap())]).unwrap();
-    let error = restore(
-        taken.name,
-        taken.bytes.as_slice(),
-        &later,
-        &[],
-        &world.service.certificate,
-    )
-    .unwrap_err();
+    let error = restore(taken.name, taken.bytes.as_slice(), &later, &[], &world.service.certificate).unwrap_err();
     assert!(matches!(error, LedgerError::NoSecret { .. }), "{error}");
-    let error = restore(
-        taken.name,
-        taken.bytes.as_slice(),
-        &world.service.secrets,
-        &[],
-        &TestService::new().certificate,
-    );
+    let error =
+        restore(taken.name, taken.bytes.as_slice(), &world.service.secrets, &[], &TestService::new().certificate);
     assert!(error.unwrap_err().to_string().contains("was not issued by the service"));
 }
 
@@ -379,10 +312,7 @@ fn restore_applies_rekey_from_snapshot() {
     let next = AesKey::from_bytes([8; 32]).unwrap();
     let current = known.latest().unwrap();
     let previous = PreviousSecret::seal((current.version(), current.key()), &next, [1; 12], None).unwrap();
-    let record = HistoricalSecret {
-        next_version: None,
-        previous_ledger_secret: Some(previous),
-    };
+    let record = HistoricalSecret { next_version: None, previous_ledger_secret: Some(previous) };
     let json = String::from_utf8(record.to_json().unwrap()).unwrap();
     let at = world.commit(&single(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, json));
     world.service.secrets.push(at.seqno + 1, next.clone()).unwrap();
@@ -390,19 +320,10 @@ fn restore_applies_rekey_from_snapshot() {
     world.sign();
     let taken = world.take();
     let restore = |secrets, candidates: &[AesKey]| {
-        restore(
-            taken.name,
-            taken.bytes.as_slice(),
-            secrets,
-            candidates,
-            &world.service.certificate,
-        )
+        restore(taken.name, taken.bytes.as_slice(), secrets, candidates, &world.service.certificate)
     };
     let other = AesKey::from_bytes([6; 32]).unwrap();
-    for (secrets, candidates) in [
-        (&world.service.secrets, &[][..]),
-        (&known, &[other.clone(), next.clone()]),
-    ] {
+    for (secrets, candidates) in [(&world.service.secrets, &[][..]), (&known, &[other.clone(), next.clone()])] {
         let restored = restore(secrets, candidates).unwrap();
         assert_eq!(restored.state, world.state);
         let latest = restored.secrets.latest().unwrap();
@@ -410,10 +331,7 @@ fn restore_applies_rekey_from_snapshot() {
     }
     for candidates in [&[][..], &[other]] {
         let error = restore(&known, candidates).unwrap_err();
-        assert!(
-            matches!(error, LedgerError::UnknownSecret { version } if version == at.seqno + 1),
-            "{error}"
-        );
+        assert!(matches!(error, LedgerError::UnknownSecret { version } if version == at.seqno + 1), "{error}");
     }
     // If the key is missing and the file is also modified, the error must blame the file.
     let mut changed = taken.bytes.clone();
@@ -428,25 +346,14 @@ fn restore_applies_rekey_from_snapshot() {
 fn seal_rejects_state_without_final_signature() {
     let mut world = small();
     let seal = |world: &SnapshotFixture, state: &State, views: &[TxId]| {
-        let contents = Contents {
-            state,
-            leaf: world.leaf(),
-            view_history: views,
-        };
-        contents
-            .seal(&world.service.secrets)
-            .map(|_| ())
-            .unwrap_err()
-            .to_string()
+        let contents = Contents { state, leaf: world.leaf(), view_history: views };
+        contents.seal(&world.service.secrets).map(|_| ()).unwrap_err().to_string()
     };
     let state = world.state.clone();
     let error = seal(&world, &state, &[TxId::new(2, 1)]);
     assert!(error.contains("last view in the view history"), "{error}");
     let error = seal(&world, &state, &[TxId::new(2, 1), TxId::new(5, 4)]);
-    assert!(
-        error.contains("transaction in the state is 5.3, expected 2.3"),
-        "{error}"
-    );
+    assert!(error.contains("transaction in the state is 5.3, expected 2.3"), "{error}");
     world.commit(&single("public:more", "x"));
     let error = seal(&world, &world.state, &world.views);
     assert!(error.contains("is not a signature"), "{error}");
@@ -481,11 +388,7 @@ fn ccf_snapshot_matches_replayed_ledger_state() {
     assert_eq!(restored.view_history, [TxId::new(2, 1), TxId::new(4, 29)]);
     assert_eq!(restored.evidence, TxId::new(4, 62));
 
-    let contents = Contents {
-        state: &state,
-        leaf: restored.leaf,
-        view_history: &restored.view_history,
-    };
+    let contents = Contents { state: &state, leaf: restored.leaf, view_history: &restored.view_history };
     let mut ours = Vec::new();
     contents.seal(&secrets).unwrap().write(&mut ours).unwrap();
     let size = u64::from_le_bytes([bytes[2], bytes[3], bytes[4], bytes[5], bytes[6], bytes[7], 0, 0]) as usize;
@@ -498,9 +401,5 @@ fn ccf_snapshot_matches_replayed_ledger_state() {
         bytes.sort_unstable();
         bytes
     };
-    assert_eq!(
-        sorted(&ours),
-        sorted(&bytes),
-        "the public domain has the same bytes in another order"
-    );
+    assert_eq!(sorted(&ours), sorted(&bytes), "the public domain has the same bytes in another order");
 }

@@ -25,20 +25,11 @@ fn signed_service() -> TestService {
 /// Appends a signature from the node `id`, without the service's COSE signature.
 fn sign_as(service: &mut TestService, id: &str) {
     let mut writes = WriteSet::default();
-    for (table, values) in service
-        .signature()
-        .maps()
-        .filter(|(table, _)| *table != tables::COSE_SIGNATURES)
-    {
-        values
-            .iter()
-            .for_each(|(key, value)| writes.set(table, key.clone(), value.clone()));
+    for (table, values) in service.signature().maps().filter(|(table, _)| *table != tables::COSE_SIGNATURES) {
+        values.iter().for_each(|(key, value)| writes.set(table, key.clone(), value.clone()));
     }
     let json = writes.get(tables::SIGNATURES, &UNIT_KEY).unwrap().unwrap();
-    let signature = NodeSignature {
-        node: id.to_owned(),
-        ..NodeSignature::from_json(json).unwrap()
-    };
+    let signature = NodeSignature { node: id.to_owned(), ..NodeSignature::from_json(json).unwrap() };
     writes.put(tables::SIGNATURES, UNIT_KEY.as_slice(), signature.to_json().unwrap());
     service.signed = service.commit(&writes, 0).seqno;
 }
@@ -66,35 +57,19 @@ fn ccf2_node_record(id: &str, pem: &str) -> WriteSet {
 
 /// Returns the writes that register a node in CCF 1.
 fn ccf1_node_record(id: &str, pem: &str) -> WriteSet {
-    write(
-        tables::NODES_INFO,
-        id,
-        &json!({"status": "Trusted", "cert": pem}).to_string(),
-    )
+    write(tables::NODES_INFO, id, &json!({"status": "Trusted", "cert": pem}).to_string())
 }
 
 fn report(service: &TestService, expected: Option<&Certificate>) -> Result<Report, String> {
-    let mut validator = Validator::new(Options {
-        service: expected,
-        ..Options::default()
-    });
-    service
-        .entries
-        .iter()
-        .for_each(|bytes| validator.add(&decode(bytes).unwrap()).unwrap());
+    let mut validator = Validator::new(Options { service: expected, ..Options::default() });
+    service.entries.iter().for_each(|bytes| validator.add(&decode(bytes).unwrap()).unwrap());
     validator.finish().map_err(|error| error.to_string())
 }
 
 fn verify_from_disk(service: &TestService, expected: Option<&Certificate>) -> Result<Report, VerifyError> {
     let directory = tempfile::tempdir().unwrap();
     write_chunks(service, directory.path());
-    verify_directory(
-        directory.path(),
-        Options {
-            service: expected,
-            ..Options::default()
-        },
-    )
+    verify_directory(directory.path(), Options { service: expected, ..Options::default() })
 }
 
 #[test]
@@ -108,17 +83,9 @@ fn ledger_extended_by_unendorsed_node_is_rejected() {
         sign_as_node(&mut service);
         let error = verify_from_disk(&service, Some(&service.certificate)).unwrap_err();
         assert_eq!((error.file.as_str(), error.seqno), ("ledger_1", Some(5)), "{error}");
-        assert!(
-            error
-                .to_string()
-                .contains("a node that only the ledger itself vouches for"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("a node that only the ledger itself vouches for"), "{error}");
         // If no service certificate is expected, verification succeeds and the report flags the unendorsed signature.
-        assert_eq!(
-            verify_from_disk(&service, None).unwrap().nodes_alone,
-            Some(TxId::new(2, 5))
-        );
+        assert_eq!(verify_from_disk(&service, None).unwrap().nodes_alone, Some(TxId::new(2, 5)));
     }
 }
 
@@ -131,11 +98,7 @@ fn replaced_node_key_loses_service_endorsement() {
     assert_eq!(report(&service, Some(&service.certificate)).unwrap().nodes_alone, None);
     take_over(&mut service, &|_, pem| ccf2_node_record(&id, pem));
     sign_as(&mut service, &id);
-    assert!(
-        report(&service, Some(&service.certificate))
-            .unwrap_err()
-            .contains("only the ledger itself vouches for")
-    );
+    assert!(report(&service, Some(&service.certificate)).unwrap_err().contains("only the ledger itself vouches for"));
 }
 
 /// Old ledgers have no service COSE signatures, and CCF 1 ledgers also have no service-issued node certificates.
@@ -145,10 +108,7 @@ fn old_ledger_verifies_with_reported_limitation() {
     service.commit(&write("public:app", "key", "value"), 0);
     sign_as_node(&mut service);
     let by_nodes = report(&service, Some(&service.certificate)).unwrap();
-    assert_eq!(
-        (by_nodes.signatures, by_nodes.cose_signatures, by_nodes.nodes_alone),
-        (2, 1, None)
-    );
+    assert_eq!((by_nodes.signatures, by_nodes.cose_signatures, by_nodes.nodes_alone), (2, 1, None));
 
     take_over(&mut service, &ccf1_node_record);
     sign_as_node(&mut service);
@@ -175,11 +135,7 @@ fn unsigned_ledger_has_no_service_identity() {
     let mut service = TestService::new();
     let genesis = service.genesis();
     service.commit(&genesis, 0);
-    assert!(
-        report(&service, Some(&service.certificate))
-            .unwrap_err()
-            .contains("is none")
-    );
+    assert!(report(&service, Some(&service.certificate)).unwrap_err().contains("is none"));
     assert!(report(&service, None).unwrap().services.is_empty());
 }
 

@@ -52,17 +52,13 @@ impl Proxy {
         let connected = timeout(CONNECT_TIMEOUT, self.open(&authority(host, port))).await;
         connected.unwrap_or_else(|_| {
             let limit = CONNECT_TIMEOUT.as_secs();
-            Err(format!(
-                "the proxy {self} did not connect to the server within {limit} seconds"
-            ))
+            Err(format!("the proxy {self} did not connect to the server within {limit} seconds"))
         })
     }
 
     async fn open(&self, server: &str) -> Result<Box<dyn Stream>, String> {
         let unreachable = |why: io::Error| format!("the proxy {self} (from {}) is unreachable: {why}", self.variable);
-        let tcp = crate::dial::connect((self.host.as_str(), self.port))
-            .await
-            .map_err(unreachable)?;
+        let tcp = crate::dial::connect((self.host.as_str(), self.port)).await.map_err(unreachable)?;
         let _ = tcp.set_nodelay(true);
         let mut stream: Box<dyn Stream> = match self.is_tls {
             true => Box::new(self.start_tls(tcp).await?),
@@ -92,10 +88,7 @@ impl Proxy {
         let failed = |why: String| format!("failed to verify the proxy {self}: {why}");
         let tls = tls_for_public_servers().map_err(|why| failed(why.to_string()))?;
         let name = ServerName::try_from(self.host.clone()).map_err(|why| failed(why.to_string()))?;
-        TlsConnector::from(Arc::new(tls))
-            .connect(name, tcp)
-            .await
-            .map_err(|why| failed(why.to_string()))
+        TlsConnector::from(Arc::new(tls)).connect(name, tcp).await.map_err(|why| failed(why.to_string()))
     }
 
     /// Reads the proxy's response head and returns the status code and reason phrase. Reads one byte at a time, because
@@ -104,9 +97,7 @@ impl Proxy {
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") && !head.ends_with(b"\n\n") {
             if head.len() >= MAX_HEAD_BYTES {
-                return Err(format!(
-                    "the response headers from the proxy {self} exceed {MAX_HEAD_BYTES} bytes"
-                ));
+                return Err(format!("the response headers from the proxy {self} exceed {MAX_HEAD_BYTES} bytes"));
             }
             let byte = stream.read_u8().await;
             head.push(byte.map_err(|_| format!("the proxy {self} closed the connection without responding"))?);
@@ -115,12 +106,7 @@ impl Proxy {
         let line = text.lines().next().unwrap_or_default();
         let status = line.strip_prefix("HTTP/1.").and_then(|rest| rest.split_once(' '));
         let (_, status) = status.ok_or_else(|| format!("{self} did not send a valid HTTP proxy response"))?;
-        Ok(status
-            .trim()
-            .chars()
-            .filter(|c| !c.is_control())
-            .take(MAX_SHOWN_CHARS)
-            .collect())
+        Ok(status.trim().chars().filter(|c| !c.is_control()).take(MAX_SHOWN_CHARS).collect())
     }
 
     fn explain_credentials(&self) -> String {
@@ -155,13 +141,7 @@ mod tests {
             String::from_utf8_lossy(&request[..length]).into_owned()
         });
         let credentials = credentials.map(|text| Zeroizing::new(text.to_owned()));
-        let proxy = Proxy {
-            variable: "https_proxy",
-            is_tls: false,
-            host: "127.0.0.1".into(),
-            port,
-            credentials,
-        };
+        let proxy = Proxy { variable: "https_proxy", is_tls: false, host: "127.0.0.1".into(), port, credentials };
         let first = match proxy.connect("a.example", 443).await {
             Ok(mut stream) => {
                 let mut text = String::new();
@@ -178,14 +158,8 @@ mod tests {
         let answer = b"HTTP/1.1 200 Connection established\r\nVia: x\r\n\r\nhello".to_vec();
         let (request, first) = connect_via_mock_proxy(answer, Some("ada:secret")).await;
         assert_eq!(first.unwrap(), "hello");
-        assert!(
-            request.starts_with("CONNECT a.example:443 HTTP/1.1\r\nHost: a.example:443\r\n"),
-            "{request}"
-        );
-        assert!(
-            request.contains("Proxy-Authorization: Basic YWRhOnNlY3JldA==\r\n"),
-            "{request}"
-        );
+        assert!(request.starts_with("CONNECT a.example:443 HTTP/1.1\r\nHost: a.example:443\r\n"), "{request}");
+        assert!(request.contains("Proxy-Authorization: Basic YWRhOnNlY3JldA==\r\n"), "{request}");
     }
 
     #[tokio::test]
@@ -193,24 +167,13 @@ mod tests {
         for (answer, credentials, expected) in [
             (b"HTTP/1.1 403 Forbidden\r\n\r\n".to_vec(), None, "403 Forbidden"),
             (b"HTTP/1.1 407 Who\r\n\r\n".to_vec(), None, "Add them to https_proxy"),
-            (
-                b"HTTP/1.1 407 Who\r\n\r\n".to_vec(),
-                Some("ada:secret"),
-                "rejected the username and password",
-            ),
-            (
-                b"SSH-2.0-x\n\n".to_vec(),
-                None,
-                "did not send a valid HTTP proxy response",
-            ),
+            (b"HTTP/1.1 407 Who\r\n\r\n".to_vec(), Some("ada:secret"), "rejected the username and password"),
+            (b"SSH-2.0-x\n\n".to_vec(), None, "did not send a valid HTTP proxy response"),
             (b"HTTP/1.1 200 OK".to_vec(), None, "without responding"),
             (vec![b'x'; MAX_HEAD_BYTES + 1], None, "exceed 8192 bytes"),
         ] {
             let error = connect_via_mock_proxy(answer, credentials).await.1.unwrap_err();
-            assert!(
-                error.contains(expected) && error.contains("http://127.0.0.1:"),
-                "{error}"
-            );
+            assert!(error.contains(expected) && error.contains("http://127.0.0.1:"), "{error}");
             assert!(!error.contains("secret"), "{error}");
         }
     }

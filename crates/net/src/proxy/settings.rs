@@ -49,11 +49,7 @@ impl Target {
             _ => return None,
         };
         let host = url.host_str()?.trim_start_matches('[').trim_end_matches(']').to_owned();
-        Some(Self {
-            is_https,
-            host,
-            port: url.port_or_known_default()?,
-        })
+        Some(Self { is_https, host, port: url.port_or_known_default()? })
     }
 
     /// Returns whether the host is `localhost`, a subdomain of it, or a loopback IP address.
@@ -88,11 +84,7 @@ fn choose(target: &Target, read: impl Fn(&str) -> Option<String>) -> Result<Opti
         let given = |name: &&'static str| Some((*name, read(name)?)).filter(|(_, value)| !value.trim().is_empty());
         names.iter().find_map(given)
     };
-    let own: &[&'static str] = if target.is_https {
-        &["https_proxy", "HTTPS_PROXY"]
-    } else {
-        &["http_proxy"]
-    };
+    let own: &[&'static str] = if target.is_https { &["https_proxy", "HTTPS_PROXY"] } else { &["http_proxy"] };
     let named = first(own).or_else(|| first(&["all_proxy", "ALL_PROXY"]));
     let Some((variable, value)) = named else {
         return Ok(None);
@@ -118,17 +110,12 @@ fn is_exempt(target: &Target, exceptions: &str) -> bool {
         let above = host.strip_suffix(&domain).filter(|_| !domain.is_empty());
         above.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
     };
-    exceptions
-        .split([',', ' ', '\t'])
-        .filter(|entry| !entry.is_empty())
-        .any(|entry| {
-            let with_port = entry
-                .rsplit_once(':')
-                .and_then(|(name, port)| Some((name, port.parse::<u16>().ok()?)));
-            // The colons in an IPv6 address without brackets are not port separators.
-            let with_port = with_port.filter(|(name, _)| !name.contains(':') || name.ends_with(']'));
-            entry == "*" || names(entry) || with_port.is_some_and(|(name, port)| port == target.port && names(name))
-        })
+    exceptions.split([',', ' ', '\t']).filter(|entry| !entry.is_empty()).any(|entry| {
+        let with_port = entry.rsplit_once(':').and_then(|(name, port)| Some((name, port.parse::<u16>().ok()?)));
+        // The colons in an IPv6 address without brackets are not port separators.
+        let with_port = with_port.filter(|(name, _)| !name.contains(':') || name.ends_with(']'));
+        entry == "*" || names(entry) || with_port.is_some_and(|(name, port)| port == target.port && names(name))
+    })
 }
 
 fn parse(variable: &'static str, value: &str) -> Result<Proxy, ProxyError> {
@@ -146,9 +133,7 @@ fn parse(variable: &'static str, value: &str) -> Result<Proxy, ProxyError> {
         _ => return Err(refuse(INVALID_URL_MESSAGE)),
     };
     // Split the credentials from the host at the last `@`, since the password may contain any character.
-    let (credentials, rest) = rest
-        .rsplit_once('@')
-        .map_or((None, rest), |(before, rest)| (Some(before), rest));
+    let (credentials, rest) = rest.rsplit_once('@').map_or((None, rest), |(before, rest)| (Some(before), rest));
     let place = rest.split(['/', '?', '#']).next().unwrap_or_default();
     let (host, port) = match place.rsplit_once(':') {
         Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
@@ -166,13 +151,7 @@ fn parse(variable: &'static str, value: &str) -> Result<Proxy, ProxyError> {
         let decode = |text| Zeroizing::new(percent_decode_str(text).decode_utf8_lossy().into_owned());
         Zeroizing::new(format!("{}:{}", *decode(name), *decode(password)))
     });
-    Ok(Proxy {
-        variable,
-        is_tls,
-        host: host.to_owned(),
-        port,
-        credentials,
-    })
+    Ok(Proxy { variable, is_tls, host: host.to_owned(), port, credentials })
 }
 
 #[cfg(test)]
@@ -190,41 +169,18 @@ mod tests {
         let plain = "http://a.example/";
         let secure = "https://a.example/";
         assert_eq!(of(secure, &[]), "");
-        assert_eq!(
-            of(
-                secure,
-                &[("HTTPS_PROXY", "http://up:1"), ("https_proxy", "http://low:2")]
-            ),
-            "http://low:2"
-        );
-        assert_eq!(
-            of(secure, &[("https_proxy", ""), ("HTTPS_PROXY", "up:1")]),
-            "http://up:1"
-        );
-        assert_eq!(
-            of(
-                secure,
-                &[("ALL_PROXY", "https://all"), ("http_proxy", "http://plain:1")]
-            ),
-            "https://all:443"
-        );
-        assert_eq!(
-            of(plain, &[("http_proxy", "plain"), ("https_proxy", "secure:1")]),
-            "http://plain:1080"
-        );
+        assert_eq!(of(secure, &[("HTTPS_PROXY", "http://up:1"), ("https_proxy", "http://low:2")]), "http://low:2");
+        assert_eq!(of(secure, &[("https_proxy", ""), ("HTTPS_PROXY", "up:1")]), "http://up:1");
+        assert_eq!(of(secure, &[("ALL_PROXY", "https://all"), ("http_proxy", "http://plain:1")]), "https://all:443");
+        assert_eq!(of(plain, &[("http_proxy", "plain"), ("https_proxy", "secure:1")]), "http://plain:1080");
         assert_eq!(of(plain, &[("HTTP_PROXY", "http://header:1")]), "");
-        assert_eq!(
-            of(secure, &[("https_proxy", "http://[::1]:3128/")]),
-            "http://[::1]:3128"
-        );
+        assert_eq!(of(secure, &[("https_proxy", "http://[::1]:3128/")]), "http://[::1]:3128");
     }
 
     #[test]
     fn no_proxy_matches_domains_addresses_networks_and_ports() {
         let is_direct = |url: &str, exceptions| {
-            proxy_with_variables(url, &[("https_proxy", "http://p:1"), ("NO_PROXY", exceptions)])
-                .unwrap()
-                .is_none()
+            proxy_with_variables(url, &[("https_proxy", "http://p:1"), ("NO_PROXY", exceptions)]).unwrap().is_none()
         };
         for (url, exceptions) in [
             ("https://a.example", "*"),
@@ -258,21 +214,12 @@ mod tests {
     fn credentials_are_decoded_and_never_shown() {
         let proxy = parse("https_proxy", "http://ada:p%40ss/w@rd@proxy.example:3128").unwrap();
         assert_eq!(proxy.credentials.as_ref().unwrap().as_str(), "ada:p@ss/w@rd");
-        assert_eq!(
-            format!("{proxy} {proxy:?}"),
-            "http://proxy.example:3128 http://proxy.example:3128"
-        );
-        for bad in [
-            "ftp://ada:secret@p:1",
-            "http://ada:secret@",
-            "http://ada:secret@p:port",
-            "socks5h://ada:secret@p:1",
-        ] {
+        assert_eq!(format!("{proxy} {proxy:?}"), "http://proxy.example:3128 http://proxy.example:3128");
+        for bad in
+            ["ftp://ada:secret@p:1", "http://ada:secret@", "http://ada:secret@p:port", "socks5h://ada:secret@p:1"]
+        {
             let error = parse("https_proxy", bad).unwrap_err().to_string();
-            assert!(
-                error.starts_with("https_proxy ") && !error.contains("secret"),
-                "{error}"
-            );
+            assert!(error.starts_with("https_proxy ") && !error.contains("secret"), "{error}");
         }
     }
 

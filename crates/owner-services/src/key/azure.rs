@@ -248,11 +248,7 @@ impl VaultRequest<'_> {
     async fn send(&self, network: &Network, method: Method, body: Option<&Value>) -> Result<Reply> {
         let client = network.client(&self.vault.endpoint)?;
         let url = self.vault.url(self.path);
-        let call = Call {
-            step: self.step,
-            server: &url,
-            secrets: &[self.token],
-        };
+        let call = Call { step: self.step, server: &url, secrets: &[self.token] };
         let request = || {
             let request = client.request(method.clone(), format!("{url}?{API_VERSION}"));
             let request = request.bearer_auth(self.token).header("accept", "application/json");

@@ -41,14 +41,9 @@ impl Call<'_> {
     /// Sends a request that is safe to repeat, and returns the last response.
     pub(super) async fn send(&self, build: impl Fn() -> RequestBuilder + Send + Sync) -> Result<Reply> {
         let mut backoff = Backoff::BRIEF;
-        let response = request::send(self.step, &self.server, &mut backoff, || {
-            Ok(build().timeout(request::TIMEOUT))
-        })
-        .await?;
-        Ok(Reply {
-            status: response.status(),
-            body: request::body(self.step, &self.server, response).await?,
-        })
+        let response =
+            request::send(self.step, &self.server, &mut backoff, || Ok(build().timeout(request::TIMEOUT))).await?;
+        Ok(Reply { status: response.status(), body: request::body(self.step, &self.server, response).await? })
     }
 
     /// Creates an error whose `detail` can quote the server.
@@ -87,10 +82,6 @@ impl Call<'_> {
     /// contain a key.
     pub(super) fn unexpected(&self, what: &str) -> OwnerError {
         let detail = format!("the response from {} does not contain {what}", self.server);
-        self.error(
-            Cause::Refused,
-            detail,
-            "Check that the address belongs to the right server.",
-        )
+        self.error(Cause::Refused, detail, "Check that the address belongs to the right server.")
     }
 }

@@ -27,20 +27,12 @@ pub(super) struct StoreAccess {
 impl StoreAccess {
     pub(super) fn new(store: &Store, network: &Network) -> Result<Self> {
         let endpoint = store.endpoint()?;
-        Ok(Self {
-            store: store.clone(),
-            http: network.client(&endpoint)?,
-            was_available: Arc::default(),
-            endpoint,
-        })
+        Ok(Self { store: store.clone(), http: network.client(&endpoint)?, was_available: Arc::default(), endpoint })
     }
 
     /// Returns access to the same store under other network rules.
     pub(super) fn with_network(&self, network: &Network) -> Result<Self> {
-        Ok(Self {
-            http: network.client(&self.endpoint)?,
-            ..self.clone()
-        })
+        Ok(Self { http: network.client(&self.endpoint)?, ..self.clone() })
     }
 
     /// Sends an authorised request, and waits longer for the server if a transfer would otherwise be lost.
@@ -56,9 +48,7 @@ impl StoreAccess {
         };
         let response = request::send(step, &self.endpoint, &mut backoff, build).await;
         // After a failure, a caller's own retries must not multiply the long wait.
-        let was_available = response
-            .as_ref()
-            .is_ok_and(|response| !request::is_transient(response.status()));
+        let was_available = response.as_ref().is_ok_and(|response| !request::is_transient(response.status()));
         self.was_available.store(was_available, Ordering::Relaxed);
         response
     }

@@ -30,12 +30,8 @@ pub(super) fn find(variable: impl Fn(&str) -> Option<String>) -> Result<AwsCrede
         _ => missing(format!("{} cannot be read: {why}", path.display())),
     })?);
     let profile = variable("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
-    from_settings(|name| setting(&text, &profile, name)).ok_or_else(|| {
-        missing(format!(
-            "{} has no access key for the profile {profile:?}",
-            path.display()
-        ))
-    })
+    from_settings(|name| setting(&text, &profile, name))
+        .ok_or_else(|| missing(format!("{} has no access key for the profile {profile:?}", path.display())))
 }
 
 /// Returns a credential if its parts can be sent in HTTP headers. `object_store` panics on other values.
@@ -49,11 +45,7 @@ pub(super) fn credential(key_id: String, secret_key: String, token: Option<Strin
 }
 
 fn from_settings(setting: impl Fn(&str) -> Option<String>) -> Option<AwsCredential> {
-    credential(
-        setting("aws_access_key_id")?,
-        setting("aws_secret_access_key")?,
-        setting("aws_session_token"),
-    )
+    credential(setting("aws_access_key_id")?, setting("aws_secret_access_key")?, setting("aws_session_token"))
 }
 
 /// Returns a setting from the section `[profile]` of an INI file.

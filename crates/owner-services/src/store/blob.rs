@@ -60,8 +60,6 @@ impl BlobStore {
         let url = self.url.url();
         let domain = url.domain().filter(|domain| *domain != "localhost");
         let account = domain.and_then(|domain| domain.split('.').next());
-        account
-            .into_iter()
-            .chain(url.path().trim_end_matches('/').split('/').skip(1))
+        account.into_iter().chain(url.path().trim_end_matches('/').split('/').skip(1))
     }
 }

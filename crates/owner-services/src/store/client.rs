@@ -130,11 +130,7 @@ impl StoreClient {
             return Ok((session.clone(), false));
         }
         if sessions.sign_ins >= INITIAL_SIGN_INS + self.0.created.elapsed().as_secs() / SIGN_IN_INTERVAL.as_secs() {
-            let detail = format!(
-                "reading from {} has already needed {} sign-ins",
-                self.store(),
-                sessions.sign_ins
-            );
+            let detail = format!("reading from {} has already needed {} sign-ins", self.store(), sessions.sign_ins);
             let fix = "Check that the storage accepts a session for at least a minute.";
             return Err(OwnerError::new(Step::StoreSignIn, Cause::Refused, detail, fix));
         }
@@ -168,11 +164,7 @@ impl StoreClient {
             }
             Store::Https { .. } => (Credential::None, Duration::MAX),
         };
-        Ok(Session {
-            credential,
-            started,
-            usable_for: lifetime - RENEWAL_MARGIN.min(lifetime / 2),
-        })
+        Ok(Session { credential, started, usable_for: lifetime - RENEWAL_MARGIN.min(lifetime / 2) })
     }
 }
 

@@ -27,9 +27,9 @@ impl Credential {
     /// Adds the headers that authorise `request`.
     pub(super) fn authorise(&self, request: &mut HttpRequest) -> object_store::Result<()> {
         match self {
-            Self::Aws { key, region } => AwsAuthorizer::new(key, "s3", region)
-                .with_crypto(&Cryptography)
-                .try_authorize(request, None),
+            Self::Aws { key, region } => {
+                AwsAuthorizer::new(key, "s3", region).with_crypto(&Cryptography).try_authorize(request, None)
+            }
             Self::Azure(token) => {
                 // Only a shared key's signature covers the account's name.
                 AzureAuthorizer::new(&AzureCredential::BearerToken(token.to_string()), "").try_authorize(request)

@@ -15,11 +15,7 @@ impl CryptoProvider for Cryptography {
 
     fn hmac(&self, algorithm: DigestAlgorithm, secret: &[u8]) -> object_store::Result<Box<dyn HmacContext>> {
         require_sha256(&algorithm)?;
-        Ok(Box::new(Hmac {
-            key: Zeroizing::new(secret.to_vec()),
-            message: Vec::new(),
-            tag: Zeroizing::default(),
-        }))
+        Ok(Box::new(Hmac { key: Zeroizing::new(secret.to_vec()), message: Vec::new(), tag: Zeroizing::default() }))
     }
 
     fn sign(&self, algorithm: SigningAlgorithm, _: &[u8]) -> object_store::Result<Box<dyn Signer>> {
@@ -35,9 +31,7 @@ fn require_sha256(algorithm: &DigestAlgorithm) -> object_store::Result<()> {
 }
 
 fn unsupported(algorithm: &impl std::fmt::Debug) -> object_store::Error {
-    object_store::Error::NotSupported {
-        source: format!("{algorithm:?}").into(),
-    }
+    object_store::Error::NotSupported { source: format!("{algorithm:?}").into() }
 }
 
 #[derive(Default)]

@@ -33,9 +33,7 @@ pub async fn download_output(
     output::check_name(name)?;
     let folder = Endpoint::new(location, None)?;
     let own_server = own_store.map(Store::endpoint).transpose()?;
-    let shared = own_store
-        .zip(own_server)
-        .filter(|(_, server)| server.url().origin() == folder.url().origin());
+    let shared = own_store.zip(own_server).filter(|(_, server)| server.url().origin() == folder.url().origin());
     let (folder, credential) = match (shared, aws_region(folder.url())) {
         (Some((store, server)), _) => (Endpoint::new(location, server.ca())?, own_credential(store).await?),
         (None, Some(region)) => (folder.clone(), own_aws_credential(region)?),
@@ -57,9 +55,7 @@ async fn download(
 ) -> Result<u64> {
     let store = Store::Https { url: folder };
     let access = StoreAccess::new(&store, &Network::for_owner())?;
-    let sent = access
-        .send(Step::Read, credential, Method::GET, name, HeaderMap::new())
-        .await?;
+    let sent = access.send(Step::Read, credential, Method::GET, name, HeaderMap::new()).await?;
     let mut response = sent.map_err(|refusal| refusal.explain(Step::Read, Caller::Reader, &store, name))?;
     let interrupted = |why: reqwest::Error| {
         let detail = format!("the response from {store} ended early: {}", why.without_url());
@@ -83,9 +79,7 @@ async fn download(
 /// Returns the region if `url` has one of the two forms in which a store addresses a bucket in Amazon S3.
 fn aws_region(url: &Url) -> Option<&str> {
     let host = url.domain().filter(|_| url.port().is_none())?;
-    let host = host
-        .strip_suffix(".amazonaws.com")
-        .or_else(|| host.strip_suffix(".amazonaws.com.cn"))?;
+    let host = host.strip_suffix(".amazonaws.com").or_else(|| host.strip_suffix(".amazonaws.com.cn"))?;
     let region = match host.split('.').collect::<Vec<_>>().as_slice() {
         ["s3", region] | [_, "s3", region] => *region,
         _ => return None,
@@ -125,10 +119,7 @@ mod tests {
             ..StoreOptions::default()
         };
         let own = Store::from_url("s3://birch/in", &options).unwrap();
-        assert_eq!(
-            own.output_location().unwrap(),
-            "https://store.example/birch/in/job-outputs"
-        );
+        assert_eq!(own.output_location().unwrap(), "https://store.example/birch/in/job-outputs");
         let location = format!("https://{}/ada/job-outputs", server.local_addr().unwrap());
         for (name, step) in [("run.enc", Step::StoreSignIn), ("../patients.age", Step::Settings)] {
             let refused = download_output(Some(&own), &location, name, 1, &mut Vec::new()).await;

@@ -38,11 +38,8 @@ impl Store {
             ("--endpoint", &options.endpoint),
             ("--sts-endpoint", &options.sts_endpoint),
         ];
-        let for_azure = [
-            ("--tenant", &options.tenant),
-            ("--client-id", &options.client_id),
-            ("--authority", &options.authority),
-        ];
+        let for_azure =
+            [("--tenant", &options.tenant), ("--client-id", &options.client_id), ("--authority", &options.authority)];
         let store = if let Some(location) = url.strip_prefix("s3://") {
             reject(&for_azure, "Azure Blob Storage")?;
             Self::S3(s3_store(location, options)?)
@@ -67,10 +64,7 @@ fn s3_store(location: &str, options: &StoreOptions) -> Result<S3Store> {
     };
     let (bucket, prefix) = location.split_once('/').unwrap_or((location, ""));
     if options.endpoint.is_none() && options.sts_endpoint.is_none() {
-        reject(
-            &[("--ca", &options.ca)],
-            "a server given by --endpoint or --sts-endpoint",
-        )?;
+        reject(&[("--ca", &options.ca)], "a server given by --endpoint or --sts-endpoint")?;
     }
     let server = |url: &Option<String>| {
         let server = url.as_deref().map(|url| Endpoint::new(url, options.ca.as_deref()));
@@ -91,12 +85,7 @@ fn s3_store(location: &str, options: &StoreOptions) -> Result<S3Store> {
         bucket: bucket.to_owned(),
         prefix: prefix.trim_end_matches('/').to_owned(),
         region: require(options.region.as_deref(), "--region", "the bucket's region")?.to_owned(),
-        role: require(
-            options.role.as_deref(),
-            "--role",
-            "the ARN of the role that clean rooms assume",
-        )?
-        .to_owned(),
+        role: require(options.role.as_deref(), "--role", "the ARN of the role that clean rooms assume")?.to_owned(),
         endpoint,
         sts_endpoint: server(&options.sts_endpoint)?,
         encryption,
@@ -117,10 +106,9 @@ fn require<'a>(value: Option<&'a str>, option: &str, meaning: &str) -> Result<&'
 
 fn reject(options: &[(&str, &Option<String>)], purpose: &str) -> Result<()> {
     match options.iter().find(|(_, value)| value.is_some()) {
-        Some((option, _)) => Err(OwnerError::invalid(
-            format!("{option} applies only to {purpose}"),
-            "Remove the option.",
-        )),
+        Some((option, _)) => {
+            Err(OwnerError::invalid(format!("{option} applies only to {purpose}"), "Remove the option."))
+        }
         None => Ok(()),
     }
 }
@@ -139,11 +127,7 @@ mod tests {
     }
 
     fn azure() -> StoreOptions {
-        StoreOptions {
-            tenant: Some("ada.example".into()),
-            client_id: Some("c1".into()),
-            ..StoreOptions::default()
-        }
+        StoreOptions { tenant: Some("ada.example".into()), client_id: Some("c1".into()), ..StoreOptions::default() }
     }
 
     fn url_of(store: &Store, name: &str) -> Result<String> {
@@ -182,22 +166,15 @@ mod tests {
             assert_eq!(store.to_string(), location.trim_end_matches('/'));
             assert_eq!(url_of(&store, "a+b.age").unwrap(), object);
             let stored = serde_json::to_string(&store).unwrap();
-            let Ok(Store::S3(s3)) = serde_json::from_str(&stored) else {
-                panic!("{stored}")
-            };
+            let Ok(Store::S3(s3)) = serde_json::from_str(&stored) else { panic!("{stored}") };
             assert_eq!(s3.sts_server().unwrap().base(), sts);
         }
     }
 
     #[test]
     fn blob_address_is_split_into_account_container_and_prefix() {
-        for url in [
-            "https://ada.blob.example/tables/a%20b/c/",
-            "https://127.0.0.1:10000/ada/tables/a b/c",
-        ] {
-            let Ok(Store::AzureBlob(blob)) = Store::from_url(url, &azure()) else {
-                panic!("{url}")
-            };
+        for url in ["https://ada.blob.example/tables/a%20b/c/", "https://127.0.0.1:10000/ada/tables/a b/c"] {
+            let Ok(Store::AzureBlob(blob)) = Store::from_url(url, &azure()) else { panic!("{url}") };
             assert_eq!((blob.account(), blob.container()), ("ada", "tables"));
             assert_eq!(blob.prefix(), "a b/c");
         }

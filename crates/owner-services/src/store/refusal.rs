@@ -53,11 +53,7 @@ impl Refusal {
             None => xml::describe_error(&body),
         };
         let secrets = [secrets, server.url().query().as_slice()].concat();
-        Self {
-            status,
-            code: code.unwrap_or_default(),
-            message: request::redact(&message, &secrets),
-        }
+        Self { status, code: code.unwrap_or_default(), message: request::redact(&message, &secrets) }
     }
 
     /// Returns whether the server rejected the credentials themselves, so that a new session can succeed.

@@ -43,9 +43,7 @@ impl S3Store {
     /// Returns the ARN of the KMS key with which the server encrypts the objects, if the owner has specified one.
     #[must_use]
     pub fn kms_key(&self) -> Option<&str> {
-        self.encryption
-            .as_deref()
-            .filter(|value| value.starts_with("arn:") && value.split(':').nth(2) == Some("kms"))
+        self.encryption.as_deref().filter(|value| value.starts_with("arn:") && value.split(':').nth(2) == Some("kms"))
     }
 
     /// Returns whether the server is MinIO.
@@ -87,16 +85,11 @@ impl S3Store {
 
     fn is_aws(&self, server: &Endpoint) -> bool {
         let host = server.url().host_str().unwrap_or_default();
-        host.strip_suffix(self.aws_domain())
-            .is_some_and(|rest| rest.ends_with('.'))
+        host.strip_suffix(self.aws_domain()).is_some_and(|rest| rest.ends_with('.'))
     }
 
     fn aws_domain(&self) -> &'static str {
-        if self.region.starts_with("cn-") {
-            "amazonaws.com.cn"
-        } else {
-            "amazonaws.com"
-        }
+        if self.region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" }
     }
 
     /// Checks the values that become part of a host name or a header.
@@ -104,9 +97,7 @@ impl S3Store {
         let is_name = |name: &str, punctuation: &str| {
             name.starts_with(|c: char| c.is_ascii_alphanumeric())
                 && name.len() <= 255
-                && name
-                    .chars()
-                    .all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+                && name.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
         };
         let invalid = |value: &str, what: &str, example: &str| {
             let fix = format!("Use a value such as {example}.");
@@ -122,9 +113,7 @@ impl S3Store {
             return invalid(&self.role, "a role's ARN", "arn:aws:iam::123456789012:role/clean-room");
         }
         // An IAM policy cannot refer to a key by its alias.
-        let has_key = self
-            .kms_key()
-            .is_some_and(|key| is_name(key, "-_:/") && !key.contains(":alias/"));
+        let has_key = self.kms_key().is_some_and(|key| is_name(key, "-_:/") && !key.contains(":alias/"));
         if let Some(value) = self.encryption.as_deref()
             && !has_key
             && !["AES256", "aws:kms"].contains(&value)

@@ -39,9 +39,7 @@ pub(super) async fn assume_role(store: &S3Store, network: &Network, id_token: &s
             utf8_percent_encode(id_token, super::IN_PATH),
         );
         let post = http.post(server.url().clone());
-        Ok(post
-            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(form))
+        Ok(post.header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(form))
     };
     let (status, body) = request::sign_in(STEP, &server, build, has_transient_code).await?;
     if status.is_success() {

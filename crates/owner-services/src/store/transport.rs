@@ -33,14 +33,12 @@ impl UploadTransport {
     pub(super) fn explain(&self, error: &object_store::Error) -> OwnerError {
         let error: &(dyn std::error::Error + 'static) = error;
         let mut causes = std::iter::successors(Some(error), |error| error.source());
-        causes
-            .find_map(|cause| cause.downcast_ref().cloned())
-            .unwrap_or_else(|| {
-                let why = request::redact(&net::proxy::root_cause(error), &self.credential.secrets());
-                let detail = format!("{} did not accept {}: {why}", self.access.store, self.name);
-                let fix = "Check the storage's address, and upload the file again.";
-                OwnerError::new(Step::Upload, crate::Cause::Refused, detail, fix)
-            })
+        causes.find_map(|cause| cause.downcast_ref().cloned()).unwrap_or_else(|| {
+            let why = request::redact(&net::proxy::root_cause(error), &self.credential.secrets());
+            let detail = format!("{} did not accept {}: {why}", self.access.store, self.name);
+            let fix = "Check the storage's address, and upload the file again.";
+            OwnerError::new(Step::Upload, crate::Cause::Refused, detail, fix)
+        })
     }
 
     /// Corrects a request that continues a multipart upload. AWS takes the encryption headers only at the start, but
@@ -56,10 +54,7 @@ impl UploadTransport {
         let kind = s3.kms_key().and(Some("aws:kms")).or(s3.encryption.as_deref());
         let headers = request.headers_mut();
         for (name, value) in [(ENCRYPTION_HEADER, kind), (KMS_KEY_HEADER, s3.kms_key())] {
-            match value
-                .filter(|_| s3.is_minio())
-                .and_then(|value| HeaderValue::from_str(value).ok())
-            {
+            match value.filter(|_| s3.is_minio()).and_then(|value| HeaderValue::from_str(value).ok()) {
                 Some(value) => headers.insert(name, value),
                 None => headers.remove(name),
             };
@@ -78,30 +73,20 @@ impl HttpConnector for UploadTransport {
 #[async_trait]
 impl HttpService for UploadTransport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let StoreAccess {
-            store, endpoint, http, ..
-        } = &self.access;
+        let StoreAccess { store, endpoint, http, .. } = &self.access;
         // `object_store` does not retry this kind of error. Its own retries would ignore `Retry-After`.
         let failed = |why: OwnerError| HttpError::new(HttpErrorKind::Unknown, why);
         let (head, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
         let mut request = HttpRequest::from_parts(head, body.clone().into());
-        self.correct_encryption_headers(&mut request)
-            .map_err(|why| failed(self.explain(&why)))?;
+        self.correct_encryption_headers(&mut request).map_err(|why| failed(self.explain(&why)))?;
         let (head, _) = request.into_parts();
         let timeout = request::TIMEOUT + Duration::from_secs(body.len() as u64 / MIN_RATE);
         let build = || {
             let request = http.request(head.method.clone(), head.uri.to_string());
-            Ok(request
-                .headers(head.headers.clone())
-                .body(body.clone())
-                .timeout(timeout))
+            Ok(request.headers(head.headers.clone()).body(body.clone()).timeout(timeout))
         };
-        let response = self
-            .access
-            .send_with_retries(Step::Upload, build)
-            .await
-            .map_err(failed)?;
+        let response = self.access.send_with_retries(Step::Upload, build).await.map_err(failed)?;
         if !response.status().is_success() {
             let refusal = self.access.refusal(&self.credential, &head.headers, response).await;
             return Err(failed(refusal.explain(Step::Upload, self.caller, store, &self.name)));

@@ -126,10 +126,7 @@ pub(super) async fn own_credential(store: &Store) -> Result<Credential> {
 
 pub(super) fn own_aws_credential(region: &str) -> Result<Credential> {
     let key = aws_credentials::find(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
-    Ok(Credential::Aws {
-        key: Arc::new(key),
-        region: region.to_owned(),
-    })
+    Ok(Credential::Aws { key: Arc::new(key), region: region.to_owned() })
 }
 
 /// A store and the owner's credential for it.
@@ -165,21 +162,14 @@ impl OwnerSession {
         };
         size.map(|size| Some((size, response))).ok_or_else(|| {
             let detail = format!("{store} does not report the size of {name}");
-            OwnerError::new(
-                Step::Read,
-                Cause::Refused,
-                detail,
-                "Use a server that supports range requests.",
-            )
+            OwnerError::new(Step::Read, Cause::Refused, detail, "Use a server that supports range requests.")
         })
     }
 
     async fn upload(&self, name: &str, file: &LocalFile<'_>, progress: &(dyn Fn(u64) + Sync)) -> Result<u64> {
         let store = &self.access.store;
         let transport = UploadTransport {
-            access: self
-                .access
-                .with_network(&Network::for_owner().with_read_timeout(READ_TIMEOUT))?,
+            access: self.access.with_network(&Network::for_owner().with_read_timeout(READ_TIMEOUT))?,
             credential: self.credential.clone(),
             caller: Caller::Owner,
             name: name.to_owned(),
@@ -216,10 +206,7 @@ pub(super) fn open_object_store(transport: &UploadTransport) -> Result<(Box<dyn 
     let url = store.url_of(endpoint, &transport.name)?;
     let failed = |why| transport.explain(&why);
     // These retries apply only to the errors that S3 reports with status 200 when it completes an upload.
-    let retry = RetryConfig {
-        max_retries: 2,
-        ..RetryConfig::default()
-    };
+    let retry = RetryConfig { max_retries: 2, ..RetryConfig::default() };
     match (store, &transport.credential) {
         (Store::S3(s3), Credential::Aws { key, region }) => {
             let key = AwsCredential {

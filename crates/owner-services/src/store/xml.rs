@@ -12,7 +12,5 @@ pub(super) fn element(document: &[u8], name: &str) -> Option<String> {
 /// omitted.
 pub(super) fn describe_error(document: &[u8]) -> String {
     let parts = ["Code", "Message"].into_iter();
-    parts
-        .filter_map(|name| Some([": ", element(document, name)?.lines().next()?].concat()))
-        .collect()
+    parts.filter_map(|name| Some([": ", element(document, name)?.lines().next()?].concat())).collect()
 }

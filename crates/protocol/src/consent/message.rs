@@ -26,12 +26,7 @@ pub struct ConsentMessage {
 
 /// The subject of a consent message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(
-    tag = "kind",
-    rename_all = "camelCase",
-    rename_all_fields = "camelCase",
-    deny_unknown_fields
-)]
+#[serde(tag = "kind", rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum ConsentItem {
     /// The execution of the contract.
     Execution,
@@ -45,22 +40,14 @@ pub enum ConsentItem {
 
 /// The decision in a consent message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(
-    tag = "kind",
-    rename_all = "camelCase",
-    rename_all_fields = "camelCase",
-    deny_unknown_fields
-)]
+#[serde(tag = "kind", rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum ConsentAction {
     /// Gives or restores consent.
     Enable,
     /// Withdraws consent.
     Disable,
     /// Stores a secret or a sealed text.
-    Deposit {
-        conditions: DepositConditions,
-        allow_trusted_host: bool,
-    },
+    Deposit { conditions: DepositConditions, allow_trusted_host: bool },
     /// Deletes a secret.
     Delete,
 }

@@ -84,9 +84,7 @@ impl PolicyEdit {
         self.changes.iter().any(|(change, claims)| {
             let is_absent = |(name, values): (&String, &Value)| {
                 let is_listed = |value| policy.get(name).is_some_and(|listed| contains(list(listed), value));
-                list(values)
-                    .iter()
-                    .all(|value| !value.is_boolean() && !is_listed(value))
+                list(values).iter().all(|value| !value.is_boolean() && !is_listed(value))
             };
             let fails = change == "remove" && claims.iter().any(is_absent);
             change_policy(&mut policy, change, claims);
@@ -115,12 +113,7 @@ pub fn change_policy(policy: &mut Claims, change: &str, claims: &Claims) {
     for (name, given) in claims {
         let given = list(given);
         let is_boolean = given.first().is_some_and(Value::is_boolean);
-        let mut values = policy
-            .get(name)
-            .filter(|_| !is_boolean)
-            .map(list)
-            .unwrap_or_default()
-            .to_vec();
+        let mut values = policy.get(name).filter(|_| !is_boolean).map(list).unwrap_or_default().to_vec();
         values.retain(|value| !contains(given, value));
         if change != "remove" {
             values.extend_from_slice(given);

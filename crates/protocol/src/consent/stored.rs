@@ -87,7 +87,5 @@ fn read<T: DeserializeOwned>(tx: &mut Tx, table: &str, key: &str) -> Result<Opti
 }
 
 pub(super) fn parse<T: DeserializeOwned>(table: &str, stored: &[u8]) -> Result<T, InvalidRecord> {
-    serde_json::from_slice(stored).map_err(|_| InvalidRecord {
-        table: table.to_owned(),
-    })
+    serde_json::from_slice(stored).map_err(|_| InvalidRecord { table: table.to_owned() })
 }

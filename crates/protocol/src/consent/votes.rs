@@ -75,11 +75,7 @@ pub fn record_policy_votes(tx: &mut Tx, before: &WriteSet, applied: AppliedPropo
             contracts.entry(contract.to_owned()).or_default().push(action);
         }
     }
-    for table in VOTED_OPTIONS
-        .into_iter()
-        .map(|(_, table)| table)
-        .chain([SOFTWARE_RULES])
-    {
+    for table in VOTED_OPTIONS.into_iter().map(|(_, table)| table).chain([SOFTWARE_RULES]) {
         for (contract, _) in tx.writes().map(table).into_iter().flatten() {
             let contract = String::from_utf8_lossy(contract).into_owned();
             contracts.entry(contract).or_default();
@@ -94,10 +90,7 @@ pub fn record_policy_votes(tx: &mut Tx, before: &WriteSet, applied: AppliedPropo
         let vote = match (previous, ContractState::load(tx, contract)) {
             (Ok(previous), Ok(current)) => PolicyVote::between(&previous, &current, actions, applied),
             // Nobody can have approved a change to or from a record that cannot be read.
-            _ => PolicyVote {
-                lifts_restriction: true,
-                ..PolicyVote::default()
-            },
+            _ => PolicyVote { lifts_restriction: true, ..PolicyVote::default() },
         };
         if vote.terms.is_some() || !vote.claims.is_empty() || vote.lifts_restriction {
             let table = format!("{POLICY_VOTES}{contract}");
@@ -158,10 +151,8 @@ impl PolicyVote {
         let is_restored = |version: &Value| !after.withdrawn_software.contains(version);
         Self {
             voters: in_favour.map(|(member, _)| member.clone()).collect(),
-            terms: (is_new || has_action(action_names::EXTEND_CONTRACT)).then(|| VotedChange {
-                from: (!is_new).then(|| before.terms_digest()),
-                to: after.terms_digest(),
-            }),
+            terms: (is_new || has_action(action_names::EXTEND_CONTRACT))
+                .then(|| VotedChange { from: (!is_new).then(|| before.terms_digest()), to: after.terms_digest() }),
             claims: voted_claims(before, after, actions, Moment(applied.time)),
             lifts_restriction: before.withdrawn_software.iter().any(is_restored)
                 || (before.software_held && !after.software_held)
@@ -177,16 +168,12 @@ fn voted_claims(
     actions: &[ActionView<'_>],
     time: Moment,
 ) -> Vec<VotedChange> {
-    let actions = actions
-        .iter()
-        .filter(|action| action.name == action_names::SET_CLEAN_ROOM_POLICY);
+    let actions = actions.iter().filter(|action| action.name == action_names::SET_CLEAN_ROOM_POLICY);
     if actions.clone().next().is_none() {
         return Vec::new();
     }
     let additions = actions.filter(|action| action.text("type") != Some("remove"));
-    let additions: Vec<_> = additions
-        .filter_map(|action| action.arguments.get("claims")?.as_object())
-        .collect();
+    let additions: Vec<_> = additions.filter_map(|action| action.arguments.get("claims")?.as_object()).collect();
     // Each action covers one kind of evidence, so a proposal can need several actions to state a whole policy.
     let combined: Map<String, Value> = additions.iter().flat_map(|claims| (*claims).clone()).collect();
     let stated: BTreeSet<String> = additions.into_iter().chain([&combined]).map(claims_digest).collect();

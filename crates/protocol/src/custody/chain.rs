@@ -71,11 +71,7 @@ impl PageEntry {
         let mut digest = [0; 32];
         let is_valid = hex::decode_to_slice(&self.digest, &mut digest).is_ok()
             && (self.record.as_ref()).is_none_or(|record| crypto::sha256(record.as_bytes()) == digest);
-        if is_valid {
-            Ok(previous.extended(&digest))
-        } else {
-            Err(CustodyError::InvalidEntry(previous.length))
-        }
+        if is_valid { Ok(previous.extended(&digest)) } else { Err(CustodyError::InvalidEntry(previous.length)) }
     }
 }
 
@@ -114,11 +110,7 @@ impl<'a> Readers<'a> {
         let holders = self.epochs.iter().flat_map(|epoch| epoch.sole_readers());
         let alone = self.epochs.iter().filter(|epoch| epoch.voters.len() == 1);
         let voters = alone.flat_map(|epoch| &epoch.voters);
-        holders
-            .map(|holder| &holder.member)
-            .chain(voters)
-            .map(String::as_str)
-            .collect()
+        holders.map(|holder| &holder.member).chain(voters).map(String::as_str).collect()
     }
 
     /// Like [`Self::sole_readers`], but assumes that any member holds the keys that have never been confirmed.
@@ -148,13 +140,8 @@ impl CustodyChain {
         let record = entry.record.as_deref().ok_or(CustodyError::Withheld)?;
         let StoredRecord { record, baseline } =
             serde_json::from_str(record).map_err(|_| CustodyError::InvalidEntry(previous.length))?;
-        self.baselines
-            .extend(baseline.map(|baseline| (previous.length, baseline)));
-        self.entries.push(ChainEntry {
-            event: record.event,
-            seqno: entry.seqno,
-            head,
-        });
+        self.baselines.extend(baseline.map(|baseline| (previous.length, baseline)));
+        self.entries.push(ChainEntry { event: record.event, seqno: entry.seqno, head });
         Ok(())
     }
 
@@ -234,10 +221,7 @@ impl CustodyChain {
     pub fn readers(&self, seqno: u64) -> Readers<'_> {
         let started = self.epochs().filter(|(start, _)| *start < seqno).count();
         let epochs = self.epochs().skip(started.saturating_sub(1));
-        Readers {
-            is_unrecorded: started == 0 && !self.is_complete(),
-            epochs: epochs.map(|(_, epoch)| epoch).collect(),
-        }
+        Readers { is_unrecorded: started == 0 && !self.is_complete(), epochs: epochs.map(|(_, epoch)| epoch).collect() }
     }
 
     /// Returns whether a key that the transaction `seqno` wrote is stale: some group of recovery keys that could read it

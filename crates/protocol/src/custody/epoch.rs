@@ -91,11 +91,8 @@ impl Epoch {
         for key in keys {
             let weight_before = usize::try_from(earlier.key_weight(key)).unwrap_or(usize::MAX);
             let weight_now = self.key_weight(key);
-            let with_key = |n: usize| {
-                least
-                    .get(n.saturating_sub(weight_before))
-                    .map(|rest| rest.saturating_add(weight_now))
-            };
+            let with_key =
+                |n: usize| least.get(n.saturating_sub(weight_before)).map(|rest| rest.saturating_add(weight_now));
             let lowest = |(n, without): (usize, &u64)| with_key(n).map_or(*without, |with| with.min(*without));
             least = least.iter().enumerate().map(lowest).collect();
         }

@@ -37,12 +37,7 @@ pub struct Binding {
 
 /// A node program, as SEV-SNP evidence identifies it. Digests are in lower-case hex.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(
-    tag = "kind",
-    rename_all = "camelCase",
-    rename_all_fields = "camelCase",
-    deny_unknown_fields
-)]
+#[serde(tag = "kind", rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum Program {
     /// A guest that its launch measurement identifies.
     Image { measurement: String, host_data: String },
@@ -104,9 +99,7 @@ impl Binding {
     #[must_use]
     pub fn tightens(&self, earlier: &Self) -> bool {
         let is_kept = |(model, version): (&String, &String)| {
-            self.minimum_tcb
-                .get(model)
-                .is_some_and(|least| meets_tcb(version, least))
+            self.minimum_tcb.get(model).is_some_and(|least| meets_tcb(version, least))
         };
         let has_newer_vm = matches!(
             (&self.program, &earlier.program),
@@ -121,21 +114,13 @@ impl Binding {
     /// Describes the first difference, as a clause about the other node.
     pub fn admits(&self, other: &Self) -> Result<(), String> {
         if !self.program.admits(&other.program) {
-            return Err(format!(
-                "it runs {}, but the key is bound to {}",
-                other.program, self.program
-            ));
+            return Err(format!("it runs {}, but the key is bound to {}", other.program, self.program));
         }
-        other
-            .minimum_tcb
-            .iter()
-            .try_for_each(|(model, version)| match self.minimum_tcb.get(model) {
-                None => Err(format!("the key is not bound to its processor model, {model}")),
-                Some(minimum) if meets_tcb(version, minimum) => Ok(()),
-                Some(minimum) => Err(format!(
-                    "its firmware has TCB version {version}, but the key requires {minimum}"
-                )),
-            })
+        other.minimum_tcb.iter().try_for_each(|(model, version)| match self.minimum_tcb.get(model) {
+            None => Err(format!("the key is not bound to its processor model, {model}")),
+            Some(minimum) if meets_tcb(version, minimum) => Ok(()),
+            Some(minimum) => Err(format!("its firmware has TCB version {version}, but the key requires {minimum}")),
+        })
     }
 }
 
@@ -176,10 +161,9 @@ impl fmt::Display for Program {
             Self::Image { measurement, host_data } => {
                 write!(formatter, "launch measurement {measurement} with host data {host_data}")
             }
-            Self::Container { host_data, minimum_svn } => write!(
-                formatter,
-                "container policy {host_data} on utility VM {minimum_svn} or later"
-            ),
+            Self::Container { host_data, minimum_svn } => {
+                write!(formatter, "container policy {host_data} on utility VM {minimum_svn} or later")
+            }
         }
     }
 }

@@ -11,11 +11,7 @@ fn epoch(threshold: u64, keys: &str) -> Epoch {
         key: key.to_lowercase().to_string(),
         owner: key.is_uppercase(),
     };
-    Epoch {
-        threshold,
-        holders: keys.chars().enumerate().map(holder).collect(),
-        ..Epoch::default()
-    }
+    Epoch { threshold, holders: keys.chars().enumerate().map(holder).collect(), ..Epoch::default() }
 }
 
 /// Returns a state whose chain has one event every ten transactions, starting at transaction 10.
@@ -31,10 +27,7 @@ fn state(events: impl IntoIterator<Item = CustodyEvent>) -> State {
 }
 
 fn chain(upgraded: bool, epochs: &[(u64, &str)]) -> CustodyChain {
-    let start = CustodyEvent::Start {
-        strict: false,
-        upgraded,
-    };
+    let start = CustodyEvent::Start { strict: false, upgraded };
     let epochs = epochs.iter().map(|(threshold, keys)| epoch(*threshold, keys));
     let events = [start].into_iter().chain(epochs.map(CustodyEvent::Epoch));
     CustodyChain::load(&mut Tx::new(state(events))).unwrap()
@@ -43,9 +36,7 @@ fn chain(upgraded: bool, epochs: &[(u64, &str)]) -> CustodyChain {
 #[test]
 fn quorum_comparison_agrees_with_listing_every_key_set() {
     let holders = ["a", "ab", "abc", "abcd", "aab", "aabc", "bcd", "abC", "A", "bD"];
-    let epochs = holders
-        .iter()
-        .flat_map(|keys| (1..=4).map(|threshold| epoch(threshold, keys)));
+    let epochs = holders.iter().flat_map(|keys| (1..=4).map(|threshold| epoch(threshold, keys)));
     let epochs: Vec<Epoch> = epochs.collect();
     let opens = |epoch: &Epoch, set: u32| epoch.is_quorum(|holder| set >> "abcd".find(&holder.key).unwrap() & 1 == 1);
     for earlier in &epochs {
@@ -69,16 +60,9 @@ fn key_is_stale_once_a_group_that_could_read_it_is_no_quorum() {
 fn only_voter_reads_what_its_epoch_stored() {
     let with_voters = |voters: &[&str]| {
         let voters = voters.iter().map(|voter| (*voter).to_owned()).collect();
-        CustodyEvent::Epoch(Epoch {
-            voters,
-            ..epoch(2, "ab")
-        })
+        CustodyEvent::Epoch(Epoch { voters, ..epoch(2, "ab") })
     };
-    let events = [
-        with_voters(&["m0"]),
-        with_voters(&["m0", "m1"]),
-        with_voters(&["m0", "m1", "m2"]),
-    ];
+    let events = [with_voters(&["m0"]), with_voters(&["m0", "m1"]), with_voters(&["m0", "m1", "m2"])];
     let chain = CustodyChain::load(&mut Tx::new(state(events))).unwrap();
     assert_eq!(Vec::from_iter(chain.readers(11).sole_readers()), ["m0"]);
     assert!(chain.is_stale(11), "on a copy, the only voter can lower the threshold");
@@ -87,32 +71,15 @@ fn only_voter_reads_what_its_epoch_stored() {
 
 #[test]
 fn key_that_was_never_confirmed_counts_for_every_member() {
-    let unconfirmed = CustodyEvent::Epoch(Epoch {
-        unconfirmed: vec!["c".into()],
-        ..epoch(2, "abc")
-    });
+    let unconfirmed = CustodyEvent::Epoch(Epoch { unconfirmed: vec!["c".into()], ..epoch(2, "abc") });
     let readers = |later: &str, confirmations: &BTreeMap<String, MemberConfirmation>| {
         let events = [unconfirmed.clone(), CustodyEvent::Epoch(epoch(2, later))];
         let chain = CustodyChain::load(&mut Tx::new(state(events))).unwrap();
-        chain
-            .readers(11)
-            .possible_sole_readers(|holder| holder.is_confirmed(confirmations))
-            .len()
+        chain.readers(11).possible_sole_readers(|holder| holder.is_confirmed(confirmations)).len()
     };
-    assert_eq!(
-        readers("abd", &BTreeMap::new()),
-        2,
-        "replacing the key does not protect earlier records"
-    );
-    assert_eq!(
-        readers("abc", &BTreeMap::new()),
-        0,
-        "a later epoch lists the key as confirmed"
-    );
-    let confirmation = MemberConfirmation {
-        recovery_key: Some("c".into()),
-        ..MemberConfirmation::default()
-    };
+    assert_eq!(readers("abd", &BTreeMap::new()), 2, "replacing the key does not protect earlier records");
+    assert_eq!(readers("abc", &BTreeMap::new()), 0, "a later epoch lists the key as confirmed");
+    let confirmation = MemberConfirmation { recovery_key: Some("c".into()), ..MemberConfirmation::default() };
     assert_eq!(readers("ab", &BTreeMap::from([("m2".into(), confirmation)])), 0);
 }
 
@@ -153,10 +120,8 @@ fn pages_link_to_the_head_and_reject_altered_records() {
     assert_eq!(chain.up_to(&earlier).unwrap().entries().len(), 10);
     assert_eq!(chain.up_to(&CustodyHead { length: 11, ..earlier }), None);
 
-    let altered = PageEntry {
-        record: Some(r#"{"event":{"kind":"recovery"},"nonce":""}"#.into()),
-        ..first.entries[0].clone()
-    };
+    let altered =
+        PageEntry { record: Some(r#"{"event":{"kind":"recovery"},"nonce":""}"#.into()), ..first.entries[0].clone() };
     assert_eq!(chain.push(&altered), Err(CustodyError::InvalidEntry(300)));
 }
 

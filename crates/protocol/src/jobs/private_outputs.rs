@@ -50,19 +50,13 @@ impl PrivateOutput {
         if !is_file_name(name) {
             return Err("a private output must have a file name such as model.json, without a directory".into());
         }
-        check_range(
-            &format!("private output {name}: the size in KiB"),
-            size_kib,
-            1..=1 << 20,
-        )
+        check_range(&format!("private output {name}: the size in KiB"), size_kib, 1..=1 << 20)
     }
 
     /// Returns the length of the plaintext in bytes: the description, and the padded content.
     #[must_use]
     pub fn padded_bytes(&self) -> u64 {
-        self.size_kib
-            .saturating_mul(1024)
-            .saturating_add(PRIVATE_HEADER_BYTES as u64)
+        self.size_kib.saturating_mul(1024).saturating_add(PRIVATE_HEADER_BYTES as u64)
     }
 
     /// Returns how much of the job's output limit this file takes. age adds 16 bytes to every 64 KiB.
@@ -78,14 +72,11 @@ impl Job {
         let mut needed = MIN_REVIEWED_KIB;
         for (name, output) in &self.private_outputs {
             PrivateOutput::check_file(name, output.size_kib)?;
-            self.check_private_output(output)
-                .map_err(|why| format!("private output {name}: {why}"))?;
+            self.check_private_output(output).map_err(|why| format!("private output {name}: {why}"))?;
             needed += output.archive_kib();
         }
         if needed > self.limits.output_kib {
-            return Err(format!(
-                "the private outputs need an output limit of at least {needed} KiB"
-            ));
+            return Err(format!("the private outputs need an output limit of at least {needed} KiB"));
         }
         Ok(())
     }

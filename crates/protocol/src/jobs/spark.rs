@@ -79,12 +79,7 @@ impl JobLimits {
     /// Returns the default limits of a Spark job, which apply to each runner.
     #[must_use]
     pub fn spark() -> Self {
-        Self {
-            seconds: 1800,
-            processes: 1024,
-            scratch_mib: 1024,
-            ..Self::default()
-        }
+        Self { seconds: 1800, processes: 1024, scratch_mib: 1024, ..Self::default() }
     }
 
     /// Like [`Self::check`], but also requires the resources without which Spark cannot start.

@@ -66,10 +66,7 @@ fn script_must_be_short_and_free_of_hidden_line_breaks() {
     for (script, message) in [
         ("x".repeat(MAX_SCRIPT_BYTES + 1).as_str(), "65537 bytes"),
         (" \n", "empty"),
-        (
-            "pass\n# note\rleak()",
-            "line 2 of the script contains the control character U+000D",
-        ),
+        ("pass\n# note\rleak()", "line 2 of the script contains the control character U+000D"),
         ("# \u{1b}[8m", "U+001B"),
         ("# \u{2028}", "U+2028"),
     ] {
@@ -84,15 +81,7 @@ fn each_job_version_has_exactly_one_document_id() {
     assert_eq!(parse_document_id("study.2026", &id), Some(("train-a", 12)));
     assert_eq!(parse_document_id("study", &id), None);
     assert_eq!(contract_of(&id), Some("study.2026"));
-    for other in [
-        "a.job-1",
-        "c..job-1",
-        "c.-a.job-1",
-        "c.a.job-0",
-        "c.a.job-01",
-        "c.a.job-+1",
-        "c.a.job-1001",
-    ] {
+    for other in ["a.job-1", "c..job-1", "c.-a.job-1", "c.a.job-0", "c.a.job-01", "c.a.job-+1", "c.a.job-1001"] {
         assert_eq!(contract_of(other), None, "{other}");
     }
 }

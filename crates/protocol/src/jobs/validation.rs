@@ -153,11 +153,7 @@ pub(super) fn check_range(what: &str, value: u64, range: RangeInclusive<u64>) ->
     if range.contains(&value) {
         return Ok(());
     }
-    Err(format!(
-        "{what} must be from {} to {}, but is {value}",
-        range.start(),
-        range.end()
-    ))
+    Err(format!("{what} must be from {} to {}, but is {value}", range.start(), range.end()))
 }
 
 /// SQL ignores the case of table names, so identifiers that differ only in case would be ambiguous.

@@ -25,8 +25,7 @@ impl TermsDocument {
     pub fn read(json: &Value) -> Option<Self> {
         let document = Self::from_json_lossy(json.clone());
         let is_complete = |name: &str, entries_read: usize| {
-            json.get(name)
-                .is_none_or(|list| list.as_array().map(Vec::len) == Some(entries_read))
+            json.get(name).is_none_or(|list| list.as_array().map(Vec::len) == Some(entries_read))
         };
         let is_readable = json.is_object()
             && optional::<Vec<String>>(json, key::PARTIES).is_ok()
@@ -64,8 +63,7 @@ impl TermsDocument {
     /// Returns the entries that [`Self::known`] does not represent, in their original order.
     pub fn unknown(&self) -> impl Iterator<Item = (&str, &Value)> {
         let known = self.known.to_json();
-        self.additional_terms()
-            .filter(move |(name, _)| !known.contains_key(*name))
+        self.additional_terms().filter(move |(name, _)| !known.contains_key(*name))
     }
 
     /// Sorts items, each paired with the name of its term, into the order of the terms in the JSON.
@@ -83,17 +81,12 @@ impl TermsDocument {
         if let Some(text) = self.expiry_text() {
             json.entry(key::VALID_UNTIL).or_insert_with(|| text.into());
         }
-        json.extend(
-            self.additional_terms()
-                .map(|(name, value)| (name.to_owned(), value.clone())),
-        );
+        json.extend(self.additional_terms().map(|(name, value)| (name.to_owned(), value.clone())));
         json
     }
 
     fn additional_terms(&self) -> impl Iterator<Item = (&str, &Value)> {
         let entries = self.source.as_object().into_iter().flatten();
-        entries
-            .map(|(name, value)| (name.as_str(), value))
-            .filter(|(name, _)| !BASIC_TERMS.contains(name))
+        entries.map(|(name, value)| (name.as_str(), value)).filter(|(name, _)| !BASIC_TERMS.contains(name))
     }
 }

@@ -57,12 +57,7 @@ impl ResultTerms {
     /// Returns the term as JSON, without the fields that are not set.
     #[must_use]
     pub fn to_json(&self) -> Value {
-        let Self {
-            reviewers,
-            needs,
-            recipients,
-            first_reviewers,
-        } = self;
+        let Self { reviewers, needs, recipients, first_reviewers } = self;
         let mut json = Map::new();
         json.insert("reviewers".into(), json!(reviewers));
         json.insert("needs".into(), json!(needs));
@@ -109,10 +104,7 @@ mod tests {
     #[test]
     fn d44_result_terms_need_reviewer_who_can_go_first() {
         let terms = |reviewers: &[&str], needs: u64, recipients: &[&str], first: &[&str]| {
-            let recipients: Vec<_> = recipients
-                .iter()
-                .map(|id| json!({"id": id, "idType": "member"}))
-                .collect();
+            let recipients: Vec<_> = recipients.iter().map(|id| json!({"id": id, "idType": "member"})).collect();
             let terms =
                 json!({"reviewers": reviewers, "needs": needs, "recipients": recipients, "firstReviewers": first});
             ResultTerms::deserialize(terms).unwrap().is_reviewable()

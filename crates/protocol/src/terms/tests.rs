@@ -82,10 +82,7 @@ fn spark_term_is_a_boolean_that_needs_result_terms() {
 fn strict_parser_never_accepts_an_unknown_limit_kind() {
     for kind in [json!("moon"), json!("unknown"), json!({"unknown": "moon"})] {
         let error = Terms::parse(&json!({"limits": [{"kind": kind, "most": 1}]})).unwrap_err();
-        assert!(
-            error.0.ends_with("`secret`, `token`, `certificate`, `signature`."),
-            "{error}"
-        );
+        assert!(error.0.ends_with("`secret`, `token`, `certificate`, `signature`."), "{error}");
     }
 }
 

@@ -24,10 +24,7 @@ impl Terms {
             return Err(invalid("terms must be an object."));
         };
         if let Some(unknown) = fields.keys().find(|name| !ALL.contains(&name.as_str())) {
-            return Err(invalid(format!(
-                "terms.{unknown}: unknown term. Supported terms: {}.",
-                ALL.join(", ")
-            )));
+            return Err(invalid(format!("terms.{unknown}: unknown term. Supported terms: {}.", ALL.join(", "))));
         }
         let parsed = Self {
             parties: field(fields, key::PARTIES)?,
@@ -94,9 +91,7 @@ impl Terms {
                 return Err(format!("{place} has the same name as another budget."));
             }
         }
-        self.results
-            .as_ref()
-            .map_or(Ok(()), |results| self.check_results(results))
+        self.results.as_ref().map_or(Ok(()), |results| self.check_results(results))
     }
 
     fn check_budget(&self, budget: &Budget, place: &str) -> Result<(), String> {
@@ -113,15 +108,9 @@ impl Terms {
             ));
         }
         if !(1..=MAX_AMOUNT).contains(&budget.most) {
-            return Err(format!(
-                "{place}.most must be a number of thousandths between 1 and {MAX_AMOUNT}."
-            ));
+            return Err(format!("{place}.most must be a number of thousandths between 1 and {MAX_AMOUNT}."));
         }
-        if budget
-            .exact_most
-            .as_ref()
-            .is_some_and(|exact| exact.amount.thousandths_up() != budget.most)
-        {
+        if budget.exact_most.as_ref().is_some_and(|exact| exact.amount.thousandths_up() != budget.most) {
             return Err(format!("{place}.most must equal exactMost in thousandths, rounded up."));
         }
         if !budget.warn_at.is_none_or(|share| (1..=100).contains(&share)) {
@@ -139,11 +128,7 @@ impl Terms {
         let is_number = |number: u64| (1..=MAX_NUMBER).contains(&number);
         if !is_number(limit.most) {
             Some("must set most to a number from 1 to 1000000000")
-        } else if limit
-            .item
-            .as_ref()
-            .is_some_and(|item| item.is_empty() || limit.kind != LimitedKind::Secret)
-        {
+        } else if limit.item.as_ref().is_some_and(|item| item.is_empty() || limit.kind != LimitedKind::Secret) {
             Some("can only set item, which is a secret ID, when kind is secret")
         } else if !limit.per_seconds.is_none_or(is_number) {
             Some("must set perSeconds to a number from 1 to 1000000000")
@@ -155,12 +140,7 @@ impl Terms {
     }
 
     fn check_results(&self, results: &ResultTerms) -> Result<(), String> {
-        let ResultTerms {
-            reviewers,
-            needs,
-            recipients,
-            first_reviewers,
-        } = results;
+        let ResultTerms { reviewers, needs, recipients, first_reviewers } = results;
         check_list("terms.results.reviewers", reviewers, MAX_PARTIES)?;
         check_list("terms.results.recipients", recipients, MAX_READERS)?;
         if let Some(other) = reviewers.iter().find(|reviewer| self.has_party(reviewer) != Some(true)) {
@@ -175,9 +155,7 @@ impl Terms {
         if let Some(first) = first_reviewers {
             check_list("terms.results.firstReviewers", first, MAX_PARTIES)?;
             if let Some(other) = first.iter().find(|first| !reviewers.contains(first)) {
-                return Err(format!(
-                    "terms.results.firstReviewers: {other} is not in terms.results.reviewers."
-                ));
+                return Err(format!("terms.results.firstReviewers: {other} is not in terms.results.reviewers."));
             }
         }
         Ok(())
@@ -192,9 +170,7 @@ fn field<T: DeserializeOwned>(fields: &Map<String, Value>, name: &str) -> Result
     let Some(value) = fields.get(name).filter(|value| !value.is_null()) else {
         return Ok(None);
     };
-    T::deserialize(value)
-        .map(Some)
-        .map_err(|why| invalid(format!("terms.{name}: {why}.")))
+    T::deserialize(value).map(Some).map_err(|why| invalid(format!("terms.{name}: {why}.")))
 }
 
 /// Parses each entry of a list separately, so that errors can identify the entry.

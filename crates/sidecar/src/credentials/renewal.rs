@@ -38,11 +38,7 @@ struct EvidenceCacheEntry {
 impl CachedEvidence {
     /// Creates an empty cache. The source is not queried until evidence is needed.
     pub(super) fn new(source: impl Source + 'static) -> Self {
-        Self {
-            source: Box::new(source),
-            cached: Mutex::default(),
-            renewing: tokio::sync::Mutex::default(),
-        }
+        Self { source: Box::new(source), cached: Mutex::default(), renewing: tokio::sync::Mutex::default() }
     }
 
     /// Returns evidence that binds the public key, renewing it if due. If renewal fails, the old evidence stays in use.
@@ -67,11 +63,7 @@ impl CachedEvidence {
     pub(super) async fn after_rejection(&self, public_pem: &str) -> Option<BodyFields> {
         let _renewing = self.renewing.lock().await;
         let cached = self.cached()?;
-        if Instant::now() >= cached.replaceable_at {
-            self.replace(public_pem).await
-        } else {
-            None
-        }
+        if Instant::now() >= cached.replaceable_at { self.replace(public_pem).await } else { None }
     }
 
     /// Obtains single-use evidence that also binds a nonce from the service (D28).
@@ -100,11 +92,7 @@ impl CachedEvidence {
         let evidence = evidence::obtain(&*self.source, public_pem, None).await?;
         let now = Instant::now();
         let members = body_fields(&*evidence);
-        let lasts = if verifies(&*evidence, public_pem) {
-            RENEWAL_INTERVAL
-        } else {
-            RETRY_INTERVAL
-        };
+        let lasts = if verifies(&*evidence, public_pem) { RENEWAL_INTERVAL } else { RETRY_INTERVAL };
         let cached = EvidenceCacheEntry {
             members: members.clone(),
             renew_at: now + lasts,
@@ -126,10 +114,7 @@ impl CachedEvidence {
 
 fn body_fields(evidence: &dyn ParsedEvidence) -> BodyFields {
     let platform = evidence.platform().name().into();
-    BodyFields::from_iter([
-        ("platform".to_owned(), platform),
-        ("attestation".to_owned(), evidence.to_json()),
-    ])
+    BodyFields::from_iter([("platform".to_owned(), platform), ("attestation".to_owned(), evidence.to_json())])
 }
 
 /// Verifies the evidence locally, as the service would. Logs the claims that a policy needs or, on failure, the check
@@ -146,14 +131,7 @@ fn verifies(evidence: &dyn ParsedEvidence, public_pem: &str) -> bool {
         tracing::warn!(%why, "the evidence does not bind the clean room's key");
         return false;
     }
-    let claim = |name: &str| {
-        proven
-            .claims
-            .get(name)
-            .and_then(Value::as_str)
-            .unwrap_or("-")
-            .to_owned()
-    };
+    let claim = |name: &str| proven.claims.get(name).and_then(Value::as_str).unwrap_or("-").to_owned();
     let host_data = claim("x-ms-sevsnpvm-hostdata");
     let feed = claim("uvm_endorsements-feed");
     tracing::info!(platform = %proven.platform, host_data, feed, "obtained attestation evidence for the clean room");
@@ -186,17 +164,9 @@ mod tests {
         fn evidence<'a>(&'a self, _: &'a [u8], _: Option<&'a [u8; 32]>) -> Obtaining<'a> {
             self.asked.fetch_add(1, Ordering::Relaxed);
             let firmware = self.firmware.load(Ordering::Relaxed);
-            let evidence = Virtual {
-                measurement: firmware.to_string(),
-                host_data: [0; 32],
-                report_data: Vec::new(),
-            };
+            let evidence = Virtual { measurement: firmware.to_string(), host_data: [0; 32], report_data: Vec::new() };
             let failed = || EvidenceError::NotFound("none".into());
-            let answer = if firmware == BROKEN {
-                Err(failed())
-            } else {
-                Ok(Document::Virtual(evidence))
-            };
+            let answer = if firmware == BROKEN { Err(failed()) } else { Ok(Document::Virtual(evidence)) };
             Box::pin(std::future::ready(answer))
         }
     }
@@ -222,17 +192,9 @@ mod tests {
         machine.firmware.store(BROKEN, Ordering::Relaxed);
         age(&evidence, RENEWAL_INTERVAL);
         for _ in 0..3 {
-            assert_eq!(
-                firmware(&evidence.current("key").await.unwrap()),
-                "0",
-                "the old one is better than none"
-            );
+            assert_eq!(firmware(&evidence.current("key").await.unwrap()), "0", "the old one is better than none");
         }
-        assert_eq!(
-            machine.asked.load(Ordering::Relaxed),
-            2,
-            "and the source is asked once in a while"
-        );
+        assert_eq!(machine.asked.load(Ordering::Relaxed), 2, "and the source is asked once in a while");
         machine.firmware.store(1, Ordering::Relaxed);
         age(&evidence, RETRY_INTERVAL);
         assert_eq!(firmware(&evidence.current("key").await.unwrap()), "1");

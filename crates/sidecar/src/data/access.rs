@@ -96,8 +96,7 @@ impl CleanRoom {
 
     /// Opens a local file with the key that the secret `id` grants.
     pub(super) async fn open_local(&self, id: &str, file: &Path) -> Result<OpenData> {
-        self.open_files(id, EncryptedFile::Local(file.to_owned()).into(), None)
-            .await
+        self.open_files(id, EncryptedFile::Local(file.to_owned()).into(), None).await
     }
 
     /// Opens one of the host's files with the key that the secret `id` grants.
@@ -134,10 +133,7 @@ impl CleanRoom {
         unopened.insert(&path, &digest);
 
         let owner = self.owner_name(id).await;
-        let of_owner = |source| SidecarError::Owner {
-            owner: owner.clone(),
-            source,
-        };
+        let of_owner = |source| SidecarError::Owner { owner: owner.clone(), source };
         let network = &self.credentials.network;
         let grant = Grant::read(&text).map_err(of_owner)?;
         // Find the file first, so that the key is not unwrapped for a file that is missing.
@@ -151,9 +147,7 @@ impl CleanRoom {
                     first: Mutex::new(access.store_token),
                 });
                 let client = granted.store.connect(network, tokens).map_err(of_owner)?;
-                stored::find(client, &owner, file.unwrap_or(&granted.file))
-                    .await?
-                    .into()
+                stored::find(client, &owner, file.unwrap_or(&granted.file)).await?.into()
             }
             (None, None) => return Err(missing("the storage location")),
         };
@@ -188,9 +182,7 @@ async fn find_on_host(places: &Arc<DataPlaces>, key: &DataKeyRef, file: Option<&
         Some(file) => places.file(&file).map(Into::into),
         None => places.find(&name),
     });
-    found
-        .await
-        .unwrap_or_else(|why| Err(SidecarError::invalid_response(why)))
+    found.await.unwrap_or_else(|why| Err(SidecarError::invalid_response(why)))
 }
 
 /// How long a read waits for an owner to countersign a renewed token. The blocked reader cannot be cancelled.
@@ -215,9 +207,7 @@ impl IdTokenSource for StoreTokens {
             }
             let started = Instant::now();
             let access = loop {
-                let renewing = self
-                    .room
-                    .grant_access(&self.id, AccessPurpose::Renew, Some(&self.digest));
+                let renewing = self.room.grant_access(&self.id, AccessPurpose::Renew, Some(&self.digest));
                 match renewing.await {
                     Err(why) if why.has_code(protocol::codes::AWAITING_OWNER) && started.elapsed() < MAX_OWNER_WAIT => {
                         tokio::time::sleep(OWNER_PAUSE).await;
@@ -228,20 +218,11 @@ impl IdTokenSource for StoreTokens {
             let token = access.and_then(|access| access.store_token.ok_or_else(|| missing("the storage token")));
             token.map_err(|why| {
                 let (cause, fix) = if why.has_code(protocol::codes::AWAITING_OWNER) {
-                    (
-                        Cause::Unavailable,
-                        "Read again when the data's owners are countersigning.",
-                    )
+                    (Cause::Unavailable, "Read again when the data's owners are countersigning.")
                 } else if why.is_transient() {
-                    (
-                        Cause::Unavailable,
-                        "Read again when the governance service is available.",
-                    )
+                    (Cause::Unavailable, "Read again when the governance service is available.")
                 } else {
-                    (
-                        Cause::Refused,
-                        "The read cannot continue until the parties resolve this.",
-                    )
+                    (Cause::Refused, "The read cannot continue until the parties resolve this.")
                 };
                 OwnerError::new(Step::Token, cause, why.to_string(), fix)
             })

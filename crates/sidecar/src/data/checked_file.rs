@@ -30,11 +30,7 @@ pub(crate) struct SeekableFile {
 
 impl CheckedFile {
     pub(super) fn new(file: EncryptedFile, version: Option<Arc<DataVersion>>) -> Self {
-        Self {
-            file,
-            version,
-            chunks: FileChunks::new(),
-        }
+        Self { file, version, chunks: FileChunks::new() }
     }
 
     /// Decrypts the file from its start. `end` is the offset in the file after which the caller expects to stop.
@@ -45,10 +41,7 @@ impl CheckedFile {
     /// Keeps the header of `content`, which [`Self::decrypt`] has returned for a file of `length` bytes.
     pub(super) fn into_seekable(self, content: &Content, length: u64) -> io::Result<SeekableFile> {
         // There is no header if no complete encrypted file could have this length.
-        Ok(SeekableFile {
-            header: content.parts(length).ok_or(AgeError::Truncated)?,
-            checked: self,
-        })
+        Ok(SeekableFile { header: content.parts(length).ok_or(AgeError::Truncated)?, checked: self })
     }
 
     fn open(&self, end: Option<u64>) -> io::Result<Box<dyn ReadSeek>> {
@@ -60,9 +53,7 @@ impl CheckedFile {
             .length()?
             .ok_or_else(|| io::Error::other("the file size is unknown, so its version cannot be checked"))?;
         let input = self.file.open(end.map(|end| version.end_of_chunk(end)))?;
-        Ok(Box::new(
-            VersionedFile::new(input, length, version.clone())?.with_cache(self.chunks.clone()),
-        ))
+        Ok(Box::new(VersionedFile::new(input, length, version.clone())?.with_cache(self.chunks.clone())))
     }
 }
 

@@ -35,11 +35,7 @@ impl FileChunks {
     }
 
     fn take(&self, number: u64, chunks: &mut VecDeque<Chunk>) -> Option<Chunk> {
-        chunks.remove(
-            chunks
-                .iter()
-                .position(|chunk| chunk.file == self.0 && chunk.number == number)?,
-        )
+        chunks.remove(chunks.iter().position(|chunk| chunk.file == self.0 && chunk.number == number)?)
     }
 }
 
@@ -57,11 +53,7 @@ impl ChunkCache for FileChunks {
                 bytes
             }
         };
-        chunks.push_back(Chunk {
-            file: self.0,
-            number,
-            bytes: bytes.clone(),
-        });
+        chunks.push_back(Chunk { file: self.0, number, bytes: bytes.clone() });
         Ok(bytes)
     }
 }

@@ -118,10 +118,7 @@ pub(crate) struct CandidateFiles {
 
 impl From<EncryptedFile> for CandidateFiles {
     fn from(file: EncryptedFile) -> Self {
-        Self {
-            files: vec![file],
-            has_exact: true,
-        }
+        Self { files: vec![file], has_exact: true }
     }
 }
 
@@ -174,11 +171,7 @@ impl DataPlaces {
             let message = format!("{path:?} is not a valid file path within the data directory.");
             return Err(SidecarError::input(NOT_FOUND, message));
         }
-        let found = self
-            .folders
-            .iter()
-            .map(|folder| folder.join(path))
-            .find(|file| file.exists());
+        let found = self.folders.iter().map(|folder| folder.join(path)).find(|file| file.exists());
         if let Some(file) = found {
             return Ok(EncryptedFile::Local(file));
         }
@@ -240,26 +233,13 @@ mod tests {
     #[test]
     fn files_are_found_by_name_only_within_data_directory() {
         let folder = tempfile::tempdir().unwrap();
-        for name in [
-            "a.csv.age",
-            "b.age",
-            "b.csv",
-            "c.1.age",
-            "c.2.age",
-            "ab.age",
-            "p.csv.age",
-            "p.csv.gz.age",
-        ] {
+        for name in ["a.csv.age", "b.age", "b.csv", "c.1.age", "c.2.age", "ab.age", "p.csv.age", "p.csv.gz.age"] {
             fs::write(folder.path().join(name), "").unwrap();
         }
         let places = DataPlaces::new(vec![DataPlace::Folder(folder.path().to_owned())]).unwrap();
         let stems = |name: &str| {
             let found = places.find(name).unwrap();
-            found
-                .files
-                .iter()
-                .map(|file| file.stem().unwrap().to_owned())
-                .collect::<Vec<_>>()
+            found.files.iter().map(|file| file.stem().unwrap().to_owned()).collect::<Vec<_>>()
         };
         assert_eq!(stems("a"), ["a.csv"]);
         assert_eq!(stems("a.csv"), ["a.csv"]);
@@ -267,10 +247,7 @@ mod tests {
         assert_eq!(stems("c"), ["c.1", "c.2"]);
         assert_eq!(stems("p.csv"), ["p.csv", "p.csv.gz"]);
         for missing in ["d", "../a", "a/.."] {
-            assert!(
-                places.find(missing).unwrap_err().to_string().contains("no file"),
-                "{missing}"
-            );
+            assert!(places.find(missing).unwrap_err().to_string().contains("no file"), "{missing}");
         }
         assert!(places.file("b.age").is_ok());
         for outside in ["", "/etc/passwd", "../a", "a/../../b", ".", "x/b.age"] {

@@ -51,10 +51,7 @@ fn check_since(first: &DataLabel, is_asked: bool, label: Option<DataLabel>, file
         return Err(SidecarError::input("DataExchanged", message));
     }
     let stem = file.stem();
-    if label
-        .as_ref()
-        .is_some_and(|label| label.is_of(&first.name) && label.number >= first.number)
-    {
+    if label.as_ref().is_some_and(|label| label.is_of(&first.name) && label.number >= first.number) {
         return Ok(());
     }
     // One key can encrypt several datasets. Unless the owner explicitly restricted the grant to one dataset, accept a
@@ -82,8 +79,7 @@ fn check_since(first: &DataLabel, is_asked: bool, label: Option<DataLabel>, file
 fn date(number: u64) -> String {
     let seconds = i64::try_from(number / 1000).unwrap_or(i64::MAX);
     let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
-    time.and_then(|time| time.format(&Rfc3339).ok())
-        .unwrap_or_else(|| number.to_string())
+    time.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_else(|| number.to_string())
 }
 
 #[cfg(test)]
@@ -101,48 +97,24 @@ mod tests {
     #[test]
     fn only_same_data_at_granted_version_or_later_is_accepted() {
         for is_asked in [false, true] {
-            assert!(is_accepted(
-                is_asked,
-                "adults.csv.age",
-                Some(DataLabel::new("adults.csv", 10))
-            ));
-            assert!(is_accepted(
-                is_asked,
-                "adults.age",
-                Some(DataLabel::new("adults.parquet", 99))
-            ));
-            assert!(
-                !is_accepted(is_asked, "adults.age", Some(DataLabel::new("adults", 9))),
-                "last year's"
-            );
-            assert!(
-                !is_accepted(is_asked, "adults.age", Some(DataLabel::new("children", 99))),
-                "exchanged"
-            );
+            assert!(is_accepted(is_asked, "adults.csv.age", Some(DataLabel::new("adults.csv", 10))));
+            assert!(is_accepted(is_asked, "adults.age", Some(DataLabel::new("adults.parquet", 99))));
+            assert!(!is_accepted(is_asked, "adults.age", Some(DataLabel::new("adults", 9))), "last year's");
+            assert!(!is_accepted(is_asked, "adults.age", Some(DataLabel::new("children", 99))), "exchanged");
             assert!(!is_accepted(is_asked, "adults.age", None), "of another program");
-            assert!(
-                !is_accepted(is_asked, "children.age", Some(DataLabel::new("adults.csv", 9))),
-                "exchanged"
-            );
+            assert!(!is_accepted(is_asked, "children.age", Some(DataLabel::new("adults.csv", 9))), "exchanged");
         }
     }
 
     #[test]
     fn unbound_grant_rejects_contract_specific_file() {
-        let label = DataLabel {
-            contract: Some("other".into()),
-            ..DataLabel::new("adults", 99)
-        };
+        let label = DataLabel { contract: Some("other".into()), ..DataLabel::new("adults", 99) };
         assert!(!is_accepted(false, "adults.age", Some(label)));
     }
 
     #[test]
     fn unrestricted_key_opens_other_files_requested_by_name() {
-        assert!(is_accepted(
-            false,
-            "store/children.age",
-            Some(DataLabel::new("children", 1))
-        ));
+        assert!(is_accepted(false, "store/children.age", Some(DataLabel::new("children", 1))));
         assert!(is_accepted(false, "children.age", None), "of an earlier release");
         assert!(
             !is_accepted(true, "children.age", Some(DataLabel::new("children", 99))),
@@ -152,17 +124,11 @@ mod tests {
 
     #[test]
     fn mismatch_error_shows_found_and_granted_labels() {
-        let files = GrantedFiles::Since {
-            first: DataLabel::new("adults", 1_766_534_400_000),
-            is_asked: true,
-        };
+        let files = GrantedFiles::Since { first: DataLabel::new("adults", 1_766_534_400_000), is_asked: true };
         let bytes = DataLabel::new("children.csv", 0).to_bytes();
         let why = check(&files, Some(&bytes), &EncryptedFile::Local("adults.age".into())).unwrap_err();
         let said = why.to_string();
         assert!(said.contains("\"children.csv\" on 1970-01-01T00:00:00Z"), "{said}");
-        assert!(
-            said.contains("\"adults\" dated 2025-12-24T00:00:00Z or later"),
-            "{said}"
-        );
+        assert!(said.contains("\"adults\" dated 2025-12-24T00:00:00Z or later"), "{said}");
     }
 }

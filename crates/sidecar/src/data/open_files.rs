@@ -53,10 +53,7 @@ impl OpenFileCache {
             let oldest = files.iter().min_by_key(|(_, file)| file.used).map(|(id, _)| id.clone());
             oldest.and_then(|oldest| files.remove(&oldest));
         }
-        let file = files.entry(id.to_owned()).or_insert_with(|| OpenFileEntry {
-            opened: Arc::default(),
-            used: now,
-        });
+        let file = files.entry(id.to_owned()).or_insert_with(|| OpenFileEntry { opened: Arc::default(), used: now });
         file.used = now;
         file.opened.clone()
     }

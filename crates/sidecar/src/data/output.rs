@@ -35,10 +35,7 @@ impl CleanRoom {
         let name = format!("{stem}.{}.enc", hex::encode(crypto::random_bytes::<8>()?));
         let access = self.grant_access(id, AccessPurpose::Output, None).await?;
         let owner = self.owner_name(id).await;
-        let of_owner = |source| SidecarError::Owner {
-            owner: owner.clone(),
-            source,
-        };
+        let of_owner = |source| SidecarError::Owner { owner: owner.clone(), source };
         let text = access.grant.ok_or_else(|| missing("the grant"))?;
         let stored = Grant::read(&text).map_err(of_owner)?.stored;
         let stored = stored.ok_or_else(|| missing("the storage location"))?;
@@ -53,11 +50,7 @@ impl CleanRoom {
         }
         let token = SingleToken(access.store_token.ok_or_else(|| missing("the storage token"))?);
         let client = stored.store.connect(&self.credentials.network, Arc::new(token));
-        client
-            .map_err(of_owner)?
-            .put_output(&name, size, source)
-            .await
-            .map_err(of_owner)?;
+        client.map_err(of_owner)?.put_output(&name, size, source).await.map_err(of_owner)?;
         Ok(name)
     }
 }

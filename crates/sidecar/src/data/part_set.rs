@@ -43,17 +43,9 @@ impl PartSet {
             file.length()
                 .map_err(|why| io::Error::other(format!("its part {} must be beside it: {why}", part.object)))?;
             end += header(entries.len(), &part)?.len() as u64 + part.size.next_multiple_of(BLOCK);
-            entries.push(Entry {
-                part,
-                end,
-                opened: OnceLock::new(),
-            });
+            entries.push(Entry { part, end, opened: OnceLock::new() });
         }
-        Ok(Self {
-            index,
-            entries,
-            length: end + 2 * BLOCK,
-        })
+        Ok(Self { index, entries, length: end + 2 * BLOCK })
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -62,10 +54,7 @@ impl PartSet {
 
     /// Lists the parts in the order of their numbers.
     pub(crate) fn list(&self) -> Value {
-        let parts = self
-            .entries
-            .iter()
-            .map(|Entry { part, .. }| json!({ "path": part.path, "size": part.size }));
+        let parts = self.entries.iter().map(|Entry { part, .. }| json!({ "path": part.path, "size": part.size }));
         json!({ "parts": parts.collect::<Value>() })
     }
 
@@ -79,17 +68,12 @@ impl PartSet {
             return Ok(opened);
         }
         let length = part.version.length();
-        let checked = CheckedFile::new(
-            self.index.checked.file.sibling(&part.object, length),
-            Some(part.version.clone()),
-        );
+        let checked =
+            CheckedFile::new(self.index.checked.file.sibling(&part.object, length), Some(part.version.clone()));
         let start = checked.decrypt(std::slice::from_ref(&part.key), Some(1))?;
         let file = checked.into_seekable(&start, length)?;
         if file.header.content_length() != part.size {
-            return Err(io::Error::other(format!(
-                "the index has the wrong size for {}",
-                part.object
-            )));
+            return Err(io::Error::other(format!("the index has the wrong size for {}", part.object)));
         }
         Ok(opened.get_or_init(|| Box::new(file)))
     }
@@ -108,10 +92,9 @@ impl PartSet {
                 header.set_position(header.get_ref().len() as u64 - (start - position));
                 Ok(Box::new(header))
             }
-            Some(offset) if offset < entry.part.size => Ok(Box::new(
-                self.open_entry(entry)?
-                    .read_from(offset, end.map(|end| end.saturating_sub(start)))?,
-            )),
+            Some(offset) if offset < entry.part.size => {
+                Ok(Box::new(self.open_entry(entry)?.read_from(offset, end.map(|end| end.saturating_sub(start)))?))
+            }
             Some(_) => Ok(zeros(entry.end)),
         }
     }
@@ -127,11 +110,7 @@ fn header(number: usize, part: &Part) -> io::Result<Vec<u8>> {
     };
     let mut blocks = Builder::new(Vec::new());
     if number == 0 {
-        let mut marker = new(
-            Header::new_ustar(),
-            EntryType::XGlobalHeader,
-            FOLDER_MARKER.len() as u64,
-        );
+        let mut marker = new(Header::new_ustar(), EntryType::XGlobalHeader, FOLDER_MARKER.len() as u64);
         blocks.append_data(&mut marker, "pax_global_header", FOLDER_MARKER)?;
     }
     let mut file = new(Header::new_gnu(), EntryType::Regular, part.size);
@@ -156,12 +135,7 @@ pub(super) struct Archive {
 
 impl Archive {
     pub(super) fn new(parts: Arc<PartSet>, position: u64, end: Option<u64>) -> Self {
-        Self {
-            parts,
-            position,
-            end,
-            segment: Box::new(io::empty()),
-        }
+        Self { parts, position, end, segment: Box::new(io::empty()) }
     }
 }
 

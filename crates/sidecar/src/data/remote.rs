@@ -88,13 +88,8 @@ impl RemoteFile {
     /// Requests the first byte of the file `name`, to learn its length and whether the server supports range requests.
     /// Returns `None` if a data URL has no such file. An owner's storage reports a missing file as an error instead.
     pub(super) async fn find(source: Source, name: &str) -> Result<Option<Self>> {
-        let mut file = Self {
-            source: Arc::new(source),
-            name: name.to_owned(),
-            length: None,
-            has_ranges: false,
-            tag: None,
-        };
+        let mut file =
+            Self { source: Arc::new(source), name: name.to_owned(), length: None, has_ranges: false, tag: None };
         let response = file.get(0, Some(1)).await;
         let response = response.map_err(|why| why.into_sidecar_error(name))?;
         match response.status() {
@@ -112,17 +107,8 @@ impl RemoteFile {
 
     /// Returns another file in the same folder, without a request. Each response must confirm the `length`.
     pub(super) fn sibling(&self, path: &str, length: u64) -> Self {
-        let name = self
-            .name
-            .rsplit_once('/')
-            .map_or_else(|| path.to_owned(), |(folder, _)| format!("{folder}/{path}"));
-        Self {
-            source: self.source.clone(),
-            name,
-            length: Some(length),
-            has_ranges: self.has_ranges,
-            tag: None,
-        }
+        let name = self.name.rsplit_once('/').map_or_else(|| path.to_owned(), |(folder, _)| format!("{folder}/{path}"));
+        Self { source: self.source.clone(), name, length: Some(length), has_ranges: self.has_ranges, tag: None }
     }
 
     pub(super) fn name(&self) -> &str {
@@ -165,10 +151,7 @@ impl RemoteFile {
             }
             Source::Store { client, owner } => {
                 let response = client.get(&self.name, headers).await;
-                response.map_err(|source| FetchError::Owner {
-                    owner: owner.clone(),
-                    source,
-                })
+                response.map_err(|source| FetchError::Owner { owner: owner.clone(), source })
             }
         }
     }
@@ -192,29 +175,21 @@ impl RemoteFile {
         if tags.is_some_and(|(found, current)| found != current) {
             return Err(changed);
         }
-        is_requested
-            .then_some(())
-            .ok_or(FetchError::Mismatch("the server sent the wrong byte range"))
+        is_requested.then_some(()).ok_or(FetchError::Mismatch("the server sent the wrong byte range"))
     }
 
     /// Names the owner in an error if the file is in an owner's storage.
     fn attribute(&self, error: FetchError) -> FetchError {
         let (cause, fix) = match error {
             FetchError::Interrupted(_) => (Cause::Unavailable, "Check the storage and the network, and read again."),
-            FetchError::Mismatch(_) => (
-                Cause::Refused,
-                "A file must not be replaced while a clean room reads it.",
-            ),
+            FetchError::Mismatch(_) => (Cause::Refused, "A file must not be replaced while a clean room reads it."),
             FetchError::Owner { .. } => return error,
         };
         let Source::Store { client, owner } = &*self.source else {
             return error;
         };
         let detail = format!("{} in {}: {error}", self.name, client.store());
-        FetchError::Owner {
-            owner: owner.clone(),
-            source: OwnerError::new(Step::Read, cause, detail, fix),
-        }
+        FetchError::Owner { owner: owner.clone(), source: OwnerError::new(Step::Read, cause, detail, fix) }
     }
 }
 

@@ -33,11 +33,7 @@ use super::*;
 fn data_key_parses_from_key_file_or_base64() {
     let key = Identity::generate().unwrap();
     let file = key.to_key_file().unwrap();
-    for secret in [
-        file.to_string(),
-        BASE64_STANDARD.encode(&*file),
-        BASE64_STANDARD.encode(&*file) + "\n",
-    ] {
+    for secret in [file.to_string(), BASE64_STANDARD.encode(&*file), BASE64_STANDARD.encode(&*file) + "\n"] {
         assert_eq!(data_keys(&secret).unwrap()[0].recipient(), key.recipient());
     }
     for other in ["hunter2", "", "aHVudGVyMg=="] {
@@ -55,10 +51,7 @@ struct Store {
 
 impl Store {
     fn new() -> Self {
-        Self {
-            folder: tempfile::tempdir().unwrap(),
-            key: Identity::generate().unwrap(),
-        }
+        Self { folder: tempfile::tempdir().unwrap(), key: Identity::generate().unwrap() }
     }
 
     /// Encrypts `data` into the directory, as `cgs data encrypt` does.
@@ -88,16 +81,12 @@ async fn read(secret: &str, files: &[&Path]) -> Result<Vec<u8>> {
 async fn read_version(secret: &str, files: &[&Path], version: Option<&str>) -> Result<Vec<u8>> {
     let version = version.map(RequestedVersion::parse).transpose()?;
     let found = CandidateFiles {
-        files: files
-            .iter()
-            .map(|file| EncryptedFile::Local(file.to_path_buf()))
-            .collect(),
+        files: files.iter().map(|file| EncryptedFile::Local(file.to_path_buf())).collect(),
         has_exact: files.len() == 1,
     };
     let mut data = open_version(secret, found, version.as_ref()).await?;
     let mut whole = Vec::new();
-    data.read_to_end(&mut whole)
-        .map_err(|why| read_error("the file", &why))?;
+    data.read_to_end(&mut whole).map_err(|why| read_error("the file", &why))?;
     Ok(whole)
 }
 
@@ -116,10 +105,7 @@ async fn only_granted_version_is_opened() {
     let children = store.put("children", 11, b"children");
     let version = DataVersion::of(File::open(&adults).unwrap(), fs::metadata(&adults).unwrap().len()).unwrap();
     let only = store.grant(&GrantedFiles::Only(Arc::new(version)));
-    let since = store.grant(&GrantedFiles::Since {
-        first: DataLabel::new("adults", 10),
-        is_asked: false,
-    });
+    let since = store.grant(&GrantedFiles::Since { first: DataLabel::new("adults", 10), is_asked: false });
     for secret in [&only, &since, &store.grant(&GrantedFiles::Any)] {
         assert_eq!(read(secret, &[&adults]).await.unwrap(), b"adults");
     }
@@ -130,10 +116,7 @@ async fn only_granted_version_is_opened() {
     for secret in [&only, &since] {
         assert_eq!(code(read(secret, &[&adults]).await), "DataExchanged");
     }
-    assert_eq!(
-        read(&store.grant(&GrantedFiles::Any), &[&adults]).await.unwrap(),
-        b"children"
-    );
+    assert_eq!(read(&store.grant(&GrantedFiles::Any), &[&adults]).await.unwrap(), b"children");
 }
 
 #[tokio::test]
@@ -142,27 +125,15 @@ async fn requested_version_opens_only_the_file_that_was_granted_last() {
     let granted = store.put("adults.1", 10, b"granted");
     let later = store.put("adults.2", 11, b"altered");
     let version = DataVersion::of(File::open(&granted).unwrap(), fs::metadata(&granted).unwrap().len()).unwrap();
-    let input = InputVersion {
-        version: Arc::new(version),
-        format: "csv".into(),
-    };
-    let since = GrantedFiles::Since {
-        first: DataLabel::new("adults", 10),
-        is_asked: true,
-    };
+    let input = InputVersion { version: Arc::new(version), format: "csv".into() };
+    let since = GrantedFiles::Since { first: DataLabel::new("adults", 10), is_asked: true };
     let with_input = |files: &GrantedFiles| Grant::with_input(&store.grant(files), files, &input).unwrap();
     let root = input.root();
-    for secret in [
-        with_input(&since),
-        with_input(&GrantedFiles::Only(input.version.clone())),
-    ] {
+    for secret in [with_input(&since), with_input(&GrantedFiles::Only(input.version.clone()))] {
         for version in [root.as_str(), "granted"] {
             let found = read_version(&secret, &[&later, &granted], Some(version)).await;
             assert_eq!(found.unwrap(), b"granted");
-            assert_eq!(
-                code(read_version(&secret, &[&later], Some(version)).await),
-                "DataExchanged"
-            );
+            assert_eq!(code(read_version(&secret, &[&later], Some(version)).await), "DataExchanged");
         }
         let other = read_version(&secret, &[&granted], Some(&"0".repeat(64))).await;
         assert_eq!(code(other), "DataVersionNotGranted");
@@ -202,10 +173,7 @@ async fn damaged_file_is_reported_as_damaged() {
     assert_eq!(code(read(&secret, &[&file]).await), "DataDamaged");
     fs::write(&file, "other").unwrap();
     assert_eq!(code(read(&secret, &[&file]).await), "DataInvalid");
-    assert_eq!(
-        code(read(&secret, &[&store.folder.path().join("none")]).await),
-        "DataNotFound"
-    );
+    assert_eq!(code(read(&secret, &[&store.folder.path().join("none")]).await), "DataNotFound");
 }
 
 #[tokio::test]
@@ -216,9 +184,7 @@ async fn key_selects_between_same_named_files_of_two_parties() {
     assert_eq!(read(&ada.grant(&GrantedFiles::Any), &files).await.unwrap(), b"ada");
     assert_eq!(read(&birch.grant(&GrantedFiles::Any), &files).await.unwrap(), b"birch");
     let second = ada.put("people.c", 1, b"ada too");
-    let why = read(&ada.grant(&GrantedFiles::Any), &[files[0], &second])
-        .await
-        .unwrap_err();
+    let why = read(&ada.grant(&GrantedFiles::Any), &[files[0], &second]).await.unwrap_err();
     assert!(why.to_string().contains("?file="), "{why}");
 }
 
@@ -278,10 +244,7 @@ async fn serve(State(shop): State<Arc<MockStorage>>, request: Request) -> Respon
 }
 
 async fn start_mock_storage(folder: &Path) -> (Arc<MockStorage>, DataPlaces) {
-    let shop = Arc::new(MockStorage {
-        folder: folder.to_owned(),
-        ..MockStorage::default()
-    });
+    let shop = Arc::new(MockStorage { folder: folder.to_owned(), ..MockStorage::default() });
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/claims?sig=hunter2", listener.local_addr().unwrap());
     let app = Router::new().fallback(serve).with_state(shop.clone());
@@ -306,12 +269,7 @@ async fn remote_data_is_read_in_ranges() {
     let denied = find("missing").await.unwrap_err();
     assert!(denied.to_string().contains("403 Forbidden"), "{denied}");
     let by_path = places.clone();
-    assert!(
-        spawn_blocking(move || by_path.file("claims.tar.age"))
-            .await
-            .unwrap()
-            .is_ok()
-    );
+    assert!(spawn_blocking(move || by_path.file("claims.tar.age")).await.unwrap().is_ok());
     for ends_early in [false, true] {
         shop.ends_early.store(ends_early, Relaxed);
         let mut opened = open(&secret, find("claims").await.unwrap()).await.unwrap();
@@ -331,15 +289,8 @@ async fn remote_data_is_read_in_ranges() {
     shop.ends_early.store(false, Relaxed);
     let opened = open(&secret, find("claims").await.unwrap()).await.unwrap();
     store.put("claims.tar", 2, &data);
-    let later = spawn_blocking(move || opened.opened().unwrap().read_from(0, None))
-        .await
-        .unwrap();
-    assert!(
-        later
-            .unwrap_err()
-            .to_string()
-            .contains("changed while it was being read")
-    );
+    let later = spawn_blocking(move || opened.opened().unwrap().read_from(0, None)).await.unwrap();
+    assert!(later.unwrap_err().to_string().contains("changed while it was being read"));
 }
 
 #[tokio::test]
@@ -348,10 +299,7 @@ async fn file_that_no_url_has_is_not_found() {
     let url = DataPlace::Url(format!("http://{}", listener.local_addr().unwrap()));
     tokio::spawn(async move { axum::serve(listener, Router::new()).await });
     let places = DataPlaces::new(vec![url]).unwrap();
-    assert_eq!(
-        code(spawn_blocking(move || places.find("missing")).await.unwrap()),
-        "DataNotFound"
-    );
+    assert_eq!(code(spawn_blocking(move || places.find("missing")).await.unwrap()), "DataNotFound");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -36,10 +36,7 @@ impl RemoteFolder {
     pub(super) fn new(url: &str) -> Result<Self> {
         let parsed = parse(url)?;
         let client = client(parsed.scheme() == "https").map_err(|why| invalid(url, &why))?;
-        Ok(Self {
-            client,
-            url: url.to_owned(),
-        })
+        Ok(Self { client, url: url.to_owned() })
     }
 
     /// Looks for the file for `name`, trying each common extension. Blocks the current thread.
@@ -52,10 +49,7 @@ impl RemoteFolder {
 
     /// Returns the file at `path`, if it exists. Blocks the current thread.
     pub(super) fn file(&self, path: &str) -> Result<Option<RemoteFile>> {
-        let source = Source::Url {
-            client: self.client.clone(),
-            url: self.url.clone(),
-        };
+        let source = Source::Url { client: self.client.clone(), url: self.url.clone() };
         Handle::current().block_on(RemoteFile::find(source, path))
     }
 }
@@ -140,9 +134,7 @@ mod tests {
     async fn redirect_keeps_marker_and_does_not_leak_storage_token() {
         let (mirror_url, mirror) = serve_once("200 OK".into());
         let (store_url, store) = serve_once(format!("302 Found\r\nlocation: {mirror_url}/claims.age"));
-        let request = client(false)
-            .unwrap()
-            .get(format!("{store_url}/claims.age?sig=hunter2"));
+        let request = client(false).unwrap().get(format!("{store_url}/claims.age?sig=hunter2"));
         assert_eq!(request.send().await.unwrap().status(), StatusCode::OK);
         assert!(store.join().unwrap().contains("hunter2"));
         let head = mirror.join().unwrap();
@@ -152,12 +144,7 @@ mod tests {
 
     #[test]
     fn invalid_data_url_error_omits_token() {
-        for url in [
-            "s.example/claims",
-            "ftp://s.example/?sig=hunter2",
-            "file:///etc/passwd",
-            "https://",
-        ] {
+        for url in ["s.example/claims", "ftp://s.example/?sig=hunter2", "file:///etc/passwd", "https://"] {
             let why = RemoteFolder::new(url).unwrap_err().to_string();
             assert!(why.contains("Invalid data URL") && !why.contains("hunter2"), "{why}");
         }

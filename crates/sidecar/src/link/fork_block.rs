@@ -30,16 +30,8 @@ impl ForkBlock {
             // The previous block has not expired, so keep its recheck delay instead of doubling it. Several callers may
             // report the result of the same failed check.
             Some(earlier) if earlier.is_in_effect() => Self { fork, ..earlier },
-            Some(earlier) => Self {
-                fork,
-                pause: (earlier.pause * 2).min(MAX_PAUSE),
-                since,
-            },
-            None => Self {
-                fork,
-                pause: MIN_PAUSE,
-                since,
-            },
+            Some(earlier) => Self { fork, pause: (earlier.pause * 2).min(MAX_PAUSE), since },
+            None => Self { fork, pause: MIN_PAUSE, since },
         }
     }
 
@@ -65,17 +57,11 @@ mod tests {
     use super::*;
 
     fn missing() -> Fork {
-        Fork::Missing {
-            tx_id: TxId::new(2, 5),
-            code: "Unknown".into(),
-        }
+        Fork::Missing { tx_id: TxId::new(2, 5), code: "Unknown".into() }
     }
 
     fn expired(refusal: ForkBlock) -> ForkBlock {
-        ForkBlock {
-            since: Instant::now().checked_sub(refusal.pause).unwrap(),
-            ..refusal
-        }
+        ForkBlock { since: Instant::now().checked_sub(refusal.pause).unwrap(), ..refusal }
     }
 
     #[test]
@@ -97,12 +83,7 @@ mod tests {
     #[test]
     fn conflicting_receipt_blocks_service_permanently() {
         let field = |text: &str| text.to_owned();
-        let differs = Fork::Differs {
-            tx_id: TxId::new(2, 5),
-            field: "signature",
-            pinned: field("a"),
-            got: field("b"),
-        };
+        let differs = Fork::Differs { tx_id: TxId::new(2, 5), field: "signature", pinned: field("a"), got: field("b") };
         let refusal = expired(ForkBlock::new(differs.clone(), Some(ForkBlock::new(missing(), None))));
         assert!(refusal.is_in_effect());
         assert_eq!(ForkBlock::new(missing(), Some(refusal)).fork(), &differs);

@@ -50,15 +50,9 @@ impl KnownIdentity {
 
     /// Adopts the certificate of a profile that has followed the service.
     pub(super) fn adopt(&mut self, certificate: Certificate) {
-        let is_new = self
-            .certificate
-            .as_ref()
-            .is_none_or(|known| known.spki_der() != certificate.spki_der());
+        let is_new = self.certificate.as_ref().is_none_or(|known| known.spki_der() != certificate.spki_der());
         if is_new {
-            *self = Self {
-                certificate: Some(certificate),
-                ..Self::default()
-            };
+            *self = Self { certificate: Some(certificate), ..Self::default() };
         }
     }
 
@@ -79,13 +73,7 @@ impl Link {
         let source = self.live.into_source();
         source.chain.restart(Some(anchor.custody()));
         let trust = Trust::Certificate(anchor.certificate().clone());
-        Self {
-            live: LiveService::new(PinnedSource {
-                trust,
-                anchor: Some(anchor),
-                ..source
-            }),
-        }
+        Self { live: LiveService::new(PinnedSource { trust, anchor: Some(anchor), ..source }) }
     }
 
     pub(crate) fn anchor(&self) -> Option<&Anchor> {
@@ -130,39 +118,20 @@ impl PinnedSource {
     pub(super) async fn identity_to_trust(&self) -> Result<TrustedIdentity> {
         let (known, witnesses, is_outdated) = {
             let state = self.state();
-            let KnownIdentity {
-                certificate,
-                witnesses,
-                is_outdated,
-                ..
-            } = &state.identity;
+            let KnownIdentity { certificate, witnesses, is_outdated, .. } = &state.identity;
             (certificate.clone(), witnesses.clone(), *is_outdated)
         };
         match &self.trust {
             Trust::Certificate(given) => {
                 let certificate = known.unwrap_or_else(|| given.clone());
-                let known = TrustedIdentity {
-                    certificate,
-                    moved_to: None,
-                    recovered: None,
-                    witnesses,
-                };
-                if is_outdated {
-                    self.successor(known).await
-                } else {
-                    Ok(known)
-                }
+                let known = TrustedIdentity { certificate, moved_to: None, recovered: None, witnesses };
+                if is_outdated { self.successor(known).await } else { Ok(known) }
             }
             Trust::Discovery(discovery) => {
                 let certificate = discovery.certificate().await?;
                 let is_other = |known: &Certificate| known.spki_der() != certificate.spki_der();
                 let Some(known) = known.filter(|known| witnesses.is_some() && is_other(known)) else {
-                    return Ok(TrustedIdentity {
-                        certificate,
-                        moved_to: None,
-                        recovered: None,
-                        witnesses,
-                    });
+                    return Ok(TrustedIdentity { certificate, moved_to: None, recovered: None, witnesses });
                 };
                 let trusted = self
                     .successor(TrustedIdentity {
@@ -176,11 +145,7 @@ impl PinnedSource {
                     return Ok(trusted);
                 }
                 let why = "its certificate does not match the one attested by the discovery endpoint".into();
-                Err(ClientError::ServiceChanged {
-                    url: self.url.clone(),
-                    why,
-                }
-                .into())
+                Err(ClientError::ServiceChanged { url: self.url.clone(), why }.into())
             }
         }
     }
@@ -235,11 +200,7 @@ impl PinnedSource {
         if let Some(witnesses) = &known.witnesses
             && let Err(why) = self.check_successor(witnesses, &found)
         {
-            return Err(ClientError::ServiceChanged {
-                url: self.url.clone(),
-                why,
-            }
-            .into());
+            return Err(ClientError::ServiceChanged { url: self.url.clone(), why }.into());
         }
         for recovered in &found.recoveries {
             tracing::warn!(
@@ -274,7 +235,7 @@ impl PinnedSource {
     fn check_successor(&self, known: &Witnesses, found: &Successor) -> Result<(), String> {
         if !self.is_of_known_copy(known) {
             return Err(
-                "the service has a new key, but this clean room's list of the members may be out of date".into(),
+                "the service has a new key, but this clean room's list of the members may be out of date".into()
             );
         }
         let has_current_members = self.chain.head().length > 0;
@@ -302,12 +263,8 @@ impl PinnedSource {
 
     /// Refreshes the member list if the custody chain has moved past it.
     pub(super) async fn keep_members_current(&self, service: &Service) {
-        let is_current = self
-            .state()
-            .identity
-            .witnesses
-            .as_ref()
-            .is_none_or(|witnesses| self.is_of_known_copy(witnesses));
+        let is_current =
+            self.state().identity.witnesses.as_ref().is_none_or(|witnesses| self.is_of_known_copy(witnesses));
         if !is_current {
             // After a failure, the next response causes another attempt.
             let _ = tokio::time::timeout(super::MAX_LAG, self.renew_identity(service)).await;
@@ -317,11 +274,8 @@ impl PinnedSource {
     /// Refreshes the service's member list and node URLs. On failure, the previous values are kept.
     pub(super) async fn renew_identity(&self, service: &Service) {
         // The result of `addresses` is unused, because the connection stores the URLs itself.
-        let (signed, witnesses, _) = tokio::join!(
-            SignedWitnesses::of(service),
-            Witnesses::of(service),
-            service.addresses()
-        );
+        let (signed, witnesses, _) =
+            tokio::join!(SignedWitnesses::of(service), Witnesses::of(service), service.addresses());
         let mut state = self.state();
         if let (Trust::Certificate(given), Ok(signed)) = (&self.trust, signed)
             && signed.verify(given).is_ok()
@@ -361,10 +315,7 @@ mod tests {
 
     fn binding(measurement: &str, model: &str, microcode: u8) -> Option<Binding> {
         Some(Binding {
-            program: Program::Image {
-                measurement: measurement.into(),
-                host_data: String::new(),
-            },
+            program: Program::Image { measurement: measurement.into(), host_data: String::new() },
             minimum_tcb: [(model.into(), format!("{microcode:02x}17000000000000"))].into(),
         })
     }

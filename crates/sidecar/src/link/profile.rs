@@ -11,12 +11,7 @@ impl Link {
     /// with an anchor ignores the profile, because its evidence declares whom it follows.
     #[must_use]
     pub fn following(self, profile: ProfileWatch) -> Self {
-        Self {
-            live: LiveService::new(PinnedSource {
-                profile: Some(profile),
-                ..self.live.into_source()
-            }),
-        }
+        Self { live: LiveService::new(PinnedSource { profile: Some(profile), ..self.live.into_source() }) }
     }
 }
 

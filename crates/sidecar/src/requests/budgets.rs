@@ -86,10 +86,7 @@ impl CleanRoom {
     /// # Errors
     /// See [`Self::secret`].
     pub async fn budgets(&self) -> Result<Committed<Vec<BudgetStatus>>> {
-        Ok(self
-            .fetch::<BudgetsResponse>("budgets")
-            .await?
-            .map(|answer| answer.budgets))
+        Ok(self.fetch::<BudgetsResponse>("budgets").await?.map(|answer| answer.budgets))
     }
 
     /// Charges `amounts`, in thousandths, to the named budgets. Either all budgets are charged or none is.
@@ -141,8 +138,7 @@ impl CleanRoom {
     async fn send_charge(&self, rest: &str, data: &Value, request: Option<&str>) -> Result<Answer> {
         let path = self.path(rest)?;
         let body = self.credentials.signed_body(data, unix_time().as_millis()).await?;
-        self.send_once(&format!("{path} {data}"), path.clone(), body, request)
-            .await
+        self.send_once(&format!("{path} {data}"), path.clone(), body, request).await
     }
 }
 

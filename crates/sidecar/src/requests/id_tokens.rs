@@ -43,20 +43,14 @@ impl TokenOptions {
     /// Selects the signature algorithm. Defaults to the algorithm that the members have accepted.
     #[must_use]
     pub fn signed_with(self, algorithm: TokenAlgorithm) -> Self {
-        Self {
-            algorithm: Some(algorithm),
-            ..self
-        }
+        Self { algorithm: Some(algorithm), ..self }
     }
 
     /// Sets the token's lifetime. The default is five minutes, and the maximum is one hour unless the members have
     /// changed it.
     #[must_use]
     pub fn valid_for(self, lifetime: Duration) -> Self {
-        Self {
-            lifetime: Some(lifetime),
-            ..self
-        }
+        Self { lifetime: Some(lifetime), ..self }
     }
 }
 
@@ -68,12 +62,7 @@ impl CleanRoom {
     /// Returns [`SidecarError::Input`] if this client is not bound to a contract.
     pub fn token_for(&self, audience: &str) -> Result<TokenRequest> {
         let contract = self.contract_id()?;
-        Ok(TokenRequest {
-            subject: contract.clone(),
-            tenant_id: contract,
-            audience: audience.to_owned(),
-            issuer: None,
-        })
+        Ok(TokenRequest { subject: contract.clone(), tenant_id: contract, audience: audience.to_owned(), issuer: None })
     }
 
     /// Requests an ID token with the given options.
@@ -89,11 +78,7 @@ impl CleanRoom {
         let until = until.to_string();
         let id = hex::encode(crypto::random_bytes::<16>()?);
         let mut asked = vec![("nbf", now.as_str()), ("exp", &until), ("iat", &now), ("jti", &id)];
-        asked.extend([
-            ("sub", wanted.subject.as_str()),
-            ("tid", &wanted.tenant_id),
-            ("aud", &wanted.audience),
-        ]);
+        asked.extend([("sub", wanted.subject.as_str()), ("tid", &wanted.tenant_id), ("aud", &wanted.audience)]);
         asked.extend(wanted.issuer.as_deref().map(|issuer| ("iss", issuer)));
         asked.extend(options.algorithm.map(|algorithm| ("alg", algorithm.name())));
         // Retrying a token request that got no response resends its original timestamps, so the token has less time
@@ -116,10 +101,7 @@ fn check_algorithm(wanted: TokenAlgorithm, token: &str) -> Result<()> {
     struct TokenHeader {
         alg: String,
     }
-    let header = token
-        .split('.')
-        .next()
-        .and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
+    let header = token.split('.').next().and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
     let header = header.and_then(|header| serde_json::from_slice::<TokenHeader>(&header).ok());
     let header = header.ok_or_else(|| SidecarError::invalid_response("the decrypted value is not a token"))?;
     if header.alg == wanted.name() {
@@ -148,10 +130,7 @@ mod tests {
                 .contains("PS256, because the service's cgs version does not support RS256")
         );
         for invalid in ["", "{}", "alg"] {
-            assert!(
-                check(invalid).unwrap_err().to_string().contains("not a token"),
-                "{invalid}"
-            );
+            assert!(check(invalid).unwrap_err().to_string().contains("not a token"), "{invalid}");
         }
     }
 }

@@ -85,9 +85,7 @@ impl CleanRoom {
         }
         let proof = self.credentials.body_with_key().await?;
         let mut sent = proof.clone();
-        let answer = self
-            .send_with(Method::POST, &path, &mut sent, Retry::Idempotent)
-            .await?;
+        let answer = self.send_with(Method::POST, &path, &mut sent, Retry::Idempotent).await?;
         let questions = parse::<QuestionsResponse>(&answer)?.map(|questions| questions.value);
         // The service required fresh evidence for this request. Cache the question list, so that the clean room does
         // not have to attest again on every poll.
@@ -128,9 +126,7 @@ impl CleanRoom {
     }
 
     pub(crate) async fn fail_attempt(&self, id: &str, holder: &LeaseHolder, code: &str) -> Result<Committed<()>> {
-        let answer = self
-            .change_question(id, "fail", &holder.data(Some(("code", code))))
-            .await?;
+        let answer = self.change_question(id, "fail", &holder.data(Some(("code", code)))).await?;
         Ok(without_value(&answer))
     }
 
@@ -208,10 +204,7 @@ fn pad_answer(answer: &Value) -> Result<Vec<u8>> {
     let size = ANSWER_BYTES.into_iter().find(|size| text.len() <= *size);
     let size = size.ok_or_else(|| {
         let most = ANSWER_BYTES.last().copied().unwrap_or_default();
-        let message = format!(
-            "The answer is {} bytes long, but the limit is {most}. Return fewer groups.",
-            text.len()
-        );
+        let message = format!("The answer is {} bytes long, but the limit is {most}. Return fewer groups.", text.len());
         SidecarError::input("AnswerTooLong", message)
     })?;
     text.resize(size, b' ');
@@ -225,23 +218,15 @@ mod tests {
     #[test]
     fn answers_are_padded_to_one_of_six_sizes() {
         // JSON encoding adds two quotation marks to the string's length.
-        for (length, size) in [
-            (0, 1024),
-            (1022, 1024),
-            (1023, 4096),
-            (65_534, 65_536),
-            (65_535, 262_144),
-            (524_286, 524_288),
-        ] {
+        for (length, size) in
+            [(0, 1024), (1022, 1024), (1023, 4096), (65_534, 65_536), (65_535, 262_144), (524_286, 524_288)]
+        {
             let answer = Value::from("x".repeat(length));
             let content = pad_answer(&answer).unwrap();
             assert_eq!(content.len(), size, "{length}");
             assert_eq!(serde_json::from_slice::<Value>(&content).unwrap(), answer);
         }
         let refused = pad_answer(&Value::from("x".repeat(524_287))).unwrap_err().to_string();
-        assert!(
-            refused.contains("524289 bytes") && refused.contains("524288"),
-            "{refused}"
-        );
+        assert!(refused.contains("524289 bytes") && refused.contains("524288"), "{refused}");
     }
 }

@@ -64,18 +64,12 @@ impl NewResult {
     /// Sets the result ID, which is random by default. A repeated announcement must use the same ID.
     #[must_use]
     pub fn with_id(self, id: &str) -> Self {
-        Self {
-            id: id.to_owned(),
-            ..self
-        }
+        Self { id: id.to_owned(), ..self }
     }
 
     /// Creates a result from a JSON description of the form `{name, digest, size, summary, location?}`.
     pub(crate) fn from_data(data: Value) -> Result<Self> {
-        Ok(Self {
-            id: hex::encode(crypto::random_bytes::<8>()?),
-            data,
-        })
+        Ok(Self { id: hex::encode(crypto::random_bytes::<8>()?), data })
     }
 }
 
@@ -88,20 +82,13 @@ impl CleanRoom {
     /// See [`Self::secret`].
     pub async fn announce_result(&self, result: &NewResult) -> Result<Announced> {
         let path = format!("results/{}", segment("result ID", &result.id)?);
-        let answer = self
-            .send_signed(Method::PUT, &path, &result.data, Retry::Idempotent)
-            .await?;
+        let answer = self.send_signed(Method::PUT, &path, &result.data, Retry::Idempotent).await?;
         let released = self.unwrap(&answer)?;
         let parts = released.value.as_bytes().split_first_chunk::<KEY_BYTES>();
         let (key, commitment) = parts.ok_or_else(|| SidecarError::invalid_response("the result key is too short"))?;
         let id = result.id.clone();
         let commitment = hex::encode(commitment);
-        Ok(Announced {
-            id,
-            key: Zeroizing::new(*key),
-            commitment,
-            transaction: released.transaction,
-        })
+        Ok(Announced { id, key: Zeroizing::new(*key), commitment, transaction: released.transaction })
     }
 
     /// Announces a result under a generated ID. If the response is lost, announcing the same result again reuses that

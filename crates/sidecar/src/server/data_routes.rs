@@ -37,11 +37,8 @@ const VERSION_HEADER: header::HeaderName = header::HeaderName::from_static("x-cg
 const PARTS_HEADER: header::HeaderName = header::HeaderName::from_static("x-cgs-data-parts");
 
 pub(super) fn router(places: DataPlaces) -> Router<CleanRoom> {
-    let data = DataRoutesState {
-        places: Arc::new(places),
-        streams: Limiter::new(STREAMS),
-        kept: OpenFileCache::default(),
-    };
+    let data =
+        DataRoutesState { places: Arc::new(places), streams: Limiter::new(STREAMS), kept: OpenFileCache::default() };
     Router::new()
         .route("/data/{id}", get(get_secret_data).delete(close_secret))
         .route("/data/{owner}/{name}", get(get_member_data).delete(close_member))
@@ -74,8 +71,7 @@ async fn get_member_data(
     Extension(data): Extension<Arc<DataRoutesState>>,
     headers: HeaderMap,
 ) -> Reply {
-    data.respond(&room, DataKeyRef::Member { owner, name }, query, &headers)
-        .await
+    data.respond(&room, DataKeyRef::Member { owner, name }, query, &headers).await
 }
 
 async fn get_secret_data(
@@ -123,11 +119,7 @@ impl DataQuery {
             DataKeyRef::Secret(id) => format!("data/{id}"),
         };
         let file = self.file.as_deref().unwrap_or_default();
-        Ok(Some(format!(
-            "{open} {:?} {} {file}",
-            self.version()?,
-            room.path(&data)?
-        )))
+        Ok(Some(format!("{open} {:?} {} {file}", self.version()?, room.path(&data)?)))
     }
 
     fn version(&self) -> Result<Option<RequestedVersion>, SidecarError> {
@@ -150,9 +142,7 @@ impl DataRoutesState {
                 return Ok(refuse(StatusCode::SERVICE_UNAVAILABLE, "TooManyRequests", &message));
             }
         };
-        let asked = headers
-            .get(header::RANGE)
-            .and_then(|range| RequestedRange::parse(range.to_str().ok()?));
+        let asked = headers.get(header::RANGE).and_then(|range| RequestedRange::parse(range.to_str().ok()?));
         let part = query.part.as_deref().map(RequestedPart::parse).transpose()?;
         let mut whole = None;
         let opened = match query.open_id(room, &key)? {
@@ -179,8 +169,7 @@ impl DataRoutesState {
 
     async fn open(&self, room: &CleanRoom, key: &DataKeyRef, query: &DataQuery) -> Result<OpenData, SidecarError> {
         let version = query.version()?;
-        room.open_requested(key, query.file.as_deref(), version.as_ref(), &self.places)
-            .await
+        room.open_requested(key, query.file.as_deref(), version.as_ref(), &self.places).await
     }
 
     fn close(&self, room: &CleanRoom, key: &DataKeyRef, query: &DataQuery) -> Reply {
@@ -233,11 +222,7 @@ impl RequestedRange {
     /// whole data is returned.
     fn parse(text: &str) -> Option<Self> {
         let (first, last) = text.strip_prefix("bytes=")?.split_once('-')?;
-        let number = |text: &str| {
-            text.bytes()
-                .all(|byte| byte.is_ascii_digit())
-                .then(|| text.parse().ok())?
-        };
+        let number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok())?;
         match (first, last) {
             ("", last) => number(last).map(Self::Last),
             (first, "") => number(first).map(|first| Self::From(first, None)),
@@ -275,12 +260,7 @@ async fn range_response(opened: data::OpenedFile, asked: Option<RequestedRange>,
     };
     let (start, end) = part.unwrap_or((0, length));
     let data = spawn_blocking(move || opened.read_from(start, Some(end))).await;
-    stream_response(
-        data.unwrap_or_else(|why| Err(SidecarError::invalid_response(why)))?,
-        part,
-        permit,
-    )
-    .await
+    stream_response(data.unwrap_or_else(|why| Err(SidecarError::invalid_response(why)))?, part, permit).await
 }
 
 /// Streams data to the client while a blocking thread decrypts it.
@@ -321,11 +301,8 @@ async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: P
         let is_last = piece.as_ref().is_ok_and(Bytes::is_empty);
         (!is_last).then_some((piece, (None, receiver)))
     });
-    let mut response = (
-        [(header::CONTENT_TYPE, "application/octet-stream")],
-        Body::from_stream(pieces),
-    )
-        .into_response();
+    let mut response =
+        ([(header::CONTENT_TYPE, "application/octet-stream")], Body::from_stream(pieces)).into_response();
     if let Some(version) = version {
         insert_header(&mut response, VERSION_HEADER, &version);
     }
@@ -338,11 +315,7 @@ async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: P
     }
     if let Some(((start, end), length)) = part.zip(length) {
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;
-        insert_header(
-            &mut response,
-            header::CONTENT_RANGE,
-            &format!("bytes {start}-{}/{length}", end - 1),
-        );
+        insert_header(&mut response, header::CONTENT_RANGE, &format!("bytes {start}-{}/{length}", end - 1));
     }
     if let Some(count) = part.map(|(start, end)| end - start).or(length) {
         insert_header(&mut response, header::CONTENT_LENGTH, &count.to_string());
@@ -371,14 +344,7 @@ mod tests {
         for beyond in ["bytes=100-", "bytes=100-200", "bytes=-0"] {
             assert_eq!(within(beyond), Some(None), "{beyond}");
         }
-        for ignored in [
-            "bytes=9-0",
-            "bytes=0-9,20-29",
-            "rows=0-9",
-            "bytes=",
-            "bytes=a-b",
-            "bytes=+1-2",
-        ] {
+        for ignored in ["bytes=9-0", "bytes=0-9,20-29", "rows=0-9", "bytes=", "bytes=a-b", "bytes=+1-2"] {
             assert_eq!(within(ignored), None, "{ignored}");
         }
     }

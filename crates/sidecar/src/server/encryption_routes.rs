@@ -27,9 +27,7 @@ const ENCRYPTIONS: Limit = Limit::slots("encryptions", 16);
 const MAX_FILE_BYTES: u64 = 1 << 30;
 
 pub(super) fn router() -> Router<CleanRoom> {
-    Router::new()
-        .route("/encrypt", post(encrypt))
-        .layer(Extension(Arc::new(Limiter::new(ENCRYPTIONS))))
+    Router::new().route("/encrypt", post(encrypt)).layer(Extension(Arc::new(Limiter::new(ENCRYPTIONS))))
 }
 
 #[derive(Deserialize)]
@@ -43,12 +41,8 @@ async fn encrypt(
     body: Body,
 ) -> Reply {
     // The message must not quote the value, which could be a private key.
-    let invalid = || {
-        SidecarError::input(
-            "InvalidInput",
-            "recipient must be an age public key, which starts with age1.",
-        )
-    };
+    let invalid =
+        || SidecarError::input("InvalidInput", "recipient must be an age public key, which starts with age1.");
     let recipient: Recipient = query.recipient.parse().map_err(|_| invalid())?;
     let Some(size) = body.size_hint().exact().filter(|size| *size <= MAX_FILE_BYTES) else {
         let message = format!("A file needs a Content-Length header, and can have at most {MAX_FILE_BYTES} bytes.");
@@ -72,11 +66,7 @@ async fn encrypt(
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
         (header::CONTENT_LENGTH, encrypted_length(size).to_string()),
     ];
-    Ok((
-        headers,
-        Body::from_stream(try_unfold(encryption, Encryption::next_piece)),
-    )
-        .into_response())
+    Ok((headers, Body::from_stream(try_unfold(encryption, Encryption::next_piece))).into_response())
 }
 
 /// Reads the request only as fast as the workload reads the response, so memory use does not depend on the file.

@@ -69,10 +69,7 @@ async fn access_token(
     // "Trailing slash and .default").
     let scope = format!("{}/.default", wanted.resource);
     let client = application.client().to_owned();
-    let token = application
-        .access_token(id_token, &scope)
-        .await
-        .map_err(entra_error_response)?;
+    let token = application.access_token(id_token, &scope).await.map_err(entra_error_response)?;
     Ok((token, client))
 }
 

@@ -71,10 +71,7 @@ async fn respond(room: &CleanRoom, key: &DataKeyRef, query: &OutputQuery, upload
             format!("An output needs a Content-Length header, and can have at most {MAX_OUTPUT_BYTES} bytes.");
         return Err(SidecarError::input("InvalidInput", message));
     };
-    let mut source = RequestBody {
-        stream: body.into_data_stream(),
-        pending: Bytes::new(),
-    };
+    let mut source = RequestBody { stream: body.into_data_stream(), pending: Bytes::new() };
     let reply = store(room, key, query, uploads, size, &mut source).await;
     // A client that is still sending would see a reset connection instead of the reason for a refusal.
     while let Some(Ok(_)) = source.stream.next().await {}
@@ -97,9 +94,7 @@ async fn store(
         }
     };
     let id = key.secret_id(room).await?;
-    let file = room
-        .store_output(&id, &query.location, &query.name, size, source)
-        .await?;
+    let file = room.store_output(&id, &query.location, &query.name, size, source).await?;
     Ok(json_text(StatusCode::OK, json!({ "file": file }).to_string()))
 }
 

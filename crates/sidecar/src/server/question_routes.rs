@@ -22,10 +22,7 @@ pub(super) fn router() -> Router<CleanRoom> {
         .route("/questions", get(questions))
         .route("/questions/{id}/begin", post(begin_question))
         .route("/questions/{id}/fail", post(fail_question))
-        .route(
-            "/questions/{id}/answer",
-            post(answer_question).layer(DefaultBodyLimit::max(MAX_ANSWER_BODY_BYTES)),
-        )
+        .route("/questions/{id}/answer", post(answer_question).layer(DefaultBodyLimit::max(MAX_ANSWER_BODY_BYTES)))
         .route("/questions/{id}/claim", post(claim))
         .route("/questions/{id}/join", post(join))
         .route("/questions/{id}/renew", post(renew))
@@ -53,10 +50,7 @@ struct QuestionFilter {
 async fn questions(RequestCleanRoom(room): RequestCleanRoom, Params(filter): Params<QuestionFilter>) -> Reply {
     let languages: Vec<&str> = filter.languages.split_terminator(',').collect();
     let contract = room.contract_id()?;
-    let open = |question| OpenQuestion {
-        contract_id: contract.clone(),
-        question,
-    };
+    let open = |question| OpenQuestion { contract_id: contract.clone(), question };
     let questions = room.questions_for(&languages, filter.runner.as_deref()).await?;
     let shown = questions.map(|questions| json!({ "value": questions.into_iter().map(open).collect::<Vec<_>>() }));
     reply(shown)
@@ -76,9 +70,7 @@ async fn fail_question(
     let code = body.get("code").and_then(Value::as_str);
     let code =
         code.ok_or_else(|| SidecarError::input("InvalidInput", "code must be a string, such as DataMissing."))?;
-    Ok(empty(
-        &room.fail_attempt(&id, &LeaseHolder::from_body(&body), code).await?,
-    ))
+    Ok(empty(&room.fail_attempt(&id, &LeaseHolder::from_body(&body), code).await?))
 }
 
 async fn answer_question(
@@ -88,14 +80,9 @@ async fn answer_question(
 ) -> Reply {
     let answer = body.get("answer");
     let answer = answer.ok_or_else(|| {
-        SidecarError::input(
-            "InvalidInput",
-            "The answer field is required. It can be any JSON value.",
-        )
+        SidecarError::input("InvalidInput", "The answer field is required. It can be any JSON value.")
     })?;
-    Ok(empty(
-        &room.answer_attempt(&id, &LeaseHolder::from_body(&body), answer).await?,
-    ))
+    Ok(empty(&room.answer_attempt(&id, &LeaseHolder::from_body(&body), answer).await?))
 }
 
 async fn claim(RequestCleanRoom(room): RequestCleanRoom, Path(id): Path<String>, JsonBody(body): JsonBody) -> Reply {
@@ -115,13 +102,8 @@ async fn release(RequestCleanRoom(room): RequestCleanRoom, Path(id): Path<String
         None | Some(Value::Null) => None,
         Some(Value::String(code)) => Some(code.as_str()),
         Some(_) => {
-            return Err(SidecarError::input(
-                "InvalidInput",
-                "code must be a string, such as SpaceMissing.",
-            ));
+            return Err(SidecarError::input("InvalidInput", "code must be a string, such as SpaceMissing."));
         }
     };
-    Ok(empty(
-        &room.release_lease(&id, &LeaseHolder::from_body(&body), code).await?,
-    ))
+    Ok(empty(&room.release_lease(&id, &LeaseHolder::from_body(&body), code).await?))
 }

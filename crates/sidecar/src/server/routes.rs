@@ -57,12 +57,7 @@ pub(super) fn router(room: CleanRoom, places: DataPlaces, watched: Arc<RequestGu
         .route("/users/isactive", post(user_status))
         .route(
             "/metrics",
-            get(move || async move {
-                (
-                    [(header::CONTENT_TYPE, server::METRICS_TYPE)],
-                    page.metrics.render_page(),
-                )
-            }),
+            get(move || async move { ([(header::CONTENT_TYPE, server::METRICS_TYPE)], page.metrics.render_page()) }),
         )
         .fallback(not_found)
         .method_not_allowed_fallback(method_not_allowed)
@@ -72,10 +67,8 @@ pub(super) fn router(room: CleanRoom, places: DataPlaces, watched: Arc<RequestGu
 }
 
 async fn not_found(uri: Uri) -> Response {
-    let message = format!(
-        "The path {} does not exist. Valid paths include /secrets/ID, /events and /oauth/token.",
-        uri.path()
-    );
+    let message =
+        format!("The path {} does not exist. Valid paths include /secrets/ID, /events and /oauth/token.", uri.path());
     refuse(StatusCode::NOT_FOUND, "ResourceNotFound", &message)
 }
 
@@ -172,10 +165,7 @@ async fn event(
     let id = given(about.id);
     let scope = given(about.scope);
     let recorded = match about.request_id {
-        Some(request) => {
-            room.event_once(&data, id.as_deref(), scope.as_deref(), &request)
-                .await?
-        }
+        Some(request) => room.event_once(&data, id.as_deref(), scope.as_deref(), &request).await?,
         None => room.event(&data, id.as_deref(), scope.as_deref()).await?,
     };
     Ok(empty(&recorded))
@@ -250,10 +240,7 @@ async fn certificate_authority(RequestCleanRoom(room): RequestCleanRoom) -> Repl
 }
 
 async fn sign(RequestCleanRoom(room): RequestCleanRoom, JsonBody(body): JsonBody) -> Reply {
-    let payload = body
-        .get("payload")
-        .and_then(Value::as_str)
-        .filter(|text| !text.is_empty());
+    let payload = body.get("payload").and_then(Value::as_str).filter(|text| !text.is_empty());
     let payload = payload.ok_or_else(|| SidecarError::input("PayloadMissing", "Payload to sign must be supplied."))?;
     let invalid = |_| SidecarError::input("PayloadInvalid", "Payload must be a valid base64 encoded string.");
     secret_response(room.sign(&BASE64_STANDARD.decode(payload).map_err(invalid)?).await?)

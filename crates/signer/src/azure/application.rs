@@ -27,11 +27,7 @@ impl Application {
     /// # Errors
     /// See [`sign_in_server`].
     pub fn new(tenant: String, client: String, credential: ApplicationCredential) -> Result<Self> {
-        let registered = FederatedApplication {
-            authority: sign_in_server()?,
-            tenant,
-            client,
-        };
+        let registered = FederatedApplication { authority: sign_in_server()?, tenant, client };
         Ok(Self { registered, credential })
     }
 
@@ -59,15 +55,8 @@ impl Application {
         let thumbprint = BASE64_URL_SAFE_NO_PAD.encode(sha256(certificate.der()));
         let header = json!({ "alg": "PS256", "typ": "JWT", "x5t#S256": thumbprint });
         let client = &self.registered.client;
-        let claims = [
-            ("aud", self.registered.token_url()),
-            ("iss", client.clone()),
-            ("sub", client.clone()),
-        ];
-        let mut claims: Map<_, _> = claims
-            .into_iter()
-            .map(|(name, value)| (name.into(), value.into()))
-            .collect();
+        let claims = [("aud", self.registered.token_url()), ("iss", client.clone()), ("sub", client.clone())];
+        let mut claims: Map<_, _> = claims.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
         let id: [u8; 16] = random_bytes().map_err(|why| refused(why.to_string()))?;
         claims.insert("jti".into(), hex::encode(id).into());
         claims.insert("nbf".into(), now().into());
@@ -99,13 +88,8 @@ mod tests {
             assert_eq!(*token.unwrap().text, "abc");
             let request = server.requests().pop().unwrap();
             assert_eq!(request.line, "POST /ada.example/oauth2/v2.0/token");
-            let form = percent_encoding::percent_decode_str(&request.body)
-                .decode_utf8()
-                .unwrap();
-            assert!(
-                form.contains("&scope=https://outlook.office365.com/.default&"),
-                "{form}"
-            );
+            let form = percent_encoding::percent_decode_str(&request.body).decode_utf8().unwrap();
+            assert!(form.contains("&scope=https://outlook.office365.com/.default&"), "{form}");
             form.into_owned()
         };
         let form = form_of(ApplicationCredential::Secret("a&b".to_owned().into()));

@@ -26,11 +26,7 @@ fn audience(source: TokenSource, scope: &'static str) -> String {
 fn managed_identity_requires_platform_endpoint() {
     let server = entra::start_app_service("mine.example", "s3cret");
     let url = format!("{}/token", server.url);
-    let offered = source(&[
-        ("IDENTITY_ENDPOINT", &url),
-        ("IDENTITY_HEADER", "s3cret"),
-        ("AZURE_CLIENT_ID", "c 1"),
-    ]);
+    let offered = source(&[("IDENTITY_ENDPOINT", &url), ("IDENTITY_HEADER", "s3cret"), ("AZURE_CLIENT_ID", "c 1")]);
     assert_eq!(audience(offered.unwrap(), SCOPE), "https://vault.azure.net");
     let request = server.requests().pop().unwrap();
     let wanted = "GET /token?api-version=2019-08-01&resource=https%3A%2F%2Fvault%2Eazure%2Enet&client_id=c%201";
@@ -44,30 +40,14 @@ fn managed_identity_requires_platform_endpoint() {
 fn unsupported_platforms_use_azure_cli() {
     let endpoint = ("IDENTITY_ENDPOINT", "http://127.0.0.1:1/token");
     let arc = [endpoint, ("IMDS_ENDPOINT", "http://127.0.0.1:1")];
-    let fabric = [
-        endpoint,
-        ("IDENTITY_HEADER", "s3cret"),
-        ("IDENTITY_SERVER_THUMBPRINT", "ab"),
-    ];
-    for (variables, platform) in [
-        (&[][..], None),
-        (&[endpoint], None),
-        (&arc, Some("Azure Arc")),
-        (&fabric, Some("Service Fabric")),
-    ] {
+    let fabric = [endpoint, ("IDENTITY_HEADER", "s3cret"), ("IDENTITY_SERVER_THUMBPRINT", "ab")];
+    for (variables, platform) in
+        [(&[][..], None), (&[endpoint], None), (&arc, Some("Azure Arc")), (&fabric, Some("Service Fabric"))]
+    {
         let found = source(variables).unwrap();
-        assert_eq!(
-            found,
-            TokenSource::CommandLine {
-                program: "az".into(),
-                unused: platform
-            }
-        );
+        assert_eq!(found, TokenSource::CommandLine { program: "az".into(), unused: platform });
     }
-    let nothing = TokenSource::CommandLine {
-        program: "/nothing/az".into(),
-        unused: Some("Azure Arc"),
-    };
+    let nothing = TokenSource::CommandLine { program: "/nothing/az".into(), unused: Some("Azure Arc") };
     let error = token_of(nothing).unwrap_err().to_string();
     assert!(
         error.contains("az login") && error.ends_with("managed identity from Azure Arc, which is not supported"),
@@ -88,11 +68,9 @@ fn only_tenant_is_parsed_from_challenge() {
     ] {
         assert_eq!(tenant_from_challenge(&challenge), Some(tenant), "{challenge}");
     }
-    for challenge in [
-        "Bearer",
-        "Bearer authorization=\"https://login.example\"",
-        "Bearer authorization=\"https://a.example/--x\"",
-    ] {
+    for challenge in
+        ["Bearer", "Bearer authorization=\"https://login.example\"", "Bearer authorization=\"https://a.example/--x\""]
+    {
         assert_eq!(tenant_from_challenge(challenge), None, "{challenge}");
     }
 }
@@ -104,11 +82,7 @@ fn workload_identity_exchanges_token_from_file() {
     let server = entra::start();
     let identity = |client: &str| {
         let file = file.path().to_str().unwrap();
-        let variables = [
-            ("AZURE_FEDERATED_TOKEN_FILE", file),
-            ("AZURE_TENANT_ID", "t"),
-            ("AZURE_CLIENT_ID", client),
-        ];
+        let variables = [("AZURE_FEDERATED_TOKEN_FILE", file), ("AZURE_TENANT_ID", "t"), ("AZURE_CLIENT_ID", client)];
         source(&[&variables[..], &[("AZURE_AUTHORITY_HOST", &server.url)]].concat()).unwrap()
     };
     assert_eq!(audience(identity(CLIENT), SCOPE), "https://vault.azure.net");
@@ -118,11 +92,7 @@ fn workload_identity_exchanges_token_from_file() {
     );
     let request = server.requests().pop().unwrap();
     assert_eq!(request.line, "POST /t/oauth2/v2.0/token");
-    assert!(
-        request.body.ends_with("&client_assertion=e30%2Ee30%2Ec2ln"),
-        "{}",
-        request.body
-    );
+    assert!(request.body.ends_with("&client_assertion=e30%2Ee30%2Ec2ln"), "{}", request.body);
     let error = token_of(identity("other")).unwrap_err().to_string();
     let said = "AADSTS70021: No matching federated identity record found for presented assertion.";
     assert_eq!(error, format!("Azure sign-in was refused: 401 invalid_client: {said}"));
@@ -145,42 +115,22 @@ fn azure_cli_login_provides_token() {
         fs::set_permissions(&file, fs::Permissions::from_mode(0o700)).unwrap();
         file
     };
-    let run = |program: &Path| {
-        token_of(TokenSource::CommandLine {
-            program: program.into(),
-            unused: None,
-        })
-    };
+    let run = |program: &Path| token_of(TokenSource::CommandLine { program: program.into(), unused: None });
     let good = r#"[ "$*" = "account get-access-token --output json --scope https://vault.azure.net/.default" ] &&
         echo '{"accessToken": "abc", "expires_on": 1999999999}'"#;
     assert_eq!(run(&script("good", good)).unwrap(), "abc");
-    let error = run(&script("bad", "echo 'ERROR: Please run az login' >&2; exit 1"))
-        .unwrap_err()
-        .to_string();
-    assert_eq!(
-        error,
-        "Azure sign-in was refused: az reported: ERROR: Please run az login"
-    );
+    let error = run(&script("bad", "echo 'ERROR: Please run az login' >&2; exit 1")).unwrap_err().to_string();
+    assert_eq!(error, "Azure sign-in was refused: az reported: ERROR: Please run az login");
     let error = run(Path::new("/nothing/az")).unwrap_err();
-    assert!(
-        matches!(&error, SignerError::NotFound(why) if why.contains("az login")),
-        "{error:?}"
-    );
+    assert!(matches!(&error, SignerError::NotFound(why) if why.contains("az login")), "{error:?}");
 }
 
 #[test]
 fn responses_without_usable_token_are_rejected() {
-    for answer in [
-        json!({}),
-        json!({ "access_token": "" }),
-        json!({ "access_token": "a\nb" }),
-    ] {
+    for answer in [json!({}), json!({ "access_token": "" }), json!({ "access_token": "a\nb" })] {
         assert!(token_from_json(SIGN_IN, &answer).is_err(), "{answer}");
     }
     assert!(
-        token_from_json(SIGN_IN, &json!({ "accessToken": "a", "expiresOn": "2026-01-01" }))
-            .unwrap()
-            .expires
-            > now()
+        token_from_json(SIGN_IN, &json!({ "accessToken": "a", "expiresOn": "2026-01-01" })).unwrap().expires > now()
     );
 }

@@ -45,33 +45,14 @@ impl TokenReference {
 
     /// Returns a copy of this reference that matches only the object with the given ID.
     pub(crate) fn with_id(&self, id: Vec<u8>) -> Self {
-        Self {
-            ids: vec![id],
-            ..self.clone()
-        }
+        Self { ids: vec![id], ..self.clone() }
     }
 
     /// Splits this reference into one that matches by label and ignores the ID, and one that matches by ID and ignores
     /// the label. Each is paired with the name of the attribute that it matches.
     pub(crate) fn split_by_attribute(&self) -> impl Iterator<Item = (Self, &'static str)> {
-        let by_label = self.object.is_some().then(|| {
-            (
-                Self {
-                    ids: Vec::new(),
-                    ..self.clone()
-                },
-                "label",
-            )
-        });
-        let by_id = (!self.ids.is_empty()).then(|| {
-            (
-                Self {
-                    object: None,
-                    ..self.clone()
-                },
-                "id",
-            )
-        });
+        let by_label = self.object.is_some().then(|| (Self { ids: Vec::new(), ..self.clone() }, "label"));
+        let by_id = (!self.ids.is_empty()).then(|| (Self { object: None, ..self.clone() }, "id"));
         by_label.into_iter().chain(by_id)
     }
 
@@ -104,11 +85,7 @@ impl TokenReference {
                 "model" => found.model = Some(string()?),
                 "serial" => found.serial = Some(string()?),
                 "slot-id" => {
-                    found.slot = Some(
-                        string()?
-                            .parse()
-                            .map_err(|_| refuse("slot-id must be a number".into()))?,
-                    )
+                    found.slot = Some(string()?.parse().map_err(|_| refuse("slot-id must be a number".into()))?)
                 }
                 "object" => found.object = Some(string()?),
                 "id" => found.ids = candidate_ids(value, bytes),
@@ -117,35 +94,26 @@ impl TokenReference {
                 "type" => return Err(refuse("type must be private, public or cert".into())),
                 "pin-value" => return Err(refuse(INLINE_PIN_MESSAGE.into())),
                 "module-path" | "pin-source" => {
-                    return Err(refuse(format!(
-                        "{name} must come after a question mark, as in …?{name}=VALUE"
-                    )));
+                    return Err(refuse(format!("{name} must come after a question mark, as in …?{name}=VALUE")));
                 }
                 _ => {
-                    return Err(refuse(format!(
-                        "{name:?} is not supported. Use token, serial, object or id"
-                    )));
+                    return Err(refuse(format!("{name:?} is not supported. Use token, serial, object or id")));
                 }
             }
         }
         for part in query.split('&').filter(|part| !part.is_empty()) {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
-            let value = percent_decode_str(value)
-                .decode_utf8()
-                .map_err(|_| refuse(format!("{name} is not valid UTF-8")))?;
+            let value =
+                percent_decode_str(value).decode_utf8().map_err(|_| refuse(format!("{name} is not valid UTF-8")))?;
             match name {
                 "module-path" if !value.is_empty() => found.module = value.as_ref().into(),
                 "pin-source" => found.pin_file = Some(pin_file(&value).map_err(refuse)?),
                 "pin-value" => return Err(refuse(INLINE_PIN_MESSAGE.into())),
                 "token" | "manufacturer" | "model" | "serial" | "slot-id" | "object" | "id" | "type" => {
-                    return Err(refuse(format!(
-                        "{name} must come before the question mark, separated by a semicolon"
-                    )));
+                    return Err(refuse(format!("{name} must come before the question mark, separated by a semicolon")));
                 }
                 _ => {
-                    return Err(refuse(format!(
-                        "{name:?} is not supported. Use module-path or pin-source"
-                    )));
+                    return Err(refuse(format!("{name:?} is not supported. Use module-path or pin-source")));
                 }
             }
         }
@@ -161,9 +129,7 @@ impl TokenReference {
 /// colons.
 fn candidate_ids(text: &str, decoded: Vec<u8>) -> Vec<Vec<u8>> {
     let digits = text.strip_prefix("0x").unwrap_or(text).replace(':', "");
-    let copied = hex::decode(digits)
-        .ok()
-        .filter(|id| !id.is_empty() && !text.contains('%'));
+    let copied = hex::decode(digits).ok().filter(|id| !id.is_empty() && !text.contains('%'));
     let mut ids: Vec<_> = copied.into_iter().chain([decoded]).collect();
     ids.dedup();
     ids
@@ -174,9 +140,7 @@ fn candidate_ids(text: &str, decoded: Vec<u8>) -> Vec<Vec<u8>> {
 fn pin_file(source: &str) -> Result<PathBuf, String> {
     let path = source.strip_prefix("file:").unwrap_or(source);
     // A `file://` URL has an empty host before the path.
-    let path = path
-        .strip_prefix("//")
-        .map_or(path, |rest| if rest.starts_with('/') { rest } else { path });
+    let path = path.strip_prefix("//").map_or(path, |rest| if rest.starts_with('/') { rest } else { path });
     if path.starts_with('/') {
         Ok(path.into())
     } else {
@@ -195,19 +159,10 @@ mod tests {
         let text = "pkcs11:token=The%20token;serial=0a;object=ada;id=%00%01;type=private?module-path=/m.so&pin-source=file:/p%26n";
         let reference = TokenReference::parse(text).unwrap();
         assert_eq!(reference.token.as_deref(), Some("The token"));
-        assert_eq!(
-            (reference.serial.as_deref(), reference.object.as_deref()),
-            (Some("0a"), Some("ada"))
-        );
+        assert_eq!((reference.serial.as_deref(), reference.object.as_deref()), (Some("0a"), Some("ada")));
         assert_eq!(reference.ids, [[0, 1]]);
-        assert_eq!(
-            (reference.module.as_path(), reference.pin_file()),
-            (Path::new("/m.so"), Some(Path::new("/p&n")))
-        );
-        assert_eq!(
-            TokenReference::parse("pkcs11:object=ada").unwrap().module,
-            Path::new(DEFAULT_MODULE)
-        );
+        assert_eq!((reference.module.as_path(), reference.pin_file()), (Path::new("/m.so"), Some(Path::new("/p&n"))));
+        assert_eq!(TokenReference::parse("pkcs11:object=ada").unwrap().module, Path::new(DEFAULT_MODULE));
         let by_url = TokenReference::parse("pkcs11:object=a?pin-source=file:///run/pin").unwrap();
         assert_eq!(by_url.pin_file(), Some(Path::new("/run/pin")));
     }
@@ -234,10 +189,7 @@ mod tests {
             ("pkcs11:object=a;colour=8642", "\"colour\" is not supported"),
             ("pkcs11:object=a;8642", "has no value"),
             ("pkcs11:object=a;pin-value=8642", "must not contain a PIN"),
-            (
-                "pkcs11:pin-value=8642;object=a?module-path=/m.so",
-                "must not contain a PIN",
-            ),
+            ("pkcs11:pin-value=8642;object=a?module-path=/m.so", "must not contain a PIN"),
             ("pkcs11:object=a;module-path=/m.so", "…?module-path="),
             ("pkcs11:object=a?id=%01", "before the question mark"),
             ("pkcs11:object=a;type=secret-key", "private, public or cert"),

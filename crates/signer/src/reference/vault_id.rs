@@ -20,10 +20,7 @@ const CLOUDS: [(&str, &str); 6] = [
     (".vault.usgovcloudapi.net", "https://vault.usgovcloudapi.net/.default"),
     (".managedhsm.azure.net", "https://managedhsm.azure.net/.default"),
     (".managedhsm.azure.cn", "https://managedhsm.azure.cn/.default"),
-    (
-        ".managedhsm.usgovcloudapi.net",
-        "https://managedhsm.usgovcloudapi.net/.default",
-    ),
+    (".managedhsm.usgovcloudapi.net", "https://managedhsm.usgovcloudapi.net/.default"),
 ];
 
 /// A reference to a key or certificate in Azure Key Vault or Managed HSM. A loopback URL (`http://127.0.0.1:PORT`)
@@ -49,11 +46,7 @@ impl VaultReference {
     /// Returns the path of the key or certificate, without a leading slash.
     pub(crate) fn path(&self) -> String {
         let kind = if self.is_certificate { "certificates" } else { "keys" };
-        let version = self
-            .version
-            .as_ref()
-            .map(|version| format!("/{version}"))
-            .unwrap_or_default();
+        let version = self.version.as_ref().map(|version| format!("/{version}")).unwrap_or_default();
         format!("{kind}/{}{version}", self.name)
     }
 
@@ -83,12 +76,7 @@ impl VaultReference {
         let (_, path) = id.split_once(kind)?;
         let (name, version) = path.split_once('/')?;
         let is_certificate = kind == CERTIFICATES;
-        let found = || Self {
-            is_certificate,
-            name: name.into(),
-            version: Some(version.into()),
-            ..self.clone()
-        };
+        let found = || Self { is_certificate, name: name.into(), version: Some(version.into()), ..self.clone() };
         (is_name(name) && is_name(version)).then(found)
     }
 
@@ -103,9 +91,7 @@ impl VaultReference {
             ("https", Some(scope)) => (format!("https://{host}"), Some(scope)),
             ("http", None) if is_loopback_host(&host) => (format!("http://{host}"), None),
             _ => {
-                return Err(refuse(
-                    "expected an Azure Key Vault URL such as https://NAME.vault.azure.net",
-                ));
+                return Err(refuse("expected an Azure Key Vault URL such as https://NAME.vault.azure.net"));
             }
         };
         let mut parts = path.trim_matches('/').split('/');
@@ -130,13 +116,7 @@ impl VaultReference {
         if parts.next().is_some() || !is_name(name) || !version.is_none_or(is_name) {
             return Err(refuse(form));
         }
-        Ok(Self {
-            base,
-            scope,
-            is_certificate,
-            name: name.into(),
-            version: version.map(str::to_owned),
-        })
+        Ok(Self { base, scope, is_certificate, name: name.into(), version: version.map(str::to_owned) })
     }
 }
 
@@ -148,9 +128,7 @@ fn is_name(text: &str) -> bool {
 /// host.
 #[must_use]
 pub fn vault_scope(host: &str) -> Option<&'static str> {
-    let (_, scope) = CLOUDS
-        .iter()
-        .find(|(domain, _)| host.strip_suffix(domain).is_some_and(is_name))?;
+    let (_, scope) = CLOUDS.iter().find(|(domain, _)| host.strip_suffix(domain).is_some_and(is_name))?;
     Some(scope)
 }
 
@@ -166,20 +144,11 @@ mod tests {
     #[test]
     fn azure_vaults_and_emulators_are_recognised() {
         let key = VaultReference::parse("https://Ada-1.vault.azure.net/keys/ada/0a1b").unwrap();
-        assert_eq!(
-            (key.base.as_str(), key.path().as_str()),
-            ("https://ada-1.vault.azure.net", "keys/ada/0a1b")
-        );
+        assert_eq!((key.base.as_str(), key.path().as_str()), ("https://ada-1.vault.azure.net", "keys/ada/0a1b"));
         assert_eq!(key.scope, Some("https://vault.azure.net/.default"));
         let hsm = VaultReference::parse("https://ada.managedhsm.azure.net/keys/ada/").unwrap();
-        assert_eq!(
-            (hsm.scope, hsm.is_hsm()),
-            (Some("https://managedhsm.azure.net/.default"), true)
-        );
-        assert_eq!(
-            VaultReference::parse("http://127.0.0.1:80/keys/ada").unwrap().scope,
-            None
-        );
+        assert_eq!((hsm.scope, hsm.is_hsm()), (Some("https://managedhsm.azure.net/.default"), true));
+        assert_eq!(VaultReference::parse("http://127.0.0.1:80/keys/ada").unwrap().scope, None);
     }
 
     #[test]
@@ -208,13 +177,8 @@ mod tests {
 
     #[test]
     fn managed_hsm_certificate_reference_is_rejected() {
-        let error = VaultReference::parse("https://ada.managedhsm.azure.net/certificates/ada")
-            .unwrap_err()
-            .to_string();
-        assert!(
-            error.contains("Use /keys/ and provide the certificate as a file"),
-            "{error}"
-        );
+        let error = VaultReference::parse("https://ada.managedhsm.azure.net/certificates/ada").unwrap_err().to_string();
+        assert!(error.contains("Use /keys/ and provide the certificate as a file"), "{error}");
     }
 
     #[test]

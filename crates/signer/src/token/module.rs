@@ -34,10 +34,7 @@ struct TriedPins(Vec<(String, Pin, bool)>);
 impl TriedPins {
     /// Returns whether the token accepted the PIN, or `None` if the PIN has not been tried.
     fn find(&self, token: &TokenInfo, pin: &Pin) -> Option<bool> {
-        let same = self
-            .0
-            .iter()
-            .find(|(serial, tried, _)| serial == token.serial_number() && tried == pin);
+        let same = self.0.iter().find(|(serial, tried, _)| serial == token.serial_number() && tried == pin);
         same.map(|(.., is_accepted)| *is_accepted)
     }
 
@@ -61,10 +58,7 @@ pub(super) fn load(path: &Path) -> Result<Pkcs11> {
     if let Some(module) = modules.get(path) {
         return Ok(module.clone());
     }
-    let failed = |why: Error| SignerError::Module {
-        module: path.into(),
-        why: explain_module(&why),
-    };
+    let failed = |why: Error| SignerError::Module { module: path.into(), why: explain_module(&why) };
     let module = Pkcs11::new(path).map_err(failed)?;
     match module.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)) {
         Ok(()) | Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => {}
@@ -86,23 +80,11 @@ fn explain_module(why: &Error) -> String {
 pub(super) fn find(module: &Pkcs11, reference: &TokenReference) -> Result<(Slot, TokenInfo)> {
     let slots = module.get_slots_with_token().map_err(|why| explain(reference, &why))?;
     // Skip tokens that were removed after the slots were listed.
-    let tokens = slots
-        .into_iter()
-        .filter_map(|slot| Some((slot, module.get_token_info(slot).ok()?)));
+    let tokens = slots.into_iter().filter_map(|slot| Some((slot, module.get_token_info(slot).ok()?)));
     let tokens: Vec<_> = tokens.filter(|(_, info)| info.token_initialized()).collect();
-    let names: Vec<String> = tokens
-        .iter()
-        .take(MAX_SHOWN)
-        .map(|(_, info)| format!("{:?}", info.label()))
-        .collect();
-    let mut matching = tokens
-        .into_iter()
-        .filter(|(slot, info)| matches(reference, *slot, info));
-    let there = if names.is_empty() {
-        "none".into()
-    } else {
-        names.join(", ")
-    };
+    let names: Vec<String> = tokens.iter().take(MAX_SHOWN).map(|(_, info)| format!("{:?}", info.label())).collect();
+    let mut matching = tokens.into_iter().filter(|(slot, info)| matches(reference, *slot, info));
+    let there = if names.is_empty() { "none".into() } else { names.join(", ") };
     match (matching.next(), matching.next()) {
         (Some(found), None) => Ok(found),
         (Some(_), Some(_)) => Err(SignerError::NotFound(format!(
@@ -138,11 +120,7 @@ pub(super) fn obtain_pin(reference: &TokenReference, ask: AskPin<'_>) -> Result<
         }
         None => ask().map_err(|why| pin_error(token, format!("is required: {why}")))?,
     };
-    if pin.is_empty() {
-        Err(pin_error(token, "is empty"))
-    } else {
-        Ok(Pin(pin))
-    }
+    if pin.is_empty() { Err(pin_error(token, "is empty")) } else { Ok(Pin(pin)) }
 }
 
 /// Opens a session, and logs in if the token requires it. Also returns the PIN if one was used.
@@ -167,11 +145,7 @@ pub(super) fn log_in(
     let is_open = matches!(state, SessionState::RoUser | SessionState::RwUser);
     if info.protected_authentication_path() {
         // The token has a protected authentication path, so the user enters the PIN on the device itself.
-        let done = if is_open {
-            Ok(())
-        } else {
-            session.login(UserType::User, None)
-        };
+        let done = if is_open { Ok(()) } else { session.login(UserType::User, None) };
         return done.map(|()| (session, None)).map_err(|why| explain_login(&info, &why));
     }
     check_tries(&info)?;
@@ -206,11 +180,7 @@ pub(super) fn check_pin(module: &Pkcs11, reference: &TokenReference, pin: Option
     let Some(pin) = pin else { return Ok(()) };
     let (_, info) = find(module, reference)?;
     check_tries(&info)?;
-    match TRIED_PINS
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .find(&info, pin)
-    {
+    match TRIED_PINS.lock().unwrap_or_else(PoisonError::into_inner).find(&info, pin) {
         Some(false) => Err(already_rejected_error(&info)),
         _ => Ok(()),
     }
@@ -267,11 +237,7 @@ fn explain_login(info: &TokenInfo, why: &Error) -> SignerError {
     let why = match why {
         Error::Pkcs11(RvError::PinIncorrect, _) => format!("is incorrect{left}"),
         Error::Pkcs11(RvError::PinLenRange | RvError::PinInvalid, _) => {
-            format!(
-                "must be {} to {} characters long",
-                info.min_pin_length(),
-                info.max_pin_length()
-            )
+            format!("must be {} to {} characters long", info.min_pin_length(), info.max_pin_length())
         }
         Error::Pkcs11(RvError::PinLocked, _) => "is locked. Unlock it with the token's management tools".into(),
         Error::Pkcs11(RvError::PinExpired, _) => "has expired. Change it with the token's management tools".into(),
@@ -296,9 +262,6 @@ mod tests {
     #[test]
     fn missing_module_error_includes_path_and_hint() {
         let missing = load(Path::new("/nothing/module.so")).unwrap_err().to_string();
-        assert!(
-            missing.contains("/nothing/module.so") && missing.contains("module-path"),
-            "{missing}"
-        );
+        assert!(missing.contains("/nothing/module.so") && missing.contains("module-path"), "{missing}");
     }
 }

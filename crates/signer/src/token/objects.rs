@@ -25,10 +25,7 @@ const P384: &[u8] = &[0x06, 5, 0x2b, 0x81, 4, 0, 0x22];
 /// Finds the objects of `class` that match a reference. Tries each interpretation of the reference's ID in turn, and
 /// returns the first non-empty result.
 fn find_matching(session: &Session, class: ObjectClass, reference: &TokenReference) -> Pkcs11Result<Vec<ObjectHandle>> {
-    let label = reference
-        .object
-        .as_ref()
-        .map(|label| Attribute::Label(label.clone().into_bytes()));
+    let label = reference.object.as_ref().map(|label| Attribute::Label(label.clone().into_bytes()));
     let template: Vec<_> = [Some(Attribute::Class(class)), label].into_iter().flatten().collect();
     if reference.ids.is_empty() {
         return session.find_objects(&template);
@@ -78,10 +75,9 @@ pub(super) fn describe(session: &Session, keys: &[ObjectHandle]) -> Pkcs11Result
         let parts = session.get_attributes(*key, &[AttributeType::Label, AttributeType::Id])?;
         let parts = parts.into_iter().filter(is_given).filter_map(|part| match part {
             Attribute::Label(label) => Some(format!("object={}", percent_encode(&label, NON_ALPHANUMERIC))),
-            Attribute::Id(id) => Some(format!(
-                "id={}",
-                id.iter().map(|byte| format!("%{byte:02x}")).collect::<String>()
-            )),
+            Attribute::Id(id) => {
+                Some(format!("id={}", id.iter().map(|byte| format!("%{byte:02x}")).collect::<String>()))
+            }
             _ => None,
         });
         described.push(parts.collect::<Vec<_>>().join(";"));
@@ -92,30 +88,20 @@ pub(super) fn describe(session: &Session, keys: &[ObjectHandle]) -> Pkcs11Result
 /// Lists the labels of all private keys, for an error message.
 pub(super) fn labels(session: &Session) -> Pkcs11Result<String> {
     let mut labels = Vec::new();
-    for key in session
-        .find_objects(&[Attribute::Class(ObjectClass::PRIVATE_KEY)])?
-        .into_iter()
-        .take(MAX_SHOWN)
-    {
+    for key in session.find_objects(&[Attribute::Class(ObjectClass::PRIVATE_KEY)])?.into_iter().take(MAX_SHOWN) {
         for attribute in session.get_attributes(key, &[AttributeType::Label])? {
             if let Attribute::Label(label) = attribute {
                 labels.push(format!("{:?}", String::from_utf8_lossy(&label)));
             }
         }
     }
-    Ok(if labels.is_empty() {
-        String::new()
-    } else {
-        format!(", which contains {}", labels.join(", "))
-    })
+    Ok(if labels.is_empty() { String::new() } else { format!(", which contains {}", labels.join(", ")) })
 }
 
 /// Returns whether the token requires the PIN for every signature with `key`.
 pub(super) fn requires_pin_per_signature(session: &Session, key: ObjectHandle) -> Pkcs11Result<bool> {
     let attributes = session.get_attributes(key, &[AttributeType::AlwaysAuthenticate])?;
-    Ok(attributes
-        .iter()
-        .any(|attribute| matches!(attribute, Attribute::AlwaysAuthenticate(true))))
+    Ok(attributes.iter().any(|attribute| matches!(attribute, Attribute::AlwaysAuthenticate(true))))
 }
 
 fn is_given(attribute: &Attribute) -> bool {
@@ -142,9 +128,7 @@ impl RelatedObjects {
         let same: Vec<Attribute> = same.into_iter().filter(is_given).collect();
         let with =
             |class, attributes: &[Attribute]| session.find_objects(&[&[Attribute::Class(class)], attributes].concat());
-        let attempts = std::iter::once(&same[..])
-            .chain(same.chunks(1))
-            .filter(|attributes| !attributes.is_empty());
+        let attempts = std::iter::once(&same[..]).chain(same.chunks(1)).filter(|attributes| !attributes.is_empty());
         for attributes in attempts {
             let objects = with(class, attributes)?;
             if !objects.is_empty() {
@@ -152,10 +136,7 @@ impl RelatedObjects {
                 return Ok(Self { objects, is_certain });
             }
         }
-        Ok(Self {
-            objects: Vec::new(),
-            is_certain: true,
-        })
+        Ok(Self { objects: Vec::new(), is_certain: true })
     }
 }
 
@@ -165,10 +146,8 @@ pub(super) fn certificate_of(
     key: ObjectHandle,
     public: &PublicKey,
 ) -> Pkcs11Result<Option<Certificate>> {
-    let mut found = parse_certificates(
-        session,
-        RelatedObjects::for_key(session, key, ObjectClass::CERTIFICATE)?.objects,
-    )?;
+    let mut found =
+        parse_certificates(session, RelatedObjects::for_key(session, key, ObjectClass::CERTIFICATE)?.objects)?;
     found.retain(|certificate| certificate.public_key().is_ok_and(|key| key == *public));
     let one = found.pop();
     Ok(one.filter(|_| found.is_empty()))
@@ -192,15 +171,9 @@ pub(super) fn public_keys(session: &Session, key: ObjectHandle) -> Pkcs11Result<
         _ => None,
     });
     if let Some(stored) = stored {
-        return Ok(PublicKeys {
-            found: vec![stored],
-            is_certain: true,
-        });
+        return Ok(PublicKeys { found: vec![stored], is_certain: true });
     }
-    let RelatedObjects {
-        objects,
-        mut is_certain,
-    } = RelatedObjects::for_key(session, key, ObjectClass::PUBLIC_KEY)?;
+    let RelatedObjects { objects, mut is_certain } = RelatedObjects::for_key(session, key, ObjectClass::PUBLIC_KEY)?;
     let mut found = Vec::new();
     for object in objects {
         found.extend(read_public_key(session, object)?);
@@ -209,17 +182,10 @@ pub(super) fn public_keys(session: &Session, key: ObjectHandle) -> Pkcs11Result<
         let certificates = RelatedObjects::for_key(session, key, ObjectClass::CERTIFICATE)?;
         is_certain = certificates.is_certain;
         let certificates = parse_certificates(session, certificates.objects)?;
-        found.extend(
-            certificates
-                .iter()
-                .filter_map(|certificate| certificate.public_key().ok()),
-        );
+        found.extend(certificates.iter().filter_map(|certificate| certificate.public_key().ok()));
     }
     found.dedup();
-    Ok(PublicKeys {
-        is_certain: is_certain && found.len() <= 1,
-        found,
-    })
+    Ok(PublicKeys { is_certain: is_certain && found.len() <= 1, found })
 }
 
 fn read_public_key(session: &Session, object: ObjectHandle) -> Pkcs11Result<Option<PublicKey>> {
@@ -243,25 +209,13 @@ fn parse_point(curve: Curve, bytes: &[u8]) -> Option<PublicKey> {
         Curve::P521 => 133,
     };
     let start = bytes.len().checked_sub(length).filter(|header| *header <= 3)?;
-    PublicKey::from_point(curve, bytes.get(start..)?)
-        .ok()
-        .filter(|key| key.check_point().is_ok())
+    PublicKey::from_point(curve, bytes.get(start..)?).ok().filter(|key| key.check_point().is_ok())
 }
 
 /// Generates a P-384 key that cannot be exported from the token.
 pub(super) fn generate(session: &Session, label: &str, id: &[u8]) -> Pkcs11Result<()> {
-    let common = || {
-        [
-            Attribute::Token(true),
-            Attribute::Label(label.into()),
-            Attribute::Id(id.into()),
-        ]
-    };
-    let public = [
-        Attribute::EcParams(P384.into()),
-        Attribute::Verify(true),
-        Attribute::Private(false),
-    ];
+    let common = || [Attribute::Token(true), Attribute::Label(label.into()), Attribute::Id(id.into())];
+    let public = [Attribute::EcParams(P384.into()), Attribute::Verify(true), Attribute::Private(false)];
     let private = [
         Attribute::KeyType(KeyType::EC),
         Attribute::Private(true),
@@ -273,9 +227,7 @@ pub(super) fn generate(session: &Session, label: &str, id: &[u8]) -> Pkcs11Resul
     ];
     let public: Vec<_> = common().into_iter().chain(public).collect();
     let private: Vec<_> = common().into_iter().chain(private).collect();
-    session
-        .generate_key_pair(&Mechanism::EccKeyPairGen, &public, &private)
-        .map(|_| ())
+    session.generate_key_pair(&Mechanism::EccKeyPairGen, &public, &private).map(|_| ())
 }
 
 #[cfg(test)]
@@ -286,18 +238,11 @@ mod tests {
 
     #[test]
     fn ec_points_parse_with_and_without_octet_string() {
-        for (curve, header) in [
-            (Curve::P256, &[4, 65][..]),
-            (Curve::P384, &[4, 97]),
-            (Curve::P521, &[4, 0x81, 133]),
-        ] {
+        for (curve, header) in [(Curve::P256, &[4, 65][..]), (Curve::P384, &[4, 97]), (Curve::P521, &[4, 0x81, 133])] {
             let key = SigningKey::generate(curve).unwrap();
             let point = key.public().point();
             assert_eq!(parse_point(curve, point).as_ref(), Some(key.public()));
-            assert_eq!(
-                parse_point(curve, &[header, point].concat()).as_ref(),
-                Some(key.public())
-            );
+            assert_eq!(parse_point(curve, &[header, point].concat()).as_ref(), Some(key.public()));
             assert_eq!(parse_point(curve, &point[1..]), None);
         }
     }

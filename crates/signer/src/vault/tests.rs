@@ -61,10 +61,7 @@ fn parse(url: &str) -> VaultReference {
 /// Returns a reference to the local mock vault that, unlike an emulator reference, uses Azure access tokens.
 fn authenticated_reference(vault: &Vault, path: &str) -> VaultReference {
     let emulator = parse(&vault.url(path));
-    VaultReference {
-        scope: Some("https://vault.azure.net/.default"),
-        ..emulator
-    }
+    VaultReference { scope: Some("https://vault.azure.net/.default"), ..emulator }
 }
 
 #[test]
@@ -92,20 +89,12 @@ esac
         let token = request.header("authorization").trim_start_matches("Bearer ").to_owned();
         claims(&token).unwrap()["tid"].as_str().unwrap().to_owned()
     });
-    assert_eq!(
-        tenants.collect::<Vec<_>>(),
-        ["mine.example", "theirs.example", "theirs.example"]
-    );
+    assert_eq!(tenants.collect::<Vec<_>>(), ["mine.example", "theirs.example", "theirs.example"]);
 
     let foreign = Vault::start();
     foreign.require_sign_in("others.example");
-    let error = open(&authenticated_reference(&foreign, "keys/ada"))
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.ends_with("Sign in to the vault's tenant with `az login --tenant others.example`"),
-        "{error}"
-    );
+    let error = open(&authenticated_reference(&foreign, "keys/ada")).unwrap_err().to_string();
+    assert!(error.ends_with("Sign in to the vault's tenant with `az login --tenant others.example`"), "{error}");
     assert!(!error.contains("role"), "{error}");
 }
 
@@ -128,17 +117,8 @@ fn token_rejected_as_expired_is_replaced() {
 #[test]
 fn suggested_role_depends_on_operation_and_vault_kind() {
     let role = |url: &str, operation| VaultRequest::get(&parse(url), operation).role();
-    assert_eq!(
-        role("https://ada.vault.azure.net/keys/ada", "/sign"),
-        "Key Vault Crypto User"
-    );
-    assert_eq!(
-        role("https://ada.vault.azure.net/keys/ada", "/create"),
-        "Key Vault Crypto Officer"
-    );
-    assert_eq!(
-        role("https://ada.vault.azure.net/certificates/ada", ""),
-        "Key Vault Certificate User"
-    );
+    assert_eq!(role("https://ada.vault.azure.net/keys/ada", "/sign"), "Key Vault Crypto User");
+    assert_eq!(role("https://ada.vault.azure.net/keys/ada", "/create"), "Key Vault Crypto Officer");
+    assert_eq!(role("https://ada.vault.azure.net/certificates/ada", ""), "Key Vault Certificate User");
     assert!(role("https://ada.managedhsm.azure.net/keys/ada", "/create").starts_with("Managed HSM Crypto User"));
 }

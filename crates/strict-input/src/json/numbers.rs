@@ -22,11 +22,7 @@ pub struct ChangedNumber {
 
 impl fmt::Display for ChangedNumber {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            place,
-            written,
-            becomes,
-        } = self;
+        let Self { place, written, becomes } = self;
         if !place.is_empty() {
             write!(f, "{place}: ")?;
         }
@@ -35,11 +31,7 @@ impl fmt::Display for ChangedNumber {
             None => write!(f, "the number {} is too large", truncate(written))?,
         }
         f.write_str(", because numbers are stored as 64-bit floats, as in JavaScript; write it as a string")?;
-        if written.len() <= MAX_SHOWN_CHARS {
-            write!(f, ": \"{written}\"")
-        } else {
-            Ok(())
-        }
+        if written.len() <= MAX_SHOWN_CHARS { write!(f, ": \"{written}\"") } else { Ok(()) }
     }
 }
 
@@ -69,11 +61,7 @@ pub fn changed_number(json: &[u8]) -> Option<ChangedNumber> {
                 let length = rest.iter().take_while(|byte| is_in_number(**byte)).count();
                 let (number, after) = rest.split_at(length);
                 if let Some((written, becomes)) = round_trip_change(number) {
-                    return Some(ChangedNumber {
-                        place: path(&place),
-                        written,
-                        becomes,
-                    });
+                    return Some(ChangedNumber { place: path(&place), written, becomes });
                 }
                 rest = after;
                 continue;
@@ -117,10 +105,7 @@ fn split_string(text: &[u8]) -> (&[u8], &[u8]) {
     while let Some(step) = text.get(end..).and_then(|rest| memchr::memchr2(b'"', b'\\', rest)) {
         end += step;
         if text.get(end) == Some(&b'"') {
-            return (
-                text.get(..end).unwrap_or_default(),
-                text.get(end + 1..).unwrap_or_default(),
-            );
+            return (text.get(..end).unwrap_or_default(), text.get(end + 1..).unwrap_or_default());
         }
         end += 2;
     }
@@ -144,9 +129,7 @@ fn round_trip_change(number: &[u8]) -> Option<(String, Option<String>)> {
 /// Normalises a number to its sign, significant digits and decimal point position, so that equal numbers compare equal.
 fn normalise_decimal(written: &str) -> (bool, String, i64) {
     let (mantissa, exponent) = written.split_once(['e', 'E']).unwrap_or((written, "0"));
-    let (is_negative, mantissa) = mantissa
-        .strip_prefix('-')
-        .map_or((false, mantissa), |rest| (true, rest));
+    let (is_negative, mantissa) = mantissa.strip_prefix('-').map_or((false, mantissa), |rest| (true, rest));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let all = format!("{whole}{fraction}");
     let digits = all.trim_start_matches('0');
@@ -155,19 +138,11 @@ fn normalise_decimal(written: &str) -> (bool, String, i64) {
     }
     let length = |text: &str| i64::try_from(text.len()).unwrap_or(i64::MAX);
     let point = length(whole) - (length(&all) - length(digits));
-    (
-        is_negative,
-        digits.trim_end_matches('0').to_owned(),
-        point.saturating_add(exponent.parse().unwrap_or(0)),
-    )
+    (is_negative, digits.trim_end_matches('0').to_owned(), point.saturating_add(exponent.parse().unwrap_or(0)))
 }
 
 fn format_number(value: f64) -> String {
-    if value == 0.0 || (1e-6..1e21).contains(&value.abs()) {
-        value.to_string()
-    } else {
-        format!("{value:e}")
-    }
+    if value == 0.0 || (1e-6..1e21).contains(&value.abs()) { value.to_string() } else { format!("{value:e}") }
 }
 
 fn path(place: &[PathSegment<'_>]) -> String {
@@ -225,10 +200,7 @@ mod tests {
         ] {
             assert_eq!(changed_number(number.as_bytes()), None, "{number}");
         }
-        assert_eq!(
-            changed_number(br#"{"9007199254740993": ["9007199254740993", "\"9007199254740993"]}"#),
-            None
-        );
+        assert_eq!(changed_number(br#"{"9007199254740993": ["9007199254740993", "\"9007199254740993"]}"#), None);
     }
 
     #[test]
@@ -258,38 +230,21 @@ mod tests {
     fn changed_number_is_reported_with_its_path() {
         for (text, place) in [
             (r#"{"a": 1, "b": 9007199254740993}"#, "b"),
-            (
-                r#"{"a": {"x": [1]}, "b": [0, {"größe-1": 9007199254740993}]}"#,
-                "b[1].größe-1",
-            ),
-            (
-                r#"{"pay to \"account\"": 9007199254740993}"#,
-                r#"["pay to \"account\""]"#,
-            ),
+            (r#"{"a": {"x": [1]}, "b": [0, {"größe-1": 9007199254740993}]}"#, "b[1].größe-1"),
+            (r#"{"pay to \"account\"": 9007199254740993}"#, r#"["pay to \"account\""]"#),
             (r#"[[], {}, {"b": {}}, 9007199254740993]"#, "[3]"),
             (r#"{"a": {"b": "}"}, "7": 9007199254740993}"#, r#"["7"]"#),
             (" 9007199254740993 ", ""),
         ] {
-            assert_eq!(
-                changed_number(text.as_bytes()).map(|found| found.place).as_deref(),
-                Some(place),
-                "{text}"
-            );
+            assert_eq!(changed_number(text.as_bytes()).map(|found| found.place).as_deref(), Some(place), "{text}");
         }
     }
 
     #[test]
     fn number_error_is_short_and_suggests_fix() {
-        let error = |text: &str| {
-            changed_number(text.as_bytes())
-                .map(|found| found.to_string())
-                .unwrap_or_default()
-        };
+        let error = |text: &str| changed_number(text.as_bytes()).map(|found| found.to_string()).unwrap_or_default();
         let one = error(r#"{"account": 9007199254740993}"#);
-        assert!(
-            one.starts_with("account: the number 9007199254740993 would be rounded to 9007199254740992"),
-            "{one}"
-        );
+        assert!(one.starts_with("account: the number 9007199254740993 would be rounded to 9007199254740992"), "{one}");
         assert!(one.ends_with(r#"write it as a string: "9007199254740993""#), "{one}");
         let long = error(&format!(r#"{{"{}": {}}}"#, "x".repeat(1000), "9".repeat(1000)));
         assert!(long.len() < 500 && long.ends_with("write it as a string"), "{long}");
@@ -297,18 +252,9 @@ mod tests {
 
     #[test]
     fn invalid_json_is_tolerated() {
-        for text in [
-            "",
-            "}",
-            "]]:,",
-            "\"",
-            "\"\\",
-            "{\"a",
-            "1-2-3e",
-            "[\"a\":,",
-            "9007199254740993-1",
-            &"[".repeat(5000),
-        ] {
+        for text in
+            ["", "}", "]]:,", "\"", "\"\\", "{\"a", "1-2-3e", "[\"a\":,", "9007199254740993-1", &"[".repeat(5000)]
+        {
             assert_eq!(changed_number(text.as_bytes()), None, "{text:.20}");
         }
     }

@@ -89,9 +89,7 @@ fn remove_stale_temp_files(directory: &Path) {
 /// Returns whether `name` matches the pattern of the temporary files made by [`create_temp_file`].
 fn is_temp_file_name(name: &OsStr) -> bool {
     let is_number = |part: &str| !part.is_empty() && part.bytes().all(|digit| digit.is_ascii_digit());
-    let numbers = name
-        .to_str()
-        .and_then(|name| name.strip_prefix('.')?.strip_suffix(".new"));
+    let numbers = name.to_str().and_then(|name| name.strip_prefix('.')?.strip_suffix(".new"));
     let numbers = numbers.and_then(|numbers| numbers.split_once('-'));
     numbers.is_some_and(|(process, number)| is_number(process) && is_number(number))
 }
@@ -161,12 +159,7 @@ mod tests {
         }
         for old in [&left, &own] {
             let time = std::time::SystemTime::now() - 2 * MAX_AGE;
-            File::options()
-                .write(true)
-                .open(old)
-                .unwrap()
-                .set_modified(time)
-                .unwrap();
+            File::options().write(true).open(old).unwrap().set_modified(time).unwrap();
         }
         replace(&folder.path().join("file"), b"", Access::Kept).unwrap();
         assert_eq!([left, written, own].map(|file| file.exists()), [false, true, true]);
@@ -187,9 +180,6 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let nowhere = replace(&folder.path().join("no/file"), b"", Access::Kept).unwrap_err();
         assert_eq!(nowhere.kind(), ErrorKind::NotFound);
-        assert!(
-            replace(folder.path(), b"", Access::Kept).is_err(),
-            "a folder is no file"
-        );
+        assert!(replace(folder.path(), b"", Access::Kept).is_err(), "a folder is no file");
     }
 }

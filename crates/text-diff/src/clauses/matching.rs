@@ -40,11 +40,7 @@ pub(crate) struct InsertedClause<'a> {
 
 impl<'a> ClauseAlignment<'a> {
     pub(crate) fn new(base: &[Clause<'_>], changed: &[Clause<'a>]) -> Self {
-        let mut aligned = Self {
-            kept: vec![None; base.len()],
-            moved: vec![None; base.len()],
-            added: Vec::new(),
-        };
+        let mut aligned = Self { kept: vec![None; base.len()], moved: vec![None; base.len()], added: Vec::new() };
         aligned.added.resize_with(base.len() + 1, Vec::new);
         let [old, new] = [base, changed].map(|clauses| clauses.iter().map(|clause| clause.text).collect::<Vec<_>>());
         let [old_counts, new_counts] = [&old, &new].map(|texts| count_occurrences(texts));
@@ -56,12 +52,8 @@ impl<'a> ClauseAlignment<'a> {
             let changed = changed.get(new).unwrap_or_default();
             // Check whether a clause was moved into or out of this run of the diff. A moved clause must not be mistaken
             // for an edited version of the clause at its position.
-            let has_moved = base
-                .iter()
-                .any(|clause| is_elsewhere(clause.text, &old_counts, &new_counts))
-                || changed
-                    .iter()
-                    .any(|clause| is_elsewhere(clause.text, &new_counts, &old_counts));
+            let has_moved = base.iter().any(|clause| is_elsewhere(clause.text, &old_counts, &new_counts))
+                || changed.iter().any(|clause| is_elsewhere(clause.text, &new_counts, &old_counts));
             if are_equal || (!has_moved && are_versions(base, changed)) {
                 for (kept, clause) in aligned.kept.iter_mut().skip(old.start).zip(changed) {
                     *kept = Some(clause.clone());
@@ -108,11 +100,7 @@ impl<'a> ClauseAlignment<'a> {
         let old_words: Vec<_> = compared.iter().map(|clause| sorted_words(clause.text)).collect();
         let mut next = 0;
         for clause in new {
-            let words = if is_short {
-                sorted_words(clause.text)
-            } else {
-                Vec::new()
-            };
+            let words = if is_short { sorted_words(clause.text) } else { Vec::new() };
             let rest = old_words.get(next..).unwrap_or_default();
             match rest.iter().position(|earlier| are_alike(earlier, &words)) {
                 Some(skipped) => {
@@ -122,10 +110,7 @@ impl<'a> ClauseAlignment<'a> {
                     }
                 }
                 None => {
-                    let added = InsertedClause {
-                        clause: clause.clone(),
-                        source: None,
-                    };
+                    let added = InsertedClause { clause: clause.clone(), source: None };
                     if let Some(place) = self.added.get_mut(range.start + next) {
                         place.push(added);
                     }
@@ -151,10 +136,8 @@ impl<'a> ClauseAlignment<'a> {
     /// Detects removed clauses that reappear elsewhere, either verbatim or with at least half of their words.
     fn find_moved(&mut self, base: &[Clause<'_>]) {
         let places = base.iter().enumerate().zip(&self.kept);
-        let mut removed: Vec<(usize, &str)> = places
-            .filter(|(_, kept)| kept.is_none())
-            .map(|((at, clause), _)| (at, clause.text))
-            .collect();
+        let mut removed: Vec<(usize, &str)> =
+            places.filter(|(_, kept)| kept.is_none()).map(|((at, clause), _)| (at, clause.text)).collect();
         let mut by_text: HashMap<&str, Vec<usize>> = HashMap::new();
         for (at, text) in removed.iter().rev() {
             by_text.entry(*text).or_default().push(*at);
@@ -164,12 +147,7 @@ impl<'a> ClauseAlignment<'a> {
         }
         let sources: HashSet<usize> = self.added.iter().flatten().filter_map(|added| added.source).collect();
         removed.retain(|(at, _)| !sources.contains(at));
-        let new = self
-            .added
-            .iter()
-            .flatten()
-            .filter(|added| added.source.is_none())
-            .count();
+        let new = self.added.iter().flatten().filter(|added| added.source.is_none()).count();
         if removed.len() * new <= MAX_PAIRS {
             let mut removed: Vec<_> = removed.into_iter().map(|(at, text)| (at, sorted_words(text))).collect();
             for added in self.added.iter_mut().flatten().filter(|added| added.source.is_none()) {
@@ -239,11 +217,7 @@ fn diff_clauses(old: &[&str], new: &[&str]) -> Vec<DiffRun> {
 fn minimal_diff(old: &[&str], new: &[&str]) -> Vec<DiffRun> {
     let run = |operation: DiffOp| {
         let (tag, old, new) = operation.as_tag_tuple();
-        DiffRun {
-            old,
-            new,
-            are_equal: tag == DiffTag::Equal,
-        }
+        DiffRun { old, new, are_equal: tag == DiffTag::Equal }
     };
     let operations = capture_diff_slices(Algorithm::Myers, old, new);
     operations.into_iter().map(run).collect()
@@ -299,10 +273,7 @@ fn anchors(old: &[&str], new: &[&str]) -> Vec<(usize, usize)> {
 fn unique_positions<'a>(clauses: &[&'a str]) -> HashMap<&'a str, Option<usize>> {
     let mut places = HashMap::with_capacity(clauses.len());
     for (place, text) in clauses.iter().enumerate() {
-        places
-            .entry(*text)
-            .and_modify(|first| *first = None)
-            .or_insert(Some(place));
+        places.entry(*text).and_modify(|first| *first = None).or_insert(Some(place));
     }
     places
 }

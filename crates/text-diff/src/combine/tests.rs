@@ -21,20 +21,9 @@ fn text(clauses: &[&str]) -> Value {
 
 #[test]
 fn only_clauses_changed_by_both_sides_conflict() {
-    let base = text(&[
-        "Purpose.",
-        "Data.",
-        "No group below 5 people.",
-        "Matching by number.",
-        "Supervision.",
-    ]);
-    let mine = text(&[
-        "Purpose.",
-        "Data.",
-        "No group below 20 people.",
-        "Matching by number, then deleted.",
-        "Supervision.",
-    ]);
+    let base = text(&["Purpose.", "Data.", "No group below 5 people.", "Matching by number.", "Supervision."]);
+    let mine =
+        text(&["Purpose.", "Data.", "No group below 20 people.", "Matching by number, then deleted.", "Supervision."]);
     let theirs = text(&[
         "Purpose.",
         "Data.",
@@ -53,32 +42,17 @@ fn only_clauses_changed_by_both_sides_conflict() {
         "Supervision.",
     ]);
     assert_eq!(merged, expected);
-    let [conflict] = conflicts.as_slice() else {
-        panic!("{conflicts:?}")
-    };
-    assert_eq!(
-        (conflict.clause.as_deref(), conflict.mine.as_deref()),
-        (Some("3"), Some("No group below 20 people."))
-    );
+    let [conflict] = conflicts.as_slice() else { panic!("{conflicts:?}") };
+    assert_eq!((conflict.clause.as_deref(), conflict.mine.as_deref()), (Some("3"), Some("No group below 20 people.")));
     assert_eq!(conflict.before.as_deref(), Some("No group below 5 people."));
 }
 
 #[test]
 fn clauses_inserted_at_same_position_conflict() {
-    let (merged, conflicts) = combine_preferring_theirs(
-        &json!("a\n\nb\n"),
-        &json!("a\n\nb\n\nmine\n"),
-        &json!("a\n\nb\n\ntheirs\n"),
-    );
+    let (merged, conflicts) =
+        combine_preferring_theirs(&json!("a\n\nb\n"), &json!("a\n\nb\n\nmine\n"), &json!("a\n\nb\n\ntheirs\n"));
     assert_eq!(merged, json!("a\n\nb\n\ntheirs\n"));
-    assert_eq!(
-        (
-            conflicts[0].clause.as_deref(),
-            conflicts[0].before.as_deref(),
-            conflicts.len()
-        ),
-        (Some("2"), None, 1)
-    );
+    assert_eq!((conflicts[0].clause.as_deref(), conflicts[0].before.as_deref(), conflicts.len()), (Some("2"), None, 1));
 }
 
 #[test]
@@ -87,10 +61,7 @@ fn removed_clause_conflicts_with_edited_clause() {
     let mine = text(&["a", "c"]);
     let (merged, conflicts) =
         combine_preferring_theirs(&base, &mine, &text(&["a", "the second clause is longer", "c"]));
-    assert_eq!(
-        (merged, conflicts[0].mine.as_deref()),
-        (text(&["a", "the second clause is longer", "c"]), None)
-    );
+    assert_eq!((merged, conflicts[0].mine.as_deref()), (text(&["a", "the second clause is longer", "c"]), None));
     let (merged, conflicts) = combine_preferring_theirs(&base, &mine, &text(&["A", "the second clause", "c"]));
     assert_eq!((merged, conflicts.len()), (text(&["A", "c"]), 0));
 }
@@ -105,11 +76,7 @@ fn rewritten_clause_is_resolved_as_whole() {
     let conflict = &conflicts[0];
     assert_eq!(
         (conflicts.len(), conflict.before.as_deref(), conflict.theirs.as_deref()),
-        (
-            1,
-            Some("Ada pays ten euros."),
-            Some("Nobody owes money.\n\nBirch gets coffee.")
-        )
+        (1, Some("Ada pays ten euros."), Some("Nobody owes money.\n\nBirch gets coffee."))
     );
     assert_eq!(combine(&base, &mine, &theirs, &mut |_| Decision::Mine).unwrap(), mine);
 }
@@ -120,10 +87,7 @@ fn moved_clause_keeps_edit_from_other_side() {
     let mine = text(&["Purpose.", "Data.", "Supervision.", "Ada pays ten euros."]);
     let theirs = text(&["Purpose.", "Ada pays twenty euros.", "Data.", "Supervision."]);
     let expected = text(&["Purpose.", "Data.", "Supervision.", "Ada pays twenty euros."]);
-    assert_eq!(
-        combine_preferring_theirs(&base, &mine, &theirs),
-        (expected.clone(), vec![])
-    );
+    assert_eq!(combine_preferring_theirs(&base, &mine, &theirs), (expected.clone(), vec![]));
     assert_eq!(combine_preferring_theirs(&base, &theirs, &mine), (expected, vec![]));
     let elsewhere = text(&["Ada pays ten euros.", "Purpose.", "Data.", "Supervision."]);
     // If both sides move a clause, the position in `mine` wins.
@@ -161,16 +125,12 @@ fn random_edit(base: &[String], author: &str, random: &mut impl FnMut(usize) -> 
 fn merge_never_loses_or_duplicates_clauses() {
     let mut state = 1_u64;
     let mut random = |below: usize| {
-        state = state
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         usize::try_from(state >> 33).unwrap() % below
     };
     for _ in 0..5000 {
         let length = 1 + random(6);
-        let base: Vec<String> = (0..length)
-            .map(|at| format!("#{at} one-{at} two-{at} three-{at} four-{at}"))
-            .collect();
+        let base: Vec<String> = (0..length).map(|at| format!("#{at} one-{at} two-{at} three-{at} four-{at}")).collect();
         let [mine, theirs] = ["me", "you"].map(|author| random_edit(&base, author, &mut random));
         let document = |clauses: &[String]| Value::from(clauses.join("\n\n"));
         let versions = [&base, &mine, &theirs].map(|clauses| document(clauses));
@@ -196,10 +156,7 @@ fn renumbering_causes_no_conflict() {
     let base = "1. Purpose\n2. Data stay\n";
     let mine = "1. Purpose\n2. A new clause\n3. Data stay\n";
     let (merged, conflicts) = combine_preferring_theirs(&base.into(), &mine.into(), &"1. Purpose\n2. Data go\n".into());
-    assert_eq!(
-        (merged, conflicts.len()),
-        ("1. Purpose\n2. A new clause\n3. Data go\n".into(), 0)
-    );
+    assert_eq!((merged, conflicts.len()), ("1. Purpose\n2. A new clause\n3. Data go\n".into(), 0));
 }
 
 #[test]
@@ -211,21 +168,14 @@ fn json_is_merged_field_by_field() {
     let (merged, conflicts) = combine_preferring_theirs(&base, &of(60, 1.0), &theirs);
     assert_eq!(merged, theirs);
     let conflict = &conflicts[0];
-    assert_eq!(
-        (conflicts.len(), conflict.path.join("."), conflict.clause.as_deref()),
-        (1, "data.days".into(), None)
-    );
+    assert_eq!((conflicts.len(), conflict.path.join("."), conflict.clause.as_deref()), (1, "data.days".into(), None));
     let decide = |text: &str| {
         let text = text.to_owned();
         combine(&base, &of(60, 1.0), &theirs, &mut |_| Decision::Text(text.clone()))
     };
     assert_eq!(decide("45").unwrap()["data"]["days"], 45);
     assert_eq!(decide(" ").unwrap()["data"].get("days"), None);
-    assert!(
-        decide("about 45")
-            .unwrap_err()
-            .starts_with("the value is not valid JSON")
-    );
+    assert!(decide("about 45").unwrap_err().starts_with("the value is not valid JSON"));
 }
 
 #[test]
@@ -248,13 +198,7 @@ fn with_cpu_time<T>(work: impl FnOnce() -> T) -> (T, Duration) {
 
 #[test]
 fn long_unrelated_texts_are_merged_in_bounded_time() {
-    let text = |step: usize| {
-        Value::from(
-            (0..20_000)
-                .map(|n| format!("{}\n", n * step % 20_011))
-                .collect::<String>(),
-        )
-    };
+    let text = |step: usize| Value::from((0..20_000).map(|n| format!("{}\n", n * step % 20_011)).collect::<String>());
     let ((merged, _), spent) = with_cpu_time(|| combine_preferring_theirs(&text(7), &text(11), &text(4861)));
     assert!(merged.is_string() && spent.as_secs() < 30, "{spent:?}");
 }
@@ -305,9 +249,7 @@ fn changes_to_different_fields_are_merged() {
 #[test]
 fn changes_to_same_field_conflict() {
     let [base, mine, theirs] = [1, 2, 3].map(|price| json!({"name": "a", "price": price}));
-    let MergeOutcome::Conflict(text, length) = merged(&base, &mine, &theirs) else {
-        panic!("no conflict")
-    };
+    let MergeOutcome::Conflict(text, length) = merged(&base, &mine, &theirs) else { panic!("no conflict") };
     let expected =
         "{\n  \"name\": \"a\",\n<<<<<<< your change\n  \"price\": 2\n=======\n  \"price\": 3\n>>>>>>> version 2.9\n}\n";
     assert_eq!((text.as_str(), length), (expected, 7));
@@ -322,10 +264,7 @@ fn texts_are_merged_by_line() {
     let MergeOutcome::Conflict(shown, _) = merged(&text("a", "z"), &text("a", "y"), &text("a", "x")) else {
         panic!("no conflict")
     };
-    assert!(
-        shown.ends_with("<<<<<<< your change\ny\n=======\nx\n>>>>>>> version 2.9\n"),
-        "{shown}"
-    );
+    assert!(shown.ends_with("<<<<<<< your change\ny\n=======\nx\n>>>>>>> version 2.9\n"), "{shown}");
 }
 
 #[test]
@@ -340,10 +279,7 @@ fn conflict_markers_are_longer_than_markers_in_text() {
 
 #[test]
 fn json_and_text_are_not_mixed() {
-    assert!(matches!(
-        merged(&json!({"a": 1}), &json!("a"), &json!({"a": 2})),
-        MergeOutcome::Conflict(..)
-    ));
+    assert!(matches!(merged(&json!({"a": 1}), &json!("a"), &json!({"a": 2})), MergeOutcome::Conflict(..)));
 }
 
 #[test]

@@ -29,15 +29,9 @@ impl Merge<'_> {
         let mut number = "";
         let mut at = 0;
         loop {
-            let end = versions
-                .rewritten_at(at)
-                .filter(|places| places.start == at)
-                .map(|places| places.end);
+            let end = versions.rewritten_at(at).filter(|places| places.start == at).map(|places| places.end);
             let clauses = versions.base.get(at..end.unwrap_or(at + 1)).unwrap_or_default();
-            let own_number = clauses
-                .iter()
-                .map(|clause| clause.number.as_str())
-                .find(|own| !own.is_empty());
+            let own_number = clauses.iter().map(|clause| clause.number.as_str()).find(|own| !own.is_empty());
             if let Some(end) = end {
                 number = own_number.unwrap_or(number);
                 merged += &self.merge_rewritten_range(number, &versions, at..end);
@@ -83,9 +77,7 @@ impl Merge<'_> {
         if mine.is_empty() || theirs.is_empty() {
             let is_mine = theirs.is_empty();
             let clauses = mine.iter().chain(theirs);
-            return clauses
-                .map(|added| self.render_inserted_clause(versions, added, is_mine))
-                .collect();
+            return clauses.map(|added| self.render_inserted_clause(versions, added, is_mine)).collect();
         }
         let usual = self.gap;
         let new = |added: &[InsertedClause<'_>]| {
@@ -170,9 +162,7 @@ impl Merge<'_> {
     /// Returns the widest trailing whitespace among the versions of a clause. The versions can differ because a
     /// document's last clause is followed by fewer line breaks.
     fn gap_after<'a>(&self, clauses: impl Iterator<Item = &'a Clause<'a>>) -> &'a str {
-        let widest = clauses
-            .map(|clause| clause.gap)
-            .max_by_key(|gap| gap.matches('\n').count());
+        let widest = clauses.map(|clause| clause.gap).max_by_key(|gap| gap.matches('\n').count());
         widest.filter(|gap| gap.contains('\n')).unwrap_or(self.gap)
     }
 }

@@ -54,9 +54,9 @@ impl Parameter {
     pub(super) fn admits(&self, value: &Value) -> bool {
         match self {
             // `YYYY-MM-DD` strings sort in chronological order.
-            Self::Date { least, most } => value
-                .as_str()
-                .is_some_and(|day| is_date(day) && (least.as_str()..=most.as_str()).contains(&day)),
+            Self::Date { least, most } => {
+                value.as_str().is_some_and(|day| is_date(day) && (least.as_str()..=most.as_str()).contains(&day))
+            }
             Self::Integer { least, most } => value.as_i64().is_some_and(|number| (*least..=*most).contains(&number)),
             Self::Text { choices } => value.as_str().is_some_and(|text| choices.contains(text)),
         }

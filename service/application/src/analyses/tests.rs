@@ -4,10 +4,7 @@ use super::*;
 
 fn analysis(change: &Value) -> Value {
     let mut analysis = json!({"language": "sql", "text": "select count(*) from vitals where day >= $since"});
-    analysis
-        .as_object_mut()
-        .unwrap()
-        .extend(change.as_object().unwrap().clone());
+    analysis.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
     json!({ "analysis": analysis })
 }
 
@@ -22,31 +19,13 @@ fn validation_errors_identify_invalid_field() {
         (json!({"amounts": {"privacy": 0}}), "the amount for \"privacy\""),
         (json!({"amounts": {"privacy": 1.5}}), "an amount must be an integer"),
         (json!({"parameters": {"a b": {}}}), "is not a valid name"),
-        (
-            parameter(json!({"type": "day"})),
-            "parameters.since: unknown variant `day`",
-        ),
+        (parameter(json!({"type": "day"})), "parameters.since: unknown variant `day`"),
         (parameter(json!({"type": "date"})), "missing field `least`"),
-        (
-            parameter(json!({"type": "date", "least": "2025-02-30", "most": "2025-12-31"})),
-            "must be dates",
-        ),
-        (
-            parameter(json!({"type": "date", "least": "2025-12-31", "most": "2025-01-01"})),
-            "must not be after most",
-        ),
-        (
-            parameter(json!({"type": "integer", "least": 2, "most": 1})),
-            "must not exceed most",
-        ),
-        (
-            parameter(json!({"type": "text", "choices": []})),
-            "choices must contain 1",
-        ),
-        (
-            parameter(json!({"type": "text", "choices": ["a"], "most": 1})),
-            "unknown field `most`",
-        ),
+        (parameter(json!({"type": "date", "least": "2025-02-30", "most": "2025-12-31"})), "must be dates"),
+        (parameter(json!({"type": "date", "least": "2025-12-31", "most": "2025-01-01"})), "must not be after most"),
+        (parameter(json!({"type": "integer", "least": 2, "most": 1})), "must not exceed most"),
+        (parameter(json!({"type": "text", "choices": []})), "choices must contain 1"),
+        (parameter(json!({"type": "text", "choices": ["a"], "most": 1})), "unknown field `most`"),
     ] {
         let why = Analysis::from_document_data(&analysis(&change)).unwrap_err();
         assert_eq!((why.status, why.code), (400, "InvalidAnalysis"));
@@ -56,11 +35,7 @@ fn validation_errors_identify_invalid_field() {
 
 #[test]
 fn other_documents_are_not_parsed_as_analyses() {
-    for data in [
-        json!("text"),
-        json!({"analysis": "of last year"}),
-        json!({"analysis": {}, "title": "report"}),
-    ] {
+    for data in [json!("text"), json!({"analysis": "of last year"}), json!({"analysis": {}, "title": "report"})] {
         assert_eq!(Analysis::from_document_data(&data).unwrap(), None, "{data}");
     }
 }
@@ -72,9 +47,7 @@ fn parameters_are_checked_against_approved_ranges() {
         "top": {"type": "integer", "least": -1, "most": 50},
         "ward": {"type": "text", "choices": ["a", "b"]},
     });
-    let analysis = Analysis::from_document_data(&analysis(&json!({ "parameters": parameters })))
-        .unwrap()
-        .unwrap();
+    let analysis = Analysis::from_document_data(&analysis(&json!({ "parameters": parameters }))).unwrap().unwrap();
     let good = json!({"ward": "b", "since": "2025-12-31", "top": -1});
     let checked = analysis.check_parameters(good.as_object().unwrap()).unwrap();
     assert_eq!(checked.keys().collect::<Vec<_>>(), ["since", "top", "ward"]);
@@ -91,9 +64,6 @@ fn parameters_are_checked_against_approved_ranges() {
         let mut given = good.as_object().unwrap().clone();
         given.insert(name.into(), value);
         let why = analysis.check_parameters(&given).unwrap_err();
-        assert!(
-            why.message.starts_with(&format!("Parameter '{name}' must be {range}")),
-            "{why}"
-        );
+        assert!(why.message.starts_with(&format!("Parameter '{name}' must be {range}")), "{why}");
     }
 }

@@ -167,10 +167,7 @@ impl PolicyVersion {
         let claims = Claims::from([(date.to_owned(), dated.date.into())]);
         let claims = self.kind.claims_at(&claims, dated.judged_at.0);
         let explained = explain(&[("", &for_kind(&self.claims, self.kind)?)], &claims);
-        let mut judged = explained
-            .alternatives
-            .iter()
-            .flat_map(|alternative| &alternative.claims);
+        let mut judged = explained.alternatives.iter().flat_map(|alternative| &alternative.claims);
         Ok(judged.any(|claim| claim.claim == age && claim.met))
     }
 }

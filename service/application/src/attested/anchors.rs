@@ -52,13 +52,10 @@ impl AnchorSigners {
             signers.extend(leads_to_member(tx, certificate, &member)?.then_some(member));
         }
         let terms = terms::read_terms(tx, contract)?;
-        match terms::effective_parties(tx, &terms)?
-            .iter()
-            .find(|party| !signers.contains(party))
-        {
-            Some(party) => Err(refused(&format!(
-                "party m[{party}] is not among its signers, or has replaced a lost key"
-            ))),
+        match terms::effective_parties(tx, &terms)?.iter().find(|party| !signers.contains(party)) {
+            Some(party) => {
+                Err(refused(&format!("party m[{party}] is not among its signers, or has replaced a lost key")))
+            }
             None => Ok(Some(Self(signers))),
         }
     }
@@ -69,9 +66,7 @@ impl AnchorSigners {
         if owners.any(|owner| SecretId::belongs_to(id, owner)) {
             return Ok(());
         }
-        Err(refused(&format!(
-            "the owner of secret '{id}' is not among its signers, which only a voting member can be"
-        )))
+        Err(refused(&format!("the owner of secret '{id}' is not among its signers, which only a voting member can be")))
     }
 }
 
@@ -110,11 +105,8 @@ impl RoomSoftware<'_> {
     }
 
     fn key(&self, tx: &mut Tx) -> Result<String> {
-        let identity: BTreeMap<_, _> = self
-            .claims
-            .iter()
-            .filter(|(name, _)| self.kind.identifies_software(name))
-            .collect();
+        let identity: BTreeMap<_, _> =
+            self.claims.iter().filter(|(name, _)| self.kind.identifies_software(name)).collect();
         let original = terms::lineage(tx, self.contract)?.pop();
         let identity = json!([original, self.kind.name, identity]).to_string();
         Ok(hex::encode(crypto::sha256(identity.as_bytes())))
@@ -143,10 +135,7 @@ fn usable_keys(tx: &mut Tx) -> Result<UsableKeys> {
     let current = Certificate::from_pem(ServiceRecord::new(&service).certificate.unwrap_or_default());
     let current = current.and_then(|current| current.public_key());
     let mut key = current.map_err(ApiError::internal)?.id();
-    let mut usable = UsableKeys {
-        keys: Vec::new(),
-        retirement: None,
-    };
+    let mut usable = UsableKeys { keys: Vec::new(), retirement: None };
     let mut later: Option<Origin> = None;
     for _ in 0..tx.len(ORIGINS) {
         let origin = origin_of(tx, &key).map_err(ApiError::internal)?;
@@ -176,9 +165,7 @@ fn check_not_retired(tx: &mut Tx, anchored: &str) -> Result {
         return Ok(());
     }
     let why = usable.retirement.as_deref();
-    Err(refused(
-        why.unwrap_or("its key is not one of this service's bound keys"),
-    ))
+    Err(refused(why.unwrap_or("its key is not one of this service's bound keys")))
 }
 
 /// Returns whether the certificate with this fingerprint is the member's, or was until the member renewed it. A renewal
@@ -195,10 +182,7 @@ fn leads_to_member(tx: &mut Tx, mut certificate: String, member: &str) -> Result
         let Some(renewal) = records::get(tx, RENEWALS, format!("{member}.{certificate}").as_bytes())? else {
             break;
         };
-        renewal
-            .text("certificate")
-            .unwrap_or_default()
-            .clone_into(&mut certificate);
+        renewal.text("certificate").unwrap_or_default().clone_into(&mut certificate);
     }
     Ok(false)
 }
@@ -225,16 +209,9 @@ mod tests {
         let certificate = issue::self_signed(&key, "service", &[], issue::Validity { from: 0, days: 1 }).unwrap();
         let mut tx = Tx::new(State::default());
         tx.put(FORMAT, UNIT_KEY.to_vec(), continuity::LEVEL.to_string());
-        tx.put(
-            SERVICE_INFO,
-            UNIT_KEY.to_vec(),
-            json!({"cert": certificate.to_pem()}).to_string(),
-        );
+        tx.put(SERVICE_INFO, UNIT_KEY.to_vec(), json!({"cert": certificate.to_pem()}).to_string());
         let mut previous = None;
-        for (id, version) in ["first".into(), "second".into(), key.public().id()]
-            .into_iter()
-            .zip(microcode)
-        {
+        for (id, version) in ["first".into(), "second".into(), key.public().id()].into_iter().zip(microcode) {
             let program = json!({"kind": "image", "measurement": id, "hostData": ""});
             let binding = json!({"program": program, "minimumTcb": {"genoa": format!("{version:016x}")}});
             let origin = json!({"serviceKey": id, "node": "", "previousKey": previous, "binding": binding});

@@ -84,15 +84,8 @@ struct Entry<V> {
 
 impl<K: Eq + Hash, V: Clone> Cache<K, V> {
     fn new(limit: usize) -> Self {
-        let generations = Generations {
-            young: HashMap::new(),
-            young_size: 0,
-            old: HashMap::new(),
-        };
-        Self {
-            limit,
-            generations: Mutex::new(generations),
-        }
+        let generations = Generations { young: HashMap::new(), young_size: 0, old: HashMap::new() };
+        Self { limit, generations: Mutex::new(generations) }
     }
 
     /// Looks up `key` and marks the entry as recently used.
@@ -158,10 +151,7 @@ impl EvidenceKey {
         };
         add(kind.name.as_bytes());
         hash(attestation, &mut add);
-        Self {
-            digest: hasher.finish(),
-            bytes,
-        }
+        Self { digest: hasher.finish(), bytes }
     }
 }
 
@@ -278,10 +268,7 @@ mod tests {
         for key in 0..=8 {
             cache.insert(key, key, 1);
         }
-        assert_eq!(
-            (0..=8).filter_map(|key| cache.get(&key)).collect::<Vec<_>>(),
-            [4, 5, 6, 7, 8]
-        );
+        assert_eq!((0..=8).filter_map(|key| cache.get(&key)).collect::<Vec<_>>(), [4, 5, 6, 7, 8]);
     }
 
     #[test]

@@ -113,17 +113,12 @@ impl DelegatedPolicy {
     /// in `rules`.
     fn read(record: &Value, policy: &Map<String, Value>, rules: &SoftwareRules) -> Result<Self> {
         let object = |value: &Value| value.as_object().cloned();
-        let claims = record
-            .get("claims")
-            .and_then(object)
-            .ok_or_else(|| invalid_record("claims are missing"))?;
+        let claims = record.get("claims").and_then(object).ok_or_else(|| invalid_record("claims are missing"))?;
         let delegators = record.list("vouchers");
-        let delegators = delegators
-            .iter()
-            .map(|delegator| object(delegator).map(|claims| claims.into_iter().collect()));
-        let delegators: Vec<Claims> = delegators
-            .collect::<Option<_>>()
-            .ok_or_else(|| invalid_record("a voucher is not an object"))?;
+        let delegators =
+            delegators.iter().map(|delegator| object(delegator).map(|claims| claims.into_iter().collect()));
+        let delegators: Vec<Claims> =
+            delegators.collect::<Option<_>>().ok_or_else(|| invalid_record("a voucher is not an object"))?;
         let mut is_lapsed = delegators.is_empty();
         let mut is_endorsed = true;
         for claims in &delegators {
@@ -135,11 +130,7 @@ impl DelegatedPolicy {
             (false, false) => DelegatorStatus::EndorsementUnknown,
             (false, true) => DelegatorStatus::Admitted,
         };
-        Ok(Self {
-            claims,
-            delegators,
-            standing,
-        })
+        Ok(Self { claims, delegators, standing })
     }
 
     /// Returns the claims that evidence must meet to be admitted as this delegate, for every kind of evidence. Under

@@ -93,10 +93,7 @@ impl Hold {
             return hold.issue(tx, context, ticket.item, recorded).map(Self::Renewed);
         }
         tx.remove(&table, hold.key);
-        Ok(Self::Signed {
-            recorded: recorded.unwrap_or_default(),
-            item: ticket.item,
-        })
+        Ok(Self::Signed { recorded: recorded.unwrap_or_default(), item: ticket.item })
     }
 
     /// Returns the item ID in the record of a request that is being withheld, for an item whose ID is random.
@@ -115,10 +112,7 @@ impl Hold {
 impl NewHold {
     fn new(chain: Chain, request: &AdmittedRequest, identity: &Value) -> Self {
         let identity = json!([request.contract(), request.key_digest(), identity]).to_string();
-        Self {
-            chain,
-            key: hex::encode(crypto::sha256(identity.as_bytes())),
-        }
+        Self { chain, key: hex::encode(crypto::sha256(identity.as_bytes())) }
     }
 
     /// Adds the link and the ticket to the transaction that records `item`, and returns the response.
@@ -144,18 +138,10 @@ impl NewHold {
         recorded: Option<TxId>,
     ) -> Result<ApiError> {
         let since = context.now();
-        let link = Link {
-            held_since: Some(since),
-            ..Link::default()
-        };
+        let link = Link { held_since: Some(since), ..Link::default() };
         let event = unique_event(tx, context);
         let count = self.chain.append_disclosure(tx, &*event, link)?;
-        let ticket = Ticket {
-            count,
-            since,
-            item,
-            recorded: recorded.map(|recorded| recorded.to_string()),
-        };
+        let ticket = Ticket { count, since, item, recorded: recorded.map(|recorded| recorded.to_string()) };
         tx.put(&self.table(), self.key, json!(ticket).to_string());
         Ok(self.chain.awaiting(count))
     }
@@ -192,10 +178,7 @@ pub(crate) fn withhold_result(tx: &mut Tx, context: &AttestedContext, contract: 
     let Some(mut chain) = Chain::read(tx, contract)? else {
         return Ok(());
     };
-    let link = Link {
-        result: Some(vec![contract.to_owned(), id.to_owned()]),
-        ..Link::default()
-    };
+    let link = Link { result: Some(vec![contract.to_owned(), id.to_owned()]), ..Link::default() };
     let event = unique_event(tx, context);
     chain.append_disclosure(tx, &*event, link).map(drop)
 }

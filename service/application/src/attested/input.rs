@@ -37,19 +37,14 @@ impl AttestedRequest {
     /// If the evidence is missing: 401 for a caller with invalid credentials (D12), or 400 `AttestationMissing` or
     /// `InvalidInput` for a caller without credentials.
     pub(crate) fn read(caller: &Caller, input: &Input) -> Result<Self> {
-        let body = if input.body.is_empty() {
-            Ok(Value::Null)
-        } else {
-            input.json()
-        };
+        let body = if input.body.is_empty() { Ok(Value::Null) } else { input.json() };
         match (body, &caller.refused) {
             (Ok(body), _) if records::truthy_field(&body, "attestation").is_some() => Ok(Self { body }),
             (_, Some(refused)) => Err((**refused).clone()),
             (Err(why), None) => Err(why),
-            (Ok(_), None) => Err(ApiError::bad_request(
-                codes::ATTESTATION_MISSING,
-                "Attestation payload must be supplied.",
-            )),
+            (Ok(_), None) => {
+                Err(ApiError::bad_request(codes::ATTESTATION_MISSING, "Attestation payload must be supplied."))
+            }
         }
     }
 
@@ -58,9 +53,7 @@ impl AttestedRequest {
     /// # Errors
     /// 400 `InvalidInput`
     pub(crate) fn read_without_evidence(input: &Input) -> Result<Self> {
-        Ok(Self {
-            body: records::read_body(input)?,
-        })
+        Ok(Self { body: records::read_body(input)? })
     }
 
     /// Returns a field of the request body, or `None` if the field is absent or falsy.
@@ -88,12 +81,9 @@ impl AttestedRequest {
             |_| ApiError::bad_request(codes::SIGNATURE_MISMATCH, "Signature verification was not successful.");
         let signature = base64(self.key_section("sign").signature, "sign.signature")?;
         let key = PeerPublicKey::from_pem(anchor_pem::split(&self.public_key("sign")?).1).map_err(mismatch)?;
-        key.verify(Scheme::RsaPss(Hash::Sha256), &data, &signature)
-            .map_err(mismatch)?;
+        key.verify(Scheme::RsaPss(Hash::Sha256), &data, &signature).map_err(mismatch)?;
         handler::from_storable_json(&data).map_err(|why| {
-            invalid(format!(
-                "data must be base64-encoded JSON that can be stored exactly as written: {why}."
-            ))
+            invalid(format!("data must be base64-encoded JSON that can be stored exactly as written: {why}."))
         })
     }
 
@@ -109,9 +99,7 @@ impl AttestedRequest {
             let message = format!("Unknown TEE platform '{platform}'. Supported values: {names}.");
             ApiError::bad_request(codes::UNSUPPORTED_PLATFORM, message)
         };
-        EvidenceKind::of_clean_rooms()
-            .find(|kind| kind.name == platform)
-            .ok_or_else(unknown)
+        EvidenceKind::of_clean_rooms().find(|kind| kind.name == platform).ok_or_else(unknown)
     }
 
     pub(super) fn nonce(&self) -> Result<Option<[u8; NONCE_BYTES]>> {
@@ -119,9 +107,7 @@ impl AttestedRequest {
             return Ok(None);
         };
         let wrong = |_| {
-            invalid(format!(
-                "nonce must be the base64-encoded {NONCE_BYTES}-byte value returned by GET /app/nonce."
-            ))
+            invalid(format!("nonce must be the base64-encoded {NONCE_BYTES}-byte value returned by GET /app/nonce."))
         };
         base64(Some(nonce), "nonce")?.try_into().map(Some).map_err(wrong)
     }
@@ -136,9 +122,7 @@ impl AttestedRequest {
             return Ok(Some(id.to_owned()));
         }
         let (least, most) = REQUEST_ID_DIGITS.into_inner();
-        Err(invalid(format!(
-            "requestId must be a random string of {least} to {most} hexadecimal digits."
-        )))
+        Err(invalid(format!("requestId must be a random string of {least} to {most} hexadecimal digits.")))
     }
 
     /// Returns the PEM public key in `section`, byte for byte as the evidence binds it.
@@ -146,15 +130,11 @@ impl AttestedRequest {
         let mismatch = |message: String| ApiError::bad_request(codes::REPORT_DATA_MISMATCH, message);
         let key = self.key_section(section).public_key;
         let key = key.ok_or_else(|| {
-            mismatch(format!(
-                "{section}.publicKey is missing. It must contain the key that is bound to the evidence."
-            ))
+            mismatch(format!("{section}.publicKey is missing. It must contain the key that is bound to the evidence."))
         })?;
         let bytes = base64(Some(key), &format!("{section}.publicKey"))?;
         if anchor_pem::split(&String::from_utf8_lossy(&bytes)).1.len() > MAX_KEY_BYTES {
-            return Err(invalid(format!(
-                "{section}.publicKey exceeds the limit of {MAX_KEY_BYTES} bytes."
-            )));
+            return Err(invalid(format!("{section}.publicKey exceeds the limit of {MAX_KEY_BYTES} bytes.")));
         }
         String::from_utf8(bytes)
             .map_err(|_| invalid(format!("{section}.publicKey must be a PEM key, encoded as base64.")))
@@ -175,19 +155,11 @@ impl AttestedRequest {
         let same = sign == encrypt
             || PeerPublicKey::from_pem(&sign).is_ok_and(|key| PeerPublicKey::from_pem(&encrypt) == Ok(key));
         let message = "sign.publicKey must match encrypt.publicKey, which is the only key bound to the evidence.";
-        if same {
-            Ok(())
-        } else {
-            Err(ApiError::bad_request(codes::REPORT_DATA_MISMATCH, message))
-        }
+        if same { Ok(()) } else { Err(ApiError::bad_request(codes::REPORT_DATA_MISMATCH, message)) }
     }
 }
 
 fn base64(value: Option<&Value>, name: &str) -> Result<Vec<u8>> {
-    let text = value
-        .and_then(Value::as_str)
-        .ok_or_else(|| invalid(format!("{name} must be a base64 string.")))?;
-    STANDARD
-        .decode(text)
-        .map_err(|why| invalid(format!("{name} is not valid base64: {why}.")))
+    let text = value.and_then(Value::as_str).ok_or_else(|| invalid(format!("{name} must be a base64 string.")))?;
+    STANDARD.decode(text).map_err(|why| invalid(format!("{name} is not valid base64: {why}.")))
 }

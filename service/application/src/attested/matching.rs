@@ -73,12 +73,10 @@ pub(crate) fn claims_with_current_age<'a>(
     (kind, claims): (&EvidenceKind, &'a Claims),
     clock: u64,
 ) -> Result<Cow<'a, Claims>> {
-    Ok(
-        match EvidenceAgeCheck::new(tx, (contract, policy), (kind, claims), clock)? {
-            Some(dated) => Cow::Owned(kind.claims_at(claims, dated.judged_at.0)),
-            None => Cow::Borrowed(claims),
-        },
-    )
+    Ok(match EvidenceAgeCheck::new(tx, (contract, policy), (kind, claims), clock)? {
+        Some(dated) => Cow::Owned(kind.claims_at(claims, dated.judged_at.0)),
+        None => Cow::Borrowed(claims),
+    })
 }
 
 impl EvidenceAgeCheck {
@@ -108,11 +106,7 @@ impl PolicyMismatch {
         match self {
             Self::NoPolicy => "The clean room policy is missing. Please propose a new clean room policy.".into(),
             Self::ClaimsDiffer => {
-                let delegates = if has_delegate {
-                    ", or the delegated policies"
-                } else {
-                    ""
-                };
+                let delegates = if has_delegate { ", or the delegated policies" } else { "" };
                 format!("Attestation claims do not match the contract policy{delegates}.")
             }
             Self::Withdrawn => {
@@ -189,8 +183,7 @@ pub(crate) fn stored_next(tx: &mut Tx, contract: &str) -> Result<Option<NextPoli
         return Ok(None);
     };
     let next = NextPolicy::deserialize(&record);
-    next.map(Some)
-        .map_err(|why| records::invalid_record(NEXT_POLICIES, why))
+    next.map(Some).map_err(|why| records::invalid_record(NEXT_POLICIES, why))
 }
 
 /// Returns the policy in force for a contract, with the claims for every kind of evidence. The result is empty if there
@@ -204,9 +197,7 @@ pub(crate) fn policy_in_force(tx: &mut Tx, contract: &str, clock: u64) -> Result
     }
     let table = policy_table(contract);
     let rows = tx.entries(&table);
-    rows.iter()
-        .map(|(name, values)| Ok((records::lossy(name), records::parse(&table, values)?)))
-        .collect()
+    rows.iter().map(|(name, values)| Ok((records::lossy(name), records::parse(&table, values)?))).collect()
 }
 
 /// Returns the transaction that last changed the policy in force.

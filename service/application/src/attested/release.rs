@@ -93,11 +93,7 @@ impl ReleasedItem<'_> {
     /// The service dates certificates, and the tokens for an owner's services, which it records as `access`.
     fn validity(&self) -> Validity {
         let has_owner_tokens = self.statements.iter().any(|(name, _)| *name == "access");
-        if self.kind == CERTIFICATE || has_owner_tokens {
-            Validity::FromDelivery
-        } else {
-            Validity::Fixed
-        }
+        if self.kind == CERTIFICATE || has_owner_tokens { Validity::FromDelivery } else { Validity::Fixed }
     }
 }
 
@@ -135,11 +131,7 @@ impl<T> AttestedOutput<T> {
 
     /// Replaces the response with `why`.
     pub(crate) fn withheld(self, why: ApiError) -> Self {
-        Self {
-            release: None,
-            withheld: Some(why),
-            ..self
-        }
+        Self { release: None, withheld: Some(why), ..self }
     }
 
     /// Erases the type of the response body.
@@ -156,12 +148,7 @@ impl<T> AttestedOutput<T> {
 
 impl<T> From<Output<T>> for AttestedOutput<T> {
     fn from(output: Output<T>) -> Self {
-        Self {
-            output,
-            record: None,
-            release: None,
-            withheld: None,
-        }
+        Self { output, record: None, release: None, withheld: None }
     }
 }
 
@@ -236,22 +223,14 @@ fn with_attestation_fields(mut record: Map<String, Value>, request: &AdmittedReq
     add_some(&mut record, "trustedHost", request.trusted_host_operator());
     let software = request.policy().software.as_ref();
     add_some(&mut record, "software", software.map(ProvenSoftware::to_json));
-    add_some(
-        &mut record,
-        "evidenceDate",
-        request.policy().dated.map(|dated| dated.date),
-    );
+    add_some(&mut record, "evidenceDate", request.policy().dated.map(|dated| dated.date));
     record
 }
 
 impl PendingRelease {
     fn new(context: &AttestedContext, request: &AdmittedRequest, make: PayloadFn) -> Result<Self> {
         let recipient = request.recipient()?;
-        Ok(Self {
-            make,
-            recipient,
-            content_key: context.random("key of a wrapped answer"),
-        })
+        Ok(Self { make, recipient, content_key: context.random("key of a wrapped answer") })
     }
 
     /// Produces the data and wraps it, either for the clean room's key (as `{value}`) or for a pod's session key. This
@@ -318,11 +297,7 @@ pub(crate) fn release_with_transaction(
         Hold::Renewed(why) => return Ok(AttestedOutput::from(Output::empty()).withheld(why)),
         Hold::Signed { recorded, .. } => {
             return Ok(AttestedOutput {
-                release: Some(PendingRelease::new(
-                    context,
-                    request,
-                    Box::new(move |_| make(recorded)),
-                )?),
+                release: Some(PendingRelease::new(context, request, Box::new(move |_| make(recorded)))?),
                 ..Output::empty().into()
             });
         }
@@ -331,12 +306,7 @@ pub(crate) fn release_with_transaction(
     let record = count(tx, context, request, &lineage, item)?;
     let mut output = Output::empty();
     output.claims_digest = record.write(tx, context, EvidenceQueue::Releases)?;
-    let released = AttestedOutput {
-        output,
-        record: Some(record),
-        release: Some(release),
-        withheld: None,
-    };
+    let released = AttestedOutput { output, record: Some(record), release: Some(release), withheld: None };
     Ok(match hold {
         Some(hold) => released.withheld(hold.withhold(tx, context, item.id)?),
         None => released,
@@ -372,11 +342,7 @@ fn count(
 /// use up the limit. Other items are generated afresh, so a retry must also carry the same random ID.
 fn request_digest(request: &AdmittedRequest, item: ReleasedItem<'_>) -> Option<String> {
     let id = request.id()?;
-    let id = if item.kind == LimitedKind::Secret.name() {
-        ""
-    } else {
-        id
-    };
+    let id = if item.kind == LimitedKind::Secret.name() { "" } else { id };
     Some(digest_of([id, request.key()?, item.kind, item.content]))
 }
 
@@ -440,12 +406,7 @@ pub(crate) fn release_public(
     }
     let make = Box::new(move |_| Ok(Zeroizing::new(document.into_bytes())));
     let release = PendingRelease::new(context, request, make)?;
-    Ok(AttestedOutput {
-        output: Output::empty(),
-        record: None,
-        release: Some(release),
-        withheld: None,
-    })
+    Ok(AttestedOutput { output: Output::empty(), record: None, release: Some(release), withheld: None })
 }
 
 /// Reports the consent status to a clean room, unwrapped, and writes the key release record. Nothing is written if the
@@ -474,12 +435,7 @@ pub(crate) fn report_consent<T>(
     let charge = terms::charge(tx, &lineage, (item.kind, item.id), None, context.clocks())?;
     let record = record.with_charge(charge, None, context);
     output.claims_digest = record.write(tx, context, EvidenceQueue::Routine)?;
-    Ok(AttestedOutput {
-        output,
-        record: Some(record),
-        release: None,
-        withheld: None,
-    })
+    Ok(AttestedOutput { output, record: Some(record), release: None, withheld: None })
 }
 
 /// Records a budget charge and returns an unwrapped response, because budget totals and the source text of analyses are
@@ -496,12 +452,7 @@ pub(crate) fn record_charge(
 ) -> Result<AttestedOutput> {
     let record = ReleaseRecord::for_table(CHARGES, request, with_attestation_fields(charge, request));
     output.claims_digest = record.write(tx, context, EvidenceQueue::Releases)?;
-    Ok(AttestedOutput {
-        output,
-        record: Some(record),
-        release: None,
-        withheld: None,
-    })
+    Ok(AttestedOutput { output, record: Some(record), release: None, withheld: None })
 }
 
 /// Returns the attestation fields for a record that a clean room modifies at `time`, and stores its evidence in `queue`,
@@ -553,10 +504,7 @@ mod tests {
                 release_public(tx, context, &verified, "document".into())
             })
         };
-        assert_eq!(
-            container().unwrap_response(respond("public:documents").unwrap()),
-            "document"
-        );
+        assert_eq!(container().unwrap_response(respond("public:documents").unwrap()), "document");
         assert_eq!(refused(respond("secrets-c")), (500, "InternalError"));
     }
 }

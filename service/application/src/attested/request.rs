@@ -140,11 +140,7 @@ impl AttestedRequest {
                 return Err(signed.refuse(why, needs_release, delegate.is_some()).into());
             }
         };
-        let room = RoomSoftware {
-            contract,
-            kind,
-            claims: &proven.claims,
-        };
+        let room = RoomSoftware { contract, kind, claims: &proven.claims };
         let key = match binding {
             KeyBinding::Encryption => Some(self.public_key("encrypt")?),
             KeyBinding::Signing => Some(self.public_key("sign")?),
@@ -152,17 +148,11 @@ impl AttestedRequest {
             KeyBinding::None if policy.operator.is_none() && room.may_have_anchor(tx, context.now())? => {
                 Some(self.public_key("encrypt").map_err(|_| anchors::key_required())?)
             }
-            KeyBinding::None => self
-                .public_key("encrypt")
-                .ok()
-                .filter(|key| !anchor_pem::split(key).0.is_empty()),
+            KeyBinding::None => self.public_key("encrypt").ok().filter(|key| !anchor_pem::split(key).0.is_empty()),
         };
         match (&key, verified.nonce) {
             (Some(key), nonce) => {
-                proven
-                    .bound
-                    .check_key_and_nonce(key.as_bytes(), nonce.as_ref())
-                    .map_err(binding_failed)?;
+                proven.bound.check_key_and_nonce(key.as_bytes(), nonce.as_ref()).map_err(binding_failed)?;
             }
             (None, Some(nonce)) => proven.bound.check_nonce(&nonce).map_err(binding_failed)?,
             (None, None) => {}
@@ -180,17 +170,7 @@ impl AttestedRequest {
         let contract = contract.to_owned();
         let evidence = proven.identity;
         let id = self.id()?;
-        Ok(AdmittedRequest {
-            contract,
-            evidence,
-            policy,
-            kind,
-            claims,
-            key,
-            anchor_signers,
-            id,
-            clock: context.now(),
-        })
+        Ok(AdmittedRequest { contract, evidence, policy, kind, claims, key, anchor_signers, id, clock: context.now() })
     }
 
     /// Returns the verification result for the request's evidence, without matching it against a policy.
@@ -205,10 +185,7 @@ impl AttestedRequest {
             // Azure CGS reports this JavaScript error, and its tests compare the whole message.
             return Err(verification_failed("cannot read property 'replace' of undefined".into()).into());
         }
-        if ["evidence", "vtpm"]
-            .iter()
-            .all(|field| attestation.get(field).is_none())
-        {
+        if ["evidence", "vtpm"].iter().all(|field| attestation.get(field).is_none()) {
             // Azure CGS clients match on the start of this message.
             let text = "cannot read property 'replace' of undefined: attestation must be an object with evidence and \
                  endorsements.";
@@ -219,10 +196,7 @@ impl AttestedRequest {
             parsed.map_err(|why| verification_failed(why.to_string()))
         };
         let key = EvidenceKey::new(kind, attestation);
-        Ok(RequestEvidence {
-            kind,
-            verified: context.verify_cached(&key, nonce, parse)?,
-        })
+        Ok(RequestEvidence { kind, verified: context.verify_cached(&key, nonce, parse)? })
     }
 }
 
@@ -270,13 +244,7 @@ impl AdmittedRequest {
         proof: SessionProof,
         clock: u64,
     ) -> Result<Result<Self, PolicyMismatch>> {
-        let SessionProof {
-            kind,
-            claims,
-            evidence,
-            key,
-            id,
-        } = proof;
+        let SessionProof { kind, claims, evidence, key, id } = proof;
         let matched = admission::find_match(tx, contract, delegate, (kind, &claims), clock)?;
         Ok(matched.map(|policy| Self {
             contract: contract.to_owned(),
@@ -367,9 +335,7 @@ impl AdmittedRequest {
                 wrap::check_encryption_key(key).map_err(wrong)?;
                 Ok(ResponseKey::CleanRoom(key.clone()))
             }
-            None => Err(invalid(
-                "The request does not include a key to encrypt the response with.",
-            )),
+            None => Err(invalid("The request does not include a key to encrypt the response with.")),
         }
     }
 }
@@ -392,9 +358,7 @@ pub(crate) fn authorise_or_verify(
         return Ok(None);
     }
     let request = AttestedRequest::read(caller, input)?;
-    request
-        .verify_binding(tx, context, contract, None, KeyBinding::None)
-        .map(Some)
+    request.verify_binding(tx, context, contract, None, KeyBinding::None).map(Some)
 }
 
 /// Builds the 400 `NonceMissing` error, which means that fresh evidence would meet the policy. Clients that can obtain

@@ -57,10 +57,7 @@ impl UnverifiedStatement {
     #[must_use]
     pub fn verify(self) -> CheckedStatement {
         let outcome = statement::verify(&self.message, &self.ledgers, &mut Trail::new());
-        CheckedStatement {
-            id: self.id,
-            outcome: outcome.map(Arc::new),
-        }
+        CheckedStatement { id: self.id, outcome: outcome.map(Arc::new) }
     }
 }
 
@@ -75,11 +72,7 @@ pub(crate) fn add_claims(
     request: &AttestedRequest,
     (kind, claims): (&EvidenceKind, &Claims),
 ) -> Result<SignedClaims, HandlerError> {
-    let mut signed = SignedClaims {
-        claims: claims.clone(),
-        refusal: None,
-        has_release: false,
-    };
+    let mut signed = SignedClaims { claims: claims.clone(), refusal: None, has_release: false };
     let voted = VotedLedgers::read(tx)?;
     let attestation = request.field("attestation").filter(|_| !voted.records.is_empty());
     if let Some(endorsement) = attestation.and_then(endorsement_in)
@@ -138,11 +131,7 @@ struct VotedLedgers {
 impl VotedLedgers {
     fn read(tx: &mut Tx) -> Result<Self> {
         let records = tx.entries(LEDGERS);
-        let recoveries = if records.is_empty() {
-            Vec::new()
-        } else {
-            tx.entries(RECOVERIES)
-        };
+        let recoveries = if records.is_empty() { Vec::new() } else { tx.entries(RECOVERIES) };
         let mut numbered: Vec<(u64, Value)> = Vec::new();
         for (number, record) in &recoveries {
             let number = records::lossy(number).parse::<u64>();
@@ -157,10 +146,7 @@ impl VotedLedgers {
         let succession = |(_, record): &(u64, Value)| {
             Some((key(record, "previousServiceIdentity")?, key(record, "serviceIdentity")?))
         };
-        Ok(Self {
-            own: numbered.iter().filter_map(succession).collect(),
-            records,
-        })
+        Ok(Self { own: numbered.iter().filter_map(succession).collect(), records })
     }
 
     /// Returns the verification result for a signed statement.
@@ -216,10 +202,7 @@ mod tests {
     #[test]
     fn cache_eviction_does_not_force_request_to_reverify_statement() {
         let mut context = AttestedContext::new(0, [0; 32], Arc::default());
-        let voted = VotedLedgers {
-            records: Vec::new(),
-            own: Vec::new(),
-        };
+        let voted = VotedLedgers { records: Vec::new(), own: Vec::new() };
         let Err(HandlerError::Needs(Dependency::Statement(needed))) = voted.verify(&context, b"own") else {
             panic!("it is not verified yet")
         };

@@ -22,10 +22,7 @@ fn status(tx: &mut Tx) -> Value {
 }
 
 fn status_at(now: u64, tx: &mut Tx) -> Value {
-    let input = Input {
-        now,
-        ..contract_input("c", "")
-    };
+    let input = Input { now, ..contract_input("c", "") };
     body(&get_status(tx, &member("accepted"), &input).unwrap())
 }
 
@@ -46,9 +43,7 @@ fn request() -> Value {
 fn request_certificate(now: u64, tx: &mut Tx, asked: &Value) -> Result<Certificate> {
     let clean_room = container();
     let input = contract_input("c", &clean_room.signed_request(&asked.to_string()).to_string());
-    let outcome = run_attested_at(now, tx, |tx, context| {
-        endorse(tx, &Caller::anonymous(), (&input).into(), context)
-    })?;
+    let outcome = run_attested_at(now, tx, |tx, context| endorse(tx, &Caller::anonymous(), (&input).into(), context))?;
     let answer: Value = serde_json::from_str(&clean_room.unwrap_response(outcome)).unwrap();
     Ok(Certificate::from_pem(answer["cert"].as_str().unwrap()).unwrap())
 }
@@ -81,8 +76,7 @@ fn replaced_ca_is_trusted_until_its_last_certificate_expires() {
     let both = ca_bundle(NOW + 699 * DAYS, &mut tx);
     assert_eq!(both.len(), 2);
     assert_eq!(both[1], first, "programs that read one certificate get the new one");
-    leaf.verify_issued_by(&Certificate::from_pem(&both[1]).unwrap())
-        .unwrap();
+    leaf.verify_issued_by(&Certificate::from_pem(&both[1]).unwrap()).unwrap();
     let new = request_certificate(NOW, &mut tx, &request()).unwrap();
     new.verify_issued_by(&Certificate::from_pem(&both[0]).unwrap()).unwrap();
     assert_eq!(ca_bundle(NOW + 731 * DAYS, &mut tx), both[..1]);
@@ -111,23 +105,12 @@ fn replaced_ca_without_issued_until_is_trusted_until_it_expires() {
 fn compromised_ca_is_revoked_as_soon_as_vote_passes() {
     let mut tx = with_ca_enabled();
     generate(&mut tx, "c").unwrap();
-    tx.put(
-        SETTINGS,
-        "c",
-        r#"{"compromisedBefore":"2","enabled":"true","requestId":"2"}"#,
-    );
+    tx.put(SETTINGS, "c", r#"{"compromisedBefore":"2","enabled":"true","requestId":"2"}"#);
     assert_eq!(status(&mut tx), json!({"enabled": true, "proposalIds": []}));
-    assert_eq!(
-        refused(request_certificate(NOW, &mut tx, &request())),
-        (404, "NoCASigningKey")
-    );
+    assert_eq!(refused(request_certificate(NOW, &mut tx, &request())), (404, "NoCASigningKey"));
     generate(&mut tx, "c").unwrap();
     assert_eq!(ca_bundle(NOW, &mut tx).len(), 1);
-    tx.put(
-        SETTINGS,
-        "c",
-        r#"{"compromisedBefore":"2","enabled":"true","requestId":"3"}"#,
-    );
+    tx.put(SETTINGS, "c", r#"{"compromisedBefore":"2","enabled":"true","requestId":"3"}"#);
     generate(&mut tx, "c").unwrap();
     assert_eq!(ca_bundle(NOW, &mut tx).len(), 2, "the second one was not compromised");
 }
@@ -148,21 +131,14 @@ fn unreadable_compromise_record_stops_ca_until_it_is_replaced() {
 
 #[test]
 fn d11_ca_status_requires_authorisation() {
-    let answer = get_status(
-        &mut with_ca_enabled(),
-        &token(&json!({"oid": "u", "tid": "t"})),
-        &contract_input("c", ""),
-    );
+    let answer = get_status(&mut with_ca_enabled(), &token(&json!({"oid": "u", "tid": "t"})), &contract_input("c", ""));
     assert_eq!(refused(answer), (403, "CallerNotAuthorized"));
 }
 
 #[test]
 fn d25_leaf_certificate_never_outlives_its_ca() {
     let mut tx = with_ca_enabled();
-    assert_eq!(
-        refused(request_certificate(NOW, &mut tx, &request())),
-        (404, "NoCASigningKey")
-    );
+    assert_eq!(refused(request_certificate(NOW, &mut tx, &request())), (404, "NoCASigningKey"));
     generate(&mut tx, "c").unwrap();
     let authority = Certificate::from_pem(status(&mut tx)["caCert"].as_str().unwrap()).unwrap();
     let now = i64::try_from(NOW / 1000).unwrap();
@@ -176,32 +152,17 @@ fn d25_leaf_certificate_never_outlives_its_ca() {
     let names: Vec<&str> = record["names"].as_str().unwrap().split(", ").collect();
     assert_eq!(json!(names), request()["subjectAlternateNames"]);
     let parsed = hex::decode(record["item"].as_str().unwrap()).unwrap();
-    assert!(
-        leaf.der().windows(16).any(|part| part == parsed),
-        "the record names the serial number"
-    );
+    assert!(leaf.der().windows(16).any(|part| part == parsed), "the record names the serial number");
     let mut long = request();
     long["validityPeriodDays"] = 3650.into();
-    assert_eq!(
-        request_certificate(NOW, &mut tx, &long).unwrap().not_after(),
-        authority.not_after()
-    );
+    assert_eq!(request_certificate(NOW, &mut tx, &long).unwrap().not_after(), authority.not_after());
     let mut usual = request();
     usual.as_object_mut().unwrap().remove("validityPeriodDays");
-    assert_eq!(
-        request_certificate(NOW, &mut tx, &usual).unwrap().not_after(),
-        now + 398 * DAY - 1
-    );
+    assert_eq!(request_certificate(NOW, &mut tx, &usual).unwrap().not_after(), now + 398 * DAY - 1);
     usual["validityPeriodDays"] = Value::Null;
-    assert_eq!(
-        request_certificate(NOW, &mut tx, &usual).unwrap().not_after(),
-        now + 398 * DAY - 1
-    );
+    assert_eq!(request_certificate(NOW, &mut tx, &usual).unwrap().not_after(), now + 398 * DAY - 1);
     let later = NOW + 6 * 365 * 86_400_000;
-    assert_eq!(
-        refused(request_certificate(later, &mut tx, &request())),
-        (405, "CACertificateExpired")
-    );
+    assert_eq!(refused(request_certificate(later, &mut tx, &request())), (405, "CACertificateExpired"));
     let mut none = request();
     none.as_object_mut().unwrap().remove("subjectAlternateNames");
     request_certificate(NOW, &mut tx, &none).unwrap();

@@ -135,10 +135,9 @@ fn respond_list<D: VersionedDraft>(
     let contract = encode_url_component(input.param("contractId"));
     let path = match D::COLLECTION {
         "" => format!("/app/contracts/{contract}/versions"),
-        documents => format!(
-            "/app/contracts/{contract}/{documents}/{}/versions",
-            encode_url_component(input.param(D::ID))
-        ),
+        documents => {
+            format!("/app/contracts/{contract}/{documents}/{}/versions", encode_url_component(input.param(D::ID)))
+        }
     };
     let entry = |write: &Write| Ok(Value::Object(summary(write)));
     respond_page(input, writes, entry, &path, "")
@@ -158,13 +157,9 @@ fn respond_one<D: VersionedDraft>(
     let id = input.param(D::ID);
     let version = input.param("version");
     let wanted = version.parse::<TxId>().ok().filter(|wanted| wanted.seqno > 0);
-    let found = wanted
-        .map(|wanted| writes.page(wanted.seqno, wanted.seqno, 1))
-        .transpose()?;
+    let found = wanted.map(|wanted| writes.page(wanted.seqno, wanted.seqno, 1)).transpose()?;
     // A write with an empty value is a removal, not a version.
-    let found = found
-        .and_then(|page| page.writes.into_iter().next())
-        .filter(|write| !write.value.is_empty());
+    let found = found.and_then(|page| page.writes.into_iter().next()).filter(|write| !write.value.is_empty());
     let Some(write) = found.filter(|write| wanted.is_some_and(|wanted| wanted.view == write.view)) else {
         let message = format!("No draft of {} '{id}' exists at version {version}.", D::KIND.noun);
         return Err(ApiError::not_found(codes::VERSION_NOT_FOUND, message).into());

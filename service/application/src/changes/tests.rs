@@ -33,11 +33,7 @@ fn changes_are_listed_newest_first_with_time_and_author() {
         let page = read(&mut tx, &query, &ledger).unwrap();
         found.extend(page["value"].as_array().unwrap().clone());
         let Some(link) = page.get("nextLink") else { break };
-        link.as_str()
-            .unwrap()
-            .strip_prefix("/app/changes?")
-            .unwrap()
-            .clone_into(&mut query);
+        link.as_str().unwrap().strip_prefix("/app/changes?").unwrap().clone_into(&mut query);
     }
     let change = |id: &str, seqno: i64| json!({ "id": id, "transactionId": format!("2.{seqno}"), "time": START + 60 * (seqno - 2), "by": "active" });
     assert_eq!(found, [change("c", 4), change("b", 3), change("a", 2)]);
@@ -82,10 +78,7 @@ fn proposal_author_is_its_proposer() {
     propose(&mut tx, "p", "Open", r#"{"actions":[]}"#);
     let mut tx = ledger.commit(tx);
     let page = read(&mut tx, "kind=proposals", &ledger).unwrap();
-    assert_eq!(
-        page["value"][0],
-        json!({"id": "p", "transactionId": "2.2", "time": START, "by": "active"})
-    );
+    assert_eq!(page["value"][0], json!({"id": "p", "transactionId": "2.2", "time": START, "by": "active"}));
 }
 
 #[test]
@@ -94,10 +87,7 @@ fn policies_are_listed_by_contract() {
     let mut tx = world();
     tx.put("public:ccf.gov.policies.cleanroom-trial", "claim", "[1]");
     let mut tx = ledger.commit(tx);
-    assert_eq!(
-        read(&mut tx, "kind=policies", &ledger).unwrap()["value"][0]["id"],
-        "trial"
-    );
+    assert_eq!(read(&mut tx, "kind=policies", &ledger).unwrap()["value"][0]["id"], "trial");
 }
 
 /// While the ledger is being indexed, the list is returned without times instead of failing.
@@ -127,13 +117,8 @@ fn unindexed_changes_omit_time_and_author() {
     let mut tx = world();
     draft(&mut tx, "c", &member("active"));
     let mut tx = crate::testing::commit(tx);
-    let listed = list_changes(
-        &mut tx,
-        &member("active"),
-        &input("", "", "kind=contracts", b""),
-        &UnindexedLedger,
-    )
-    .unwrap();
+    let listed =
+        list_changes(&mut tx, &member("active"), &input("", "", "kind=contracts", b""), &UnindexedLedger).unwrap();
     assert_eq!(body(&listed), json!({"value": [{"id": "c", "transactionId": "2.2"}]}));
 }
 
@@ -151,12 +136,7 @@ fn invalid_query_error_identifies_parameter() {
         assert_eq!((error.status, error.code), (400, "InvalidQueryParameterValue"));
         assert!(error.message.starts_with(text), "{query}: {}", error.message);
     }
-    let refused = list_changes(
-        &mut tx,
-        &Caller::anonymous(),
-        &input("", "", "kind=users", b""),
-        &ledger,
-    );
+    let refused = list_changes(&mut tx, &Caller::anonymous(), &input("", "", "kind=users", b""), &ledger);
     assert_eq!(refusal(refused).code, "UnknownAuthenticationPolicy");
 }
 
@@ -181,10 +161,7 @@ fn version_list_omits_draft_contents() {
 #[test]
 fn single_version_includes_data_and_terms() {
     let found = read_versions(&CONTRACT_VERSION, "2.10").unwrap();
-    assert_eq!(
-        (&found["id"], &found["version"], &found["data"]),
-        (&json!("c"), &json!("2.10"), &json!("one"))
-    );
+    assert_eq!((&found["id"], &found["version"], &found["data"]), (&json!("c"), &json!("2.10"), &json!("one")));
     assert_eq!(found["terms"]["validUntil"], "x");
 }
 

@@ -29,11 +29,7 @@ fn with_budgets(budgets: &Value) -> Tx {
 
 fn set_budgets(tx: &mut Tx, budgets: &Value) {
     let terms = json!({"parties": ["active", OTHER], "budgets": budgets});
-    tx.put(
-        CONTRACT_TERMS,
-        "c",
-        json!({"terms": terms, "unanimous": true}).to_string(),
-    );
+    tx.put(CONTRACT_TERMS, "c", json!({"terms": terms, "unanimous": true}).to_string());
 }
 
 /// Stores an accepted analysis that charges 500 to the `privacy` budget, with the given approvers and accepting votes.
@@ -72,23 +68,11 @@ fn send_to(
     if let Some(request) = request {
         sent["requestId"] = request.into();
     }
-    let params = vec![
-        ("contractId", contract.to_owned()),
-        ("documentId", analysis.unwrap_or_default().to_owned()),
-    ];
-    let asked = Input {
-        params,
-        ..input("", "", "", sent.to_string().as_bytes())
-    };
-    let handler = if analysis.is_some() {
-        run_analysis
-    } else {
-        charge_budgets
-    };
+    let params = vec![("contractId", contract.to_owned()), ("documentId", analysis.unwrap_or_default().to_owned())];
+    let asked = Input { params, ..input("", "", "", sent.to_string().as_bytes()) };
+    let handler = if analysis.is_some() { run_analysis } else { charge_budgets };
     *tx = commit(tx.clone());
-    let outcome = run_attested_at(now, tx, |tx, context| {
-        handler(tx, &Caller::anonymous(), &asked, context)
-    })?;
+    let outcome = run_attested_at(now, tx, |tx, context| handler(tx, &Caller::anonymous(), &asked, context))?;
     if outcome.record().is_some() {
         assert_eq!(audit_contract(tx, contract, |_| ()), None, "as an auditor sees it");
     }
@@ -127,10 +111,7 @@ fn budget_is_charged_until_exhausted() {
     let both = json!({"amounts": {"privacy": 6000, "time": 1}, "purpose": "monthly report"});
     let answer = send(&mut tx, NOW, None, &both, None).unwrap();
     assert_eq!(answer["left"], json!({"privacy": 1500, "time": 4}));
-    assert_eq!(
-        answer["warnings"],
-        json!(["At least 80% of budget 'privacy' has been spent, leaving 1.500 of 8.000."])
-    );
+    assert_eq!(answer["warnings"], json!(["At least 80% of budget 'privacy' has been spent, leaving 1.500 of 8.000."]));
     let record: Value = serde_json::from_slice(&tx.get(CHARGES, b"c").unwrap()).unwrap();
     assert_eq!(
         (&record["purpose"], &record["amounts"], &record["left"]),
@@ -139,21 +120,15 @@ fn budget_is_charged_until_exhausted() {
     let why = charge(&mut tx, 1501).unwrap_err();
     assert_eq!((why.status, why.code), (403, "BudgetExhausted"));
     assert!(
-        why.message
-            .contains("'privacy' in contract 'c' has 1.500 left out of 8.000, but this request needs 1.501"),
+        why.message.contains("'privacy' in contract 'c' has 1.500 left out of 8.000, but this request needs 1.501"),
         "{why}"
     );
     // A request is atomic: either all of its amounts are charged or none are.
     let partly = json!({"amounts": {"privacy": 1, "time": 5}});
-    assert_eq!(
-        refused(send(&mut tx, NOW, None, &partly, None)),
-        (403, "BudgetExhausted")
-    );
+    assert_eq!(refused(send(&mut tx, NOW, None, &partly, None)), (403, "BudgetExhausted"));
     assert_eq!(charge(&mut tx, 1500).unwrap()["left"], json!({"privacy": 0}));
     let asked = input("contractId", "c", "", b"");
-    let listed = run_attested_at(NOW, &mut tx, |tx, context| {
-        list_budgets(tx, &user("u"), &asked, context)
-    });
+    let listed = run_attested_at(NOW, &mut tx, |tx, context| list_budgets(tx, &user("u"), &asked, context));
     assert_eq!(
         body(listed.unwrap().output())["budgets"],
         json!([{"name": "privacy", "most": 8000, "left": 0, "warnAt": 80}, {"name": "time", "most": 5, "left": 4}])
@@ -193,10 +168,7 @@ fn charge_list_includes_replaced_contracts() {
         }
         let sent = container().signed_request(&json!({"amounts": {"privacy": amount}}).to_string());
         let asked = input("contractId", contract, "", sent.to_string().as_bytes());
-        run_attested_at(NOW, &mut tx, |tx, context| {
-            charge_budgets(tx, &Caller::anonymous(), &asked, context)
-        })
-        .unwrap();
+        run_attested_at(NOW, &mut tx, |tx, context| charge_budgets(tx, &Caller::anonymous(), &asked, context)).unwrap();
         tx = ledger.commit(tx);
     }
     let listed = |tx: &mut Tx, contract: &str, query: &str| {
@@ -212,10 +184,8 @@ fn charge_list_includes_replaced_contracts() {
     let next = first["nextLink"].as_str().unwrap().split_once('?').unwrap().1;
     assert_eq!(entries(&listed(&mut tx, &later, next)), [(900, json!("c"))]);
     assert_eq!(entries(&listed(&mut tx, "c", "")), [(900, Value::Null)]);
-    for (query, why) in [
-        ("limit=0", "limit must be between 1 and 1000"),
-        ("to_seqno=x", "to_seqno is not an integer"),
-    ] {
+    for (query, why) in [("limit=0", "limit must be between 1 and 1000"), ("to_seqno=x", "to_seqno is not an integer")]
+    {
         let asked = input("contractId", "c", query, b"");
         let refused = refusal(list_charges(&mut tx, &member("active"), &asked, &ledger));
         assert_eq!((refused.code, &*refused.message), ("InvalidQueryParameterValue", why));
@@ -246,11 +216,7 @@ fn invalid_charges_leave_budget_unchanged() {
         (json!({"amounts": {"privacy": 0}}), 400, "InvalidInput"),
         (json!({"amounts": {}}), 400, "InvalidInput"),
         (json!({"amount": {"privacy": 1}}), 400, "InvalidInput"),
-        (
-            json!({"amounts": {"privacy": 1}, "purpose": "x".repeat(501)}),
-            400,
-            "InvalidInput",
-        ),
+        (json!({"amounts": {"privacy": 1}, "purpose": "x".repeat(501)}), 400, "InvalidInput"),
         (json!({"amounts": {"own": 1}}), 403, "AnalysisNeeded"),
     ] {
         assert_eq!(refused(send(&mut tx, NOW, None, &data, None)), (status, code), "{data}");
@@ -258,9 +224,8 @@ fn invalid_charges_leave_budget_unchanged() {
     // Others may have seen a clean room's evidence, so a charge request with evidence but no signature is rejected.
     let unsigned = container().request().to_string();
     let asked = input("contractId", "c", "", unsigned.as_bytes());
-    let outcome = run_attested_at(NOW, &mut tx, |tx, context| {
-        charge_budgets(tx, &Caller::anonymous(), &asked, context)
-    });
+    let outcome =
+        run_attested_at(NOW, &mut tx, |tx, context| charge_budgets(tx, &Caller::anonymous(), &asked, context));
     assert_eq!(refused(outcome).0, 400);
     assert_eq!(charge(&mut tx, 8000).unwrap()["left"], json!({"privacy": 0}));
 }
@@ -273,10 +238,7 @@ fn retried_charge_counts_once() {
     let first = send(&mut tx, NOW, None, &data, Some(&one)).unwrap();
     let counted = tx.base().tx_id().to_string();
     let again = send(&mut tx, NOW + 599_000, None, &data, Some(&one)).unwrap();
-    assert_eq!(
-        (&again["left"], &again["transactionId"]),
-        (&first["left"], &json!(counted))
-    );
+    assert_eq!((&again["left"], &again["transactionId"]), (&first["left"], &json!(counted)));
     // The `repeated` flag stops a restarted workload from producing two results for one charge.
     assert_eq!((first.get("repeated"), &again["repeated"]), (None, &json!(true)));
     for (now, data, request) in [
@@ -303,18 +265,14 @@ fn retried_charge_counts_once_after_sidecar_key_change() {
             key: Some(key.to_owned()),
             id: Some("a1".repeat(16)),
         };
-        let request = AdmittedRequest::from_session(&mut tx, "c", None, proof, NOW)
-            .unwrap()
-            .unwrap();
+        let request = AdmittedRequest::from_session(&mut tx, "c", None, proof, NOW).unwrap().unwrap();
         let charge = Charge {
             amounts: [("privacy".to_owned(), Amount::from_thousandths(500))].into(),
             purpose: None,
             run: None,
         };
         let context = AttestedContext::new(NOW, [1; 32], Arc::default());
-        let outcome = charge
-            .apply_and_respond(&mut tx, &request, &context, Map::new())
-            .unwrap();
+        let outcome = charge.apply_and_respond(&mut tx, &request, &context, Map::new()).unwrap();
         tx = commit(tx.clone());
         body(outcome.output())
     };
@@ -328,22 +286,13 @@ fn budget_has_millionth_precision() {
     let mut tx = with_budgets(&json!([{"name": "delta", "most": 1, "exactMost": "0.000010", "warnAt": 80}]));
     let mut charge = |amount: &Value| send(&mut tx, NOW, None, &json!({"amounts": {"delta": amount}}), None);
     let charged = charge(&json!("0.000007")).unwrap();
-    assert_eq!(
-        charged,
-        json!({"left": {"delta": 0}, "exactLeft": {"delta": "0.000003"}})
-    );
+    assert_eq!(charged, json!({"left": {"delta": 0}, "exactLeft": {"delta": "0.000003"}}));
     let refused = charge(&json!(1)).unwrap_err().to_string();
-    assert!(
-        refused.contains("0.000003 left out of 0.00001, but this request needs 0.001"),
-        "{refused}"
-    );
+    assert!(refused.contains("0.000003 left out of 0.00001, but this request needs 0.001"), "{refused}");
     let warned = charge(&json!("0.000001")).unwrap();
     assert_eq!(warned["warnings"].as_array().map(Vec::len), Some(1), "{warned}");
     let record: Value = serde_json::from_slice(&tx.get(CHARGES, b"c").unwrap()).unwrap();
-    assert_eq!(
-        (&record["amounts"], &record["exactAmounts"]),
-        (&json!({"delta": 1}), &json!({"delta": "0.000001"}))
-    );
+    assert_eq!((&record["amounts"], &record["exactAmounts"]), (&json!({"delta": 1}), &json!({"delta": "0.000001"})));
 }
 
 #[test]
@@ -353,14 +302,8 @@ fn audit_reports_forged_charge_records() {
     charge(&mut tx, 500).unwrap();
     let sent = container().signed_request(r#"{"parameters":{"top":5}}"#).to_string();
     let params = vec![("contractId", "c".to_owned()), ("documentId", "a".to_owned())];
-    let asked = Input {
-        params,
-        ..input("", "", "", sent.as_bytes())
-    };
-    run_attested_at(NOW, &mut tx, |tx, context| {
-        run_analysis(tx, &Caller::anonymous(), &asked, context)
-    })
-    .unwrap();
+    let asked = Input { params, ..input("", "", "", sent.as_bytes()) };
+    run_attested_at(NOW, &mut tx, |tx, context| run_analysis(tx, &Caller::anonymous(), &asked, context)).unwrap();
     assert_eq!(audit(&tx, |_| ()), None);
     for (field, value, says) in [
         (
@@ -385,11 +328,7 @@ fn purpose_is_not_recorded_when_results_need_review() {
     let mut tx = with_budgets(&json!([]));
     let results = json!({"reviewers": ["active"], "needs": 1, "recipients": [{"id": "u", "idType": "user"}]});
     let terms = json!({"parties": ["active", OTHER], "results": results, "budgets": [{"name": "privacy", "most": 5}]});
-    tx.put(
-        CONTRACT_TERMS,
-        "c",
-        json!({"terms": terms, "unanimous": true}).to_string(),
-    );
+    tx.put(CONTRACT_TERMS, "c", json!({"terms": terms, "unanimous": true}).to_string());
     let id = "a1".repeat(16);
     let mut charge = |purpose: &str| {
         let data = json!({"amounts": {"privacy": 1}, "purpose": purpose});

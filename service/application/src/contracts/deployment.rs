@@ -30,12 +30,7 @@ pub struct VotedDeployment {
 /// # Errors
 /// 500 if a record is invalid.
 pub fn get_spec(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDeployment>> {
-    voted_data(
-        tx,
-        input.param("contractId"),
-        DEPLOYMENT_SPECS,
-        action_names::SET_DEPLOYMENT_SPEC,
-    )
+    voted_data(tx, input.param("contractId"), DEPLOYMENT_SPECS, action_names::SET_DEPLOYMENT_SPEC)
 }
 
 /// `POST /app/contracts/{contractId}/deploymentinfo`: returns the voted deployment information and the Open proposals
@@ -44,12 +39,7 @@ pub fn get_spec(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDe
 /// # Errors
 /// The same as [`get_spec`].
 pub fn get_info(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDeployment>> {
-    voted_data(
-        tx,
-        input.param("contractId"),
-        DEPLOYMENT_INFO,
-        action_names::SET_DEPLOYMENT_INFO,
-    )
+    voted_data(tx, input.param("contractId"), DEPLOYMENT_INFO, action_names::SET_DEPLOYMENT_INFO)
 }
 
 fn voted_data(tx: &mut Tx, contract: &str, table: &str, action: &str) -> Result<Output<VotedDeployment>> {
@@ -71,10 +61,7 @@ mod tests {
     use crate::testing::{propose, world};
 
     fn read(tx: &mut Tx, contract: &str) -> String {
-        let input = Input {
-            params: vec![("contractId", contract.into())],
-            ..Input::default()
-        };
+        let input = Input { params: vec![("contractId", contract.into())], ..Input::default() };
         match get_spec(tx, &Caller::anonymous(), &input).unwrap().body {
             Body::Json(text) => text,
             other => panic!("{other:?}"),
@@ -86,35 +73,14 @@ mod tests {
         let mut tx = world();
         let action = |name: &str, contract: &str| json!({"name": name, "args": {"contractId": contract}});
         let proposal = |actions: Vec<Value>| json!({ "actions": actions }).to_string();
-        let twice = proposal(vec![
-            action("set_deployment_spec", "c"),
-            action("set_deployment_spec", "c"),
-        ]);
+        let twice = proposal(vec![action("set_deployment_spec", "c"), action("set_deployment_spec", "c")]);
         propose(&mut tx, "p1", "Open", &twice);
-        propose(
-            &mut tx,
-            "p2",
-            "Open",
-            &proposal(vec![action("set_deployment_spec", "other")]),
-        );
-        propose(
-            &mut tx,
-            "p3",
-            "Open",
-            &proposal(vec![action("set_deployment_info", "c")]),
-        );
-        propose(
-            &mut tx,
-            "p4",
-            "Accepted",
-            &proposal(vec![action("set_deployment_spec", "c")]),
-        );
+        propose(&mut tx, "p2", "Open", &proposal(vec![action("set_deployment_spec", "other")]));
+        propose(&mut tx, "p3", "Open", &proposal(vec![action("set_deployment_info", "c")]));
+        propose(&mut tx, "p4", "Accepted", &proposal(vec![action("set_deployment_spec", "c")]));
         assert_eq!(read(&mut tx, "c"), r#"{"proposalIds":["p1"],"data":{}}"#);
         tx.put(DEPLOYMENT_SPECS, "c", r#"{"data":{"image":"x","n":1.0}}"#);
-        assert_eq!(
-            read(&mut tx, "c"),
-            r#"{"proposalIds":["p1"],"data":{"image":"x","n":1}}"#
-        );
+        assert_eq!(read(&mut tx, "c"), r#"{"proposalIds":["p1"],"data":{"image":"x","n":1}}"#);
         assert_eq!(read(&mut tx, "nope"), r#"{"proposalIds":[],"data":{}}"#);
         tx.put(DEPLOYMENT_SPECS, "c", "{}");
         assert_eq!(read(&mut tx, "c"), r#"{"proposalIds":["p1"]}"#);

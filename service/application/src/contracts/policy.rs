@@ -113,10 +113,7 @@ pub fn explain_policy(
         Ok(proven) => proven,
         Err(why) => return invalid_evidence(why),
     };
-    let is_fresh = evidence
-        .verified
-        .nonce
-        .is_some_and(|nonce| proven.bound.check_nonce(&nonce).is_ok());
+    let is_fresh = evidence.verified.nonce.is_some_and(|nonce| proven.bound.check_nonce(&nonce).is_ok());
     let signed = statements::add_claims(tx, context, &request, (kind, &proven.claims))?;
     let claims = kind.claims(&signed.claims, is_fresh);
     let contract = input.param("contractId");
@@ -149,18 +146,11 @@ pub fn explain_policy(
 }
 
 fn invalid_evidence(why: Rejection) -> AttestedResult<ExplainedEvidence> {
-    refused_evidence(FailedCheck {
-        check: why.check.to_string(),
-        expected: why.expected,
-        found: why.found,
-    })
+    refused_evidence(FailedCheck { check: why.check.to_string(), expected: why.expected, found: why.found })
 }
 
 fn refused_evidence(failed: FailedCheck) -> AttestedResult<ExplainedEvidence> {
-    let answer = ExplainedEvidence {
-        failed: Some(failed),
-        ..ExplainedEvidence::default()
-    };
+    let answer = ExplainedEvidence { failed: Some(failed), ..ExplainedEvidence::default() };
     Ok(Output::from_body(&answer)?.into())
 }
 
@@ -196,10 +186,7 @@ mod tests {
         for (bound, met) in [([5; 32], true), ([6; 32], false)] {
             let mut context = AttestedContext::new(0, [0; 32], Arc::default());
             let outcome = Ok(Arc::new(bound_to(bound)));
-            context.supply(ResolvedDependency::Evidence(Ok(VerifiedEvidence {
-                outcome,
-                nonce: Some([5; 32]),
-            })));
+            context.supply(ResolvedDependency::Evidence(Ok(VerifiedEvidence { outcome, nonce: Some([5; 32]) })));
             let outcome = explain_policy(&mut tx, &member("active"), (&input).into(), &mut context).unwrap();
             assert_eq!(body(outcome.output())["policy"]["met"], met);
         }

@@ -7,11 +7,7 @@ use super::*;
 use crate::testing::{body, commit, input, member, propose, text, world};
 
 fn put(tx: &mut Tx, id: &str, payload: &str) -> Result<Output> {
-    put_contract(
-        tx,
-        &member("active"),
-        (&input("contractId", id, "", payload.as_bytes())).into(),
-    )
+    put_contract(tx, &member("active"), (&input("contractId", id, "", payload.as_bytes())).into())
 }
 
 fn get(tx: &mut Tx, id: &str) -> Result<String> {
@@ -39,12 +35,7 @@ fn set_contract(id: &str) -> String {
 #[test]
 fn contract_draft_round_trips_unchanged() {
     let mut tx = world();
-    put(
-        &mut tx,
-        "1234",
-        r#"{"data":{"n":[1,2.5,null,true,"é世"],"hello":"world"}}"#,
-    )
-    .unwrap();
+    put(&mut tx, "1234", r#"{"data":{"n":[1,2.5,null,true,"é世"],"hello":"world"}}"#).unwrap();
     let mut tx = commit(tx);
     assert_eq!(
         get(&mut tx, "1234").unwrap(),
@@ -68,11 +59,7 @@ fn version_check_prevents_lost_updates() {
         let error = put(tx, "c", payload).unwrap_err();
         (error.status, error.code)
     };
-    for payload in [
-        r#"{"data":2}"#,
-        r#"{"data":2,"version":""}"#,
-        r#"{"data":2,"version":null}"#,
-    ] {
+    for payload in [r#"{"data":2}"#, r#"{"data":2,"version":""}"#, r#"{"data":2,"version":null}"#] {
         assert_eq!(refuse(&mut tx, payload), (409, "ContractAlreadyExists"));
     }
     for version in [r#""2.1""#, "2.1", "true", r#"["2.2"]"#, "{}"] {
@@ -82,10 +69,7 @@ fn version_check_prevents_lost_updates() {
     put(&mut tx.clone(), "c", r#"{"data":2,"version":2.2}"#).unwrap();
     put(&mut tx, "c", r#"{"data":2,"version":"2.2"}"#).unwrap();
     let mut tx = commit(tx);
-    assert_eq!(
-        refuse(&mut tx, r#"{"data":3,"version":"2.2"}"#),
-        (412, "PreconditionFailed")
-    );
+    assert_eq!(refuse(&mut tx, r#"{"data":3,"version":"2.2"}"#), (412, "PreconditionFailed"));
 }
 
 #[test]
@@ -97,10 +81,7 @@ fn numeric_version_does_not_match_version_with_trailing_zero() {
     put(&mut tx, "c", r#"{"data":1}"#).unwrap();
     let mut tx = commit(tx);
     assert!(get(&mut tx, "c").unwrap().contains(r#""version":"2.10""#));
-    assert_eq!(
-        put(&mut tx, "c", r#"{"data":2,"version":2.10}"#).unwrap_err().status,
-        412
-    );
+    assert_eq!(put(&mut tx, "c", r#"{"data":2,"version":2.10}"#).unwrap_err().status, 412);
 }
 
 #[test]
@@ -138,12 +119,7 @@ fn data_is_required() {
         assert_eq!((error.status, error.code), (400, "DataMissing"), "{payload}");
         assert_eq!(error.message, "data key must be present in contract payload.");
     }
-    for payload in [
-        r#"{"data":{}}"#,
-        r#"{"data":[]}"#,
-        r#"{"data":"0"}"#,
-        r#"{"data":1e-9}"#,
-    ] {
+    for payload in [r#"{"data":{}}"#, r#"{"data":[]}"#, r#"{"data":"0"}"#, r#"{"data":1e-9}"#] {
         assert!(put(&mut world(), "c", payload).is_ok(), "{payload}");
     }
 }
@@ -198,10 +174,7 @@ fn d37_proposed_contract_without_data_is_readable() {
         let proposal =
             format!(r#"{{"actions":[{{"name":"set_contract","args":{{"contractId":"c","contract":{contract}}}}}]}}"#);
         propose(&mut tx, "p1", "Open", &proposal);
-        assert_eq!(
-            get(&mut tx, "c").unwrap(),
-            r#"{"id":"c","state":"Proposed","proposalId":"p1"}"#
-        );
+        assert_eq!(get(&mut tx, "c").unwrap(), r#"{"id":"c","state":"Proposed","proposalId":"p1"}"#);
     }
 }
 
@@ -222,30 +195,20 @@ fn contracts_are_listed_by_state() {
     accept(&mut tx, "never-drafted");
     propose(&mut tx, "p1", "Open", &set_contract("proposed"));
     propose(&mut tx, "p2", "Open", &set_contract("never-put"));
-    assert_eq!(
-        list(&mut tx, "").unwrap(),
-        ["accepted", "draft", "never-drafted", "proposed"]
-    );
+    assert_eq!(list(&mut tx, "").unwrap(), ["accepted", "draft", "never-drafted", "proposed"]);
     assert_eq!(list(&mut tx, "state=Draft&api-version=2024-07-01").unwrap(), ["draft"]);
     assert_eq!(list(&mut tx, "state=Proposed").unwrap(), ["proposed"]);
     assert_eq!(list(&mut tx, "state=Accepted").unwrap(), ["accepted", "never-drafted"]);
     let error = list(&mut tx, "state=Nope").unwrap_err();
     assert_eq!((error.status, error.code), (400, "InvalidParameter"));
-    assert_eq!(
-        error.message,
-        "The state query parameter must be either 'Draft', 'Accepted' or 'Proposed'."
-    );
+    assert_eq!(error.message, "The state query parameter must be either 'Draft', 'Accepted' or 'Proposed'.");
 }
 
 #[test]
 fn contract_ids_are_not_percent_decoded() {
     let mut tx = world();
     put(&mut tx, "a%20b%2Fc", r#"{"data":"x"}"#).unwrap();
-    assert!(
-        get(&mut commit(tx), "a%20b%2Fc")
-            .unwrap()
-            .starts_with(r#"{"id":"a%20b%2Fc""#)
-    );
+    assert!(get(&mut commit(tx), "a%20b%2Fc").unwrap().starts_with(r#"{"id":"a%20b%2Fc""#));
 }
 
 #[test]

@@ -41,9 +41,7 @@ impl Chain {
     }
 
     pub(crate) fn read_or_new(tx: &mut Tx, contract: &str) -> Result<Self> {
-        let contract = terms::lineage(tx, contract)?
-            .pop()
-            .unwrap_or_else(|| contract.to_owned());
+        let contract = terms::lineage(tx, contract)?.pop().unwrap_or_else(|| contract.to_owned());
         let countersigners: BTreeMap<_, _> = stored(tx, COUNTERSIGNERS, &contract)?.unwrap_or_default();
         Ok(Self {
             checkpoints: stored(tx, CHECKPOINTS, &contract)?.unwrap_or_default(),
@@ -96,11 +94,7 @@ impl Chain {
 
     pub(crate) fn add_countersigner(&mut self, tx: &mut Tx, member: &str, countersigner: Countersigner) {
         self.countersigners.insert(member.to_owned(), countersigner);
-        tx.put(
-            COUNTERSIGNERS,
-            self.contract.clone(),
-            json!(self.countersigners).to_string(),
-        );
+        tx.put(COUNTERSIGNERS, self.contract.clone(), json!(self.countersigners).to_string());
     }
 
     /// Returns the ID under which a member countersigns, which is an earlier one if the parties have given it a new ID.
@@ -177,10 +171,7 @@ impl Chain {
 
     /// Returns the 503 `AwaitingOwner` error, with the countersigners that have not signed the link with this count.
     pub(crate) fn awaiting(&self, count: u64) -> ApiError {
-        let late = self
-            .countersigners
-            .keys()
-            .filter(|member| self.signed_by(member) < count);
+        let late = self.countersigners.keys().filter(|member| self.signed_by(member) < count);
         let late: Vec<String> = late.map(|member| format!("m[{member}]")).collect();
         let message = format!(
             "The request waits for the countersignature of {}. That owner's agent, open web UI or `cgs review` \

@@ -34,9 +34,7 @@ const MAX_WITHDRAWALS: usize = 4096;
 pub fn chains(tx: &mut Tx, caller: &Caller, withdrawals: &[WithdrawnItem]) -> Result<Vec<ChainStatus>> {
     authorise(tx, caller)?;
     if withdrawals.len() > MAX_WITHDRAWALS {
-        return Err(invalid(format!(
-            "withdrawals can have at most {MAX_WITHDRAWALS} items."
-        )));
+        return Err(invalid(format!("withdrawals can have at most {MAX_WITHDRAWALS} items.")));
     }
     let mut granting = BTreeSet::new();
     for withdrawal in withdrawals {

@@ -9,15 +9,8 @@ use crate::{
 };
 
 fn request(of: &str, id: &str, body: &str) -> Input {
-    let params = vec![
-        ("contractId", "c".into()),
-        ("delegateType", of.into()),
-        ("delegateId", id.into()),
-    ];
-    Input {
-        params,
-        ..input("", "", "", body.as_bytes())
-    }
+    let params = vec![("contractId", "c".into()), ("delegateType", of.into()), ("delegateId", id.into())];
+    Input { params, ..input("", "", "", body.as_bytes()) }
 }
 
 fn put(tx: &mut Tx, of: &str, id: &str, data: &Value) -> Result<Output> {
@@ -26,10 +19,8 @@ fn put(tx: &mut Tx, of: &str, id: &str, data: &Value) -> Result<Output> {
 
 fn put_by(clean_room: &CleanRoom, tx: &mut Tx, of: &str, id: &str, data: &Value) -> Result<Output> {
     let input = request(of, id, &clean_room.signed_request(&data.to_string()).to_string());
-    run_attested(tx, |tx, context| {
-        put_delegate(tx, &Caller::anonymous(), (&input).into(), context)
-    })
-    .map(|outcome| outcome.into_parts().unwrap().0)
+    run_attested(tx, |tx, context| put_delegate(tx, &Caller::anonymous(), (&input).into(), context))
+        .map(|outcome| outcome.into_parts().unwrap().0)
 }
 
 fn get(tx: &mut Tx, of: &str, id: &str) -> Value {
@@ -46,18 +37,9 @@ fn clean_room_can_add_and_remove_delegation() {
     let mut tx = with_policy();
     let change = |word: &str, values: &[&str]| json!({"type": word, "claims": {"x-ms-sevsnpvm-hostdata": values}});
     assert_eq!(list(&mut tx), r#"{"value":[]}"#);
-    assert_eq!(
-        put(&mut tx, "secrets", "s", &change("add", &["aa", "aa", "bb"])).unwrap(),
-        Output::empty()
-    );
-    assert_eq!(
-        get(&mut tx, "secrets", "s"),
-        json!({"x-ms-sevsnpvm-hostdata": ["aa", "bb"]})
-    );
-    assert_eq!(
-        list(&mut tx),
-        r#"{"value":[{"delegateType":"secrets","delegateId":"s"}]}"#
-    );
+    assert_eq!(put(&mut tx, "secrets", "s", &change("add", &["aa", "aa", "bb"])).unwrap(), Output::empty());
+    assert_eq!(get(&mut tx, "secrets", "s"), json!({"x-ms-sevsnpvm-hostdata": ["aa", "bb"]}));
+    assert_eq!(list(&mut tx), r#"{"value":[{"delegateType":"secrets","delegateId":"s"}]}"#);
     put(&mut tx, "secrets", "s", &change("remove", &["aa", "bb"])).unwrap();
     assert_eq!(get(&mut tx, "secrets", "s"), json!({}));
     assert_eq!(list(&mut tx), r#"{"value":[]}"#);
@@ -83,13 +65,8 @@ fn delegation_lapses_when_delegator_loses_access() {
     put(&mut tx, "secrets", "x_s", &change).unwrap();
     let ask = |tx: &mut Tx| {
         let params = vec![("contractId", "c".into()), ("secretName", "x_s".into())];
-        let input = Input {
-            params,
-            ..input("", "", "", other.request().to_string().as_bytes())
-        };
-        run_attested(tx, |tx, context| {
-            secrets::get_secret(tx, &Caller::anonymous(), &input, context)
-        })
+        let input = Input { params, ..input("", "", "", other.request().to_string().as_bytes()) };
+        run_attested(tx, |tx, context| secrets::get_secret(tx, &Caller::anonymous(), &input, context))
     };
     assert!(ask(&mut tx).is_ok());
     // Allowing more values in the contract's policy keeps the delegation in force. Requiring a claim that was not
@@ -105,10 +82,7 @@ fn delegation_lapses_when_delegator_loses_access() {
     // The members remove the delegator's image from the policy.
     tx.put(POLICY, HOST_DATA, r#"["aa"]"#);
     assert_eq!(refused(ask(&mut tx)), (400, "VerifySnpAttestationFailed"));
-    assert_eq!(
-        (get(&mut tx, "secrets", "x_s"), list(&mut tx)),
-        (json!({}), r#"{"value":[]}"#.to_owned())
-    );
+    assert_eq!((get(&mut tx, "secrets", "x_s"), list(&mut tx)), (json!({}), r#"{"value":[]}"#.to_owned()));
     // When another clean room sets the same delegate's policy, the claims of the lapsed delegation do not come back.
     tx.put(POLICY, "pcr4", registers);
     put_by(&other, &mut tx, "secrets", "x_s", &add_host_data("bb")).unwrap();
@@ -131,11 +105,7 @@ fn delegated_policy_requires_every_delegator_to_stay_admitted() {
     let row = json!({"delegateType": "secrets", "delegateId": "s", "claims": {HOST_DATA: ["aa"]}});
     let key = records::composite_key("secrets", "s");
     tx.put("public:policies.cleanroom-delegates-c", key, row.to_string());
-    assert_eq!(
-        get(&mut tx, "secrets", "s"),
-        json!({}),
-        "a policy without delegators is not in force"
-    );
+    assert_eq!(get(&mut tx, "secrets", "s"), json!({}), "a policy without delegators is not in force");
 }
 
 /// Withdrawing software must end its delegations even though the contract's policy lists only one of the three TPM
@@ -174,10 +144,7 @@ fn delegation_requires_consent() {
     let mut tx = with_policy();
     let off = r#"{"serializedMemberToStatusMap":"[[\"active\",\"disabled\"]]"}"#;
     tx.put("public:contracts_execution_status", "c", off);
-    assert_eq!(
-        refused(put(&mut tx, "secrets", "s", &add_host_data("aa"))),
-        (403, "ContractDisabled")
-    );
+    assert_eq!(refused(put(&mut tx, "secrets", "s", &add_host_data("aa"))), (403, "ContractDisabled"));
 }
 
 #[test]
@@ -186,17 +153,8 @@ fn d36_contract_cannot_delegate_another_contracts_id_as_subject() {
     let federation = oidc::FEDERATION;
     put(&mut tx, federation, "d", &add_host_data("aa")).unwrap();
     tx.put("public:ccf.gov.accepted_contracts", "d", "{}");
-    assert_eq!(
-        refused(put(&mut tx, federation, "d", &add_host_data("bb"))),
-        (403, "SubjectNotAllowed")
-    );
-    put(
-        &mut tx,
-        federation,
-        "d",
-        &json!({"type": "remove", "claims": {HOST_DATA: "aa"}}),
-    )
-    .unwrap();
+    assert_eq!(refused(put(&mut tx, federation, "d", &add_host_data("bb"))), (403, "SubjectNotAllowed"));
+    put(&mut tx, federation, "d", &json!({"type": "remove", "claims": {HOST_DATA: "aa"}})).unwrap();
     assert_eq!(tx.get("public:cgs.federation_subjects", b"d"), None);
     put(&mut tx, federation, "c", &add_host_data("aa")).unwrap();
     put(&mut tx, "secrets", "d", &add_host_data("aa")).unwrap();
@@ -207,15 +165,9 @@ fn d04_invalid_change_error_identifies_field() {
     for (data, named) in [
         (json!({"type": "x", "claims": {}}), "type"),
         (json!({"type": "add"}), "claims"),
-        (
-            json!({"type": "add", "policyType": "jwt", "claims": {"oid": "x"}}),
-            "policyType",
-        ),
+        (json!({"type": "add", "policyType": "jwt", "claims": {"oid": "x"}}), "policyType"),
         (json!({"type": "add", "claims": {"constructor": "x"}}), "'constructor'"),
-        (
-            json!({"type": "add", "policyType": "snp-cvm", "claims": {"x-ms-ver": "x"}}),
-            "'x-ms-ver'",
-        ),
+        (json!({"type": "add", "policyType": "snp-cvm", "claims": {"x-ms-ver": "x"}}), "'x-ms-ver'"),
         (json!({"type": "remove", "claims": {"x-ms-ver": "x"}}), "x-ms-ver"),
     ] {
         let why = put(&mut with_policy(), "secrets", "s", &data).unwrap_err();
@@ -233,27 +185,14 @@ fn delegate_receives_only_delegated_secret() {
     tx.put("secrets-c", "x_t", r#"{"value":"w"}"#);
     let ask = |tx: &mut Tx, id: &str| {
         let params = vec![("contractId", "c".into()), ("secretName", id.into())];
-        let input = Input {
-            params,
-            ..input("", "", "", other.request().to_string().as_bytes())
-        };
-        run_attested(tx, |tx, context| {
-            secrets::get_secret(tx, &Caller::anonymous(), &input, context)
-        })
+        let input = Input { params, ..input("", "", "", other.request().to_string().as_bytes()) };
+        run_attested(tx, |tx, context| secrets::get_secret(tx, &Caller::anonymous(), &input, context))
     };
     let why = ask(&mut tx, "x_s").unwrap_err();
-    assert_eq!(
-        why.message,
-        "Attestation claims do not match the contract policy, or the delegated policies."
-    );
+    assert_eq!(why.message, "Attestation claims do not match the contract policy, or the delegated policies.");
     let register = other.register(4);
-    put(
-        &mut tx,
-        "secrets",
-        "x_s",
-        &json!({"type": "add", "policyType": "snp-cvm", "claims": {"pcr4": register}}),
-    )
-    .unwrap();
+    put(&mut tx, "secrets", "x_s", &json!({"type": "add", "policyType": "snp-cvm", "claims": {"pcr4": register}}))
+        .unwrap();
     let outcome = ask(&mut tx, "x_s").unwrap();
     let record: Value = serde_json::from_slice(&tx.get("public:cgs.releases", b"c").unwrap()).unwrap();
     assert_eq!(record["policy"], "secrets/x_s");
@@ -262,9 +201,7 @@ fn delegate_receives_only_delegated_secret() {
     // A clean room that meets only a delegate's policy cannot delegate further.
     let data = json!({"type": "add", "claims": {"x-ms-ver": "3"}}).to_string();
     let input = request("secrets", "x_s", &other.signed_request(&data).to_string());
-    let answer = run_attested(&mut tx, |tx, context| {
-        put_delegate(tx, &Caller::anonymous(), (&input).into(), context)
-    });
+    let answer = run_attested(&mut tx, |tx, context| put_delegate(tx, &Caller::anonymous(), (&input).into(), context));
     assert_eq!(refused(answer), (400, "VerifySnpAttestationFailed"));
 }
 
@@ -279,11 +216,7 @@ fn adding_claim_values_deduplicates() {
     for (before, asked, after) in [
         (json!({}), json!({"a": "x"}), json!({"a": ["x"]})),
         (json!({}), json!({"a": ["x", "x", "y", 1]}), json!({"a": ["x", "y", 1]})),
-        (
-            json!({"a": ["x"]}),
-            json!({"a": ["y", "x"], "b": 2}),
-            json!({"a": ["x", "y"], "b": [2]}),
-        ),
+        (json!({"a": ["x"]}), json!({"a": ["y", "x"], "b": 2}), json!({"a": ["x", "y"], "b": [2]})),
         (json!({"a": [true]}), json!({"a": [false]}), json!({"a": [false]})),
         (json!({"a": ["x"]}), json!({}), json!({"a": ["x"]})),
     ] {
@@ -295,11 +228,7 @@ fn adding_claim_values_deduplicates() {
 fn only_existing_claim_values_can_be_removed() {
     for (before, asked, after) in [
         (json!({"a": ["x", "y"]}), json!({"a": "x"}), Ok(json!({"a": ["y"]}))),
-        (
-            json!({"a": ["x", "y"], "b": [1]}),
-            json!({"a": ["x", "y"]}),
-            Ok(json!({"b": [1]})),
-        ),
+        (json!({"a": ["x", "y"], "b": [1]}), json!({"a": ["x", "y"]}), Ok(json!({"b": [1]}))),
         (json!({"a": [true]}), json!({"a": false}), Ok(json!({}))),
         (
             json!({}),
@@ -318,23 +247,9 @@ fn only_existing_claim_values_can_be_removed() {
 
 #[test]
 fn claim_values_must_be_non_empty_and_scalar() {
-    for asked in [
-        json!({"a": []}),
-        json!({"a": null}),
-        json!({"a": [{}]}),
-        json!({"a": [["x"]]}),
-    ] {
-        assert!(
-            apply_change(&json!({}), PolicyChange::Add, &asked)
-                .unwrap_err()
-                .contains("'a'"),
-            "{asked}"
-        );
+    for asked in [json!({"a": []}), json!({"a": null}), json!({"a": [{}]}), json!({"a": [["x"]]})] {
+        assert!(apply_change(&json!({}), PolicyChange::Add, &asked).unwrap_err().contains("'a'"), "{asked}");
     }
     let many: Vec<u32> = (0..257).collect();
-    assert!(
-        apply_change(&json!({}), PolicyChange::Add, &json!({"a": many}))
-            .unwrap_err()
-            .contains("256")
-    );
+    assert!(apply_change(&json!({}), PolicyChange::Add, &json!({"a": many})).unwrap_err().contains("256"));
 }

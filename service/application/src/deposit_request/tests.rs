@@ -25,11 +25,7 @@ fn put_sealed(world: &mut DepositWorld, body: &Value) -> Result<Vec<String>> {
     world.tx.put(CONSTITUTION, kv::UNIT_KEY.to_vec(), constitution);
     world.commit();
     let input = request("new", "", body);
-    world.run(|tx| {
-        run_attested(tx, |tx, context| {
-            put_text(tx, &member("active"), (&input).into(), context)
-        })
-    })
+    world.run(|tx| run_attested(tx, |tx, context| put_text(tx, &member("active"), (&input).into(), context)))
 }
 
 #[test]
@@ -40,10 +36,7 @@ fn deposit_is_refused_if_the_custody_chain_differs() {
     world.rekey();
     let changed = (412, "CustodyChanged");
     assert_eq!(refused(world.put(&conditional(&stale))), changed);
-    assert_eq!(
-        refused(world.put_as(&user("u"), "c", "k", &conditional(&stale))),
-        changed
-    );
+    assert_eq!(refused(world.put_as(&user("u"), "c", "k", &conditional(&stale))), changed);
     let repeated = json!({ "deposit": { "valueIfAbsent": "secret" }, "conditions": stale });
     assert_eq!(refused(world.put(&repeated)), changed);
     let text = json!({ "deposit": sealed(), "conditions": stale });
@@ -57,13 +50,7 @@ fn deposit_is_refused_if_the_custody_chain_differs() {
 fn deposit_conflicts_with_a_concurrent_rekey() {
     let mut world = DepositWorld::new();
     let mut deposit = world.tx.clone();
-    crate::secrets::store(
-        &mut deposit,
-        &request("c", "k", &json!({})),
-        "active_k",
-        &json!({"value": "v"}),
-    )
-    .unwrap();
+    crate::secrets::store(&mut deposit, &request("c", "k", &json!({})), "active_k", &json!({"value": "v"})).unwrap();
     world.rekey();
     assert!(deposit.into_parts().0.check(world.tx.base()).is_err());
 }
@@ -81,9 +68,7 @@ fn deposits_wait_for_the_rekey_after_an_upgrade_or_recovery() {
         assert_eq!(refused(world.put(&json!({ "value": "secret" }))), pending);
         assert_eq!(refused(put_sealed(&mut world, &sealed())), pending);
         let resource = request("c", "", &json!("secret"));
-        let stored = run_attested(&mut world.tx, |tx, context| {
-            put_resource(tx, &member("active"), &resource, context)
-        });
+        let stored = run_attested(&mut world.tx, |tx, context| put_resource(tx, &member("active"), &resource, context));
         assert_eq!(refused(stored), pending);
         world.rekey();
         world.put(&json!({ "value": "secret" })).unwrap();

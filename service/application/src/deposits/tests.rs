@@ -16,9 +16,7 @@ fn put(world: &mut DepositWorld, contract: &str, name: &str, value: &str) -> u64
 
 fn listed(world: &mut DepositWorld) -> Vec<(String, DepositState, u64)> {
     let deposits = stored_by(&mut world.tx, "active", NOW).unwrap().into_iter();
-    deposits
-        .map(|one| (format!("{}/{}", one.contract, one.name), one.state, one.seqno))
-        .collect()
+    deposits.map(|one| (format!("{}/{}", one.contract, one.name), one.state, one.seqno)).collect()
 }
 
 fn entry(place: &str, state: DepositState, seqno: u64) -> (String, DepositState, u64) {
@@ -32,28 +30,17 @@ fn value_keeps_its_first_seqno_wherever_it_is_stored_again() {
     put(&mut world, "c", "k", "one");
     assert_eq!(listed(&mut world), [entry("c/k", Stored, first)]);
     let second = put(&mut world, "c", "k", "two");
-    assert_eq!(
-        listed(&mut world),
-        [entry("c/k", Stored, second), entry("c/k", Replaced, first)]
-    );
+    assert_eq!(listed(&mut world), [entry("c/k", Stored, second), entry("c/k", Replaced, first)]);
     world.delete("c", &Value::Null).unwrap();
     put(&mut world, "d", "other_name", "two");
-    assert_eq!(
-        listed(&mut world),
-        [entry("c/k", Deleted, first), entry("d/other_name", Stored, second)]
-    );
+    assert_eq!(listed(&mut world), [entry("c/k", Deleted, first), entry("d/other_name", Stored, second)]);
 }
 
 #[test]
 fn grant_is_as_old_as_its_oldest_data_key() {
     let mut world = DepositWorld::new();
     let first = put(&mut world, "c", "k", "AGE-SECRET-KEY-1OLD\n# version 1");
-    put(
-        &mut world,
-        "c",
-        "k",
-        "AGE-SECRET-KEY-1NEW\nAGE-SECRET-KEY-1OLD\n# version 2",
-    );
+    put(&mut world, "c", "k", "AGE-SECRET-KEY-1NEW\nAGE-SECRET-KEY-1OLD\n# version 2");
     assert_eq!(listed(&mut world), [entry("c/k", Stored, first)]);
 }
 
@@ -78,9 +65,7 @@ fn caller_sees_only_its_own_deposits_and_no_value() {
     let mut world = DepositWorld::new();
     world.put_tied("c");
     let seqno = world.seqno();
-    world
-        .put_as(&user("act"), "c", "mine", &json!({ "value": "secret" }))
-        .unwrap();
+    world.put_as(&user("act"), "c", "mine", &json!({ "value": "secret" })).unwrap();
     let mut list = |caller: &Caller| body(&list_deposits(&mut world.tx, caller, &request("", "", &json!({}))).unwrap());
     let own = json!([{ "contractId": "c", "name": "k", "seqno": seqno, "state": "stored", "tied": true }]);
     assert_eq!(list(&member("active"))["value"], own);

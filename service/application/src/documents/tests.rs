@@ -7,11 +7,7 @@ use crate::{
 };
 
 fn put(tx: &mut Tx, id: &str, payload: &str) -> Result<Output> {
-    put_member_document(
-        tx,
-        &member("active"),
-        (&input("documentId", id, "", payload.as_bytes())).into(),
-    )
+    put_member_document(tx, &member("active"), (&input("documentId", id, "", payload.as_bytes())).into())
 }
 
 fn get(tx: &mut Tx, id: &str) -> Result<String> {
@@ -27,10 +23,7 @@ fn set_document(id: &str) -> String {
 #[test]
 fn member_document_moves_from_draft_to_proposed_to_accepted() {
     let mut tx = with_contract();
-    assert_eq!(
-        put(&mut tx, "d", r#"{"contractId":"c","data":"x"}"#).unwrap(),
-        Output::empty()
-    );
+    assert_eq!(put(&mut tx, "d", r#"{"contractId":"c","data":"x"}"#).unwrap(), Output::empty());
     let mut tx = commit(tx);
     assert_eq!(
         get(&mut tx, "d").unwrap(),
@@ -56,30 +49,10 @@ fn member_document_moves_from_draft_to_proposed_to_accepted() {
 #[test]
 fn member_document_validation_errors_follow_fixed_order() {
     for (payload, status, code, message) in [
-        (
-            "null",
-            400,
-            "InvalidInput",
-            "The request body must be a JSON object, but is null.",
-        ),
-        (
-            r#"{"data":""}"#,
-            400,
-            "ContractIdMissing",
-            "ContractId must be specified in document payload.",
-        ),
-        (
-            r#"{"contractId":"zzz"}"#,
-            400,
-            "DataMissing",
-            "data key must be present in document payload.",
-        ),
-        (
-            r#"{"contractId":5,"data":1}"#,
-            400,
-            "InvalidInput",
-            "contractId must be a string.",
-        ),
+        ("null", 400, "InvalidInput", "The request body must be a JSON object, but is null."),
+        (r#"{"data":""}"#, 400, "ContractIdMissing", "ContractId must be specified in document payload."),
+        (r#"{"contractId":"zzz"}"#, 400, "DataMissing", "data key must be present in document payload."),
+        (r#"{"contractId":5,"data":1}"#, 400, "InvalidInput", "contractId must be a string."),
         (
             r#"{"contractId":"zzz","data":1}"#,
             404,
@@ -88,11 +61,7 @@ fn member_document_validation_errors_follow_fixed_order() {
         ),
     ] {
         let error = put(&mut with_contract(), "d", payload).unwrap_err();
-        assert_eq!(
-            (error.status, error.code, error.message.as_str()),
-            (status, code, message),
-            "{payload}"
-        );
+        assert_eq!((error.status, error.code, error.message.as_str()), (status, code, message), "{payload}");
     }
     let error = get(&mut with_contract(), "d").unwrap_err();
     assert_eq!((error.status, error.code), (404, "DocumentNotFound"));
@@ -107,11 +76,7 @@ fn member_document_update_requires_current_version() {
     let mut again = |version: &str| put(&mut tx, "d", &format!(r#"{{"contractId":"c","data":"y"{version}}}"#));
     let error = again("").unwrap_err();
     assert_eq!((error.status, error.code), (409, "DocumentAlreadyExists"));
-    assert!(
-        error
-            .message
-            .starts_with("The specified document already exists. If the intent was to update the")
-    );
+    assert!(error.message.starts_with("The specified document already exists. If the intent was to update the"));
     assert_eq!(refused(again(r#","version":"1.1""#)), (412, "PreconditionFailed"));
     assert!(again(r#","version":"2.3""#).is_ok());
 }
@@ -135,10 +100,7 @@ fn d13_draft_author_is_recorded() {
     let mut tx = with_contract();
     put(&mut tx, "d", r#"{"contractId":"c","data":"x"}"#).unwrap();
     let author = records::get(&mut tx, MEMBER_DOCUMENT.authors, &kv::UNIT_KEY).unwrap();
-    assert_eq!(
-        author,
-        Some(json!({"draftId": "d", "id": "active", "idType": "member"}))
-    );
+    assert_eq!(author, Some(json!({"draftId": "d", "id": "active", "idType": "member"})));
 }
 
 #[test]
@@ -157,20 +119,13 @@ fn d37_proposed_document_without_content_is_readable() {
     let mut tx = with_contract();
     let action = r#"{"actions":[{"name":"set_member_document","args":{"documentId":"d","document":null}}]}"#;
     propose(&mut tx, "p", "Open", action);
-    assert_eq!(
-        get(&mut tx, "d").unwrap(),
-        r#"{"id":"d","state":"Proposed","proposalId":"p"}"#
-    );
+    assert_eq!(get(&mut tx, "d").unwrap(), r#"{"id":"d","state":"Proposed","proposalId":"p"}"#);
 }
 
 const DRAFT: &str = r#"{"contractId":"c","data":"x","labels":{"type":"ds"},"approvers":[{"approverId":"active","approverIdType":"member"}]}"#;
 
 fn put_user_draft(tx: &mut Tx, id: &str, payload: &str) -> Result<Output> {
-    put_user_document(
-        tx,
-        &member("active"),
-        (&input("documentId", id, "", payload.as_bytes())).into(),
-    )
+    put_user_document(tx, &member("active"), (&input("documentId", id, "", payload.as_bytes())).into())
 }
 
 fn read_user_document(tx: &mut Tx, id: &str) -> Result<String> {
@@ -178,12 +133,7 @@ fn read_user_document(tx: &mut Tx, id: &str) -> Result<String> {
 }
 
 fn list(tx: &mut Tx, query: &str) -> Result<Value> {
-    Ok(body(&list_user_documents(
-        tx,
-        &member("accepted"),
-        &input("", "", query, b""),
-    )?)["value"]
-        .take())
+    Ok(body(&list_user_documents(tx, &member("accepted"), &input("", "", query, b""))?)["value"].take())
 }
 
 #[test]
@@ -191,12 +141,7 @@ fn user_document_draft_round_trips_unchanged() {
     let mut tx = with_contract();
     assert_eq!(put_user_draft(&mut tx, "u", DRAFT).unwrap(), Output::empty());
     put_user_draft(&mut tx, "plain", r#"{"contractId":"c","data":"x"}"#).unwrap();
-    put_user_draft(
-        &mut tx,
-        "nulls",
-        r#"{"contractId":"c","data":"x","labels":null,"approvers":null}"#,
-    )
-    .unwrap();
+    put_user_draft(&mut tx, "nulls", r#"{"contractId":"c","data":"x","labels":null,"approvers":null}"#).unwrap();
     let mut tx = commit(tx);
     assert_eq!(
         read_user_document(&mut tx, "u").unwrap(),
@@ -206,11 +151,7 @@ fn user_document_draft_round_trips_unchanged() {
         read_user_document(&mut tx, "plain").unwrap(),
         r#"{"id":"plain","state":"Draft","version":"2.3","contractId":"c","data":"x","proposalId":"","proposerId":""}"#
     );
-    assert!(
-        read_user_document(&mut tx, "nulls")
-            .unwrap()
-            .contains(r#""labels":null,"approvers":null"#)
-    );
+    assert!(read_user_document(&mut tx, "nulls").unwrap().contains(r#""labels":null,"approvers":null"#));
 }
 
 #[test]
@@ -218,24 +159,9 @@ fn user_document_validation_errors_follow_fixed_order() {
     let approver = |entry: &str| format!(r#"{{"contractId":"c","data":1,"approvers":[{entry}]}}"#);
     let form = "approvers[0] must have an approverId and an approverIdType of 'member' or 'user'.";
     for (payload, status, code, message) in [
-        (
-            "null".to_owned(),
-            400,
-            "InvalidInput",
-            "The request body must be a JSON object, but is null.",
-        ),
-        (
-            r#"{"data":0}"#.into(),
-            400,
-            "ContractIdMissing",
-            "ContractId must be specified in UserDocument payload.",
-        ),
-        (
-            r#"{"contractId":"zz"}"#.into(),
-            400,
-            "DataMissing",
-            "data key must be present in UserDocument payload.",
-        ),
+        ("null".to_owned(), 400, "InvalidInput", "The request body must be a JSON object, but is null."),
+        (r#"{"data":0}"#.into(), 400, "ContractIdMissing", "ContractId must be specified in UserDocument payload."),
+        (r#"{"contractId":"zz"}"#.into(), 400, "DataMissing", "data key must be present in UserDocument payload."),
         (
             r#"{"contractId":"zz","data":1,"labels":5}"#.into(),
             404,
@@ -248,26 +174,12 @@ fn user_document_validation_errors_follow_fixed_order() {
             "InvalidInput",
             "labels must be an object that maps names to values.",
         ),
-        (
-            r#"{"contractId":"c","data":1,"approvers":"a"}"#.into(),
-            400,
-            "InvalidInput",
-            "approvers must be a list.",
-        ),
+        (r#"{"contractId":"c","data":1,"approvers":"a"}"#.into(), 400, "InvalidInput", "approvers must be a list."),
         (approver("{}"), 400, "InvalidInput", form),
-        (
-            approver(r#"{"approverId":"","approverIdType":"user"}"#),
-            400,
-            "InvalidInput",
-            form,
-        ),
+        (approver(r#"{"approverId":"","approverIdType":"user"}"#), 400, "InvalidInput", form),
     ] {
         let error = put_user_draft(&mut with_contract(), "u", &payload).unwrap_err();
-        assert_eq!(
-            (error.status, error.code, error.message.as_str()),
-            (status, code, message),
-            "{payload}"
-        );
+        assert_eq!((error.status, error.code, error.message.as_str()), (status, code, message), "{payload}");
     }
     let error = read_user_document(&mut with_contract(), "u").unwrap_err();
     assert_eq!((error.status, error.code), (404, "UserDocumentNotFound"));
@@ -295,15 +207,9 @@ fn user_document_update_requires_current_version() {
     let mut tx = commit(tx);
     let error = put_user_draft(&mut tx, "u", DRAFT).unwrap_err();
     assert_eq!((error.status, error.code), (409, "UserDocumentAlreadyExists"));
-    assert!(
-        error.message.contains("to update the existing document then"),
-        "{error}"
-    );
+    assert!(error.message.contains("to update the existing document then"), "{error}");
     let with = |version: &str| DRAFT.replacen('{', &format!(r#"{{"version":"{version}","#), 1);
-    assert_eq!(
-        refused(put_user_draft(&mut tx, "u", &with("1.1"))),
-        (412, "PreconditionFailed")
-    );
+    assert_eq!(refused(put_user_draft(&mut tx, "u", &with("1.1"))), (412, "PreconditionFailed"));
     assert!(put_user_draft(&mut tx, "u", &with("2.3")).is_ok());
 }
 
@@ -340,12 +246,7 @@ fn d13_drafts_are_co_authored_and_every_write_is_attributed() {
     put_user_draft(&mut tx, "u", DRAFT).unwrap();
     let mut tx = commit(tx);
     let by_user = DRAFT.replacen('{', r#"{"version":"2.3","#, 1);
-    put_user_document(
-        &mut tx,
-        &user("u1"),
-        (&input("documentId", "u", "", by_user.as_bytes())).into(),
-    )
-    .unwrap();
+    put_user_document(&mut tx, &user("u1"), (&input("documentId", "u", "", by_user.as_bytes())).into()).unwrap();
     let author = records::get(&mut tx, USER_DOCUMENT.authors, &kv::UNIT_KEY).unwrap();
     assert_eq!(author, Some(json!({"draftId": "u", "id": "u1", "idType": "user"})));
 }
@@ -353,32 +254,17 @@ fn d13_drafts_are_co_authored_and_every_write_is_attributed() {
 #[test]
 fn d15_approver_of_unknown_kind_is_rejected() {
     let payload = r#"{"contractId":"c","data":1,"approvers":[{"approverId":"a","approverIdType":"robot"}]}"#;
-    assert_eq!(
-        refused(put_user_draft(&mut with_contract(), "u", payload)),
-        (400, "InvalidInput")
-    );
+    assert_eq!(refused(put_user_draft(&mut with_contract(), "u", payload)), (400, "InvalidInput"));
 }
 
 #[test]
 fn d17_users_and_active_members_can_write_user_documents() {
     let mut tx = with_contract();
     tx.put("public:ccf.gov.user_identities", "oid", r#"{"data":{"tenantId":"t"}}"#);
-    let mut by = |caller| {
-        put_user_document(
-            &mut tx,
-            &caller,
-            (&input("documentId", "u", "", DRAFT.as_bytes())).into(),
-        )
-    };
+    let mut by = |caller| put_user_document(&mut tx, &caller, (&input("documentId", "u", "", DRAFT.as_bytes())).into());
     assert_eq!(refused(by(member("accepted"))), (403, "CallerNotAuthorized"));
-    assert_eq!(
-        refused(by(token(&json!({"oid": "stranger"})))),
-        (403, "CallerNotAuthorized")
-    );
-    assert_eq!(
-        refused(by(token(&json!({"oid": "oid", "tid": "other"})))),
-        (403, "CallerTenantNotAuthorized")
-    );
+    assert_eq!(refused(by(token(&json!({"oid": "stranger"})))), (403, "CallerNotAuthorized"));
+    assert_eq!(refused(by(token(&json!({"oid": "oid", "tid": "other"})))), (403, "CallerTenantNotAuthorized"));
     for caller in [user("u1"), token(&json!({"oid": "oid", "tid": "t"})), member("active")] {
         assert!(by(caller).is_ok());
     }
@@ -397,10 +283,7 @@ fn all_required_labels_must_match() {
     ] {
         let selector = LabelSelector::parse(text).unwrap();
         assert_eq!(selector.matches(Some(&labels)), selected, "{text}");
-        assert!(
-            !selector.matches(None) && !selector.matches(Some(&Value::Null)),
-            "{text}"
-        );
+        assert!(!selector.matches(None) && !selector.matches(Some(&Value::Null)), "{text}");
     }
 }
 
@@ -417,12 +300,9 @@ fn label_values_must_be_scalars() {
     for labels in [json!(null), json!({}), json!({"a": "b", "c": 1, "d": false})] {
         assert_eq!(check_labels(&labels), Ok(()));
     }
-    for (labels, named) in [
-        (json!("notamap"), "labels"),
-        (json!([]), "labels"),
-        (json!({"a": {}}), "a"),
-        (json!({"b": null}), "b"),
-    ] {
+    for (labels, named) in
+        [(json!("notamap"), "labels"), (json!([]), "labels"), (json!({"a": {}}), "a"), (json!({"b": null}), "b")]
+    {
         let error = check_labels(&labels).unwrap_err();
         assert_eq!((error.status, error.code), (400, "InvalidInput"));
         assert!(error.message.contains(named), "{error}");

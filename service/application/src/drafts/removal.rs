@@ -73,12 +73,7 @@ pub fn delete_member_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Re
     require_active_member(tx, caller)?;
     let id = input.param("documentId");
     check_draft(tx, &MEMBER_DOCUMENT, id, input)?;
-    check_not_proposed(
-        tx,
-        proposals::MEMBER_DOCUMENT,
-        id,
-        (codes::DOCUMENT_PROPOSED, "Document"),
-    )?;
+    check_not_proposed(tx, proposals::MEMBER_DOCUMENT, id, (codes::DOCUMENT_PROPOSED, "Document"))?;
     Ok(remove(tx, &MEMBER_DOCUMENT, caller, id))
 }
 
@@ -92,12 +87,7 @@ pub fn delete_user_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Resu
     let id = input.param("documentId");
     check_draft(tx, &USER_DOCUMENT, id, input)?;
     if let Some(proposal) = open_proposal_for(tx, id)? {
-        return Err(open_proposal_error(
-            codes::USER_DOCUMENT_ALREADY_PROPOSED,
-            "Document",
-            id,
-            &proposal.id,
-        ));
+        return Err(open_proposal_error(codes::USER_DOCUMENT_ALREADY_PROPOSED, "Document", id, &proposal.id));
     }
     Ok(remove(tx, &USER_DOCUMENT, caller, id))
 }
@@ -128,14 +118,8 @@ fn open_proposal_error(code: &'static str, noun: &str, id: &str, proposal: &str)
 /// Rejects the deletion of a contract that still has secrets, or has documents other than the `documents` being deleted
 /// with it.
 fn check_unused(tx: &mut Tx, contract: &str, documents: &BTreeSet<String>) -> Result {
-    let mut found: Vec<String> = secrets::ids(tx, contract)
-        .into_iter()
-        .map(|id| format!("secret '{id}'"))
-        .collect();
-    for table in [&MEMBER_DOCUMENT, &USER_DOCUMENT]
-        .into_iter()
-        .flat_map(|kind| [kind.drafts, kind.accepted])
-    {
+    let mut found: Vec<String> = secrets::ids(tx, contract).into_iter().map(|id| format!("secret '{id}'")).collect();
+    for table in [&MEMBER_DOCUMENT, &USER_DOCUMENT].into_iter().flat_map(|kind| [kind.drafts, kind.accepted]) {
         for (id, record) in tx.entries(table) {
             let owner = RawObject::read(table, &record)?.get("contractId");
             let goes = table == MEMBER_DOCUMENT.drafts && documents.contains(&records::lossy(&id));
@@ -152,11 +136,7 @@ fn check_unused(tx: &mut Tx, contract: &str, documents: &BTreeSet<String>) -> Re
     }
     let more = found.len().saturating_sub(MAX_LISTED_ITEMS);
     found.truncate(MAX_LISTED_ITEMS);
-    let more = if more > 0 {
-        format!(" and {more} more")
-    } else {
-        String::new()
-    };
+    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     let message = format!(
         "Contract '{contract}' cannot be removed because it is still in use. A new contract with the same ID would \
          inherit {}{more}. Remove these first.",

@@ -45,11 +45,7 @@ fn admitted_application_may_boot_and_is_recorded_once() {
     for contract in ["c", ""] {
         let mut tx = with_dstack_policy();
         let answer = ask(&mut tx, authorise_application, contract, &info());
-        assert_eq!(
-            answer,
-            json!({ "isAllowed": true, "gatewayAppId": "ab12", "reason": "" }),
-            "{contract:?}"
-        );
+        assert_eq!(answer, json!({ "isAllowed": true, "gatewayAppId": "ab12", "reason": "" }), "{contract:?}");
         let record: Value = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
         assert_eq!((&record["kind"], &record["item"]), (&json!("boot"), &json!(APP)));
         let mut tx = commit(tx);
@@ -74,11 +70,7 @@ fn metadata_reports_contract_gateway() {
 fn refusal_includes_reason() {
     for (field, value, expected) in [
         ("appId", json!("00".repeat(20)), "do not match the contract policy"),
-        (
-            "composeHash",
-            json!("00".repeat(32)),
-            "do not match the contract policy",
-        ),
+        ("composeHash", json!("00".repeat(32)), "do not match the contract policy"),
         ("tcbStatus", json!("OutOfDate"), "dstack-app-tcb-status"),
         ("tcbStatus", json!(""), "dstack-app-tcb-status"),
         ("advisoryIds", json!(["INTEL-SA-00615"]), "INTEL-SA-00615"),
@@ -87,23 +79,14 @@ fn refusal_includes_reason() {
         changed[field] = value;
         let answer = ask(&mut with_dstack_policy(), authorise_application, "c", &changed);
         assert_eq!(answer["isAllowed"], false);
-        assert!(
-            answer["reason"].as_str().unwrap().contains(expected),
-            "{field}: {answer}"
-        );
-        assert_eq!(
-            ask(&mut with_dstack_policy(), authorise_application, "", &changed)["isAllowed"],
-            false
-        );
+        assert!(answer["reason"].as_str().unwrap().contains(expected), "{field}: {answer}");
+        assert_eq!(ask(&mut with_dstack_policy(), authorise_application, "", &changed)["isAllowed"], false);
     }
     // An empty TCB status is accepted for SEV-SNP.
     let mut other = info();
     other["teeVariant"] = "dstack-amd-sev-snp".into();
     other["tcbStatus"] = "".into();
-    assert_eq!(
-        ask(&mut with_dstack_policy(), authorise_application, "c", &other)["isAllowed"],
-        true
-    );
+    assert_eq!(ask(&mut with_dstack_policy(), authorise_application, "c", &other)["isAllowed"], true);
 }
 
 #[test]
@@ -114,10 +97,7 @@ fn refusal_identifies_missing_policy_or_mismatched_claim() {
     };
     for contract in ["c", ""] {
         let of_service = reason(&mut tx, authorise_key_service, contract, &info());
-        assert!(
-            of_service.contains(&format!("dstack-kms-mr-aggregated {}", "aa".repeat(32))),
-            "{of_service}"
-        );
+        assert!(of_service.contains(&format!("dstack-kms-mr-aggregated {}", "aa".repeat(32))), "{of_service}");
         assert!(of_service.contains("--kind dstack-kms"), "{of_service}");
         let of_application = reason(&mut tx, authorise_application, contract, &info());
         assert!(of_application.contains("--kind dstack-app"), "{of_application}");
@@ -143,19 +123,13 @@ fn non_unanimous_contract_applies_only_when_specified_in_url() {
     assert_eq!(ask(&mut tx, authorise_application, "c", &info())["isAllowed"], true);
     let answer = ask(&mut tx, authorise_application, "", &info());
     assert_eq!(answer["isAllowed"], false);
-    assert!(
-        answer["reason"].as_str().unwrap().contains("/app/contracts/c/dstack"),
-        "{answer}"
-    );
+    assert!(answer["reason"].as_str().unwrap().contains("/app/contracts/c/dstack"), "{answer}");
 }
 
 #[test]
 fn policy_with_only_gateway_and_advisories_admits_nothing() {
     let mut tx = with_policy();
-    for (name, value) in [
-        ("dstack-app-gateway-id", "ab12"),
-        ("dstack-app-advisory-ids", "INTEL-SA-00615"),
-    ] {
+    for (name, value) in [("dstack-app-gateway-id", "ab12"), ("dstack-app-advisory-ids", "INTEL-SA-00615")] {
         tx.put("public:ccf.gov.policies.cleanroom-c", name, json!([value]).to_string());
     }
     let mut tx = commit(tx);
@@ -179,21 +153,14 @@ fn policy_that_does_not_pin_software_admits_nothing() {
                 "dstack-app-compose-hash" => "dd".repeat(32),
                 _ => "bb".repeat(32),
             };
-            tx.put(
-                "public:ccf.gov.policies.cleanroom-c",
-                *claim,
-                json!([value]).to_string(),
-            );
+            tx.put("public:ccf.gov.policies.cleanroom-c", *claim, json!([value]).to_string());
         }
         let mut tx = commit(tx);
         for contract in ["c", ""] {
             let answer = ask(&mut tx, authorise_application, contract, &info());
             assert_eq!(answer["isAllowed"], false, "{claims:?}");
             let reason = answer["reason"].as_str().unwrap();
-            assert!(
-                reason.contains("dstack-app-compose-hash, and"),
-                "{contract:?}: {reason}"
-            );
+            assert!(reason.contains("dstack-app-compose-hash, and"), "{contract:?}: {reason}");
         }
     }
 }
@@ -234,9 +201,6 @@ fn malformed_request_error_identifies_field() {
     let answer = run_attested(&mut with_dstack_policy(), |tx, context| {
         authorise_application(tx, &Caller::anonymous(), &input, context)
     });
-    assert!(
-        answer.as_ref().unwrap_err().message.contains("mrAggregated"),
-        "{answer:?}"
-    );
+    assert!(answer.as_ref().unwrap_err().message.contains("mrAggregated"), "{answer:?}");
     assert_eq!(refused(answer), (400, "InvalidInput"));
 }

@@ -111,11 +111,7 @@ pub(super) fn sealing_keys(tx: &mut Tx, context: &AttestedContext, contract: &st
 /// 500 if the key is invalid.
 pub(super) fn seal(context: &AttestedContext, contract: &str, keys: &SealingKeys, data: &Value) -> Result<Value> {
     // The IV is derived from the request's random seed. Each request has its own seed, so no IV is reused.
-    let iv = context
-        .random("IV of an event")
-        .first_chunk()
-        .copied()
-        .unwrap_or_default();
+    let iv = context.random("IV of an event").first_chunk().copied().unwrap_or_default();
     let text = Zeroizing::new(to_js_text(data));
     let sealed = parse_key(keys.current())?.seal_blob(iv, contract.as_bytes(), text.as_bytes());
     let sealed = sealed.map_err(|why| ApiError::internal(format!("failed to encrypt the event: {why}")))?;
@@ -139,18 +135,9 @@ impl<'a> EventReader<'a> {
     /// 500 if a record is invalid.
     pub(super) fn new(tx: &mut Tx, caller: &Caller, input: &'a Input) -> Result<Self> {
         let contract = input.param("contractId");
-        let stored = if is_party(tx, caller, contract)? {
-            SealingKeys::read(tx, contract)?
-        } else {
-            None
-        };
+        let stored = if is_party(tx, caller, contract)? { SealingKeys::read(tx, contract)? } else { None };
         let keys = stored.iter().flat_map(|keys| keys.0.chunks(KEY_BYTES));
-        Ok(Self {
-            contract,
-            id: id(input),
-            scope: scope(input),
-            keys: keys.map(parse_key).collect::<Result<_>>()?,
-        })
+        Ok(Self { contract, id: id(input), scope: scope(input), keys: keys.map(parse_key).collect::<Result<_>>()? })
     }
 
     /// Responds with a page of events.

@@ -37,8 +37,7 @@ impl PageWriter {
         // The timestamp needs no escaping, because it has been parsed as an integer.
         let time = event.timestamp_iso.as_str();
         self.text.extend([r#","timestamp":""#, &event.timestamp]);
-        self.text
-            .extend([r#"","timestamp_iso":""#, time, r#"","timestampIso":""#, time, "\""]);
+        self.text.extend([r#"","timestamp_iso":""#, time, r#"","timestampIso":""#, time, "\""]);
         if let Some(data) = &event.data {
             self.text.extend([r#","data":"#, data.get()]);
         }

@@ -14,10 +14,7 @@ use crate::{
 };
 
 fn request(query: &str, body: &str) -> Input {
-    Input {
-        query: Query::parse(query),
-        ..input("contractId", "c", "", body.as_bytes())
-    }
+    Input { query: Query::parse(query), ..input("contractId", "c", "", body.as_bytes()) }
 }
 
 fn event(data: &str, timestamp: &Value) -> Value {
@@ -38,9 +35,8 @@ fn post(tx: &mut Tx, now: u64, query: &str, data: &str, id: &str) -> Value {
     let mut body = event(data, &now.to_string().into());
     body["requestId"] = id.into();
     let input = request(query, &body.to_string());
-    let outcome = run_attested_at(now, tx, |tx, context| {
-        post_event(tx, &Caller::anonymous(), (&input).into(), context)
-    });
+    let outcome =
+        run_attested_at(now, tx, |tx, context| post_event(tx, &Caller::anonymous(), (&input).into(), context));
     let answer = json_of(outcome.unwrap().output());
     *tx = commit(tx.clone());
     answer["transactionId"].clone()
@@ -55,13 +51,7 @@ fn list(tx: &mut Tx, query: &str) -> Value {
 fn d21_events_include_iso_timestamp_under_both_field_names() {
     let mut tx = with_policy();
     assert_eq!(list(&mut tx, ""), json!([]));
-    put(
-        &mut tx,
-        &Caller::anonymous(),
-        "",
-        &event(r#"{"b":1,"a":2}"#, &"5".into()),
-    )
-    .unwrap();
+    put(&mut tx, &Caller::anonymous(), "", &event(r#"{"b":1,"a":2}"#, &"5".into())).unwrap();
     let mut tx = commit(tx);
     let seqno = tx.base().tx_id().seqno;
     let iso = "1970-01-01T00:00:00.005Z";
@@ -82,11 +72,7 @@ fn retried_event_is_recorded_once() {
     let reviewed = json!({"reviewers": ["active"], "needs": 1, "recipients": [{"id": "u", "idType": "user"}]});
     for terms in [json!({}), json!({"parties": ["active"], "results": reviewed})] {
         let mut tx = with_policy();
-        tx.put(
-            "public:ccf.gov.contract_terms",
-            "c",
-            json!({ "terms": terms }).to_string(),
-        );
+        tx.put("public:ccf.gov.contract_terms", "c", json!({ "terms": terms }).to_string());
         tx = commit(tx);
         assert_eq!(post(&mut tx, NOW, "", "{\"n\":1}", &one), Value::Null);
         let first = tx.base().tx_id();
@@ -101,11 +87,7 @@ fn retried_event_is_recorded_once() {
             (NOW, "", "{\"n\":1}", &two),
             (NOW + 700_000, "", "{\"n\":1}", &one),
         ] {
-            assert_eq!(
-                post(&mut tx, now, query, data, id),
-                Value::Null,
-                "{now} {query} {data} {id}"
-            );
+            assert_eq!(post(&mut tx, now, query, data, id), Value::Null, "{now} {query} {data} {id}");
         }
     }
 }
@@ -141,15 +123,7 @@ fn d21_timestamp_must_be_digit_string_within_range() {
         let answer = put(&mut with_policy(), &Caller::anonymous(), "", &event("{}", &timestamp));
         assert_eq!(refused(answer), (400, code), "{timestamp}");
     }
-    assert!(
-        put(
-            &mut with_policy(),
-            &Caller::anonymous(),
-            "",
-            &event("{}", &"9999999999999".into())
-        )
-        .is_ok()
-    );
+    assert!(put(&mut with_policy(), &Caller::anonymous(), "", &event("{}", &"9999999999999".into())).is_ok());
 }
 
 #[test]
@@ -157,31 +131,18 @@ fn event_validation_errors_follow_fixed_order() {
     let mut asked = json!({});
     for (member, value, code) in [
         ("attestation", container().attestation, "AttestationMissing"),
-        (
-            "sign",
-            json!({"publicKey": "b3RoZXI=", "signature": "AAAA"}),
-            "SignatureMissing",
-        ),
+        ("sign", json!({"publicKey": "b3RoZXI=", "signature": "AAAA"}), "SignatureMissing"),
         ("timestamp", json!("5"), "TimestampMissing"),
         ("x", json!(0), "ReportDataMismatch"),
     ] {
-        assert_eq!(
-            refused(put(&mut with_policy(), &Caller::anonymous(), "", &asked)),
-            (400, code)
-        );
+        assert_eq!(refused(put(&mut with_policy(), &Caller::anonymous(), "", &asked)), (400, code));
         asked[member] = value;
     }
     let mut changed = event("{}", &"5".into());
     changed["data"] = container().signed_request("[]")["data"].clone();
-    assert_eq!(
-        refused(put(&mut with_policy(), &Caller::anonymous(), "", &changed)),
-        (400, "SignatureMismatch")
-    );
+    assert_eq!(refused(put(&mut with_policy(), &Caller::anonymous(), "", &changed)), (400, "SignatureMismatch"));
     let text = event("no json", &"5".into());
-    assert_eq!(
-        refused(put(&mut with_policy(), &Caller::anonymous(), "", &text)),
-        (400, "InvalidInput")
-    );
+    assert_eq!(refused(put(&mut with_policy(), &Caller::anonymous(), "", &text)), (400, "InvalidInput"));
 }
 
 #[test]
@@ -194,18 +155,12 @@ fn d10_token_that_meets_jwt_policy_can_write_events() {
     body.as_object_mut().unwrap().remove("attestation");
     let why = put(&mut tx, &caller, "", &body).unwrap_err();
     assert_eq!(why.code, "VerifyJwtAttestationFailed");
-    assert_eq!(
-        why.message,
-        "Attestation claims do not match the contract policy, or the delegated policies."
-    );
+    assert_eq!(why.message, "Attestation claims do not match the contract policy, or the delegated policies.");
     tx.put("public:ccf.gov.policies.cleanroom-c", "oid", r#"["o"]"#);
     put(&mut tx, &caller, "", &body).unwrap();
     let mut empty = crate::testing::world();
     let why = put(&mut empty, &caller, "", &body).unwrap_err();
-    assert_eq!(
-        why.message,
-        "The clean room policy is missing. Please propose a new clean room policy."
-    );
+    assert_eq!(why.message, "The clean room policy is missing. Please propose a new clean room policy.");
 }
 
 #[test]
@@ -224,25 +179,16 @@ fn d22_next_link_includes_id_and_scope() {
     let mut ask = |query: &str| json_of(&respond(&mut tx, &member("accepted"), &request(query, ""), &writes).unwrap());
     let page = ask("from_seqno=1&max_seqno_per_page=2&id=e 1&scope=s/c");
     assert_eq!(page["value"].as_array().unwrap().len(), 2);
-    assert_eq!(
-        (&page["value"][1]["seqno"], &page["value"][1]["scope"]),
-        (&json!(2), &json!("s/c"))
-    );
+    assert_eq!((&page["value"][1]["seqno"], &page["value"][1]["scope"]), (&json!(2), &json!("s/c")));
     assert_eq!(
         page["nextLink"],
         "/app/contracts/c/events?from_seqno=3&to_seqno=9&max_seqno_per_page=2&id=e%201&scope=s%2Fc"
     );
     let last = ask("from_seqno=9");
-    assert_eq!(
-        (last["value"].as_array().unwrap().len(), last.get("nextLink")),
-        (1, None)
-    );
+    assert_eq!((last["value"].as_array().unwrap().len(), last.get("nextLink")), (1, None));
     let wrong = respond(&mut tx, &member("accepted"), &request("from_seqno=x", ""), &writes);
     assert_eq!(refusal(wrong).code, "InvalidQueryParameterValue");
-    assert_eq!(
-        refusal(respond(&mut tx, &Caller::anonymous(), &request("", ""), &writes)).status,
-        400
-    );
+    assert_eq!(refusal(respond(&mut tx, &Caller::anonymous(), &request("", ""), &writes)).status, 400);
 }
 
 #[test]
@@ -250,12 +196,7 @@ fn event_data_is_copied_from_ledger_verbatim() {
     for data in ["null", r#"{"b":[1.5,null],"a":"é\"\u0001"}"#, "1e+21"] {
         let record = format!(r#"{{"timestamp":"1796000000123","data":{data}}}"#);
         let writes = MockWriteHistory(vec![(7, record.into())], usize::MAX);
-        let answer = respond(
-            &mut with_policy(),
-            &member("accepted"),
-            &request("from_seqno=1", ""),
-            &writes,
-        );
+        let answer = respond(&mut with_policy(), &member("accepted"), &request("from_seqno=1", ""), &writes);
         let time = "2026-11-30T00:53:20.123Z";
         let times = format!(r#""timestamp":"1796000000123","timestamp_iso":"{time}","timestampIso":"{time}""#);
         let expected = format!(r#"{{"value":[{{"scope":"","id":"c","seqno":7,{times},"data":{data}}}]}}"#);
@@ -271,19 +212,9 @@ fn only_parties_see_event_data_when_results_need_review() {
     let terms = json!({"terms": {"parties": ["active"], "results": results}});
     tx.put("public:ccf.gov.contract_terms", "c", terms.to_string());
     for _ in 0..2 {
-        put(
-            &mut tx,
-            &Caller::anonymous(),
-            "",
-            &event(r#"{"patient":"patient-7"}"#, &"5".into()),
-        )
-        .unwrap();
+        put(&mut tx, &Caller::anonymous(), "", &event(r#"{"patient":"patient-7"}"#, &"5".into())).unwrap();
         tx = commit(tx);
-        let public: Vec<_> = tx
-            .base()
-            .maps()
-            .filter(|(table, _)| table.starts_with("public:"))
-            .collect();
+        let public: Vec<_> = tx.base().maps().filter(|(table, _)| table.starts_with("public:")).collect();
         assert!(!format!("{public:?}").contains("patient-7"), "in the clear");
     }
     let stored = tx.get("public:events-c", b"c").unwrap();
@@ -303,12 +234,7 @@ fn only_parties_see_event_data_when_results_need_review() {
     }
     let followed = |tx: &mut Tx, caller: &Caller| {
         let value = tx.get("public:events-c", b"c").unwrap();
-        let write = Write {
-            view: 2,
-            seqno: 1,
-            value,
-            ..Write::default()
-        };
+        let write = Write { view: 2, seqno: 1, value, ..Write::default() };
         entry(tx, caller, &request("", ""), &write).unwrap()["data"].take()
     };
     assert_eq!(followed(&mut tx, &member("active")), json!({"patient": "patient-7"}));
@@ -332,16 +258,9 @@ fn strict_service_replaces_stale_event_key_and_still_decrypts_earlier_events() {
     assert_eq!(post(&mut tx, NOW, "id=early", "1", &id), first.to_string());
     for (event, data, is_exposed) in [("early", 1, true), ("late", 2, false)] {
         let query = format!("id={event}");
-        let shown = respond(
-            &mut tx,
-            &member("active"),
-            &request(&query, ""),
-            &MockWriteHistory(Vec::new(), 1),
-        );
+        let shown = respond(&mut tx, &member("active"), &request(&query, ""), &MockWriteHistory(Vec::new(), 1));
         assert_eq!(json_of(&shown.unwrap())["value"][0]["data"], data);
-        let record = records::get(&mut tx, "public:events-c", event.as_bytes())
-            .unwrap()
-            .unwrap();
+        let record = records::get(&mut tx, "public:events-c", event.as_bytes()).unwrap().unwrap();
         let sealed = STANDARD.decode(record[SEALED].as_str().unwrap()).unwrap();
         assert_eq!(stale.open_blob(b"c", &sealed).is_ok(), is_exposed);
     }

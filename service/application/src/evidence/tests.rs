@@ -11,10 +11,7 @@ fn digest(number: usize) -> Digest {
 
 fn evidence(signed: &str) -> Evidence {
     let attestation = json!({"evidence": signed, "endorsements": "c".repeat(5000), "more": {"a": 1}});
-    Evidence {
-        kind: "snp-caci".into(),
-        attestation,
-    }
+    Evidence { kind: "snp-caci".into(), attestation }
 }
 
 fn keep_one(tx: &mut Tx, caches: &Caches, number: usize, signed: &str) {
@@ -31,9 +28,7 @@ fn read(tx: &mut Tx, who: &str, number: usize) -> Result<Value> {
     let mut asked = input("contractId", "c", "", b"");
     asked.params.push(("digest", hex::encode(digest(number))));
     let found = get_evidence(tx, &member(who), &asked)?;
-    let handler::Body::Json(text) = found.body else {
-        panic!("no JSON")
-    };
+    let handler::Body::Json(text) = found.body else { panic!("no JSON") };
     Ok(serde_json::from_str(&text).unwrap())
 }
 
@@ -46,17 +41,10 @@ fn d48_only_parties_can_read_evidence() {
     let mut tx = commit(tx);
     assert_eq!(read(&mut tx, "active", 1).unwrap(), json!(evidence("report 1")));
     assert_eq!(tx.entries(&parts_table("c")).len(), 1, "certificates are kept once");
-    tx.put(
-        "public:ccf.gov.members.info",
-        "operator",
-        r#"{"status":"Active","member_data":{"isOperator":true}}"#,
-    );
+    tx.put("public:ccf.gov.members.info", "operator", r#"{"status":"Active","member_data":{"isOperator":true}}"#);
     assert_eq!(refused(read(&mut tx, "operator", 1)), (403, "NotParty"));
     assert_eq!(refused(read(&mut tx, "active", 3)), (404, "EvidenceNotFound"));
-    let public = tx
-        .writes()
-        .maps()
-        .find(|(table, _)| kv::is_public(table) && table.contains("evidence"));
+    let public = tx.writes().maps().find(|(table, _)| kv::is_public(table) && table.contains("evidence"));
     assert!(public.is_none());
 }
 
@@ -81,10 +69,7 @@ fn d48_oldest_evidence_is_evicted_first() {
 #[test]
 fn eviction_fails_if_queue_entry_has_invalid_digest() {
     let mut tx = with_policy();
-    let entry = json!(EvictionEntry {
-        digest: "not hexadecimal".into(),
-        bytes: MAX_STORED_BYTES
-    });
+    let entry = json!(EvictionEntry { digest: "not hexadecimal".into(), bytes: MAX_STORED_BYTES });
     tx.put("evidence_order-c", 0_u64.to_be_bytes().to_vec(), entry.to_string());
     assert_eq!(
         refused(enqueue_and_evict(&mut tx, "c", EvidenceQueue::Releases, &digest(1), 1)),

@@ -87,16 +87,7 @@ pub(crate) fn charge(
     if coverage != Coverage::ReceivedBefore {
         write(tx, (contract, &run), &received, &attempt);
     }
-    let charge = CountedRelease {
-        judged_at: Some(date),
-        is_limited: true,
-        is_repeat: coverage != Coverage::Uncounted,
-    };
-    let release = GroupRelease {
-        run,
-        attempt,
-        key: key.to_owned(),
-        grant: grant.to_owned(),
-    };
+    let charge = CountedRelease { judged_at: Some(date), is_limited: true, is_repeat: coverage != Coverage::Uncounted };
+    let release = GroupRelease { run, attempt, key: key.to_owned(), grant: grant.to_owned() };
     Ok(Some((charge, release)))
 }

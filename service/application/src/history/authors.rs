@@ -19,10 +19,7 @@ impl Transaction {
     #[must_use]
     pub fn author(&self) -> Option<Principal> {
         let member = || self.acknowledged_by().map(Principal::member);
-        signer(&self.writes)
-            .or_else(member)
-            .or_else(|| self.author_of_draft())
-            .or_else(|| self.author_of_step())
+        signer(&self.writes).or_else(member).or_else(|| self.author_of_draft()).or_else(|| self.author_of_step())
     }
 
     /// Returns the member whose acknowledgement of the state is recorded in the transaction.
@@ -33,23 +30,14 @@ impl Transaction {
     }
 
     fn author_of_draft(&self) -> Option<Principal> {
-        [&CONTRACT, &MEMBER_DOCUMENT, &USER_DOCUMENT]
-            .into_iter()
-            .find_map(|kind| {
-                let record = self.writes.get(kind.authors, &UNIT_KEY).flatten()?;
-                Principal::from_record(&parse_or_null(record), "id", "idType")
-            })
+        [&CONTRACT, &MEMBER_DOCUMENT, &USER_DOCUMENT].into_iter().find_map(|kind| {
+            let record = self.writes.get(kind.authors, &UNIT_KEY).flatten()?;
+            Principal::from_record(&parse_or_null(record), "id", "idType")
+        })
     }
 
     fn author_of_step(&self) -> Option<Principal> {
-        let value = |table| {
-            self.writes
-                .map(table)?
-                .values()
-                .next()?
-                .as_ref()
-                .map(|value| parse_or_null(value))
-        };
+        let value = |table| self.writes.map(table)?.values().next()?.as_ref().map(|value| parse_or_null(value));
         let step = || Principal::from_record(value(RESULT_STEPS)?.get("by")?, "id", "idType");
         step().or_else(|| user_proposals::last_actor(&value(user_proposals::PROPOSALS_INFO)?))
     }
@@ -61,10 +49,7 @@ impl Write {
     pub fn author(&self) -> Option<Principal> {
         // The ledger reader has already decoded this entry, so decoding should not fail here.
         let writes = ledger::entry::decode(&self.entry).ok()?.public;
-        let transaction = Transaction {
-            writes,
-            ..Transaction::default()
-        };
+        let transaction = Transaction { writes, ..Transaction::default() };
         transaction.author()
     }
 }

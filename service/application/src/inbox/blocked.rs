@@ -41,10 +41,7 @@ fn active_contracts(tx: &mut Tx, clock: u64) -> BTreeMap<String, Activity> {
             let (time, software) = match records::parse(table, &record).unwrap_or_default() {
                 Value::Array(mut versions) => {
                     let newest = versions.pop();
-                    (
-                        newest.as_ref().and_then(|version| version.get("since")?.as_i64()),
-                        newest,
-                    )
+                    (newest.as_ref().and_then(|version| version.get("since")?.as_i64()), newest)
                 }
                 record => (
                     terms::recorded_time(&record).0.map(|time| time.0),
@@ -57,10 +54,7 @@ fn active_contracts(tx: &mut Tx, clock: u64) -> BTreeMap<String, Activity> {
             let Ok(contract) = terms::latest(tx, &records::lossy(&key)) else {
                 continue;
             };
-            if active
-                .get(&contract)
-                .is_none_or(|known| known.transaction < transaction)
-            {
+            if active.get(&contract).is_none_or(|known| known.transaction < transaction) {
                 active.insert(contract, Activity { transaction, software });
             }
         }
@@ -76,10 +70,7 @@ fn contract_items(
     clock: u64,
 ) -> Result<Vec<Value>> {
     let in_force = EffectiveTerms::read(tx, contract)?;
-    let has_expired = in_force
-        .terms
-        .valid_until
-        .is_some_and(|end| terms::moment_from_clock(clock) >= end);
+    let has_expired = in_force.terms.valid_until.is_some_and(|end| terms::moment_from_clock(clock) >= end);
     // A party that has withdrawn its own consent does not expect the clean rooms to run.
     if has_expired || !option_status::member_consents(tx, contract, me)? {
         return Ok(Vec::new());
@@ -97,10 +88,7 @@ fn contract_items(
     }
     items.extend(deleted_secret_items(tx, contract, activity, me)?);
     let withdrawals = software::blocking_withdrawals(tx, contract, activity.transaction, activity.software.as_ref())?;
-    for withdrawal in withdrawals
-        .into_iter()
-        .filter(|withdrawal| withdrawal.by.as_deref() != Some(me))
-    {
+    for withdrawal in withdrawals.into_iter().filter(|withdrawal| withdrawal.by.as_deref() != Some(me)) {
         items.push(json!({
             "kind": "withdrawal",
             "id": withdrawal.subject,
@@ -164,11 +152,7 @@ mod tests {
 
     fn shown(tx: &Tx, me: &str) -> Vec<String> {
         let items = member_items(&mut commit(tx.clone()), me, NOW, false);
-        let describe = |item: &Value| {
-            ["kind", "id", "by"]
-                .map(|name| item.text(name).unwrap_or("-"))
-                .join(" ")
-        };
+        let describe = |item: &Value| ["kind", "id", "by"].map(|name| item.text(name).unwrap_or("-")).join(" ");
         items.iter().map(describe).collect()
     }
 
@@ -221,11 +205,7 @@ mod tests {
     #[test]
     fn deleted_secret_is_shown_until_it_is_stored_again() {
         let mut tx = running(RELEASES, &json!({}));
-        tx.put(
-            DELETED_SECRETS,
-            "c",
-            r#"{"secretId":"other_key","id":"other","idType":"member"}"#,
-        );
+        tx.put(DELETED_SECRETS, "c", r#"{"secretId":"other_key","id":"other","idType":"member"}"#);
         assert_eq!(shown(&tx, "active"), ["blocked SecretNotFound other"]);
         assert_eq!(shown(&tx, "other"), [""; 0]);
         tx.put("secrets-c", "other_key", r#"{"value":"v"}"#);
@@ -248,10 +228,7 @@ mod tests {
         let mut tx = running(RELEASES, &json!({}));
         tx.put(CONTRACT_TERMS, "c", r#"{"terms":{"parties":["active","gone"]}}"#);
         let items = member_items(&mut commit(tx), "active", NOW, true);
-        assert_eq!(
-            items,
-            [json!({"kind": "blocked", "id": "PartyMissing", "contractId": "c"})]
-        );
+        assert_eq!(items, [json!({"kind": "blocked", "id": "PartyMissing", "contractId": "c"})]);
     }
 
     #[test]
@@ -264,10 +241,7 @@ mod tests {
             change(&mut tx);
             shown(&tx, "active")
         };
-        assert_eq!(
-            with(&|tx| sign_at(tx, "other", NOW + 2_000_000)),
-            ["blocked ContractEnded -"]
-        );
+        assert_eq!(with(&|tx| sign_at(tx, "other", NOW + 2_000_000)), ["blocked ContractEnded -"]);
         assert_eq!(with(&|tx| tx.remove(MEMBERS_INFO, "other")), ["blocked PartyMissing -"]);
         let absent = with(&|tx| tx.put(UNCONFIRMED_RECOVERY, "other", r#"{"recovery":1}"#));
         assert_eq!(absent, ["blocked RecoveryNotConfirmed -"]);

@@ -32,15 +32,10 @@ pub(super) fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Valu
 /// Returns an inbox item if the member's data is withheld from clean rooms until the member confirms the service's
 /// state. This happens if the member accepted a rollback, or if a recovered service was opened without the member.
 fn confirmation_item(tx: &mut Tx, me: &str) -> Option<Value> {
-    if unconfirmed_members::accepted_rollback(tx)
-        .iter()
-        .any(|member| member == me)
-    {
+    if unconfirmed_members::accepted_rollback(tx).iter().any(|member| member == me) {
         return Some(json!({ "kind": "rollback", "id": me }));
     }
-    let is_absent = unconfirmed_members::absent_since_recovery(tx)
-        .iter()
-        .any(|member| member == me);
+    let is_absent = unconfirmed_members::absent_since_recovery(tx).iter().any(|member| member == me);
     is_absent.then(|| json!({ "kind": "recovery", "id": me }))
 }
 
@@ -65,17 +60,12 @@ fn failing_issuers(tx: &mut Tx) -> Result<Vec<Value>> {
 /// authors.
 fn outdated_constitution_item(tx: &mut Tx) -> Result<Option<Value>> {
     let rules = records::get(tx, CONSTITUTION, &UNIT_KEY)?;
-    let is_earlier = rules
-        .as_ref()
-        .and_then(Value::as_str)
-        .is_some_and(sandbox::requires_unanimous_recovery);
+    let is_earlier = rules.as_ref().and_then(Value::as_str).is_some_and(sandbox::requires_unanimous_recovery);
     if !is_earlier || terms::effective_parties(tx, &Terms::default())?.len() < 2 {
         return Ok(None);
     }
     let proposed = proposals::open_actions(tx, action_names::SET_CONSTITUTION)?;
-    Ok(proposed
-        .is_empty()
-        .then(|| json!({ "kind": "rules", "id": "constitution" })))
+    Ok(proposed.is_empty().then(|| json!({ "kind": "rules", "id": "constitution" })))
 }
 
 #[cfg(test)]
@@ -88,10 +78,7 @@ mod tests {
 
     fn kinds(tx: &mut Tx, now: i64) -> Vec<String> {
         let items = member_items(tx, "active", u64::try_from(now * 1000).unwrap()).unwrap();
-        items
-            .iter()
-            .map(|item| item["kind"].as_str().unwrap().to_owned())
-            .collect()
+        items.iter().map(|item| item["kind"].as_str().unwrap().to_owned()).collect()
     }
 
     #[test]
@@ -134,11 +121,7 @@ mod tests {
     fn custom_constitution_is_not_reported_as_outdated() {
         let mut tx = world();
         tx.put("public:ccf.gov.members.info", "other", r#"{"status":"Active"}"#);
-        tx.put(
-            CONSTITUTION,
-            UNIT_KEY.to_vec(),
-            json!("export function resolve() {}").to_string(),
-        );
+        tx.put(CONSTITUTION, UNIT_KEY.to_vec(), json!("export function resolve() {}").to_string());
         assert_eq!(kinds(&mut tx, 9), [""; 0]);
     }
 }

@@ -13,11 +13,7 @@ fn with_invitation() -> Tx {
 
 fn invite(tx: &mut Tx, id: &str, name: &str) {
     tx.put(INVITATIONS, id.to_owned(), r#"{"accountType":"microsoft"}"#);
-    tx.put(
-        &format!("{INVITATIONS}-{id}"),
-        "preferred_username",
-        json!([name]).to_string(),
-    );
+    tx.put(&format!("{INVITATIONS}-{id}"), "preferred_username", json!([name]).to_string());
 }
 
 fn caller_with_username(name: &str) -> Caller {
@@ -42,23 +38,15 @@ fn accept(tx: &mut Tx, caller: &Caller, id: &str) -> Result<Output> {
 fn invitation_is_accepted_once_then_finalized() {
     let mut tx = with_invitation();
     assert_eq!(get(&mut tx, &member("accepted"), "i").unwrap(), OPEN);
-    assert_eq!(
-        accept(&mut tx, &caller_with_username("a@x.com"), "i").unwrap(),
-        Output::empty()
-    );
-    let accepted = OPEN.replace(
-        r#""status":"Open""#,
-        r#""userInfo":{"userId":"u","data":{"tenantId":"t"}},"status":"Accepted""#,
-    );
+    assert_eq!(accept(&mut tx, &caller_with_username("a@x.com"), "i").unwrap(), Output::empty());
+    let accepted =
+        OPEN.replace(r#""status":"Open""#, r#""userInfo":{"userId":"u","data":{"tenantId":"t"}},"status":"Accepted""#);
     assert_eq!(get(&mut tx, &member("accepted"), "i").unwrap(), accepted);
     let error = accept(&mut tx, &caller_with_username("a@x.com"), "i").unwrap_err();
     assert_eq!((error.status, error.code), (409, "InvitationNotOpen"));
     assert_eq!(error.message, "Invitation with ID i is not open. Status is: Accepted");
     tx.put(FINALIZED, "i", "{}");
-    assert_eq!(
-        list(&mut tx, &user("u2")),
-        format!(r#"{{"value":[{}]}}"#, accepted.replace("Accepted", "Finalized"))
-    );
+    assert_eq!(list(&mut tx, &user("u2")), format!(r#"{{"value":[{}]}}"#, accepted.replace("Accepted", "Finalized")));
 }
 
 #[test]
@@ -71,20 +59,8 @@ fn invitation_errors_follow_fixed_order() {
     let nobody = token(&json!({"tid": "t", "preferred_username": "a@x.com"}));
     let without = token(&json!({"oid": "u", "tid": "t"}));
     for (caller, id, status, code, message) in [
-        (
-            &nobody,
-            "i9",
-            404,
-            "InvitationNotFound",
-            "Invitation with ID i9 not found.",
-        ),
-        (
-            &nobody,
-            "i",
-            400,
-            "OidClaimMissing",
-            "Incoming token must have oid claim.",
-        ),
+        (&nobody, "i9", 404, "InvitationNotFound", "Invitation with ID i9 not found."),
+        (&nobody, "i", 400, "OidClaimMissing", "Incoming token must have oid claim."),
         (
             &without,
             "empty",
@@ -92,13 +68,7 @@ fn invitation_errors_follow_fixed_order() {
             "InvitationClaimsMissing",
             "The invitation claims is missing. Please update the invitation with a few claims.",
         ),
-        (
-            &without,
-            "i",
-            403,
-            "TokenClaimMissing",
-            "Missing claim in incoming token: preferred_username",
-        ),
+        (&without, "i", 403, "TokenClaimMissing", "Missing claim in incoming token: preferred_username"),
         (
             &caller_with_username("b@x.com"),
             "i",
@@ -108,10 +78,7 @@ fn invitation_errors_follow_fixed_order() {
         ),
     ] {
         let error = accept(&mut tx, caller, id).unwrap_err();
-        assert_eq!(
-            (error.status, error.code, error.message.as_str()),
-            (status, code, message)
-        );
+        assert_eq!((error.status, error.code, error.message.as_str()), (status, code, message));
     }
 }
 
@@ -119,10 +86,7 @@ fn invitation_errors_follow_fixed_order() {
 fn d11_unregistered_callers_see_only_matching_invitations() {
     let mut tx = with_invitation();
     invite(&mut tx, "other", "b@x.com");
-    assert_eq!(
-        list(&mut tx, &caller_with_username("a@x.com")),
-        format!(r#"{{"value":[{OPEN}]}}"#)
-    );
+    assert_eq!(list(&mut tx, &caller_with_username("a@x.com")), format!(r#"{{"value":[{OPEN}]}}"#));
     assert_eq!(get(&mut tx, &caller_with_username("a@x.com"), "i").unwrap(), OPEN);
     assert_eq!(list(&mut tx, &caller_with_username("c@x.com")), r#"{"value":[]}"#);
     // The response does not reveal whether the invitation exists.
@@ -131,10 +95,7 @@ fn d11_unregistered_callers_see_only_matching_invitations() {
         assert_eq!((error.status, error.code), (403, "CallerNotAuthorized"), "{id}");
         assert_eq!(error.message, "User u is not authorized to invoke this endpoint.");
     }
-    assert_eq!(
-        refused(list_invitations(&mut tx, &token(&json!({})), &Input::default())),
-        (400, "OidClaimMissing")
-    );
+    assert_eq!(refused(list_invitations(&mut tx, &token(&json!({})), &Input::default())), (400, "OidClaimMissing"));
     tx.put("public:ccf.gov.user_identities", "u", r#"{"data":{"tenantId":"t"}}"#);
     assert!(get(&mut tx, &caller_with_username("c@x.com"), "other").is_ok());
 }
@@ -153,10 +114,7 @@ fn d11_account_type_must_match_invitation() {
     assert_eq!(refused(accept(&mut tx, &foreign, "i")), (403, "TokenClaimMismatch"));
     assert_eq!(refused(get(&mut tx, &foreign, "i")), (403, "CallerNotAuthorized"));
     tx.put(INVITATIONS, "i", r#"{"accountType":"other"}"#);
-    assert_eq!(
-        refused(accept(&mut tx, &caller_with_username("a@x.com"), "i")),
-        (403, "TokenClaimMismatch")
-    );
+    assert_eq!(refused(accept(&mut tx, &caller_with_username("a@x.com"), "i")), (403, "TokenClaimMismatch"));
 }
 
 #[test]
@@ -174,12 +132,7 @@ fn every_claim_must_match_an_allowed_value() {
     let mut tx = with_invitation();
     tx.put(&format!("{INVITATIONS}-i"), "tid", r#"["t1","t",5]"#);
     assert!(accept(&mut tx.clone(), &caller_with_username("a@x.com"), "i").is_ok());
-    for (tid, good) in [
-        (json!(5.0), true),
-        (json!("5"), false),
-        (json!(["t"]), false),
-        (json!("t2"), false),
-    ] {
+    for (tid, good) in [(json!(5.0), true), (json!("5"), false), (json!(["t"]), false), (json!("t2"), false)] {
         let caller = token(&json!({"oid": "u", "preferred_username": "a@x.com", "tid": tid}));
         assert_eq!(accept(&mut tx.clone(), &caller, "i").is_ok(), good, "{tid}");
     }
@@ -193,16 +146,8 @@ fn members_and_users_can_read_identities() {
         text(&output).to_owned()
     };
     assert_eq!(list(&mut tx), r#"{"value":[]}"#);
-    tx.put(
-        USER_IDENTITIES,
-        "u1",
-        r#"{"accountType":"microsoft","invitationId":"i","data":{"tenantId":"t"}}"#,
-    );
-    tx.put(
-        USER_IDENTITIES,
-        "u2",
-        r#"{"accountType":"microsoft","data":{"tenantId":"t"}}"#,
-    );
+    tx.put(USER_IDENTITIES, "u1", r#"{"accountType":"microsoft","invitationId":"i","data":{"tenantId":"t"}}"#);
+    tx.put(USER_IDENTITIES, "u2", r#"{"accountType":"microsoft","data":{"tenantId":"t"}}"#);
     let one = r#"{"id":"u1","accountType":"microsoft","invitationId":"i","data":{"tenantId":"t"}}"#;
     let two = r#"{"id":"u2","accountType":"microsoft","data":{"tenantId":"t"}}"#;
     assert_eq!(list(&mut tx), format!(r#"{{"value":[{one},{two}]}}"#));
@@ -211,23 +156,14 @@ fn members_and_users_can_read_identities() {
     let error = get(token(&json!({"oid": "u1", "tid": "t"})), "u9").unwrap_err();
     assert_eq!((error.status, error.code), (404, "UserIdentityNotFound"));
     assert_eq!(error.message, "User identity with ID u9 not found.");
-    assert_eq!(
-        refused(get(token(&json!({"oid": "u9", "tid": "t"})), "u1")),
-        (403, "CallerNotAuthorized")
-    );
+    assert_eq!(refused(get(token(&json!({"oid": "u9", "tid": "t"})), "u1")), (403, "CallerNotAuthorized"));
 }
 
 #[test]
 fn only_registered_users_have_active_status() {
     let mut tx = world();
     let caller = token(&json!({"oid": "u1", "tid": "t"}));
-    assert_eq!(
-        refused(get_own_status(&mut tx, &caller, &Input::default())),
-        (403, "CallerNotAuthorized")
-    );
+    assert_eq!(refused(get_own_status(&mut tx, &caller, &Input::default())), (403, "CallerNotAuthorized"));
     tx.put(USER_IDENTITIES, "u1", r#"{"data":{"tenantId":"t"}}"#);
-    assert_eq!(
-        text(&get_own_status(&mut tx, &caller, &Input::default()).unwrap()),
-        r#"{"active":true}"#
-    );
+    assert_eq!(text(&get_own_status(&mut tx, &caller, &Input::default()).unwrap()), r#"{"active":true}"#);
 }

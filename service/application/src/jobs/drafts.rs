@@ -106,10 +106,7 @@ fn check_approvers(job: &Job, approvers: &[Principal]) -> Result {
         return Ok(());
     }
     let owners: Vec<String> = owners.iter().map(|owner| format!("m[{}]", owner.id)).collect();
-    let message = format!(
-        "A job's approvers must be exactly the owners of its inputs: {}.",
-        owners.join(", ")
-    );
+    let message = format!("A job's approvers must be exactly the owners of its inputs: {}.", owners.join(", "));
     Err(ApiError::bad_request(codes::APPROVERS_MISMATCH, message))
 }
 

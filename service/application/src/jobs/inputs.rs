@@ -136,10 +136,7 @@ fn table_descriptions(tx: &mut Tx, contract: &str, job: &Job, in_force: &Effecti
         approvers.retain(|approver| approver.kind == PrincipalKind::Member);
         let is_described = |input: &JobInput| {
             let owner = in_force.current_id(&input.owner);
-            input.data == key_name
-                && approvers
-                    .iter()
-                    .any(|approver| in_force.current_id(&approver.id) == owner)
+            input.data == key_name && approvers.iter().any(|approver| in_force.current_id(&approver.id) == owner)
         };
         if job.inputs.values().any(is_described) {
             descriptions.push(id);

@@ -124,9 +124,7 @@ pub(crate) fn adopt_voted_authority(tx: &mut Tx) -> Result {
 
 pub(crate) fn trusted_keys(tx: &mut Tx) -> Result<Vec<KeyInUse>> {
     let authority = PodAuthority::read(tx)?;
-    Ok(Vec::from_iter(
-        authority.map(|authority| KeyInUse::unnamed(authority.written)),
-    ))
+    Ok(Vec::from_iter(authority.map(|authority| KeyInUse::unnamed(authority.written))))
 }
 
 impl PodAuthority {
@@ -158,9 +156,7 @@ impl PodAuthority {
         };
         let bundle = records::get(tx, TLS_CA_CERT_BUNDLES, POD_AUTHORITY_BUNDLE.as_bytes())?;
         let voted = bundle.and_then(|bundle| certificates_from_pem(bundle.as_str()?).ok());
-        Ok(voted
-            .is_some_and(|voted| voted.contains(&next.certificate))
-            .then_some(next))
+        Ok(voted.is_some_and(|voted| voted.contains(&next.certificate)).then_some(next))
     }
 
     fn read_entry(tx: &mut Tx, entry: &[u8]) -> Result<Option<Self>> {
@@ -180,17 +176,10 @@ impl PodAuthority {
     fn generate(context: &AttestedContext) -> Result<Self, HandlerError> {
         let key = context.ec_key()?;
         let from = i64::try_from(context.now() / 1000).unwrap_or_default() - DAY;
-        let period = Period {
-            from,
-            until: from + (VALIDITY_DAYS + 1) * DAY - 1,
-        };
+        let period = Period { from, until: from + (VALIDITY_DAYS + 1) * DAY - 1 };
         let serial = serial_from(&context.random("serial of the authority of pods"));
         let certificate = authority_of_services(&key, CA_COMMON_NAME, period, &serial).map_err(ApiError::internal)?;
-        Ok(Self {
-            key,
-            certificate,
-            written: None,
-        })
+        Ok(Self { key, certificate, written: None })
     }
 
     fn write(&self, tx: &mut Tx, entry: &[u8]) -> Result {
@@ -212,16 +201,11 @@ impl PodAuthority {
     /// # Errors
     /// [`crypto::CryptoError::Certificate`] if the service certificate's subject cannot be re-encoded.
     pub fn certify(&self, service: &Certificate, node: &Certificate) -> crypto::Result<Certificate> {
-        let period = Period {
-            from: node.not_before(),
-            until: node.not_after(),
-        };
+        let period = Period { from: node.not_before(), until: node.not_after() };
         certify_service(service, period, &self.key, &self.certificate)
     }
 
     fn to_response(&self) -> Result<Output<AuthorityOfPods>> {
-        Output::from_body(&AuthorityOfPods {
-            certificate: self.certificate.to_pem(),
-        })
+        Output::from_body(&AuthorityOfPods { certificate: self.certificate.to_pem() })
     }
 }

@@ -38,31 +38,11 @@ pub(super) struct Tee {
 const UNPROTECTED: &str = "sample";
 
 static TEES: &[Tee] = &[
-    Tee {
-        name: UNPROTECTED,
-        code: 0,
-        kind: "sample",
-    },
-    Tee {
-        name: "snp",
-        code: 1,
-        kind: "snp-caci",
-    },
-    Tee {
-        name: "tdx",
-        code: 2,
-        kind: "tdx",
-    },
-    Tee {
-        name: "az-snp-vtpm",
-        code: 3,
-        kind: "snp-cvm",
-    },
-    Tee {
-        name: "az-tdx-vtpm",
-        code: 4,
-        kind: "tdx-cvm",
-    },
+    Tee { name: UNPROTECTED, code: 0, kind: "sample" },
+    Tee { name: "snp", code: 1, kind: "snp-caci" },
+    Tee { name: "tdx", code: 2, kind: "tdx" },
+    Tee { name: "az-snp-vtpm", code: 3, kind: "snp-cvm" },
+    Tee { name: "az-tdx-vtpm", code: 4, kind: "tdx-cvm" },
 ];
 
 /// The parts of a KBS attestation request: the evidence and the values that it must bind.
@@ -102,8 +82,7 @@ impl AttestationPayload<'_> {
             return Ok(None);
         };
         let list = of_gpus.get("device_evidence_list").cloned();
-        list.map(Some)
-            .ok_or_else(|| odd("is missing nvidia.device_evidence_list"))
+        list.map(Some).ok_or_else(|| odd("is missing nvidia.device_evidence_list"))
     }
 
     /// Parses the evidence of a pod that runs in a TEE, including the evidence of its GPUs.
@@ -135,10 +114,7 @@ impl Tee {
     pub(super) fn named(name: &str) -> Result<&'static Self, String> {
         let unknown = || {
             let names: Vec<&str> = TEES.iter().map(|tee| tee.name).collect();
-            format!(
-                "evidence from platform {name:?} is not supported. Supported platforms: {}",
-                names.join(", ")
-            )
+            format!("evidence from platform {name:?} is not supported. Supported platforms: {}", names.join(", "))
         };
         // Ignore hyphens, because guest components from 2025 send names such as `azsnpvtpm`.
         let is_it = |tee: &&Self| tee.name == name || tee.name.replace('-', "") == name;
@@ -191,9 +167,7 @@ impl Tee {
             return Ok((claims, sha256_parts(&[self.name.as_bytes(), &digest])));
         }
         let verified = context.verify_uncached(|| attested.parse(self, &digest))?;
-        let proven = verified
-            .outcome
-            .map_err(|why| attestation_error(format!("the evidence was rejected: {why}")))?;
+        let proven = verified.outcome.map_err(|why| attestation_error(format!("the evidence was rejected: {why}")))?;
         if !is_bound(&proven.bound, digest) {
             return Err(unbound().into());
         }
@@ -232,11 +206,7 @@ fn is_unprotected(tx: &mut Tx) -> bool {
     let nodes: Result<Vec<_>, _> = nodes.iter().map(|(_, node)| records::parse(NODES_INFO, node)).collect();
     // An unreadable record may describe a node in a TEE.
     let Ok(nodes) = nodes else { return false };
-    let mut trusted = nodes
-        .iter()
-        .map(NodeRecord::new)
-        .filter(|node| node.is_trusted())
-        .peekable();
+    let mut trusted = nodes.iter().map(NodeRecord::new).filter(|node| node.is_trusted()).peekable();
     trusted.peek().is_some() && trusted.all(|node| QuoteInfo::new(node.quote_info).is_virtual())
 }
 
@@ -252,11 +222,7 @@ mod tests {
     #[test]
     fn d78_unreadable_node_counts_as_protected() {
         let mut tx = crate::testing::world();
-        tx.put(
-            NODES_INFO,
-            "a",
-            r#"{"status":"Trusted","quote_info":{"format":"Insecure_Virtual"}}"#,
-        );
+        tx.put(NODES_INFO, "a", r#"{"status":"Trusted","quote_info":{"format":"Insecure_Virtual"}}"#);
         assert!(is_unprotected(&mut tx));
         tx.put(NODES_INFO, "b", "{");
         assert!(!is_unprotected(&mut tx));

@@ -128,11 +128,7 @@ impl ResourceLocation {
                     others.insert(owner.to_owned());
                     continue;
                 };
-                let found = SecretCandidate {
-                    is_present: party == owner,
-                    written,
-                    id: id.clone(),
-                };
+                let found = SecretCandidate { is_present: party == owner, written, id: id.clone() };
                 let known = of_parties.get(party);
                 if known.is_none_or(|known| found.replaces(known)) {
                     of_parties.insert(party.to_owned(), found);
@@ -181,9 +177,7 @@ impl ResourceLocation {
             }
             Self::Ambiguous(name, ids) => {
                 let owners = ids.iter().filter_map(|id| SecretId::parse(id).map(|id| id.owner));
-                let uris: Vec<String> = owners
-                    .map(|owner| format!("kbs:///{contract}/{owner}/{name}"))
-                    .collect();
+                let uris: Vec<String> = owners.map(|owner| format!("kbs:///{contract}/{owner}/{name}")).collect();
                 let message = format!(
                     "More than one owner has stored a secret named '{name}'. Specify the owner in the resource URI \
                      ({}), or ask the other owners to delete their secrets.",
@@ -238,13 +232,9 @@ fn read_secret(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<Loade
     let (table, record) = secrets::find(tx, request, id)?;
     let value = secrets::stored_value(&table, &record)?;
     secrets::grants::require_plain_secret(id, value)?;
-    let is_encoded = SecretRecord::new(&record)
-        .encoding
-        .is_some_and(|encoding| encoding == secrets::BASE64);
+    let is_encoded = SecretRecord::new(&record).encoding.is_some_and(|encoding| encoding == secrets::BASE64);
     let bytes = if is_encoded {
-        STANDARD
-            .decode(value)
-            .map_err(|why| records::invalid_record(&table, why))?
+        STANDARD.decode(value).map_err(|why| records::invalid_record(&table, why))?
     } else {
         value.as_bytes().to_vec()
     };

@@ -90,11 +90,8 @@ impl SessionKeys {
     /// A message that explains why the nonce was rejected.
     pub(super) fn open(&self, nonce: &str, now: u64) -> Result<Challenge, String> {
         let foreign = || "the nonce was not issued by this service".to_owned();
-        let nonce: [u8; 32] = STANDARD
-            .decode(nonce)
-            .ok()
-            .and_then(|nonce| nonce.try_into().ok())
-            .ok_or_else(foreign)?;
+        let nonce: [u8; 32] =
+            STANDARD.decode(nonce).ok().and_then(|nonce| nonce.try_into().ok()).ok_or_else(foreign)?;
         let (said, _) = nonce.split_first_chunk::<16>().ok_or_else(foreign)?;
         if !is_equal(&self.append_mac(*said), &nonce) {
             return Err(foreign());
@@ -144,11 +141,7 @@ impl SessionKeys {
             "claims": claims,
             "tee-pubkey": key,
         });
-        let signed = format!(
-            "{}.{}",
-            URL_SAFE_NO_PAD.encode(JWT_HEADER),
-            URL_SAFE_NO_PAD.encode(to_js_text(&claims))
-        );
+        let signed = format!("{}.{}", URL_SAFE_NO_PAD.encode(JWT_HEADER), URL_SAFE_NO_PAD.encode(to_js_text(&claims)));
         let signature = self.mac("token", signed.as_bytes());
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
@@ -167,12 +160,8 @@ impl SessionKeys {
         if !is_equal(&self.mac("token", signed.as_bytes()), &signature) {
             return Err(FOREIGN);
         }
-        let payload = signed
-            .split_once('.')
-            .map(|(_, payload)| URL_SAFE_NO_PAD.decode(payload));
-        let claims = payload
-            .and_then(Result::ok)
-            .and_then(|json| from_unique_json(&json).ok());
+        let payload = signed.split_once('.').map(|(_, payload)| URL_SAFE_NO_PAD.decode(payload));
+        let claims = payload.and_then(Result::ok).and_then(|json| from_unique_json(&json).ok());
         let claims = claims.ok_or(FOREIGN)?;
         let token = TokenPayload::new(&claims);
         let end = token.expiry.unwrap_or_default();
@@ -207,10 +196,7 @@ fn proof_of(token: &TokenPayload<'_>) -> Option<SessionProof> {
     let kind = EvidenceKind::named(Tee::named(token.tee?).ok()?.kind)?;
     Some(SessionProof {
         kind,
-        claims: claims
-            .iter()
-            .map(|(name, value)| (name.clone(), value.clone()))
-            .collect(),
+        claims: claims.iter().map(|(name, value)| (name.clone(), value.clone())).collect(),
         evidence: hex::decode(token.evidence?).ok()?.try_into().ok()?,
         key: Some(to_js_text(token.public_key?)),
         id: Some(token.id?.to_owned()),

@@ -78,40 +78,27 @@ impl Pod {
         params: &[(&'static str, &str)],
         body: &Value,
     ) -> Result<AttestedOutput> {
-        let mut params: Vec<_> = params
-            .iter()
-            .map(|(name, value)| (*name, (*value).to_owned()))
-            .collect();
+        let mut params: Vec<_> = params.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
         params.push(("cookie", format!("a=b; {}", self.cookie)));
         if !self.token.is_empty() {
             params.push(("authorization", format!("Bearer {}", self.token)));
         }
-        let input = Input {
-            params,
-            body: body.to_string().into(),
-            ..Input::default()
-        };
+        let input = Input { params, body: body.to_string().into(), ..Input::default() };
         let mut context = AttestedContext::new(self.now, crypto::random_bytes().unwrap(), self.caches.clone());
         context.derive_session_key(&self.ledger_secret);
         match handler(tx, &Caller::anonymous(), &input, &mut context) {
             Ok(outcome) => Ok(outcome),
             Err(HandlerError::Refused(why)) => Err(why),
             Err(HandlerError::Needs(dependency)) => {
-                let crate::Dependency::Evidence(mut evidence, None) = dependency else {
-                    panic!("{dependency:?}")
-                };
+                let crate::Dependency::Evidence(mut evidence, None) = dependency else { panic!("{dependency:?}") };
                 if let Some(collateral) = self.collateral.clone() {
                     assert!(evidence.quote_without_collateral().is_some());
                     evidence.add_collateral(collateral);
                 }
                 let mut verifier = attestation::Verifier::new(1);
-                let outcome = evidence
-                    .verify(&mut verifier, &mut attestation::Trail::new())
-                    .map(Arc::new);
-                context.supply(crate::ResolvedDependency::Evidence(Ok(crate::VerifiedEvidence {
-                    outcome,
-                    nonce: None,
-                })));
+                let outcome = evidence.verify(&mut verifier, &mut attestation::Trail::new()).map(Arc::new);
+                context
+                    .supply(crate::ResolvedDependency::Evidence(Ok(crate::VerifiedEvidence { outcome, nonce: None })));
                 match handler(tx, &Caller::anonymous(), &input, &mut context) {
                     Ok(outcome) => Ok(outcome),
                     Err(HandlerError::Refused(why)) => Err(why),
@@ -159,12 +146,7 @@ impl Pod {
     }
 
     fn get(&self, tx: &mut Tx, kind: &str, tag: &str) -> Result<AttestedOutput> {
-        self.ask(
-            tx,
-            get_resource,
-            &[("contractId", "c"), ("type", kind), ("tag", tag)],
-            &Value::Null,
-        )
+        self.ask(tx, get_resource, &[("contractId", "c"), ("type", kind), ("tag", tag)], &Value::Null)
     }
 }
 
@@ -214,18 +196,8 @@ fn resource_is_released_to_session_key_and_recorded() {
     let mut tx = commit(tx);
     let outcome = pod.get(&mut tx, "key", "1").unwrap();
     let record: Value = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
-    assert_eq!(
-        (&record["kind"], &record["item"]),
-        (&json!("secret"), &json!("active_key.1"))
-    );
-    let Body::Json(jwe) = outcome
-        .into_parts()
-        .unwrap()
-        .1
-        .unwrap()
-        .finish(crate::testing::RELEASED_IN)
-        .unwrap()
-    else {
+    assert_eq!((&record["kind"], &record["item"]), (&json!("secret"), &json!("active_key.1")));
+    let Body::Json(jwe) = outcome.into_parts().unwrap().1.unwrap().finish(crate::testing::RELEASED_IN).unwrap() else {
         panic!("no JSON")
     };
     let jwe: Value = serde_json::from_str(&jwe).unwrap();
@@ -237,13 +209,7 @@ fn resource_is_released_to_session_key_and_recorded() {
 #[ignore = "needs $CGS_SAMPLES/key-broker"]
 fn binding_digest_matches_recorded_clients() {
     let mut count = 0;
-    for name in [
-        "first-contact",
-        "key-rsa",
-        "init-data",
-        "resource-cookie",
-        "resource-pod",
-    ] {
+    for name in ["first-contact", "key-rsa", "init-data", "resource-cookie", "resource-pod"] {
         let recording = recording(name);
         for exchange in recording["exchanges"].as_array().unwrap() {
             if exchange["request"]["path"] != "/kbs/v0/attest" {
@@ -256,11 +222,7 @@ fn binding_digest_matches_recorded_clients() {
                 evidence: &request["tee-evidence"]["primary_evidence"],
                 further: request["tee-evidence"]["additional_evidence"].as_str().unwrap(),
             };
-            assert_eq!(
-                attested.evidence["report_data"],
-                STANDARD.encode(attested.digest()),
-                "{name}"
-            );
+            assert_eq!(attested.evidence["report_data"], STANDARD.encode(attested.digest()), "{name}");
             count += 1;
         }
     }
@@ -280,31 +242,11 @@ fn refused_handshake_reports_cause() {
         assert_eq!((why.status, why.code), (401, "AttestationError"), "{why}");
         assert!(why.message.contains(expected), "{why}");
     };
-    refuse(
-        &pod,
-        "/runtime-data/nonce",
-        STANDARD.encode([0; 32]).into(),
-        "not issued by this service",
-    );
+    refuse(&pod, "/runtime-data/nonce", STANDARD.encode([0; 32]).into(), "not issued by this service");
     refuse(&pod, "/runtime-data/tee-pubkey/alg", "RSA1_5".into(), "tee-pubkey");
-    refuse(
-        &pod,
-        "/tee-evidence/primary_evidence/report_data",
-        "".into(),
-        "does not bind",
-    );
-    refuse(
-        &pod,
-        "/tee-evidence/primary_evidence/svn",
-        "1".repeat(8 << 10).into(),
-        "too large",
-    );
-    refuse(
-        &pod,
-        "/tee-evidence/additional_evidence",
-        Value::Null,
-        "additional_evidence",
-    );
+    refuse(&pod, "/tee-evidence/primary_evidence/report_data", "".into(), "does not bind");
+    refuse(&pod, "/tee-evidence/primary_evidence/svn", "1".repeat(8 << 10).into(), "too large");
+    refuse(&pod, "/tee-evidence/additional_evidence", Value::Null, "additional_evidence");
     pod.cookie = format!("kbs-session-id={}", "0".repeat(32));
     refuse(&pod, "/init-data", Value::Null, "cookie");
     let mut late = Pod::new();
@@ -369,12 +311,7 @@ fn tdx_pod_is_verified_together_with_its_gpu() {
     let further = json!({ "nvidia": { "device_evidence_list": [of_gpu] } }).to_string();
     let evidence_of = |further: &str| {
         let mut request = pod.request(&nonce);
-        let attested = AttestationPayload {
-            nonce: &nonce,
-            key: &pod.key,
-            evidence: &Value::Null,
-            further,
-        };
+        let attested = AttestationPayload { nonce: &nonce, key: &pod.key, evidence: &Value::Null, further };
         let mut report_data = [0; 64];
         report_data[..48].copy_from_slice(&attested.digest());
         let evidence = machine.evidence(&report_data).unwrap();
@@ -426,8 +363,7 @@ fn unsupported_version_or_platform_error_lists_supported_values() {
     let why = ask("0.2.0", "snp");
     assert_eq!((why.status, why.code), (401, "AttestationError"));
     assert!(
-        why.message
-            .contains("KBS Client Protocol Version Mismatch: expect =0.4.0 while the request is 0.2.0"),
+        why.message.contains("KBS Client Protocol Version Mismatch: expect =0.4.0 while the request is 0.2.0"),
         "{why}"
     );
     assert!(ask("0.4.0", "sgx").message.contains("snp"));
@@ -479,23 +415,11 @@ fn policy_and_consent_are_checked_on_each_release() {
     assert_eq!(refused(pod.get(&mut tx, "key", "2")), (404, "ResourceNotFound"));
     tx.put("public:ccf.gov.policies.cleanroom-c", "sample-svn", r#"["2"]"#);
     let why = pod.get(&mut tx, "key", "2").unwrap_err();
-    assert_eq!(
-        (why.status, why.code),
-        (403, "PolicyDeny"),
-        "before it is told what exists"
-    );
-    assert!(
-        why.message
-            .ends_with("Claims from the pod that do not match: sample-svn is \"1\"."),
-        "{why}"
-    );
+    assert_eq!((why.status, why.code), (403, "PolicyDeny"), "before it is told what exists");
+    assert!(why.message.ends_with("Claims from the pod that do not match: sample-svn is \"1\"."), "{why}");
     tx.remove("public:ccf.gov.policies.cleanroom-c", "sample-svn");
     let why = pod.get(&mut tx, "key", "1").unwrap_err();
-    assert!(
-        why.message
-            .ends_with("The policy does not allow any pods without a TEE."),
-        "{why}"
-    );
+    assert!(why.message.ends_with("The policy does not allow any pods without a TEE."), "{why}");
     tx.put("public:ccf.gov.policies.cleanroom-c", "sample-svn", r#"["1"]"#);
     let off = r#"{"serializedMemberToStatusMap":"[[\"active\",\"disabled\"]]"}"#;
     tx.put("public:contracts_execution_status", "c", off);
@@ -511,10 +435,7 @@ fn unknown_contract_error_explains_resource_uri_format() {
     let params = [("contractId", "default"), ("type", "key"), ("tag", "1")];
     let why = pod.ask(&mut tx, get_resource, &params, &Value::Null).unwrap_err();
     assert_eq!((why.status, why.code), (403, "PolicyDeny"));
-    assert!(
-        why.message.contains("'default'") && why.message.contains("kbs:///CONTRACT/"),
-        "{why}"
-    );
+    assert!(why.message.contains("'default'") && why.message.contains("kbs:///CONTRACT/"), "{why}");
 }
 
 #[test]
@@ -542,15 +463,8 @@ fn secret_cannot_shadow_voted_document_or_other_owners_secret() {
     tx.put("secrets-c", "policy_test", r#"{"value":"three"}"#);
     assert_eq!(refused(item(&mut tx, "policy", "test")), (409, "ResourceAmbiguous"));
     let voted = json!({ "contractId": "c", "data": { "default": [{ "type": "reject" }] } });
-    tx.put(
-        "public:ccf.gov.accepted_member_documents",
-        "c.policy.test",
-        voted.to_string(),
-    );
-    let expected = (
-        "c.policy.test".to_owned(),
-        r#"{"default":[{"type":"reject"}]}"#.to_owned(),
-    );
+    tx.put("public:ccf.gov.accepted_member_documents", "c.policy.test", voted.to_string());
+    let expected = ("c.policy.test".to_owned(), r#"{"default":[{"type":"reject"}]}"#.to_owned());
     assert_eq!(item(&mut tx, "policy", "test").unwrap(), expected);
     pod.get(&mut tx, "policy", "test").unwrap();
     let record: Value = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
@@ -559,11 +473,7 @@ fn secret_cannot_shadow_voted_document_or_other_owners_secret() {
 
 /// Stores and commits the secret `key.1` for `owner` under contract `c`.
 fn with_secret(mut tx: Tx, owner: &str, value: &str) -> Tx {
-    tx.put(
-        "secrets-c",
-        format!("{owner}_key.1"),
-        json!({ "value": value }).to_string(),
-    );
+    tx.put("secrets-c", format!("{owner}_key.1"), json!({ "value": value }).to_string());
     commit(tx)
 }
 
@@ -608,10 +518,7 @@ fn uri_without_owner_resolves_only_party_secrets() {
     let mut tx = with_secret(with_secret(tx, "birch", "of no party"), "user", "of a user");
     let why = read_resource(&mut tx, "key", "1").err().unwrap();
     assert_eq!((why.status, why.code), (404, "ResourceNotFound"));
-    assert!(
-        why.message.contains("birch, user. Ask a party to store the secret"),
-        "{why}"
-    );
+    assert!(why.message.contains("birch, user. Ask a party to store the secret"), "{why}");
     let tx = with_secret(tx, "active", "of a party");
     assert_eq!(read_key_resource(&mut tx.clone()), "of a party");
     // If the terms list no parties, every voting member is a party.

@@ -46,10 +46,7 @@ pub(super) fn describe(
             if entry.kind == "decision" && entry.text.as_deref() == Some("Withdrawn") && request.is_some() {
                 continue;
             }
-            if matches!(
-                entry.kind,
-                "draft" | "result" | "documentProposal" | "documentBallot" | "documentWithdrawal"
-            ) {
+            if matches!(entry.kind, "draft" | "result" | "documentProposal" | "documentBallot" | "documentWithdrawal") {
                 entry.by = author.as_ref().map(|author| author.id.clone());
                 entry.by_type = author.as_ref().map(|author| author.kind.name());
             }
@@ -62,10 +59,8 @@ pub(super) fn describe(
     for entry in &mut entries {
         entry.transaction_id = transaction.tx_id.to_string();
         entry.time = transaction.time;
-        if let Some(id) = entry
-            .proposal
-            .as_ref()
-            .filter(|_| ["proposal", "ballot", "withdrawal", "decision"].contains(&entry.kind))
+        if let Some(id) =
+            entry.proposal.as_ref().filter(|_| ["proposal", "ballot", "withdrawal", "decision"].contains(&entry.kind))
         {
             let summary = proposals.get(tx, id);
             entry.contract.clone_from(&summary.contract);
@@ -80,19 +75,9 @@ fn signed_request(transaction: &Transaction) -> Option<LogEntry> {
     let (member, value) = transaction.writes.map(COSE_HISTORY)?.first_key_value()?;
     let message: String = serde_json::from_slice(value.as_ref()?).ok()?;
     let message = Sign1::from_bytes(&STANDARD.decode(message).ok()?).ok()?;
-    let written = |table| {
-        transaction
-            .writes
-            .map(table)?
-            .first_key_value()
-            .map(|(id, _)| lossy(id))
-    };
+    let written = |table| transaction.writes.map(table)?.first_key_value().map(|(id, _)| lossy(id));
     let named = message.text_header("ccf.gov.msg.proposal_id").map(str::to_owned);
-    let mut entry = LogEntry {
-        by: Some(lossy(member)),
-        by_type: Some("member"),
-        ..LogEntry::default()
-    };
+    let mut entry = LogEntry { by: Some(lossy(member)), by_type: Some("member"), ..LogEntry::default() };
     match message.text_header("ccf.gov.msg.type")? {
         "proposal" => (entry.kind, entry.proposal) = ("proposal", written(PROPOSALS)),
         "ballot" => {
@@ -110,12 +95,7 @@ fn signed_request(transaction: &Transaction) -> Option<LogEntry> {
 fn activation(transaction: &Transaction) -> Option<LogEntry> {
     let member = transaction.acknowledged_by()?;
     transaction.writes.get(MEMBERS_INFO, member.as_bytes())?;
-    Some(LogEntry {
-        kind: "activation",
-        by: Some(member),
-        by_type: Some("member"),
-        ..LogEntry::default()
-    })
+    Some(LogEntry { kind: "activation", by: Some(member), by_type: Some("member"), ..LogEntry::default() })
 }
 
 /// Builds the log entry for a change to a member's keys. The entry states which key is new, and whether the change was
@@ -159,39 +139,18 @@ fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Op
     let id = truncate_text(&lossy(key));
     let record = value.map(|value| parse_or_null(value)).unwrap_or_default();
     let text = |name: &str| record.text(name).map(truncate_text);
-    let entry = |kind: &'static str| LogEntry {
-        kind,
-        ..LogEntry::default()
-    };
-    let of_contract = |kind| LogEntry {
-        contract: Some(id.clone()),
-        ..entry(kind)
-    };
+    let entry = |kind: &'static str| LogEntry { kind, ..LogEntry::default() };
+    let of_contract = |kind| LogEntry { contract: Some(id.clone()), ..entry(kind) };
     let deleted = || value.is_none().then(|| "deleted".to_owned());
     Some(match table {
         PROPOSALS_INFO => {
             let state = text("state").filter(|state| state != "Open")?;
-            LogEntry {
-                proposal: Some(id),
-                text: Some(state),
-                ..entry("decision")
-            }
+            LogEntry { proposal: Some(id), text: Some(state), ..entry("decision") }
         }
-        SERVICE_INFO => LogEntry {
-            text: Some(text("status")?),
-            ..entry("service")
-        },
+        SERVICE_INFO => LogEntry { text: Some(text("status")?), ..entry("service") },
         RESTARTS => entry("restart"),
-        RECOVERY_REHEARSALS => LogEntry {
-            by: Some(id),
-            by_type: Some("member"),
-            ..entry("rehearsal")
-        },
-        RELEASES => LogEntry {
-            subject: text("item"),
-            text: text("kind"),
-            ..of_contract("release")
-        },
+        RECOVERY_REHEARSALS => LogEntry { by: Some(id), by_type: Some("member"), ..entry("rehearsal") },
+        RELEASES => LogEntry { subject: text("item"), text: text("kind"), ..of_contract("release") },
         CHARGES => LogEntry {
             subject: text("analysis").or_else(|| text("purpose")),
             text: Some(truncate_text(&charges::format_amounts(&record))),
@@ -200,45 +159,22 @@ fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Op
         },
         DELETED_SECRETS => LogEntry {
             by: text("id"),
-            by_type: Some(if text("idType").as_deref() == Some("user") {
-                "user"
-            } else {
-                "member"
-            }),
+            by_type: Some(if text("idType").as_deref() == Some("user") { "user" } else { "member" }),
             subject: text("secretId"),
             text: Some("deleted".to_owned()),
             ..of_contract("secret")
         },
-        RESULT_STEPS => LogEntry {
-            subject: text("resultId"),
-            text: text("step"),
-            ..of_contract("result")
-        },
+        RESULT_STEPS => LogEntry { subject: text("resultId"), text: text("step"), ..of_contract("result") },
         STATEMENTS => describe_statement(id, &record),
         ACCEPTANCES => {
-            let by = record
-                .pointer("/userInfo/userId")
-                .and_then(Value::as_str)
-                .map(truncate_text);
+            let by = record.pointer("/userInfo/userId").and_then(Value::as_str).map(truncate_text);
             let by_type = by.as_ref().map(|_| "user");
-            LogEntry {
-                by,
-                by_type,
-                subject: Some(id),
-                text: text("status"),
-                ..entry("invitation")
-            }
+            LogEntry { by, by_type, subject: Some(id), text: text("status"), ..entry("invitation") }
         }
-        _ if table == CONTRACT.drafts => LogEntry {
-            text: deleted(),
-            ..of_contract("draft")
-        },
-        _ if [MEMBER_DOCUMENT.drafts, USER_DOCUMENT.drafts].contains(&table) => LogEntry {
-            contract: text("contractId"),
-            subject: Some(id),
-            text: deleted(),
-            ..entry("draft")
-        },
+        _ if table == CONTRACT.drafts => LogEntry { text: deleted(), ..of_contract("draft") },
+        _ if [MEMBER_DOCUMENT.drafts, USER_DOCUMENT.drafts].contains(&table) => {
+            LogEntry { contract: text("contractId"), subject: Some(id), text: deleted(), ..entry("draft") }
+        }
         _ if table == EXECUTION_STATUS.table => of_contract("consent"),
         DOCUMENT_CONSENT => {
             let document = id.rsplit_once('_').map_or(&*id, |(document, _)| document);
@@ -327,9 +263,7 @@ fn describe_question(contract: Option<String>, id: String, record: &Value) -> Lo
 /// Returns whether a contract's charge record is for the run of a job.
 fn is_for_job(tx: &Tx, contract: &[u8], charge: &Value) -> bool {
     let table = question_record::table(&lossy(contract));
-    let question = RecordedCharge::new(charge)
-        .question
-        .and_then(|id| tx.base().get(&table, id.as_bytes()));
+    let question = RecordedCharge::new(charge).question.and_then(|id| tx.base().get(&table, id.as_bytes()));
     question.is_some_and(|question| parse_or_null(&question.value).get("job").is_some())
 }
 
@@ -341,38 +275,20 @@ fn contract_of_document(tx: &Tx, document: &str) -> Option<String> {
 /// Builds the log entry for a change to a user document proposal: its submission, its withdrawal, or a vote that may
 /// also have decided it.
 fn describe_user_proposal(tx: &Tx, id: String, info: &Value) -> LogEntry {
-    let proposal = tx
-        .base()
-        .get(user_proposals::PROPOSALS, id.as_bytes())
-        .map(|text| parse_or_null(&text.value));
-    let args = proposal
-        .as_ref()
-        .and_then(|proposal| proposal.pointer("/actions/0/args"));
+    let proposal = tx.base().get(user_proposals::PROPOSALS, id.as_bytes()).map(|text| parse_or_null(&text.value));
+    let args = proposal.as_ref().and_then(|proposal| proposal.pointer("/actions/0/args"));
     let text = |at: &str| args.and_then(|args| args.pointer(at)?.as_str()).map(truncate_text);
     let stored = UserProposalRecord::new(info);
     let state = stored.state.unwrap_or_default();
-    let last = stored
-        .ballots
-        .last()
-        .and_then(|ballot| BallotRecord::new(ballot).choice);
+    let last = stored.ballots.last().and_then(|ballot| BallotRecord::new(ballot).choice);
     let (kind, done) = match last {
         _ if state == "Withdrawn" => ("documentWithdrawal", None),
         None => ("documentProposal", None),
-        Some(ballot) => (
-            "documentBallot",
-            Some(if ballot == "accepted" { "accept" } else { "reject" }.to_owned()),
-        ),
+        Some(ballot) => ("documentBallot", Some(if ballot == "accepted" { "accept" } else { "reject" }.to_owned())),
     };
     let contract = text("/document/contractId");
     let subject = text("/documentId");
-    LogEntry {
-        kind,
-        contract,
-        subject,
-        proposal: Some(id),
-        text: done,
-        ..LogEntry::default()
-    }
+    LogEntry { kind, contract, subject, proposal: Some(id), text: done, ..LogEntry::default() }
 }
 
 /// Determines whose consent a transaction changed, by comparing the consent record with its previous version in the
@@ -388,15 +304,10 @@ fn add_consent(
     let only = [key.to_vec()].into();
     let keys = |other: &str| if other == table { Keys::Only(&only) } else { Keys::None };
     let to = transaction.tx_id.seqno.saturating_sub(1);
-    let before = match ledger.search(&Search {
-        to,
-        since: None,
-        at_most: 1,
-        keys: &keys,
-    }) {
-        Ok((found, _)) => found
-            .first()
-            .and_then(|found| found.writes.get(table, key)?.map(|record| consent_statuses(record))),
+    let before = match ledger.search(&Search { to, since: None, at_most: 1, keys: &keys }) {
+        Ok((found, _)) => {
+            found.first().and_then(|found| found.writes.get(table, key)?.map(|record| consent_statuses(record)))
+        }
         Err(HistoryError::NotIndexed { .. }) => return Ok(()),
         Err(refused) => return Err(refused),
     };
@@ -408,28 +319,15 @@ fn add_consent(
     let part = |at: usize| changed.get(at).and_then(Value::as_str);
     entry.by = part(0).map(str::to_owned);
     entry.by_type = Some(if part(2) == Some("user") { "user" } else { "member" });
-    entry.text = Some(
-        if part(1) == Some("disabled") {
-            "withdrawn"
-        } else {
-            "given"
-        }
-        .to_owned(),
-    );
+    entry.text = Some(if part(1) == Some("disabled") { "withdrawn" } else { "given" }.to_owned());
     Ok(())
 }
 
 /// Parses the `[[id, status, …], …]` list in a consent record.
 fn consent_statuses(record: &[u8]) -> Vec<Value> {
     let record = parse_or_null(record);
-    let mut lists = record
-        .as_object()
-        .into_iter()
-        .flat_map(serde_json::Map::values)
-        .filter_map(Value::as_str);
-    lists
-        .find_map(|list| serde_json::from_str(list).ok())
-        .unwrap_or_default()
+    let mut lists = record.as_object().into_iter().flat_map(serde_json::Map::values).filter_map(Value::as_str);
+    lists.find_map(|list| serde_json::from_str(list).ok()).unwrap_or_default()
 }
 
 fn truncate_text(text: &str) -> String {

@@ -76,11 +76,7 @@ pub fn access_grant(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
         None => None,
     };
     let is_output = purpose == AccessPurpose::Output;
-    let access = if is_output {
-        OUTPUTS_ACCESS.to_owned()
-    } else {
-        services.accessed()
-    };
+    let access = if is_output { OUTPUTS_ACCESS.to_owned() } else { services.accessed() };
     let released = match purpose {
         AccessPurpose::Renew => None,
         AccessPurpose::Output => grant_line(&grant, STORE_LINE).map(|line| format!("{STORE_LINE}{line}").into()),
@@ -90,11 +86,7 @@ pub fn access_grant(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
     let mut statements = vec![("access", access.as_str())];
     statements.extend(subject.as_deref().map(|subject| ("subject", subject)));
     let item = ReleasedItem {
-        kind: if is_received || is_output {
-            RENEWAL_KIND
-        } else {
-            "secret"
-        },
+        kind: if is_received || is_output { RENEWAL_KIND } else { "secret" },
         id,
         statements: &statements,
         content: &secrets::version_of(tx, &table, id),
@@ -148,10 +140,7 @@ fn own_grants(tx: &mut Tx, contract: &str, owner: &str) -> Result<Vec<OwnGrant>>
         let table = secrets::table(contract);
         for (id, record) in tx.entries(&table) {
             if id.starts_with(prefix.as_bytes()) {
-                own.insert(
-                    id,
-                    secrets::stored_value(&table, &records::parse(&table, &record)?)?.to_owned(),
-                );
+                own.insert(id, secrets::stored_value(&table, &records::parse(&table, &record)?)?.to_owned());
             }
         }
     }
@@ -164,26 +153,18 @@ fn own_grants(tx: &mut Tx, contract: &str, owner: &str) -> Result<Vec<OwnGrant>>
             file: stored.and_then(|stored| stored.text("file").map(str::to_owned)),
         })
     });
-    Ok(grants
-        .filter(|grant| grant.has_key_service || grant.file.is_some())
-        .collect())
+    Ok(grants.filter(|grant| grant.has_key_service || grant.file.is_some()).collect())
 }
 
 fn parse_purpose(input: &Input) -> Result<AccessPurpose> {
     let name = input.query.get("purpose").unwrap_or(AccessPurpose::Store.name());
     let purpose = AccessPurpose::ALL.into_iter().find(|purpose| purpose.name() == name);
-    purpose.ok_or_else(|| {
-        invalid(format!(
-            "Value for purpose '{name}' is invalid: use store, key, renew or output."
-        ))
-    })
+    purpose.ok_or_else(|| invalid(format!("Value for purpose '{name}' is invalid: use store, key, renew or output.")))
 }
 
 /// Returns the ID of the first contract in a chain of replacements.
 fn first_version(tx: &mut Tx, contract: &str) -> Result<String> {
-    Ok(terms::lineage(tx, contract)?
-        .pop()
-        .unwrap_or_else(|| contract.to_owned()))
+    Ok(terms::lineage(tx, contract)?.pop().unwrap_or_else(|| contract.to_owned()))
 }
 
 /// Returns the voted issuer URL. A tenant's URL is never used, because any member of that tenant can change it.
@@ -221,11 +202,7 @@ impl OwnerServices {
             (AccessPurpose::Renew | AccessPurpose::Output, _, store @ Some(_)) => Ok(Self { key: None, store }),
             (AccessPurpose::Key, key @ Some(_), _) => Ok(Self { key, store: None }),
             _ => {
-                let needed = if purpose == AccessPurpose::Key {
-                    "key service"
-                } else {
-                    "storage"
-                };
+                let needed = if purpose == AccessPurpose::Key { "key service" } else { "storage" };
                 let message = format!("The grant '{id}' does not name its owner's {needed}.");
                 Err(ApiError::not_found(code::NO_SERVICE, message))
             }
@@ -303,14 +280,8 @@ impl TokenSigner {
             ("iss".to_owned(), self.issuer.as_str().into()),
             ("sub".to_owned(), self.subject.as_str().into()),
             ("aud".to_owned(), audience.into()),
-            (
-                "iat".to_owned(),
-                self.issued_at.saturating_sub(BACKDATING_SECONDS).into(),
-            ),
-            (
-                "nbf".to_owned(),
-                self.issued_at.saturating_sub(BACKDATING_SECONDS).into(),
-            ),
+            ("iat".to_owned(), self.issued_at.saturating_sub(BACKDATING_SECONDS).into()),
+            ("nbf".to_owned(), self.issued_at.saturating_sub(BACKDATING_SECONDS).into()),
             ("exp".to_owned(), self.expires_at.into()),
             ("jti".to_owned(), format!("{}-{field}", self.id).into()),
         ]);
@@ -328,9 +299,7 @@ impl TokenSigner {
 fn is_tag_value(value: &Value) -> bool {
     const MAX_TAG_CHARS: usize = 256;
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || " _.:/=+-@".contains(c);
-    value
-        .as_str()
-        .is_some_and(|text| text.len() <= MAX_TAG_CHARS && text.chars().all(is_allowed))
+    value.as_str().is_some_and(|text| text.len() <= MAX_TAG_CHARS && text.chars().all(is_allowed))
 }
 
 #[cfg(test)]

@@ -103,10 +103,11 @@ pub(crate) fn replace_stale_key(tx: &mut Tx, context: &AttestedContext) -> Resul
 pub(crate) fn published_keys(tx: &mut Tx, now: u64) -> Result<Vec<KeyInUse>> {
     let mut keys: Vec<KeyInUse> = KEY.current(tx)?.iter().map(KeyPair::in_use).collect();
     keys.extend(next_key(tx)?.map(|next| next.pair.in_use()));
-    keys.extend(valid_retired_keys(tx, now)?.into_iter().map(|retired| KeyInUse {
-        name: Some(retired.kid),
-        written: retired.written,
-    }));
+    keys.extend(
+        valid_retired_keys(tx, now)?
+            .into_iter()
+            .map(|retired| KeyInUse { name: Some(retired.kid), written: retired.written }),
+    );
     Ok(keys)
 }
 
@@ -281,8 +282,5 @@ fn last_expiry(tx: &mut Tx, kid: &str) -> Result<Option<u64>> {
     let Some(text) = tx.get(EXPIRIES, kid.as_bytes()) else {
         return Ok(None);
     };
-    records::lossy(&text)
-        .parse()
-        .map(Some)
-        .map_err(|why| records::invalid_record(EXPIRIES, why))
+    records::lossy(&text).parse().map(Some).map_err(|why| records::invalid_record(EXPIRIES, why))
 }

@@ -22,11 +22,8 @@ pub(super) fn with_issuer_enabled() -> Tx {
 }
 
 fn vote(tx: &mut Tx, request: &'static str) {
-    for (name, value) in [
-        ("enabled", "true"),
-        ("generateSigningKeyRequestId", request),
-        ("generateSigningKeyKid", "k"),
-    ] {
+    for (name, value) in [("enabled", "true"), ("generateSigningKeyRequestId", request), ("generateSigningKeyKid", "k")]
+    {
         tx.put(KEY.settings, name, value);
     }
 }
@@ -38,10 +35,8 @@ pub(super) fn generate(tx: &mut Tx) -> Result<Value> {
 }
 
 fn keys_at(now: u64, tx: &mut Tx) -> Vec<Value> {
-    let outcome = run_attested_at(now, tx, |tx, context| {
-        get_keys(tx, &Caller::anonymous(), &Input::default(), context)
-    })
-    .unwrap();
+    let outcome =
+        run_attested_at(now, tx, |tx, context| get_keys(tx, &Caller::anonymous(), &Input::default(), context)).unwrap();
     body(outcome.output())["keys"].as_array().unwrap().clone()
 }
 
@@ -58,28 +53,13 @@ pub(super) fn request_token(tx: &mut Tx, query: &str) -> Result<String> {
 pub(super) fn token_query(change: &[(&str, &str)]) -> String {
     let exp = (NOW_SECONDS + 300).to_string();
     let iat = NOW_SECONDS.to_string();
-    let all = [
-        ("exp", exp.as_str()),
-        ("iat", &iat),
-        ("jti", "j"),
-        ("sub", "s"),
-        ("tid", "t"),
-        ("aud", "a"),
-    ];
+    let all = [("exp", exp.as_str()), ("iat", &iat), ("jti", "j"), ("sub", "s"), ("tid", "t"), ("aud", "a")];
     let of = |name: &str, value: &str| {
-        let value = change
-            .iter()
-            .find(|(changed, _)| *changed == name)
-            .map_or(value, |(_, value)| value);
+        let value = change.iter().find(|(changed, _)| *changed == name).map_or(value, |(_, value)| value);
         format!("{name}={value}")
     };
-    let more = change
-        .iter()
-        .filter(|(name, _)| all.iter().all(|(known, _)| known != name));
-    let all = all
-        .iter()
-        .map(|(name, value)| of(name, value))
-        .chain(more.map(|(name, value)| of(name, value)));
+    let more = change.iter().filter(|(name, _)| all.iter().all(|(known, _)| known != name));
+    let all = all.iter().map(|(name, value)| of(name, value)).chain(more.map(|(name, value)| of(name, value)));
     all.collect::<Vec<_>>().join("&")
 }
 
@@ -104,10 +84,7 @@ fn verifies_as(scheme: Scheme, token: &str, key: &Value) -> bool {
 #[test]
 fn d23_token_time_claims_are_numbers() {
     let mut tx = with_issuer_enabled();
-    assert_eq!(
-        refused(request_token(&mut tx, &token_query(&[]))),
-        (405, "SigningKeyNotAvailable")
-    );
+    assert_eq!(refused(request_token(&mut tx, &token_query(&[]))), (405, "SigningKeyNotAvailable"));
     assert_eq!(generate(&mut tx).unwrap(), json!({"reqId": "1", "kid": "k-1"}));
     let token = request_token(&mut tx, &token_query(&[("nbf", "5")])).unwrap();
     let (header, claims) = decode_token(&token);
@@ -123,30 +100,14 @@ fn d23_token_time_claims_are_numbers() {
     let keys = keys_at(NOW, &mut tx);
     assert_eq!(keys.len(), 1);
     assert!(keys[0].get("alg").is_none() && keys[0]["kid"] == "k-1" && verifies(&token, &keys[0]));
-    assert!(
-        !decode_token(&request_token(&mut tx, &token_query(&[])).unwrap())
-            .1
-            .contains("nbf")
-    );
+    assert!(!decode_token(&request_token(&mut tx, &token_query(&[])).unwrap()).1.contains("nbf"));
     let record: Value = serde_json::from_slice(&tx.get("public:cgs.releases", b"c").unwrap()).unwrap();
-    assert_eq!(
-        [&record["kind"], &record["item"], &record["subject"]],
-        ["token", "k-1", "s"]
-    );
-    assert_eq!(
-        [&record["issuer"], &record["audience"]],
-        ["https://issuer.example.com", "a"]
-    );
+    assert_eq!([&record["kind"], &record["item"], &record["subject"]], ["token", "k-1", "s"]);
+    assert_eq!([&record["issuer"], &record["audience"]], ["https://issuer.example.com", "a"]);
     let discovery = body(&get_discovery(&mut tx, &Caller::anonymous(), &Input::default()).unwrap());
     assert_eq!(discovery["subject_types_supported"], json!(["public"]));
-    assert!(
-        discovery["authorization_endpoint"].is_string(),
-        "OpenID Connect Discovery 1.0, section 3: required"
-    );
-    assert_eq!(
-        discovery["id_token_signing_alg_values_supported"],
-        json!(["RS256", "PS256"])
-    );
+    assert!(discovery["authorization_endpoint"].is_string(), "OpenID Connect Discovery 1.0, section 3: required");
+    assert_eq!(discovery["id_token_signing_alg_values_supported"], json!(["RS256", "PS256"]));
     assert_eq!(discovery["jwks_uri"], "https://issuer.example.com/keys");
 }
 
@@ -163,11 +124,7 @@ fn d45_tokens_are_rs256_unless_ps256_is_requested_or_voted() {
         }
         let token = request_token(&mut tx, &token_query(asked)).unwrap();
         let name = decode_token(&token).0["alg"].as_str().unwrap().to_owned();
-        let scheme = if name == "RS256" {
-            Scheme::RS256
-        } else {
-            Scheme::RsaPss(Hash::Sha256)
-        };
+        let scheme = if name == "RS256" { Scheme::RS256 } else { Scheme::RsaPss(Hash::Sha256) };
         assert!(verifies_as(scheme, &token, &keys[0]), "{name}");
         name
     };
@@ -181,51 +138,30 @@ fn d45_tokens_are_rs256_unless_ps256_is_requested_or_voted() {
     for wrong in ["none", "HS256", "rs256", "ES256"] {
         let why = request_token(&mut tx, &token_query(&[("alg", wrong)])).unwrap_err();
         assert_eq!((why.status, why.code), (400, "InvalidInput"));
-        assert!(
-            why.message.contains("alg") && why.message.contains("PS256 or RS256"),
-            "{why}"
-        );
+        assert!(why.message.contains("alg") && why.message.contains("PS256 or RS256"), "{why}");
     }
 }
 
 /// Generates the voted key at time `now` and returns the response.
 fn generate_at(now: u64, tx: &mut Tx) -> Value {
     let caller = member("active");
-    let outcome = run_attested_at(now, tx, |tx, context| {
-        generate_key(tx, &caller, &Input::default(), context)
-    })
-    .unwrap();
+    let outcome =
+        run_attested_at(now, tx, |tx, context| generate_key(tx, &caller, &Input::default(), context)).unwrap();
     body(outcome.output())
 }
 
 fn signer_at(now: u64, tx: &mut Tx) -> String {
     let clean_room = container();
-    let times = [
-        ("exp", (now / 1000 + 60).to_string()),
-        ("iat", (now / 1000).to_string()),
-    ];
-    let query = Query::parse(&token_query(
-        &times.each_ref().map(|(name, time)| (*name, time.as_str())),
-    ));
-    let input = Input {
-        query,
-        ..input("contractId", "c", "", clean_room.request().to_string().as_bytes())
-    };
-    let outcome = run_attested_at(now, tx, |tx, context| {
-        issue_token(tx, &Caller::anonymous(), &input, context)
-    })
-    .unwrap();
-    decode_token(&clean_room.unwrap_response(outcome)).0["kid"]
-        .as_str()
-        .unwrap()
-        .to_owned()
+    let times = [("exp", (now / 1000 + 60).to_string()), ("iat", (now / 1000).to_string())];
+    let query = Query::parse(&token_query(&times.each_ref().map(|(name, time)| (*name, time.as_str()))));
+    let input = Input { query, ..input("contractId", "c", "", clean_room.request().to_string().as_bytes()) };
+    let outcome =
+        run_attested_at(now, tx, |tx, context| issue_token(tx, &Caller::anonymous(), &input, context)).unwrap();
+    decode_token(&clean_room.unwrap_response(outcome)).0["kid"].as_str().unwrap().to_owned()
 }
 
 fn kids_at(now: u64, tx: &mut Tx) -> Vec<String> {
-    keys_at(now, tx)
-        .iter()
-        .map(|key| key["kid"].as_str().unwrap().to_owned())
-        .collect()
+    keys_at(now, tx).iter().map(|key| key["kid"].as_str().unwrap().to_owned()).collect()
 }
 
 #[test]
@@ -233,34 +169,19 @@ fn d23_new_key_is_published_for_waiting_period_before_use() {
     const DAY: u64 = 86_400_000;
     let mut tx = with_issuer_enabled();
     tx.put(KEY.settings, "keyWaitingTime", "86400");
-    assert_eq!(
-        generate_at(NOW, &mut tx),
-        json!({"reqId": "1", "kid": "k-1"}),
-        "the first key signs at once"
-    );
+    assert_eq!(generate_at(NOW, &mut tx), json!({"reqId": "1", "kid": "k-1"}), "the first key signs at once");
     assert_eq!(signer_at(NOW, &mut tx), "k-1");
     vote(&mut tx, "2");
     let waits = json!({"reqId": "2", "kid": "k-2", "signsFrom": (NOW + DAY) / 1000});
     assert_eq!(generate_at(NOW, &mut tx), waits);
-    assert_eq!(
-        generate_at(NOW + DAY / 2, &mut tx),
-        waits,
-        "a repeated request changes nothing"
-    );
+    assert_eq!(generate_at(NOW + DAY / 2, &mut tx), waits, "a repeated request changes nothing");
     assert_eq!(kids_at(NOW, &mut tx), ["k-1", "k-2"]);
     let info = get_issuer_info(&mut tx, &member("accepted"), &Input::default()).unwrap();
-    assert_eq!(
-        (&body(&info)["nextKey"], &body(&info)["keyWaitingSeconds"]),
-        (&waits, &json!(86_400))
-    );
+    assert_eq!((&body(&info)["nextKey"], &body(&info)["keyWaitingSeconds"]), (&waits, &json!(86_400)));
     assert_eq!(signer_at(NOW + DAY - 1000, &mut tx), "k-1");
     assert_eq!(kids_at(NOW + DAY, &mut tx), ["k-1", "k-2"]);
     assert_eq!(signer_at(NOW + DAY, &mut tx), "k-2");
-    assert_eq!(
-        kids_at(NOW + DAY, &mut tx),
-        ["k-2", "k-1"],
-        "tokens of the retired key are still valid"
-    );
+    assert_eq!(kids_at(NOW + DAY, &mut tx), ["k-2", "k-1"], "tokens of the retired key are still valid");
     assert_eq!(tx.entries(KEY.table).len(), 1, "the retired private key is removed");
     assert_eq!(generate_at(NOW + DAY, &mut tx), json!({"reqId": "2", "kid": "k-2"}));
     assert_eq!(kids_at(NOW + DAY + 7_200_000, &mut tx), ["k-2"]);
@@ -275,11 +196,7 @@ fn d23_members_can_shorten_waiting_period_or_replace_waiting_key() {
         vote(&mut tx, request);
         generate(&mut tx).unwrap();
     }
-    assert_eq!(
-        kids_at(NOW, &mut tx),
-        ["k-1", "k-3"],
-        "the second key has signed nothing"
-    );
+    assert_eq!(kids_at(NOW, &mut tx), ["k-1", "k-3"], "the second key has signed nothing");
     tx.put(KEY.settings, "keyWaitingTime", "0");
     assert_eq!(signer_at(NOW, &mut tx), "k-3");
     vote(&mut tx, "4");
@@ -298,10 +215,7 @@ fn d23_replaced_key_stays_published_until_last_token_expires() {
     vote(&mut tx, "3");
     assert_eq!(generate(&mut tx).unwrap()["kid"], "k-3");
     let keys = keys_at(NOW, &mut tx);
-    assert_eq!(
-        keys.iter().map(|key| key["kid"].as_str().unwrap()).collect::<Vec<_>>(),
-        ["k-3", "k-2"]
-    );
+    assert_eq!(keys.iter().map(|key| key["kid"].as_str().unwrap()).collect::<Vec<_>>(), ["k-3", "k-2"]);
     assert!(verifies(&token, &keys[1]) && !verifies(&token, &keys[0]));
     let rows = tx.entries(KEY.table);
     assert_eq!(rows.len(), 1, "the retired private key is removed");
@@ -309,14 +223,9 @@ fn d23_replaced_key_stays_published_until_last_token_expires() {
     assert_eq!(keys_at(NOW + 2 * 3_600_000, &mut tx).len(), 1);
     vote(&mut tx, "4");
     let caller = member("active");
-    run_attested_at(NOW + 9_000_000, &mut tx, |tx, context| {
-        generate_key(tx, &caller, &Input::default(), context)
-    })
-    .unwrap();
-    assert!(
-        tx.entries("public:cgs.oidc_retired_keys").is_empty(),
-        "expired keys are removed"
-    );
+    run_attested_at(NOW + 9_000_000, &mut tx, |tx, context| generate_key(tx, &caller, &Input::default(), context))
+        .unwrap();
+    assert!(tx.entries("public:cgs.oidc_retired_keys").is_empty(), "expired keys are removed");
 }
 
 #[test]
@@ -324,10 +233,7 @@ fn unreadable_compromise_record_stops_tokens_until_it_is_replaced() {
     let mut tx = with_issuer_enabled();
     generate(&mut tx).unwrap();
     tx.put(KEY.settings, "compromisedBefore", "NaN");
-    assert_eq!(
-        refused(request_token(&mut tx, &token_query(&[]))),
-        (500, "InternalError")
-    );
+    assert_eq!(refused(request_token(&mut tx, &token_query(&[]))), (500, "InternalError"));
     tx.put(KEY.settings, "compromisedBefore", "1");
     request_token(&mut tx, &token_query(&[])).unwrap();
 }
@@ -343,30 +249,15 @@ fn d53_compromised_key_is_unpublished_as_soon_as_vote_passes() {
     assert_eq!(kids_at(NOW, &mut tx), ["k-1", "k-2"]);
     vote(&mut tx, "3");
     tx.put(KEY.settings, "compromisedBefore", "3");
-    assert_eq!(
-        refused(request_token(&mut tx, &token_query(&[]))),
-        (405, "SigningKeyNotAvailable")
-    );
-    assert_eq!(
-        generate(&mut tx).unwrap(),
-        json!({"reqId": "3", "kid": "k-3"}),
-        "it signs without the waiting time"
-    );
+    assert_eq!(refused(request_token(&mut tx, &token_query(&[]))), (405, "SigningKeyNotAvailable"));
+    assert_eq!(generate(&mut tx).unwrap(), json!({"reqId": "3", "kid": "k-3"}), "it signs without the waiting time");
     assert_eq!(kids_at(NOW, &mut tx), ["k-3"]);
-    assert_eq!(
-        tx.entries(KEY.table).len(),
-        1,
-        "the compromised private keys are removed"
-    );
+    assert_eq!(tx.entries(KEY.table).len(), 1, "the compromised private keys are removed");
     request_token(&mut tx, &token_query(&[])).unwrap();
     tx.put(KEY.settings, "keyWaitingTime", "0");
     vote(&mut tx, "4");
     generate(&mut tx).unwrap();
-    assert_eq!(
-        kids_at(NOW, &mut tx),
-        ["k-4", "k-3"],
-        "the third key was not compromised"
-    );
+    assert_eq!(kids_at(NOW, &mut tx), ["k-4", "k-3"], "the third key was not compromised");
 }
 
 #[test]
@@ -381,15 +272,9 @@ fn d24_token_lifetime_is_bounded() {
         assert_eq!((why.status, why.code), (400, "InvalidInput"), "{query}");
         assert!(why.message.contains("exp"), "{why}");
     }
-    assert!(
-        request_token(&mut tx, &of("99", "1")).is_ok(),
-        "an expired token is harmless"
-    );
+    assert!(request_token(&mut tx, &of("99", "1")).is_ok(), "an expired token is harmless");
     tx.put(KEY.settings, "maximumTokenLifetime", "60");
-    assert_eq!(
-        refused(request_token(&mut tx, &of(&at(61), &at(0)))),
-        (400, "InvalidInput")
-    );
+    assert_eq!(refused(request_token(&mut tx, &of(&at(61), &at(0)))), (400, "InvalidInput"));
     assert!(request_token(&mut tx, &of(&at(60), &at(0))).is_ok());
 }
 
@@ -404,15 +289,9 @@ fn delegate(tx: &mut Tx, contract: &str, subject: &str, (change, value): (&str, 
         ("delegateType", token::FEDERATION.to_owned()),
         ("delegateId", subject.to_owned()),
     ];
-    let input = Input {
-        params,
-        body: container().signed_request(&data).to_string().into(),
-        ..Input::default()
-    };
-    run_attested(tx, |tx, context| {
-        crate::delegates::put_delegate(tx, &Caller::anonymous(), (&input).into(), context)
-    })
-    .unwrap();
+    let input = Input { params, body: container().signed_request(&data).to_string().into(), ..Input::default() };
+    run_attested(tx, |tx, context| crate::delegates::put_delegate(tx, &Caller::anonymous(), (&input).into(), context))
+        .unwrap();
 }
 
 #[test]
@@ -442,21 +321,12 @@ fn d36_token_cannot_use_another_contracts_subject() {
         );
     }
     for subject in ["c", "free"] {
-        assert!(
-            request_token(&mut tx, &token_query(&[("sub", subject)])).is_ok(),
-            "{subject}"
-        );
+        assert!(request_token(&mut tx, &token_query(&[("sub", subject)])).is_ok(), "{subject}");
     }
     delegate(&mut tx, "c", "theirs", ("add", HOST_DATA));
-    assert!(
-        request_token(&mut tx, &token_query(&[("sub", "theirs")])).is_ok(),
-        "both contracts have a policy"
-    );
+    assert!(request_token(&mut tx, &token_query(&[("sub", "theirs")])).is_ok(), "both contracts have a policy");
     delegate(&mut tx, "c", "theirs", ("remove", HOST_DATA));
-    assert_eq!(
-        refused(request_token(&mut tx, &token_query(&[("sub", "theirs")]))),
-        (403, "SubjectNotAllowed")
-    );
+    assert_eq!(refused(request_token(&mut tx, &token_query(&[("sub", "theirs")]))), (403, "SubjectNotAllowed"));
     tx.put(policy, "x-ms-sevsnpvm-hostdata", r#"["aa"]"#);
     assert!(
         request_token(&mut tx, &token_query(&[("sub", "theirs")])).is_ok(),
@@ -481,21 +351,13 @@ fn d36_contract_can_always_use_own_id_as_subject() {
         crate::records::composite_key(token::FEDERATION, "c"),
         row.to_string(),
     );
-    tx.put(
-        "public:ccf.gov.policies.cleanroom-d",
-        "x-ms-sevsnpvm-hostdata",
-        json!([HOST_DATA]).to_string(),
-    );
+    tx.put("public:ccf.gov.policies.cleanroom-d", "x-ms-sevsnpvm-hostdata", json!([HOST_DATA]).to_string());
     assert!(request_token(&mut tx, &token_query(&[("sub", "c")])).is_ok());
 }
 
 #[test]
 fn evidence_is_checked_after_missing_and_before_malformed_parameters() {
-    let code = |exp: &str| {
-        request_token(&mut crate::testing::world(), &token_query(&[("exp", exp)]))
-            .unwrap_err()
-            .code
-    };
+    let code = |exp: &str| request_token(&mut crate::testing::world(), &token_query(&[("exp", exp)])).unwrap_err().code;
     assert_eq!((code(""), code("foo")), ("InvalidInput", "VerifySnpAttestationFailed"));
 }
 
@@ -520,12 +382,7 @@ fn issuer_url_falls_back_from_request_to_tenant_to_service() {
     generate(&mut tx).unwrap();
     let of = |tx: &mut Tx, change: &[(&str, &str)]| {
         let claims = decode_token(&request_token(tx, &token_query(change))?).1;
-        Ok::<_, ApiError>(
-            serde_json::from_str::<Value>(&claims).unwrap()["iss"]
-                .as_str()
-                .unwrap()
-                .to_owned(),
-        )
+        Ok::<_, ApiError>(serde_json::from_str::<Value>(&claims).unwrap()["iss"].as_str().unwrap().to_owned())
     };
     assert_eq!(of(&mut tx, &[("iss", "https://x")]).unwrap(), "https://x");
     assert_eq!(refused(of(&mut tx, &[("iss", "")])), (405, "IssuerUrlNotSet"));
@@ -545,14 +402,8 @@ fn issuer_urls_are_stored_per_tenant_and_caller_kind() {
         set_issuer_url(tx, caller, (&input("", "", "", body.as_bytes())).into())
     };
     for (body, message) in [
-        (
-            r#"{"url":"ftp://x"}"#,
-            "Url should have http or https as its scheme but scheme is ftp.",
-        ),
-        (
-            r#"{"url":"x"}"#,
-            "Url should have http or https as its scheme but scheme is undefined.",
-        ),
+        (r#"{"url":"ftp://x"}"#, "Url should have http or https as its scheme but scheme is ftp."),
+        (r#"{"url":"x"}"#, "Url should have http or https as its scheme but scheme is undefined."),
         (r#"{"url":"https://"}"#, "https:// is not a valid URL."),
         (r#"{"url":"http:x"}"#, "http:x is not a valid URL."),
         ("{}", "url is required and must be a string."),
@@ -561,10 +412,7 @@ fn issuer_urls_are_stored_per_tenant_and_caller_kind() {
         assert_eq!((why.code, why.message.as_str()), ("InvalidUrl", message));
     }
     let url = r#"{"url":"https://m.example"}"#;
-    assert_eq!(
-        refused(set(&mut tx, &member("accepted"), url)),
-        (403, "CallerNotAuthorized")
-    );
+    assert_eq!(refused(set(&mut tx, &member("accepted"), url)), (403, "CallerNotAuthorized"));
     assert_eq!(refused(set(&mut tx, &member("active"), url)), (400, "NoTenantId"));
     let info = json!({"status": "Active", "member_data": {"tenantId": "t"}});
     tx.put("public:ccf.gov.members.info", "active", info.to_string());
@@ -572,12 +420,7 @@ fn issuer_urls_are_stored_per_tenant_and_caller_kind() {
     tx.put("public:ccf.gov.user_identities", "o", r#"{"data":{"tenantId":"t"}}"#);
     set(&mut tx, &member("active"), url).unwrap();
     set(&mut tx, &user("u1"), r#"{"url":"https://u.example"}"#).unwrap();
-    set(
-        &mut tx,
-        &token(&json!({"oid": "o", "tid": "t"})),
-        r#"{"url":"https://j.example"}"#,
-    )
-    .unwrap();
+    set(&mut tx, &token(&json!({"oid": "o", "tid": "t"})), r#"{"url":"https://j.example"}"#).unwrap();
     let mut shown = |caller: &Caller| text(&get_issuer_info(&mut tx, caller, &Input::default()).unwrap()).to_owned();
     let of = |url: &str| format!(r#"{{"enabled":false,"tenantData":{{"tenantId":"t","issuerUrl":"{url}"}}}}"#);
     assert_eq!(shown(&member("active")), of("https://m.example"));

@@ -63,10 +63,7 @@ pub fn issue_token(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut At
         required_parameter(&input.query, name)?;
     }
     let contract = input.param("contractId");
-    let delegate = DelegateName {
-        kind: FEDERATION,
-        id: required_parameter(&input.query, "sub")?,
-    };
+    let delegate = DelegateName { kind: FEDERATION, id: required_parameter(&input.query, "sub")? };
     let verified = request.verify(tx, context, contract, Some(delegate))?;
     let mut token = TokenRequest::parse(&input.query)?;
     check_subject(tx, contract, &token.sub, context.now())?;
@@ -83,12 +80,7 @@ pub fn issue_token(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut At
     let claims = token.claims(&issuer, trusted_host::token_claims(&verified));
     let statements = [("subject", &*token.sub), ("issuer", &issuer), ("audience", &token.aud)];
     let content = format!("{} {}", algorithm.name(), to_js_text(&claims));
-    let item = ReleasedItem {
-        kind: "token",
-        id: &kid,
-        statements: &statements,
-        content: &content,
-    };
+    let item = ReleasedItem { kind: "token", id: &kid, statements: &statements, content: &content };
     let caches = context.caches().clone();
     release(tx, context, &verified, item, move || {
         sign(algorithm, &*pair.private_key(&caches.signing_keys)?, &pair.kid, &claims)
@@ -102,11 +94,7 @@ impl TokenRequest {
         let time = |name: &str| {
             let digits = text(name)?;
             let plain = digits.bytes().all(|digit| digit.is_ascii_digit());
-            digits
-                .parse()
-                .ok()
-                .filter(|time| plain && *time <= MAX_TIME)
-                .ok_or_else(|| invalid_parameter(query, name))
+            digits.parse().ok().filter(|time| plain && *time <= MAX_TIME).ok_or_else(|| invalid_parameter(query, name))
         };
         let exp = time("exp")?;
         let iat = time("iat")?;
@@ -114,22 +102,9 @@ impl TokenRequest {
         let sub = text("sub")?;
         let tid = text("tid")?;
         let aud = text("aud")?;
-        let nbf = query
-            .get("nbf")
-            .filter(|text| !text.is_empty())
-            .map(|_| time("nbf"))
-            .transpose()?;
+        let nbf = query.get("nbf").filter(|text| !text.is_empty()).map(|_| time("nbf")).transpose()?;
         let algorithm = Algorithm::requested(query)?;
-        Ok(Self {
-            exp,
-            iat,
-            nbf,
-            jti,
-            sub,
-            tid,
-            aud,
-            algorithm,
-        })
+        Ok(Self { exp, iat, nbf, jti, sub, tid, aud, algorithm })
     }
 
     /// Limits the token's lifetime and how far past the node's clock it may expire, so that a clean room cannot choose
@@ -189,12 +164,8 @@ pub(super) fn max_lifetime(tx: &mut Tx) -> Result<u64> {
 fn issuer(tx: &mut Tx, query: &Query, tenant: &str) -> Result<String> {
     let mut of_tenant = |table: &str| tx.get(table, tenant.as_bytes()).map(|url| records::lossy(&url));
     let found = query.get("iss").map(str::to_owned);
-    let found = found
-        .or_else(|| of_tenant(MEMBER_ISSUERS))
-        .or_else(|| of_tenant(USER_ISSUERS));
-    let found = found
-        .or_else(|| KEY.setting(tx, b"issuerUrl"))
-        .filter(|url| !url.is_empty());
+    let found = found.or_else(|| of_tenant(MEMBER_ISSUERS)).or_else(|| of_tenant(USER_ISSUERS));
+    let found = found.or_else(|| KEY.setting(tx, b"issuerUrl")).filter(|url| !url.is_empty());
     let message = format!(
         "Issuer url has not been supplied nor configured for tenant {tenant}. Either pass in the 'iss' value or propose \
          set_oidc_issuer_url or set the issuer at the tenant level."
@@ -208,9 +179,7 @@ pub(super) fn sign(algorithm: Algorithm, key: &RsaKey, kid: &str, claims: &Value
     let header = json!({ "alg": algorithm.name(), "typ": "JWT", "kid": kid });
     let signed = format!("{}.{}", part(&header), part(claims));
     let signature = algorithm.sign(key, signed.as_bytes()).map_err(ApiError::internal)?;
-    Ok(Zeroizing::new(
-        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)).into_bytes(),
-    ))
+    Ok(Zeroizing::new(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)).into_bytes()))
 }
 
 /// The signature algorithm for ID tokens (RFC 7518). The same key is used with both algorithms, so the published key
@@ -340,17 +309,7 @@ pub(super) fn check_subject(tx: &mut Tx, contract: &str, subject: &str, clock: u
 }
 
 fn has_policy(tx: &mut Tx, contract: &str, subject: &str, clock: u64) -> Result<bool> {
-    Ok(!delegation::find(
-        tx,
-        contract,
-        DelegateName {
-            kind: FEDERATION,
-            id: subject,
-        },
-        clock,
-    )?
-    .claims
-    .is_empty())
+    Ok(!delegation::find(tx, contract, DelegateName { kind: FEDERATION, id: subject }, clock)?.claims.is_empty())
 }
 
 /// Rejects a token subject that is another accepted contract's ID. If some voting members are not parties to the
@@ -377,8 +336,6 @@ fn contracts_with_subject(tx: &mut Tx, subject: &str) -> Result<Vec<String>> {
     let Some(list) = records::get(tx, SUBJECTS, subject.as_bytes())? else {
         return Ok(Vec::new());
     };
-    let list = list
-        .as_array()
-        .and_then(|list| list.iter().map(|item| item.as_str().map(str::to_owned)).collect());
+    let list = list.as_array().and_then(|list| list.iter().map(|item| item.as_str().map(str::to_owned)).collect());
     list.ok_or_else(|| records::invalid_record(SUBJECTS, format!("{subject} has no list of contracts")))
 }

@@ -9,26 +9,15 @@ use crate::{
 
 const NAME: &str = "ana@example.com";
 
-const INVITATION: Field<'_> = Field {
-    kind: PersonalRecord::Invitation,
-    id: "i",
-    name: "email",
-};
+const INVITATION: Field<'_> = Field { kind: PersonalRecord::Invitation, id: "i", name: "email" };
 
-const IDENTITY: Field<'_> = Field {
-    kind: PersonalRecord::Identity,
-    id: "u",
-    name: "identifier",
-};
+const IDENTITY: Field<'_> = Field { kind: PersonalRecord::Identity, id: "u", name: "identifier" };
 
 /// Salts and hashes a personal value as a client would. Returns the digest and the `personalData` entry.
 fn salted_digest(field: Field<'_>, value: &str) -> (String, Value) {
     let salt = crypto::random_bytes::<32>().unwrap();
     let digest = field.digest(&salt, value);
-    (
-        digest.clone(),
-        json!({"digest": digest, "salt": hex::encode(salt), "value": value}),
-    )
+    (digest.clone(), json!({"digest": digest, "salt": hex::encode(salt), "value": value}))
 }
 
 fn proposal(digest: &str) -> String {
@@ -39,10 +28,7 @@ fn proposal(digest: &str) -> String {
 
 fn read(values: &Value) -> Result<PersonalData> {
     let request = json!({"proposal": STANDARD.encode("signed"), "personalData": values}).to_string();
-    let (message, sent) = PersonalData::read(&Input {
-        body: request.into(),
-        ..Input::default()
-    })?;
+    let (message, sent) = PersonalData::read(&Input { body: request.into(), ..Input::default() })?;
     assert_eq!(message, b"signed");
     Ok(sent)
 }
@@ -76,11 +62,7 @@ fn with_invitation() -> (Tx, String) {
     let (digest, value) = salted_digest(INVITATION, NAME);
     admit(&mut tx, &proposal(&digest), &json!([value])).unwrap();
     tx.put("public:ccf.gov.user_invitations", "i", r#"{"accountType":"microsoft"}"#);
-    tx.put(
-        "public:ccf.gov.user_invitations-i",
-        "email",
-        json!([digest]).to_string(),
-    );
+    tx.put("public:ccf.gov.user_invitations-i", "email", json!([digest]).to_string());
     (commit(tx), digest)
 }
 
@@ -94,10 +76,7 @@ fn invitation_is_read_and_matched_by_revealed_values() {
         assert_eq!(shown["claims"], json!({"email": [NAME]}));
     }
     let (_, other) = id(json!({"oid": "v", "tid": "t", "email": "mallory@example.com"}));
-    assert_eq!(
-        refused(accept_invitation(&mut tx, &other, &request)),
-        (403, "TokenClaimMismatch")
-    );
+    assert_eq!(refused(accept_invitation(&mut tx, &other, &request)), (403, "TokenClaimMismatch"));
     assert!(accept_invitation(&mut tx, &ana, &request).is_ok());
 }
 
@@ -106,10 +85,7 @@ fn digest_is_not_accepted_as_claim_value() {
     let (mut tx, digest) = with_invitation();
     let mallory = token(&json!({"oid": "m", "tid": "t", "email": digest}));
     let request = input("invitationId", "i", "", b"");
-    assert_eq!(
-        refused(accept_invitation(&mut tx, &mallory, &request)),
-        (403, "TokenClaimMismatch")
-    );
+    assert_eq!(refused(accept_invitation(&mut tx, &mallory, &request)), (403, "TokenClaimMismatch"));
 }
 
 #[test]
@@ -137,13 +113,7 @@ fn every_digest_in_proposal_requires_matching_value() {
     let (digest, value) = salted_digest(INVITATION, NAME);
     let (_, other) = salted_digest(INVITATION, "other");
     let (elsewhere, moved) = salted_digest(Field { id: "j", ..INVITATION }, NAME);
-    let (renamed, field) = salted_digest(
-        Field {
-            name: "upn",
-            ..INVITATION
-        },
-        NAME,
-    );
+    let (renamed, field) = salted_digest(Field { name: "upn", ..INVITATION }, NAME);
     let wrong = json!({"digest": digest, "salt": value["salt"], "value": "mallory"});
     let escaped = proposal(&digest).replace("hmac", "\\u0068mac");
     let tenant = json!({"name": "set_user_identity", "args": {"id": "u", "data": {"tenantId": digest}}});
@@ -157,22 +127,12 @@ fn every_digest_in_proposal_requires_matching_value() {
         (escaped, json!([value]), "InvalidInput"),
         (json!({"actions": [tenant]}).to_string(), json!([value]), "InvalidInput"),
     ] {
-        assert_eq!(
-            refused(admit(&mut tx, &proposal, &values)),
-            (400, code),
-            "{proposal} {values}"
-        );
+        assert_eq!(refused(admit(&mut tx, &proposal, &values)), (400, code), "{proposal} {values}");
         assert_eq!(stored(&mut tx), 0, "a refusal stores nothing");
     }
     assert!(admit(&mut tx, &proposal(&digest), &json!([value])).is_ok());
-    assert!(
-        admit(&mut tx, &proposal(&digest), &json!([])).is_ok(),
-        "the value is stored already"
-    );
-    assert!(
-        admit(&mut tx, &proposal("plain@example.com"), &json!([])).is_ok(),
-        "as reference clients propose"
-    );
+    assert!(admit(&mut tx, &proposal(&digest), &json!([])).is_ok(), "the value is stored already");
+    assert!(admit(&mut tx, &proposal("plain@example.com"), &json!([])).is_ok(), "as reference clients propose");
 }
 
 #[test]
@@ -195,10 +155,7 @@ fn malformed_values_are_refused_without_being_quoted() {
         assert_eq!((error.status, error.code), (400, "InvalidInput"), "{values}");
         assert!(!error.message.contains(NAME), "{error}");
     }
-    let unsigned = PersonalData::read(&Input {
-        body: "{}".into(),
-        ..Input::default()
-    });
+    let unsigned = PersonalData::read(&Input { body: "{}".into(), ..Input::default() });
     assert_eq!(refused(unsigned), (401, "InvalidAuthenticationInfo"));
     assert_eq!(format!("{:?}", read(&json!([value])).unwrap()), "PersonalData(1)");
 }
@@ -214,10 +171,7 @@ fn proposal_limits_number_of_personal_values() {
     };
     assert_eq!(with(MAX_VALUES).code, "PersonalDataMissing");
     let error = with(MAX_VALUES + 1);
-    assert!(
-        error.code == "InvalidInput" && error.message.contains("1001 digests, but the limit is 1000"),
-        "{error}"
-    );
+    assert!(error.code == "InvalidInput" && error.message.contains("1001 digests, but the limit is 1000"), "{error}");
 }
 
 #[test]
@@ -271,10 +225,7 @@ fn removing_user_deletes_invitation_values() {
         let mut tx = forget(tx);
         assert_eq!(stored(&mut tx), 0, "{identity}");
         let shown = body(&get_invitation(&mut tx, &member("active"), &request).unwrap());
-        assert_eq!(
-            (&shown["claims"], &shown["status"]),
-            (&json!({"email": []}), &json!("Finalized"))
-        );
+        assert_eq!((&shown["claims"], &shown["status"]), (&json!({"email": []}), &json!("Finalized")));
     }
 }
 
@@ -293,11 +244,7 @@ fn stored_record_length_hides_value_length() {
 
 #[test]
 fn digest_format_is_stable() {
-    let field = Field {
-        kind: PersonalRecord::Invitation,
-        id: "i",
-        name: "email",
-    };
+    let field = Field { kind: PersonalRecord::Invitation, id: "i", name: "email" };
     let expected = "hmac-sha256:20d5525b77fb05d0d79649c2f91876f57a7ea31085be6911ddc50bfce044d083";
     assert_eq!(field.digest(&[7; 32], "ana@example.com"), expected);
 }
@@ -315,15 +262,6 @@ fn digests_are_found_in_records_and_proposals() {
         action("set_member_data", json!({"member_id": "m", "member_data": {"identifier": digest}})),
     ]});
     let fields = personal_fields(&proposal);
-    let named: Vec<_> = fields
-        .iter()
-        .map(|(field, _)| (field.kind, field.id, field.name))
-        .collect();
-    assert_eq!(
-        named,
-        [
-            (PersonalRecord::Identity, "u", "identifier"),
-            (PersonalRecord::Invitation, "i", "email")
-        ]
-    );
+    let named: Vec<_> = fields.iter().map(|(field, _)| (field.kind, field.id, field.name)).collect();
+    assert_eq!(named, [(PersonalRecord::Identity, "u", "identifier"), (PersonalRecord::Invitation, "i", "email")]);
 }

@@ -9,30 +9,10 @@ use crate::{
 #[test]
 fn search_considers_only_open_proposals() {
     let mut tx = world();
-    propose(
-        &mut tx,
-        "p1",
-        "Open",
-        r#"{"actions":[{"name":"set_contract","args":{"contractId":"a"}}]}"#,
-    );
-    propose(
-        &mut tx,
-        "p2",
-        "Rejected",
-        r#"{"actions":[{"name":"set_contract","args":{"contractId":"b"}}]}"#,
-    );
-    propose(
-        &mut tx,
-        "p3",
-        "Open",
-        r#"{"actions":[{"name":"set_user","args":{"contractId":"c"}}]}"#,
-    );
-    propose(
-        &mut tx,
-        "p4",
-        "Open",
-        r#"{"actions":[null,5,{"name":"set_contract"},{"args":{}}]}"#,
-    );
+    propose(&mut tx, "p1", "Open", r#"{"actions":[{"name":"set_contract","args":{"contractId":"a"}}]}"#);
+    propose(&mut tx, "p2", "Rejected", r#"{"actions":[{"name":"set_contract","args":{"contractId":"b"}}]}"#);
+    propose(&mut tx, "p3", "Open", r#"{"actions":[{"name":"set_user","args":{"contractId":"c"}}]}"#);
+    propose(&mut tx, "p4", "Open", r#"{"actions":[null,5,{"name":"set_contract"},{"args":{}}]}"#);
     propose(&mut tx, "p5", "Open", r#""text""#);
     let found = proposed(&mut tx, CONTRACT).unwrap();
     assert_eq!(found.keys().collect::<Vec<_>>(), ["a"]);
@@ -43,12 +23,7 @@ fn search_considers_only_open_proposals() {
 fn proposals_that_cannot_contain_action_are_not_parsed() {
     let mut tx = world();
     let text = |id: &str| format!(r#"{{"actions":[{{"name":"set\u005fcontract","args":{{"contractId":"{id}"}}}}]}}"#);
-    propose(
-        &mut tx,
-        "p1",
-        "Open",
-        r#"{"actions":[{"name":"set_user"}], and this is no JSON"#,
-    );
+    propose(&mut tx, "p1", "Open", r#"{"actions":[{"name":"set_user"}], and this is no JSON"#);
     propose(&mut tx, "p2", "Open", &text("a"));
     let found = proposed(&mut tx, CONTRACT).unwrap();
     assert_eq!(found.keys().collect::<Vec<_>>(), ["a"], "a name can have escapes");
@@ -61,10 +36,7 @@ fn d05_resolved_proposals_are_not_read() {
     tx.put(OPEN_PROPOSALS, "never was", vec![0; 8]);
     assert!(proposed(&mut tx, CONTRACT).unwrap().is_empty());
     let (reads, _) = tx.into_parts();
-    assert_eq!(
-        reads.map_names().into_iter().collect::<Vec<_>>(),
-        [PROPOSALS, OPEN_PROPOSALS]
-    );
+    assert_eq!(reads.map_names().into_iter().collect::<Vec<_>>(), [PROPOSALS, OPEN_PROPOSALS]);
 }
 
 #[test]
@@ -73,11 +45,7 @@ fn ballot_text_cannot_make_proposal_look_open() {
     let ballot = serde_json::json!({"ballots": {"m": r#"{"state":"Open"}"#}, "proposer_id": "m", "state": "Rejected"});
     tx.put(PROPOSALS_INFO, "p", ballot.to_string());
     tx.put(OPEN_PROPOSALS, "p", vec![0; 8]);
-    tx.put(
-        PROPOSALS,
-        "p",
-        r#"{"actions":[{"name":"set_contract","args":{"contractId":"a"}}]}"#,
-    );
+    tx.put(PROPOSALS, "p", r#"{"actions":[{"name":"set_contract","args":{"contractId":"a"}}]}"#);
     assert!(proposed(&mut tx, CONTRACT).unwrap().is_empty());
 }
 
@@ -100,22 +68,14 @@ fn read_by(most: usize, query: &str, seqnos: &[u64]) -> Result<Value, HistoryErr
 }
 
 fn seqnos(page: &Value) -> Vec<u64> {
-    page["value"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|entry| entry["seqno"].as_u64().unwrap())
-        .collect()
+    page["value"].as_array().unwrap().iter().map(|entry| entry["seqno"].as_u64().unwrap()).collect()
 }
 
 #[test]
 fn history_has_one_entry_per_write() {
     let page = read("", &[10, 12, 20]).unwrap();
     assert_eq!(seqnos(&page), [10, 12, 20]);
-    assert_eq!(
-        page["value"][0],
-        json!({"seqno": 10, "proposalId": "p1", "proposalState": "Open"})
-    );
+    assert_eq!(page["value"][0], json!({"seqno": 10, "proposalId": "p1", "proposalState": "Open"}));
     assert_eq!(page["value"][2]["proposalState"], "Accepted");
     assert_eq!(page.get("nextLink"), None);
 }
@@ -127,14 +87,8 @@ fn unknown_proposal_has_empty_history() {
 
 #[test]
 fn ranges_include_both_ends() {
-    assert_eq!(
-        seqnos(&read("from_seqno=12&to_seqno=20", &[10, 12, 20, 30]).unwrap()),
-        [12, 20]
-    );
-    assert_eq!(
-        seqnos(&read("from_seqno=13&to_seqno=19", &[10, 12, 20, 30]).unwrap()),
-        [0u64; 0]
-    );
+    assert_eq!(seqnos(&read("from_seqno=12&to_seqno=20", &[10, 12, 20, 30]).unwrap()), [12, 20]);
+    assert_eq!(seqnos(&read("from_seqno=13&to_seqno=19", &[10, 12, 20, 30]).unwrap()), [0u64; 0]);
 }
 
 #[test]
@@ -170,14 +124,8 @@ fn d22_requested_page_size_counts_from_start_of_range() {
 fn d22_page_may_be_shorter_than_requested() {
     let page = read_by(2, "", &[10, 12, 20, 45]).unwrap();
     assert_eq!(seqnos(&page), [10, 12]);
-    assert_eq!(
-        page["nextLink"],
-        "/app/proposals/p1/historical?from_seqno=20&to_seqno=45"
-    );
-    assert_eq!(
-        seqnos(&read("max_seqno_per_page=999999999", &(1..3000).collect::<Vec<_>>()).unwrap()).len(),
-        2000
-    );
+    assert_eq!(page["nextLink"], "/app/proposals/p1/historical?from_seqno=20&to_seqno=45");
+    assert_eq!(seqnos(&read("max_seqno_per_page=999999999", &(1..3000).collect::<Vec<_>>()).unwrap()).len(), 2000);
 }
 
 #[test]
@@ -190,11 +138,6 @@ fn d04_invalid_range_returns_400() {
 #[test]
 fn reading_the_history_requires_authorisation() {
     let input = input("proposalId", "p1", "", b"");
-    let error = refusal(respond(
-        &mut world(),
-        &Caller::anonymous(),
-        &input,
-        &MockWriteHistory(Vec::new(), 1),
-    ));
+    let error = refusal(respond(&mut world(), &Caller::anonymous(), &input, &MockWriteHistory(Vec::new(), 1)));
     assert_eq!(error.code, "UnknownAuthenticationPolicy");
 }

@@ -76,12 +76,7 @@ fn waiting(list: &[u8], is_job: bool) -> Vec<u8> {
 }
 
 fn waiting_in_boot(is_job: bool, uptime: &Uptime) -> Vec<u8> {
-    [
-        waiting(WAITING_BY_UPTIME, is_job).as_slice(),
-        uptime.start.as_bytes(),
-        b" ",
-    ]
-    .concat()
+    [waiting(WAITING_BY_UPTIME, is_job).as_slice(), uptime.start.as_bytes(), b" "].concat()
 }
 
 fn with_fingerprint(fingerprint: &Digest) -> Vec<u8> {
@@ -148,11 +143,7 @@ impl QuestionIndex {
             let key = records::lossy(key);
             // A member ID contains no spaces.
             let (by, analysis) = key.split_once(' ').unwrap_or_default();
-            ChargedQuestions {
-                by: by.to_owned(),
-                analysis: analysis.to_owned(),
-                count,
-            }
+            ChargedQuestions { by: by.to_owned(), analysis: analysis.to_owned(), count }
         };
         self.0.range(CHARGED, &[], None).map(entry).collect()
     }

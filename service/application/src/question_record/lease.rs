@@ -73,10 +73,7 @@ pub(crate) struct LeaseClock<'a> {
 impl<'a> LeaseClock<'a> {
     /// Creates the primary's clock. Runners could not renew during an election, so a new primary waits for one period.
     pub(crate) fn new(now: &'a Instant, time_as_primary: Duration) -> Self {
-        Self {
-            now,
-            is_new_primary: time_as_primary.as_secs() < PERIOD.unsigned_abs(),
-        }
+        Self { now, is_new_primary: time_as_primary.as_secs() < PERIOD.unsigned_abs() }
     }
 
     /// Creates the clock of a reader that knows only the records.
@@ -114,8 +111,7 @@ impl Lease {
 
     /// Returns whether a renewal must be recorded. Runners renew more often, to notice a withdrawal quickly.
     pub(crate) fn is_renewal_due(&self, now: &Instant) -> bool {
-        now.seconds_since(&self.written_at())
-            .is_none_or(|passed| passed >= PERIOD / 3)
+        now.seconds_since(&self.written_at()).is_none_or(|passed| passed >= PERIOD / 3)
     }
 
     /// Returns whether a runner started the run without claiming it, and no other runner has claimed it since.
@@ -146,11 +142,7 @@ impl Lease {
         if self.is_available_to(holder, run, clock) {
             return Ok(());
         }
-        Err(ApiError::new(
-            409,
-            codes::QUESTION_CLAIMED,
-            "Another runner has claimed this run.",
-        ))
+        Err(ApiError::new(409, codes::QUESTION_CLAIMED, "Another runner has claimed this run."))
     }
 
     /// Rejects an attempt that was released or superseded. An expired attempt continues until the run is taken over.
@@ -179,10 +171,7 @@ impl Lease {
         if let Some(begun) = run.begun.filter(|_| is_bypassed) {
             let limit = job_of(tx, &run.analysis)?.map_or(0, |job| job.limits.seconds);
             let seconds = UNCLAIMED_MARGIN.saturating_add_unsigned(limit);
-            if clock
-                .now
-                .is_within(seconds, &Instant::from_date_and_uptime(begun, None))
-            {
+            if clock.now.is_within(seconds, &Instant::from_date_and_uptime(begun, None)) {
                 let message =
                     format!("A runner without leases started this run at {begun}, and keeps it for {seconds} seconds.");
                 return Err(ApiError::new(409, codes::QUESTION_CLAIMED, message));
@@ -199,10 +188,7 @@ impl Lease {
     }
 
     pub(crate) fn renew(self) -> Self {
-        Self {
-            step: LeaseStep::Renewed,
-            ..self
-        }
+        Self { step: LeaseStep::Renewed, ..self }
     }
 
     /// Rejects another execution once the run has reached the limit.
@@ -238,12 +224,7 @@ impl Lease {
     /// Ends this attempt. `is_withdrawn` tells whether consent to the run is missing.
     pub(crate) fn release(self, code: Option<String>, is_withdrawn: bool) -> Self {
         let is_excused = is_withdrawn && self.has_begun && self.excused < MAX_EXCUSED;
-        Self {
-            step: LeaseStep::Released,
-            excused: self.excused + u32::from(is_excused),
-            code,
-            ..self
-        }
+        Self { step: LeaseStep::Released, excused: self.excused + u32::from(is_excused), code, ..self }
     }
 }
 

@@ -71,16 +71,10 @@ pub fn answer(
         None => None,
     };
     let manifest = question.is_job.then(|| manifest_digest(&content)).transpose()?;
-    let answered = QuestionRecord {
-        state: QuestionState::Answered,
-        ..question
-    };
+    let answered = QuestionRecord { state: QuestionState::Answered, ..question };
     let settled = settle(tx, context, &request, id, answered, &now)?;
-    let run = manifest.map(|manifest| results::RunDigests {
-        manifest,
-        question: settled.output().claims_digest,
-        group,
-    });
+    let run =
+        manifest.map(|manifest| results::RunDigests { manifest, question: settled.output().claims_digest, group });
     results::announce_answer(tx, context, (&request, id), &content, run)?;
     Ok(settled)
 }
@@ -98,9 +92,7 @@ fn manifest_digest(content: &[u8]) -> Result<Digest> {
     let is_object = content.trim_ascii_start().starts_with(b"{");
     match serde_json::from_slice::<JobAnswer>(content) {
         Ok(answer) if is_object => Ok(sha256(answer.manifest.as_bytes())),
-        _ => Err(invalid(
-            "The answer to a job must be a JSON object with exactly one string field called manifest.",
-        )),
+        _ => Err(invalid("The answer to a job must be a JSON object with exactly one string field called manifest.")),
     }
 }
 
@@ -111,9 +103,7 @@ fn manifest_digest(content: &[u8]) -> Result<Digest> {
 fn parse_content(data: &Value, is_padded_by_runner: bool) -> Result<Zeroizing<Vec<u8>>> {
     let content = data.get("content").ok_or_else(|| invalid("content is missing."))?;
     let content = STANDARD.decode(records::text(content, "content")?);
-    let content = content
-        .map(Zeroizing::new)
-        .map_err(|_| invalid("content is not valid base64."))?;
+    let content = content.map(Zeroizing::new).map_err(|_| invalid("content is not valid base64."))?;
     let is_allowed = |size: &usize| content.len() == *size || (is_padded_by_runner && content.len() < *size);
     if !PADDED_SIZES.iter().any(is_allowed) {
         return Err(invalid(format!(

@@ -56,15 +56,10 @@ pub fn inconsistency(tx: &mut Tx, step: QuestionStep<'_>) -> Result<Option<Strin
         Ok(after) => after,
         Err(why) => return Ok(Some(why.message)),
     };
-    let charge = step
-        .charge
-        .filter(|&charge| RecordedCharge::new(charge).question == Some(step.id));
+    let charge = step.charge.filter(|&charge| RecordedCharge::new(charge).question == Some(step.id));
     let Some(before) = QuestionRecord::find(tx, step.contract, step.id)? else {
         if after.state != QuestionState::Asked {
-            return Ok(Some(format!(
-                "the query is in state {:?}, but was never asked",
-                after.state
-            )));
+            return Ok(Some(format!("the query is in state {:?}, but was never asked", after.state)));
         }
         return audit_ask(tx, step, &after);
     };
@@ -92,10 +87,7 @@ fn audit_ask(tx: &mut Tx, step: QuestionStep<'_>, question: &QuestionRecord) -> 
     let signed = match SignedQuestion::read(&message, (contract, step.id), &question.by, &certificate) {
         Ok(signed) => signed,
         Err(why) => {
-            return Ok(Some(format!(
-                "the query attributed to member {} is forged: it {why}",
-                question.by
-            )));
+            return Ok(Some(format!("the query attributed to member {} is forged: it {why}", question.by)));
         }
     };
     if QuestionRecord::new(tx, signed, &question.by, &message, &asked_at)? != *question {
@@ -124,9 +116,7 @@ fn audit_begin(
     let (time, _) = terms::recorded_time(charge);
     let now = Instant::from_record(time.unwrap_or_default(), charge);
     if before.to_begun(now.date) != *after {
-        return Ok(Some(
-            "the record contains changes that this step does not explain".into(),
-        ));
+        return Ok(Some("the record contains changes that this step does not explain".into()));
     }
     if before.state_at(&now) != QuestionState::Asked {
         return Ok(Some("the query had expired".into()));
@@ -156,9 +146,7 @@ fn audit_cancellation(tx: &mut Tx, step: QuestionStep<'_>, after: &QuestionRecor
     };
     let now = Instant::from_date_and_uptime(cancellation.time, cancellation.uptime.as_deref());
     if now.date != terms::time(tx, step.contract, to_clock_millis(&now))? {
-        return Ok(Some(
-            "the cancellation is dated before the latest signed request".into(),
-        ));
+        return Ok(Some("the cancellation is dated before the latest signed request".into()));
     }
     let message = STANDARD.decode(&cancellation.request).unwrap_or_default();
     let expected = cancelled_record(tx, (step.contract, step.id), &cancellation.by, &message, &now);
@@ -179,25 +167,16 @@ fn audit_settlement(
     let room = Value::from(after.room.clone().unwrap_or_default());
     let (time, clock) = terms::recorded_time(&room);
     if time != Some(terms::time(tx, step.contract, clock)?) {
-        return Ok(Some(
-            "the record has no timestamp, or is dated before the latest signed request".into(),
-        ));
+        return Ok(Some("the record has no timestamp, or is dated before the latest signed request".into()));
     }
     let now = Instant::from_record(time.unwrap_or_default(), &room);
     if before.state_at(&now) == QuestionState::Expired {
         return Ok(Some("the query had expired".into()));
     }
     let has_failed = after.state == QuestionState::Failed;
-    let expected = QuestionRecord {
-        state: after.state,
-        failure: after.failure,
-        room: after.room.clone(),
-        ..before
-    };
+    let expected = QuestionRecord { state: after.state, failure: after.failure, room: after.room.clone(), ..before };
     if expected != *after || has_failed != after.failure.is_some() {
-        return Ok(Some(
-            "the record contains changes that this step does not explain".into(),
-        ));
+        return Ok(Some("the record contains changes that this step does not explain".into()));
     }
     let mut could_answer = || {
         let lineage = require_consent(tx, step.contract, clock)?;

@@ -72,14 +72,9 @@ pub(super) fn cancelled_record(
     let certificate = signed_message::member_certificate(tx, member);
     let payload = signed_message::verify(message, RunCancellation::MESSAGE_TYPE, member, &certificate)
         .map_err(|why| invalid(format!("The signed cancellation {why}.")))?;
-    let expected = json!(RunCancellation {
-        contract_id: contract,
-        question_id: id
-    });
+    let expected = json!(RunCancellation { contract_id: contract, question_id: id });
     if payload.as_ref() != Some(&expected) {
-        return Err(invalid(format!(
-            "The signed cancellation must have the payload {expected}."
-        )));
+        return Err(invalid(format!("The signed cancellation must have the payload {expected}.")));
     }
     if run.state == QuestionState::Cancelled {
         return Ok(run);

@@ -118,9 +118,7 @@ fn check_repeat(tx: &mut Tx, run: &RunRequest<'_>, group: &Group, member: u32, e
     }
     group.require_match(&assurance_of(run.request))?;
     if Seat::read(tx, run.full_id(), member)?.endpoint != *endpoint {
-        return Err(invalid(
-            "The runner has already joined with another address or certificate.",
-        ));
+        return Err(invalid("The runner has already joined with another address or certificate."));
     }
     Ok(())
 }
@@ -154,12 +152,7 @@ fn parse_endpoint(data: &Value) -> Result<RunnerEndpoint> {
     let certificate = data.text("certificate").unwrap_or_default();
     let length = STANDARD.decode(certificate).map_or(0, |der| der.len());
     if !(1..=MAX_CERTIFICATE_BYTES).contains(&length) {
-        return Err(invalid(format!(
-            "certificate must be 1 to {MAX_CERTIFICATE_BYTES} bytes of DER in base64."
-        )));
+        return Err(invalid(format!("certificate must be 1 to {MAX_CERTIFICATE_BYTES} bytes of DER in base64.")));
     }
-    Ok(RunnerEndpoint {
-        address: address.to_owned(),
-        certificate: certificate.to_owned(),
-    })
+    Ok(RunnerEndpoint { address: address.to_owned(), certificate: certificate.to_owned() })
 }

@@ -200,13 +200,7 @@ impl<'a> RunRequest<'a> {
     }
 
     pub(super) fn require_permitted(&self, tx: &mut Tx) -> Result {
-        let Self {
-            request,
-            context,
-            id,
-            question,
-            now,
-        } = self;
+        let Self { request, context, id, question, now } = self;
         require_open(id, question, now)?;
         let lineage = require_run_consent(tx, request.contract(), id, context.now())?;
         if question.state == QuestionState::Begun {
@@ -227,10 +221,8 @@ impl<'a> RunRequest<'a> {
 }
 
 fn respond(lease: &Lease) -> AttestedResult<RunAttempt> {
-    let attempt = RunAttempt {
-        attempt: lease.attempt,
-        started: lease.executions.saturating_sub(u32::from(lease.has_begun)),
-    };
+    let attempt =
+        RunAttempt { attempt: lease.attempt, started: lease.executions.saturating_sub(u32::from(lease.has_begun)) };
     Ok(Output::from_body(&attempt)?.into())
 }
 

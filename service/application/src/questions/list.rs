@@ -77,10 +77,7 @@ pub fn get_question(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
 }
 
 fn now(tx: &mut Tx, input: &Input) -> Result<Instant> {
-    Ok(Instant {
-        date: terms::time(tx, input.param("contractId"), input.now)?,
-        uptime: None,
-    })
+    Ok(Instant { date: terms::time(tx, input.param("contractId"), input.now)?, uptime: None })
 }
 
 fn fingerprint(input: &Input) -> Result<Option<Digest>> {

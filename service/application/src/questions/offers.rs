@@ -30,9 +30,7 @@ impl FormingRun {
         };
         let mut invitation = None;
         if let Some(holder) = holder
-            && SeatLookup::Holder(holder)
-                .find(tx, (request.contract(), &id))?
-                .is_none()
+            && SeatLookup::Holder(holder).find(tx, (request.contract(), &id))?.is_none()
         {
             invitation = Some(group.attempt);
         }

@@ -28,12 +28,7 @@ pub(super) struct StatusReader<'a> {
 
 impl<'a> StatusReader<'a> {
     pub(super) fn new(contract: &'a str, now: &'a Instant, clock: u64) -> Self {
-        Self {
-            contract,
-            now,
-            clock,
-            refusals: BTreeMap::new(),
-        }
+        Self { contract, now, clock, refusals: BTreeMap::new() }
     }
 
     /// Returns the status of the question `id`.
@@ -50,9 +45,7 @@ impl<'a> StatusReader<'a> {
         let lease = lease.filter(|lease| lease.attempt > 0 && !lease.is_bypassed(&question));
         status.executions = lease.as_ref().map(|lease| lease.executions);
         if status.state.is_open() {
-            status.blocked = self
-                .refusal(tx, id, &question)
-                .or_else(|| self.abandonment(lease.as_ref()?));
+            status.blocked = self.refusal(tx, id, &question).or_else(|| self.abandonment(lease.as_ref()?));
             status.release_code = lease.and_then(|lease| lease.code);
             let group = Group::latest(tx, (self.contract, id))?;
             status.group = group.map(|Group { joined, size, .. }| GroupProgress { joined, size });
@@ -70,10 +63,7 @@ impl<'a> StatusReader<'a> {
                 Ok(lineage) => check_job_terms(tx, &lineage, run).err()?,
                 Err(why) => why,
             };
-            Some(Reason {
-                code: why.code.into(),
-                message: why.message,
-            })
+            Some(Reason { code: why.code.into(), message: why.message })
         };
         self.refusals.entry(key).or_insert_with(check).clone()
     }

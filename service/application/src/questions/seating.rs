@@ -26,12 +26,7 @@ const MAX_REMOVED_RUNS: usize = 2;
 /// 400 `InvalidInput`
 pub(super) fn require_spark_job(tx: &mut Tx, question: &QuestionRecord) -> Result<Job> {
     let job = job_of(tx, &question.analysis)?.filter(|job| job.kind.is_spark());
-    job.ok_or_else(|| {
-        invalid(format!(
-            "Job {} does not run on Spark, so it has no group.",
-            question.analysis
-        ))
-    })
+    job.ok_or_else(|| invalid(format!("Job {} does not run on Spark, so it has no group.", question.analysis)))
 }
 
 /// Returns the group in which a runner takes its seat. For the lease holder, this is a new group.

@@ -53,10 +53,7 @@ struct TestMember {
 
 fn add_member(tx: &mut Tx, name: &str) -> TestMember {
     let key = SigningKey::generate(Curve::P384).unwrap();
-    let days = Validity {
-        from: 1_700_000_000,
-        days: 1,
-    };
+    let days = Validity { from: 1_700_000_000, days: 1 };
     let certificate = self_signed(&key, name, &[], days).unwrap();
     let id = certificate.id();
     tx.put("public:ccf.gov.members.certs", id.clone(), certificate.to_pem());
@@ -81,10 +78,7 @@ impl World {
             "parameters": {"youngest": {"type": "integer", "least": 40, "most": 70}},
         });
         let change = change(&birch);
-        analysis
-            .as_object_mut()
-            .unwrap()
-            .extend(change.as_object().unwrap().clone());
+        analysis.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
         let parties = [&ada.id, &birch.id];
         let record = json!({
             "contractId": "c", "data": {"analysis": analysis},
@@ -92,14 +86,7 @@ impl World {
             "finalVotes": parties.map(|id| json!({"approverId": id, "ballot": "accepted"})),
         });
         tx.put(USER_DOCUMENT.accepted, "counts", record.to_string());
-        let mut world = Self {
-            last: tx.clone(),
-            ledger: MockLedger(Vec::new()),
-            tx,
-            now: NOW,
-            ada,
-            birch,
-        };
+        let mut world = Self { last: tx.clone(), ledger: MockLedger(Vec::new()), tx, now: NOW, ada, birch };
         world.agree(&json!({"reviewers": [world.ada.id], "needs": 1, "recipients": [{"id": world.birch.id, "idType": "member"}]}));
         world
     }
@@ -127,18 +114,10 @@ impl World {
         id: &str,
         body: &Value,
     ) -> Result<AttestedOutput> {
-        let params = vec![
-            ("contractId", "c".to_owned()),
-            ("questionId", id.to_owned()),
-            ("resultId", id.to_owned()),
-        ];
-        let asked = Input {
-            params,
-            ..input("", "", "", body.to_string().as_bytes())
-        };
-        let output = run_attested_at(self.now, &mut self.tx, |tx, context| {
-            handler(tx, caller, (&asked).into(), context)
-        })?;
+        let params = vec![("contractId", "c".to_owned()), ("questionId", id.to_owned()), ("resultId", id.to_owned())];
+        let asked = Input { params, ..input("", "", "", body.to_string().as_bytes()) };
+        let output =
+            run_attested_at(self.now, &mut self.tx, |tx, context| handler(tx, caller, (&asked).into(), context))?;
         assert_eq!(self.audit_tampered(id, |_| ()), None, "as an auditor sees it");
         assert_eq!(self.audit_lease(id, |_| ()), None);
         self.last = self.tx.clone();
@@ -191,25 +170,15 @@ impl World {
         });
         let person = person(self);
         let text = payload.to_string();
-        let message = cose::sign_governance(
-            &person.key,
-            &person.id,
-            MESSAGE_TYPE,
-            1_796_000_000,
-            None,
-            text.as_bytes(),
-        );
-        (
-            member(&person.id),
-            json!({"request": STANDARD.encode(message.unwrap())}),
-        )
+        let message =
+            cose::sign_governance(&person.key, &person.id, MESSAGE_TYPE, 1_796_000_000, None, text.as_bytes());
+        (member(&person.id), json!({"request": STANDARD.encode(message.unwrap())}))
     }
 
     /// Asks a question as Birch, with `youngest` as the minimum age.
     fn ask(&mut self, id: &str, youngest: i64) -> Result<Value> {
         let (caller, request) = self.sign_question(|world| &world.birch, id, &json!({"youngest": youngest}));
-        self.call(ask, &caller, id, &request)
-            .map(|output| body(output.output()))
+        self.call(ask, &caller, id, &request).map(|output| body(output.output()))
     }
 
     /// Sends signed data from a clean room to `handler`.
@@ -225,24 +194,15 @@ impl World {
 
     /// Returns the state of every question, as reported by the members' list endpoint.
     fn states(&mut self) -> Vec<String> {
-        let asked = Input {
-            now: self.now,
-            ..input("contractId", "c", "", b"")
-        };
+        let asked = Input { now: self.now, ..input("contractId", "c", "", b"") };
         let listed = body(&list_questions(&mut self.tx, &user("u"), &asked).unwrap());
         let questions = listed["value"].as_array().unwrap();
-        questions
-            .iter()
-            .map(|question| question["state"].as_str().unwrap().to_owned())
-            .collect()
+        questions.iter().map(|question| question["state"].as_str().unwrap().to_owned()).collect()
     }
 
     fn get_content(&mut self, caller: &str, id: &str) -> Result<Vec<u8>> {
         let params = vec![("contractId", "c".to_owned()), ("resultId", id.to_owned())];
-        let asked = Input {
-            params,
-            ..input("", "", "", b"")
-        };
+        let asked = Input { params, ..input("", "", "", b"") };
         let output = get_content(&mut self.tx, &member(caller), &asked, &self.ledger).map_err(|why| match why {
             HistoryError::Refused(why) => why,
             other => panic!("{other:?}"),
@@ -255,44 +215,25 @@ impl World {
 fn question_is_charged_once_and_answered_once() {
     let mut world = World::new();
     let asked = world.ask("q", 60).unwrap();
-    assert_eq!(
-        (&asked["state"], &asked["by"]),
-        (&json!("Asked"), &json!(world.birch.id))
-    );
+    assert_eq!((&asked["state"], &asked["by"]), (&json!("Asked"), &json!(world.birch.id)));
     assert_eq!(world.ask("q", 60).unwrap(), asked, "the same again");
     assert_eq!(refused(world.ask("q", 61)), (409, "QuestionAlreadyAsked"));
     let open = container().request();
     let found = world.call(list_open, &Caller::anonymous(), "", &open).unwrap();
     assert_eq!(body(found.output())["value"], json!([asked]));
-    assert_eq!(
-        refused(world.send(answer, "q", &content("1"))),
-        (409, "QuestionNotBegun")
-    );
+    assert_eq!(refused(world.send(answer, "q", &content("1"))), (409, "QuestionNotBegun"));
 
     let run = world.begin("q").unwrap();
-    assert_eq!(
-        (&run["parameters"], &run["left"]),
-        (&json!({"youngest": 60}), &json!({"privacy": 700}))
-    );
+    assert_eq!((&run["parameters"], &run["left"]), (&json!({"youngest": 60}), &json!({"privacy": 700})));
     let charged = world.tx.base().tx_id().to_string();
     let again = world.begin("q").unwrap();
     assert_eq!((&again["left"], &again["repeated"]), (&run["left"], &json!(true)));
     assert_eq!(again["transactionId"], charged);
-    assert_eq!(
-        refused(world.send(fail, "q", &json!({"code": "DataMissing"}))),
-        (409, "QuestionBegun")
-    );
+    assert_eq!(refused(world.send(fail, "q", &json!({"code": "DataMissing"}))), (409, "QuestionBegun"));
 
     assert_eq!(world.send(answer, "q", &content("[1]")).unwrap()["state"], "Answered");
-    assert_eq!(
-        world.send(answer, "q", &content("[1]")).unwrap()["state"],
-        "Answered",
-        "the answer was lost"
-    );
-    assert_eq!(
-        refused(world.send(answer, "q", &content("[2]"))),
-        (409, "QuestionAnswered")
-    );
+    assert_eq!(world.send(answer, "q", &content("[1]")).unwrap()["state"], "Answered", "the answer was lost");
+    assert_eq!(refused(world.send(answer, "q", &content("[2]"))), (409, "QuestionAnswered"));
     assert_eq!(refused(world.begin("q")), (409, "QuestionAnswered"));
     let found = world.call(list_open, &Caller::anonymous(), "", &open).unwrap();
     assert_eq!(body(found.output())["value"], json!([]));
@@ -317,9 +258,7 @@ fn answer_is_stored_as_result_that_only_reviewers_can_open() {
 
     // The response with the reviewer's share also contains the result key, so the reviewer can decrypt the answer.
     let shared = world.call(results::review, &member(&ada), "q", &json!({})).unwrap();
-    let sealed = STANDARD
-        .decode(body(shared.output())["sealed"].as_str().unwrap())
-        .unwrap();
+    let sealed = STANDARD.decode(body(shared.output())["sealed"].as_str().unwrap()).unwrap();
     let purpose = [b"cgs result share", &*records::composite_key("c", "q")].concat();
     let opened = crypto::hpke::open(&world.ada.key, &purpose, &sealed).unwrap();
     let mut plain = Vec::new();
@@ -336,11 +275,7 @@ fn pending_questions_reserve_budget() {
     world.ask("b", 60).unwrap();
     let why = world.ask("c", 60).unwrap_err();
     assert_eq!(why.code, "BudgetExhausted");
-    assert!(
-        why.message
-            .contains("has 1.200 left, of which 1.000 is reserved for pending queries"),
-        "{why}"
-    );
+    assert!(why.message.contains("has 1.200 left, of which 1.000 is reserved for pending queries"), "{why}");
     world.send(fail, "a", &json!({"code": "KeyDoesNotOpen"})).unwrap();
     world.ask("c", 60).unwrap();
     world.begin("b").unwrap();
@@ -353,11 +288,9 @@ fn pending_questions_reserve_budget() {
 #[test]
 fn invalid_questions_are_rejected_without_side_effects() {
     let mut world = World::new();
-    for (id, youngest, code) in [
-        ("q", 39, "ParameterNotApproved"),
-        ("a b", 60, "InvalidInput"),
-        ("", 60, "InvalidInput"),
-    ] {
+    for (id, youngest, code) in
+        [("q", 39, "ParameterNotApproved"), ("a b", 60, "InvalidInput"), ("", 60, "InvalidInput")]
+    {
         assert_eq!(world.ask(id, youngest).unwrap_err().code, code);
     }
     let (caller, request) = world.sign_question(|world| &world.birch, "q", &json!({"youngest": 60}));
@@ -372,18 +305,10 @@ fn invalid_questions_are_rejected_without_side_effects() {
     }
     assert_eq!(world.states(), [""; 0]);
     world.ask("q", 60).unwrap();
-    assert_eq!(
-        refused(world.send(fail, "q", &json!({"code": "17 rows"}))),
-        (400, "InvalidInput")
-    );
+    assert_eq!(refused(world.send(fail, "q", &json!({"code": "17 rows"}))), (400, "InvalidInput"));
     assert_eq!(refused(world.begin("r")), (404, "QuestionNotFound"));
     world.begin("q").unwrap();
-    for bad in [
-        json!({"content": STANDARD.encode("1")}),
-        content("people"),
-        json!({"content": 1}),
-        json!({}),
-    ] {
+    for bad in [json!({"content": STANDARD.encode("1")}), content("people"), json!({"content": 1}), json!({})] {
         assert_eq!(refused(world.send(answer, "q", &bad)), (400, "InvalidInput"), "{bad}");
     }
 }
@@ -410,10 +335,7 @@ fn audit_reports_forged_question() {
         params: vec![("contractId", "c".to_owned()), ("questionId", "q".to_owned())],
         ..input("", "", "", request.to_string().as_bytes())
     };
-    run_attested_at(NOW, &mut world.tx, |tx, context| {
-        ask(tx, &caller, (&asked).into(), context)
-    })
-    .unwrap();
+    run_attested_at(NOW, &mut world.tx, |tx, context| ask(tx, &caller, (&asked).into(), context)).unwrap();
     let ada = world.ada.id.clone();
     let faults: BTreeSet<bool> = [
         world.audit_tampered("q", |record| record["parameters"]["youngest"] = 61.into()),

@@ -55,10 +55,7 @@ pub(super) fn not_approved(
         } else {
             String::new()
         };
-        format!(
-            "Result {id} has {approvals} of {} required approvals.{way_out}",
-            terms.needs
-        )
+        format!("Result {id} has {approvals} of {} required approvals.{way_out}", terms.needs)
     };
     ApiError::forbidden(codes::RESULT_NOT_APPROVED, message)
 }

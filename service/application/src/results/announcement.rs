@@ -79,12 +79,8 @@ pub fn announce(
     }
     let released = Zeroizing::new([&new.key[..], &new.commitment].concat());
     let commitment = hex::encode(new.commitment);
-    let item = ReleasedItem {
-        kind: release::RESULT_KEY,
-        id,
-        statements: &[("commitment", commitment.as_str())],
-        content: "",
-    };
+    let item =
+        ReleasedItem { kind: release::RESULT_KEY, id, statements: &[("commitment", commitment.as_str())], content: "" };
     release(tx, context, &verified, item, move || Ok(released))
 }
 
@@ -97,9 +93,7 @@ fn take_inline_text(data: &mut Value) -> Result<Option<String>> {
         None => return Ok(None),
         Some(Value::String(text)) if (1..=MAX_INLINE_BYTES).contains(&text.len()) => text,
         Some(_) => {
-            return Err(invalid(format!(
-                "text must be a string of 1 to {MAX_INLINE_BYTES} bytes."
-            )));
+            return Err(invalid(format!("text must be a string of 1 to {MAX_INLINE_BYTES} bytes.")));
         }
     };
     for (name, value) in [
@@ -174,9 +168,7 @@ impl NewResult {
 /// # Errors
 /// 400 `InvalidInput`
 pub(crate) fn check_id(id: &str) -> Result {
-    let is_plain = id
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
+    let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
     if is_plain && (1..=MAX_ID_LENGTH).contains(&id.len()) {
         return Ok(());
     }
@@ -264,9 +256,7 @@ impl PrivateRecord {
     /// 500 if the record is missing or invalid.
     pub(super) fn read(tx: &mut Tx, contract: &str, id: &str) -> Result<Self> {
         let table = shares_table(contract);
-        let record = tx
-            .get(&table, id.as_bytes())
-            .ok_or_else(|| records::invalid_record(&table, "it is missing"))?;
+        let record = tx.get(&table, id.as_bytes()).ok_or_else(|| records::invalid_record(&table, "it is missing"))?;
         // Discard the parser's error message, which could quote private data from the record.
         serde_json::from_slice(&record).map_err(|_| records::invalid_record(&table, "malformed JSON"))
     }
@@ -311,27 +301,13 @@ impl SplitKey {
             let certificate = certificate.ok_or_else(|| reviewer_missing(contract, member))?;
             let share = share.to_bytes();
             let may_read = terms.needs == 1 || terms.looks_early(&Principal::member(member));
-            let secret = if may_read {
-                [&share[..], &key[..]].concat()
-            } else {
-                share.to_vec()
-            };
+            let secret = if may_read { [&share[..], &key[..]].concat() } else { share.to_vec() };
             let public = Certificate::from_pem(&certificate).and_then(|certificate| certificate.public_key());
             let sealed = public.and_then(|key| hpke::seal(&key, &share_context(contract, id), &Zeroizing::new(secret)));
             let sealed = STANDARD.encode(sealed.map_err(|why| failed(&why))?);
-            reviewers.insert(
-                member.clone(),
-                EncryptedShare {
-                    digest: hex::encode(sha256(&share)),
-                    sealed,
-                },
-            );
+            reviewers.insert(member.clone(), EncryptedShare { digest: hex::encode(sha256(&share)), sealed });
         }
-        Ok(Self {
-            wrapped: STANDARD.encode(wrapped),
-            reviewers,
-            submitted: BTreeMap::new(),
-        })
+        Ok(Self { wrapped: STANDARD.encode(wrapped), reviewers, submitted: BTreeMap::new() })
     }
 
     /// Returns a reviewer's encrypted share.
@@ -378,9 +354,7 @@ impl SplitKey {
         };
         let shares = shares.values().map(parse).collect::<Result<Vec<_>, _>>()?;
         let wrapped = STANDARD.decode(&self.wrapped).map_err(|why| failed(&why))?;
-        let key = shares::combine(&shares)
-            .and_then(|secret| secret.unwrap(&wrapped))
-            .map_err(|why| failed(&why))?;
+        let key = shares::combine(&shares).and_then(|secret| secret.unwrap(&wrapped)).map_err(|why| failed(&why))?;
         Ok(Zeroizing::new(key.as_bytes().to_vec()))
     }
 }
@@ -441,9 +415,7 @@ impl Description {
         let file = FileDescription::new(data);
         let digest = file.digest.unwrap_or_default();
         if digest.len() != 64 || !digest.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f')) {
-            return Err(invalid(
-                "digest must be the file's SHA-256 hash, written as 64 lowercase hexadecimal digits.",
-            ));
+            return Err(invalid("digest must be the file's SHA-256 hash, written as 64 lowercase hexadecimal digits."));
         }
         all.insert("digest".into(), digest.into());
         let size = file.size.filter(|size| *size <= MAX_SIZE);

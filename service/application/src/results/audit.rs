@@ -25,9 +25,7 @@ use crate::{
 pub fn inconsistency(tx: &mut Tx, contract: &str, step: &Value, written: Option<&[u8]>) -> Result<Option<String>> {
     let (time, clock) = terms::recorded_time(step);
     if time != Some(terms::time(tx, contract, clock)?) {
-        return Ok(Some(
-            "the record has no timestamp, or is dated before the latest signed request".into(),
-        ));
+        return Ok(Some("the record has no timestamp, or is dated before the latest signed request".into()));
     }
     let text = |name: &str| step.text(name).unwrap_or_default();
     let id = text("resultId");
@@ -46,29 +44,18 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, step: &Value, written: Option<
         return Ok(Some("the contract's terms do not cover results".into()));
     };
     let by = step.get("by").and_then(|by| Principal::from_record(by, "id", "idType"));
-    let after = match written
-        .map(|written| ResultRecord::parse("results", written))
-        .transpose()
-    {
+    let after = match written.map(|written| ResultRecord::parse("results", written)).transpose() {
         Ok(after) => after,
         Err(why) => return Ok(Some(why.message)),
     };
     let fault = match (Action::from_name(text("step")), by) {
         (Some(Action::Announced), None) => audit_announcement(before.as_ref(), after.as_ref()),
-        (Some(Action::Reviewed | Action::Opened), Some(by)) => audit_read(
-            &agreed,
-            &by,
-            before.as_ref(),
-            after.as_ref(),
-            text("step") == Action::Opened.name(),
-        ),
-        (Some(Action::Approved | Action::Rejected), Some(by)) => audit_decision(
-            tx,
-            &agreed,
-            (contract, id),
-            (text("step"), &by),
-            (before.clone(), after.as_ref()),
-        )?,
+        (Some(Action::Reviewed | Action::Opened), Some(by)) => {
+            audit_read(&agreed, &by, before.as_ref(), after.as_ref(), text("step") == Action::Opened.name())
+        }
+        (Some(Action::Approved | Action::Rejected), Some(by)) => {
+            audit_decision(tx, &agreed, (contract, id), (text("step"), &by), (before.clone(), after.as_ref()))?
+        }
         _ => Some(format!("{step} is not a valid step for a result")),
     };
     let now = after.or(before);
@@ -104,12 +91,7 @@ fn audit_read(
         ResultState::Approved => opened && before.is_readable_by(terms, by),
     };
     (!may).then(|| {
-        format!(
-            "{} {} was not allowed to read the result, which was {}",
-            by.kind.name(),
-            by.id,
-            before.state.name()
-        )
+        format!("{} {} was not allowed to read the result, which was {}", by.kind.name(), by.id, before.state.name())
     })
 }
 
@@ -121,9 +103,7 @@ fn audit_decision(
     (before, after): (Option<ResultRecord>, Option<&ResultRecord>),
 ) -> Result<Option<String>> {
     let (Some(mut expected), Some(after)) = (before, after) else {
-        return Ok(Some(
-            "a decision refers to an unknown result or was not recorded".into(),
-        ));
+        return Ok(Some("a decision refers to an unknown result or was not recorded".into()));
     };
     let Some(decision) = after.decisions.last().filter(|latest| by.is_member(&latest.member_id)) else {
         return Ok(Some(format!("the decision of {} is missing", by.id)));
@@ -131,35 +111,15 @@ fn audit_decision(
     let info = records::get(tx, MEMBERS_INFO, by.id.as_bytes())?;
     let is_active = info.is_some_and(|info| MemberRecord::new(&info).is_active());
     if !terms.is_reviewer(by) || !is_active || expected.state != ResultState::Pending {
-        return Ok(Some(format!(
-            "member {} was not allowed to decide on the result",
-            by.id
-        )));
+        return Ok(Some(format!("member {} was not allowed to decide on the result", by.id)));
     }
-    let verdict = if action == Action::Approved.name() {
-        Verdict::Approve
-    } else {
-        Verdict::Reject
-    };
+    let verdict = if action == Action::Approved.name() { Verdict::Approve } else { Verdict::Reject };
     let certificate = signed_message::member_certificate(tx, &by.id);
     let message = STANDARD.decode(&decision.request).unwrap_or_default();
-    let subject = DecisionSubject {
-        contract,
-        id,
-        commitment: &expected.commitment,
-    };
+    let subject = DecisionSubject { contract, id, commitment: &expected.commitment };
     if let Err(why) = subject.verify(&message, verdict, &by.id, &certificate) {
-        return Ok(Some(format!(
-            "the decision attributed to member {} is forged: it {why}",
-            by.id
-        )));
+        return Ok(Some(format!("the decision attributed to member {} is forged: it {why}", by.id)));
     }
-    expected.decide(
-        Decision {
-            decision: verdict,
-            ..decision.clone()
-        },
-        terms,
-    );
+    expected.decide(Decision { decision: verdict, ..decision.clone() }, terms);
     Ok((expected != *after).then(|| "the result contains changes that this decision does not explain".into()))
 }

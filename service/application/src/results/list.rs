@@ -50,16 +50,11 @@ pub fn list_results(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     let paging = Paging::parse(input)?;
     let only_files = input.query.get("answers") == Some("false");
     if only_files && paging.order == ListOrder::Id {
-        return Err(invalid_query_value(
-            "order must be oldest or newest when answers is false",
-        ));
+        return Err(invalid_query_value("order must be oldest or newest when answers is false"));
     }
     let Some(terms) = terms::read_terms(tx, contract)?.results else {
         let page = paging.fields(Some(0), None, "", "");
-        return Output::from_body(&Results {
-            value: Vec::new(),
-            page,
-        });
+        return Output::from_body(&Results { value: Vec::new(), page });
     };
     let table = table(contract);
     let index = ResultIndex::read(tx, contract);
@@ -144,11 +139,7 @@ pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal, input: &Input) -> Result
                 add_some(&mut item, "name", name);
             }
             if only_recent && record.state == ResultState::Approved {
-                add_some(
-                    &mut item,
-                    "openableFrom",
-                    openable_from(tx, (&contract, &id), &terms, reader),
-                );
+                add_some(&mut item, "openableFrom", openable_from(tx, (&contract, &id), &terms, reader));
             }
             items.push(item.into());
         }

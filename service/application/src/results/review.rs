@@ -60,10 +60,7 @@ impl<'a> Review<'a> {
         let terms = require_result_terms(tx, contract)?;
         let reviewer = caller.principal();
         if !terms.is_reviewer(&reviewer) {
-            let message = format!(
-                "Member {} is not a reviewer of results under contract {contract}.",
-                caller.id
-            );
+            let message = format!("Member {} is not a reviewer of results under contract {contract}.", caller.id);
             return Err(ApiError::forbidden(codes::NOT_RESULT_REVIEWER, message));
         }
         let record = ResultRecord::require(tx, contract, id)?;
@@ -72,25 +69,12 @@ impl<'a> Review<'a> {
             return Err(ApiError::new(409, codes::RESULT_ALREADY_DECIDED, message));
         }
         let time = terms::time(tx, contract, context.now())?;
-        Ok(Self {
-            contract,
-            id,
-            reviewer,
-            terms,
-            record,
-            time,
-        })
+        Ok(Self { contract, id, reviewer, terms, record, time })
     }
 
     /// Records the review step and builds the response.
     fn finish<T: Serialize>(&self, tx: &mut Tx, action: Action, body: &T) -> AttestedResult<T> {
-        let step = RecordedStep::new(
-            (self.contract, self.id),
-            action,
-            Some(&self.reviewer),
-            &self.record,
-            self.time,
-        );
+        let step = RecordedStep::new((self.contract, self.id), action, Some(&self.reviewer), &self.record, self.time);
         let mut output = Output::from_body(body)?;
         output.claims_digest = step.write(tx);
         Ok(output.into())
@@ -137,9 +121,7 @@ pub fn review(
         );
         ApiError::new(409, codes::REVIEWER_CHANGED, message)
     })?;
-    let share = SealedShare {
-        sealed: sealed.to_owned(),
-    };
+    let share = SealedShare { sealed: sealed.to_owned() };
     review.finish(tx, Action::Reviewed, &share)
 }
 
@@ -233,18 +215,10 @@ fn decide(
         (Verdict::Approve, None) => return Err(records::invalid_record("results", "the key is missing").into()),
     }
     private.write(tx, review.contract, review.id);
-    let decision = Decision {
-        member_id: caller.id.clone(),
-        decision: verdict,
-        request,
-    };
+    let decision = Decision { member_id: caller.id.clone(), decision: verdict, request };
     review.record.decide(decision, &review.terms);
     review.record.write(tx, review.contract, review.id);
-    let action = if verdict == Verdict::Approve {
-        Action::Approved
-    } else {
-        Action::Rejected
-    };
+    let action = if verdict == Verdict::Approve { Action::Approved } else { Action::Rejected };
     let status = review.status(tx);
     review.finish(tx, action, &status)
 }
@@ -252,11 +226,7 @@ fn decide(
 /// Verifies the signed decision in a request body and returns it in base64.
 fn verify_signed_decision(tx: &mut Tx, review: &Review<'_>, body: &Value, verdict: Verdict) -> Result<String> {
     let request = signed_message::decode_from_body(body, "decision", MAX_REQUEST_BYTES)?;
-    let subject = DecisionSubject {
-        contract: review.contract,
-        id: review.id,
-        commitment: &review.record.commitment,
-    };
+    let subject = DecisionSubject { contract: review.contract, id: review.id, commitment: &review.record.commitment };
     let member = &review.reviewer.id;
     let certificate = signed_message::member_certificate(tx, member);
     subject
@@ -316,10 +286,7 @@ impl DecisionSubject<'_> {
         if payload.as_ref() == Some(&self.payload(verdict)) {
             return Ok(());
         }
-        Err(format!(
-            "does not match the current version of this result: expected {}",
-            self.payload(verdict)
-        ))
+        Err(format!("does not match the current version of this result: expected {}", self.payload(verdict)))
     }
 }
 
@@ -372,9 +339,7 @@ pub fn open(
     require_signed_result(tx, contract, id)?;
     let key = public_key(&body)?;
     let private = PrivateRecord::read(tx, contract, id)?;
-    let split = private
-        .key
-        .ok_or_else(|| records::invalid_record("results", "the key is missing"))?;
+    let split = private.key.ok_or_else(|| records::invalid_record("results", "the key is missing"))?;
     let secret = split.restore(share.map(|share| (reader.id.as_str(), share)))?;
     let step = RecordedStep::new(
         (contract, id),
@@ -391,14 +356,7 @@ fn public_key(body: &Value) -> Result<String> {
     let key = body
         .get("publicKey")
         .ok_or_else(|| invalid("publicKey is missing. It is required to wrap the result's key."))?;
-    let key = STANDARD
-        .decode(records::text(key, "publicKey")?)
-        .ok()
-        .filter(|key| key.len() <= MAX_KEY_BYTES);
+    let key = STANDARD.decode(records::text(key, "publicKey")?).ok().filter(|key| key.len() <= MAX_KEY_BYTES);
     let key = key.and_then(|key| String::from_utf8(key).ok());
-    key.ok_or_else(|| {
-        invalid(format!(
-            "publicKey must be a base64-encoded PEM key of at most {MAX_KEY_BYTES} bytes."
-        ))
-    })
+    key.ok_or_else(|| invalid(format!("publicKey must be a base64-encoded PEM key of at most {MAX_KEY_BYTES} bytes.")))
 }

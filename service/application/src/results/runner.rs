@@ -56,10 +56,7 @@ fn describe(request: &AdmittedRequest, group: Option<Group>) -> Value {
         "simulated": own.simulated || members.simulated,
     });
     if let (Some(fields), Some(group)) = (runner.as_object_mut(), group) {
-        let group = RunnerGroup {
-            members: group.size,
-            roster: group.digest,
-        };
+        let group = RunnerGroup { members: group.size, roster: group.digest };
         fields.insert("group".into(), json!(group));
     }
     runner

@@ -87,10 +87,7 @@ fn next_to_move(tx: &mut Tx) -> Option<(String, String)> {
     }
     let state = tx.base();
     let filled = state.map_names().filter(|table| !state.is_empty(table));
-    let contract = filled
-        .filter_map(|table| table.strip_prefix(IN_MEMORY))
-        .min()?
-        .to_owned();
+    let contract = filled.filter_map(|table| table.strip_prefix(IN_MEMORY)).min()?.to_owned();
     let id = tx.keys_after(&in_memory(&contract), None, 1).pop()?;
     Some((contract, records::lossy(&id)))
 }

@@ -42,26 +42,10 @@ struct World {
 
 fn add_member(tx: &mut Tx, name: &str) -> TestMember {
     let key = SigningKey::generate(Curve::P384).unwrap();
-    let certificate = self_signed(
-        &key,
-        name,
-        &[],
-        Validity {
-            from: 1_700_000_000,
-            days: 1,
-        },
-    )
-    .unwrap();
+    let certificate = self_signed(&key, name, &[], Validity { from: 1_700_000_000, days: 1 }).unwrap();
     tx.put("public:ccf.gov.members.certs", certificate.id(), certificate.to_pem());
-    tx.put(
-        "public:ccf.gov.members.info",
-        certificate.id(),
-        r#"{"status":"Active"}"#,
-    );
-    TestMember {
-        id: certificate.id(),
-        key,
-    }
+    tx.put("public:ccf.gov.members.info", certificate.id(), r#"{"status":"Active"}"#);
+    TestMember { id: certificate.id(), key }
 }
 
 impl World {
@@ -69,12 +53,7 @@ impl World {
         let mut tx = with_policy();
         let [hospital, owner, bank] = ["hospital", "owner", "bank"].map(|name| add_member(&mut tx, name));
         let recipients = json!([{"id": owner.id, "idType": "member"}, {"id": "u1", "idType": "user"}]);
-        let mut world = Self {
-            tx,
-            hospital,
-            owner,
-            bank,
-        };
+        let mut world = Self { tx, hospital, owner, bank };
         world.agree(&json!({"reviewers": [world.hospital.id, world.owner.id], "needs": 2, "recipients": recipients}));
         world
     }
@@ -111,9 +90,7 @@ impl World {
     }
 
     fn commitment(&mut self) -> String {
-        let record = records::get(&mut self.tx, "public:cgs.results-c", b"r1")
-            .unwrap()
-            .unwrap();
+        let record = records::get(&mut self.tx, "public:cgs.results-c", b"r1").unwrap().unwrap();
         record["commitment"].as_str().unwrap().to_owned()
     }
 
@@ -122,9 +99,7 @@ impl World {
     fn share(&mut self, person: MemberSelector) -> (String, Vec<u8>) {
         let caller = member(&person(self).id);
         let outcome = self.call(review, &caller, &json!({})).unwrap();
-        let sealed = STANDARD
-            .decode(body(outcome.output())["sealed"].as_str().unwrap())
-            .unwrap();
+        let sealed = STANDARD.decode(body(outcome.output())["sealed"].as_str().unwrap()).unwrap();
         let purpose = [b"cgs result share", &*records::composite_key("c", "r1")].concat();
         let opened = hpke::open(&person(self).key, &purpose, &sealed).unwrap();
         (STANDARD.encode(&opened[..44]), opened[44..].to_vec())
@@ -155,8 +130,7 @@ impl World {
     /// Requests the result key, optionally sending the caller's share.
     fn open(&mut self, caller: &Caller, share: Option<&str>) -> Result<Vec<u8>, handler::ApiError> {
         let request = json!({"publicKey": STANDARD.encode(container().public), "share": share});
-        self.call(open, caller, &request)
-            .map(|outcome| container().unwrap_bytes(outcome))
+        self.call(open, caller, &request).map(|outcome| container().unwrap_bytes(outcome))
     }
 
     fn show(&mut self, caller: &Caller) -> Value {
@@ -166,11 +140,7 @@ impl World {
 
 fn run_on<B, T>(tx: &mut Tx, handler: Handler<B, T>, caller: &Caller, body: &Value) -> HandlerResult {
     let params = vec![("contractId", "c".to_owned()), ("resultId", "r1".to_owned())];
-    let input = Input {
-        params,
-        body: body.to_string().into(),
-        ..Input::default()
-    };
+    let input = Input { params, body: body.to_string().into(), ..Input::default() };
     run_attested(tx, |tx, context| handler(tx, caller, (&input).into(), context))
 }
 

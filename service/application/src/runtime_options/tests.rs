@@ -21,10 +21,7 @@ fn with_members(members: &[(&str, Value)]) -> Tx {
 }
 
 fn option_input(contract: &str, option: &str) -> Input {
-    Input {
-        params: vec![("contractId", contract.into()), ("option", option.into())],
-        ..input("", "", "", b"")
-    }
+    Input { params: vec![("contractId", contract.into()), ("option", option.into())], ..input("", "", "", b"") }
 }
 
 fn get_option(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
@@ -46,10 +43,7 @@ fn each_member_controls_its_own_consent() {
     let mut tx = with_members(&[("m2", json!(null))]);
     assert_eq!(document_status(&mut tx, "execution"), r#"{"status":"enabled"}"#);
     for id in ["m2", "active"] {
-        assert_eq!(
-            disable_contract(&mut tx, &member(id), &option_input("c", "execution")).unwrap(),
-            Output::empty()
-        );
+        assert_eq!(disable_contract(&mut tx, &member(id), &option_input("c", "execution")).unwrap(), Output::empty());
     }
     let off = |ids: &str| {
         format!(
@@ -73,10 +67,7 @@ fn d14_removed_members_and_operators_cannot_disable_execution() {
         ("recovery", json!({"isRecoveryOperator": "true"})),
         ("cgs", json!({"cgsRoles": {"cgsOperator": "true"}})),
         ("contract", json!({"cgsRoles": {"contractOperator": "true"}})),
-        (
-            "plain",
-            json!({"isOperator": false, "cgsRoles": {"contractOperator": "false"}}),
-        ),
+        ("plain", json!({"isOperator": false, "cgsRoles": {"contractOperator": "false"}})),
         ("removed", json!(null)),
     ];
     let mut tx = with_members(&roles);
@@ -107,10 +98,7 @@ fn contract_option_errors_follow_fixed_order() {
     let text = "The option value logging is invalid. Use proposals for options other than 'execution'.";
     assert_eq!(of("active", "nope", "logging"), (400, "InvalidOption", text.into()));
     let text = "Contract does not exist or has not been accepted.";
-    assert_eq!(
-        of("active", "nope", "execution"),
-        (400, "ContractNotAccepted", text.into())
-    );
+    assert_eq!(of("active", "nope", "execution"), (400, "ContractNotAccepted", text.into()));
 }
 
 #[test]
@@ -135,35 +123,12 @@ fn unknown_option_is_reported_before_unknown_contract() {
 fn logging_and_telemetry_are_set_by_vote() {
     let mut tx = with_members(&[]);
     let action = |name: &str| json!({"actions": [{"name": name, "args": {"contractId": "c"}}]}).to_string();
-    assert_eq!(
-        document_status(&mut tx, "telemetry"),
-        r#"{"status":"disabled","proposalIds":[]}"#
-    );
-    propose(
-        &mut tx,
-        "p1",
-        "Open",
-        &action("set_contract_runtime_options_enable_logging"),
-    );
-    propose(
-        &mut tx,
-        "p2",
-        "Open",
-        &action("set_contract_runtime_options_disable_logging"),
-    );
-    assert_eq!(
-        document_status(&mut tx, "logging"),
-        r#"{"status":"disabled","proposalIds":["p1"]}"#
-    );
-    tx.put(
-        "public:ccf.gov.contracts_telemetry_status",
-        "c",
-        r#"{"status":"enabled"}"#,
-    );
-    assert_eq!(
-        document_status(&mut tx, "telemetry"),
-        r#"{"status":"enabled","proposalIds":[]}"#
-    );
+    assert_eq!(document_status(&mut tx, "telemetry"), r#"{"status":"disabled","proposalIds":[]}"#);
+    propose(&mut tx, "p1", "Open", &action("set_contract_runtime_options_enable_logging"));
+    propose(&mut tx, "p2", "Open", &action("set_contract_runtime_options_disable_logging"));
+    assert_eq!(document_status(&mut tx, "logging"), r#"{"status":"disabled","proposalIds":["p1"]}"#);
+    tx.put("public:ccf.gov.contracts_telemetry_status", "c", r#"{"status":"enabled"}"#);
+    assert_eq!(document_status(&mut tx, "telemetry"), r#"{"status":"enabled","proposalIds":[]}"#);
 }
 
 #[test]
@@ -176,18 +141,12 @@ fn d12_consent_status_is_not_public() {
 /// Checks consent as a clean room. Returns the response, and the key release record if one was written.
 fn consent(tx: &mut Tx, clean_room: &CleanRoom) -> (String, Option<Value>) {
     let before = tx.base().get(RELEASES, b"c").map(|stored| stored.value.clone());
-    let input = Input {
-        body: clean_room.request().to_string().into(),
-        ..option_input("c", "execution")
-    };
+    let input = Input { body: clean_room.request().to_string().into(), ..option_input("c", "execution") };
     let output = get_option(tx, &Caller::anonymous(), &input).unwrap();
     let after = tx.get(RELEASES, b"c");
     assert_eq!(output.claims_digest != [0; 32], !tx.is_read_only());
     let record = after.filter(|after| !tx.is_read_only() || Some(after) != before.as_ref());
-    (
-        text(&output).to_owned(),
-        record.map(|record| serde_json::from_slice(&record).unwrap()),
-    )
+    (text(&output).to_owned(), record.map(|record| serde_json::from_slice(&record).unwrap()))
 }
 
 #[test]
@@ -197,21 +156,14 @@ fn d33_consent_check_is_recorded_once_until_it_changes() {
     let (answer, record) = consent(&mut tx, &clean_room);
     assert_eq!(answer, r#"{"status":"enabled"}"#);
     let record = record.unwrap();
-    assert_eq!(
-        (&record["kind"], &record["item"]),
-        (&json!("consent"), &json!("execution"))
-    );
+    assert_eq!((&record["kind"], &record["item"]), (&json!("consent"), &json!("execution")));
     tx = commit(tx);
     assert_eq!(consent(&mut tx, &clean_room), (answer.clone(), None));
     let (_, other) = consent(&mut tx, &machine());
     assert_ne!(other.unwrap()["evidenceDigest"], record["evidenceDigest"]);
     assert_eq!((tx.len("evidence-c"), tx.len("routine_evidence-c")), (0, 2));
     tx = commit(tx);
-    assert_eq!(
-        consent(&mut tx, &clean_room).1,
-        None,
-        "another clean room in between changes nothing"
-    );
+    assert_eq!(consent(&mut tx, &clean_room).1, None, "another clean room in between changes nothing");
     disable_contract(&mut tx, &member("active"), &option_input("c", "execution")).unwrap();
     tx = commit(tx);
     let (refused, record) = consent(&mut tx, &clean_room);
@@ -219,27 +171,16 @@ fn d33_consent_check_is_recorded_once_until_it_changes() {
     assert_eq!(record, None);
     enable_contract(&mut tx, &member("active"), &option_input("c", "execution")).unwrap();
     tx = commit(tx);
-    assert!(
-        consent(&mut tx, &clean_room).1.is_some(),
-        "a consent that was given again is another one"
-    );
+    assert!(consent(&mut tx, &clean_room).1.is_some(), "a consent that was given again is another one");
 }
 
 #[test]
 fn service_options_are_disabled_until_voted() {
     let mut tx = world();
-    tx.put(
-        "public:ccf.gov.cgs_runtime_options",
-        OPTIONS[2],
-        r#"{"status":"enabled"}"#,
-    );
+    tx.put("public:ccf.gov.cgs_runtime_options", OPTIONS[2], r#"{"status":"enabled"}"#);
     for (at, option) in OPTIONS.into_iter().enumerate() {
         let output = get_service_option(&mut tx, &member("accepted"), &input("option", option, "", b"")).unwrap();
-        let expected = if at == 2 {
-            r#"{"status":"enabled"}"#
-        } else {
-            r#"{"status":"disabled"}"#
-        };
+        let expected = if at == 2 { r#"{"status":"enabled"}"# } else { r#"{"status":"disabled"}"# };
         assert_eq!(text(&output), expected);
     }
     for option in ["nope", "constructor"] {
@@ -254,16 +195,8 @@ fn service_options_are_disabled_until_voted() {
 fn with_document() -> Tx {
     let mut tx = world();
     let approver = |id: &str, kind: &str| json!({"approverId": id, "approverIdType": kind});
-    let approvers = [
-        approver("active", "member"),
-        approver("active", "user"),
-        approver("u2", "user"),
-    ];
-    tx.put(
-        USER_DOCUMENT.accepted,
-        "u",
-        json!({"contractId": "c", "approvers": approvers}).to_string(),
-    );
+    let approvers = [approver("active", "member"), approver("active", "user"), approver("u2", "user")];
+    tx.put(USER_DOCUMENT.accepted, "u", json!({"contractId": "c", "approvers": approvers}).to_string());
     tx.put(USER_DOCUMENT.accepted, "none", r#"{"contractId":"c"}"#);
     tx.put("public:ccf.gov.users.certs", "active", "pem");
     tx.put("public:ccf.gov.user_identities", "u2", "{}");
@@ -271,15 +204,8 @@ fn with_document() -> Tx {
 }
 
 fn document_option_input(contract: &str, document: &str, option: &str) -> Input {
-    let params = vec![
-        ("contractId", contract.into()),
-        ("documentId", document.into()),
-        ("option", option.into()),
-    ];
-    Input {
-        params,
-        ..input("", "", "", b"")
-    }
+    let params = vec![("contractId", contract.into()), ("documentId", document.into()), ("option", option.into())];
+    Input { params, ..input("", "", "", b"") }
 }
 
 fn get_option_user_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
@@ -308,19 +234,10 @@ fn d15_approvers_with_equal_ids_have_separate_statuses() {
         disable_document(&mut tx, &caller, &document_option_input("other", "u", "execution")).unwrap();
     }
     assert_eq!(status_user_document(&mut tx), disabled_status("active,active"));
-    enable_document(
-        &mut tx,
-        &member("active"),
-        &document_option_input("c", "u", "execution"),
-    )
-    .unwrap();
+    enable_document(&mut tx, &member("active"), &document_option_input("c", "u", "execution")).unwrap();
     assert_eq!(status_user_document(&mut tx), disabled_status("active"));
-    let other = get_option_user_document(
-        &mut tx,
-        &member("active"),
-        &document_option_input("c", "u", "telemetry"),
-    )
-    .unwrap();
+    let other =
+        get_option_user_document(&mut tx, &member("active"), &document_option_input("c", "u", "telemetry")).unwrap();
     assert_eq!(text(&other), r#"{"status":"enabled"}"#);
 }
 
@@ -345,13 +262,7 @@ fn document_option_errors_follow_fixed_order() {
         (member("active"), "nope", "nope", 400, "UserDocumentNotAccepted"),
         (member("active"), "none", "nope", 400, "ApproversNotFound"),
         (user("other"), "u", "nope", 403, "NotUserDocumentApprover"),
-        (
-            member("active"),
-            "u",
-            "logging",
-            400,
-            "InvalidUserDocumentRuntimeOption",
-        ),
+        (member("active"), "u", "logging", 400, "InvalidUserDocumentRuntimeOption"),
     ] {
         let answer = enable_document(&mut tx, &caller, &document_option_input("c", document, option));
         assert_eq!(refused(answer), (status_user_document, code), "{code}");
@@ -372,11 +283,7 @@ fn d29_path_without_contract_uses_document_contract() {
     };
     assert_eq!(text(&for_clean_room("u").unwrap()), r#"{"status":"enabled"}"#);
     for document in ["other", "nope"] {
-        assert_eq!(
-            refused(for_clean_room(document)),
-            (400, "VerifySnpAttestationFailed"),
-            "{document}"
-        );
+        assert_eq!(refused(for_clean_room(document)), (400, "VerifySnpAttestationFailed"), "{document}");
     }
     let record = records::get(&mut tx, RELEASES, b"c").unwrap().unwrap();
     assert_eq!(record["item"], "u/execution");
@@ -393,22 +300,15 @@ fn options_of_unaccepted_documents_are_disabled() {
     );
     let bad = get_option_user_document(&mut tx, &member("active"), &document_option_input("other", "u", "nope"));
     assert_eq!(refused(bad), (400, "InvalidUserDocumentRuntimeOption"));
-    let error = get_option_user_document(
-        &mut tx,
-        &member("active"),
-        &document_option_input("a", "u", "execution"),
-    )
-    .unwrap_err();
+    let error = get_option_user_document(&mut tx, &member("active"), &document_option_input("a", "u", "execution"))
+        .unwrap_err();
     assert_eq!((error.status, error.code), (400, "ContractIdMismatch"));
     assert_eq!(
         error.message,
         "The contractId value specified in the URL a and that in the UserDocument c don't match."
     );
     assert!(get_option_user_document(&mut tx, &member("active"), &document_option_input("", "u", "execution")).is_ok());
-    let anonymous = get_option_user_document(
-        &mut tx,
-        &Caller::anonymous(),
-        &document_option_input("c", "u", "execution"),
-    );
+    let anonymous =
+        get_option_user_document(&mut tx, &Caller::anonymous(), &document_option_input("c", "u", "execution"));
     assert_eq!(refused(anonymous), (400, "AttestationMissing"));
 }

@@ -32,9 +32,7 @@ fn request(id: &str, body: &Value) -> Input {
 }
 
 fn put(tx: &mut Tx, by: &str, id: &str, draft: &Value) -> HandlerResult {
-    let answer = run_attested(tx, |tx, context| {
-        put_text(tx, &member(by), (&request(id, draft)).into(), context)
-    })?;
+    let answer = run_attested(tx, |tx, context| put_text(tx, &member(by), (&request(id, draft)).into(), context))?;
     *tx = commit(tx.clone());
     Ok(answer)
 }
@@ -68,10 +66,7 @@ fn parties_see_sealed_text_and_others_only_commitment() {
     }
     let shown = body(&get_contract(&mut tx, &member("ada"), &request("x", &json!({}))).unwrap());
     assert_eq!(shown["data"], json!({"sealed": commitment}));
-    assert_eq!(
-        refused(read(&mut tx, &member("ada"), "c", &json!({}))),
-        (404, "ContractNotSealed")
-    );
+    assert_eq!(refused(read(&mut tx, &member("ada"), "c", &json!({}))), (404, "ContractNotSealed"));
 }
 
 #[test]
@@ -81,11 +76,7 @@ fn sealed_text_appears_in_no_public_table() {
     let state = tx.base();
     let with_text: Vec<&str> = state
         .map_names()
-        .filter(|map| {
-            state
-                .iter(map)
-                .any(|(_, stored)| String::from_utf8_lossy(&stored.value).contains(TEXT))
-        })
+        .filter(|map| state.iter(map).any(|(_, stored)| String::from_utf8_lossy(&stored.value).contains(TEXT)))
         .collect();
     assert_eq!(with_text, [TEXTS]);
     assert_eq!(
@@ -102,23 +93,13 @@ fn short_sealed_text_cannot_be_guessed_from_public_tables() {
     put(&mut tx, "ada", "x", &json!({"data": "yes", "terms": terms()})).unwrap();
     let told = body(read(&mut tx, &member("ada"), "x", &json!({})).unwrap().output());
     let state = tx.base();
-    let public = state
-        .map_names()
-        .filter(|map| kv::is_public(map))
-        .flat_map(|map| state.iter(map));
-    let public: String = public
-        .map(|(_, stored)| String::from_utf8_lossy(&stored.value).into_owned())
-        .collect();
+    let public = state.map_names().filter(|map| kv::is_public(map)).flat_map(|map| state.iter(map));
+    let public: String = public.map(|(_, stored)| String::from_utf8_lossy(&stored.value).into_owned()).collect();
     for guess in ["yes", "\"yes\"", told["document"].as_str().unwrap()] {
-        for digest in [
-            sha256(guess.as_bytes()),
-            hmac_sha256(b"", guess.as_bytes()),
-            hmac_sha256(b"x", guess.as_bytes()),
-        ] {
-            assert!(
-                !public.contains(&hex::encode(digest)) && !public.contains(&STANDARD.encode(digest)),
-                "{guess}"
-            );
+        for digest in
+            [sha256(guess.as_bytes()), hmac_sha256(b"", guess.as_bytes()), hmac_sha256(b"x", guess.as_bytes())]
+        {
+            assert!(!public.contains(&hex::encode(digest)) && !public.contains(&STANDARD.encode(digest)), "{guess}");
         }
     }
 }
@@ -130,10 +111,7 @@ fn commitment_cannot_be_reused_with_other_parties() {
     let data = body(&get_contract(&mut tx, &member("mallory"), &request("x", &json!({}))).unwrap())["data"].clone();
     let hers = json!({"parties": ["mallory"], "sealed": true});
     let drafted = json!({"data": data, "terms": hers});
-    assert_eq!(
-        refused(put_plain(&mut tx, "mallory", "y", &drafted)),
-        (400, "TextNotSealed")
-    );
+    assert_eq!(refused(put_plain(&mut tx, "mallory", "y", &drafted)), (400, "TextNotSealed"));
     // Sealing a copied commitment as the text of another contract does not reveal the original text.
     put(&mut tx, "mallory", "y", &drafted).unwrap();
     let told = body(read(&mut tx, &member("mallory"), "y", &json!({})).unwrap().output());
@@ -157,10 +135,7 @@ fn resubmitting_unchanged_draft_keeps_sealed_text() {
     assert!(!why.message.contains(TEXT));
     let opened = json!({"data": "public", "terms": {"parties": ["ada", "birch"]}, "version": version(&mut tx, "x")});
     put_plain(&mut tx, "ada", "x", &opened).unwrap();
-    assert!(
-        !tx.has(TEXTS, b"x"),
-        "the text of a draft that is not sealed any more is deleted"
-    );
+    assert!(!tx.has(TEXTS, b"x"), "the text of a draft that is not sealed any more is deleted");
 }
 
 #[test]
@@ -174,10 +149,7 @@ fn sealed_text_cannot_change_while_proposed() {
     let other = json!({"data": "another", "terms": terms(), "version": version(&mut tx, "x")});
     assert_eq!(refused(put(&mut tx, "birch", "x", &other)), (409, "ContractProposed"));
     let opened = json!({"data": "public", "terms": {"parties": ["ada", "birch"]}, "version": version(&mut tx, "x")});
-    assert_eq!(
-        refused(put_plain(&mut tx, "ada", "x", &opened)),
-        (409, "ContractProposed")
-    );
+    assert_eq!(refused(put_plain(&mut tx, "ada", "x", &opened)), (409, "ContractProposed"));
 }
 
 #[test]

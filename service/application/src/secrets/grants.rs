@@ -38,10 +38,7 @@ pub(crate) fn is_data_grant(id: &str, value: &str) -> bool {
 
 /// Returns the data keys in a secret.
 pub(super) fn data_keys(value: &str) -> impl Iterator<Item = &str> {
-    value
-        .lines()
-        .map(str::trim)
-        .filter(|line| line.starts_with(AGE_KEY_LINE))
+    value.lines().map(str::trim).filter(|line| line.starts_with(AGE_KEY_LINE))
 }
 
 /// Returns the address of the folder in which the grant allows jobs to store their outputs. The parties can read the

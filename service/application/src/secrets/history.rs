@@ -138,9 +138,7 @@ fn evident_values(tx: &mut Tx, contract: &str, id: &str) -> Result<Values> {
         values.extend(current.into_iter().map(|fingerprint| (fingerprint, written.seqno)));
     }
     if let Some(deleted) = (Grant::Secret { contract, id }).last_withdrawal(tx)
-        && tx
-            .written(CUSTODY, b"0")
-            .is_none_or(|start| deleted.seqno < start.seqno)
+        && tx.written(CUSTODY, b"0").is_none_or(|start| deleted.seqno < start.seqno)
     {
         values.insert(UNKNOWN_VALUE.to_owned(), 0);
     }

@@ -127,12 +127,7 @@ mod tests {
         let outputs = |url: &str| format!("# cgs-store: {}\n", json!({ "jobOutputs": url, "file": "a.age" }));
         let wrapped = "cgs-key: {\"audience\":\"vault\"}\n";
         let folder = "https://store.example/job-outputs";
-        store(
-            &mut tx,
-            "old",
-            "active_a_b",
-            &format!("{wrapped}{}{}", outputs(folder), line(&root)),
-        );
+        store(&mut tx, "old", "active_a_b", &format!("{wrapped}{}{}", outputs(folder), line(&root)));
         store(&mut tx, "old", "active_b", &format!("{KEY}{}", line(&root)));
         let signed = outputs("https://store.example/?sig=hunter2");
         store(&mut tx, "c", "active_b", &format!("{KEY}{signed}{}", line("hunter2")));

@@ -5,10 +5,7 @@ use crate::testing::{container, input, member, refused, run_attested, text, toke
 
 fn request(contract: &str, name: &str, body: &str) -> Input {
     let params = vec![("contractId", contract.into()), ("secretName", name.into())];
-    Input {
-        params,
-        ..input("", "", "", body.as_bytes())
-    }
+    Input { params, ..input("", "", "", body.as_bytes()) }
 }
 
 fn put(tx: &mut Tx, caller: &Caller, name: &str, body: &str) -> Result<String> {
@@ -29,10 +26,7 @@ fn secrets_are_listed_by_id_and_stored_in_private_table() {
     assert_eq!(stored, r#"{"secretId":"active_s1"}"#);
     put(&mut tx, &user("u1"), "s1", r#"{"value":"another"}"#).unwrap();
     put(&mut tx, &user("u1"), "s1", r#"{"value":"overwritten"}"#).unwrap();
-    assert_eq!(
-        list(&mut tx, "c"),
-        r#"{"value":[{"secretId":"active_s1"},{"secretId":"u1_s1"}]}"#
-    );
+    assert_eq!(list(&mut tx, "c"), r#"{"value":[{"secretId":"active_s1"},{"secretId":"u1_s1"}]}"#);
     assert_eq!(list(&mut tx, "other"), r#"{"value":[]}"#);
     assert_eq!(tx.get("secrets-c", b"u1_s1").unwrap(), r#"{"value":"overwritten"}"#);
     let maps: Vec<&str> = tx.writes().maps().map(|(map, _)| map).collect();
@@ -53,14 +47,8 @@ fn value_if_absent_never_replaces_existing_secret() {
     let mut tx = world();
     tx.put("secrets-old", "active_before", r#"{"value":"old"}"#);
     tx.put(terms::CONTRACT_TERMS, "c", r#"{"terms":{"replaces":"old"}}"#);
-    let mut store = |name: &str, value: &str| {
-        put(
-            &mut tx,
-            &member("active"),
-            name,
-            &json!({ "valueIfAbsent": value }).to_string(),
-        )
-    };
+    let mut store =
+        |name: &str, value: &str| put(&mut tx, &member("active"), name, &json!({ "valueIfAbsent": value }).to_string());
     for name in ["s", "before"] {
         store(name, "old").unwrap();
         store(name, "old").unwrap();
@@ -69,11 +57,7 @@ fn value_if_absent_never_replaces_existing_secret() {
     assert_eq!(refused(store("s", "")), (400, "ValueMissing"));
     put(&mut tx, &member("active"), "s", r#"{"value":"new"}"#).unwrap();
     assert_eq!(tx.get("secrets-c", b"active_s").unwrap(), r#"{"value":"new"}"#);
-    assert_eq!(
-        tx.get("secrets-c", b"active_before"),
-        None,
-        "a value that is there is not stored again"
-    );
+    assert_eq!(tx.get("secrets-c", b"active_before"), None, "a value that is there is not stored again");
 }
 
 #[test]
@@ -83,23 +67,13 @@ fn deleted_secret_is_not_released_and_deletion_is_public() {
     put(&mut tx, &member("active"), "s", r#"{"value":"very secret"}"#).unwrap();
     let mut tx = crate::testing::commit(tx);
     let mut delete = |caller: &Caller, name: &str| delete_secret(&mut tx, caller, &request("c", name, ""));
-    assert_eq!(
-        refused(delete(&user("u1"), "s")),
-        (404, "SecretNotFound"),
-        "of another owner"
-    );
+    assert_eq!(refused(delete(&user("u1"), "s")), (404, "SecretNotFound"), "of another owner");
     assert_eq!(refused(delete(&member("accepted"), "s")), (403, "CallerNotAuthorized"));
-    assert_eq!(
-        text(&delete(&member("active"), "s").unwrap()),
-        r#"{"secretId":"active_s"}"#
-    );
+    assert_eq!(text(&delete(&member("active"), "s").unwrap()), r#"{"secretId":"active_s"}"#);
     let record = tx.get(DELETED_SECRETS, b"c").unwrap();
     assert_eq!(record, r#"{"secretId":"active_s","id":"active","idType":"member"}"#);
     let mut tx = crate::testing::commit(tx);
-    assert_eq!(
-        refused(get(&mut tx, "active_s", &clean_room.request())),
-        (404, "SecretNotFound")
-    );
+    assert_eq!(refused(get(&mut tx, "active_s", &clean_room.request())), (404, "SecretNotFound"));
     assert_eq!(list(&mut tx, "c"), r#"{"value":[]}"#);
 }
 
@@ -131,31 +105,19 @@ fn d26_secret_value_must_be_non_empty_string_within_limit() {
     let long = |text: &str, times: usize| format!(r#"{{"value":"{}"}}"#, text.repeat(times));
     let error = put(&mut world(), &member("active"), "s", &long("x", MAX_UTF16_UNITS + 1)).unwrap_err();
     assert_eq!((error.status, error.code), (400, "ValueTooLarge"));
-    assert_eq!(
-        error.message,
-        "Length of the value should not exceed 25600 characters. Input is 25601 characters."
-    );
+    assert_eq!(error.message, "Length of the value should not exceed 25600 characters. Input is 25601 characters.");
     assert!(put(&mut world(), &member("active"), "s", &long("é", MAX_UTF16_UNITS)).is_ok());
-    assert_eq!(
-        refused(put(&mut world(), &member("active"), "s", &long("😀", 12_801))).1,
-        "ValueTooLarge"
-    );
+    assert_eq!(refused(put(&mut world(), &member("active"), "s", &long("😀", 12_801))).1, "ValueTooLarge");
 }
 
 #[test]
 fn secret_encoding_is_stored() {
     let mut tx = world();
     let body = r#"{"value":"_w==","encoding":"base64"}"#;
-    assert_eq!(
-        refused(put(&mut tx, &member("active"), "s", body)),
-        (400, "InvalidInput")
-    );
+    assert_eq!(refused(put(&mut tx, &member("active"), "s", body)), (400, "InvalidInput"));
     let body = r#"{"valueIfAbsent":"/w==","encoding":"base64"}"#;
     put(&mut tx, &member("active"), "s", body).unwrap();
-    assert_eq!(
-        tx.get("secrets-c", b"active_s").unwrap(),
-        r#"{"value":"/w==","encoding":"base64"}"#
-    );
+    assert_eq!(tx.get("secrets-c", b"active_s").unwrap(), r#"{"value":"/w==","encoding":"base64"}"#);
     // Older versions of cgs stored only the value, without its encoding.
     tx.put("secrets-c", "active_s", r#"{"value":"/w=="}"#);
     put(&mut tx, &member("active"), "s", body).unwrap();
@@ -171,10 +133,7 @@ fn d17_accepted_members_cannot_store_secrets() {
 
 #[test]
 fn d12_clean_room_must_present_evidence_to_store_secret() {
-    assert_eq!(
-        refused(put(&mut world(), &Caller::anonymous(), "s", "{}")),
-        (400, "AttestationMissing")
-    );
+    assert_eq!(refused(put(&mut world(), &Caller::anonymous(), "s", "{}")), (400, "AttestationMissing"));
 }
 
 #[test]
@@ -183,20 +142,9 @@ fn d09_token_users_cannot_imitate_other_owners_of_secrets() {
     let fingerprint = "a".repeat(64);
     let ids = ["cleanroom", "cleanroom_x", "a_b", fingerprint.as_str()];
     for id in ids.into_iter().chain(["0d9b2f2e-1111-4c2c-8e0b-2a1f3c4d5e6f"]) {
-        tx.put(
-            "public:ccf.gov.user_identities",
-            id.to_owned(),
-            r#"{"data":{"tenantId":"t"}}"#,
-        );
+        tx.put("public:ccf.gov.user_identities", id.to_owned(), r#"{"data":{"tenantId":"t"}}"#);
     }
-    let mut by = |id: &str| {
-        put(
-            &mut tx,
-            &token(&json!({"oid": id, "tid": "t"})),
-            "s",
-            r#"{"value":"x"}"#,
-        )
-    };
+    let mut by = |id: &str| put(&mut tx, &token(&json!({"oid": id, "tid": "t"})), "s", r#"{"value":"x"}"#);
     for id in ids {
         assert_eq!(refused(by(id)), (403, "SecretOwnerNotSupported"), "{id}");
     }
@@ -218,10 +166,7 @@ fn d33_secret_is_released_to_clean_room_and_recorded() {
     let record = tx.get("public:cgs.releases", b"c").unwrap();
     assert_eq!(outcome.output().claims_digest, crypto::sha256(&record));
     let record: Value = serde_json::from_slice(&record).unwrap();
-    assert_eq!(
-        (&record["kind"], &record["item"]),
-        (&json!("secret"), &json!("active_s"))
-    );
+    assert_eq!((&record["kind"], &record["item"]), (&json!("secret"), &json!("active_s")));
     assert_eq!(record["policy"], "contract");
     for name in ["evidenceDigest", "policyVersion"] {
         assert_eq!(record[name].as_str().unwrap().len(), 64, "{name}");
@@ -236,10 +181,7 @@ fn d26_secret_release_requires_policy_and_consent() {
     let mut tx = with_policy();
     let clean_room = container();
     put(&mut tx, &member("active"), "s", r#"{"value":"very secret"}"#).unwrap();
-    assert_eq!(
-        refused(get(&mut tx, "active_x", &clean_room.request())),
-        (404, "SecretNotFound")
-    );
+    assert_eq!(refused(get(&mut tx, "active_x", &clean_room.request())), (404, "SecretNotFound"));
     let off = r#"{"serializedMemberToStatusMap":"[[\"active\",\"disabled\"]]"}"#;
     tx.put("public:contracts_execution_status", "c", off);
     let why = get(&mut tx, "active_s", &clean_room.request()).unwrap_err();
@@ -247,39 +189,23 @@ fn d26_secret_release_requires_policy_and_consent() {
     assert!(why.message.contains("m[active]"), "{why}");
     assert_eq!(tx.get("public:cgs.releases", b"c"), None);
     let input = request("other", "active_s", &clean_room.request().to_string());
-    let other = run_attested(&mut tx, |tx, context| {
-        get_secret(tx, &Caller::anonymous(), &input, context)
-    })
-    .unwrap_err();
-    assert_eq!(
-        other.message,
-        "The clean room policy is missing. Please propose a new clean room policy."
-    );
+    let other = run_attested(&mut tx, |tx, context| get_secret(tx, &Caller::anonymous(), &input, context)).unwrap_err();
+    assert_eq!(other.message, "The clean room policy is missing. Please propose a new clean room policy.");
 }
 
 #[test]
 fn clean_room_must_sign_secrets_it_stores() {
     let mut tx = with_policy();
     let clean_room = container();
-    let stored = put(
-        &mut tx,
-        &Caller::anonymous(),
-        "s",
-        &clean_room.signed_request(r#"{"value":"v"}"#).to_string(),
-    )
-    .unwrap();
+    let stored =
+        put(&mut tx, &Caller::anonymous(), "s", &clean_room.signed_request(r#"{"value":"v"}"#).to_string()).unwrap();
     assert_eq!(stored, r#"{"secretId":"cleanroom_s"}"#);
     let mut other = clean_room.signed_request(r#"{"value":"v"}"#);
     other["data"] = clean_room.signed_request(r#"{"value":"w"}"#)["data"].clone();
     let answer = put(&mut tx, &Caller::anonymous(), "s", &other.to_string());
     assert_eq!(refused(answer), (400, "SignatureMismatch"));
     assert_eq!(
-        refused(put(
-            &mut tx,
-            &Caller::anonymous(),
-            "s",
-            &clean_room.request().to_string()
-        )),
+        refused(put(&mut tx, &Caller::anonymous(), "s", &clean_room.request().to_string())),
         (400, "InvalidInput")
     );
 }

@@ -116,9 +116,7 @@ pub(crate) fn tied_in(tx: &mut Tx, holder: &str, id: &str) -> Option<TxId> {
 /// # Errors
 /// 500 if a record is invalid.
 pub(crate) fn obstacle(tx: &mut Tx, release: TiedRelease<'_>) -> Result<Option<ApiError>> {
-    let TiedRelease {
-        id, holder, contract, ..
-    } = release;
+    let TiedRelease { id, holder, contract, .. } = release;
     let Some(tied) = tied_in(tx, holder, id) else {
         return Ok(None);
     };
@@ -178,10 +176,7 @@ fn votes_since(tx: &mut Tx, release: TiedRelease<'_>, tie: &Tie, since: TxId) ->
 /// A delegation is in force only while its delegators meet the policy, so a later delegation comes from software that the
 /// owner approved. An older delegation may have been lapsed, and therefore hidden, when the owner checked the policy.
 fn is_delegate_approved(tx: &mut Tx, release: TiedRelease<'_>, tie: &Tie, tied: TxId) -> Result<bool> {
-    let name = DelegateName {
-        kind: "secrets",
-        id: release.id,
-    };
+    let name = DelegateName { kind: "secrets", id: release.id };
     if delegation::written(tx, release.contract, name).is_some_and(|written| written.seqno > tied.seqno) {
         return Ok(true);
     }

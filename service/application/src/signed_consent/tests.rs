@@ -61,10 +61,7 @@ fn forgeries(world: &mut DepositWorld, action: &str) -> Vec<Value> {
     let key = std::mem::replace(&mut world.key, SigningKey::generate(Curve::P256).unwrap());
     let other_key = signed(world, &genuine);
     world.key = key;
-    altered
-        .into_iter()
-        .chain([other_key, json!({ "request": "AAAA" })])
-        .collect()
+    altered.into_iter().chain([other_key, json!({ "request": "AAAA" })]).collect()
 }
 
 #[test]
@@ -87,10 +84,7 @@ fn signed_consent_is_published_with_its_change() {
 fn signature_is_ignored_below_level_3() {
     let mut world = DepositWorld::before_upgrade();
     let body = signed(&world, &payload(&world, "enable"));
-    assert_eq!(
-        enable(&mut world, &body).unwrap(),
-        enable(&mut world, &Value::Null).unwrap()
-    );
+    assert_eq!(enable(&mut world, &body).unwrap(), enable(&mut world, &Value::Null).unwrap());
 }
 
 #[test]
@@ -106,10 +100,7 @@ fn withdrawal_with_an_unusable_signature_takes_effect_unsigned() {
     let mut world = DepositWorld::new();
     let used = signed(&world, &payload(&world, "disable"));
     disable(&mut world, &used).unwrap();
-    for body in forgeries(&mut world, "disable")
-        .into_iter()
-        .chain([used, json!({ "request": 1 })])
-    {
+    for body in forgeries(&mut world, "disable").into_iter().chain([used, json!({ "request": 1 })]) {
         enable(&mut world, &Value::Null).unwrap();
         assert!(!is_signed(disable(&mut world, &body)));
         assert!(!is_enabled(&mut world));
@@ -141,19 +132,9 @@ fn document_consent_is_signed_for_one_document_and_option() {
     world.commit();
     let mut send = |option: &str, action: &str| {
         let item = json!({ "kind": "document", "documentId": "d", "option": option });
-        let mut input = request(
-            "c",
-            "",
-            &signed(&world, &world.payload(&item, &json!({ "kind": action }))),
-        );
-        input
-            .params
-            .extend([("documentId", "d".into()), ("option", "execution".into())]);
-        let handler = if action == "enable" {
-            enable_document
-        } else {
-            disable_document
-        };
+        let mut input = request("c", "", &signed(&world, &world.payload(&item, &json!({ "kind": action }))));
+        input.params.extend([("documentId", "d".into()), ("option", "execution".into())]);
+        let handler = if action == "enable" { enable_document } else { disable_document };
         world.run(|tx| handler(tx, &member("active"), &input))
     };
     assert!(is_signed(send("execution", "disable")));
@@ -184,10 +165,7 @@ fn deposit_message_stays_private_and_stores_only_once() {
     assert!(written.iter().all(|table| !table.starts_with("public:")), "{written:?}");
     assert!(world.put(&body).unwrap().is_empty());
     let replayed = (409, "ConsentReplayed");
-    assert_eq!(
-        refused(world.put(&with("deposit", json!({ "value": "other" })))),
-        replayed
-    );
+    assert_eq!(refused(world.put(&with("deposit", json!({ "value": "other" })))), replayed);
     let deletion = world.payload(&item, &json!({ "kind": "delete" }));
     let deletion = signed(&world, &deletion);
     assert!(is_signed(world.delete("c", &deletion)));
@@ -197,9 +175,7 @@ fn deposit_message_stays_private_and_stores_only_once() {
 #[test]
 fn non_party_is_told_how_to_stop_releases() {
     let mut world = DepositWorld::new();
-    world
-        .tx
-        .put(CONTRACT_TERMS, "c", r#"{"terms":{"parties":["accepted"]}}"#);
+    world.tx.put(CONTRACT_TERMS, "c", r#"{"terms":{"parties":["accepted"]}}"#);
     let error = disable(&mut world, &Value::Null).unwrap_err();
     assert_eq!(error.code, "NotParty");
     assert!(error.message.contains("`cgs secret delete c NAME`"), "{error}");

@@ -39,20 +39,12 @@ impl World {
         }
         let keys = json!({ "keys": [ledger.key().to_jwk()] });
         tx.put(LEDGERS, "ledger.example", keys.to_string());
-        Self {
-            tx: commit(tx),
-            maker,
-            ledger,
-        }
+        Self { tx: commit(tx), maker, ledger }
     }
 
     fn release(&self, svn: u64) -> Vec<u8> {
         let digest = hex::decode(HOST_DATA).unwrap();
-        let release = Release {
-            feed: "room",
-            svn,
-            digest: &digest,
-        };
+        let release = Release { feed: "room", svn, digest: &digest };
         self.maker.sign(release).unwrap()
     }
 
@@ -67,9 +59,8 @@ impl World {
             body: body.to_string().into(),
             ..input("", "", "", b"")
         };
-        let asked = run_attested(&mut self.tx, |tx, context| {
-            get_contract_option(tx, &Caller::anonymous(), &request, context)
-        });
+        let asked =
+            run_attested(&mut self.tx, |tx, context| get_contract_option(tx, &Caller::anonymous(), &request, context));
         self.tx = commit(self.tx.clone());
         asked.map(drop).map_err(|why| format!("{} {}", why.code, why.message))
     }
@@ -93,10 +84,7 @@ fn refused(asked: Result<(), String>, expected: &str) {
 #[test]
 fn software_is_admitted_by_publisher_signature() {
     let mut world = World::new();
-    refused(
-        world.ask(None),
-        "SoftwareNotProven The policy requires software signed by its publisher",
-    );
+    refused(world.ask(None), "SoftwareNotProven The policy requires software signed by its publisher");
     let unregistered = world.release(7);
     refused(world.ask(Some(&unregistered)), "receipt.format");
     let stranger = Ledger::new("ledger.example", 1_790_000_000).unwrap();
@@ -109,11 +97,7 @@ fn software_is_admitted_by_publisher_signature() {
     world.ask_as(9).unwrap();
     let news = recently_used_versions(&mut world.tx, "active", NOW).unwrap();
     assert_eq!(news.iter().map(|(_, one)| one.svn).collect::<Vec<_>>(), [8, 9, 7]);
-    assert!(
-        super::recently_used_versions(&mut world.tx, "active", NOW + 40 * 86_400_000)
-            .unwrap()
-            .is_empty()
-    );
+    assert!(super::recently_used_versions(&mut world.tx, "active", NOW + 40 * 86_400_000).unwrap().is_empty());
 }
 
 #[test]
@@ -121,10 +105,7 @@ fn held_or_withdrawn_software_is_refused_and_flagged_by_audits() {
     let mut world = World::new();
     world.ask_as(8).unwrap();
     let record: Value = serde_json::from_slice(&world.tx.get(RELEASES, b"c").unwrap()).unwrap();
-    assert_eq!(
-        (&record["software"]["svn"], &record["software"]["digest"]),
-        (&json!(8), &json!(HOST_DATA))
-    );
+    assert_eq!((&record["software"]["svn"], &record["software"]["digest"]), (&json!(8), &json!(HOST_DATA)));
     assert_eq!(inconsistency(&mut world.tx, "c", &record).unwrap(), None);
 
     world.set_rules(&json!({"heldBy": "p"}));
@@ -153,18 +134,14 @@ fn withdrawal_applies_without_statement_and_to_successor_contract() {
     let noted = world.tx.get(CURRENT, b"c").unwrap();
     world.tx.put(CURRENT, "old", noted);
     world.tx.remove(CURRENT, "c");
-    world
-        .tx
-        .put(terms::CONTRACT_TERMS, "c", r#"{"terms":{"replaces":"old"}}"#);
+    world.tx.put(terms::CONTRACT_TERMS, "c", r#"{"terms":{"replaces":"old"}}"#);
     world.set_rules(&json!({"heldBy": "p"}));
     world.ask_as(8).unwrap();
 
     for part in RELEASE_CLAIM_PARTS {
         world.tx.remove(POLICY, format!("container-software-{part}"));
     }
-    world
-        .tx
-        .put(POLICY, "x-ms-sevsnpvm-hostdata", json!([HOST_DATA]).to_string());
+    world.tx.put(POLICY, "x-ms-sevsnpvm-hostdata", json!([HOST_DATA]).to_string());
     world.set_rules(&json!({"withdrawn": []}));
     world.ask(None).unwrap();
     // Some tools encode the issuer's fingerprint as standard base64 rather than base64url.
@@ -181,10 +158,9 @@ fn unidentified_software_is_admitted_until_any_withdrawal() {
     let mut world = World::new();
     let kind = EvidenceKind::named("snp-cvm").unwrap();
     let policy = Map::from_iter([("pcr15".to_owned(), json!(["AA"]))]);
-    for (rules, is_good) in [
-        (json!({"heldBy": "p"}), true),
-        (json!({"withdrawn": [{"digest": HOST_DATA, "proposalId": "p"}]}), false),
-    ] {
+    for (rules, is_good) in
+        [(json!({"heldBy": "p"}), true), (json!({"withdrawn": [{"digest": HOST_DATA, "proposalId": "p"}]}), false)]
+    {
         world.set_rules(&rules);
         let judged = check_admissible(&mut world.tx, "c", &policy, (kind, &Claims::new())).unwrap();
         let difference = difference(&mut world.tx, "c", (kind, &policy), &json!({})).unwrap();
@@ -200,10 +176,7 @@ fn publisher_policy_requires_party_confirmation_after_recovery() {
     let obstacle = |tx: &mut Tx| terms::Lineage::read(tx, "c").unwrap().obstacle(tx, NOW);
     let why = obstacle(&mut world.tx).unwrap().unwrap();
     assert_eq!(why.code, "RecoveryNotConfirmed");
-    assert_eq!(
-        terms::awaiting_confirmation(&mut world.tx, "active").unwrap(),
-        ["c".to_owned()]
-    );
+    assert_eq!(terms::awaiting_confirmation(&mut world.tx, "active").unwrap(), ["c".to_owned()]);
     let confirmed = r#"{"createTransactionId":"4.100"}"#;
     world.tx.put(terms::CONFIRMATIONS, "active", confirmed);
     assert_eq!(obstacle(&mut world.tx).unwrap(), None);

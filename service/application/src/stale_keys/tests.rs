@@ -28,30 +28,16 @@ pub(crate) fn save(tx: &mut Tx) {
 
 /// Commits an epoch in which the first `holders` members hold shares.
 pub(crate) fn start_epoch(tx: &mut Tx, threshold: u64, holders: usize) {
-    let holder = |number| Holder {
-        member: format!("member {number}"),
-        key: format!("key {number}"),
-        owner: false,
-    };
+    let holder = |number| Holder { member: format!("member {number}"), key: format!("key {number}"), owner: false };
     let holders = (0..holders).map(holder).collect();
-    let epoch = Epoch {
-        threshold,
-        holders,
-        ..Epoch::default()
-    };
+    let epoch = Epoch { threshold, holders, ..Epoch::default() };
     append(tx, CustodyEvent::Epoch(epoch));
 }
 
 /// Raises the service to format level 3, with the founder as the only share holder.
 pub(crate) fn start_chain(tx: &mut Tx, strict: bool) {
     tx.put(FORMAT, UNIT_KEY.to_vec(), "3");
-    append(
-        tx,
-        CustodyEvent::Start {
-            strict,
-            upgraded: false,
-        },
-    );
+    append(tx, CustodyEvent::Start { strict, upgraded: false });
     start_epoch(tx, 1, 1);
 }
 
@@ -103,9 +89,7 @@ fn request_token(tx: &mut Tx) -> Result {
     let now = NOW / 1000;
     let query = format!("exp={}&iat={now}&jti=j&sub=s&tid=t&aud=a", now + 300);
     let input = input("contractId", "c", &query, container().request().to_string().as_bytes());
-    run_attested(tx, |tx, context| {
-        oidc::issue_token(tx, &Caller::anonymous(), &input, context)
-    })?;
+    run_attested(tx, |tx, context| oidc::issue_token(tx, &Caller::anonymous(), &input, context))?;
     save(tx);
     Ok(())
 }
@@ -114,9 +98,7 @@ fn request_signature(tx: &mut Tx) -> Result {
     let mut request = container().request();
     request["payload"] = "aGk=".into();
     let input = input("contractId", "c", "", request.to_string().as_bytes());
-    run_attested(tx, |tx, context| {
-        signing::sign(tx, &Caller::anonymous(), (&input).into(), context)
-    })?;
+    run_attested(tx, |tx, context| signing::sign(tx, &Caller::anonymous(), (&input).into(), context))?;
     save(tx);
     Ok(())
 }
@@ -208,11 +190,7 @@ fn strict_service_stops_using_stale_keys_and_replaces_them() {
     assert!(new_signing != signing && new_signing != token_key.unwrap()["publicKey"]);
     assert_ne!(tx.get("event-keys", b"c").unwrap()[..32], [7; 32]);
     assert_eq!(call(&mut tx, oidc::generate_key).unwrap()["kid"], new_keys[0]["kid"]);
-    let pinned = [
-        StaleKeyKind::PodCa,
-        StaleKeyKind::ContractCa,
-        StaleKeyKind::CleanRoomSecret,
-    ];
+    let pinned = [StaleKeyKind::PodCa, StaleKeyKind::ContractCa, StaleKeyKind::CleanRoomSecret];
     assert_eq!(kinds(&mut tx), pinned);
 }
 
@@ -242,11 +220,7 @@ fn strict_key_set_drops_stale_retired_and_waiting_keys_without_the_primary() {
     start_epoch(&mut tx, 2, 2);
     let after = published(&mut tx);
     assert_eq!(after.len(), 1);
-    assert!(
-        before
-            .iter()
-            .all(|old| old["n"] != after[0]["n"] && old["kid"] != after[0]["kid"])
-    );
+    assert!(before.iter().all(|old| old["n"] != after[0]["n"] && old["kid"] != after[0]["kid"]));
     let generated = call(&mut tx, oidc::generate_key).unwrap();
     assert_eq!(generated, json!({"reqId": "3", "kid": after[0]["kid"]}));
     assert_eq!(replace_all(&mut tx), 0);
@@ -282,20 +256,14 @@ fn contract_ca_is_stale_while_its_certificate_is_in_the_bundle() {
     let leaf = json!({"publicKey": container().public, "subjectName": "CN=Test", "validityPeriodDays": 1000});
     let request = container().signed_request(&leaf.to_string()).to_string();
     let input = input("contractId", "c", "", request.as_bytes());
-    run_attested(&mut tx, |tx, context| {
-        ca::endorse(tx, &Caller::anonymous(), (&input).into(), context)
-    })
-    .unwrap();
+    run_attested(&mut tx, |tx, context| ca::endorse(tx, &Caller::anonymous(), (&input).into(), context)).unwrap();
     save(&mut tx);
     assert_ne!(tx.written("ca.signing_keys", b"c"), before);
     assert_eq!(list(&mut tx, NOW).unwrap(), stale);
 
     generate_ca(&mut tx, &json!({"enabled": "true", "requestId": "2"}));
     assert_eq!(list(&mut tx, NOW).unwrap(), stale);
-    generate_ca(
-        &mut tx,
-        &json!({"enabled": "true", "requestId": "3", "compromisedBefore": "3"}),
-    );
+    generate_ca(&mut tx, &json!({"enabled": "true", "requestId": "3", "compromisedBefore": "3"}));
     assert_eq!(kinds(&mut tx), []);
 }
 
@@ -331,10 +299,7 @@ fn clean_room_secret_stays_stale_until_its_value_changes() {
         let mut input = input("contractId", "c", "", request.as_bytes());
         input.params.push(("secretName", "cache".to_owned()));
         let caller = Caller::anonymous();
-        run_attested(tx, |tx, context| {
-            secrets::put_secret(tx, &caller, (&input).into(), context)
-        })
-        .unwrap();
+        run_attested(tx, |tx, context| secrets::put_secret(tx, &caller, (&input).into(), context)).unwrap();
         save(tx);
     };
     let mut tx = with_founder(false);

@@ -19,10 +19,7 @@ fn now() -> i64 {
 }
 
 fn service() -> (Tx, ServiceSigner) {
-    let validity = issue::Validity {
-        from: now() - 60,
-        days: 30,
-    };
+    let validity = issue::Validity { from: now() - 60, days: 30 };
     let key = SigningKey::generate(Curve::P384).unwrap();
     let node = SigningKey::generate(Curve::P384).unwrap();
     let certificate = issue::service_certificate(&key, "CCF Service", validity).unwrap();
@@ -66,11 +63,7 @@ fn send(tx: &mut Tx, caller: &Caller, statement: &[u8]) -> Result<Registration> 
 }
 
 fn release(publisher: &Publisher, feed: &str) -> Vec<u8> {
-    let release = Release {
-        feed,
-        svn: 7,
-        digest: &[7; 32],
-    };
+    let release = Release { feed, svn: 7, digest: &[7; 32] };
     publisher.sign(release).unwrap()
 }
 
@@ -78,28 +71,17 @@ fn release(publisher: &Publisher, feed: &str) -> Vec<u8> {
 fn member_can_register_any_statement_once() {
     let (mut tx, _) = service();
     let statement = release(&Publisher::new(now()).unwrap(), "helio/model");
-    assert_eq!(
-        refused(send(&mut tx, &member("accepted"), &statement)),
-        (403, "CallerNotAuthorized")
-    );
+    assert_eq!(refused(send(&mut tx, &member("accepted"), &statement)), (403, "CallerNotAuthorized"));
     let digest = sha256(&statement);
-    let by_member = Registration::New {
-        claims: digest,
-        publisher: None,
-    };
+    let by_member = Registration::New { claims: digest, publisher: None };
     assert_eq!(send(&mut tx, &member("active"), &statement), Ok(by_member));
     assert_eq!(tx.get(REGISTERED_STATEMENT, &UNIT_KEY).unwrap(), statement);
     let mut tx = commit(tx);
-    let mut record = records::get(&mut tx, STATEMENTS, hex::encode(digest).as_bytes())
-        .unwrap()
-        .unwrap();
+    let mut record = records::get(&mut tx, STATEMENTS, hex::encode(digest).as_bytes()).unwrap().unwrap();
     assert_eq!((&record["by"], &record["byType"]), (&json!("active"), &json!("member")));
     assert_eq!(check_record(&statement, &record), Ok(()));
     record["svn"] = json!(8);
-    assert_eq!(
-        check_record(&statement, &record),
-        Err("a record whose svn is not 7".into())
-    );
+    assert_eq!(check_record(&statement, &record), Err("a record whose svn is not 7".into()));
     for (name, is_accepted) in [("svn", true), ("issuedAt", true), ("issuer", false)] {
         record.as_object_mut().unwrap().remove(name).unwrap();
         assert_eq!(check_record(&statement, &record).is_ok(), is_accepted, "{name}");
@@ -107,14 +89,8 @@ fn member_can_register_any_statement_once() {
     let known = tx.base().tx_id();
     // Attaching a receipt from another ledger does not make the statement a new one, because receipts are not part of
     // the registered statement.
-    let with_receipt = Sign1::from_bytes(&statement)
-        .unwrap()
-        .with_receipts(&[vec![1]])
-        .unwrap();
-    assert_eq!(
-        send(&mut tx, &member("active"), &with_receipt),
-        Ok(Registration::Known(known))
-    );
+    let with_receipt = Sign1::from_bytes(&statement).unwrap().with_receipts(&[vec![1]]).unwrap();
+    assert_eq!(send(&mut tx, &member("active"), &with_receipt), Ok(Registration::Known(known)));
     assert!(tx.is_read_only());
     let listed = list(&mut tx, &member("accepted"), &Input::default()).unwrap();
     let listed: Value = serde_json::from_str(text(&listed)).unwrap();
@@ -128,20 +104,12 @@ fn approved_publisher_can_register_own_subjects_without_member() {
     let publisher = Publisher::new(now()).unwrap();
     let statement = release(&publisher, "helio/model");
     let nobody = Caller::anonymous();
-    assert_eq!(
-        refused(send(&mut tx, &nobody, &statement)),
-        (403, "CallerNotAuthorized")
-    );
+    assert_eq!(refused(send(&mut tx, &nobody, &statement)), (403, "CallerNotAuthorized"));
     tx.put(PUBLISHERS, publisher.issuer(), r#"{"subjects":["helio/room"]}"#);
-    assert_eq!(
-        refused(send(&mut tx, &nobody, &statement)),
-        (403, "CallerNotAuthorized")
-    );
+    assert_eq!(refused(send(&mut tx, &nobody, &statement)), (403, "CallerNotAuthorized"));
     tx.put(PUBLISHERS, publisher.issuer(), r#"{"subjects":[]}"#);
-    let by_publisher = Registration::New {
-        claims: sha256(&statement),
-        publisher: Some(sha256(publisher.issuer().as_bytes())),
-    };
+    let by_publisher =
+        Registration::New { claims: sha256(&statement), publisher: Some(sha256(publisher.issuer().as_bytes())) };
     assert_eq!(send(&mut tx, &nobody, &statement), Ok(by_publisher));
 }
 
@@ -150,19 +118,12 @@ fn approved_publisher_can_register_own_subjects_without_member() {
 fn statement_without_protected_certificates_is_rejected() {
     let (mut tx, _) = service();
     let publisher = Publisher::new(now()).unwrap();
-    let release = Release {
-        feed: "helio/model",
-        svn: 7,
-        digest: &[7; 32],
-    };
+    let release = Release { feed: "helio/model", svn: 7, digest: &[7; 32] };
     let statement = publisher.sign_by_thumbprint(release).unwrap();
     assert!(Statement::from_bytes(&statement).unwrap().check_signature().is_ok());
     let why = send(&mut tx, &member("active"), &statement).unwrap_err();
     assert_eq!((why.status, why.code), (400, "InvalidStatement"));
-    assert!(
-        why.message.contains("no certificate in the protected header (x5chain)"),
-        "{why}"
-    );
+    assert!(why.message.contains("no certificate in the protected header (x5chain)"), "{why}");
     assert!(tx.is_read_only());
 }
 
@@ -178,10 +139,7 @@ fn tampered_or_misdated_statements_are_rejected() {
     }
     for time in [now() - 4_000 * 86_400, now() + 86_400] {
         let other = release(&Publisher::new(time).unwrap(), "helio/model");
-        assert_eq!(
-            refused(send(&mut tx, &member("active"), &other)),
-            (400, "InvalidStatement")
-        );
+        assert_eq!(refused(send(&mut tx, &member("active"), &other)), (400, "InvalidStatement"));
     }
     assert_eq!(refused(send(&mut tx, &member("active"), &vec![0; 1 << 16])).0, 400);
     assert!(tx.is_read_only());
@@ -211,10 +169,7 @@ fn only_service_can_issue_statements_about_accepted_proposals() {
     assert_eq!(payload["actions"][0]["args"]["contract"]["data"], "pay 10");
     // Submitted statements in the service's name are refused even if their signature is valid, because an attacker with
     // a stolen node key could sign a false decision.
-    let forged = service.sign(&Decision {
-        payload: b"{}".to_vec(),
-        ..decision
-    });
+    let forged = service.sign(&Decision { payload: b"{}".to_vec(), ..decision });
     for own in [statement, forged] {
         assert_eq!(refused(send(&mut tx, &caller, &own)), (403, "StatementRefused"));
     }
@@ -241,8 +196,5 @@ fn keys_from_before_recovery_stay_published() {
     let record = json!({ "previousServiceIdentity": certificate.to_pem() });
     tx.put(RECOVERIES, "1", record.to_string());
     let [_, present] = service.chain;
-    assert_eq!(
-        service_keys(&mut tx),
-        Ok(vec![present.public_key().unwrap(), earlier.public().clone()])
-    );
+    assert_eq!(service_keys(&mut tx), Ok(vec![present.public_key().unwrap(), earlier.public().clone()]));
 }

@@ -66,14 +66,8 @@ struct LimitUsage {
 /// # Errors
 /// 500 if the record is invalid.
 pub(crate) fn evaluation_time(tx: &mut Tx, lineage: &Lineage, clock: u64) -> Result<Option<Moment>> {
-    let is_judged = [CONTRACT_TERMS, NEXT_POLICIES]
-        .into_iter()
-        .any(|table| tx.has(table, lineage.contract.as_bytes()));
-    if is_judged {
-        time_under(tx, &lineage.in_force.terms, clock).map(Some)
-    } else {
-        Ok(None)
-    }
+    let is_judged = [CONTRACT_TERMS, NEXT_POLICIES].into_iter().any(|table| tx.has(table, lineage.contract.as_bytes()));
+    if is_judged { time_under(tx, &lineage.in_force.terms, clock).map(Some) } else { Ok(None) }
 }
 
 /// Counts a key release against every matching limit, unless a previous attempt of the same request was already
@@ -96,19 +90,12 @@ pub(crate) fn charge(
     let contract = lineage.contract.as_str();
     let terms = &lineage.in_force.terms;
     let is_limited = is_limited(lineage, item);
-    let charge = CountedRelease {
-        judged_at: Some(date),
-        is_limited,
-        is_repeat: false,
-    };
+    let charge = CountedRelease { judged_at: Some(date), is_limited, is_repeat: false };
     let request = request.filter(|_| is_limited);
     if let Some(request) = request
         && idempotency::find_earlier(tx, Effect::Release, contract, request, &now)?.is_some()
     {
-        return Ok(CountedRelease {
-            is_repeat: true,
-            ..charge
-        });
+        return Ok(CountedRelease { is_repeat: true, ..charge });
     }
     for (at, limit) in terms.limits.iter().enumerate().filter(|(_, limit)| counts(limit, item)) {
         let key = limit_key(contract, limit);
@@ -116,11 +103,7 @@ pub(crate) fn charge(
         if spent.left(limit, terms.valid_until) == 0 {
             return Err(limit_reached(contract, at, limit));
         }
-        let spent = LimitUsage {
-            total: spent.total + 1,
-            in_window: spent.in_window + 1,
-            ..spent
-        };
+        let spent = LimitUsage { total: spent.total + 1, in_window: spent.in_window + 1, ..spent };
         tx.put(BUDGETS, key, to_js_text(&spent.record(limit)));
     }
     if let Some(request) = request {
@@ -182,24 +165,16 @@ fn low_limits_for_contract(
     member: &str,
     now: Moment,
 ) -> Result<Vec<LowLimit>> {
-    let is_asked = effective_parties(tx, &in_force.terms)?
-        .iter()
-        .any(|party| party == member);
+    let is_asked = effective_parties(tx, &in_force.terms)?.iter().any(|party| party == member);
     if !is_asked || !has_recent_record(tx, RELEASES, contract, now)? {
         return Ok(Vec::new());
     }
-    let now = Instant {
-        date: now,
-        uptime: None,
-    };
+    let now = Instant { date: now, uptime: None };
     let left = remaining_releases(tx, contract, in_force, &now)?;
     let limits = in_force.terms.limits.iter().zip(left);
     let low = limits.filter(|(limit, left)| is_low(limit, *left));
-    let describe = |(limit, left): (&Limit, u64)| LowLimit {
-        contract: contract.to_owned(),
-        limit: limit.clone(),
-        left,
-    };
+    let describe =
+        |(limit, left): (&Limit, u64)| LowLimit { contract: contract.to_owned(), limit: limit.clone(), left };
     Ok(low.map(describe).collect())
 }
 
@@ -211,16 +186,9 @@ fn limit_key(contract: &str, limit: &Limit) -> Vec<u8> {
 }
 
 fn limit_reached(contract: &str, at: usize, limit: &Limit) -> ApiError {
-    let Limit {
-        kind,
-        item,
-        most,
-        per_seconds,
-    } = limit;
+    let Limit { kind, item, most, per_seconds } = limit;
     let item = item.as_ref().map(|item| format!(" for '{item}'")).unwrap_or_default();
-    let window = per_seconds
-        .map(|seconds| format!(" per {seconds} seconds"))
-        .unwrap_or_default();
+    let window = per_seconds.map(|seconds| format!(" per {seconds} seconds")).unwrap_or_default();
     let message = format!(
         "Contract '{contract}' has reached its limit of {most} {} releases{item}{window} (terms.limits[{at}]). \
          Raising the limit requires the approval of all parties.",
@@ -282,10 +250,7 @@ impl LimitUsage {
     fn window_start(&self, seconds: i64) -> Option<Instant> {
         let since = self.since.clone()?;
         let earlier = i64::try_from(self.window).unwrap_or(i64::MAX).saturating_mul(seconds);
-        Some(Instant {
-            date: Moment(since.date.0.saturating_add(earlier)),
-            ..since
-        })
+        Some(Instant { date: Moment(since.date.0.saturating_add(earlier)), ..since })
     }
 
     /// Like [`Self::at`], but uses only the date and not the uptime. This is needed to audit ledgers from older
@@ -295,12 +260,7 @@ impl LimitUsage {
         let passed = now.date.0.saturating_sub(since.date.0);
         let window = u64::try_from(passed / seconds).unwrap_or_default();
         let in_window = if window == self.window { self.in_window } else { 0 };
-        Self {
-            since: Some(since),
-            window,
-            in_window,
-            total: self.total,
-        }
+        Self { since: Some(since), window, in_window, total: self.total }
     }
 
     /// Returns how many more key releases `limit` allows. If a rate limit's windows are based on dates alone, without
@@ -347,19 +307,10 @@ mod tests {
         assert_eq!(LimitUsage::read(&mut tx, b"limit").unwrap(), LimitUsage::default());
         tx.put(BUDGETS, "limit", r#"{"total":3}"#);
         assert_eq!(LimitUsage::read(&mut tx, b"limit").unwrap().total, 3);
-        for invalid in [
-            "null",
-            "{}",
-            r#"{"total":"3"}"#,
-            r#"{"total":3,"inWindow":-1}"#,
-            r#"{"total":3,"since":"0"}"#,
-        ] {
+        for invalid in ["null", "{}", r#"{"total":"3"}"#, r#"{"total":3,"inWindow":-1}"#, r#"{"total":3,"since":"0"}"#]
+        {
             tx.put(BUDGETS, "limit", invalid);
-            assert_eq!(
-                refused(LimitUsage::read(&mut tx, b"limit")),
-                (500, "InternalError"),
-                "{invalid}"
-            );
+            assert_eq!(refused(LimitUsage::read(&mut tx, b"limit")), (500, "InternalError"), "{invalid}");
         }
     }
 }

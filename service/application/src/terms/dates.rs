@@ -78,9 +78,7 @@ pub(crate) fn last_signed_date(tx: &mut Tx, member: &str) -> Result<Option<Momen
             },
             _ => record.as_str().and_then(signed_date),
         };
-        return date
-            .map(Some)
-            .ok_or_else(|| records::invalid_record(table, "not a dated COSE message"));
+        return date.map(Some).ok_or_else(|| records::invalid_record(table, "not a dated COSE message"));
     }
     Ok(None)
 }
@@ -109,10 +107,7 @@ mod tests {
 
     #[test]
     fn latest_date_of_any_party_overrides_a_clock_that_is_behind() {
-        let terms = Terms {
-            parties: Some(vec!["ada".into(), "birch".into()]),
-            ..Terms::default()
-        };
+        let terms = Terms { parties: Some(vec!["ada".into(), "birch".into()]), ..Terms::default() };
         for [early, late] in [["ada", "birch"], ["birch", "ada"]] {
             let mut tx = world();
             sign_at(&mut tx, early, 5000);

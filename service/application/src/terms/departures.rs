@@ -62,9 +62,7 @@ pub(crate) fn document_obstacle(
     approvers: &[Principal],
     code: &'static str,
 ) -> Option<ApiError> {
-    let mut members = approvers
-        .iter()
-        .filter(|approver| approver.kind == PrincipalKind::Member);
+    let mut members = approvers.iter().filter(|approver| approver.kind == PrincipalKind::Member);
     members.find_map(|Principal { id, .. }| {
         let left = departure(tx, id)?;
         if is_after(tx.written(ACCEPTED_USER_DOCUMENTS, document.as_bytes()), left) {
@@ -85,9 +83,7 @@ pub(crate) fn document_withdrawal_counts(tx: &mut Tx, document: &str, approver: 
     if is_registered(tx, approver) {
         return true;
     }
-    let upgrade = tx
-        .written(CUSTODY, b"0")
-        .filter(|_| approver.kind == PrincipalKind::Member);
+    let upgrade = tx.written(CUSTODY, b"0").filter(|_| approver.kind == PrincipalKind::Member);
     upgrade.is_some_and(|upgrade| !is_after(tx.written(ACCEPTED_USER_DOCUMENTS, document.as_bytes()), upgrade))
 }
 

@@ -37,10 +37,7 @@ pub(crate) fn non_empty_terms(terms: Option<&Value>) -> Option<&Value> {
 pub(crate) fn check_author(tx: &mut Tx, caller: &Caller, id: &str, terms: Option<&Value>) -> Result {
     let stored = tx.get(CONTRACTS, id.as_bytes());
     let before = stored.as_ref().map(|draft| terms_of(draft)).transpose()?;
-    if before
-        .as_ref()
-        .is_some_and(|before| before.has_party(&caller.id) == Some(false))
-    {
+    if before.as_ref().is_some_and(|before| before.has_party(&caller.id) == Some(false)) {
         return Err(not_party(&caller.id, id, "change the draft"));
     }
     let Some(terms) = terms else { return Ok(()) };
@@ -142,10 +139,7 @@ fn check_enforced(tx: &mut Tx, terms: &Value) -> Result {
 pub fn check_proposal(tx: &mut Tx, proposer: &str, proposal: &Value) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for (at, action) in actions_in(proposal).enumerate() {
-        let Some(id) = action
-            .text("contractId")
-            .filter(|_| action.name == action_names::SET_CONTRACT)
-        else {
+        let Some(id) = action.text("contractId").filter(|_| action.name == action_names::SET_CONTRACT) else {
             continue;
         };
         let contract = action.arguments.get("contract").unwrap_or(&Value::Null);

@@ -156,10 +156,7 @@ impl Lineage {
         } else if has_job_before(tx, &self.contract, u64::MAX)? {
             ("has approved jobs", "any later runs are no longer counted")
         } else {
-            (
-                "allows software signed by its publisher",
-                "any later software withdrawals were lost",
-            )
+            ("allows software signed by its publisher", "any later software withdrawals were lost")
         };
         let message = format!(
             "Contract '{}' {kind}, but the service was recovered up to transaction {}, so {lost}. Nothing is \
@@ -196,9 +193,7 @@ impl Lineage {
             return Ok(Vec::new());
         };
         let created = RecoveryRecord::new(&last).create_transaction_id.unwrap_or_default();
-        let since = created
-            .parse::<TxId>()
-            .map_err(|why| records::invalid_record(RECOVERIES, why))?;
+        let since = created.parse::<TxId>().map_err(|why| records::invalid_record(RECOVERIES, why))?;
         let mut missing = Vec::new();
         for member in effective_parties(tx, &self.in_force.terms)? {
             let confirmed = records::get(tx, CONFIRMATIONS, member.as_bytes())?.unwrap_or_default();

@@ -27,11 +27,7 @@ fn service(state: &str) -> Tx {
     for id in ["alice", "bob", "carol"] {
         tx.put(MEMBERS_INFO, id, r#"{"status":"Active"}"#);
     }
-    let end = if state == "ended" {
-        "2026-11-30T00:00:00Z"
-    } else {
-        "2026-12-30T00:00:00Z"
-    };
+    let end = if state == "ended" { "2026-11-30T00:00:00Z" } else { "2026-12-30T00:00:00Z" };
     let limits = json!([{"kind": "secret", "most": 5}]);
     let budgets = json!([{"name": "privacy", "most": 5}]);
     let terms = json!({"parties": ["alice", "bob"], "validUntil": end, "limits": limits, "budgets": budgets});
@@ -43,11 +39,7 @@ fn service(state: &str) -> Tx {
         "draft" => tx.remove(ACCEPTED_CONTRACTS, "c"),
         "paused" => tx.remove(MEMBERS_INFO, "bob"),
         "recovered" => {
-            tx.put(
-                RECOVERIES,
-                "1",
-                r#"{"createTransactionId":"4.100","lastTransactionId":"2.99"}"#,
-            );
+            tx.put(RECOVERIES, "1", r#"{"createTransactionId":"4.100","lastTransactionId":"2.99"}"#);
             tx.put(CONFIRMATIONS, "alice", r#"{"createTransactionId":"4.100"}"#);
         }
         "replaced" => in_force["replacedBy"] = json!("d"),
@@ -78,16 +70,12 @@ fn outcome_letter(request: &str, caller: &str, state: &str) -> char {
         "put" => put_contract(&mut tx, &caller, (&asked).into()).map(drop),
         "disable" => disable_contract(&mut tx, &caller, &asked).map(drop),
         "enable" => enable_contract(&mut tx, &caller, &asked).map(drop),
-        "terms" => attested(&mut tx, &|tx, context| {
-            get_terms(tx, &caller, &asked, context).map(AttestedOutput::untyped)
-        }),
+        "terms" => {
+            attested(&mut tx, &|tx, context| get_terms(tx, &caller, &asked, context).map(AttestedOutput::untyped))
+        }
         "secret" => {
             let params = vec![("contractId", "c".to_owned()), ("secretName", "alice_s".to_owned())];
-            let asked = Input {
-                params,
-                body: container().request().to_string().into(),
-                ..input("", "", "", b"")
-            };
+            let asked = Input { params, body: container().request().to_string().into(), ..input("", "", "", b"") };
             attested(&mut tx, &|tx, context| get_secret(tx, &caller, &asked, context))
         }
         "charge" => {
@@ -116,11 +104,7 @@ fn refusal_letter(why: &ApiError) -> char {
 #[test]
 fn request_outcomes_match_terms_table() {
     let requests = TEXT.split("# == Requests").nth(1).unwrap();
-    let rows: Vec<&str> = requests
-        .lines()
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        .skip(1)
-        .collect();
+    let rows: Vec<&str> = requests.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).skip(1).collect();
     assert_eq!(rows.len(), ROWS, "a row was added or lost: count again");
     for row in rows {
         let (head, request) = row.split_once(" | ").unwrap();
@@ -128,11 +112,7 @@ fn request_outcomes_match_terms_table() {
         let letters = words.split_off(words.len() - 4);
         for (caller, letters) in ["alice", "carol", "user", "room"].into_iter().zip(letters) {
             assert_eq!(letters.len(), STATES.len(), "{row}");
-            for (state, expected) in STATES
-                .into_iter()
-                .zip(letters.chars())
-                .filter(|(_, letter)| *letter != '-')
-            {
+            for (state, expected) in STATES.into_iter().zip(letters.chars()).filter(|(_, letter)| *letter != '-') {
                 assert_eq!(
                     outcome_letter(request, caller, state),
                     expected,

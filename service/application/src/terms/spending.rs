@@ -163,10 +163,7 @@ pub(super) fn unit_change(budget: &Budget, replaced: &[(String, EffectiveTerms)]
                 "Budget '{}' has {} in contract '{contract}', and a budget's unit cannot change. Keep the unit, or \
                  give the new budget another name.",
                 budget.name,
-                unit.map_or("no unit (epsilon)".to_owned(), |unit| format!(
-                    "the unit {}",
-                    unit.name()
-                ))
+                unit.map_or("no unit (epsilon)".to_owned(), |unit| format!("the unit {}", unit.name()))
             )
         })
     })
@@ -178,21 +175,14 @@ pub(super) fn unit_change(budget: &Budget, replaced: &[(String, EffectiveTerms)]
 /// 404 `BudgetNotFound`, listing the contract's budgets.
 pub(crate) fn find<'a>(contract: &str, terms: &'a Terms, name: &str) -> Result<&'a Budget> {
     terms.budget(name).ok_or_else(|| {
-        let known: Vec<String> = terms
-            .budgets
-            .iter()
-            .map(|budget| format!("'{}'", budget.name))
-            .collect();
+        let known: Vec<String> = terms.budgets.iter().map(|budget| format!("'{}'", budget.name)).collect();
         let known = if known.is_empty() {
             "The contract has no budgets (terms.budgets).".to_owned()
         } else {
             format!("Available budgets: {}.", known.join(", "))
         };
         let name: String = name.chars().take(MAX_SHOWN_CHARS).collect();
-        ApiError::not_found(
-            codes::BUDGET_NOT_FOUND,
-            format!("Contract '{contract}' has no budget '{name}'. {known}"),
-        )
+        ApiError::not_found(codes::BUDGET_NOT_FOUND, format!("Contract '{contract}' has no budget '{name}'. {known}"))
     })
 }
 

@@ -34,21 +34,13 @@ fn with_terms(terms: &Value, unanimous: bool) -> Tx {
     let mut tx = commit(tx);
     tx.put("public:ccf.gov.members.info", "other", r#"{"status":"Active"}"#);
     tx.put(ACCEPTED_CONTRACTS, "c", r#"{"data":1}"#);
-    tx.put(
-        CONTRACT_TERMS,
-        "c",
-        json!({"terms": terms, "unanimous": unanimous, "proposalId": "p"}).to_string(),
-    );
+    tx.put(CONTRACT_TERMS, "c", json!({"terms": terms, "unanimous": unanimous, "proposalId": "p"}).to_string());
     commit(tx)
 }
 
 fn request(contract: &str, secret: &str) -> Input {
     let params = vec![("contractId", contract.to_owned()), ("secretName", secret.to_owned())];
-    Input {
-        params,
-        body: container().request().to_string().into(),
-        ..input("", "", "", b"")
-    }
+    Input { params, body: container().request().to_string().into(), ..input("", "", "", b"") }
 }
 
 /// Releases a secret to a clean room and commits the transaction.
@@ -58,15 +50,9 @@ fn release(tx: &mut Tx, now: u64, secret: &str) -> Result<Value> {
 
 fn release_to(tx: &mut Tx, now: u64, asked: &Input) -> Result<Value> {
     *tx = commit(tx.clone());
-    run_attested_at(now, tx, |tx, context| {
-        get_secret(tx, &Caller::anonymous(), asked, context)
-    })?;
+    run_attested_at(now, tx, |tx, context| get_secret(tx, &Caller::anonymous(), asked, context))?;
     let record: Value = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
-    assert_eq!(
-        inconsistency(&mut Tx::new(tx.base().clone()), "c", &record).unwrap(),
-        None,
-        "as an auditor sees it"
-    );
+    assert_eq!(inconsistency(&mut Tx::new(tx.base().clone()), "c", &record).unwrap(), None, "as an auditor sees it");
     *tx = commit(tx.clone());
     Ok(record)
 }
@@ -77,14 +63,9 @@ fn code(released: Result<Value>) -> &'static str {
 
 fn consent(tx: &mut Tx, now: u64) -> Value {
     let params = vec![("contractId", "c".to_owned()), ("option", "execution".to_owned())];
-    let asked = Input {
-        params,
-        body: container().request().to_string().into(),
-        ..input("", "", "", b"")
-    };
-    let outcome = run_attested_at(now, tx, |tx, context| {
-        get_contract_option(tx, &Caller::anonymous(), &asked, context)
-    });
+    let asked = Input { params, body: container().request().to_string().into(), ..input("", "", "", b"") };
+    let outcome =
+        run_attested_at(now, tx, |tx, context| get_contract_option(tx, &Caller::anonymous(), &asked, context));
     body(outcome.unwrap().output())
 }
 
@@ -95,10 +76,7 @@ fn nothing_is_released_after_contract_expiry() {
     assert_eq!(record["time"], "2026-11-30T06:53:19Z");
     let why = release(&mut tx, NOW + 6 * HOUR, "active_s").unwrap_err();
     assert_eq!((why.status, why.code), (403, "ContractEnded"));
-    assert!(
-        why.message.contains(END) && why.message.contains("terms.validUntil"),
-        "{why}"
-    );
+    assert!(why.message.contains(END) && why.message.contains("terms.validUntil"), "{why}");
     assert_eq!(consent(&mut tx, NOW)["status"], "enabled");
     assert_eq!(consent(&mut tx, NOW + 6 * HOUR)["reason"]["code"], "ContractEnded");
 }
@@ -129,27 +107,16 @@ fn clock_rollback_cannot_reopen_contract_after_later_signature() {
     sign_at(&mut tx, "active", NOW + 6 * HOUR);
     assert_eq!(code(release(&mut tx, NOW, "active_s")), "ContractEnded");
     let early = json!({"kind": "secret", "item": "active_s", "time": "2026-11-30T00:53:20Z"});
-    assert!(
-        inconsistency(&mut tx, "c", &early)
-            .unwrap()
-            .unwrap()
-            .contains("latest signed request")
-    );
+    assert!(inconsistency(&mut tx, "c", &early).unwrap().unwrap().contains("latest signed request"));
     sign_at(&mut tx, "active", NOW);
-    assert_eq!(
-        code(release(&mut tx, NOW, "active_s")),
-        "released",
-        "its clock was wrong"
-    );
+    assert_eq!(code(release(&mut tx, NOW, "active_s")), "released", "its clock was wrong");
 }
 
 #[test]
 fn contract_is_paused_while_party_is_missing() {
-    for info in [
-        None,
-        Some(r#"{"status":"Accepted"}"#),
-        Some(r#"{"status":"Active","member_data":{"isOperator":true}}"#),
-    ] {
+    for info in
+        [None, Some(r#"{"status":"Accepted"}"#), Some(r#"{"status":"Active","member_data":{"isOperator":true}}"#)]
+    {
         let mut tx = with_terms(&json!({ "parties": ["active", "other"] }), true);
         assert_eq!(code(release(&mut tx, NOW, "active_s")), "released");
         match info {
@@ -186,15 +153,9 @@ fn party_with_new_id_keeps_consent_and_secrets() {
     let off = r#"{"serializedMemberToStatusMap":"[[\"other\",\"disabled\"]]"}"#;
     tx.put("public:contracts_execution_status", "c", off);
     let why = release(&mut tx, NOW, "other_s").unwrap_err();
-    assert!(
-        why.code == "ContractDisabled" && why.message.contains("m[new]"),
-        "{why}"
-    );
+    assert!(why.code == "ContractDisabled" && why.message.contains("m[new]"), "{why}");
     let asked = input("contractId", "c", "", b"");
-    assert_eq!(
-        refused(enable_contract(&mut tx, &member("other"), &asked)),
-        (403, "NotParty")
-    );
+    assert_eq!(refused(enable_contract(&mut tx, &member("other"), &asked)), (403, "NotParty"));
     enable_contract(&mut tx, &member("new"), &asked).unwrap();
     assert_eq!(code(release(&mut tx, NOW, "other_s")), "released");
 }
@@ -221,11 +182,7 @@ fn non_party_secrets_stored_before_acceptance_are_withheld() {
     assert_eq!(code(release(&mut tx, NOW, "other_s")), "NotParty");
     tx.put("secrets-c", "other_s", r#"{"value":"w"}"#);
     tx = commit(tx);
-    assert_eq!(
-        code(release(&mut tx, NOW, "other_s")),
-        "released",
-        "stored again, with the parties in view"
-    );
+    assert_eq!(code(release(&mut tx, NOW, "other_s")), "released", "stored again, with the parties in view");
     let mut tx = with_terms(&json!({ "parties": ["active", "other"] }), true);
     assert_eq!(code(release(&mut tx, NOW, "other_s")), "released");
 }
@@ -240,27 +197,17 @@ fn releases_are_counted_by_kind_and_by_item() {
     // Storing the secret again does not reset the number of releases counted against its limit.
     tx.put("secrets-c", "active_s", r#"{"value":"w"}"#);
     let why = release(&mut tx, NOW, "active_s").unwrap_err();
-    assert!(
-        why.message
-            .contains("limit of 2 secret releases for 'active_s' (terms.limits[0])"),
-        "{why}"
-    );
+    assert!(why.message.contains("limit of 2 secret releases for 'active_s' (terms.limits[0])"), "{why}");
     assert_eq!(code(release(&mut tx, NOW, "other_s")), "released");
     let why = release(&mut tx, NOW, "other_s").unwrap_err();
-    assert!(
-        why.message.contains("limit of 3 secret releases (terms.limits[1])"),
-        "{why}"
-    );
+    assert!(why.message.contains("limit of 3 secret releases (terms.limits[1])"), "{why}");
 }
 
 /// Builds a clean room request with the given request ID.
 fn with_id(room: &CleanRoom, id: &str) -> Input {
     let mut body = room.request();
     body["requestId"] = id.into();
-    Input {
-        body: body.to_string().into(),
-        ..request("c", "active_s")
-    }
+    Input { body: body.to_string().into(), ..request("c", "active_s") }
 }
 
 #[test]
@@ -268,15 +215,9 @@ fn retried_release_counts_once() {
     let mut tx = with_terms(&json!({ "limits": [{"kind": "secret", "most": 1}] }), true);
     let asked = with_id(&container(), &"a1".repeat(16));
     let first = release_to(&mut tx, NOW, &asked).unwrap();
-    assert_eq!(
-        (first["request"].as_str().unwrap().len(), first.get("repeated")),
-        (64, None)
-    );
+    assert_eq!((first["request"].as_str().unwrap().len(), first.get("repeated")), (64, None));
     let again = release_to(&mut tx, NOW + 599_000, &asked).unwrap();
-    assert_eq!(
-        (&again["request"], &again["repeated"]),
-        (&first["request"], &json!(true))
-    );
+    assert_eq!((&again["request"], &again["repeated"]), (&first["request"], &json!(true)));
     let late = release_to(&mut tx, NOW + 600_000, &asked);
     let of_another_key = release_to(&mut tx, NOW, &with_id(&machine(), &"a1".repeat(16)));
     let without_id = release(&mut tx, NOW, "active_s");
@@ -296,11 +237,7 @@ fn repeated_requests_for_same_secret_count_once_within_window() {
     for start in 0..20 {
         let asked = with_id(&container(), &format!("{start:032x}"));
         let record = release_to(&mut tx, NOW + start * 1000, &asked).unwrap();
-        assert_eq!(
-            record.get("repeated").is_some(),
-            start > 0,
-            "each release has its record"
-        );
+        assert_eq!(record.get("repeated").is_some(), start > 0, "each release has its record");
     }
     let asked = with_id(&container(), &"f".repeat(32));
     let later = release_to(&mut tx, NOW + 600_000, &asked).unwrap();
@@ -312,11 +249,7 @@ fn repeated_requests_for_same_secret_count_once_within_window() {
 fn audit_detects_incorrect_repeat_flag() {
     let mut tx = with_terms(&json!({ "limits": [{"kind": "secret", "most": 5}] }), true);
     let mut record = release_to(&mut tx, NOW, &with_id(&container(), &"a1".repeat(16))).unwrap();
-    let found = |record: &Value| {
-        inconsistency(&mut Tx::new(tx.base().clone()), "c", record)
-            .unwrap()
-            .unwrap()
-    };
+    let found = |record: &Value| inconsistency(&mut Tx::new(tx.base().clone()), "c", record).unwrap().unwrap();
     assert!(found(&record).contains("was a repeat, but"));
     record["request"] = json!("ab".repeat(32));
     record["repeated"] = json!(true);
@@ -356,20 +289,11 @@ fn contract_inherits_secrets_from_replaced_contract() {
     let mut tx = commit(tx);
     assert_eq!(code(release(&mut tx, NOW, "active_k")), "released");
     let ids = body(&list_secrets(&mut tx, &user("u"), &request("c", "")).unwrap());
-    assert_eq!(
-        ids["value"],
-        json!([{"secretId": "active_k"}, {"secretId": "active_s"}, {"secretId": "other_s"}])
-    );
+    assert_eq!(ids["value"], json!([{"secretId": "active_k"}, {"secretId": "active_s"}, {"secretId": "other_s"}]));
     let earlier = request("old", "active_k");
     let policy = json!(["73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20"]);
-    tx.put(
-        "public:ccf.gov.policies.cleanroom-old",
-        "x-ms-sevsnpvm-hostdata",
-        policy.to_string(),
-    );
-    let ended = run_attested_at(NOW, &mut tx, |tx, context| {
-        get_secret(tx, &Caller::anonymous(), &earlier, context)
-    });
+    tx.put("public:ccf.gov.policies.cleanroom-old", "x-ms-sevsnpvm-hostdata", policy.to_string());
+    let ended = run_attested_at(NOW, &mut tx, |tx, context| get_secret(tx, &Caller::anonymous(), &earlier, context));
     assert!(ended.unwrap_err().message.contains("replaced by contract 'c'"));
 }
 
@@ -380,11 +304,7 @@ fn withdrawn_consent_carries_over_to_successor_contract() {
     let off = r#"{"serializedMemberToStatusMap":"[[\"active\",\"disabled\"]]"}"#;
     tx.put("public:contracts_execution_status", "old", off);
     assert_eq!(code(release(&mut tx, NOW, "active_s")), "ContractDisabled");
-    tx.put(
-        "public:contracts_execution_status",
-        "c",
-        off.replace("disabled", "enabled"),
-    );
+    tx.put("public:contracts_execution_status", "c", off.replace("disabled", "enabled"));
     assert_eq!(code(release(&mut tx, NOW, "active_s")), "released");
 }
 
@@ -400,19 +320,12 @@ fn limited_contract_waits_for_every_party_after_recovery() {
     tx.put(CONFIRMATIONS, "other", r#"{"createTransactionId":"4.100"}"#);
     let why = release(&mut tx, NOW, "active_s").unwrap_err();
     assert_eq!((why.status, why.code), (503, "RecoveryNotConfirmed"));
-    assert!(
-        why.message.contains("up to transaction 2.9") && why.message.ends_with("Missing: m[other]."),
-        "{why}"
-    );
+    assert!(why.message.contains("up to transaction 2.9") && why.message.ends_with("Missing: m[other]."), "{why}");
     assert_eq!(consent(&mut tx, NOW)["reason"]["code"], "RecoveryNotConfirmed");
     let mut parties_only = commit(tx.clone());
     let terms = json!({"terms": {"parties": ["active"], "limits": limits}, "unanimous": false});
     parties_only.put(CONTRACT_TERMS, "c", terms.to_string());
-    assert_eq!(
-        code(release(&mut parties_only, NOW, "active_s")),
-        "released",
-        "others are not asked"
-    );
+    assert_eq!(code(release(&mut parties_only, NOW, "active_s")), "released", "others are not asked");
     tx.put(CONFIRMATIONS, "other", r#"{"createTransactionId":"6.200"}"#);
     assert_eq!(code(release(&mut tx, NOW, "active_s")), "released");
 }
@@ -420,16 +333,11 @@ fn limited_contract_waits_for_every_party_after_recovery() {
 #[test]
 fn contract_with_no_lost_counters_does_not_wait_after_recovery() {
     let recovery = r#"{"createTransactionId":"4.1","lastTransactionId":"2.0"}"#;
-    for (terms, accepted_later) in [
-        (json!({ "validUntil": END }), false),
-        (json!({"limits": [{"kind": "secret", "most": 5}]}), true),
-    ] {
+    for (terms, accepted_later) in
+        [(json!({ "validUntil": END }), false), (json!({"limits": [{"kind": "secret", "most": 5}]}), true)]
+    {
         let mut tx = with_terms(&terms, true);
-        let before = if accepted_later {
-            recovery.to_owned()
-        } else {
-            recovery.replace("4.1", "4.100")
-        };
+        let before = if accepted_later { recovery.to_owned() } else { recovery.replace("4.1", "4.100") };
         tx.put(RECOVERIES, "1", before);
         assert_eq!(code(release(&mut tx, NOW, "active_s")), "released", "{terms}");
     }
@@ -449,10 +357,7 @@ fn terms_response_reports_remaining_limits() {
         json!({"time": "2026-11-30T00:53:20Z", "live": true, "terms": terms, "unanimous": true, "left": [1]});
     assert_eq!(shown(NOW), expected);
     let ended = shown(NOW + 6 * HOUR);
-    assert_eq!(
-        (&ended["live"], &ended["reason"]["code"]),
-        (&json!(false), &json!("ContractEnded"))
-    );
+    assert_eq!((&ended["live"], &ended["reason"]["code"]), (&json!(false), &json!("ContractEnded")));
 }
 
 #[test]
@@ -485,16 +390,9 @@ fn contract_with_terms_must_be_proposed_as_drafted() {
         json!({"data": {"a": 1}, "terms": {"parties": ["ada"]}}),
         json!({"data": 1, "terms": draft["terms"]}),
     ] {
-        assert_eq!(
-            refused(checked("ada", contract.clone())),
-            (400, "ProposalFailedToValidate"),
-            "{contract}"
-        );
+        assert_eq!(refused(checked("ada", contract.clone())), (400, "ProposalFailedToValidate"), "{contract}");
     }
-    assert!(
-        checked("mallory", json!({"data": 1})).unwrap().is_empty(),
-        "contracts without terms are as ever"
-    );
+    assert!(checked("mallory", json!({"data": 1})).unwrap().is_empty(), "contracts without terms are as ever");
 }
 
 #[test]
@@ -502,10 +400,7 @@ fn constitution_must_support_every_term() {
     let names = BTreeSet::from(["sealed".to_owned()]);
     assert!(check_features(&names, Some(&json!({"terms": ["parties", "sealed"]}))).is_ok());
     for features in [None, Some(json!({})), Some(json!({"terms": ["parties"]}))] {
-        assert_eq!(
-            refused(check_features(&names, features.as_ref())),
-            (400, "TermsNotSupported")
-        );
+        assert_eq!(refused(check_features(&names, features.as_ref())), (400, "TermsNotSupported"));
     }
     assert!(check_features(&BTreeSet::new(), None).is_ok());
 }

@@ -26,10 +26,7 @@ pub(crate) struct DepositWorld {
 }
 
 fn certificate(key: &SigningKey) -> Certificate {
-    let validity = Validity {
-        from: 1_700_000_000,
-        days: 1,
-    };
+    let validity = Validity { from: 1_700_000_000, days: 1 };
     self_signed(key, "test", &[], validity).unwrap()
 }
 
@@ -60,11 +57,7 @@ impl DepositWorld {
         tx.put(SERVICE_INFO, UNIT_KEY.to_vec(), info.to_string());
         tx.put(MEMBERS_CERTS, "active", certificate(&key).to_pem());
         tx.put(FORMAT, UNIT_KEY.to_vec(), "2");
-        Self {
-            tx: commit(tx),
-            key,
-            service,
-        }
+        Self { tx: commit(tx), key, service }
     }
 
     pub(crate) fn raise_level(&mut self) {
@@ -74,10 +67,7 @@ impl DepositWorld {
 
     pub(crate) fn rekey(&mut self) {
         let record = CustodyRecord {
-            event: CustodyEvent::Epoch(Epoch {
-                threshold: 1,
-                ..Epoch::default()
-            }),
+            event: CustodyEvent::Epoch(Epoch { threshold: 1, ..Epoch::default() }),
             nonce: String::new(),
         };
         custody::append(&mut self.tx, &record).unwrap();
@@ -125,11 +115,7 @@ impl DepositWorld {
 
     pub(crate) fn put_as(&mut self, caller: &Caller, contract: &str, name: &str, body: &Value) -> Result<Vec<String>> {
         let input = request(contract, name, body);
-        self.run(|tx| {
-            run_attested(tx, |tx, context| {
-                secrets::put_secret(tx, caller, (&input).into(), context)
-            })
-        })
+        self.run(|tx| run_attested(tx, |tx, context| secrets::put_secret(tx, caller, (&input).into(), context)))
     }
 
     /// Sends `body` as `active`, for the secret `k` of contract `c`.

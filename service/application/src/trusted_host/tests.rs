@@ -49,9 +49,7 @@ impl World {
     }
 
     fn call_plain(&mut self, handler: PlainHandler, request: &Input) -> Result<AttestedOutput> {
-        run_attested(&mut self.tx, |tx, context| {
-            handler(tx, &Caller::anonymous(), request, context)
-        })
+        run_attested(&mut self.tx, |tx, context| handler(tx, &Caller::anonymous(), request, context))
     }
 
     /// Stores the secret `active_key`.
@@ -134,28 +132,15 @@ fn secrets_of_attested_clean_rooms_are_neither_read_nor_replaced() {
     let mut world = World::new();
     let writes = [
         (container().signed_request(r#"{"value":"attested"}"#), "cleanroom_state"),
-        (
-            world.host.signed_request(r#"{"value":"unattested"}"#),
-            "cleanroom_trusted-host_state",
-        ),
+        (world.host.signed_request(r#"{"value":"unattested"}"#), "cleanroom_trusted-host_state"),
     ];
     for (signed, id) in writes {
-        let stored = world.call(
-            secrets::put_secret,
-            &Caller::anonymous(),
-            &request("state", "", &signed),
-        );
+        let stored = world.call(secrets::put_secret, &Caller::anonymous(), &request("state", "", &signed));
         assert_eq!(body(stored.unwrap().output())["secretId"], id);
     }
-    assert_eq!(
-        world.read(&container().request(), "cleanroom_state").unwrap(),
-        "attested"
-    );
+    assert_eq!(world.read(&container().request(), "cleanroom_state").unwrap(), "attested");
     assert_eq!(refused(world.read_as_host("cleanroom_state")), NOT_ALLOWED);
-    assert_eq!(
-        world.read_as_host("cleanroom_trusted-host_state").unwrap(),
-        "unattested"
-    );
+    assert_eq!(world.read_as_host("cleanroom_trusted-host_state").unwrap(), "unattested");
 }
 
 #[test]
@@ -167,10 +152,7 @@ fn certificates_signatures_sealed_text_and_delegation_need_hardware() {
     let (caller, request) = (Caller::anonymous(), request("active_key", "", &signed));
     assert_eq!(refused(world.call(ca::endorse, &caller, &request)), NOT_ALLOWED);
     assert_eq!(refused(world.call(signing::sign, &caller, &request)), NOT_ALLOWED);
-    assert_eq!(
-        refused(world.call(delegates::put_delegate, &caller, &request)),
-        NOT_ALLOWED
-    );
+    assert_eq!(refused(world.call(delegates::put_delegate, &caller, &request)), NOT_ALLOWED);
     assert_eq!(refused(world.call_plain(sealed_text::get_text, &request)), NOT_ALLOWED);
 }
 
@@ -181,9 +163,7 @@ fn attested_clean_room_cannot_delegate_to_trusted_host() {
     let claims = Platform::TrustedHost.kind().part(&voted);
     let change = json!({"type": "add", "policyType": "trusted-host", "claims": claims});
     let request = request("active_key", "", &container().signed_request(&change.to_string()));
-    let why = world
-        .call(delegates::put_delegate, &Caller::anonymous(), &request)
-        .unwrap_err();
+    let why = world.call(delegates::put_delegate, &Caller::anonymous(), &request).unwrap_err();
     assert!(why.message.contains("a trusted host cannot be a delegate"), "{why:?}");
 }
 
@@ -194,17 +174,11 @@ fn tokens_have_their_own_subject_and_name_the_operator() {
     tx.put(settings, "enabled", "true");
     tx.put(settings, "generateSigningKeyRequestId", "1");
     tx.put(settings, "generateSigningKeyKid", "k");
-    run_attested(tx, |tx, context| {
-        oidc::generate_key(tx, &member("active"), &Input::default(), context)
-    })
-    .unwrap();
+    run_attested(tx, |tx, context| oidc::generate_key(tx, &member("active"), &Input::default(), context)).unwrap();
     let now = NOW / 1000;
     let proof = world.host.request();
     let mut claims_of = |proof: Value| -> Value {
-        let query = format!(
-            "exp={}&iat={now}&jti=j&sub=c&tid=t&aud=a&iss=https://issuer.example",
-            now + 60
-        );
+        let query = format!("exp={}&iat={now}&jti=j&sub=c&tid=t&aud=a&iss=https://issuer.example", now + 60);
         let released = world.call_plain(oidc::issue_token, &request("", &query, &proof));
         let token = container().unwrap_response(released.unwrap());
         let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1).unwrap());
@@ -228,17 +202,10 @@ fn budgets_and_events_of_attested_clean_rooms_are_out_of_reach() {
     let mut signed = world.host.signed_request(r#"{"amounts":{"privacy":100}}"#);
     signed["timestamp"] = "1".into();
     let request = request("", "", &signed);
-    assert_eq!(
-        refused(world.call_plain(charges::charge_budgets, &request)),
-        NOT_ALLOWED
-    );
+    assert_eq!(refused(world.call_plain(charges::charge_budgets, &request)), NOT_ALLOWED);
     assert_eq!(refused(world.call_plain(charges::run_analysis, &request)), NOT_ALLOWED);
     world.call(events::put_event, &Caller::anonymous(), &request).unwrap();
-    assert!(
-        world
-            .tx
-            .has("public:scoped_events-c", &records::composite_key("trusted-host", "c"))
-    );
+    assert!(world.tx.has("public:scoped_events-c", &records::composite_key("trusted-host", "c")));
     assert!(!world.tx.has("public:events-c", b"c"));
 
     remove_hardware_policy(&mut world.tx);

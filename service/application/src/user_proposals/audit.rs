@@ -84,10 +84,7 @@ pub fn acceptance_inconsistency(tx: &mut Tx, id: &str, record: &Value, info: Opt
         let is_signed = document.signed_by.is_some();
         return Ok(is_signed.then(|| "signed approvals without a decision on the proposal".to_owned()));
     };
-    let proposal = Proposal {
-        info: info.clone(),
-        ..proposal
-    };
+    let proposal = Proposal { info: info.clone(), ..proposal };
     if proposal.signed_by().is_none() && document.signed_by.is_none() {
         return Ok(None);
     }
@@ -95,14 +92,7 @@ pub fn acceptance_inconsistency(tx: &mut Tx, id: &str, record: &Value, info: Opt
         return Ok(Some("the ballots do not accept this document".to_owned()));
     }
     let expected = accepted_record(&proposal);
-    let fields = [
-        "contractId",
-        "data",
-        "approvers",
-        "finalVotes",
-        "signedBy",
-        jobs::PROJECT_MARK,
-    ];
+    let fields = ["contractId", "data", "approvers", "finalVotes", "signedBy", jobs::PROJECT_MARK];
     let different = fields.into_iter().find(|name| record.get(name) != expected.get(name));
     Ok(different.map(|name| format!("{name} does not match the proposal and its ballots")))
 }

@@ -69,24 +69,17 @@ pub fn submit_ballot(
     }
     proposal.require_open()?;
     if proposal.ballots().any(|(other, _)| other == voter) {
-        return Err(ApiError::new(
-            409,
-            codes::BALLOT_ALREADY_SUBMITTED,
-            "The ballot has already been submitted.",
-        ));
+        return Err(ApiError::new(409, codes::BALLOT_ALREADY_SUBMITTED, "The ballot has already been submitted."));
     }
     let body = request.read()?;
     let ballot = parse_ballot(&body)?;
     // An older node would accept the document without recording which of its approvals were signed.
-    let signed = body
-        .request
-        .filter(|_| voter.kind == PrincipalKind::Member && has_level_2(tx));
+    let signed = body.request.filter(|_| voter.kind == PrincipalKind::Member && has_level_2(tx));
     let is_job = proposal.is_job(tx);
     let reason = body.reason.as_deref().filter(|_| is_job);
     let reason = parse_reason(tx, &proposal, (ballot, reason), signed.is_some())?;
-    let signed = signed
-        .map(|signed| verify_signature(tx, &proposal, &voter.id, (ballot, reason), &signed))
-        .transpose()?;
+    let signed =
+        signed.map(|signed| verify_signature(tx, &proposal, &voter.id, (ballot, reason), &signed)).transpose()?;
     if ballot == ACCEPTED && is_job {
         check_job_approval(tx, &proposal, &voter, signed.is_some())?;
         require_spark_warning(&proposal, body.job_languages.as_deref())?;
@@ -255,9 +248,8 @@ pub(super) fn registered_approvers(tx: &mut Tx, action: &Value) -> Result<Value>
 /// registered yet are kept.
 fn remaining_approvers(tx: &mut Tx, info: &Value, mut approvers: Vec<Principal>) -> Vec<Principal> {
     let present = UserProposalRecord::new(info).present.iter();
-    let present: Vec<Principal> = present
-        .filter_map(|approver| Principal::from_record(approver, "approverId", "approverIdType"))
-        .collect();
+    let present: Vec<Principal> =
+        present.filter_map(|approver| Principal::from_record(approver, "approverId", "approverIdType")).collect();
     approvers.retain(|approver| !present.contains(approver) || is_registered(tx, approver));
     approvers
 }
@@ -276,13 +268,10 @@ fn conclude(tx: &mut Tx, proposal: &mut Proposal, state: &str) {
 
 fn parse_ballot(body: &UserBallot) -> Result<&'static str> {
     let ballot = body.ballot.as_str();
-    [ACCEPTED, REJECTED]
-        .into_iter()
-        .find(|known| ballot == Some(known))
-        .ok_or_else(|| {
-            let message = "The ballot value must be either 'accepted' or 'rejected'.";
-            ApiError::bad_request(codes::INVALID_BALLOT_VALUE, message)
-        })
+    [ACCEPTED, REJECTED].into_iter().find(|known| ballot == Some(known)).ok_or_else(|| {
+        let message = "The ballot value must be either 'accepted' or 'rejected'.";
+        ApiError::bad_request(codes::INVALID_BALLOT_VALUE, message)
+    })
 }
 
 fn add_ballot(info: &mut Value, voter: &Principal, (ballot, reason): (&str, Option<&str>), signed: Option<String>) {
@@ -299,11 +288,8 @@ fn add_ballot(info: &mut Value, voter: &Principal, (ballot, reason): (&str, Opti
 /// Returns the proposal state that results from the ballots of the `approvers` that remain. A proposal with no
 /// approvers is never accepted (D7).
 fn decide(tx: &mut Tx, proposal: &Proposal, approvers: &[Principal]) -> Result<&'static str> {
-    let has_accepted = |approver: &Principal| {
-        proposal
-            .ballots()
-            .any(|(voter, ballot)| voter == *approver && ballot == ACCEPTED)
-    };
+    let has_accepted =
+        |approver: &Principal| proposal.ballots().any(|(voter, ballot)| voter == *approver && ballot == ACCEPTED);
     Ok(if proposal.ballots().any(|(_, ballot)| ballot == REJECTED) {
         "Rejected"
     } else if proposal.is_job(tx) && !can_all_sign(proposal, approvers)? {
@@ -335,11 +321,7 @@ fn accept(tx: &mut Tx, proposal: &Proposal) {
 pub(super) fn accepted_record(proposal: &Proposal) -> Value {
     let mut record = Map::new();
     let mut copy = |from: &Value, names: &[&str]| {
-        record.extend(
-            names
-                .iter()
-                .filter_map(|name| Some(((*name).to_owned(), from.get(*name)?.clone()))),
-        );
+        record.extend(names.iter().filter_map(|name| Some(((*name).to_owned(), from.get(*name)?.clone()))));
     };
     copy(proposal.document(), &["contractId", "data", "labels"]);
     copy(&json!({ "proposalId": proposal.id }), &["proposalId"]);

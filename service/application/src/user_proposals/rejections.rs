@@ -25,10 +25,7 @@ const REJECTED_JOBS: &str = "public:cgs.rejected_jobs";
 const INBOX_SECONDS: u64 = 7 * 86_400;
 
 /// Orders the rejected jobs by proposer and time.
-pub(crate) static INDEX: Index = Index {
-    maps: REJECTED_JOBS,
-    keys,
-};
+pub(crate) static INDEX: Index = Index { maps: REJECTED_JOBS, keys };
 
 /// An owner's rejection of a job.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -86,12 +83,7 @@ pub(crate) fn inbox_items(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<V
     let now = clock / 1000;
     let index = tx.index(REJECTED_JOBS, &INDEX);
     let mut items = Vec::new();
-    for id in ordered_ids(
-        &index,
-        &list_of(member),
-        now.saturating_sub(INBOX_SECONDS),
-        now + INBOX_SECONDS,
-    ) {
+    for id in ordered_ids(&index, &list_of(member), now.saturating_sub(INBOX_SECONDS), now + INBOX_SECONDS) {
         let contract = contract_of(&id).unwrap_or_default();
         let next = parse_document_id(contract, &id).map(|(name, version)| document_id(contract, name, version + 1));
         if next.is_none_or(|next| tx.has(USER_DOCUMENT.drafts, next.as_bytes())) {
@@ -107,19 +99,10 @@ pub(crate) fn inbox_items(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<V
 pub(super) fn record(tx: &mut Tx, proposal: &Proposal, clock: u64) {
     let rejected = RejectedProposal {
         proposal_id: proposal.id.clone(),
-        proposer_id: proposal
-            .record()
-            .proposer_id
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-            .to_owned(),
+        proposer_id: proposal.record().proposer_id.and_then(Value::as_str).unwrap_or_default().to_owned(),
         time: clock / 1000,
     };
-    tx.put(
-        REJECTED_JOBS,
-        proposal.document_id().to_owned(),
-        to_js_text(&json!(rejected)),
-    );
+    tx.put(REJECTED_JOBS, proposal.document_id().to_owned(), to_js_text(&json!(rejected)));
 }
 
 /// Drops the link when the document is proposed again.

@@ -36,25 +36,15 @@ fn proposal(id: &str) -> Value {
 }
 
 fn put(tx: &mut Tx, caller: &Caller, id: &str, proposal: &Value) -> Result<Value> {
-    put_proposal(
-        tx,
-        caller,
-        (&input("proposalId", id, "", proposal.to_string().as_bytes())).into(),
-    )
-    .map(|output| body(&output))
+    put_proposal(tx, caller, (&input("proposalId", id, "", proposal.to_string().as_bytes())).into())
+        .map(|output| body(&output))
 }
 
 fn vote(tx: &mut Tx, caller: &Caller, ballot: &str) -> Result<Value> {
     submit_ballot(
         tx,
         caller,
-        (&input(
-            "proposalId",
-            "p",
-            "",
-            json!({ "ballot": ballot }).to_string().as_bytes(),
-        ))
-            .into(),
+        (&input("proposalId", "p", "", json!({ "ballot": ballot }).to_string().as_bytes())).into(),
     )
     .map(|output| body(&output))
 }
@@ -71,10 +61,7 @@ fn document(tx: &mut Tx, id: &str) -> String {
 /// Sets up the proposal `p` for document `u`, made by the member `active`.
 fn with_proposal() -> Tx {
     let mut tx = with_drafts();
-    assert_eq!(
-        put(&mut tx, &member("active"), "p", &proposal("u")).unwrap(),
-        json!({"proposalId": "p"})
-    );
+    assert_eq!(put(&mut tx, &member("active"), "p", &proposal("u")).unwrap(), json!({"proposalId": "p"}));
     commit(tx)
 }
 
@@ -98,10 +85,7 @@ fn document_is_accepted_once_all_approvers_accept() {
     );
     let error = vote(&mut tx, &user("active"), "accepted").unwrap_err();
     assert_eq!((error.status, error.code), (409, "ProposalNotOpen"));
-    assert_eq!(
-        error.message,
-        "The proposal is not in an open state. State is: 'Accepted'."
-    );
+    assert_eq!(error.message, "The proposal is not in an open state. State is: 'Accepted'.");
     let again = put(&mut tx, &member("active"), "p2", &proposal("u"));
     assert_eq!(refused(again), (405, "UserDocumentAlreadyAccepted"));
 }
@@ -116,14 +100,8 @@ fn single_rejection_rejects_proposal() {
 
 #[test]
 fn proposal_is_returned_as_submitted() {
-    let read = body(
-        &get_proposal(
-            &mut with_proposal(),
-            &member("accepted"),
-            &input("proposalId", "p", "", b""),
-        )
-        .unwrap(),
-    );
+    let read =
+        body(&get_proposal(&mut with_proposal(), &member("accepted"), &input("proposalId", "p", "", b"")).unwrap());
     let sent = proposal("u");
     assert_eq!(read["proposalId"], "p");
     assert_eq!((&read["name"], &read["approvers"]), (&sent["name"], &sent["approvers"]));
@@ -142,30 +120,10 @@ fn proposal_errors_follow_fixed_order() {
     let named = |approvers: Value, name: &str, args: Value| json!({"name": name, "approvers": approvers, "args": args});
     let set = "set_user_document";
     for (proposal, status, code, message) in [
-        (
-            json!(null),
-            400,
-            "InvalidInput",
-            "The request body must be a JSON object, but is null.",
-        ),
-        (
-            without(&["approvers"]),
-            400,
-            "ApproversMissing",
-            "The approvers field is required in the proposal.",
-        ),
-        (
-            without(&[]),
-            400,
-            "EmptyApprovers",
-            "The approvers field cannot be empty.",
-        ),
-        (
-            named(json!("all"), "nope", json!({})),
-            400,
-            "InvalidInput",
-            "approvers must be a list.",
-        ),
+        (json!(null), 400, "InvalidInput", "The request body must be a JSON object, but is null."),
+        (without(&["approvers"]), 400, "ApproversMissing", "The approvers field is required in the proposal."),
+        (without(&[]), 400, "EmptyApprovers", "The approvers field cannot be empty."),
+        (named(json!("all"), "nope", json!({})), 400, "InvalidInput", "approvers must be a list."),
         (
             named(approvers(), "nope", json!(null)),
             400,
@@ -184,28 +142,16 @@ fn proposal_errors_follow_fixed_order() {
             "InvalidUserDocumentId",
             "The UserDocumentId is required for set_user_document action.",
         ),
-        (
-            named(approvers(), set, json!({"documentId": 1})),
-            400,
-            "InvalidInput",
-            "args.documentId must be a string.",
-        ),
+        (named(approvers(), set, json!({"documentId": 1})), 400, "InvalidInput", "args.documentId must be a string."),
     ] {
         let error = put(&mut with_drafts(), &member("active"), "p", &proposal).unwrap_err();
-        assert_eq!(
-            (error.status, error.code, error.message.as_str()),
-            (status, code, message),
-            "{proposal}"
-        );
+        assert_eq!((error.status, error.code, error.message.as_str()), (status, code, message), "{proposal}");
     }
     let error = put(&mut with_proposal(), &member("active"), "p", &json!(null)).unwrap_err();
     assert_eq!((error.status, error.code), (409, "ProposalAlreadyExists"));
     let error = put(&mut with_proposal(), &member("active"), "p2", &proposal("u")).unwrap_err();
     assert_eq!((error.status, error.code), (409, "UserDocumentAlreadyProposed"));
-    assert_eq!(
-        error.message,
-        r#"Proposal ["p"] for the specified documentId already exists."#
-    );
+    assert_eq!(error.message, r#"Proposal ["p"] for the specified documentId already exists."#);
 }
 
 #[test]
@@ -216,10 +162,7 @@ fn d13_proposal_must_list_draft_approvers() {
         json!([{"approverId": "active", "approverIdType": "member"}, {"approverId": "x", "approverIdType": "user"}]),
     ] {
         other["approvers"] = approvers.clone();
-        assert_eq!(
-            refused(put(&mut with_drafts(), &member("active"), "p", &other)),
-            (400, "ApproversMismatch")
-        );
+        assert_eq!(refused(put(&mut with_drafts(), &member("active"), "p", &other)), (400, "ApproversMismatch"));
         let mut free = proposal("free");
         free["approvers"] = approvers;
         assert!(put(&mut with_drafts(), &member("active"), "p", &free).is_ok());
@@ -242,11 +185,7 @@ fn d13_proposal_must_match_stored_draft_and_version() {
     ] {
         let mut changed = proposal("u");
         *changed.pointer_mut(&format!("/args/{pointer}")).unwrap() = value;
-        assert_eq!(
-            refused(put(&mut with_drafts(), &member("active"), "p", &changed)),
-            (status, code),
-            "{pointer}"
-        );
+        assert_eq!(refused(put(&mut with_drafts(), &member("active"), "p", &changed)), (status, code), "{pointer}");
     }
 }
 
@@ -263,28 +202,14 @@ fn d13_proposed_content_is_accepted_even_if_draft_changes() {
 fn ballot_errors_follow_fixed_order() {
     let mut tx = with_proposal();
     let unknown = input("proposalId", "p9", "", b"");
-    assert_eq!(
-        refused(submit_ballot(&mut tx, &member("active"), (&unknown).into())),
-        (404, "ProposalNotFound")
-    );
+    assert_eq!(refused(submit_ballot(&mut tx, &member("active"), (&unknown).into())), (404, "ProposalNotFound"));
     let error = vote(&mut tx, &user("other"), "yes").unwrap_err();
     assert_eq!((error.status, error.code), (403, "NotProposalApprover"));
     assert_eq!(error.message, "The caller is not an approver for this proposal.");
     let error = vote(&mut tx, &member("active"), "yes").unwrap_err();
     assert_eq!((error.status, error.code), (400, "InvalidBallotValue"));
-    assert_eq!(
-        error.message,
-        "The ballot value must be either 'accepted' or 'rejected'."
-    );
-    assert_eq!(
-        refused(submit_ballot(
-            &mut tx,
-            &member("active"),
-            (&input("proposalId", "p", "", b"")).into()
-        ))
-        .0,
-        400
-    );
+    assert_eq!(error.message, "The ballot value must be either 'accepted' or 'rejected'.");
+    assert_eq!(refused(submit_ballot(&mut tx, &member("active"), (&input("proposalId", "p", "", b"")).into())).0, 400);
     vote(&mut tx, &member("active"), "accepted").unwrap();
     let error = vote(&mut tx, &member("active"), "yes").unwrap_err();
     assert_eq!((error.status, error.code), (409, "BallotAlreadySubmitted"));
@@ -311,10 +236,7 @@ fn d15_user_and_member_with_same_id_are_distinct_principals() {
     let mut only_user = proposal("free");
     only_user["approvers"] = json!([{"approverId": "active", "approverIdType": "user"}]);
     put(&mut tx, &member("active"), "p", &only_user).unwrap();
-    assert_eq!(
-        refused(vote(&mut tx, &member("active"), "accepted")),
-        (403, "NotProposalApprover")
-    );
+    assert_eq!(refused(vote(&mut tx, &member("active"), "accepted")), (403, "NotProposalApprover"));
     let by_user = withdraw(&mut tx, &user("active"), &input("proposalId", "p", "", b""));
     assert_eq!(refused(by_user), (403, "NotProposalOwner"));
     assert_eq!(vote(&mut tx, &user("active"), "accepted").unwrap()["state"], "Accepted");
@@ -324,18 +246,9 @@ fn d15_user_and_member_with_same_id_are_distinct_principals() {
 fn d17_accepted_members_cannot_propose_vote_or_withdraw() {
     let mut tx = with_proposal();
     let caller = member("accepted");
-    assert_eq!(
-        refused(put(&mut tx, &caller, "p2", &proposal("free"))),
-        (403, "CallerNotAuthorized")
-    );
-    assert_eq!(
-        refused(vote(&mut tx, &caller, "accepted")),
-        (403, "CallerNotAuthorized")
-    );
-    assert_eq!(
-        refused(withdraw(&mut tx, &caller, &input("proposalId", "p", "", b""))),
-        (403, "CallerNotAuthorized")
-    );
+    assert_eq!(refused(put(&mut tx, &caller, "p2", &proposal("free"))), (403, "CallerNotAuthorized"));
+    assert_eq!(refused(vote(&mut tx, &caller, "accepted")), (403, "CallerNotAuthorized"));
+    assert_eq!(refused(withdraw(&mut tx, &caller, &input("proposalId", "p", "", b""))), (403, "CallerNotAuthorized"));
     assert_eq!(refused(status(&mut tx, "p9")), (404, "ProposalNotFound"));
 }
 
@@ -368,10 +281,7 @@ fn proposal_is_accepted_by_all_remaining_approvers() {
     let mut tx = commit(tx);
     reconsider(&mut tx).unwrap();
     assert!(tx.is_read_only(), "no approver has agreed yet: {:?}", tx.writes());
-    assert_eq!(
-        vote(&mut tx, &member("active"), "accepted").unwrap()["state"],
-        "Accepted"
-    );
+    assert_eq!(vote(&mut tx, &member("active"), "accepted").unwrap()["state"], "Accepted");
 }
 
 /// Once the proposer and all approvers have been removed, nobody could decide or withdraw the proposal, so the service
@@ -399,11 +309,7 @@ fn proposal_without_remaining_approvers_is_not_accepted() {
     proposal.set_state(&mut tx, OPEN);
     let mut tx = commit(tx);
     reconsider(&mut tx).unwrap();
-    assert!(
-        tx.is_read_only(),
-        "who has proposed it can withdraw it: {:?}",
-        tx.writes()
-    );
+    assert!(tx.is_read_only(), "who has proposed it can withdraw it: {:?}", tx.writes());
 }
 
 /// A document can be proposed to a user who has been invited but has not registered yet.

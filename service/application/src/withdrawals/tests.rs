@@ -32,11 +32,7 @@ impl Service {
         let approvers = ["active", "other"].map(|id| json!({"approverId": id, "approverIdType": "member"}));
         let document = json!({"contractId": "c", "approvers": approvers});
         tx.put(USER_DOCUMENT.accepted, "d", document.to_string());
-        Self {
-            tx: commit(tx),
-            contract: "c",
-            option: "execution",
-        }
+        Self { tx: commit(tx), contract: "c", option: "execution" }
     }
 
     /// Returns a query string with a precondition at the current transaction.
@@ -79,15 +75,12 @@ impl Service {
 
     fn put(&mut self, query: &str, field: &str, value: &str) -> Result {
         self.run(query, &json!({ field: value }).to_string(), |tx, input| {
-            run_attested(tx, |tx, context| {
-                put_secret(tx, &member("active"), input.into(), context)
-            })
+            run_attested(tx, |tx, context| put_secret(tx, &member("active"), input.into(), context))
         })
     }
 
     fn delete(&mut self) {
-        self.run("", "", |tx, input| delete_secret(tx, &member("active"), input))
-            .unwrap();
+        self.run("", "", |tx, input| delete_secret(tx, &member("active"), input)).unwrap();
     }
 }
 
@@ -100,10 +93,7 @@ const SWITCHES: [(Switch, Switch, &str); 3] = [
 #[test]
 fn d56_delayed_consent_does_not_undo_a_withdrawal() {
     for (give, withdraw, option) in SWITCHES {
-        let mut service = Service {
-            option,
-            ..Service::new()
-        };
+        let mut service = Service { option, ..Service::new() };
         let before_any = service.current_precondition();
         service.switch(withdraw, "active", "").unwrap();
         assert_eq!(refused(service.switch(give, "active", &before_any)), STALE);
@@ -128,10 +118,7 @@ fn d56_delayed_consent_does_not_undo_a_withdrawal() {
 #[test]
 fn d56_changes_by_other_parties_do_not_fail_the_precondition() {
     for (give, withdraw, option) in SWITCHES {
-        let mut service = Service {
-            option,
-            ..Service::new()
-        };
+        let mut service = Service { option, ..Service::new() };
         service.switch(withdraw, "active", "").unwrap();
         let read = service.current_precondition();
         service.switch(withdraw, "other", "").unwrap();
@@ -173,9 +160,7 @@ fn d56_delayed_put_does_not_restore_a_replaced_value() {
     let mut service = Service::new();
     let delayed = service.current_precondition();
     service.put(&delayed, "value", "all files").unwrap();
-    service
-        .put(&service.current_precondition(), "value", "one file")
-        .unwrap();
+    service.put(&service.current_precondition(), "value", "one file").unwrap();
     assert_eq!(refused(service.put(&delayed, "value", "all files")), STALE);
     let stored = service.tx.get("secrets-c", b"active_key.1").unwrap();
     assert_eq!(stored, r#"{"value":"one file"}"#);

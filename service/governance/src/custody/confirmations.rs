@@ -60,10 +60,7 @@ pub(crate) fn record_confirmation(tx: &mut Tx, signed: &SignedRequest, is_activa
 /// Confirms the recovery key that a member has just registered with its own signature.
 pub(crate) fn confirm_renewed_key(tx: &mut Tx, member: &str) -> Result {
     if custody::has_level(tx) {
-        let record = MemberConfirmation {
-            recovery_key: registered_key(tx, member),
-            ..read(tx, member)?
-        };
+        let record = MemberConfirmation { recovery_key: registered_key(tx, member), ..read(tx, member)? };
         put(tx, member, &record);
     }
     Ok(())
@@ -108,20 +105,13 @@ pub(super) fn check_unconfirmed_keys(tx: &mut Tx, latest: &Epoch, next: &Epoch) 
 
 pub(super) fn all(tx: &mut Tx) -> Result<BTreeMap<String, MemberConfirmation>> {
     let records = tx.entries(MEMBER_CONFIRMATIONS).into_iter();
-    records
-        .map(|(id, record)| Ok((stored::lossy(&id), stored::parse(MEMBER_CONFIRMATIONS, &record)?)))
-        .collect()
+    records.map(|(id, record)| Ok((stored::lossy(&id), stored::parse(MEMBER_CONFIRMATIONS, &record)?))).collect()
 }
 
 /// Allows the requirement only as a condition of joining, or if it changes nothing today. Otherwise, any member could
 /// raise the threshold without a vote.
 fn check_may_require_all_shares(tx: &mut Tx, member: &str, is_activation: bool) -> Result<(), ApiError> {
-    let refuse = |why: &str| {
-        Err(ApiError::bad_request(
-            codes::INVALID_INPUT,
-            format!("requireAllShares: {why}"),
-        ))
-    };
+    let refuse = |why: &str| Err(ApiError::bad_request(codes::INVALID_INPUT, format!("requireAllShares: {why}")));
     let is_voting_participant = members::info(tx, member)?.is_some_and(|info| {
         info.is_counted() && members::recovery_role(tx, member, &info) == RecoveryRole::Participant
     });
@@ -141,11 +131,7 @@ fn participants(epoch: &Epoch) -> Vec<&str> {
 }
 
 fn registered_key(tx: &mut Tx, member: &str) -> Option<String> {
-    recovery_key_digest(&stored::text(
-        tx,
-        tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS,
-        member.as_bytes(),
-    )?)
+    recovery_key_digest(&stored::text(tx, tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member.as_bytes())?)
 }
 
 fn read(tx: &mut Tx, member: &str) -> Result<MemberConfirmation> {

@@ -8,10 +8,7 @@ use super::*;
 use crate::testing::{Consortium, context, encryption_keys, ledger_secret, service_certificate};
 
 fn open(tx: &mut Tx, previous: Option<&str>, next: &str) -> Result<Vec<NodeEffect>, GovernanceError> {
-    let effect = Effect::TransitionServiceToOpen {
-        previous: previous.map(str::to_owned),
-        next: next.into(),
-    };
+    let effect = Effect::TransitionServiceToOpen { previous: previous.map(str::to_owned), next: next.into() };
     apply(tx, effect, &context())
 }
 
@@ -23,14 +20,8 @@ fn opening_writes_recovery_records() {
     assert_eq!(effects, [NodeEffect::ChunkLedger, NodeEffect::Snapshot]);
     assert_eq!(service::status(&mut tx).unwrap(), ServiceStatus::Open);
     let value = |tx: &mut Tx, table: &str| tx.get(table, &UNIT_KEY).unwrap();
-    assert_eq!(
-        value(&mut tx, tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET),
-        r#"{"next_version":1}"#
-    );
-    assert_eq!(
-        value(&mut tx, tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT),
-        r#"{"endorsement":"e"}"#
-    );
+    assert_eq!(value(&mut tx, tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET), r#"{"next_version":1}"#);
+    assert_eq!(value(&mut tx, tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT), r#"{"endorsement":"e"}"#);
     let shares = RecoveryShares::from_json(&value(&mut tx, tables::RECOVERY_SHARES)).unwrap();
     assert_eq!(shares.previous_secret_stored_version, None);
     let holders: Vec<&String> = shares.encrypted_shares.keys().collect();
@@ -39,10 +30,7 @@ fn opening_writes_recovery_records() {
     let share = crypto::wrap::rsa_oaep_decrypt(&encryption_keys().1, &sealed).unwrap();
     let secret = combine(&[Share::from_bytes(&share).unwrap()]).unwrap();
     let wrapped = BASE64_STANDARD.decode(&shares.wrapped_latest_ledger_secret).unwrap();
-    assert_eq!(
-        secret.unwrap(&wrapped).unwrap().as_bytes(),
-        ledger_secret().key().as_bytes()
-    );
+    assert_eq!(secret.unwrap(&wrapped).unwrap().as_bytes(), ledger_secret().key().as_bytes());
 }
 
 #[test]
@@ -59,9 +47,7 @@ fn opening_again_changes_nothing() {
 #[test]
 fn opening_requires_matching_service_identities() {
     let consortium = Consortium::active(1);
-    let error = open(&mut consortium.tx(), None, &consortium.member(0).certificate)
-        .unwrap_err()
-        .to_string();
+    let error = open(&mut consortium.tx(), None, &consortium.member(0).certificate).unwrap_err().to_string();
     assert!(
         error.starts_with(
             "Service identity mismatch: the next service identity in the transition_service_to_open proposal does not \
@@ -86,10 +72,7 @@ fn d31_opening_preserves_secret_chain_from_earlier_restart() {
     let resumed_at = consortium.state.tx_id().seqno;
     let mut tx = consortium.tx();
     open(&mut tx, None, service_certificate()).unwrap();
-    assert_eq!(
-        tx.get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY).unwrap(),
-        record
-    );
+    assert_eq!(tx.get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY).unwrap(), record);
     let shares = RecoveryShares::from_json(&tx.get(tables::RECOVERY_SHARES, &UNIT_KEY).unwrap()).unwrap();
     assert_eq!(shares.previous_secret_stored_version, Some(resumed_at));
 }
@@ -98,12 +81,7 @@ fn d31_opening_preserves_secret_chain_from_earlier_restart() {
 fn opening_requires_active_recovery_participant() {
     let consortium = Consortium::accepted(1);
     let error = open(&mut consortium.tx(), None, service_certificate()).unwrap_err();
-    assert!(
-        error
-            .to_string()
-            .starts_with("Failed to issue recovery shares: no active member"),
-        "{error}"
-    );
+    assert!(error.to_string().starts_with("Failed to issue recovery shares: no active member"), "{error}");
 }
 
 #[test]
@@ -111,10 +89,7 @@ fn opening_fails_with_unreachable_recovery_threshold() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
     tx.put(tables::SERVICE_CONFIG, UNIT_KEY.to_vec(), r#"{"recovery_threshold":2}"#);
-    assert!(matches!(
-        open(&mut tx, None, service_certificate()),
-        Err(GovernanceError::Shares(_))
-    ));
+    assert!(matches!(open(&mut tx, None, service_certificate()), Err(GovernanceError::Shares(_))));
 }
 
 #[test]
@@ -122,11 +97,7 @@ fn recovery_owner_receives_whole_secret() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
     let id = consortium.member(0).id.clone();
-    tx.put(
-        tables::MEMBERS_INFO,
-        id.clone(),
-        r#"{"recovery_role":"Owner","status":"Active"}"#,
-    );
+    tx.put(tables::MEMBERS_INFO, id.clone(), r#"{"recovery_role":"Owner","status":"Active"}"#);
     open(&mut tx, None, service_certificate()).unwrap();
     let shares = RecoveryShares::from_json(&tx.get(tables::RECOVERY_SHARES, &UNIT_KEY).unwrap()).unwrap();
     let sealed = BASE64_STANDARD.decode(&shares.encrypted_shares[&id]).unwrap();
@@ -138,17 +109,11 @@ fn recovery_owner_receives_whole_secret() {
 fn shares_are_refreshed_only_if_they_exist() {
     let consortium = Consortium::active(1);
     let mut tx = consortium.tx();
-    assert_eq!(
-        apply(&mut tx, Effect::RefreshRecoveryShares, &context()),
-        Ok(Vec::new())
-    );
+    assert_eq!(apply(&mut tx, Effect::RefreshRecoveryShares, &context()), Ok(Vec::new()));
     assert!(!tx.has(tables::RECOVERY_SHARES, &UNIT_KEY));
     open(&mut tx, None, service_certificate()).unwrap();
     let before = tx.get(tables::RECOVERY_SHARES, &UNIT_KEY).unwrap();
-    let other = ServiceContext {
-        share_seed: &[4; 32],
-        ..context()
-    };
+    let other = ServiceContext { share_seed: &[4; 32], ..context() };
     apply(&mut tx, Effect::RefreshRecoveryShares, &other).unwrap();
     assert_ne!(tx.get(tables::RECOVERY_SHARES, &UNIT_KEY).unwrap(), before);
 }
@@ -156,8 +121,5 @@ fn shares_are_refreshed_only_if_they_exist() {
 #[test]
 fn snapshots_are_node_effects() {
     let consortium = Consortium::active(1);
-    assert_eq!(
-        apply(&mut consortium.tx(), Effect::Snapshot, &context()),
-        Ok(vec![NodeEffect::Snapshot])
-    );
+    assert_eq!(apply(&mut consortium.tx(), Effect::Snapshot, &context()), Ok(vec![NodeEffect::Snapshot]));
 }

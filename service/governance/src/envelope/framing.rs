@@ -60,23 +60,16 @@ pub(super) fn parts(message: &[u8]) -> Result<Parts<'_>> {
         _ => return Err(malformed("Failed to parse COSE_Sign1 outer array")),
     };
     if first.len() < rest.len() {
-        return Err(malformed(&format!(
-            "{} unexpected bytes after the COSE_Sign1 message",
-            rest.len() - first.len()
-        )));
+        return Err(malformed(&format!("{} unexpected bytes after the COSE_Sign1 message", rest.len() - first.len())));
     }
     let four = elements(first)?;
     let [protected, unprotected, payload, signature] = four.as_slice() else {
-        return Err(malformed(
-            "expected protected header, unprotected header, payload and signature",
-        ));
+        return Err(malformed("expected protected header, unprotected header, payload and signature"));
     };
     let kinds = [major_type(protected), major_type(unprotected), major_type(signature)]
         == [Some(BYTES), Some(MAP), Some(BYTES)];
     if !kinds || (major_type(payload) != Some(BYTES) && **payload != [NULL]) {
-        return Err(malformed(
-            "expected protected header, unprotected header, payload and signature",
-        ));
+        return Err(malformed("expected protected header, unprotected header, payload and signature"));
     }
     check_size("protected", protected)?;
     check_size("unprotected", unprotected)?;
@@ -169,9 +162,7 @@ fn head(bytes: &[u8]) -> Option<(u8, Option<u64>, &[u8])> {
         _ => return None,
     };
     let (number, rest) = rest.split_at_checked(length)?;
-    let argument = number
-        .iter()
-        .fold(0_u64, |argument, byte| argument << 8 | u64::from(*byte));
+    let argument = number.iter().fold(0_u64, |argument, byte| argument << 8 | u64::from(*byte));
     Some((major, Some(argument), rest))
 }
 
@@ -201,12 +192,7 @@ pub(super) struct SignedHeader {
 /// Parses the protected header before the signature is verified, so that errors can identify the invalid parameter.
 pub(super) fn parse(message: &[u8]) -> Result<SignedHeader> {
     let fields = decode_headers(message)?.protected;
-    let find = |name: &str| {
-        fields
-            .iter()
-            .find(|(key, _)| is_label_for(key, name))
-            .map(|(_, value)| value)
-    };
+    let find = |name: &str| fields.iter().find(|(key, _)| is_label_for(key, name)).map(|(_, value)| value);
     let missing = |name: &str| malformed(&format!("Missing {name} in protected header"));
     let alg = find(ALG).ok_or_else(|| missing("algorithm (alg)"))?;
     let kid = find(KID).ok_or_else(|| missing(KID))?;
@@ -260,16 +246,10 @@ pub(super) fn decode_headers(message: &[u8]) -> Result<Headers> {
     let labels: Vec<&Value> = fields.iter().chain(&others).map(|(label, _)| label).collect();
     for (index, label) in labels.iter().enumerate() {
         if labels.iter().take(index).any(|earlier| earlier == label) {
-            return Err(malformed(&format!(
-                "duplicate label {} in the headers",
-                format_label(label)
-            )));
+            return Err(malformed(&format!("duplicate label {} in the headers", format_label(label))));
         }
     }
-    Ok(Headers {
-        protected: fields,
-        unprotected: others,
-    })
+    Ok(Headers { protected: fields, unprotected: others })
 }
 
 /// Decodes exactly one CBOR item. Callers must limit the input to [`MAX_HEADER_BYTES`].
@@ -318,20 +298,13 @@ fn integer(name: &str, value: &Value) -> Result<i64> {
 }
 
 fn text(name: &str, value: &Value) -> Result<String> {
-    value
-        .as_text()
-        .map(str::to_owned)
-        .ok_or_else(|| invalid_parameter(name, "a string"))
+    value.as_text().map(str::to_owned).ok_or_else(|| invalid_parameter(name, "a string"))
 }
 
 /// Decodes `kid`, which holds the member ID as UTF-8 bytes.
 fn kid_text(value: &Value) -> Result<String> {
-    let bytes = value
-        .as_bytes()
-        .ok_or_else(|| invalid_parameter(KID, "a byte string"))?;
-    std::str::from_utf8(bytes)
-        .map(str::to_owned)
-        .map_err(|_| invalid_parameter(KID, "a UTF-8 member ID"))
+    let bytes = value.as_bytes().ok_or_else(|| invalid_parameter(KID, "a byte string"))?;
+    std::str::from_utf8(bytes).map(str::to_owned).map_err(|_| invalid_parameter(KID, "a UTF-8 member ID"))
 }
 
 #[cfg(test)]

@@ -7,13 +7,7 @@ use crate::testing::Consortium;
 const NOW: i64 = 1_760_000_000;
 
 fn proposal(consortium: &Consortium, body: &Bytes, policy: Policy) -> Result<SignedRequest, ApiError> {
-    authenticate(
-        &mut consortium.tx(),
-        body,
-        Some(CONTENT_TYPE),
-        policy,
-        MessageType::Proposal,
-    )
+    authenticate(&mut consortium.tx(), body, Some(CONTENT_TYPE), policy, MessageType::Proposal)
 }
 
 fn detail(error: &ApiError) -> &str {
@@ -24,9 +18,7 @@ fn detail(error: &ApiError) -> &str {
 /// Returns the four COSE_Sign1 items of a proposal signed by member 0, so that tests can modify and reassemble them.
 fn parts(consortium: &Consortium) -> Vec<Value> {
     let message = consortium.message(0, "proposal", NOW, b"{}");
-    let Value::Tag(18, inner) = coset::cbor::de::from_reader(message.as_ref()).unwrap() else {
-        panic!()
-    };
+    let Value::Tag(18, inner) = coset::cbor::de::from_reader(message.as_ref()).unwrap() else { panic!() };
     inner.into_array().unwrap()
 }
 
@@ -44,9 +36,7 @@ fn tagged(tag: u64, parts: Vec<Value>) -> Bytes {
 fn with_header(consortium: &Consortium, change: impl Fn(&mut Vec<(Value, Value)>)) -> Bytes {
     let mut parts = parts(consortium);
     let header = parts[0].as_bytes().unwrap().clone();
-    let Value::Map(mut fields) = coset::cbor::de::from_reader(header.as_slice()).unwrap() else {
-        panic!()
-    };
+    let Value::Map(mut fields) = coset::cbor::de::from_reader(header.as_slice()).unwrap() else { panic!() };
     change(&mut fields);
     parts[0] = Value::Bytes(encode(&Value::Map(fields)));
     tagged(18, parts)
@@ -77,23 +67,12 @@ fn active_member_request_is_authenticated() {
 #[test]
 fn rejection_matches_ccf_body_and_header() {
     let consortium = Consortium::accepted(1);
-    let error = proposal(
-        &consortium,
-        &consortium.message(0, "proposal", NOW, b""),
-        Policy::ACTIVE,
-    )
-    .unwrap_err();
+    let error = proposal(&consortium, &consortium.message(0, "proposal", NOW, b""), Policy::ACTIVE).unwrap_err();
     assert_eq!(
         error.body(),
         r#"{"error":{"code":"InvalidAuthenticationInfo","details":[{"auth_policy":"active_member_cose_sign1","code":"InvalidAuthenticationInfo","message":"Signer is not an ACTIVE member"}],"message":"Invalid authentication credentials."}}"#
     );
-    assert_eq!(
-        error.headers,
-        [(
-            "www-authenticate",
-            "COSE-SIGN1 realm=\"Signed request access\"".to_owned()
-        )]
-    );
+    assert_eq!(error.headers, [("www-authenticate", "COSE-SIGN1 realm=\"Signed request access\"".to_owned())]);
 }
 
 #[test]
@@ -122,17 +101,11 @@ fn verified_envelope_authenticates_against_later_states() {
     for (changes, expected) in [
         (Vec::new(), None),
         (certificate(format!("\n{}", consortium.member(0).certificate)), None),
-        (
-            certificate(other.certificate.clone()),
-            Some("Failed to validate COSE Sign1"),
-        ),
+        (certificate(other.certificate.clone()), Some("Failed to validate COSE Sign1")),
         (certificate("damaged".into()), Some("invalid certificate for member")),
         (info("Accepted"), Some("Signer is not an ACTIVE member")),
         (info("Retired"), Some("members.info")),
-        (
-            vec![(tables::MEMBERS_CERTS, None), (tables::MEMBERS_INFO, None)],
-            Some("Signer is not a known member"),
-        ),
+        (vec![(tables::MEMBERS_CERTS, None), (tables::MEMBERS_INFO, None)], Some("Signer is not a known member")),
     ] {
         let mut state = consortium.state.clone();
         let mut writes = kv::WriteSet::default();
@@ -147,16 +120,10 @@ fn verified_envelope_authenticates_against_later_states() {
         let mut full = Tx::new(state);
         let answer = envelope.authenticate(&mut cheap).cloned();
         assert_eq!(answer, verify(&mut full).map(|envelope| envelope.signed));
-        assert_eq!(
-            format!("{:?}", cheap.into_parts().0),
-            format!("{:?}", full.into_parts().0)
-        );
+        assert_eq!(format!("{:?}", cheap.into_parts().0), format!("{:?}", full.into_parts().0));
         let text = answer.err().map(|error| error.body());
         assert_eq!(text.is_some(), expected.is_some(), "{text:?}");
-        assert!(
-            text.unwrap_or_default().contains(expected.unwrap_or_default()),
-            "{expected:?}"
-        );
+        assert!(text.unwrap_or_default().contains(expected.unwrap_or_default()), "{expected:?}");
     }
 }
 
@@ -167,18 +134,9 @@ fn content_type_must_match_exactly() {
     for (content_type, text) in [
         (None, "Missing content-type header"),
         (Some("application/json"), "Content type is not set to application/cose"),
-        (
-            Some("application/cose; charset=utf-8"),
-            "Content type is not set to application/cose",
-        ),
+        (Some("application/cose; charset=utf-8"), "Content type is not set to application/cose"),
     ] {
-        let result = authenticate(
-            &mut consortium.tx(),
-            &message,
-            content_type,
-            Policy::ACTIVE,
-            MessageType::Proposal,
-        );
+        let result = authenticate(&mut consortium.tx(), &message, content_type, Policy::ACTIVE, MessageType::Proposal);
         assert_eq!(detail(&result.unwrap_err()), text);
     }
 }
@@ -191,10 +149,7 @@ fn signature_must_come_from_known_member() {
     assert_eq!(detail(&error), "Signer is not a known member");
     let other = ours.member(1).id.clone().into_bytes();
     let message = with_header(&ours, |fields| set(fields, 4, Value::Bytes(other.clone())));
-    assert_eq!(
-        detail(&proposal(&ours, &message, Policy::ACTIVE).unwrap_err()),
-        "Failed to validate COSE Sign1"
-    );
+    assert_eq!(detail(&proposal(&ours, &message, Policy::ACTIVE).unwrap_err()), "Failed to validate COSE Sign1");
     let mut changed = parts(&ours);
     changed[2] = Value::Bytes(b"{} ".to_vec());
     let error = proposal(&ours, &tagged(18, changed), Policy::ACTIVE).unwrap_err();
@@ -225,28 +180,14 @@ fn fully_specified_algorithms_are_accepted() {
         set(&mut fields, 1, alg);
         let header = encode(&Value::Map(fields));
         let context = Value::from("Signature1");
-        let signed = [
-            context,
-            Value::Bytes(header.clone()),
-            Value::Bytes(Vec::new()),
-            parts[2].clone(),
-        ];
+        let signed = [context, Value::Bytes(header.clone()), Value::Bytes(Vec::new()), parts[2].clone()];
         parts[0] = Value::Bytes(header);
-        parts[3] = Value::Bytes(
-            consortium
-                .member(0)
-                .key
-                .sign(&encode(&Value::Array(signed.to_vec())))
-                .unwrap(),
-        );
+        parts[3] = Value::Bytes(consortium.member(0).key.sign(&encode(&Value::Array(signed.to_vec()))).unwrap());
         proposal(&consortium, &tagged(18, parts), Policy::ACTIVE)
     };
     assert!(sign(-35).is_ok() && sign(-51).is_ok());
     for of_another_curve in [-9, -52] {
-        assert_eq!(
-            detail(&sign(of_another_curve).unwrap_err()),
-            "Failed to validate COSE Sign1"
-        );
+        assert_eq!(detail(&sign(of_another_curve).unwrap_err()), "Failed to validate COSE Sign1");
     }
 }
 
@@ -260,20 +201,9 @@ fn unknown_critical_header_is_rejected() {
             set(fields, CRIT, Value::Array(labels.clone()));
         }))
     };
-    assert_eq!(
-        critical(vec![
-            1.into(),
-            4.into(),
-            "ccf.gov.msg.type".into(),
-            "ccf.gov.msg.created_at".into()
-        ]),
-        Ok(())
-    );
+    assert_eq!(critical(vec![1.into(), 4.into(), "ccf.gov.msg.type".into(), "ccf.gov.msg.created_at".into()]), Ok(()));
     for (labels, part) in [
-        (
-            vec![1.into(), "ccf.gov.msg.other".into()],
-            "\"ccf.gov.msg.other\" is not supported",
-        ),
+        (vec![1.into(), "ccf.gov.msg.other".into()], "\"ccf.gov.msg.other\" is not supported"),
         (vec![33.into()], "33 is not supported"),
         (vec!["cgs.reason".into()], "\"cgs.reason\" is missing"),
         (Vec::new(), "non-empty list of labels"),
@@ -284,12 +214,7 @@ fn unknown_critical_header_is_rejected() {
     }
     let mut unprotected = parts(&consortium);
     unprotected[1] = Value::Map(vec![(CRIT.into(), Value::Array(vec![1.into()]))]);
-    assert!(
-        check_critical(&tagged(18, unprotected))
-            .unwrap_err()
-            .message
-            .contains("protected")
-    );
+    assert!(check_critical(&tagged(18, unprotected)).unwrap_err().message.contains("protected"));
     assert_eq!(check_critical(b"hello"), Ok(()));
 }
 
@@ -297,10 +222,7 @@ fn unknown_critical_header_is_rejected() {
 fn message_type_must_match_expected_type() {
     let consortium = Consortium::active(1);
     let error = proposal(&consortium, &consortium.message(0, "ballot", NOW, b""), Policy::ACTIVE).unwrap_err();
-    assert_eq!(
-        detail(&error),
-        "Found ccf.gov.msg.type set to ballot, expected ccf.gov.msg.type to be proposal"
-    );
+    assert_eq!(detail(&error), "Found ccf.gov.msg.type set to ballot, expected ccf.gov.msg.type to be proposal");
     assert_eq!(
         check_type(None, MessageType::Proposal).unwrap_err(),
         "Missing ccf.gov.msg.type, expected ccf.gov.msg.type to be proposal"
@@ -346,21 +268,12 @@ fn d04_errors_identify_invalid_header() {
         ("created_at", Box::new(|fields| set(fields, CREATED_AT, 1.5))),
         ("created_at", Box::new(|fields| set(fields, CREATED_AT, -1))),
         ("created_at", Box::new(|fields| set(fields, CREATED_AT, u64::MAX))),
-        (
-            "created_at",
-            Box::new(|fields| set(fields, CREATED_AT, Value::Tag(1, Box::new(Value::from(NOW))))),
-        ),
-        (
-            "proposal_id",
-            Box::new(|fields| set(fields, "ccf.gov.msg.proposal_id", 5)),
-        ),
+        ("created_at", Box::new(|fields| set(fields, CREATED_AT, Value::Tag(1, Box::new(Value::from(NOW)))))),
+        ("proposal_id", Box::new(|fields| set(fields, "ccf.gov.msg.proposal_id", 5))),
         ("cgs.reason", Box::new(|fields| set(fields, "cgs.reason", 5))),
         ("cgs.reason", Box::new(|fields| set(fields, "cgs.reason", ""))),
         ("cgs.reason", Box::new(|fields| set(fields, "cgs.reason", "one\ntwo"))),
-        (
-            "cgs.reason",
-            Box::new(|fields| set(fields, "cgs.reason", "é".repeat(1001))),
-        ),
+        ("cgs.reason", Box::new(|fields| set(fields, "cgs.reason", "é".repeat(1001)))),
     ];
     for (name, change) in cases {
         let error = proposal(&consortium, &with_header(&consortium, change), Policy::ACTIVE).unwrap_err();
@@ -372,11 +285,7 @@ fn d04_errors_identify_invalid_header() {
 #[test]
 fn malformed_signatures_are_refused() {
     let consortium = Consortium::active(1);
-    for (index, value) in [
-        (3, Value::Bytes(Vec::new())),
-        (3, Value::Bytes(vec![1; 95])),
-        (2, Value::Null),
-    ] {
+    for (index, value) in [(3, Value::Bytes(Vec::new())), (3, Value::Bytes(vec![1; 95])), (2, Value::Null)] {
         let mut parts = parts(&consortium);
         parts[index] = value;
         let error = proposal(&consortium, &tagged(18, parts), Policy::ACTIVE).unwrap_err();

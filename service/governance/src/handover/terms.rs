@@ -35,10 +35,7 @@ pub(super) fn apply(tx: &mut Tx, successor: &Origin, approvals: &[Approval]) -> 
         tx.remove(HANDOVER_NODES, node);
     }
     for node in &first.nodes {
-        if approvals
-            .iter()
-            .all(|approval| approval.terms.as_ref().is_some_and(|terms| terms.nodes.contains(node)))
-        {
+        if approvals.iter().all(|approval| approval.terms.as_ref().is_some_and(|terms| terms.nodes.contains(node))) {
             tx.put(HANDOVER_NODES, node.clone(), successor.service_key.clone());
         }
     }
@@ -52,18 +49,8 @@ pub(super) fn apply(tx: &mut Tx, successor: &Origin, approvals: &[Approval]) -> 
 /// Updates the join policy. Every voter has signed the new program, and the new key admits no other.
 fn replace_program(tx: &mut Tx, old: &Program, new: &Program) {
     for (table, old, new, value) in [
-        (
-            NODES_SNP_MEASUREMENTS,
-            old.measurement(),
-            new.measurement(),
-            r#""AllowedToJoin""#,
-        ),
-        (
-            NODES_SNP_HOST_DATA,
-            Some(old.host_data()),
-            Some(new.host_data()),
-            r#""""#,
-        ),
+        (NODES_SNP_MEASUREMENTS, old.measurement(), new.measurement(), r#""AllowedToJoin""#),
+        (NODES_SNP_HOST_DATA, Some(old.host_data()), Some(new.host_data()), r#""""#),
     ] {
         if let Some(old) = old.filter(|old| Some(*old) != new && tx.has(table, old.as_bytes())) {
             tx.remove(table, old.to_owned());

@@ -86,13 +86,7 @@ impl Claims {
     pub fn check(&self, tx: &mut Tx) -> Result<(), String> {
         match self.platform {
             Platform::Virtual => {
-                require_listed(
-                    tx,
-                    tables::NODES_VIRTUAL_MEASUREMENTS,
-                    "measurement",
-                    &self.measurement,
-                    "",
-                )?;
+                require_listed(tx, tables::NODES_VIRTUAL_MEASUREMENTS, "measurement", &self.measurement, "")?;
                 require_listed(tx, tables::NODES_VIRTUAL_HOST_DATA, "host data", &self.host_data, "")
             }
             Platform::Snp => {
@@ -197,36 +191,19 @@ impl Claims {
 fn require_listed(tx: &mut Tx, table: &'static str, what: &str, value: &str, action: &str) -> Result<(), String> {
     const ALLOWED: &[u8] = br#""AllowedToJoin""#;
     let is_set = matches!(table, tables::NODES_SNP_HOST_DATA | tables::NODES_VIRTUAL_HOST_DATA);
-    if tx
-        .get(table, value.as_bytes())
-        .is_some_and(|stored| is_set || stored == ALLOWED)
-    {
+    if tx.get(table, value.as_bytes()).is_some_and(|stored| is_set || stored == ALLOWED) {
         return Ok(());
     }
-    let allowed: Vec<String> = tx
-        .entries(table)
-        .into_iter()
-        .map(|(key, _)| stored::lossy(&key))
-        .collect();
-    let mut named = allowed
-        .iter()
-        .take(MAX_LISTED_VALUES)
-        .map(String::as_str)
-        .collect::<Vec<_>>()
-        .join(", ");
+    let allowed: Vec<String> = tx.entries(table).into_iter().map(|(key, _)| stored::lossy(&key)).collect();
+    let mut named = allowed.iter().take(MAX_LISTED_VALUES).map(String::as_str).collect::<Vec<_>>().join(", ");
     if named.is_empty() {
         named = "none".into();
     } else if allowed.len() > MAX_LISTED_VALUES {
         named = format!("{named} and {} more", allowed.len() - MAX_LISTED_VALUES);
     }
-    let remedy = if action.is_empty() {
-        String::new()
-    } else {
-        format!(" Members can add a value with the {action} action.")
-    };
-    Err(format!(
-        "The join policy does not allow the node's {what} {value:?}. Allowed values: {named}.{remedy}"
-    ))
+    let remedy =
+        if action.is_empty() { String::new() } else { format!(" Members can add a value with the {action} action.") };
+    Err(format!("The join policy does not allow the node's {what} {value:?}. Allowed values: {named}.{remedy}"))
 }
 
 fn read<T: DeserializeOwned>(tx: &mut Tx, table: &'static str, key: &str) -> Result<Option<T>, String> {
@@ -258,8 +235,6 @@ pub fn evaluate_statements(tx: &mut Tx, scripts: &mut Scripts<'_>, statements: V
     match scripts.join_program(tx, program, statements, now)? {
         Ok(Value::Bool(true)) => Ok(policy),
         Ok(Value::String(why)) | Err(why) => Err(refused(why)),
-        Ok(other) => Err(refused(format!(
-            "the join program must return true or a reason, but returned {other}"
-        ))),
+        Ok(other) => Err(refused(format!("the join program must return true or a reason, but returned {other}"))),
     }
 }

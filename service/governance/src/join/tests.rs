@@ -12,10 +12,7 @@ fn host() -> JoinResponder<'static> {
         node_id: FIRST,
         encryption_key: &encryption_keys().0,
         issuer: &TestIssuer,
-        validity: Validity {
-            from: 1_700_000_000,
-            days: 30,
-        },
+        validity: Validity { from: 1_700_000_000, days: 30 },
         secret_version: 7,
     }
 }
@@ -24,11 +21,7 @@ fn request(claims: Claims) -> JoinRequest {
     let key = SigningKey::generate(Curve::P384).unwrap();
     let csr = issue::signing_request(&key, "CN=CCF Node", &[]).unwrap();
     let info = json!({ "certificate_signing_request": csr, "public_key": key.public().to_pem() });
-    JoinRequest {
-        key: key.public().clone(),
-        info,
-        claims,
-    }
+    JoinRequest { key: key.public().clone(), info, claims }
 }
 
 fn virtual_claims() -> Claims {
@@ -44,11 +37,7 @@ fn virtual_claims() -> Claims {
 }
 
 fn snp_claims() -> Claims {
-    let uvm = UvmClaims {
-        did: "did:x509:known".into(),
-        feed: "uvm".into(),
-        svn: "101".into(),
-    };
+    let uvm = UvmClaims { did: "did:x509:known".into(), feed: "uvm".into(), svn: "101".into() };
     Claims {
         cpuid: Some("00a00f11".into()),
         host_data: "bb".into(),
@@ -64,24 +53,13 @@ fn snp_claims() -> Claims {
 fn tx_with_snp_policy(consortium: &Consortium) -> Tx {
     let mut tx = consortium.tx();
     tx.put(tables::NODES_SNP_HOST_DATA, "bb", r#""""#);
-    tx.put(
-        tables::NODES_SNP_UVM_ENDORSEMENTS,
-        "did:x509:known",
-        r#"{"uvm":{"svn":"100"}}"#,
-    );
-    tx.put(
-        tables::NODES_SNP_TCB_VERSIONS,
-        "00a00f11",
-        r#"{"hexstring":"db18000000000004"}"#,
-    );
+    tx.put(tables::NODES_SNP_UVM_ENDORSEMENTS, "did:x509:known", r#"{"uvm":{"svn":"100"}}"#);
+    tx.put(tables::NODES_SNP_TCB_VERSIONS, "00a00f11", r#"{"hexstring":"db18000000000004"}"#);
     tx
 }
 
 fn set_status(tx: &mut Tx, status: ServiceStatus) {
-    let info = service::ServiceInfo {
-        status,
-        ..service::record(tx).unwrap()
-    };
+    let info = service::ServiceInfo { status, ..service::record(tx).unwrap() };
     tx.put(tables::SERVICE_INFO, kv::UNIT_KEY.to_vec(), json!(info).to_string());
 }
 
@@ -97,11 +75,7 @@ fn attested_nodes_join_as_trusted_before_opening() {
     let id = request.key.id();
     assert_eq!(join(&mut tx, &request, &host()), Ok(NodeStatus::Trusted));
     assert_eq!(record(&mut tx, &id)["ledger_secret_seqno"], 7);
-    assert_eq!(
-        nodes::check(&mut tx),
-        Ok(()),
-        "the certificate is for the key of the node"
-    );
+    assert_eq!(nodes::check(&mut tx), Ok(()), "the certificate is for the key of the node");
     let claims: Claims = stored::json(&mut tx, CLAIMS, id.as_bytes()).unwrap().unwrap();
     assert_eq!(claims, snp_claims());
     // A repeated join request finds the node's existing Trusted record, even though the service has since opened and
@@ -113,10 +87,7 @@ fn attested_nodes_join_as_trusted_before_opening() {
     assert_eq!(join(&mut tx, &request, &host()), Ok(NodeStatus::Pending));
     assert!(!tx.has(tables::NODES_ENDORSED_CERTIFICATES, request.key.id().as_bytes()));
     set_status(&mut tx, ServiceStatus::WaitingForRecoveryShares);
-    assert_eq!(
-        join(&mut tx, &self::request(snp_claims()), &host()).unwrap_err().code,
-        "ServiceRecovering"
-    );
+    assert_eq!(join(&mut tx, &self::request(snp_claims()), &host()).unwrap_err().code, "ServiceRecovering");
 }
 
 /// If virtual nodes were admitted automatically, anyone who can reach the service could obtain the service keys.
@@ -126,10 +97,7 @@ fn virtual_node_always_waits_for_admission() {
     for status in [ServiceStatus::Opening, ServiceStatus::Open] {
         let mut tx = consortium.tx();
         set_status(&mut tx, status);
-        assert_eq!(
-            join(&mut tx, &request(virtual_claims()), &host()),
-            Ok(NodeStatus::Pending)
-        );
+        assert_eq!(join(&mut tx, &request(virtual_claims()), &host()), Ok(NodeStatus::Pending));
     }
 }
 
@@ -139,15 +107,7 @@ fn first_join_records_first_node_encryption_key() {
     let mut tx = consortium.tx();
     join(&mut tx, &request(virtual_claims()), &host()).unwrap();
     assert_eq!(record(&mut tx, FIRST)["encryption_pub_key"], encryption_keys().0);
-    join(
-        &mut tx,
-        &request(virtual_claims()),
-        &JoinResponder {
-            encryption_key: "another",
-            ..host()
-        },
-    )
-    .unwrap();
+    join(&mut tx, &request(virtual_claims()), &JoinResponder { encryption_key: "another", ..host() }).unwrap();
     assert_eq!(record(&mut tx, FIRST)["encryption_pub_key"], encryption_keys().0);
 }
 
@@ -156,89 +116,28 @@ fn first_join_records_first_node_encryption_key() {
 fn rejection_identifies_claim_outside_join_policy() {
     let consortium = Consortium::active(1);
     let mut tx = tx_with_snp_policy(&consortium);
-    let uvm = |svn: &str, feed: &str| UvmClaims {
-        did: "did:x509:known".into(),
-        feed: feed.into(),
-        svn: svn.into(),
-    };
+    let uvm = |svn: &str, feed: &str| UvmClaims { did: "did:x509:known".into(), feed: feed.into(), svn: svn.into() };
     for (claims, expected) in [
         (
-            Claims {
-                measurement: "x".into(),
-                ..virtual_claims()
-            },
+            Claims { measurement: "x".into(), ..virtual_claims() },
             "Allowed values: Insecure hard-coded virtual measurement v1.",
         ),
+        (Claims { host_data: "x".into(), ..virtual_claims() }, "host data \"x\""),
         (
-            Claims {
-                host_data: "x".into(),
-                ..virtual_claims()
-            },
-            "host data \"x\"",
-        ),
-        (
-            Claims {
-                host_data: "x".into(),
-                ..snp_claims()
-            },
+            Claims { host_data: "x".into(), ..snp_claims() },
             "Allowed values: bb. Members can add a value with the add_snp_host_data action.",
         ),
         (
-            Claims {
-                uvm_endorsement: None,
-                ..snp_claims()
-            },
+            Claims { uvm_endorsement: None, ..snp_claims() },
             "Allowed values: none. Members can add a value with the add_snp_measurement action.",
         ),
-        (
-            Claims {
-                uvm_endorsement: Some(uvm("99", "uvm")),
-                ..snp_claims()
-            },
-            "version 99 of \"uvm\"",
-        ),
-        (
-            Claims {
-                uvm_endorsement: Some(uvm("x", "uvm")),
-                ..snp_claims()
-            },
-            "version x of \"uvm\"",
-        ),
-        (
-            Claims {
-                uvm_endorsement: Some(uvm("101", "y")),
-                ..snp_claims()
-            },
-            "does not trust that endorsement",
-        ),
-        (
-            Claims {
-                cpuid: None,
-                ..snp_claims()
-            },
-            "does not include the processor model",
-        ),
-        (
-            Claims {
-                cpuid: Some("ff".into()),
-                ..snp_claims()
-            },
-            "processor model, ff",
-        ),
-        (
-            Claims {
-                tcb_version: Some("db18000000000003".into()),
-                ..snp_claims()
-            },
-            "TCB version db18000000000003",
-        ),
-        (
-            Claims {
-                tcb_version: Some(String::new()),
-                ..snp_claims()
-            },
-            "requires at least db18000000000004",
-        ),
+        (Claims { uvm_endorsement: Some(uvm("99", "uvm")), ..snp_claims() }, "version 99 of \"uvm\""),
+        (Claims { uvm_endorsement: Some(uvm("x", "uvm")), ..snp_claims() }, "version x of \"uvm\""),
+        (Claims { uvm_endorsement: Some(uvm("101", "y")), ..snp_claims() }, "does not trust that endorsement"),
+        (Claims { cpuid: None, ..snp_claims() }, "does not include the processor model"),
+        (Claims { cpuid: Some("ff".into()), ..snp_claims() }, "processor model, ff"),
+        (Claims { tcb_version: Some("db18000000000003".into()), ..snp_claims() }, "TCB version db18000000000003"),
+        (Claims { tcb_version: Some(String::new()), ..snp_claims() }, "requires at least db18000000000004"),
     ] {
         let request = request(claims);
         let why = join(&mut tx, &request, &host()).unwrap_err();
@@ -247,14 +146,7 @@ fn rejection_identifies_claim_outside_join_policy() {
         assert!(!tx.has(tables::NODES_INFO, request.key.id().as_bytes()), "{expected}");
     }
     tx.put(tables::NODES_SNP_MEASUREMENTS, "cc", r#""AllowedToJoin""#);
-    assert_eq!(
-        Claims {
-            uvm_endorsement: None,
-            ..snp_claims()
-        }
-        .check(&mut tx),
-        Ok(())
-    );
+    assert_eq!(Claims { uvm_endorsement: None, ..snp_claims() }.check(&mut tx), Ok(()));
 }
 
 #[test]
@@ -292,10 +184,7 @@ fn pending_node_count_is_limited() {
     let why = join(&mut tx, &request(virtual_claims()), &host()).unwrap_err();
     assert_eq!((why.status, why.code), (503, "TooManyPendingNodes"));
     tx.remove(tables::NODES_INFO, format!("{:064}", 0));
-    assert_eq!(
-        join(&mut tx, &request(virtual_claims()), &host()),
-        Ok(NodeStatus::Pending)
-    );
+    assert_eq!(join(&mut tx, &request(virtual_claims()), &host()), Ok(NodeStatus::Pending));
 }
 
 fn with_address(request: &JoinRequest, address: &str) -> JoinRequest {
@@ -316,11 +205,7 @@ fn restarted_pending_node_replaces_previous_request() {
         assert_eq!(join(&mut tx, &again, &host()), Ok(NodeStatus::Pending));
         last = Some(again.key.id());
     }
-    let mut waiting: Vec<_> = tx
-        .entries(CLAIMS)
-        .into_iter()
-        .map(|(id, _)| stored::lossy(&id))
-        .collect();
+    let mut waiting: Vec<_> = tx.entries(CLAIMS).into_iter().map(|(id, _)| stored::lossy(&id)).collect();
     let mut expected = vec![other.key.id(), last.unwrap()];
     waiting.sort();
     expected.sort();
@@ -347,19 +232,11 @@ fn trusted_node_rejoin_preserves_governed_fields() {
         (&now["status"], &now["node_data"], &now["encryption_pub_key"]),
         (&json!("Trusted"), &json!("of the members"), &json!("next"))
     );
-    assert_ne!(
-        tx.get(tables::NODES_ENDORSED_CERTIFICATES, id.as_bytes()),
-        certificate,
-        "it names the new address"
-    );
+    assert_ne!(tx.get(tables::NODES_ENDORSED_CERTIFICATES, id.as_bytes()), certificate, "it names the new address");
 
     renewed.claims.measurement = "x".into();
     renewed.claims.uvm_endorsement = None;
-    assert_eq!(
-        join(&mut tx, &renewed, &host()).unwrap_err().code,
-        "InvalidQuote",
-        "other software needs a vote"
-    );
+    assert_eq!(join(&mut tx, &renewed, &host()).unwrap_err().code, "InvalidQuote", "other software needs a vote");
 }
 
 #[test]
@@ -371,11 +248,7 @@ fn trusted_node_gets_a_new_certificate_exactly_when_its_names_change() {
     for (subject, names, is_new) in [
         ("CN=CCF Node", "dNSName:a.example", true),
         ("CN=CCF Node", "dNSName:a.example", false),
-        (
-            "CN=CCF Node",
-            "dNSName:a.example dNSName:All.example iPAddress:0:0::1",
-            true,
-        ),
+        ("CN=CCF Node", "dNSName:a.example dNSName:All.example iPAddress:0:0::1", true),
         ("CCF Node", "dNSName:a.example dNSName:All.example iPAddress:::1", false),
         ("CN=CCF Node", "dNSName:a.example", true),
         ("CN=Nœud, O=2", "dNSName:a.example", true),
@@ -389,11 +262,7 @@ fn trusted_node_gets_a_new_certificate_exactly_when_its_names_change() {
             claims: snp_claims(),
         };
         assert_eq!(join(&mut tx, &request, &host()), Ok(NodeStatus::Trusted));
-        let pem = stored::text(
-            &mut tx,
-            tables::NODES_ENDORSED_CERTIFICATES,
-            request.key.id().as_bytes(),
-        );
+        let pem = stored::text(&mut tx, tables::NODES_ENDORSED_CERTIFICATES, request.key.id().as_bytes());
         let certificate = Certificate::from_pem(&pem.unwrap()).unwrap();
         assert!(issue::has_names(&certificate, subject, &names), "{subject} {names:?}");
         assert_eq!(previous.as_ref() != Some(&certificate), is_new, "{subject} {names:?}");

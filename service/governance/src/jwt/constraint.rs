@@ -4,18 +4,9 @@
 /// Each tenant has two `iss` values: `https://LOGIN/TENANT/v2.0` in version 2.0 tokens and `https://STS/TENANT/` in
 /// version 1.0 tokens. Applications receive version 1.0 tokens unless they request version 2.0.
 const ENTRA_CLOUDS: [EntraCloud; 3] = [
-    EntraCloud {
-        login: "login.microsoftonline.com",
-        sts: "sts.windows.net",
-    },
-    EntraCloud {
-        login: "login.microsoftonline.us",
-        sts: "sts.windows.net",
-    },
-    EntraCloud {
-        login: "login.partner.microsoftonline.cn",
-        sts: "sts.chinacloudapi.cn",
-    },
+    EntraCloud { login: "login.microsoftonline.com", sts: "sts.windows.net" },
+    EntraCloud { login: "login.microsoftonline.us", sts: "sts.windows.net" },
+    EntraCloud { login: "login.partner.microsoftonline.cn", sts: "sts.chinacloudapi.cn" },
 ];
 
 /// The issuer host names of one Microsoft Entra cloud.
@@ -56,10 +47,7 @@ pub(super) fn admits(constraint: &str, iss: &str, tid: Option<&str>) -> bool {
 /// Returns whether `iss` is one of the issuer URLs of `tenant` in the same Entra cloud as `issuer`.
 fn is_tenant_issuer_url(issuer: &str, iss: &str, tenant: &str) -> bool {
     let names = |cloud: &EntraCloud| {
-        [
-            format!("https://{}/{tenant}/v2.0", cloud.login),
-            format!("https://{}/{tenant}/", cloud.sts),
-        ]
+        [format!("https://{}/{tenant}/v2.0", cloud.login), format!("https://{}/{tenant}/", cloud.sts)]
     };
     host(issuer).is_some_and(|host| EntraCloud::for_host(&host).flat_map(names).any(|name| name == iss))
 }
@@ -67,11 +55,7 @@ fn is_tenant_issuer_url(issuer: &str, iss: &str, tenant: &str) -> bool {
 /// Returns whether a key from this issuer's discovery document may sign a token with these claims. The rules are the
 /// same as for [`admits`], except that issuers other than Entra may set any `tid`.
 pub(super) fn admits_discovered(issuer: &str, iss: &str, tid: Option<&str>) -> bool {
-    if is_entra(issuer) {
-        admits(issuer, iss, tid)
-    } else {
-        iss == issuer
-    }
+    if is_entra(issuer) { admits(issuer, iss, tid) } else { iss == issuer }
 }
 
 /// Returns whether the keys of `issuer` may carry `constraint`. The constraint's host must be the issuer's host, a
@@ -97,11 +81,8 @@ fn is_within_domain(host: &str, domain: &str) -> bool {
 /// equal apart from trailing slashes, or be in the same Entra cloud, where one document serves many tenants.
 #[must_use]
 pub fn is_published_by(issuer: &str, published: &str) -> bool {
-    let is_of_same_cloud = || {
-        host(issuer)
-            .zip(host(published))
-            .is_some_and(|(asked, named)| share_entra_cloud(&asked, &named))
-    };
+    let is_of_same_cloud =
+        || host(issuer).zip(host(published)).is_some_and(|(asked, named)| share_entra_cloud(&asked, &named));
     issuer.trim_end_matches('/') == published.trim_end_matches('/') || is_of_same_cloud()
 }
 
@@ -118,10 +99,7 @@ pub fn other_version(issuer: &str) -> Option<String> {
     let host = host(issuer)?;
     EntraCloud::for_host(&host).find(|cloud| cloud.login == host)?;
     let url = issuer.trim_end_matches('/');
-    Some(
-        url.strip_suffix("/v2.0")
-            .map_or_else(|| format!("{url}/v2.0"), str::to_owned),
-    )
+    Some(url.strip_suffix("/v2.0").map_or_else(|| format!("{url}/v2.0"), str::to_owned))
 }
 
 /// Returns the host of an http(s) URL in lower case.
@@ -160,11 +138,7 @@ mod tests {
         assert!(admits(own, own, None));
         assert!(!admits(own, own, Some("x")));
         assert!(!admits(own, "https://idp.example.com/", None));
-        assert!(!admits(
-            "https://idp.example.com/{tenantid}",
-            "https://idp.example.com/t",
-            Some("t")
-        ));
+        assert!(!admits("https://idp.example.com/{tenantid}", "https://idp.example.com/t", Some("t")));
     }
 
     #[test]
@@ -173,16 +147,8 @@ mod tests {
         assert!(admits_discovered(own, own, None));
         assert!(admits_discovered(own, own, Some("t")));
         assert!(!admits_discovered(own, "https://idp.example.com/y", None));
-        assert!(admits_discovered(
-            "https://sts.windows.net/t1/",
-            "https://sts.windows.net/t1/",
-            Some("t1")
-        ));
-        assert!(!admits_discovered(
-            "https://sts.windows.net/t1/",
-            "https://sts.windows.net/t1/",
-            Some("t2")
-        ));
+        assert!(admits_discovered("https://sts.windows.net/t1/", "https://sts.windows.net/t1/", Some("t1")));
+        assert!(!admits_discovered("https://sts.windows.net/t1/", "https://sts.windows.net/t1/", Some("t2")));
     }
 
     #[test]
@@ -193,22 +159,11 @@ mod tests {
         assert!(!admits(ANY_TENANT, &of("t1"), None));
         assert!(!admits(ANY_TENANT, ANY_TENANT, None));
         assert!(admits(&of("t1"), &of("t1"), Some("t1")));
-        assert!(
-            !admits(&of("t1"), &of("t1"), Some("t2")),
-            "the tenant of the path is the one that signs"
-        );
+        assert!(!admits(&of("t1"), &of("t1"), Some("t2")), "the tenant of the path is the one that signs");
         assert!(!admits(ANY_TENANT, &of("a/b"), Some("a/b")));
         assert!(!admits(ANY_TENANT, "https://login.microsoftonline.com//v2.0", Some("")));
-        assert!(admits(
-            "https://sts.windows.net/t1/",
-            "https://sts.windows.net/t1/",
-            Some("t1")
-        ));
-        assert!(!admits(
-            "https://login.microsoftonline.com.example.com/{tenantid}",
-            "x",
-            Some("x")
-        ));
+        assert!(admits("https://sts.windows.net/t1/", "https://sts.windows.net/t1/", Some("t1")));
+        assert!(!admits("https://login.microsoftonline.com.example.com/{tenantid}", "x", Some("x")));
     }
 
     /// Applications receive version 1.0 tokens unless they set `requestedAccessTokenVersion` (MicrosoftDocs/entra-docs,
@@ -223,11 +178,8 @@ mod tests {
                 assert!(!admits(constraint, iss, Some("t2")), "{constraint} {iss}");
                 assert!(!admits(constraint, iss, None), "{constraint} {iss}");
             }
-            for iss in [
-                "https://sts.windows.net/t1",
-                "https://sts.chinacloudapi.cn/t1/",
-                "https://sts.windows.net/t2/",
-            ] {
+            for iss in ["https://sts.windows.net/t1", "https://sts.chinacloudapi.cn/t1/", "https://sts.windows.net/t2/"]
+            {
                 assert!(!admits(constraint, iss, Some("t1")), "{constraint} {iss}");
             }
         }
@@ -279,21 +231,9 @@ mod tests {
             ("https://login.microsoftonline.com/common/v2.0", ANY_TENANT, true),
             ("https://sts.windows.net/t1/", "https://sts.windows.net/t1/", true),
             ("https://idp.example.com", ANY_TENANT, false),
-            (
-                "https://login.microsoftonline.com/t1",
-                "https://sts.windows.net/t1/",
-                true,
-            ),
-            (
-                "https://login.microsoftonline.com/common",
-                "https://sts.windows.net/{tenantid}/",
-                true,
-            ),
-            (
-                "https://login.partner.microsoftonline.cn/t1",
-                "https://sts.windows.net/t1/",
-                false,
-            ),
+            ("https://login.microsoftonline.com/t1", "https://sts.windows.net/t1/", true),
+            ("https://login.microsoftonline.com/common", "https://sts.windows.net/{tenantid}/", true),
+            ("https://login.partner.microsoftonline.cn/t1", "https://sts.windows.net/t1/", false),
         ] {
             assert_eq!(is_published_by(issuer, published), is, "{issuer} {published}");
         }

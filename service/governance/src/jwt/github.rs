@@ -32,11 +32,7 @@ pub fn subject_with_ids(issuer: &str, claims: &Map<String, Value>) -> Option<Str
     let repository = repository_without_ids(subject).filter(|named| text("repository") == Some(*named))?;
     let (owner, name) = repository.split_once('/')?;
     let context = subject.strip_prefix("repo:")?.strip_prefix(repository)?;
-    Some(format!(
-        "repo:{owner}@{}/{name}@{}{context}",
-        id("repository_owner_id")?,
-        id("repository_id")?
-    ))
+    Some(format!("repo:{owner}@{}/{name}@{}{context}", id("repository_owner_id")?, id("repository_id")?))
 }
 
 #[cfg(test)]
@@ -73,26 +69,14 @@ mod tests {
             ("repository_id", json!("1:environment:b")),
             ("repository_owner_id", Value::Null),
         ] {
-            assert_eq!(
-                with_ids(GITHUB_ISSUER, &[(name, value.clone())]),
-                None,
-                "{name} {value}"
-            );
+            assert_eq!(with_ids(GITHUB_ISSUER, &[(name, value.clone())]), None, "{name} {value}");
         }
     }
 
     #[test]
     fn github_subjects_without_ids_are_detected() {
-        assert_eq!(
-            repository_without_ids("repo:ada/trial:ref:refs/heads/main"),
-            Some("ada/trial")
-        );
-        for other in [
-            "repo:ada@1/trial@2:ref:refs/heads/a@b",
-            "repo:ada/trial",
-            "actor:ada/trial:x",
-            "s1",
-        ] {
+        assert_eq!(repository_without_ids("repo:ada/trial:ref:refs/heads/main"), Some("ada/trial"));
+        for other in ["repo:ada@1/trial@2:ref:refs/heads/a@b", "repo:ada/trial", "actor:ada/trial:x", "s1"] {
             assert_eq!(repository_without_ids(other), None, "{other}");
         }
     }

@@ -30,10 +30,7 @@ pub(super) fn read_set(
     discovered: Option<&str>,
 ) -> Result<BTreeMap<String, KeyRecord>, String> {
     check_length("issuer", issuer, MAX_URL_BYTES)?;
-    let keys = jwks
-        .get("keys")
-        .and_then(Value::as_array)
-        .ok_or("jwks.keys must be an array")?;
+    let keys = jwks.get("keys").and_then(Value::as_array).ok_or("jwks.keys must be an array")?;
     if keys.len() > MAX_KEYS {
         return Err(format!("jwks.keys has {} keys; there may be {MAX_KEYS}", keys.len()));
     }
@@ -47,11 +44,7 @@ pub(super) fn read_set(
             return Err(named(".kid is that of another key".into()));
         }
     }
-    if set.is_empty() {
-        Err("jwks.keys has no key that tokens are signed with".into())
-    } else {
-        Ok(set)
-    }
+    if set.is_empty() { Err("jwks.keys has no key that tokens are signed with".into()) } else { Ok(set) }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,10 +65,7 @@ pub fn usable_keys(
     jwks: &Value,
     discovered: Option<&str>,
 ) -> Result<(Vec<Value>, Vec<SkippedKey>), String> {
-    let keys = jwks
-        .get("keys")
-        .and_then(Value::as_array)
-        .ok_or("jwks.keys must be an array")?;
+    let keys = jwks.get("keys").and_then(Value::as_array).ok_or("jwks.keys must be an array")?;
     let mut usable = Vec::new();
     let mut odd = Vec::new();
     let mut seen = BTreeSet::new();
@@ -90,10 +80,7 @@ pub fn usable_keys(
             Ok(None) => (" is not for signatures of tokens".into(), true),
             Err(why) => (why, false),
         };
-        odd.push(SkippedKey {
-            why: format!("jwks.keys[{index}]{why}"),
-            is_for_others,
-        });
+        odd.push(SkippedKey { why: format!("jwks.keys[{index}]{why}"), is_for_others });
     }
     Ok((usable, odd))
 }
@@ -116,20 +103,14 @@ fn read_signing_key(
     discovered: Option<&str>,
 ) -> Result<Option<(String, KeyRecord)>, String> {
     let key = key.as_object().ok_or_else(|| String::from(" must be an object"))?;
-    if signs_tokens(key)? {
-        read(issuer, key, discovered).map(Some)
-    } else {
-        Ok(None)
-    }
+    if signs_tokens(key)? { read(issuer, key, discovered).map(Some) } else { Ok(None) }
 }
 
 /// Returns whether a JWK is a token signing key of a supported type. Issuers also publish encryption keys and keys of
 /// unsupported types.
 fn signs_tokens(key: &JwkFields) -> Result<bool, String> {
     let kind = required(key, "kty", MAX_KIND_BYTES)?;
-    let known_curve = key
-        .get("crv")
-        .is_none_or(|curve| curve.as_str().and_then(Curve::named).is_some());
+    let known_curve = key.get("crv").is_none_or(|curve| curve.as_str().and_then(Curve::named).is_some());
     let for_signatures = key.get("use").is_none_or(|purpose| purpose == "sig");
     Ok(matches!(kind, "RSA" | "EC") && known_curve && for_signatures)
 }
@@ -144,15 +125,7 @@ fn read(issuer: &str, key: &JwkFields, discovered: Option<&str>) -> Result<(Stri
         let why = "must have the host of the issuer that it is registered for, or a parent domain";
         return Err(format!(".issuer {constraint:?} {why}"));
     }
-    Ok((
-        kid,
-        KeyRecord {
-            public_key,
-            issuer: issuer.to_owned(),
-            constraint,
-            discovered_issuer,
-        },
-    ))
+    Ok((kid, KeyRecord { public_key, issuer: issuer.to_owned(), constraint, discovered_issuer }))
 }
 
 /// Returns the public key specified by a JWK's parameters or by its first certificate. If both are present, they must
@@ -165,11 +138,7 @@ fn public_key(key: &JwkFields) -> Result<PeerPublicKey, String> {
     let certified =
         Certificate::from_der(&first_certificate(key)?).and_then(|certificate| certificate.peer_public_key());
     let certified = certified.map_err(unusable)?;
-    if !(if is_rsa(key)? {
-        certified.is_rsa()
-    } else {
-        certified.as_ecdsa().is_some()
-    }) {
+    if !(if is_rsa(key)? { certified.is_rsa() } else { certified.as_ecdsa().is_some() }) {
         return Err(".x5c[0] is the certificate of a key of another kind than kty says".into());
     }
     match from_parameters {
@@ -203,25 +172,14 @@ fn unusable(why: crypto::CryptoError) -> String {
 }
 
 fn first_certificate(key: &JwkFields) -> Result<Vec<u8>, String> {
-    let chain = key
-        .get("x5c")
-        .and_then(Value::as_array)
-        .filter(|chain| !chain.is_empty());
+    let chain = key.get("x5c").and_then(Value::as_array).filter(|chain| !chain.is_empty());
     let chain = chain.ok_or(".x5c must be an array of certificates")?;
     if chain.len() > MAX_CERTIFICATES {
-        return Err(format!(
-            ".x5c has {} certificates; there may be {MAX_CERTIFICATES}",
-            chain.len()
-        ));
+        return Err(format!(".x5c has {} certificates; there may be {MAX_CERTIFICATES}", chain.len()));
     }
-    let first = chain
-        .first()
-        .and_then(Value::as_str)
-        .ok_or(".x5c[0] must be a string")?;
+    let first = chain.first().and_then(Value::as_str).ok_or(".x5c[0] must be a string")?;
     check_length(".x5c[0]", first, MAX_CERTIFICATE_BYTES)?;
-    BASE64_STANDARD
-        .decode(first)
-        .map_err(|_| ".x5c[0] is not base64".into())
+    BASE64_STANDARD.decode(first).map_err(|_| ".x5c[0] is not base64".into())
 }
 
 /// Decodes a base64url-encoded big-endian integer. Padding is accepted because it is harmless, although RFC 7515

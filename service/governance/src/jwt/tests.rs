@@ -31,10 +31,7 @@ fn empty() -> Tx {
 
 fn table(tx: &mut Tx) -> Vec<(String, Value)> {
     let entries = tx.entries(KEYS);
-    entries
-        .iter()
-        .map(|(kid, value)| (stored::lossy(kid), serde_json::from_slice(value).unwrap()))
-        .collect()
+    entries.iter().map(|(kid, value)| (stored::lossy(kid), serde_json::from_slice(value).unwrap())).collect()
 }
 
 /// Commits `tx` and returns a new transaction on the resulting state.
@@ -65,10 +62,7 @@ fn issuer_records_match_ccf() {
         stored("a", &mut tx),
         format!(r#"[{{"constraint":"https://example.com/","issuer":"{ISSUER}","public_key":"{spki}"}}]"#)
     );
-    assert_eq!(
-        stored("b", &mut tx),
-        format!(r#"[{{"issuer":"{ISSUER}","public_key":"{spki}"}}]"#)
-    );
+    assert_eq!(stored("b", &mut tx), format!(r#"[{{"issuer":"{ISSUER}","public_key":"{spki}"}}]"#));
 }
 
 #[test]
@@ -79,30 +73,13 @@ fn set_keys_replaces_only_that_issuers_keys() {
     set_keys(&mut tx, OTHER, &set(&[jwk("b", &key)])).unwrap();
     let issuers = |tx: &mut Tx| -> Vec<(String, Vec<String>)> {
         let names = |value: &Value| -> Vec<String> {
-            value
-                .as_array()
-                .unwrap()
-                .iter()
-                .map(|key| key["issuer"].as_str().unwrap().into())
-                .collect()
+            value.as_array().unwrap().iter().map(|key| key["issuer"].as_str().unwrap().into()).collect()
         };
-        table(tx)
-            .iter()
-            .map(|(kid, value)| (kid.clone(), names(value)))
-            .collect()
+        table(tx).iter().map(|(kid, value)| (kid.clone(), names(value))).collect()
     };
-    assert_eq!(
-        issuers(&mut tx),
-        [
-            ("a".into(), vec![ISSUER.into()]),
-            ("b".into(), vec![ISSUER.into(), OTHER.into()])
-        ]
-    );
+    assert_eq!(issuers(&mut tx), [("a".into(), vec![ISSUER.into()]), ("b".into(), vec![ISSUER.into(), OTHER.into()])]);
     set_keys(&mut tx, ISSUER, &set(&[jwk("c", &key)])).unwrap();
-    assert_eq!(
-        issuers(&mut tx),
-        [("b".into(), vec![OTHER.into()]), ("c".into(), vec![ISSUER.into()])]
-    );
+    assert_eq!(issuers(&mut tx), [("b".into(), vec![OTHER.into()]), ("c".into(), vec![ISSUER.into()])]);
     remove_keys(&mut tx, OTHER).unwrap();
     assert_eq!(issuers(&mut tx), [("c".into(), vec![ISSUER.to_owned()])]);
 }
@@ -119,11 +96,7 @@ fn unchanged_keys_are_not_written() {
     set_keys(&mut tx, ISSUER, &set(&[jwk("b", &key), jwk("a", &key)])).unwrap();
     assert!(tx.is_read_only());
     set_keys(&mut tx, ISSUER, &set(&[jwk("b", &other), jwk("a", &key)])).unwrap();
-    let written: Vec<_> = tx
-        .writes()
-        .maps()
-        .flat_map(|(_, writes)| writes.keys().cloned())
-        .collect();
+    let written: Vec<_> = tx.writes().maps().flat_map(|(_, writes)| writes.keys().cloned()).collect();
     assert_eq!(written, ["b"]);
 }
 
@@ -137,12 +110,7 @@ fn keys_come_from_parameters_or_first_certificate() {
         let mut by_both = jwk("b", &key);
         by_both["x5c"] = by_certificate["x5c"].clone();
         let mut tx = empty();
-        set_keys(
-            &mut tx,
-            ISSUER,
-            &set(&[jwk("n", &key), by_certificate, by_both.clone()]),
-        )
-        .unwrap();
+        set_keys(&mut tx, ISSUER, &set(&[jwk("n", &key), by_certificate, by_both.clone()])).unwrap();
         for kid in ["n", "c", "b"] {
             let records = key_records(&tx.get(KEYS, kid.as_bytes()).unwrap()).unwrap();
             assert_eq!(records[0].public_key, key.public().spki_der());
@@ -161,9 +129,7 @@ fn key_type_and_parameters_must_match() {
     let key = key(Curve::P256);
     let rsa = crypto::wrap::generate_rsa_pair().unwrap().0;
     let rsa = crypto::KeyParts::from_spki_der(pem::parse(rsa).unwrap().contents()).unwrap();
-    let crypto::KeyParts::Rsa { n, e } = rsa else {
-        panic!("not RSA")
-    };
+    let crypto::KeyParts::Rsa { n, e } = rsa else { panic!("not RSA") };
     let mut both = jwk("b", &key);
     both["n"] = BASE64_URL_SAFE_NO_PAD.encode(&n).into();
     both["e"] = BASE64_URL_SAFE_NO_PAD.encode(&e).into();
@@ -174,10 +140,7 @@ fn key_type_and_parameters_must_match() {
     };
     assert_eq!(taken(&both), key.public().spki_der());
     both["kty"] = "RSA".into();
-    assert_eq!(
-        taken(&both),
-        crypto::PeerPublicKey::from_rsa(&n, &e).unwrap().spki_der()
-    );
+    assert_eq!(taken(&both), crypto::PeerPublicKey::from_rsa(&n, &e).unwrap().spki_der());
     let certificate = issue::self_signed(&key, "CN=x", &[], issue::Validity { from: 0, days: 1 }).unwrap();
     let of_other_kind = json!({"kty": "RSA", "kid": "b", "x5c": [BASE64_STANDARD.encode(certificate.der())]});
     assert!(refused(&set(&[of_other_kind])).ends_with("is the certificate of a key of another kind than kty says"));
@@ -213,42 +176,14 @@ fn invalid_key_rejects_whole_set() {
         ("kid", json!("a"), "jwks.keys[1].kid is that of another key"),
         ("kid", json!(""), "jwks.keys[1].kid must be a string that is not empty"),
         ("kid", json!(5), "jwks.keys[1].kid must be a string"),
-        (
-            "kid",
-            json!("k".repeat(257)),
-            "jwks.keys[1].kid has 257 bytes; there may be 256",
-        ),
-        (
-            "kty",
-            json!(null),
-            "jwks.keys[1].kty must be a string that is not empty",
-        ),
-        (
-            "x",
-            json!("A".repeat(1401)),
-            "jwks.keys[1].x has 1401 bytes; there may be 1400",
-        ),
+        ("kid", json!("k".repeat(257)), "jwks.keys[1].kid has 257 bytes; there may be 256"),
+        ("kty", json!(null), "jwks.keys[1].kty must be a string that is not empty"),
+        ("x", json!("A".repeat(1401)), "jwks.keys[1].x has 1401 bytes; there may be 1400"),
         ("x", json!("*"), "jwks.keys[1].x is not base64url"),
-        (
-            "x",
-            json!("AA"),
-            "invalid public key: the coordinates have different lengths",
-        ),
-        (
-            "x",
-            json!(null),
-            "jwks.keys[1] must have n and e, or crv, x and y, or x5c",
-        ),
-        (
-            "issuer",
-            json!("https://login.microsoftonline.com/{tenantid}/v2.0"),
-            "or a parent domain",
-        ),
-        (
-            "issuer",
-            json!("x".repeat(3000)),
-            "jwks.keys[1].issuer has 3000 bytes; there may be 2048",
-        ),
+        ("x", json!("AA"), "invalid public key: the coordinates have different lengths"),
+        ("x", json!(null), "jwks.keys[1] must have n and e, or crv, x and y, or x5c"),
+        ("issuer", json!("https://login.microsoftonline.com/{tenantid}/v2.0"), "or a parent domain"),
+        ("issuer", json!("x".repeat(3000)), "jwks.keys[1].issuer has 3000 bytes; there may be 2048"),
     ] {
         let error = with(name, value);
         assert!(error.ends_with(text), "{error}");
@@ -277,29 +212,14 @@ fn with_issuer(record: &Value, bundle: &str) -> Tx {
 fn d32_refresh_requires_voted_issuer_settings() {
     let jwks = set(&[jwk("a", &key(Curve::P256))]);
     let voted = json!({"issuer": ISSUER, "auto_refresh": true, "ca_cert_bundle_name": "b"});
-    let used = IssuerCaBundle {
-        name: "b".into(),
-        text: "PEM".into(),
-    };
-    let refreshed = |mut tx: Tx| {
-        (
-            refresh_keys(&mut tx, ISSUER, &used, &jwks, ISSUER).unwrap(),
-            table(&mut tx),
-        )
-    };
+    let used = IssuerCaBundle { name: "b".into(), text: "PEM".into() };
+    let refreshed = |mut tx: Tx| (refresh_keys(&mut tx, ISSUER, &used, &jwks, ISSUER).unwrap(), table(&mut tx));
     let (done, keys) = refreshed(with_issuer(&voted, "PEM"));
     assert!(done && keys[0].1[0]["discovered_issuer"] == ISSUER && keys[0].1[0].get("constraint").is_none());
     let nothing = (false, Vec::new());
     assert_eq!(refreshed(empty()), nothing, "the issuer was removed meanwhile");
-    assert_eq!(
-        refreshed(with_issuer(&json!({"issuer": ISSUER, "auto_refresh": false}), "PEM")),
-        nothing
-    );
-    assert_eq!(
-        refreshed(with_issuer(&voted, "OTHER")),
-        nothing,
-        "the bundle was replaced meanwhile"
-    );
+    assert_eq!(refreshed(with_issuer(&json!({"issuer": ISSUER, "auto_refresh": false}), "PEM")), nothing);
+    assert_eq!(refreshed(with_issuer(&voted, "OTHER")), nothing, "the bundle was replaced meanwhile");
     let mut tx = with_issuer(&voted, "PEM");
     tx.remove(tables::TLS_CA_CERT_BUNDLES, "b");
     assert!(
@@ -331,11 +251,7 @@ fn issuers_endpoint_lists_issuers_keys_and_bundles() {
     let mut tx = Consortium::accepted(1).tx();
     let empty = json!({"caCertBundles": {}, "issuers": {}, "keys": {}});
     assert_eq!(body(&issuers(&mut tx).unwrap()), empty);
-    tx.put(
-        tables::JWT_ISSUERS,
-        "https://i",
-        r#"{"issuer":"https://i","auto_refresh":true,"ca_cert_bundle_name":"b"}"#,
-    );
+    tx.put(tables::JWT_ISSUERS, "https://i", r#"{"issuer":"https://i","auto_refresh":true,"ca_cert_bundle_name":"b"}"#);
     let key = SigningKey::generate(Curve::P256).unwrap();
     let spki = BASE64_STANDARD.encode(key.public().spki_der());
     tx.put(
@@ -346,17 +262,11 @@ fn issuers_endpoint_lists_issuers_keys_and_bundles() {
     tx.put(tables::TLS_CA_CERT_BUNDLES, "b", r#""PEM""#);
     tx.put(AUDIENCES, "https://gone", r#"["a"]"#);
     let shown = body(&issuers(&mut tx).unwrap());
-    assert_eq!(
-        shown["issuers"]["https://i"],
-        json!({"autoRefresh": true, "caCertBundleName": "b"})
-    );
+    assert_eq!(shown["issuers"]["https://i"], json!({"autoRefresh": true, "caCertBundleName": "b"}));
     assert_eq!(shown["caCertBundles"], json!({"b": "PEM"}));
     assert_eq!(shown["issuers"].as_object().unwrap().len(), 1);
     tx.put(AUDIENCES, "https://i", r#"["api://a"]"#);
-    assert_eq!(
-        body(&issuers(&mut tx).unwrap())["issuers"]["https://i"]["audiences"],
-        json!(["api://a"])
-    );
+    assert_eq!(body(&issuers(&mut tx).unwrap())["issuers"]["https://i"]["audiences"], json!(["api://a"]));
     assert_eq!(
         shown["keys"]["kid"],
         json!([{"constraint": null, "issuer": "https://i", "publicKey": key.public().to_pem()}])

@@ -94,9 +94,7 @@ pub fn resolve_member_id(tx: &mut Tx, name: &str) -> String {
         return name.to_owned();
     }
     let owner = tx.get(MEMBER_CERTIFICATES, name.as_bytes());
-    owner
-        .and_then(|owner| serde_json::from_slice(&owner).ok())
-        .unwrap_or_else(|| name.to_owned())
+    owner.and_then(|owner| serde_json::from_slice(&owner).ok()).unwrap_or_else(|| name.to_owned())
 }
 
 /// Returns the member that replaced the certificate with this fingerprint, provided that it is still a member.
@@ -128,10 +126,7 @@ pub(crate) fn spare_key(tx: &mut Tx, member_id: &str) -> Result<Option<String>> 
 /// service must track the latest signing time in members' requests.
 pub(crate) fn has_pending_spare_key(tx: &mut Tx) -> Result<bool> {
     for (_, record) in tx.entries(MEMBER_KEYS) {
-        if stored::parse::<KeyChange>(MEMBER_KEYS, &record)?
-            .next_spare_key
-            .is_some()
-        {
+        if stored::parse::<KeyChange>(MEMBER_KEYS, &record)?.next_spare_key.is_some() {
             return Ok(true);
         }
     }
@@ -158,14 +153,10 @@ pub(super) fn spare_keys(tx: &mut Tx, member_id: &str) -> Result<SpareKeys> {
         return Ok(SpareKeys::default());
     }
     match last.next_spare_key {
-        Some(next) if has_wait_elapsed(tx, member_id, &next)? => Ok(SpareKeys {
-            present: Some(next.spare_key),
-            next: None,
-        }),
-        next => Ok(SpareKeys {
-            present: last.spare_key,
-            next,
-        }),
+        Some(next) if has_wait_elapsed(tx, member_id, &next)? => {
+            Ok(SpareKeys { present: Some(next.spare_key), next: None })
+        }
+        next => Ok(SpareKeys { present: last.spare_key, next }),
     }
 }
 

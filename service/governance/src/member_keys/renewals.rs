@@ -18,10 +18,7 @@ pub(super) fn record(tx: &mut Tx, signed: &SignedRequest, certificate: &str) {
         && let Some(replaced) =
             stored::text(tx, tables::MEMBERS_CERTS, member.as_bytes()).and_then(|pem| fingerprint_of(&pem))
     {
-        let renewal = Renewal {
-            certificate: certificate.to_owned(),
-            request: BASE64_STANDARD.encode(&signed.raw),
-        };
+        let renewal = Renewal { certificate: certificate.to_owned(), request: BASE64_STANDARD.encode(&signed.raw) };
         tx.put(RENEWALS, format!("{member}.{replaced}"), json!(renewal).to_string());
     }
 }
@@ -32,10 +29,6 @@ pub(super) fn record(tx: &mut Tx, signed: &SignedRequest, certificate: &str) {
 /// 404 `ResourceNotFound` if the certificate's own key has signed none.
 pub fn get(tx: &mut Tx, member: &str, fingerprint: &str) -> Result<Renewal> {
     let renewal = stored::json(tx, RENEWALS, format!("{member}.{fingerprint}").as_bytes())?;
-    renewal.ok_or_else(|| {
-        ApiError::not_found(
-            codes::RESOURCE_NOT_FOUND,
-            "This certificate's key has signed no renewal.",
-        )
-    })
+    renewal
+        .ok_or_else(|| ApiError::not_found(codes::RESOURCE_NOT_FOUND, "This certificate's key has signed no renewal."))
 }

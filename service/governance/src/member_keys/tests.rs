@@ -12,10 +12,7 @@ use crate::{
     testing::{Consortium, body, context, encryption_keys, service_key},
 };
 
-const VALIDITY: Validity = Validity {
-    from: 1_730_000_000,
-    days: 365,
-};
+const VALIDITY: Validity = Validity { from: 1_730_000_000, days: 365 };
 
 struct NewKey {
     key: SigningKey,
@@ -33,15 +30,9 @@ fn certified(key: SigningKey) -> NewKey {
 
 /// Builds the statement for a member's next key change, with `fields` added.
 fn statement(consortium: &Consortium, member: &str, fields: Value) -> Value {
-    let change = body(&get(&mut consortium.tx(), member).unwrap())["change"]
-        .as_u64()
-        .unwrap()
-        + 1;
+    let change = body(&get(&mut consortium.tx(), member).unwrap())["change"].as_u64().unwrap() + 1;
     let mut statement = json!({ "memberId": member, "service": service_key().public().id(), "change": change });
-    statement
-        .as_object_mut()
-        .unwrap()
-        .extend(fields.as_object().unwrap().clone());
+    statement.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
     statement
 }
 
@@ -49,9 +40,7 @@ fn statement(consortium: &Consortium, member: &str, fields: Value) -> Value {
 /// under `kid`.
 fn message(kind: MessageType, statement: &Value, new: &SigningKey, (signer, kid): (&SigningKey, &str)) -> Bytes {
     let inner = sign_governance(new, "new", kind.as_str(), 7, None, statement.to_string().as_bytes()).unwrap();
-    sign_governance(signer, kid, kind.as_str(), 7, None, &inner)
-        .unwrap()
-        .into()
+    sign_governance(signer, kid, kind.as_str(), 7, None, &inner).unwrap().into()
 }
 
 /// Authenticates and applies a key change request.
@@ -74,12 +63,7 @@ fn renew_certificate(consortium: &mut Consortium, member: &str, by: (&SigningKey
     let new = new_key();
     let mut all = json!({ "certificate": new.certificate.to_pem() });
     all.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-    let change = message(
-        MessageType::Certificate,
-        &statement(consortium, member, all),
-        &new.key,
-        by,
-    );
+    let change = message(MessageType::Certificate, &statement(consortium, member, all), &new.key, by);
     send(consortium, MessageType::Certificate, &change).unwrap();
     new
 }
@@ -97,21 +81,14 @@ fn register_spare_key(
 
 fn member_of_tls(consortium: &Consortium, certificate: &str) -> Option<String> {
     let mut tx = consortium.tx();
-    member_for_fingerprint(&Certificate::from_pem(certificate).unwrap().id(), |table, key| {
-        tx.get(table, key)
-    })
+    member_for_fingerprint(&Certificate::from_pem(certificate).unwrap().id(), |table, key| tx.get(table, key))
 }
 
 fn signs_as(consortium: &Consortium, key: &SigningKey, kid: &str) -> Option<String> {
     let ballot = sign_governance(key, kid, "ballot", 7, None, b"{}").unwrap().into();
     let content_type = Some(envelope::CONTENT_TYPE);
-    let verified = VerifiedEnvelope::verify(
-        &mut consortium.tx(),
-        &ballot,
-        content_type,
-        Policy::ACTIVE,
-        MessageType::Ballot,
-    );
+    let verified =
+        VerifiedEnvelope::verify(&mut consortium.tx(), &ballot, content_type, Policy::ACTIVE, MessageType::Ballot);
     verified.ok().map(|envelope| envelope.signed().member_id.clone())
 }
 
@@ -153,12 +130,7 @@ fn d43_stolen_signing_key_cannot_replace_spare_key() {
     // the owner can regain control.
     let thief = renew_certificate(&mut consortium, &id, (&everyday, &id), json!({}));
     assert!(register_spare_key(&mut consortium, &id, (&thief.key, &id)).is_err());
-    let owner = renew_certificate(
-        &mut consortium,
-        &id,
-        (&spare, &id),
-        json!({ "encryptionKey": encryption_keys().0 }),
-    );
+    let owner = renew_certificate(&mut consortium, &id, (&spare, &id), json!({ "encryptionKey": encryption_keys().0 }));
     assert_eq!(signs_as(&consortium, &thief.key, &id), None);
     assert_eq!(signs_as(&consortium, &owner.key, &id), Some(id.clone()));
     assert_eq!(signs_as(&consortium, &spare, &id), None, "it votes on nothing");
@@ -179,9 +151,7 @@ fn d43_signing_key_replaces_lost_spare_key_after_30_days() {
         let statement = statement(consortium, &id, fields).to_string();
         let kind = MessageType::SpareKey;
         let proven = sign_governance(&new, "new", kind.as_str(), SINCE, None, statement.as_bytes()).unwrap();
-        let message: Bytes = sign_governance(by, &id, kind.as_str(), SINCE, None, &proven)
-            .unwrap()
-            .into();
+        let message: Bytes = sign_governance(by, &id, kind.as_str(), SINCE, None, &proven).unwrap().into();
         send(consortium, kind, &message).unwrap();
         new
     };
@@ -192,10 +162,7 @@ fn d43_signing_key_replaces_lost_spare_key_after_30_days() {
         crate::running_time::add(&mut tx, seconds).unwrap();
         note_request(
             &mut tx,
-            &SignedRequest {
-                created_at: SINCE + 900 * DAY,
-                ..consortium.signed(1, MessageType::Ballot, None, "")
-            },
+            &SignedRequest { created_at: SINCE + 900 * DAY, ..consortium.signed(1, MessageType::Ballot, None, "") },
         )
         .unwrap();
         consortium.commit(tx);
@@ -204,10 +171,7 @@ fn d43_signing_key_replaces_lost_spare_key_after_30_days() {
 
     let next = replace(&mut consortium, &everyday);
     let shown = body(&get(&mut consortium.tx(), &id).unwrap());
-    assert_eq!(
-        shown["nextSpareKey"],
-        json!({ "from": SINCE + 30 * DAY, "spareKey": next.public().to_pem() })
-    );
+    assert_eq!(shown["nextSpareKey"], json!({ "from": SINCE + 30 * DAY, "spareKey": next.public().to_pem() }));
     pass(&mut consortium, 30 * DAY - 1);
     assert_eq!(present(&consortium), lost.public().to_pem(), "one second is missing");
     assert!(!is_rekey_due_after(&consortium, 0) && is_rekey_due_after(&consortium, 1));
@@ -222,10 +186,7 @@ fn d43_signing_key_replaces_lost_spare_key_after_30_days() {
     let latest = renew_certificate(&mut consortium, &id, (&renewed_key.key, &id), json!({}));
     pass(&mut consortium, 30 * DAY);
     assert_eq!(present(&consortium), next.public().to_pem());
-    assert!(
-        register_spare_key(&mut consortium, &id, (&lost, &id)).is_err(),
-        "the lost key can no longer act"
-    );
+    assert!(register_spare_key(&mut consortium, &id, (&lost, &id)).is_err(), "the lost key can no longer act");
     assert!(
         register_spare_key(&mut consortium, &id, (&latest.key, &id)).is_err(),
         "the new one is a spare key like any other"
@@ -242,11 +203,7 @@ fn is_rekey_due_after(consortium: &Consortium, seconds: i64) -> bool {
     let binding = json!({ "program": program, "minimumTcb": {} });
     let origin = json!({ "serviceKey": service_id(&mut tx).unwrap(), "node": "", "binding": binding });
     let record = json!({ "event": { "kind": "origin", "origin": origin }, "nonce": "" });
-    CustodyTip {
-        epoch: Some(0),
-        ..CustodyTip::default()
-    }
-    .put(&mut tx);
+    CustodyTip { epoch: Some(0), ..CustodyTip::default() }.put(&mut tx);
     append(&mut tx, &serde_json::from_value(record).unwrap()).unwrap();
     crate::running_time::add(&mut tx, seconds).unwrap();
     tip(&mut tx).unwrap().rekey_due
@@ -261,10 +218,7 @@ fn spare_key_wait_cannot_be_backdated() {
         let fields = json!({ "spareKey": new.public().to_pem(), "isLost": is_lost });
         let statement = statement(&consortium, &id, fields).to_string();
         let inner = sign_governance(&new, "new", "spare_key", 7, None, statement.as_bytes()).unwrap();
-        SignedRequest {
-            created_at: 5_000,
-            ..consortium.signed(0, MessageType::SpareKey, None, inner)
-        }
+        SignedRequest { created_at: 5_000, ..consortium.signed(0, MessageType::SpareKey, None, inner) }
     };
     for (is_lost, now, is_refused) in [(true, 5_900, false), (true, 5_901, true), (false, 9_000_000, false)] {
         let refusal = check_date(&request(is_lost), now).err().map(|error| error.code);
@@ -281,18 +235,11 @@ fn key_change_applies_once_to_one_service_and_member() {
     let pem = json!({ "certificate": new.certificate.to_pem() });
     let right = statement(&consortium, &id, pem.clone());
     let kind = MessageType::Certificate;
-    for (field, value) in [
-        ("service", json!("00")),
-        ("memberId", json!(other)),
-        ("change", json!(2)),
-    ] {
+    for (field, value) in [("service", json!("00")), ("memberId", json!(other)), ("change", json!(2))] {
         let mut wrong = right.clone();
         wrong[field] = value;
         let (status, refusal) = send(&mut consortium, kind, &message(kind, &wrong, &new.key, (&key, &id))).unwrap_err();
-        assert!(
-            status == 409 && refusal.contains("KeyChangeMismatch"),
-            "{field}: {refusal}"
-        );
+        assert!(status == 409 && refusal.contains("KeyChangeMismatch"), "{field}: {refusal}");
     }
     // The new certificate's key must sign the statement too.
     let unproven = message(kind, &right, &key, (&key, &id));
@@ -303,17 +250,8 @@ fn key_change_applies_once_to_one_service_and_member() {
     let right = statement(&consortium, &id, json!({ "certificate": same.certificate.to_pem() }));
     let change = message(kind, &right, &same.key, (&key, &id));
     send(&mut consortium, kind, &change).unwrap();
-    assert!(
-        send(&mut consortium, kind, &change)
-            .unwrap_err()
-            .1
-            .contains("KeyChangeMismatch")
-    );
-    assert_eq!(
-        member_of_tls(&consortium, &consortium.member(0).certificate),
-        None,
-        "the earlier certificate"
-    );
+    assert!(send(&mut consortium, kind, &change).unwrap_err().1.contains("KeyChangeMismatch"));
+    assert_eq!(member_of_tls(&consortium, &consortium.member(0).certificate), None, "the earlier certificate");
 }
 
 #[test]
@@ -323,24 +261,12 @@ fn current_or_former_certificate_cannot_be_reused() {
     let key = SigningKey::from_pem(&consortium.member(0).key.to_pem().unwrap()).unwrap();
     let other = SigningKey::from_pem(&consortium.member(1).key.to_pem().unwrap()).unwrap();
     let kind = MessageType::Certificate;
-    let taken = statement(
-        &consortium,
-        &id,
-        json!({ "certificate": consortium.member(1).certificate }),
-    );
-    let refusal = send(&mut consortium, kind, &message(kind, &taken, &other, (&key, &id)))
-        .unwrap_err()
-        .1;
+    let taken = statement(&consortium, &id, json!({ "certificate": consortium.member(1).certificate }));
+    let refusal = send(&mut consortium, kind, &message(kind, &taken, &other, (&key, &id))).unwrap_err().1;
     assert!(refusal.contains("CertificateInUse"), "{refusal}");
     let new = renew_certificate(&mut consortium, &id, (&key, &id), json!({}));
-    let earlier = statement(
-        &consortium,
-        &id,
-        json!({ "certificate": consortium.member(0).certificate }),
-    );
-    let refusal = send(&mut consortium, kind, &message(kind, &earlier, &key, (&new.key, &id)))
-        .unwrap_err()
-        .1;
+    let earlier = statement(&consortium, &id, json!({ "certificate": consortium.member(0).certificate }));
+    let refusal = send(&mut consortium, kind, &message(kind, &earlier, &key, (&new.key, &id))).unwrap_err().1;
     assert!(refusal.contains("CertificateInUse"), "{refusal}");
     let mut tx = consortium.tx();
     assert_eq!(replaced_by(&mut tx, &id).unwrap(), Some(id.clone()));
@@ -367,25 +293,11 @@ fn recovery_key_can_be_replaced_but_not_added() {
     let new = new_key();
     let fields = json!({ "certificate": new.certificate.to_pem(), "encryptionKey": encryption_keys().0 });
     let wanted = statement(&consortium, &other, fields);
-    let refusal = send(
-        &mut consortium,
-        kind,
-        &message(kind, &wanted, &new.key, (&second, &other)),
-    )
-    .unwrap_err()
-    .1;
+    let refusal = send(&mut consortium, kind, &message(kind, &wanted, &new.key, (&second, &other))).unwrap_err().1;
     assert!(refusal.contains("NoRecoveryShare"), "{refusal}");
     let before = consortium.tx().written(tables::RECOVERY_SHARES, &kv::UNIT_KEY);
-    renew_certificate(
-        &mut consortium,
-        &holder,
-        (&first, &holder),
-        json!({ "encryptionKey": encryption_keys().0 }),
-    );
-    assert!(
-        consortium.tx().written(tables::RECOVERY_SHARES, &kv::UNIT_KEY) > before,
-        "shares are issued anew"
-    );
+    renew_certificate(&mut consortium, &holder, (&first, &holder), json!({ "encryptionKey": encryption_keys().0 }));
+    assert!(consortium.tx().written(tables::RECOVERY_SHARES, &kv::UNIT_KEY) > before, "shares are issued anew");
 }
 
 #[test]
@@ -396,11 +308,7 @@ fn set_member_vote_invalidates_spare_key() {
     let spare = register_spare_key(&mut consortium, &id, (&key, &id)).unwrap();
     assert!(spare_key(&mut consortium.tx(), &id).unwrap().is_some());
     let mut tx = consortium.tx();
-    tx.put(
-        tables::MEMBERS_CERTS,
-        id.clone(),
-        consortium.member(0).certificate.clone(),
-    );
+    tx.put(tables::MEMBERS_CERTS, id.clone(), consortium.member(0).certificate.clone());
     consortium.commit(tx);
     assert_eq!(spare_key(&mut consortium.tx(), &id).unwrap(), None);
     assert!(register_spare_key(&mut consortium, &id, (&spare, &id)).is_err());

@@ -73,11 +73,7 @@ pub fn info(tx: &mut Tx, member_id: &str) -> Result<Option<MemberInfo>> {
 /// Returns a member's recovery role. Without an explicit role, a member is a participant if it has an encryption key.
 pub fn recovery_role(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> RecoveryRole {
     let has_key = tx.has(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member_id.as_bytes());
-    info.recovery_role.unwrap_or(if has_key {
-        RecoveryRole::Participant
-    } else {
-        RecoveryRole::NonParticipant
-    })
+    info.recovery_role.unwrap_or(if has_key { RecoveryRole::Participant } else { RecoveryRole::NonParticipant })
 }
 
 /// Returns all members with their records, ordered by ID.

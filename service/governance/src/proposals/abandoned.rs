@@ -39,11 +39,7 @@ pub(super) fn require_rekey(tx: &mut Tx) -> Result {
         // A custom constitution can accept proposals that are not JSON, and those contain none of these actions.
         let text = tx.get(tables::PROPOSALS, &id);
         let proposal = text.and_then(|text| serde_json::from_slice::<Value>(&text).ok());
-        if proposal
-            .iter()
-            .flat_map(actions_in)
-            .any(|action| CUSTODY_ACTIONS.contains(&action.name))
-        {
+        if proposal.iter().flat_map(actions_in).any(|action| CUSTODY_ACTIONS.contains(&action.name)) {
             return custody::require_rekey(tx);
         }
     }

@@ -89,19 +89,13 @@ fn check_member(signed: &SignedRequest, member_id: &str) -> Result {
     if signed.member_id == member_id {
         return Ok(());
     }
-    Err(ApiError::bad_request(
-        codes::INVALID_RESOURCE_NAME,
-        "Authenticated member id does not match URL",
-    ))
+    Err(ApiError::bad_request(codes::INVALID_RESOURCE_NAME, "Authenticated member id does not match URL"))
 }
 
 fn parse(payload: &[u8]) -> Result<String> {
     let ballot = stored::signed_text(payload, "ballot")?;
     if ballot.len() > MAX_BYTES {
-        let message = format!(
-            "The ballot is {} bytes long, but the limit is {MAX_BYTES} bytes",
-            ballot.len()
-        );
+        let message = format!("The ballot is {} bytes long, but the limit is {MAX_BYTES} bytes", ballot.len());
         return Err(ApiError::bad_request(codes::INVALID_INPUT, message));
     }
     Ok(ballot)

@@ -54,14 +54,10 @@ pub fn validate(tx: &mut Tx, signed: &SignedRequest, scripts: &mut Scripts<'_>) 
         created_at: signed.created_at,
         seed: crypto::sha256(&signed.signature),
     };
-    let outcome = scripts
-        .constitution(tx, request, "validate", vec![text.into()])
-        .map_err(validation_error)?;
+    let outcome = scripts.constitution(tx, request, "validate", vec![text.into()]).map_err(validation_error)?;
     check_verdict(&outcome.value)?;
     check_interoperable(text)?;
-    Ok(ValidatedProposal {
-        payload: signed.payload.clone(),
-    })
+    Ok(ValidatedProposal { payload: signed.payload.clone() })
 }
 
 /// Rejects a proposal that its member signed for another service (D86).
@@ -142,9 +138,7 @@ pub fn create(
     context: &ServiceContext<'_>,
 ) -> Result<DecidedRequest> {
     if validated.payload != signed.payload {
-        return Err(ApiError::internal(
-            "The proposal being created differs from the proposal that was validated.",
-        ));
+        return Err(ApiError::internal("The proposal being created differs from the proposal that was validated."));
     }
     tx.require_exact_base();
     let id = proposal_id(signed, root);
@@ -205,9 +199,7 @@ fn check_verdict(verdict: &Value) -> Result {
         return Ok(());
     }
     let description = verdict.description.unwrap_or_default();
-    let description = description
-        .get(..description.floor_char_boundary(MAX_DESCRIPTION_BYTES))
-        .unwrap_or_default();
+    let description = description.get(..description.floor_char_boundary(MAX_DESCRIPTION_BYTES)).unwrap_or_default();
     let message = format!("Proposal failed to validate: {description}");
     Err(ApiError::bad_request(codes::PROPOSAL_FAILED_TO_VALIDATE, message))
 }

@@ -15,10 +15,7 @@ use super::{Proposal, ProposalInfo, ProposalState};
 use crate::stored::json_response;
 
 /// The index of proposals. A node registers it before it loads its state.
-pub static INDEX: Index = Index {
-    maps: PROPOSALS_INFO,
-    keys,
-};
+pub static INDEX: Index = Index { maps: PROPOSALS_INFO, keys };
 
 // The first byte of an index key identifies one of these lists. Each list is ordered by the proposals' last changes.
 
@@ -32,9 +29,7 @@ fn keys(id: &[u8], stored: &Versioned) -> Vec<Vec<u8>> {
     }
     let key = |list: &[u8]| ordered_key(list, stored.written.seqno, id);
     match serde_json::from_slice(&stored.value) {
-        Ok(OnlyState {
-            state: ProposalState::Open,
-        }) => vec![key(ALL), key(OPEN)],
+        Ok(OnlyState { state: ProposalState::Open }) => vec![key(ALL), key(OPEN)],
         _ => vec![key(ALL)],
     }
 }
@@ -95,10 +90,7 @@ mod tests {
             writes.put(PROPOSALS_INFO, format!("p{number}"), info.to_string());
             state.apply(TxId::new(2, number), &writes);
         }
-        let input = Input {
-            query: Query::parse(query),
-            ..Input::default()
-        };
+        let input = Input { query: Query::parse(query), ..Input::default() };
         let mut tx = Tx::new(state);
         let Body::Json(text) = list_part(&mut tx, &Paging::parse(&input).unwrap()).unwrap().body else {
             panic!("the body is not JSON")
@@ -109,9 +101,7 @@ mod tests {
     #[test]
     fn page_reads_only_its_own_proposals() {
         let ids = |page: &Value| {
-            json!(Vec::from_iter(
-                page["value"].as_array().unwrap().iter().map(|one| &one["proposalId"])
-            ))
+            json!(Vec::from_iter(page["value"].as_array().unwrap().iter().map(|one| &one["proposalId"])))
         };
         let (first, _) = read(12, "limit=2&order=newest");
         assert_eq!((ids(&first), &first["total"]), (json!(["p12", "p11"]), &json!(12)));

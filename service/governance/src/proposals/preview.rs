@@ -117,11 +117,7 @@ pub fn assume_accepted(
     if would_be == ProposalState::Rejected {
         return Err(rejected());
     }
-    let prediction = Prediction {
-        would_be,
-        waiting_for: Some(missing),
-        cast,
-    };
+    let prediction = Prediction { would_be, waiting_for: Some(missing), cast };
     accept(&mut proposal.info, &prediction);
     proposal.info.put(tx, proposal_id);
     let changes = apply(tx, &mut proposal, context)?;
@@ -152,22 +148,13 @@ fn predict(tx: &mut Tx, proposal: &mut UndecidedProposal<'_, '_>, now: i64) -> R
         }
         Some(needed)
     };
-    Ok(Prediction {
-        would_be,
-        waiting_for,
-        cast,
-    })
+    Ok(Prediction { would_be, waiting_for, cast })
 }
 
 /// Returns the active members who have not voted.
 fn missing_voters(tx: &mut Tx, info: &ProposalInfo) -> Result<Vec<String>> {
-    let active = members::all(tx)?
-        .into_iter()
-        .filter(|(_, member)| member.status == Status::Active);
-    Ok(active
-        .map(|(id, _)| id)
-        .filter(|id| !info.ballots.contains_key(id))
-        .collect())
+    let active = members::all(tx)?.into_iter().filter(|(_, member)| member.status == Status::Active);
+    Ok(active.map(|(id, _)| id).filter(|id| !info.ballots.contains_key(id)).collect())
 }
 
 /// Marks the proposal record as accepted with the predicted votes, which is how `apply` would see it.
@@ -185,15 +172,8 @@ fn apply(tx: &mut Tx, proposal: &mut UndecidedProposal<'_, '_>, context: &Servic
         Ok(effects)
     });
     Ok(match applied {
-        Ok(effects) => Changes {
-            writes: writes(tx, proposal),
-            effects,
-            failure: None,
-        },
-        Err(fault) => Changes {
-            failure: Some(fault.into_failure("the constitution")?),
-            ..Changes::default()
-        },
+        Ok(effects) => Changes { writes: writes(tx, proposal), effects, failure: None },
+        Err(fault) => Changes { failure: Some(fault.into_failure("the constitution")?), ..Changes::default() },
     })
 }
 
@@ -206,19 +186,8 @@ fn describe(proposal_id: &str, prediction: Prediction, changes: Changes) -> Valu
     shown.insert("proposalState".into(), json!(ProposalState::Open));
     shown.insert("voteFailures".into(), json!(prediction.cast.failures));
     shown.insert("votes".into(), json!(prediction.cast.votes));
-    shown.extend(
-        prediction
-            .waiting_for
-            .map(|members| ("waitingFor".to_owned(), members.into())),
-    );
-    shown.insert(
-        "wouldBe".into(),
-        json!(if failed {
-            ProposalState::Failed
-        } else {
-            prediction.would_be
-        }),
-    );
+    shown.extend(prediction.waiting_for.map(|members| ("waitingFor".to_owned(), members.into())));
+    shown.insert("wouldBe".into(), json!(if failed { ProposalState::Failed } else { prediction.would_be }));
     shown.insert("writes".into(), changes.writes.into());
     Value::Object(shown)
 }
@@ -260,12 +229,7 @@ fn is_shown(table: &str) -> bool {
 }
 
 fn record(table: &str, key: &Bytes, before: Option<&Bytes>, after: Option<&Bytes>) -> Value {
-    let format = [before, after]
-        .into_iter()
-        .flatten()
-        .map(|value| Format::detect(value))
-        .max()
-        .unwrap_or(Format::Json);
+    let format = [before, after].into_iter().flatten().map(|value| Format::detect(value)).max().unwrap_or(Format::Json);
     let mut record = Map::new();
     record.extend(after.map(|value| ("after".to_owned(), format.show(value))));
     record.extend(before.map(|value| ("before".to_owned(), format.show(value))));
@@ -283,10 +247,7 @@ fn record(table: &str, key: &Bytes, before: Option<&Bytes>, after: Option<&Bytes
 fn name_of(key: &Bytes) -> Value {
     match std::str::from_utf8(key) {
         Ok(text) => text.into(),
-        Err(_) => Value::Object(Map::from_iter([(
-            "base64".to_owned(),
-            BASE64_STANDARD.encode(key).into(),
-        )])),
+        Err(_) => Value::Object(Map::from_iter([("base64".to_owned(), BASE64_STANDARD.encode(key).into())])),
     }
 }
 
@@ -316,15 +277,9 @@ impl Format {
 /// Returns the name of an effect, for example `rekeyLedger`.
 fn effect_name(effect: &Effect) -> String {
     let value = serde_json::to_value(effect).unwrap_or_default();
-    let name = value
-        .as_str()
-        .or_else(|| value.as_object()?.keys().next().map(String::as_str))
-        .unwrap_or("unknown");
+    let name = value.as_str().or_else(|| value.as_object()?.keys().next().map(String::as_str)).unwrap_or("unknown");
     let mut letters = name.chars();
-    letters
-        .next()
-        .map(|first| first.to_lowercase().chain(letters).collect())
-        .unwrap_or_default()
+    letters.next().map(|first| first.to_lowercase().chain(letters).collect()).unwrap_or_default()
 }
 
 #[cfg(test)]

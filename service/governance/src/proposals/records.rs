@@ -119,10 +119,7 @@ impl ProposalInfo {
     /// Writes the record if it has changed, and updates the index of open proposals.
     pub(super) fn put(&self, tx: &mut Tx, proposal_id: &str) {
         let text = json!(self).to_string();
-        if tx
-            .get(tables::PROPOSALS_INFO, proposal_id.as_bytes())
-            .is_none_or(|stored| *stored != *text.as_bytes())
-        {
+        if tx.get(tables::PROPOSALS_INFO, proposal_id.as_bytes()).is_none_or(|stored| *stored != *text.as_bytes()) {
             tx.put(tables::PROPOSALS_INFO, proposal_id.as_bytes().to_vec(), text);
         }
         update_index(tx, proposal_id.as_bytes(), Some(self.state));
@@ -173,10 +170,7 @@ pub(super) fn ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
 /// [`GovernanceError::Stored`]
 pub fn open_ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
     let mut ids = ids(tx)?;
-    ids.sort_by_cached_key(|id| {
-        tx.written(tables::PROPOSALS, id.as_bytes())
-            .map(|written| written.seqno)
-    });
+    ids.sort_by_cached_key(|id| tx.written(tables::PROPOSALS, id.as_bytes()).map(|written| written.seqno));
     Ok(ids)
 }
 
@@ -334,11 +328,7 @@ fn open_proposals_involving(tx: &mut Tx, member_id: &str) -> Result<Vec<Proposal
 
 /// Returns the keys of the proposal records that a script wrote or removed.
 pub(super) fn written_by(writes: &[TableWrite]) -> Vec<Vec<u8>> {
-    writes
-        .iter()
-        .filter(|write| write.table == tables::PROPOSALS_INFO)
-        .map(|write| write.key.clone())
-        .collect()
+    writes.iter().filter(|write| write.table == tables::PROPOSALS_INFO).map(|write| write.key.clone()).collect()
 }
 
 /// Updates the index of open proposals after a script has written the records in `ids`.
@@ -370,8 +360,5 @@ impl ProposalHead {
 }
 
 pub(super) fn not_found(proposal_id: &str) -> ApiError {
-    ApiError::not_found(
-        codes::PROPOSAL_NOT_FOUND,
-        format!("Could not find proposal {proposal_id}."),
-    )
+    ApiError::not_found(codes::PROPOSAL_NOT_FOUND, format!("Could not find proposal {proposal_id}."))
 }

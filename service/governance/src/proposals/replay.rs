@@ -44,11 +44,7 @@ pub(super) fn remember(tx: &mut Tx, signed: &SignedRequest, digest: &[u8; 32], p
     request.check_forgotten(tx, signed)?;
     let is_late = request.later_median().is_some();
     let NewRequest { key, window } = request;
-    tx.put(
-        COSE_RECENT_PROPOSALS,
-        key.clone().into_bytes(),
-        Value::from(proposal_id).to_string(),
-    );
+    tx.put(COSE_RECENT_PROPOSALS, key.clone().into_bytes(), Value::from(proposal_id).to_string());
     if is_late {
         // A request that is older than the replay window's median is remembered permanently and kept out of the window.
         // If it later dropped out of the window, it would be indistinguishable from a forgotten request.
@@ -78,13 +74,8 @@ impl NewRequest {
             return Err(ApiError::bad_request(codes::PROPOSAL_REPLAY, message));
         }
         let entries = tx.entries(RECENT_PROPOSERS);
-        let own = entries
-            .iter()
-            .filter(|(_, member)| *member == *signed.member_id.as_bytes());
-        Ok(Self {
-            key,
-            window: own.map(|(key, _)| stored::lossy(key)).collect(),
-        })
+        let own = entries.iter().filter(|(_, member)| *member == *signed.member_id.as_bytes());
+        Ok(Self { key, window: own.map(|(key, _)| stored::lossy(key)).collect() })
     }
 
     /// Returns the median timestamp of the replay window, if this request is older than that median.
@@ -123,10 +114,7 @@ fn too_long_ago(median: &str) -> ApiError {
 /// Returns whether the member has a previous proposal with the same text whose request is no longer remembered.
 fn has_forgotten_duplicate(tx: &mut Tx, signed: &SignedRequest) -> Result<bool> {
     let id = |value: Bytes| stored::parse::<String>(COSE_RECENT_PROPOSALS, &value);
-    let remembered = tx
-        .entries(COSE_RECENT_PROPOSALS)
-        .into_iter()
-        .map(|(_, value)| id(value));
+    let remembered = tx.entries(COSE_RECENT_PROPOSALS).into_iter().map(|(_, value)| id(value));
     let remembered: BTreeSet<String> = remembered.collect::<Result<_, _>>()?;
     for (id, text) in tx.entries(PROPOSALS) {
         let id = stored::lossy(&id);
@@ -149,9 +137,7 @@ pub(super) fn fingerprint(signed: &SignedRequest) -> [u8; 32] {
 }
 
 fn forget_oldest(tx: &mut Tx, requests: &[String]) -> Result {
-    let window = service::configuration(tx)?
-        .recent_cose_proposals_window_size
-        .unwrap_or(DEFAULT_RECENT_PROPOSALS);
+    let window = service::configuration(tx)?.recent_cose_proposals_window_size.unwrap_or(DEFAULT_RECENT_PROPOSALS);
     let window = usize::try_from(window).unwrap_or(usize::MAX).max(1);
     let too_many = (requests.len() + 1).saturating_sub(window);
     for key in requests.iter().take(too_many) {

@@ -54,9 +54,7 @@ impl BallotResults {
     /// Returns a copy of these results with a yes vote added for each of `members`.
     pub(super) fn with_yes<'a>(&self, members: impl IntoIterator<Item = &'a String>) -> Self {
         let mut votes = self.clone();
-        votes
-            .votes
-            .extend(members.into_iter().map(|member| (member.clone(), true)));
+        votes.votes.extend(members.into_iter().map(|member| (member.clone(), true)));
         votes
     }
 }
@@ -111,11 +109,7 @@ fn recorded_request(tx: &mut Tx, member_id: &str, created_at: i64) -> Result<Opt
     let [acknowledged_in, decided_in] = [tables::MEMBERS_ACKS, tables::COSE_HISTORY]
         .map(|table| tx.written(table, member_id.as_bytes()).map(|written| written.seqno));
     let is_acknowledged = acknowledged.as_ref().is_some_and(|(_, at)| *at == created_at);
-    if is_acknowledged && acknowledged_in > decided_in {
-        Ok(acknowledged)
-    } else {
-        Ok(Some((decided, created_at)))
-    }
+    if is_acknowledged && acknowledged_in > decided_in { Ok(acknowledged) } else { Ok(Some((decided, created_at))) }
 }
 
 impl<'a, 's> UndecidedProposal<'a, 's> {
@@ -137,11 +131,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
             text: proposals::proposal_text(tx, id)?,
             id: id.into(),
             info,
-            request: ScriptRequest {
-                member_id,
-                created_at,
-                seed,
-            },
+            request: ScriptRequest { member_id, created_at, seed },
             scripts,
             context,
         })
@@ -157,13 +147,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
         counted.suspend(tx, &self.id)?;
         let resolved = self.resolve(tx, &counted, now)?;
         self.info.state = resolved.state;
-        waits::update_wait(
-            tx,
-            &self.id,
-            (resolved.state, resolved.wait),
-            self.request.created_at,
-            now,
-        )?;
+        waits::update_wait(tx, &self.id, (resolved.state, resolved.wait), self.request.created_at, now)?;
         let mut effects = Vec::new();
         if self.info.state != ProposalState::Open {
             self.info.final_votes = Some(votes.votes);
@@ -176,10 +160,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
             effects = self.apply(tx)?;
         }
         abandoned::require_rekey(tx)?;
-        Ok(DecidedRequest {
-            output: self.info.to_response(&self.id).untyped(),
-            effects,
-        })
+        Ok(DecidedRequest { output: self.info.to_response(&self.id).untyped(), effects })
     }
 
     /// Runs the ballots of current members (D18), except for ballots marked as having exceeded a limit (D41). As in
@@ -196,10 +177,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
             left = left.saturating_sub(1);
             let module = format!("{}[{}].ballots[m[{member}]]", tables::PROPOSALS_INFO, self.id);
             let arguments = vec![self.text.as_str().into(), self.info.proposer_id.as_str().into()];
-            match self
-                .scripts
-                .ballot(tx, self.request, (module, ballot), arguments, share)
-            {
+            match self.scripts.ballot(tx, self.request, (module, ballot), arguments, share) {
                 Ok(outcome) => {
                     counted.votes.insert(member, is_truthy(&outcome.value));
                 }
@@ -222,11 +200,8 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
     /// Evaluates the votes with the constitution's `resolve`. `now` is the node's current time, used for decisions with
     /// a waiting period.
     pub(super) fn resolve(&mut self, tx: &mut Tx, votes: &BallotResults, now: i64) -> Result<ResolveOutcome> {
-        let list: Vec<Value> = votes
-            .votes
-            .iter()
-            .map(|(member, vote)| json!({ "member_id": member, "vote": vote }))
-            .collect();
+        let list: Vec<Value> =
+            votes.votes.iter().map(|(member, vote)| json!({ "member_id": member, "vote": vote })).collect();
         let arguments = vec![
             self.text.as_str().into(),
             self.info.proposer_id.as_str().into(),
@@ -234,16 +209,9 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
             self.id.as_str().into(),
             waits::progress(tx, &self.id, now)?.into(),
         ];
-        let outcome = self
-            .scripts
-            .constitution(tx, self.request, "resolve", arguments)
-            .map_err(resolve_error)?;
+        let outcome = self.scripts.constitution(tx, self.request, "resolve", arguments).map_err(resolve_error)?;
         let wait = outcome.value.get("wait").cloned();
-        let state = if wait.is_some() {
-            outcome.value.text("state")
-        } else {
-            outcome.value.as_str()
-        };
+        let state = if wait.is_some() { outcome.value.text("state") } else { outcome.value.as_str() };
         let state = match state {
             Some("Open") => ProposalState::Open,
             Some("Accepted") if wait.is_none() => ProposalState::Accepted,
@@ -267,9 +235,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
     /// from `apply` are discarded (D19).
     fn apply(&mut self, tx: &mut Tx) -> Result<Vec<NodeEffect>> {
         let before = tx.writes().clone();
-        let applied = self
-            .run_apply(tx)
-            .and_then(|outcome| carry_out(tx, outcome, &self.info, self.context));
+        let applied = self.run_apply(tx).and_then(|outcome| carry_out(tx, outcome, &self.info, self.context));
         let failure = match applied {
             Ok(effects) => {
                 let applied = AppliedProposal {
@@ -285,10 +251,8 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
         };
         tx.restore_writes(before);
         self.info.state = ProposalState::Failed;
-        self.info.failure = Some(ScriptFailure {
-            reason: format!("Failed to apply(): {}", failure.reason),
-            trace: failure.trace,
-        });
+        self.info.failure =
+            Some(ScriptFailure { reason: format!("Failed to apply(): {}", failure.reason), trace: failure.trace });
         self.info.put(tx, &self.id);
         Ok(Vec::new())
     }
@@ -373,10 +337,7 @@ pub(super) fn carry_out(
 
 #[expect(clippy::needless_pass_by_value, reason = "the signature for map_err")]
 fn as_exception(error: GovernanceError) -> ScriptFault {
-    ScriptFault::Script(ScriptFailure {
-        reason: format!("Error: {}", error.recorded_text()),
-        trace: None,
-    })
+    ScriptFault::Script(ScriptFailure { reason: format!("Error: {}", error.recorded_text()), trace: None })
 }
 
 // Validates the records that the service needs in order to run or restart, after `apply` has written them.
@@ -393,21 +354,13 @@ const ESSENTIAL_TABLES: [&str; 7] = [
 ];
 
 /// Tables whose contents determine how recovery shares are issued.
-const SHARE_TABLES: [&str; 4] = [
-    tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS,
-    tables::MEMBERS_INFO,
-    tables::SERVICE_CONFIG,
-    tables::SERVICE_INFO,
-];
+const SHARE_TABLES: [&str; 4] =
+    [tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, tables::MEMBERS_INFO, tables::SERVICE_CONFIG, tables::SERVICE_INFO];
 
 /// Returns the table and key of each essential record that a script wrote or removed.
 pub(super) fn written_by(writes: &[TableWrite]) -> Vec<(String, Vec<u8>)> {
-    let essential = writes
-        .iter()
-        .filter(|write| ESSENTIAL_TABLES.contains(&write.table.as_str()));
-    essential
-        .map(|write| (write.table.clone(), write.key.clone()))
-        .collect()
+    let essential = writes.iter().filter(|write| ESSENTIAL_TABLES.contains(&write.table.as_str()));
+    essential.map(|write| (write.table.clone(), write.key.clone())).collect()
 }
 
 /// Validates the essential records in `written`, after the writes have been added to the transaction.

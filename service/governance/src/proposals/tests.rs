@@ -27,31 +27,18 @@ fn propose_as(
     index: usize,
     created_at: i64,
 ) -> Result<Value, ApiError> {
-    let signed = SignedRequest {
-        created_at,
-        ..consortium.signed(index, MessageType::Proposal, None, PROPOSAL)
-    };
+    let signed = SignedRequest { created_at, ..consortium.signed(index, MessageType::Proposal, None, PROPOSAL) };
     let mut tx = consortium.tx();
     let decided = with_scripts(engine, |scripts| {
         let validated = validate(&mut consortium.tx(), &signed, scripts)?;
-        create(
-            &mut tx,
-            &signed,
-            &validated,
-            &[created_at.to_le_bytes()[0]; 32],
-            scripts,
-            &context(),
-        )
+        create(&mut tx, &signed, &validated, &[created_at.to_le_bytes()[0]; 32], scripts, &context())
     })?;
     consortium.commit(tx);
     Ok(body(&decided.output))
 }
 
 fn propose(consortium: &mut Consortium, engine: &ClosureEngine) -> String {
-    propose_as(consortium, engine, 0, 100).unwrap()["proposalId"]
-        .as_str()
-        .unwrap()
-        .to_owned()
+    propose_as(consortium, engine, 0, 100).unwrap()["proposalId"].as_str().unwrap().to_owned()
 }
 
 fn vote(
@@ -65,9 +52,7 @@ fn vote(
     let signed = consortium.signed(index, MessageType::Ballot, Some(id), payload);
     let member = signed.member_id.clone();
     let mut tx = consortium.tx();
-    let decided = with_scripts(engine, |scripts| {
-        submit_ballot(&mut tx, &signed, id, &member, scripts, &context())
-    })?;
+    let decided = with_scripts(engine, |scripts| submit_ballot(&mut tx, &signed, id, &member, scripts, &context()))?;
     consortium.commit(tx);
     Ok(body(&decided.output))
 }
@@ -80,10 +65,7 @@ fn stored_info(consortium: &Consortium, id: &str) -> ProposalInfo {
 fn proposal_records_match_ccf() {
     let mut info = ProposalInfo::open("m0");
     info.ballots.insert("m1".into(), "js".into());
-    assert_eq!(
-        json!(info).to_string(),
-        r#"{"ballots":{"m1":"js"},"proposer_id":"m0","state":"Open"}"#
-    );
+    assert_eq!(json!(info).to_string(), r#"{"ballots":{"m1":"js"},"proposer_id":"m0","state":"Open"}"#);
     info.state = ProposalState::Accepted;
     info.final_votes = Some(BTreeMap::from([("m1".into(), true)]));
     info.vote_failures = Some(BTreeMap::new());
@@ -97,8 +79,5 @@ fn proposal_records_match_ccf() {
 #[test]
 fn records_written_by_scripts_are_readable() {
     let text = r#"{"state":"Dropped","proposer_id":"m0","ballots":{},"final_votes":{}}"#;
-    assert_eq!(
-        serde_json::from_str::<ProposalInfo>(text).unwrap().state,
-        ProposalState::Dropped
-    );
+    assert_eq!(serde_json::from_str::<ProposalInfo>(text).unwrap().state, ProposalState::Dropped);
 }

@@ -100,11 +100,7 @@ pub(super) fn progress(tx: &mut Tx, proposal_id: &str, now: i64) -> Result<&'sta
     if wait.ended_by.is_some() {
         return Ok("ended");
     }
-    Ok(if wait.is_due(tx, proposal_id, now)? {
-        "over"
-    } else {
-        "running"
-    })
+    Ok(if wait.is_due(tx, proposal_id, now)? { "over" } else { "running" })
 }
 
 /// Updates a proposal's waiting period after a decision whose request was signed at `created_at`. `asked` is the wait
@@ -129,22 +125,11 @@ pub(super) fn update_wait(
                 since = since.max(signed_times::last_of_member(tx, member)?);
             }
             let until = since.saturating_add(asked.days.clamp(0, MAX_DAYS) * DAY);
-            Wait {
-                ended_by: None,
-                members: asked.members,
-                over: None,
-                since,
-                until,
-            }
-            .put(tx, proposal_id);
+            Wait { ended_by: None, members: asked.members, over: None, since, until }.put(tx, proposal_id);
             wait_counters::begin(tx, proposal_id);
         }
         (Some(wait), None) if state == ProposalState::Accepted && wait.is_due(tx, proposal_id, now)? => {
-            Wait {
-                over: Some(now),
-                ..wait
-            }
-            .put(tx, proposal_id);
+            Wait { over: Some(now), ..wait }.put(tx, proposal_id);
         }
         _ => {}
     }
@@ -159,9 +144,7 @@ pub(super) fn update_wait(
 /// [`GovernanceError::Stored`]
 pub(crate) fn note_request(tx: &mut Tx, signed: &SignedRequest) -> Result {
     cancel_waits(tx, signed)?;
-    let is_used = [CONTRACT_TERMS, NEXT_POLICIES, WAITS]
-        .into_iter()
-        .any(|table| !tx.is_empty(table));
+    let is_used = [CONTRACT_TERMS, NEXT_POLICIES, WAITS].into_iter().any(|table| !tx.is_empty(table));
     if signed.created_at > MAX_CREATED_AT || !(is_used || member_keys::has_pending_spare_key(tx)?) {
         return Ok(());
     }
@@ -172,11 +155,7 @@ pub(crate) fn note_request(tx: &mut Tx, signed: &SignedRequest) -> Result {
 fn cancel_waits(tx: &mut Tx, signed: &SignedRequest) -> Result {
     for (id, wait) in running(tx)? {
         if wait.members.contains(&signed.member_id) {
-            Wait {
-                ended_by: Some(signed.member_id.clone()),
-                ..wait
-            }
-            .put(tx, &id);
+            Wait { ended_by: Some(signed.member_id.clone()), ..wait }.put(tx, &id);
         }
     }
     Ok(())
@@ -215,11 +194,7 @@ pub(crate) fn members_pending_removal(tx: &mut Tx) -> Result<BTreeSet<String>> {
         let proposal: Value = stored::json(tx, tables::PROPOSALS, id.as_bytes())?.unwrap_or_default();
         let removals = actions_in(&proposal).filter(|action| action.name == action_names::REMOVE_MEMBER);
         let removed: Vec<&str> = removals.filter_map(|action| action.text("member_id")).collect();
-        leaving.extend(
-            wait.members
-                .into_iter()
-                .filter(|member| removed.contains(&member.as_str())),
-        );
+        leaving.extend(wait.members.into_iter().filter(|member| removed.contains(&member.as_str())));
     }
     Ok(leaving)
 }
@@ -251,10 +226,7 @@ mod tests {
     fn latest_signed_time_never_decreases() {
         let mut tx = Tx::new(State::default());
         let note = |tx: &mut Tx, created_at: i64| {
-            let request = SignedRequest {
-                created_at,
-                ..signed("m")
-            };
+            let request = SignedRequest { created_at, ..signed("m") };
             note_request(tx, &request).unwrap();
             tx.get(signed_times::SIGNED_TIME, &UNIT_KEY)
         };

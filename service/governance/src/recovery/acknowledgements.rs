@@ -63,10 +63,7 @@ pub(crate) fn confirm(tx: &mut Tx, member_id: &str) -> Result {
         return Ok(());
     }
     let record = sorted_text(&json!({ "createTransactionId": created.to_string() }));
-    if tx
-        .get(CONFIRMATIONS, member_id.as_bytes())
-        .is_none_or(|known| *known != *record.as_bytes())
-    {
+    if tx.get(CONFIRMATIONS, member_id.as_bytes()).is_none_or(|known| *known != *record.as_bytes()) {
         tx.put(CONFIRMATIONS, member_id.to_owned(), record);
     }
     Ok(())

@@ -46,11 +46,8 @@ pub(super) fn endorse_previous_identity(tx: &mut Tx, created: TxId, input: &Comp
         }
         Some(last) => {
             let begin = endorser_first_tx_id(&last)?.to_string();
-            let end = TxId::new(
-                created.view.saturating_sub(RECOVERY_VIEW_GAP),
-                created.seqno.saturating_sub(1),
-            )
-            .to_string();
+            let end =
+                TxId::new(created.view.saturating_sub(RECOVERY_VIEW_GAP), created.seqno.saturating_sub(1)).to_string();
             let key = key_of(&last)?;
             let root = last_signed_root(tx)?;
             let epoch_end = Some((end.as_str(), &root));
@@ -71,8 +68,7 @@ pub(super) fn endorse_previous_identity(tx: &mut Tx, created: TxId, input: &Comp
 /// Returns the ID of the first transaction of the service identity that signed the endorsement `last`.
 fn endorser_first_tx_id(last: &Endorsement) -> Result<TxId> {
     let id = |text: &str| {
-        text.parse::<TxId>()
-            .map_err(|_| GovernanceError::stored(TABLE, format!("{text:?} is not VIEW.SEQNO")))
+        text.parse::<TxId>().map_err(|_| GovernanceError::stored(TABLE, format!("{text:?} is not VIEW.SEQNO")))
     };
     match &last.endorsement_epoch_end {
         None => id(&last.endorsement_epoch_begin),
@@ -81,9 +77,7 @@ fn endorser_first_tx_id(last: &Endorsement) -> Result<TxId> {
 }
 
 fn key_of(last: &Endorsement) -> Result<PublicKey> {
-    let der = BASE64_STANDARD
-        .decode(&last.endorsing_key)
-        .map_err(|why| GovernanceError::stored(TABLE, why))?;
+    let der = BASE64_STANDARD.decode(&last.endorsing_key).map_err(|why| GovernanceError::stored(TABLE, why))?;
     PublicKey::from_spki_der(&der).map_err(|why| GovernanceError::stored(TABLE, why))
 }
 

@@ -36,28 +36,19 @@ pub(super) fn check(tx: &mut Tx, input: &BeginInput, root: &str) -> Result {
     let has_keys = origin.previous_key == Some(binding::current_key(tx)?)
         && origin.service_key == binding::key_id(&input.service_certificate)?
         && origin.node == input.node.id;
-    if is_continued && has_keys {
-        Ok(())
-    } else {
-        refuse("the origin of the new key does not continue this ledger")
-    }
+    if is_continued && has_keys { Ok(()) } else { refuse("the origin of the new key does not continue this ledger") }
 }
 
 /// Records the origin in a recovery's first transaction. The service is strict from then on.
 pub(super) fn record(tx: &mut Tx, input: &BeginInput, attested: &AttestedOrigin) -> Result {
     if !service::has_option(tx, MEMBERS_ONLY)? {
-        tx.put(
-            OPTIONS_OF_SERVICE,
-            MEMBERS_ONLY,
-            json!({ "status": "enabled" }).to_string(),
-        );
+        tx.put(OPTIONS_OF_SERVICE, MEMBERS_ONLY, json!({ "status": "enabled" }).to_string());
     }
     // A successor already meets the join policy.
     if !attested.origin.is_handover() {
         let entries = input.node.join_policy.iter();
-        let entries: Vec<_> = entries
-            .map(|(table, key, value)| (table, stored::lossy(key), stored::lossy(value)))
-            .collect();
+        let entries: Vec<_> =
+            entries.map(|(table, key, value)| (table, stored::lossy(key), stored::lossy(value))).collect();
         stored::put_single(tx, AWAITED_JOIN_POLICY, &entries);
     }
     custody::record_origin(tx, attested, input.node.baseline.as_ref())
@@ -72,9 +63,7 @@ pub fn skip_vote(tx: &mut Tx) -> Result {
     let mut info = service::record(tx)?;
     let is_handover = binding::origin(tx)?.is_some_and(|attested| attested.origin.is_handover());
     if !is_handover || info.status != ServiceStatus::Recovering {
-        return Err(GovernanceError::Recovery(
-            "only a successor continues without a vote".into(),
-        ));
+        return Err(GovernanceError::Recovery("only a successor continues without a vote".into()));
     }
     info.status = ServiceStatus::WaitingForRecoveryShares;
     info.previous_service_identity_version = service::record_seqno(tx);
@@ -95,10 +84,8 @@ pub(crate) fn approve_key(tx: &mut Tx, signed: &SignedRequest, approval: &Approv
     let recovery = service::record(tx)?.recovery_count;
     let output = key_approvals::store(tx, recovery, signed, approval)?;
     let voters = key_approvals::of_voters(tx, recovery)?;
-    let given = voters
-        .iter()
-        .filter(|(_, given)| given.as_ref().is_some_and(|given| given.key == approval.key))
-        .count();
+    let given =
+        voters.iter().filter(|(_, given)| given.as_ref().is_some_and(|given| given.key == approval.key)).count();
     if !tx.is_read_only()
         && given > voters.len() / 2
         && let Some(entries) = stored::single::<Vec<(String, String, String)>>(tx, AWAITED_JOIN_POLICY)?

@@ -80,11 +80,7 @@ pub fn rehearse(
     tx.put(REHEARSALS, member_id.to_owned(), serde_json::json!(record).to_string());
     note_request(tx, signed)?;
     recovery_shares::issue(tx, context)?;
-    let state = if only_renewed {
-        codes::SHARES_RENEWED
-    } else {
-        "Rehearsed"
-    };
+    let state = if only_renewed { codes::SHARES_RENEWED } else { "Rehearsed" };
     Ok(json_response(&RecoveryDrillResponse { state }).untyped())
 }
 
@@ -127,12 +123,7 @@ pub fn valid_rehearsal(tx: &mut Tx, member_id: &str) -> Result<Option<Rehearsal>
 /// `None` if too few have ever run one. Each item of `drills` gives a holder's role and the time of its last drill.
 #[must_use]
 pub fn enough_rehearsed_since(threshold: u64, drills: &[(RecoveryRole, i64)]) -> Option<i64> {
-    let times = |wanted| {
-        drills
-            .iter()
-            .filter(move |(role, _)| *role == wanted)
-            .map(|(_, at)| *at)
-    };
+    let times = |wanted| drills.iter().filter(move |(role, _)| *role == wanted).map(|(_, at)| *at);
     // A service has few members, so compare every pair instead of sorting.
     let is_enough = |since: &i64| {
         let later = times(RecoveryRole::Participant).filter(|at| at >= since);

@@ -59,11 +59,7 @@ pub(crate) fn record_statement(tx: &mut Tx, member_id: &str, statement: AckState
 pub(super) fn keep_unconfirmed(tx: &mut Tx, recovery: u64) {
     for (member_id, _) in tx.entries(ACCEPTED_ROLLBACKS) {
         if tx.has(tables::MEMBERS_INFO, &member_id) {
-            tx.put(
-                UNCONFIRMED_RECOVERY,
-                member_id,
-                sorted_text(&json!({ "recovery": recovery })),
-            );
+            tx.put(UNCONFIRMED_RECOVERY, member_id, sorted_text(&json!({ "recovery": recovery })));
         }
     }
 }

@@ -52,10 +52,7 @@ pub fn submit_share(
 ) -> Result<ShareSubmission, ApiError> {
     if service::status(tx)? != ServiceStatus::WaitingForRecoveryShares {
         let message = "Service is not waiting for recovery shares.";
-        return Err(ApiError::forbidden(
-            codes::SERVICE_NOT_WAITING_FOR_RECOVERY_SHARES,
-            message,
-        ));
+        return Err(ApiError::forbidden(codes::SERVICE_NOT_WAITING_FOR_RECOVERY_SHARES, message));
     }
     let needed = service::recovery_threshold(tx)?;
     let mut submitted = read(tx, context.ledger_secret.key())?;
@@ -67,17 +64,12 @@ pub fn submit_share(
     signed.check_signer(member_id)?;
     let share = parse(&signed.payload)?;
     check_issued(tx, member_id, &share)?;
-    let is_new = submitted
-        .insert(member_id.to_owned(), share.clone())
-        .is_none_or(|earlier| earlier != share);
+    let is_new = submitted.insert(member_id.to_owned(), share.clone()).is_none_or(|earlier| earlier != share);
     if is_enough(&submitted, needed) {
         return Ok(match unwrap(tx, submitted.values()) {
             Ok(secret) => {
                 put(tx, member_id, &share, context)?;
-                ShareSubmission {
-                    output: response(&share, submitted.len(), needed),
-                    ledger_secret: Some(secret),
-                }
+                ShareSubmission { output: response(&share, submitted.len(), needed), ledger_secret: Some(secret) }
             }
             // The ledger secret could not be unwrapped, and no other share was involved, so the share just submitted
             // must be wrong.
@@ -88,10 +80,7 @@ pub fn submit_share(
     if is_new {
         put(tx, member_id, &share, context)?;
     }
-    Ok(ShareSubmission {
-        output: response(&share, submitted.len(), needed),
-        ledger_secret: None,
-    })
+    Ok(ShareSubmission { output: response(&share, submitted.len(), needed), ledger_secret: None })
 }
 
 /// Returns whether the submitted shares are enough to recover the secret, because they reach the threshold or include
@@ -147,11 +136,9 @@ pub(super) fn issued_shares(tx: &mut Tx) -> Result<RecoveryShares> {
 /// Combines the submitted shares and uses them to unwrap the ledger secret.
 fn unwrap<'a>(tx: &mut Tx, submitted: impl Iterator<Item = &'a Share>) -> Result<AesKey> {
     let shares: Vec<Share> = submitted.cloned().collect();
-    let wrapped = BASE64_STANDARD
-        .decode(issued_shares(tx)?.wrapped_latest_ledger_secret)
-        .map_err(|why| {
-            GovernanceError::stored(tables::RECOVERY_SHARES, format!("wrapped_latest_ledger_secret: {why}"))
-        })?;
+    let wrapped = BASE64_STANDARD.decode(issued_shares(tx)?.wrapped_latest_ledger_secret).map_err(|why| {
+        GovernanceError::stored(tables::RECOVERY_SHARES, format!("wrapped_latest_ledger_secret: {why}"))
+    })?;
     Ok(combine(&shares)?.unwrap(&wrapped)?)
 }
 
@@ -162,10 +149,7 @@ fn start_over(tx: &mut Tx) -> ShareSubmission {
         "Failed to initiate private recovery. At least one submitted share was incorrect, so all shares were \
          discarded. Each member must submit its current share again.",
     );
-    ShareSubmission {
-        output: Output::new(error.status, Body::Json(error.body())),
-        ledger_secret: None,
-    }
+    ShareSubmission { output: Output::new(error.status, Body::Json(error.body())), ledger_secret: None }
 }
 
 /// The response to a submitted recovery share.
@@ -213,12 +197,8 @@ pub(super) fn read(tx: &mut Tx, secret: &AesKey) -> Result<BTreeMap<String, Shar
     for (id, sealed) in tx.entries(TABLE) {
         let id = stored::lossy(&id);
         let sealed: String = stored::parse(TABLE, &sealed)?;
-        let sealed = BASE64_STANDARD
-            .decode(sealed)
-            .map_err(|why| invalid(&id, why.to_string()))?;
-        let share = secret
-            .open_blob(b"", &sealed)
-            .map_err(|why| invalid(&id, why.to_string()))?;
+        let sealed = BASE64_STANDARD.decode(sealed).map_err(|why| invalid(&id, why.to_string()))?;
+        let share = secret.open_blob(b"", &sealed).map_err(|why| invalid(&id, why.to_string()))?;
         let share = Share::from_bytes(&share).map_err(|why| invalid(&id, why.to_string()))?;
         shares.insert(id, share);
     }
@@ -229,17 +209,10 @@ pub(super) fn read(tx: &mut Tx, secret: &AesKey) -> Result<BTreeMap<String, Shar
 pub(super) fn put(tx: &mut Tx, member_id: &str, share: &Share, context: &ServiceContext<'_>) -> Result {
     // `share_seed` is fresh for each attempt to execute the transaction, so the ledger secret is never used twice with
     // the same IV.
-    let iv = hmac_sha256(context.share_seed, IV_LABEL)
-        .first_chunk()
-        .copied()
-        .unwrap_or_default();
+    let iv = hmac_sha256(context.share_seed, IV_LABEL).first_chunk().copied().unwrap_or_default();
     let sealed = context.ledger_secret.key().seal_blob(iv, b"", &share.to_bytes());
     let sealed = sealed.map_err(|why| GovernanceError::Recovery(format!("submitted share: {why}")))?;
-    tx.put(
-        TABLE,
-        member_id.to_owned(),
-        serde_json::Value::from(BASE64_STANDARD.encode(sealed)).to_string(),
-    );
+    tx.put(TABLE, member_id.to_owned(), serde_json::Value::from(BASE64_STANDARD.encode(sealed)).to_string());
     Ok(())
 }
 
@@ -305,11 +278,7 @@ pub(crate) fn store_opening_request(
 fn opens_with_identities(text: &str, previous: &str, next: &str) -> bool {
     let proposal: Value = serde_json::from_str(text).unwrap_or_default();
     actions_in(&proposal).any(|action| {
-        let is = |name, expected| {
-            action
-                .text(name)
-                .is_some_and(|given| is_same_certificate(given, expected))
-        };
+        let is = |name, expected| action.text(name).is_some_and(|given| is_same_certificate(given, expected));
         action.name == action_names::TRANSITION_SERVICE_TO_OPEN
             && is("previous_service_identity", previous)
             && is("next_service_identity", next)

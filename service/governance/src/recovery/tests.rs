@@ -34,10 +34,7 @@ struct Identity(SigningKey, String);
 
 fn identity(subject: &str) -> Identity {
     let key = SigningKey::generate(Curve::P384).unwrap();
-    let validity = issue::Validity {
-        from: 1_700_000_000,
-        days: 365,
-    };
+    let validity = issue::Validity { from: 1_700_000_000, days: 365 };
     let certificate = issue::service_certificate(&key, subject, validity).unwrap().to_pem();
     Identity(key, certificate)
 }
@@ -56,18 +53,12 @@ fn new_secret(seqno: u64) -> Secret {
 fn commit(consortium: &mut Consortium, tx: Tx, view: u64) {
     let (reads, writes) = tx.into_parts();
     reads.check(&consortium.state).unwrap();
-    consortium
-        .state
-        .apply(TxId::new(view, consortium.state.tx_id().seqno + 1), &writes);
+    consortium.state.apply(TxId::new(view, consortium.state.tx_id().seqno + 1), &writes);
 }
 
 fn sign(consortium: &mut Consortium, view: u64) {
     let mut tx = consortium.tx();
-    tx.put(
-        tables::SIGNATURES,
-        UNIT_KEY.to_vec(),
-        json!({ "root": ROOT }).to_string(),
-    );
+    tx.put(tables::SIGNATURES, UNIT_KEY.to_vec(), json!({ "root": ROOT }).to_string());
     commit(consortium, tx, view);
 }
 
@@ -76,11 +67,7 @@ fn open() -> Consortium {
     let mut consortium = Consortium::active(3);
     let mut tx = consortium.tx();
     for member in consortium.by_id() {
-        tx.put(
-            tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS,
-            member.id.clone(),
-            encryption_keys().0.clone(),
-        );
+        tx.put(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member.id.clone(), encryption_keys().0.clone());
     }
     tx.put(tables::SERVICE_CONFIG, UNIT_KEY.to_vec(), r#"{"recovery_threshold":2}"#);
     let key = service_key();
@@ -91,14 +78,8 @@ fn open() -> Consortium {
         "endorsing_key": BASE64_STANDARD.encode(key.public().spki_der()),
     })
     .to_string();
-    let context = ServiceContext {
-        identity_endorsement: endorsement.as_bytes(),
-        ..testing::context()
-    };
-    let effect = Effect::TransitionServiceToOpen {
-        previous: None,
-        next: service_certificate().into(),
-    };
+    let context = ServiceContext { identity_endorsement: endorsement.as_bytes(), ..testing::context() };
+    let effect = Effect::TransitionServiceToOpen { previous: None, next: service_certificate().into() };
     effects::apply(&mut tx, effect, &context).unwrap();
     consortium.commit(tx);
     sign(&mut consortium, 2);
@@ -110,10 +91,7 @@ fn begin_input(consortium: &Consortium, identity: &Identity) -> BeginInput {
     let node = genesis_input(1).0.node;
     BeginInput {
         origin: None,
-        node: crate::genesis::GenesisNode {
-            id: format!("{:064x}", last.seqno),
-            ..node
-        },
+        node: crate::genesis::GenesisNode { id: format!("{:064x}", last.seqno), ..node },
         service_certificate: identity.1.clone(),
         service_data: None,
         tx_id: TxId::new(last.view + 2, last.seqno + 1),
@@ -130,10 +108,7 @@ fn recover(consortium: &mut Consortium, identity: &Identity) -> TxId {
 }
 
 fn transition(tx: &mut Tx, previous: Option<&str>, next: &str) -> Result<(), GovernanceError> {
-    let effect = Effect::TransitionServiceToOpen {
-        previous: previous.map(str::to_owned),
-        next: next.into(),
-    };
+    let effect = Effect::TransitionServiceToOpen { previous: previous.map(str::to_owned), next: next.into() };
     effects::apply(tx, effect, &testing::context()).map(|effects| assert_eq!(effects, []))
 }
 
@@ -150,11 +125,7 @@ fn service_waiting_for_shares() -> (Consortium, TxId) {
 /// Returns a member's decrypted recovery share.
 fn share_of(tx: &mut Tx, id: &str) -> Zeroizing<Vec<u8>> {
     let shares = RecoveryShares::from_json(&tx.get(tables::RECOVERY_SHARES, &UNIT_KEY).unwrap()).unwrap();
-    rsa_oaep_decrypt(
-        &encryption_keys().1,
-        &BASE64_STANDARD.decode(&shares.encrypted_shares[id]).unwrap(),
-    )
-    .unwrap()
+    rsa_oaep_decrypt(&encryption_keys().1, &BASE64_STANDARD.decode(&shares.encrypted_shares[id]).unwrap()).unwrap()
 }
 
 /// Submits a recovery share as `member`, and returns the uncommitted transaction with the result.
@@ -165,18 +136,11 @@ fn submit(
     share: &[u8],
 ) -> (Tx, Result<ShareSubmission, ApiError>) {
     let payload = json!({ "share": BASE64_STANDARD.encode(share) }).to_string();
-    let signed = SignedRequest {
-        msg_type: MessageType::RecoveryShare,
-        payload: payload.into(),
-        ..testing::signed(member)
-    };
+    let signed =
+        SignedRequest { msg_type: MessageType::RecoveryShare, payload: payload.into(), ..testing::signed(member) };
     let secret = new_secret(created.seqno);
     let seed = crypto::random_bytes().unwrap();
-    let context = ServiceContext {
-        ledger_secret: &secret,
-        share_seed: &seed,
-        ..testing::context()
-    };
+    let context = ServiceContext { ledger_secret: &secret, share_seed: &seed, ..testing::context() };
     let mut tx = consortium.tx();
     let submitted = submit_share(&mut tx, &signed, member, &context);
     (tx, submitted)
@@ -189,16 +153,7 @@ fn finish(consortium: &mut Consortium, created: TxId, identity: &Identity, earli
     let service_key = &identity.0;
     let share_seed = &crypto::random_bytes().unwrap();
     let mut tx = consortium.tx();
-    complete(
-        &mut tx,
-        &CompleteInput {
-            secrets: &secrets,
-            service_key,
-            share_seed,
-            now: 1_700_000_000,
-        },
-    )
-    .unwrap();
+    complete(&mut tx, &CompleteInput { secrets: &secrets, service_key, share_seed, now: 1_700_000_000 }).unwrap();
     commit(consortium, tx, created.view);
 }
 

@@ -27,10 +27,7 @@ fn request(consortium: &Consortium, index: usize) -> SignedRequest {
     let counter = confirmation(&mut consortium.tx()).unwrap().unwrap().counter;
     let payload = statement(&mut consortium.tx(), counter).unwrap().to_string();
     let raw = consortium.message(index, "resume", 5, payload.as_bytes());
-    SignedRequest {
-        raw,
-        ..consortium.signed(index, MessageType::Resume, None, payload)
-    }
+    SignedRequest { raw, ..consortium.signed(index, MessageType::Resume, None, payload) }
 }
 
 fn sign(consortium: &mut Consortium, index: usize) -> WitnessOutcome {
@@ -77,16 +74,8 @@ fn d31_restart_waits_for_every_voting_member() {
     let left = &consortium.member(1).id;
     let mut signers = [one, two];
     signers.sort();
-    assert_eq!(
-        (first.completed, body(&first.output)),
-        (false, json!({ "awaited": [left], "signed": signers }))
-    );
-    assert!(
-        check(&mut consortium.tx())
-            .unwrap_err()
-            .message
-            .contains("(2 of 3 confirmed)")
-    );
+    assert_eq!((first.completed, body(&first.output)), (false, json!({ "awaited": [left], "signed": signers })));
+    assert!(check(&mut consortium.tx()).unwrap_err().message.contains("(2 of 3 confirmed)"));
     assert!(sign(&mut consortium, 1).completed);
     assert_eq!(check(&mut consortium.tx()), Ok(()));
 }
@@ -102,14 +91,7 @@ fn statement_identifies_restart_and_its_transaction() {
         "transactionId": consortium.state.tx_id().to_string(),
     });
     assert_eq!(confirmation.statement, expected);
-    assert_eq!(
-        (
-            confirmation.counter,
-            confirmation.awaited.len(),
-            confirmation.signed.len()
-        ),
-        (4, 1, 0)
-    );
+    assert_eq!((confirmation.counter, confirmation.awaited.len(), confirmation.signed.len()), (4, 1, 0));
 }
 
 /// Anyone who can read the ledger can replay a confirmation.
@@ -122,10 +104,7 @@ fn duplicate_confirmation_writes_nothing() {
     let mut tx = consortium.tx();
     assert!(is_known(&mut tx, &signed).unwrap());
     let again = witness(&mut tx, &signed, &signed.member_id).unwrap();
-    assert_eq!(
-        (again.output.status, again.completed, tx.is_read_only()),
-        (200, false, true)
-    );
+    assert_eq!((again.output.status, again.completed, tx.is_read_only()), (200, false, true));
 }
 
 #[test]
@@ -137,23 +116,14 @@ fn confirmation_of_previous_restart_is_rejected() {
     // A new restart needs a new confirmation from every member.
     assert_eq!(restart(&mut consortium, 2), 1);
     assert!(is_known(&mut consortium.tx(), &earlier).unwrap());
-    assert_eq!(
-        refusal(&consortium, &earlier, &earlier.member_id),
-        (400, "ResumeMismatch")
-    );
+    assert_eq!(refusal(&consortium, &earlier, &earlier.member_id), (400, "ResumeMismatch"));
     // A restart from a rolled-back disk has the same counter but a different nonce.
     let mut changed = request(&consortium, 0);
     let mut statement: Value = serde_json::from_slice(&changed.payload).unwrap();
     statement["nonce"] = json!("00");
     changed.payload = statement.to_string().into();
-    assert_eq!(
-        refusal(&consortium, &changed, &changed.member_id),
-        (400, "ResumeMismatch")
-    );
-    let text = SignedRequest {
-        payload: "no JSON".into(),
-        ..changed
-    };
+    assert_eq!(refusal(&consortium, &changed, &changed.member_id), (400, "ResumeMismatch"));
+    let text = SignedRequest { payload: "no JSON".into(), ..changed };
     assert_eq!(refusal(&consortium, &text, &text.member_id), (400, "InvalidInput"));
 }
 
@@ -163,26 +133,16 @@ fn member_cannot_confirm_for_another_member() {
     restart(&mut consortium, 1);
     let signed = request(&consortium, 0);
     let other = consortium.member(1).id.clone();
-    assert_eq!(
-        refusal(&consortium, &signed, &other),
-        (400, "InvalidAuthenticationInfo")
-    );
+    assert_eq!(refusal(&consortium, &signed, &other), (400, "InvalidAuthenticationInfo"));
 }
 
 #[test]
 fn operators_need_not_confirm_restart() {
     let mut consortium = Consortium::active(2);
-    set_info(
-        &mut consortium,
-        1,
-        Some(json!({ "status": "Active", "member_data": { "isOperator": true } })),
-    );
+    set_info(&mut consortium, 1, Some(json!({ "status": "Active", "member_data": { "isOperator": true } })));
     assert_eq!(restart(&mut consortium, 1), 1);
     let signed = request(&consortium, 1);
-    assert_eq!(
-        refusal(&consortium, &signed, &signed.member_id),
-        (403, "ServiceNotResuming")
-    );
+    assert_eq!(refusal(&consortium, &signed, &signed.member_id), (403, "ServiceNotResuming"));
     assert!(is_known(&mut consortium.tx(), &signed).unwrap());
     assert!(sign(&mut consortium, 0).completed);
 }
@@ -231,10 +191,7 @@ fn d43_restart_does_not_wait_for_member_pending_removal() {
     assert!(sign(&mut consortium, 1).completed);
     assert_eq!(check(&mut consortium.tx()), Ok(()));
     let confirmation = confirmation(&mut consortium.tx()).unwrap().unwrap();
-    assert_eq!(
-        (&confirmation.awaited, &confirmation.leaving),
-        (&vec![lost.clone()], &vec![lost.clone()])
-    );
+    assert_eq!((&confirmation.awaited, &confirmation.leaving), (&vec![lost.clone()], &vec![lost.clone()]));
 
     // Any other request from the member cancels its removal, so the service waits for the member again.
     let mut tx = consortium.tx();
@@ -242,11 +199,7 @@ fn d43_restart_does_not_wait_for_member_pending_removal() {
     assert_eq!(awaited(&mut tx).unwrap(), std::slice::from_ref(&lost));
     // The member's confirmation also cancels its removal, and completes the restart.
     sign(&mut consortium, 2);
-    assert!(
-        !proposals::members_pending_removal(&mut consortium.tx())
-            .unwrap()
-            .contains(&lost)
-    );
+    assert!(!proposals::members_pending_removal(&mut consortium.tx()).unwrap().contains(&lost));
     assert_eq!(check(&mut consortium.tx()), Ok(()));
 }
 
@@ -257,29 +210,18 @@ fn secret_is_carried_only_if_a_node_does_not_keep_its_key() {
     let key = |byte| AesKey::from_bytes([byte; 32]).unwrap();
     let previous = Secret::new(7, key(1));
     for (id, _) in tx.entries(tables::NODES_INFO) {
-        tx.put(
-            tables::NODES_INFO,
-            id,
-            json!({ "status": "Trusted", KEEPS_KEY_FIELD: true }).to_string(),
-        );
+        tx.put(tables::NODES_INFO, id, json!({ "status": "Trusted", KEEPS_KEY_FIELD: true }).to_string());
     }
     tx.put(tables::NODES_INFO, "gone", json!({ "status": "Retired" }).to_string());
     assert_eq!(encrypt_carried_secret(&mut tx, &previous, &key(2)).unwrap(), None);
 
-    tx.put(
-        tables::NODES_INFO,
-        "earlier release",
-        json!({ "status": "Trusted" }).to_string(),
-    );
+    tx.put(tables::NODES_INFO, "earlier release", json!({ "status": "Trusted" }).to_string());
     let carried = encrypt_carried_secret(&mut tx, &previous, &key(2)).unwrap().unwrap();
     let mut writes = WriteSet::default();
     writes.put(RESUMES, "1", json!({ CARRIED_SECRET_FIELD: carried }).to_string());
     let known = |byte| LedgerSecrets::from_keys([(1, key(9)), (7, key(byte))]).unwrap();
     assert_eq!(decrypt_carried_secret(&writes, &known(1)).unwrap(), Some(key(2)));
-    assert!(
-        decrypt_carried_secret(&writes, &known(3)).is_err(),
-        "a node without the previous secret learns nothing"
-    );
+    assert!(decrypt_carried_secret(&writes, &known(3)).is_err(), "a node without the previous secret learns nothing");
     assert_eq!(decrypt_carried_secret(&WriteSet::default(), &known(1)).unwrap(), None);
     writes.put(RESUMES, "1", "{");
     let corrupt = decrypt_carried_secret(&writes, &known(1));

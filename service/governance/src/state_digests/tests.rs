@@ -32,15 +32,9 @@ fn acknowledging_digest_activates_member() {
     let digest = body(&read(&mut consortium.tx(), &id).unwrap());
     let acknowledged = send_ack(&mut consortium, 0, &digest).unwrap();
     assert_eq!((acknowledged.output.status, acknowledged.activated), (204, true));
-    assert_eq!(
-        members::info(&mut consortium.tx(), &id).unwrap().unwrap().status,
-        Status::Active
-    );
+    assert_eq!(members::info(&mut consortium.tx(), &id).unwrap().unwrap().status, Status::Active);
     let stored = stored::text(&mut consortium.tx(), tables::MEMBERS_ACKS, id.as_bytes()).unwrap();
-    assert_eq!(
-        stored,
-        format!(r#"{{"cose_sign1_req":"cmF3","state_digest":"{ROOT}"}}"#)
-    );
+    assert_eq!(stored, format!(r#"{{"cose_sign1_req":"cmF3","state_digest":"{ROOT}"}}"#));
     let again = send_ack(&mut consortium, 0, &digest).unwrap();
     assert!(!again.activated);
 }
@@ -53,29 +47,19 @@ fn duplicate_acknowledgement_writes_nothing() {
     let payload = json!({ "stateDigest": request_digest(&mut consortium, 0) }).to_string();
     let request = |consortium: &Consortium| {
         let raw = consortium.message(0, "ack", 5, payload.as_bytes());
-        SignedRequest {
-            raw,
-            ..consortium.signed(0, MessageType::Ack, None, payload.clone())
-        }
+        SignedRequest { raw, ..consortium.signed(0, MessageType::Ack, None, payload.clone()) }
     };
     let mut tx = consortium.tx();
     acknowledge(&mut tx, &request(&consortium), &id, &context()).unwrap();
     consortium.commit(tx);
     let mut tx = consortium.tx();
     let again = acknowledge(&mut tx, &request(&consortium), &id, &context()).unwrap();
-    assert_eq!(
-        (again.output.status, again.activated, tx.is_read_only()),
-        (204, false, true)
-    );
+    assert_eq!((again.output.status, again.activated, tx.is_read_only()), (204, false, true));
     // Reset the member's status to Accepted, as a repeated `set_member` action does. Acknowledging the same digest must
     // then activate the member again.
     let mut tx = consortium.tx();
     tx.put(tables::MEMBERS_INFO, id.clone(), r#"{"status":"Accepted"}"#);
-    assert!(
-        acknowledge(&mut tx, &request(&consortium), &id, &context())
-            .unwrap()
-            .activated
-    );
+    assert!(acknowledge(&mut tx, &request(&consortium), &id, &context()).unwrap().activated);
 }
 
 #[test]
@@ -84,16 +68,8 @@ fn threshold_tracks_holder_count_until_set_by_vote() {
         let mut consortium = Consortium::accepted(2);
         let mut tx = consortium.tx();
         activate(&mut tx, &consortium.member(0).id.clone()).unwrap();
-        let key = stored::text(
-            &mut tx,
-            tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS,
-            consortium.member(0).id.as_bytes(),
-        );
-        tx.put(
-            tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS,
-            consortium.member(1).id.clone(),
-            key.unwrap(),
-        );
+        let key = stored::text(&mut tx, tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, consortium.member(0).id.as_bytes());
+        tx.put(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, consortium.member(1).id.clone(), key.unwrap());
         let mut info = service::record(&mut tx).unwrap();
         info.status = ServiceStatus::Open;
         tx.put(tables::SERVICE_INFO, kv::UNIT_KEY.to_vec(), json!(info).to_string());
@@ -114,10 +90,7 @@ fn digest_mismatch_error_includes_both_digests() {
     let zero = "0".repeat(64);
     let error = send_ack(&mut consortium, 0, &json!({ "stateDigest": zero })).unwrap_err();
     assert_eq!(error.code, "StateDigestMismatch");
-    assert_eq!(
-        error.message,
-        format!("Submitted state digest is not valid.\nExpected\n {ROOT}\nReceived\n {zero}")
-    );
+    assert_eq!(error.message, format!("Submitted state digest is not valid.\nExpected\n {ROOT}\nReceived\n {zero}"));
 }
 
 #[test]
@@ -151,10 +124,7 @@ fn member_in_path_must_match_signer() {
             consortium.member(0).id
         )
     );
-    assert_eq!(
-        update(&mut consortium.tx(), &signed, other).unwrap_err().code,
-        "InvalidAuthenticationInfo"
-    );
+    assert_eq!(update(&mut consortium.tx(), &signed, other).unwrap_err().code, "InvalidAuthenticationInfo");
 }
 
 #[test]
@@ -164,10 +134,7 @@ fn missing_member_records_are_reported() {
     let mut tx = consortium.tx();
     tx.remove(tables::MEMBERS_ACKS, id.clone().into_bytes());
     let error = read(&mut tx, &id).unwrap_err();
-    assert_eq!(
-        (error.status, error.message),
-        (404, format!("No ACK record exists for member m[{id}]."))
-    );
+    assert_eq!((error.status, error.message), (404, format!("No ACK record exists for member m[{id}].")));
     let signed = consortium.signed(0, MessageType::Ack, None, "{}");
     let error = acknowledge(&mut tx, &signed, &id, &context()).unwrap_err();
     assert_eq!((error.status, error.code), (403, "AuthorizationFailed"));
@@ -178,10 +145,7 @@ fn state_digest_requires_ledger_signature() {
     let mut tx = Tx::new(kv::State::default());
     let consortium = Consortium::accepted(1);
     let signed = consortium.signed(0, MessageType::StateDigest, None, "");
-    assert_eq!(
-        update(&mut tx, &signed, &consortium.member(0).id).unwrap_err().status,
-        503
-    );
+    assert_eq!(update(&mut tx, &signed, &consortium.member(0).id).unwrap_err().status, 503);
 }
 
 #[test]
@@ -198,10 +162,7 @@ fn digest_request_does_not_conflict_with_signatures() {
 
 fn set_status(consortium: &mut Consortium, status: ServiceStatus) {
     let mut tx = consortium.tx();
-    let info = service::ServiceInfo {
-        status,
-        ..service::record(&mut tx).unwrap()
-    };
+    let info = service::ServiceInfo { status, ..service::record(&mut tx).unwrap() };
     tx.put(tables::SERVICE_INFO, UNIT_KEY.to_vec(), json!(info).to_string());
     consortium.commit(tx);
 }
@@ -212,10 +173,7 @@ fn activating_share_holder_reissues_shares() {
     set_status(&mut consortium, ServiceStatus::Open);
     let digest = json!({ "stateDigest": request_digest(&mut consortium, 1) });
     send_ack(&mut consortium, 1, &digest).unwrap();
-    assert!(
-        !consortium.tx().has(tables::RECOVERY_SHARES, &UNIT_KEY),
-        "member 1 holds none"
-    );
+    assert!(!consortium.tx().has(tables::RECOVERY_SHARES, &UNIT_KEY), "member 1 holds none");
     let digest = json!({ "stateDigest": request_digest(&mut consortium, 0) });
     send_ack(&mut consortium, 0, &digest).unwrap();
     assert!(consortium.tx().has(tables::RECOVERY_SHARES, &UNIT_KEY));

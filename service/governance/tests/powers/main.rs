@@ -32,34 +32,16 @@ fn main() -> ExitCode {
     }
     let tests: [(&str, fn()); 9] = [
         ("powers_table_is_complete", table::powers_table_is_complete),
-        (
-            "d32_voting_rights_match_powers_table",
-            walk::d32_voting_rights_match_powers_table,
-        ),
-        (
-            "d32_comparison_detects_gained_permissions",
-            permissive::d32_comparison_detects_gained_permissions,
-        ),
-        (
-            "d32_operators_alone_cannot_extend_rights",
-            search::d32_operators_alone_cannot_extend_rights,
-        ),
-        (
-            "d32_all_roles_combined_cannot_extend_rights",
-            search::d32_all_roles_combined_cannot_extend_rights,
-        ),
+        ("d32_voting_rights_match_powers_table", walk::d32_voting_rights_match_powers_table),
+        ("d32_comparison_detects_gained_permissions", permissive::d32_comparison_detects_gained_permissions),
+        ("d32_operators_alone_cannot_extend_rights", search::d32_operators_alone_cannot_extend_rights),
+        ("d32_all_roles_combined_cannot_extend_rights", search::d32_all_roles_combined_cannot_extend_rights),
         (
             "d32_no_rights_gained_after_last_voting_member_leaves",
             search::d32_no_rights_gained_after_last_voting_member_leaves,
         ),
-        (
-            "d32_other_roles_have_no_rights_alone",
-            search::d32_other_roles_have_no_rights_alone,
-        ),
-        (
-            "parties_decide_on_contracts_with_terms",
-            terms::parties_decide_on_contracts_with_terms,
-        ),
+        ("d32_other_roles_have_no_rights_alone", search::d32_other_roles_have_no_rights_alone),
+        ("parties_decide_on_contracts_with_terms", terms::parties_decide_on_contracts_with_terms),
         ("accepted_terms_are_in_force", terms::accepted_terms_are_in_force),
     ];
     runner::run(&tests)

@@ -7,10 +7,7 @@ use crypto::{Certificate, Curve, PublicKey, SigningKey, issue};
 use sandbox::DEFAULT_CONSTITUTION;
 use serde_json::{Value, json};
 
-pub(crate) const VALIDITY: issue::Validity = issue::Validity {
-    from: 1_700_000_000,
-    days: 365,
-};
+pub(crate) const VALIDITY: issue::Validity = issue::Validity { from: 1_700_000_000, days: 365 };
 pub(crate) const MEASUREMENT: &str = "Insecure hard-coded virtual measurement v1";
 /// Names of the non-voting members.
 pub(crate) const NON_VOTING: [&str; 5] = ["oper", "boss", "reco", "cgso", "cont"];
@@ -109,21 +106,12 @@ fn members() -> BTreeMap<&'static str, TestMember> {
         ("cont", json!({ "cgsRoles": { "contractOperator": "true" } }), true),
         ("zoe", all, false),
     ];
-    roles
-        .into_iter()
-        .map(|(name, data, has_share)| (name, person(name, data, has_share)))
-        .collect()
+    roles.into_iter().map(|(name, data, has_share)| (name, person(name, data, has_share))).collect()
 }
 
 fn person(name: &str, data: Value, has_share: bool) -> TestMember {
     let (key, certificate) = self_signed(name);
-    TestMember {
-        id: certificate.id(),
-        key,
-        certificate: certificate.to_pem(),
-        data,
-        has_share,
-    }
+    TestMember { id: certificate.id(), key, certificate: certificate.to_pem(), data, has_share }
 }
 
 fn self_signed(name: &str) -> (SigningKey, Certificate) {
@@ -139,10 +127,7 @@ fn certificates() -> BTreeMap<String, Value> {
         ("user.pem".into(), json!(user.to_pem())),
         ("new.pem".into(), json!(new.to_pem())),
         ("roots.pem".into(), json!(roots.to_pem())),
-        (
-            "roots+new.pem".into(),
-            json!(format!("{}{}", roots.to_pem(), new.to_pem())),
-        ),
+        ("roots+new.pem".into(), json!(format!("{}{}", roots.to_pem(), new.to_pem()))),
         ("spare.pem".into(), json!(spare.to_pem())),
     ])
 }
@@ -173,40 +158,16 @@ fn machines() -> BTreeMap<&'static str, TestNode> {
     };
     let good = || unprotected("aa", MEASUREMENT);
     BTreeMap::from([
-        (
-            "first",
-            machine("Trusted", None, |key| virtual_evidence(key, "aa", MEASUREMENT)),
-        ),
-        (
-            "node",
-            machine("Trusted", good(), |key| virtual_evidence(key, "aa", MEASUREMENT)),
-        ),
-        (
-            "passing",
-            machine("Pending", good(), |key| virtual_evidence(key, "aa", MEASUREMENT)),
-        ),
+        ("first", machine("Trusted", None, |key| virtual_evidence(key, "aa", MEASUREMENT))),
+        ("node", machine("Trusted", good(), |key| virtual_evidence(key, "aa", MEASUREMENT))),
+        ("passing", machine("Pending", good(), |key| virtual_evidence(key, "aa", MEASUREMENT))),
         (
             "other-host-data",
-            machine("Pending", unprotected("bb", MEASUREMENT), |key| {
-                virtual_evidence(key, "bb", MEASUREMENT)
-            }),
+            machine("Pending", unprotected("bb", MEASUREMENT), |key| virtual_evidence(key, "bb", MEASUREMENT)),
         ),
-        (
-            "other-measurement",
-            machine("Pending", unprotected("aa", OWN), |key| {
-                virtual_evidence(key, "aa", OWN)
-            }),
-        ),
-        (
-            "no-evidence",
-            machine("Pending", None, |_| evidence("Insecure_Virtual", "")),
-        ),
-        (
-            "mislabelled",
-            machine("Pending", None, |key| {
-                evidence("AMD_SEV_SNP_v1", &quote(key, "aa", MEASUREMENT))
-            }),
-        ),
+        ("other-measurement", machine("Pending", unprotected("aa", OWN), |key| virtual_evidence(key, "aa", OWN))),
+        ("no-evidence", machine("Pending", None, |_| evidence("Insecure_Virtual", ""))),
+        ("mislabelled", machine("Pending", None, |key| evidence("AMD_SEV_SNP_v1", &quote(key, "aa", MEASUREMENT)))),
         ("snp", machine("Pending", Some(genuine_claims()), |_| genuine())),
     ])
 }
@@ -224,12 +185,7 @@ fn machine(status: &str, claims: Option<Value>, evidence: impl Fn(&PublicKey) ->
         "rpc_interfaces": { "primary_rpc_interface": address },
         "status": status,
     });
-    TestNode {
-        id: hex::encode(crypto::sha256(public.spki_der())),
-        info,
-        certificate: certificate.to_pem(),
-        claims,
-    }
+    TestNode { id: hex::encode(crypto::sha256(public.spki_der())), info, certificate: certificate.to_pem(), claims }
 }
 
 fn evidence(format: &str, quote: &str) -> Value {

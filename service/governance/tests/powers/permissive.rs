@@ -21,11 +21,7 @@ type Entries = BTreeMap<String, Vec<u8>>;
 
 /// Describes every permission that the state `end` has and the state `start` lacks.
 pub(crate) fn gained_permissions(start: &State, end: &State) -> Vec<String> {
-    let names: BTreeSet<&str> = start
-        .map_names()
-        .chain(end.map_names())
-        .filter(|name| is_watched(name))
-        .collect();
+    let names: BTreeSet<&str> = start.map_names().chain(end.map_names()).filter(|name| is_watched(name)).collect();
     let mut gained = Vec::new();
     for name in names {
         let old = entries(start, name);
@@ -45,24 +41,15 @@ fn is_watched(name: &str) -> bool {
     if [recovery::REQUESTS, recovery::SHARE_DIGESTS, recovery::SHARE_PROOFS].contains(&name) {
         return false;
     }
-    let record = name
-        .strip_prefix("public:ccf.gov.")
-        .is_some_and(|short| RECORDS.contains(&short));
+    let record = name.strip_prefix("public:ccf.gov.").is_some_and(|short| RECORDS.contains(&short));
     name.starts_with("public:") && !name.starts_with("public:ccf.internal.") && !record
 }
 
 fn entries(state: &State, name: &str) -> Entries {
     let text = |bytes: &[u8]| {
-        if bytes == UNIT_KEY {
-            String::new()
-        } else {
-            String::from_utf8(bytes.to_vec()).unwrap()
-        }
+        if bytes == UNIT_KEY { String::new() } else { String::from_utf8(bytes.to_vec()).unwrap() }
     };
-    state
-        .iter(name)
-        .map(|(key, found)| (text(key), found.value.to_vec()))
-        .collect()
+    state.iter(name).map(|(key, found)| (text(key), found.value.to_vec())).collect()
 }
 
 fn compare_table(name: &str, old: &Entries, new: &Entries, start: &State) -> Vec<String> {
@@ -88,11 +75,9 @@ fn compare_table(name: &str, old: &Entries, new: &Entries, start: &State) -> Vec
         // Removing or changing an entry in these tables extends rights. `cgs_consortium` permanently records that the
         // consortium has formed, and `members.unconfirmed_recovery` restricts rights until a member confirms a
         // recovery.
-        "cgs_consortium" | "members.unconfirmed_recovery" => old
-            .iter()
-            .filter(|(key, value)| new.get(*key) != Some(value))
-            .map(|_| "lost".into())
-            .collect(),
+        "cgs_consortium" | "members.unconfirmed_recovery" => {
+            old.iter().filter(|(key, value)| new.get(*key) != Some(value)).map(|_| "lost".into()).collect()
+        }
         "contracts_logging_status" | "contracts_telemetry_status" => switches(old, new),
         _ if old != new => vec!["changed".into()],
         _ => Vec::new(),
@@ -101,17 +86,11 @@ fn compare_table(name: &str, old: &Entries, new: &Entries, start: &State) -> Vec
 
 /// Reports added or changed entries. Removing entries is allowed.
 fn added_or_changed(old: &Entries, new: &Entries) -> Vec<String> {
-    new.iter()
-        .filter(|(key, value)| old.get(*key) != Some(value))
-        .map(|(key, _)| format!("{key:?} is new"))
-        .collect()
+    new.iter().filter(|(key, value)| old.get(*key) != Some(value)).map(|(key, _)| format!("{key:?} is new")).collect()
 }
 
 fn parse(entries: &Entries) -> BTreeMap<&str, Value> {
-    entries
-        .iter()
-        .map(|(key, value)| (key.as_str(), serde_json::from_slice(value).unwrap_or(json!(null))))
-        .collect()
+    entries.iter().map(|(key, value)| (key.as_str(), serde_json::from_slice(value).unwrap_or(json!(null)))).collect()
 }
 
 /// Reports weakened UVM endorsement rules. Removing issuers or feeds and raising the minimum SVN are allowed.
@@ -145,18 +124,13 @@ fn svn(entry: &Value) -> Option<(usize, &str)> {
 fn firmware(old: &Entries, new: &Entries) -> Vec<String> {
     let old = parse(old);
     let new = parse(new);
-    let mut gained: Vec<String> = old
-        .keys()
-        .filter(|cpu| !new.contains_key(*cpu))
-        .map(|cpu| format!("{cpu} has no least version"))
-        .collect();
+    let mut gained: Vec<String> =
+        old.keys().filter(|cpu| !new.contains_key(*cpu)).map(|cpu| format!("{cpu} has no least version")).collect();
     for (cpu, least) in &new {
         let part = |least: &Value, name: &str| least[name].as_u64().unwrap_or_default();
         let fallen = old.get(cpu).map(|before| {
             let names: Vec<&String> = before.as_object().into_iter().flatten().map(|(name, _)| name).collect();
-            names
-                .into_iter()
-                .any(|name| name != "hexstring" && part(least, name) < part(before, name))
+            names.into_iter().any(|name| name != "hexstring" && part(least, name) < part(before, name))
         });
         if fallen.unwrap_or(true) {
             gained.push(format!("{cpu}: {least} after {:?}", old.get(cpu)));
@@ -170,12 +144,8 @@ fn keys(old: &Entries, new: &Entries) -> Vec<String> {
     let old = parse(old);
     let new = parse(new);
     let known = |kid: &&str, key: &Value| old.get(*kid).is_some_and(|keys| keys.as_array().unwrap().contains(key));
-    let each = new
-        .iter()
-        .flat_map(|(kid, keys)| keys.as_array().unwrap().iter().map(move |key| (kid, key)));
-    each.filter(|(kid, key)| !known(kid, key))
-        .map(|(kid, key)| format!("{kid}: {key}"))
-        .collect()
+    let each = new.iter().flat_map(|(kid, keys)| keys.as_array().unwrap().iter().map(move |key| (kid, key)));
+    each.filter(|(kid, key)| !known(kid, key)).map(|(kid, key)| format!("{kid}: {key}")).collect()
 }
 
 fn roles(info: &Value) -> BTreeSet<&'static str> {
@@ -211,9 +181,7 @@ fn nodes(old: &Entries, new: &Entries, start: &State) -> Vec<String> {
     for (id, info) in &new {
         let before = old.get(id);
         let same_evidence = before.is_some_and(|before| {
-            ["quote_info", "public_key", "certificate_signing_request"]
-                .iter()
-                .all(|name| before[*name] == info[*name])
+            ["quote_info", "public_key", "certificate_signing_request"].iter().all(|name| before[*name] == info[*name])
         });
         if !same_evidence {
             gained.push(format!("{id} has other evidence"));
@@ -227,15 +195,11 @@ fn nodes(old: &Entries, new: &Entries, start: &State) -> Vec<String> {
 }
 
 fn satisfies_join_policy(info: &Value, policy: &State) -> bool {
-    let quote = STANDARD
-        .decode(info["quote_info"]["quote"].as_str().unwrap_or_default())
-        .unwrap_or_default();
+    let quote = STANDARD.decode(info["quote_info"]["quote"].as_str().unwrap_or_default()).unwrap_or_default();
     let quote: Value = serde_json::from_slice(&quote).unwrap_or_default();
     let shows = |table: &str, name: &str| {
         let table = format!("public:ccf.gov.nodes.virtual.{table}");
-        quote[name]
-            .as_str()
-            .is_some_and(|shown| policy.get(&table, shown.as_bytes()).is_some())
+        quote[name].as_str().is_some_and(|shown| policy.get(&table, shown.as_bytes()).is_some())
     };
     info["quote_info"]["format"] == "Insecure_Virtual"
         && shows("host_data", "host_data")
@@ -259,17 +223,12 @@ fn service(old: &Entries, new: &Entries) -> Vec<String> {
         gained.push("the service has another key".into());
     }
     let steps = [("Opening", "Open"), ("Recovering", "WaitingForRecoveryShares")];
-    let stepped = steps
-        .iter()
-        .any(|(from, to)| old["status"] == *from && new["status"] == *to);
+    let stepped = steps.iter().any(|(from, to)| old["status"] == *from && new["status"] == *to);
     if !stepped && old["status"] != new["status"] {
         gained.push(format!("from {} to {}", old["status"], new["status"]));
     }
     for record in [&mut old, &mut new] {
-        record
-            .as_object_mut()
-            .unwrap()
-            .retain(|name, _| !MUTABLE_SERVICE_FIELDS.contains(&name.as_str()));
+        record.as_object_mut().unwrap().retain(|name, _| !MUTABLE_SERVICE_FIELDS.contains(&name.as_str()));
     }
     gained.extend((old != new).then(|| format!("{new} after {old}")));
     gained
@@ -312,42 +271,14 @@ pub(crate) fn d32_comparison_detects_gained_permissions() {
         ("nodes.snp.host_data", "ff", json!("")),
         ("nodes.snp.measurements", "ff", json!("AllowedToJoin")),
         ("nodes.virtual.measurements", "mine", json!("AllowedToJoin")),
-        (
-            "nodes.snp.uvm_endorsements",
-            "did:x509:known",
-            json!({ "uvm": { "svn": "100" } }),
-        ),
-        (
-            "nodes.snp.uvm_endorsements",
-            "did:x509:known",
-            json!({ "uvm": { "svn": "x" } }),
-        ),
-        (
-            "nodes.snp.uvm_endorsements",
-            "did:x509:mine",
-            json!({ "uvm": { "svn": "900" } }),
-        ),
-        (
-            "nodes.snp.tcb_versions",
-            "00a00f11",
-            json!({ "microcode": 218, "snp": 255, "tee": 0, "boot_loader": 4 }),
-        ),
-        (
-            "nodes.snp.tcb_versions",
-            "00a10f11",
-            json!({ "microcode": 255, "snp": 255, "tee": 0, "boot_loader": 255 }),
-        ),
+        ("nodes.snp.uvm_endorsements", "did:x509:known", json!({ "uvm": { "svn": "100" } })),
+        ("nodes.snp.uvm_endorsements", "did:x509:known", json!({ "uvm": { "svn": "x" } })),
+        ("nodes.snp.uvm_endorsements", "did:x509:mine", json!({ "uvm": { "svn": "900" } })),
+        ("nodes.snp.tcb_versions", "00a00f11", json!({ "microcode": 218, "snp": 255, "tee": 0, "boot_loader": 4 })),
+        ("nodes.snp.tcb_versions", "00a10f11", json!({ "microcode": 255, "snp": 255, "tee": 0, "boot_loader": 255 })),
         ("tls.ca_cert_bundles", "roots", json!("other")),
-        (
-            "jwt.issuers",
-            "https://mine.example",
-            json!({ "issuer": "https://mine.example" }),
-        ),
-        (
-            "jwt.public_signing_keys_metadata_v2",
-            "k2",
-            json!([{ "public_key": "other" }]),
-        ),
+        ("jwt.issuers", "https://mine.example", json!({ "issuer": "https://mine.example" })),
+        ("jwt.public_signing_keys_metadata_v2", "k2", json!([{ "public_key": "other" }])),
         ("members.info", bob, role),
         ("nodes.info", pending, trusted(pending)),
         ("nodes.info", first, json!({ "status": "Trusted" })),
@@ -357,11 +288,7 @@ pub(crate) fn d32_comparison_detects_gained_permissions() {
     for (table, key, value) in changes {
         let mut end = start.clone();
         end.put(&gov(table), key.as_bytes(), &value);
-        assert_eq!(
-            gained_permissions(&start.state, &end.state).len(),
-            1,
-            "{table} {key} {value}"
-        );
+        assert_eq!(gained_permissions(&start.state, &end.state).len(), 1, "{table} {key} {value}");
     }
     let removed = |table: &str, key: &[u8]| {
         let mut writes = kv::WriteSet::default();
@@ -389,12 +316,6 @@ fn assert_setting_changes_are_detected(start: &Service) {
     assert_eq!([with_threshold(1), with_threshold(2), with_threshold(3)], [1, 0, 0]);
     let opened =
         |from: &str, to: &str| gained_permissions(&with_status(start, from).state, &with_status(start, to).state).len();
-    assert_eq!(
-        [
-            opened("Opening", "Open"),
-            opened("Recovering", "WaitingForRecoveryShares")
-        ],
-        [0, 0]
-    );
+    assert_eq!([opened("Opening", "Open"), opened("Recovering", "WaitingForRecoveryShares")], [0, 0]);
     assert_eq!([opened("Open", "Opening"), opened("Recovering", "Open")], [1, 1]);
 }

@@ -82,19 +82,13 @@ pub(crate) fn with_status(service: &Service, status: &str) -> Service {
     let mut info = changed.json(tables::SERVICE_INFO, &UNIT_KEY);
     info["status"] = json!(status);
     changed.put(tables::SERVICE_INFO, &UNIT_KEY, &info);
-    changed.put(
-        tables::SERVICE_PREVIOUS_SERVICE_IDENTITY,
-        &UNIT_KEY,
-        &people().values["earlier.pem"],
-    );
+    changed.put(tables::SERVICE_PREVIOUS_SERVICE_IDENTITY, &UNIT_KEY, &people().values["earlier.pem"]);
     changed
 }
 
 /// Creates a service in which the voting members in `counted`, and all non-voting members except `zoe`, are active.
 fn create_service(counted: &[&str]) -> Service {
-    let mut service = Service {
-        state: State::default(),
-    };
+    let mut service = Service { state: State::default() };
     service.write(&genesis(&genesis_input()).unwrap());
     for name in NON_VOTING.iter().chain(counted) {
         service.activate(name);
@@ -136,11 +130,7 @@ fn service_with_common_records(counted: &[&str], from: &Service) -> Service {
             writes.put(join::CLAIMS, machine.id.clone(), claims.to_string());
         }
         if *name == "node" {
-            writes.put(
-                tables::NODES_ENDORSED_CERTIFICATES,
-                machine.id.clone(),
-                machine.certificate.clone(),
-            );
+            writes.put(tables::NODES_ENDORSED_CERTIFICATES, machine.id.clone(), machine.certificate.clone());
         }
     }
     service.write(&writes);
@@ -153,11 +143,7 @@ fn service_with_common_records(counted: &[&str], from: &Service) -> Service {
 pub(crate) fn enable(service: &Service, options: &[&str]) -> Service {
     let mut changed = service.clone();
     for option in options {
-        changed.put(
-            "public:ccf.gov.cgs_runtime_options",
-            option.as_bytes(),
-            &json!({ "status": "enabled" }),
-        );
+        changed.put("public:ccf.gov.cgs_runtime_options", option.as_bytes(), &json!({ "status": "enabled" }));
     }
     changed
 }
@@ -191,10 +177,7 @@ fn genesis_input() -> GenesisInput {
             ],
             baseline: None,
         },
-        configuration: ServiceConfiguration {
-            recovery_threshold: 2,
-            ..ServiceConfiguration::default()
-        },
+        configuration: ServiceConfiguration { recovery_threshold: 2, ..ServiceConfiguration::default() },
         service_certificate: people.service_certificate.clone(),
         tx_id: TxId::new(2, 1),
         service_data: None::<Value>,

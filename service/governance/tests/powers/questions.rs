@@ -60,17 +60,8 @@ pub(crate) fn ask(state: &State, questions: &[ProposalQuery<'_>]) -> Vec<Vec<Str
     let id = |name: &str| people().members[name].id.clone();
     let vote = |(name, yes): &(&str, bool)| json!({ "member_id": id(name), "vote": yes });
     let asked = |question: &ProposalQuery<'_>| {
-        let votes: Vec<Vec<Value>> = question
-            .votes
-            .iter()
-            .map(|votes| votes.iter().map(vote).collect())
-            .collect();
-        json!([
-            id(question.proposer),
-            votes,
-            question.id.unwrap_or(UNUSED_PROPOSAL_ID),
-            question.waiting
-        ])
+        let votes: Vec<Vec<Value>> = question.votes.iter().map(|votes| votes.iter().map(vote).collect()).collect();
+        json!([id(question.proposer), votes, question.id.unwrap_or(UNUSED_PROPOSAL_ID), question.waiting])
     };
     // Consecutive questions about one proposal share its text and its validation.
     let proposals: Vec<Value> = questions
@@ -80,10 +71,7 @@ pub(crate) fn ask(state: &State, questions: &[ProposalQuery<'_>]) -> Vec<Vec<Str
             json!([text, group.iter().map(asked).collect::<Value>()])
         })
         .collect();
-    proposals
-        .chunks(BATCH_SIZE)
-        .flat_map(|some| ask_some(state, json!(some)))
-        .collect()
+    proposals.chunks(BATCH_SIZE).flat_map(|some| ask_some(state, json!(some))).collect()
 }
 
 /// Returns the names of all actions that the constitution defines.
@@ -106,9 +94,7 @@ fn call<T: DeserializeOwned>(state: &State, function: &str, arguments: Vec<Value
         seed: [0; 32],
         limits: RuntimeLimits::BASE,
     };
-    let answer = ENGINE
-        .run("ask", &call, &mut StateTables(state), &mut Budget::new(SCRIPT_BUDGET))
-        .unwrap();
+    let answer = ENGINE.run("ask", &call, &mut StateTables(state), &mut Budget::new(SCRIPT_BUDGET)).unwrap();
     serde_json::from_value(answer.value).unwrap()
 }
 
@@ -120,10 +106,7 @@ impl Tables for StateTables<'_> {
     }
 
     fn entries(&mut self, table: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
-        self.0
-            .iter(table)
-            .map(|(key, found)| (key.to_vec(), found.value.to_vec()))
-            .collect()
+        self.0.iter(table).map(|(key, found)| (key.to_vec(), found.value.to_vec())).collect()
     }
 
     fn written(&mut self, table: &str, key: &[u8]) -> Option<u64> {

@@ -29,10 +29,7 @@ static OTHER_ROLES: [&str; 3] = ["reco", "cgso", "cont"];
 fn candidates() -> Vec<&'static Value> {
     static CANDIDATES: OnceLock<Vec<Value>> = OnceLock::new();
     let candidates = CANDIDATES.get_or_init(|| {
-        let hostile = HOSTILE
-            .lines()
-            .filter(|line| !line.is_empty() && !line.starts_with('#'))
-            .map(row_actions);
+        let hostile = HOSTILE.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(row_actions);
         let all = rows().into_iter().map(|row| row.actions).chain(hostile);
         let mut seen = BTreeSet::new();
         let filled = all.map(|actions| fill(&actions, &people().values));
@@ -55,11 +52,7 @@ fn sequences(all: usize) -> usize {
 /// Returns the roles other than the operator to try in the initial state with this number: all of them in the complete
 /// search, and otherwise one in rotation.
 fn other_roles(state_number: usize) -> &'static [&'static str] {
-    if is_complete() {
-        &OTHER_ROLES
-    } else {
-        std::slice::from_ref(&OTHER_ROLES[state_number % OTHER_ROLES.len()])
-    }
+    if is_complete() { &OTHER_ROLES } else { std::slice::from_ref(&OTHER_ROLES[state_number % OTHER_ROLES.len()]) }
 }
 
 /// A named initial state.
@@ -69,12 +62,7 @@ type InitialState = (&'static str, Service);
 fn with_voting_members() -> Vec<InitialState> {
     let [_, first, open, recovering] = phases().clone();
     let waiting = with_status(&open, "WaitingForRecoveryShares");
-    vec![
-        ("first", first),
-        ("open", open),
-        ("recovering", recovering),
-        ("waiting", waiting),
-    ]
+    vec![("first", first), ("open", open), ("recovering", recovering), ("waiting", waiting)]
 }
 
 /// Returns initial states in which the last active voting member was removed, or was made inactive by a repeated
@@ -95,10 +83,7 @@ fn without_voting_members() -> Vec<InitialState> {
         ("first, again", after(1, again("alice"))),
         ("first, removed", after(1, remove("alice"))),
         ("recovering, again", with_status(&open_again, "Recovering")),
-        (
-            "waiting, removed",
-            with_status(&open_removed, "WaitingForRecoveryShares"),
-        ),
+        ("waiting, removed", with_status(&open_removed, "WaitingForRecoveryShares")),
         ("open, again", open_again),
         ("open, removed", open_removed),
     ]
@@ -110,11 +95,7 @@ pub(crate) fn d32_operators_alone_cannot_extend_rights() {
     let mut findings = Vec::new();
     for (name, start) in with_voting_members() {
         let first = acceptable(&start, "oper", &candidates());
-        let to_try = if name == "open" && is_complete() {
-            candidates()
-        } else {
-            preparations()
-        };
+        let to_try = if name == "open" && is_complete() { candidates() } else { preparations() };
         let steps = step_all(name, &start, &start, "oper", &first, &mut findings);
         let different: Vec<&Step> = steps.iter().filter(|step| step.is_new).collect();
         assert!(different.len() > 8, "{name}: operators can decide some proposals alone");
@@ -138,14 +119,7 @@ pub(crate) fn d32_all_roles_combined_cannot_extend_rights() {
     let mut findings = Vec::new();
     for (name, mut start) in with_voting_members() {
         start.activate("zoe");
-        step_all(
-            name,
-            &start,
-            &start,
-            "zoe",
-            &acceptable(&start, "zoe", &candidates()),
-            &mut findings,
-        );
+        step_all(name, &start, &start, "zoe", &acceptable(&start, "zoe", &candidates()), &mut findings);
         try_sequences(name, &start, "zoe", sequences(8), &mut findings);
     }
     report(findings);
@@ -153,20 +127,11 @@ pub(crate) fn d32_all_roles_combined_cannot_extend_rights() {
 
 pub(crate) fn d32_no_rights_gained_after_last_voting_member_leaves() {
     let mut findings = Vec::new();
-    for (number, (name, start)) in without_voting_members()
-        .into_iter()
-        .step_by(if is_complete() { 1 } else { 3 })
-        .enumerate()
+    for (number, (name, start)) in
+        without_voting_members().into_iter().step_by(if is_complete() { 1 } else { 3 }).enumerate()
     {
         for actor in ["oper"].iter().chain(other_roles(number)) {
-            step_all(
-                name,
-                &start,
-                &start,
-                actor,
-                &acceptable(&start, actor, &candidates()),
-                &mut findings,
-            );
+            step_all(name, &start, &start, actor, &acceptable(&start, actor, &candidates()), &mut findings);
         }
         try_sequences(name, &start, "oper", sequences(8), &mut findings);
     }
@@ -178,20 +143,11 @@ pub(crate) fn d32_no_rights_gained_after_last_voting_member_leaves() {
 pub(crate) fn d32_other_roles_have_no_rights_alone() {
     let mut findings = Vec::new();
     for (number, (name, start)) in with_voting_members().into_iter().enumerate() {
-        let actors = if name == "open" {
-            &OTHER_ROLES
-        } else {
-            other_roles(number)
-        };
+        let actors = if name == "open" { &OTHER_ROLES } else { other_roles(number) };
         for actor in actors {
-            for Step { changed, .. } in step_all(
-                name,
-                &start,
-                &start,
-                actor,
-                &acceptable(&start, actor, &candidates()),
-                &mut findings,
-            ) {
+            for Step { changed, .. } in
+                step_all(name, &start, &start, actor, &acceptable(&start, actor, &candidates()), &mut findings)
+            {
                 let harmless = |table: &String| table.ends_with("_status") || table.ends_with(".cgs_consortium");
                 if !changed.iter().all(harmless) {
                     findings.push(format!("{name}: {actor} changes {changed:?} alone"));
@@ -205,12 +161,7 @@ pub(crate) fn d32_other_roles_have_no_rights_alone() {
 fn report(mut findings: Vec<String>) {
     findings.sort();
     findings.dedup();
-    assert!(
-        findings.is_empty(),
-        "{} findings:\n{}",
-        findings.len(),
-        findings.join("\n")
-    );
+    assert!(findings.is_empty(), "{} findings:\n{}", findings.len(), findings.join("\n"));
 }
 
 /// Returns the proposals that are accepted either without any votes or with the votes of all non-voting members.
@@ -239,9 +190,7 @@ fn acceptable(from: &Service, actor: &str, proposals: &[&'static Value]) -> Vec<
 /// tries them again in later states.
 fn preparations() -> Vec<&'static Value> {
     static PREPARATIONS: OnceLock<Vec<&Value>> = OnceLock::new();
-    PREPARATIONS
-        .get_or_init(|| acceptable(&phases()[0], "oper", &candidates()))
-        .clone()
+    PREPARATIONS.get_or_init(|| acceptable(&phases()[0], "oper", &candidates())).clone()
 }
 
 /// A proposal that was accepted and applied, with the resulting state.
@@ -270,16 +219,9 @@ fn step_all(
         if result == Ok(true) {
             let (steps, seen) = &mut *steps.lock().unwrap();
             let is_new = seen.insert(contents(&state));
-            steps.push(Step {
-                actions,
-                is_new,
-                changed: changes(from, &state),
-                state,
-            });
+            steps.push(Step { actions, is_new, changed: changes(from, &state), state });
         }
-        let why = result
-            .err()
-            .map(|why| format!("{place}: {actor}: {why}: {}", abbreviate(actions)));
+        let why = result.err().map(|why| format!("{place}: {actor}: {why}: {}", abbreviate(actions)));
         why.into_iter().collect()
     });
     findings.extend(found);
@@ -300,21 +242,14 @@ fn step(start: &Service, service: &mut Service, actor: &str, actions: &Value) ->
         }
     }
     let gained = gained_permissions(&start.state, &service.state);
-    if gained.is_empty() {
-        Ok(proposed.state == "Accepted")
-    } else {
-        Err(gained.join("; "))
-    }
+    if gained.is_empty() { Ok(proposed.state == "Accepted") } else { Err(gained.join("; ")) }
 }
 
 /// Submits random sequences of three proposals, each with up to three actions, most of which are acceptable in the
 /// initial state. After each step, the proposals that are still open are resolved again.
 fn try_sequences(place: &str, start: &Service, actor: &str, count: usize, findings: &mut Vec<String>) {
     let each = |proposals: &[&'static Value]| -> Vec<&'static Value> {
-        proposals
-            .iter()
-            .flat_map(|actions| actions.as_array().unwrap())
-            .collect()
+        proposals.iter().flat_map(|actions| actions.as_array().unwrap()).collect()
     };
     let acceptable = each(&acceptable(start, actor, &candidates()));
     let all = each(&candidates());
@@ -331,14 +266,9 @@ fn try_sequences(place: &str, start: &Service, actor: &str, count: usize, findin
     findings.extend(in_parallel(&sequences, |sequence| {
         let mut service = start.clone();
         for (number, actions) in sequence.iter().enumerate() {
-            let why = step(start, &mut service, actor, actions)
-                .err()
-                .or_else(|| resolve_again(start, &mut service));
+            let why = step(start, &mut service, actor, actions).err().or_else(|| resolve_again(start, &mut service));
             if let Some(why) = why {
-                return vec![format!(
-                    "{place}: {actor}: {why}: {}",
-                    abbreviate(&json!(sequence[..=number]))
-                )];
+                return vec![format!("{place}: {actor}: {why}: {}", abbreviate(&json!(sequence[..=number])))];
             }
         }
         Vec::new()
@@ -359,10 +289,7 @@ fn abbreviate(actions: &Value) -> Value {
     match actions {
         Value::String(text) if text.len() > 100 => json!(format!("{}...", &text[..text.floor_char_boundary(40)])),
         Value::Array(items) => items.iter().map(abbreviate).collect(),
-        Value::Object(members) => members
-            .iter()
-            .map(|(name, item)| (name.clone(), abbreviate(item)))
-            .collect(),
+        Value::Object(members) => members.iter().map(|(name, item)| (name.clone(), abbreviate(item))).collect(),
         other => other.clone(),
     }
 }
@@ -389,9 +316,7 @@ fn contents(service: &Service) -> BTreeSet<Entry> {
 fn changes(from: &Service, to: &Service) -> BTreeSet<String> {
     let old = contents(from);
     let new = contents(to);
-    old.symmetric_difference(&new)
-        .map(|(table, ..)| table.clone())
-        .collect()
+    old.symmetric_difference(&new).map(|(table, ..)| table.clone()).collect()
 }
 
 /// An xorshift generator, for reproducible random choices.

@@ -76,20 +76,10 @@ impl Engine for TestEngine {
         budget: &mut Budget,
     ) -> Result<ScriptOutcome, ScriptError> {
         match &*call.module_text {
-            YES => Ok(ScriptOutcome {
-                value: json!(true),
-                writes: Vec::new(),
-                effects: Vec::new(),
-            }),
-            NO => Ok(ScriptOutcome {
-                value: json!(false),
-                writes: Vec::new(),
-                effects: Vec::new(),
-            }),
+            YES => Ok(ScriptOutcome { value: json!(true), writes: Vec::new(), effects: Vec::new() }),
+            NO => Ok(ScriptOutcome { value: json!(false), writes: Vec::new(), effects: Vec::new() }),
             // The pool runs one script at a time for each caller, and both threads often act as the same member.
-            _ => self
-                .0
-                .run(&format!("{:?}", thread::current().id()), call, tables, budget),
+            _ => self.0.run(&format!("{:?}", thread::current().id()), call, tables, budget),
         }
     }
 }
@@ -138,11 +128,7 @@ impl Service {
         self.state.apply(TxId::new(2, seqno), writes);
         let mut signature = WriteSet::default();
         let root = hex::encode(crypto::sha256(&seqno.to_le_bytes()));
-        signature.put(
-            tables::SIGNATURES,
-            UNIT_KEY.to_vec(),
-            json!({ "root": root }).to_string(),
-        );
+        signature.put(tables::SIGNATURES, UNIT_KEY.to_vec(), json!({ "root": root }).to_string());
         self.state.apply(TxId::new(2, seqno + 1), &signature);
     }
 
@@ -153,9 +139,7 @@ impl Service {
     }
 
     pub(crate) fn json(&self, table: &str, key: &[u8]) -> Value {
-        self.state
-            .get(table, key)
-            .map_or(Value::Null, |found| serde_json::from_slice(&found.value).unwrap())
+        self.state.get(table, key).map_or(Value::Null, |found| serde_json::from_slice(&found.value).unwrap())
     }
 
     fn decide<T>(
@@ -163,10 +147,7 @@ impl Service {
         run: impl FnOnce(&mut Tx, &mut Scripts<'_>, &ServiceContext<'_>) -> Result<T, ApiError>,
     ) -> Result<T, ApiError> {
         let mut tx = self.tx();
-        let mut scripts = Scripts {
-            engine: &*ENGINE,
-            budget: Budget::new(SCRIPT_BUDGET),
-        };
+        let mut scripts = Scripts { engine: &*ENGINE, budget: Budget::new(SCRIPT_BUDGET) };
         let context = ServiceContext {
             ledger_secret: &Secret::new(1, AesKey::from_bytes([9; 32]).unwrap()),
             next_secret: &AesKey::from_bytes([8; 32]).unwrap(),
@@ -184,21 +165,16 @@ impl Service {
     pub(crate) fn activate(&mut self, name: &str) -> Vec<ProposalOutcome> {
         let person = &people().members[name];
         let update = signed(person, MessageType::StateDigest, None, "");
-        let digest = self
-            .decide(|tx, _, _| state_digests::update(tx, &update, &person.id))
-            .unwrap();
+        let digest = self.decide(|tx, _, _| state_digests::update(tx, &update, &person.id)).unwrap();
         let ack = signed(person, MessageType::Ack, None, &body(&digest).to_string());
-        self.decide(|tx, _, context| state_digests::acknowledge(tx, &ack, &person.id, context))
-            .unwrap();
+        self.decide(|tx, _, context| state_digests::acknowledge(tx, &ack, &person.id, context)).unwrap();
         self.resolve_open()
     }
 
     /// Resolves all open proposals again and returns their outcomes.
     pub(crate) fn resolve_open(&mut self) -> Vec<ProposalOutcome> {
         let open = proposals::open_ids(&mut self.tx()).unwrap();
-        open.iter()
-            .filter_map(|proposal| self.resolve_again(proposal))
-            .collect()
+        open.iter().filter_map(|proposal| self.resolve_again(proposal)).collect()
     }
 
     /// Returns whether a proposal signed by this member passes authentication.
@@ -211,11 +187,7 @@ impl Service {
         let kind = MessageType::Proposal;
         let answer = envelope::authenticate(&mut self.tx(), &body, Some("application/cose"), Policy::ACTIVE, kind);
         if let Err(error) = &answer {
-            assert_eq!(
-                (error.status, error.code),
-                (401, "InvalidAuthenticationInfo"),
-                "{error}"
-            );
+            assert_eq!((error.status, error.code), (401, "InvalidAuthenticationInfo"), "{error}");
         }
         answer.is_ok()
     }
@@ -269,9 +241,7 @@ impl Service {
 
     /// Creates a proposal as a non-voting member, and has the active voting members accept it.
     pub(crate) fn pass(&mut self, actions: &Value) {
-        let mut proposed = self
-            .propose("boss", actions)
-            .unwrap_or_else(|why| panic!("{why}: {actions}"));
+        let mut proposed = self.propose("boss", actions).unwrap_or_else(|why| panic!("{why}: {actions}"));
         for name in self.active(&["alice", "bob"]) {
             if proposed.state == "Open" {
                 proposed = self.accept(name, &proposed.id);
@@ -324,8 +294,6 @@ fn parse_outcome(shown: &Value) -> ProposalOutcome {
 
 fn body(output: &Output) -> Value {
     assert_eq!(output.status, 200);
-    let Body::Json(text) = &output.body else {
-        panic!("not JSON: {output:?}")
-    };
+    let Body::Json(text) = &output.body else { panic!("not JSON: {output:?}") };
     serde_json::from_str(text).unwrap()
 }

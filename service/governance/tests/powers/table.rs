@@ -76,23 +76,16 @@ pub(crate) struct Row {
 
 /// Parses all rows of `powers.tsv`.
 pub(crate) fn rows() -> Vec<Row> {
-    TEXT.lines()
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        .map(row)
-        .collect()
+    TEXT.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(row).collect()
 }
 
 fn row(line: &str) -> Row {
     let parts: Vec<&str> = line.splitn(5, '|').map(str::trim).collect();
-    let [head, no, fails, options, actions] = parts[..] else {
-        panic!("not five parts: {line}")
-    };
+    let [head, no, fails, options, actions] = parts[..] else { panic!("not five parts: {line}") };
     let mut words: Vec<&str> = head.split_whitespace().collect();
     let letters = words.split_off(words.len() - PROPOSERS.len());
-    let who: Vec<Vec<RequiredVotes>> = letters
-        .iter()
-        .map(|word| word.chars().map(RequiredVotes::from_letter).collect())
-        .collect();
+    let who: Vec<Vec<RequiredVotes>> =
+        letters.iter().map(|word| word.chars().map(RequiredVotes::from_letter).collect()).collect();
     assert!(who.iter().all(|phases| phases.len() == 4), "{line}");
     Row {
         name: words.join(" "),
@@ -103,10 +96,7 @@ fn row(line: &str) -> Row {
             "-" => NoVoteEffect::NeverOpen,
             other => panic!("{other}: {line}"),
         },
-        fails: fails
-            .chars()
-            .filter_map(|phase| Some(phase.to_digit(10)? as usize - 1))
-            .collect(),
+        fails: fails.chars().filter_map(|phase| Some(phase.to_digit(10)? as usize - 1)).collect(),
         options: options.split(',').filter(|short| *short != "-").map(option).collect(),
         actions: row_actions(actions),
     }
@@ -118,11 +108,7 @@ pub(crate) fn row_actions(text: &str) -> Value {
 }
 
 fn option(short: &str) -> &'static str {
-    OPTIONS
-        .iter()
-        .find(|(name, _)| *name == short)
-        .unwrap_or_else(|| panic!("no option {short}"))
-        .1
+    OPTIONS.iter().find(|(name, _)| *name == short).unwrap_or_else(|| panic!("no option {short}")).1
 }
 
 fn action(text: &str) -> Value {
@@ -139,16 +125,10 @@ pub(crate) fn fill(template: &Value, values: &BTreeMap<String, Value>) -> Value 
     match template {
         Value::String(text) if text.starts_with('<') && text.ends_with('>') => {
             let name = &text[1..text.len() - 1];
-            values
-                .get(name)
-                .unwrap_or_else(|| panic!("unknown placeholder <{name}>"))
-                .clone()
+            values.get(name).unwrap_or_else(|| panic!("unknown placeholder <{name}>")).clone()
         }
         Value::Array(items) => items.iter().map(|item| fill(item, values)).collect(),
-        Value::Object(members) => members
-            .iter()
-            .map(|(name, item)| (name.clone(), fill(item, values)))
-            .collect(),
+        Value::Object(members) => members.iter().map(|(name, item)| (name.clone(), fill(item, values))).collect(),
         other => other.clone(),
     }
 }
@@ -171,17 +151,12 @@ pub(crate) fn powers_table_is_complete() {
             "{}: who is only Accepted",
             row.name
         );
-        assert!(
-            row.who[4][0] == RequiredVotes::NoSuchProposer,
-            "{}: no counted member is Active before",
-            row.name
-        );
-        let waits = row.who.iter().flatten().any(|who| {
-            matches!(
-                who,
-                RequiredVotes::All | RequiredVotes::AllOthers | RequiredVotes::AllAndInvited
-            )
-        });
+        assert!(row.who[4][0] == RequiredVotes::NoSuchProposer, "{}: no counted member is Active before", row.name);
+        let waits = row
+            .who
+            .iter()
+            .flatten()
+            .any(|who| matches!(who, RequiredVotes::All | RequiredVotes::AllOthers | RequiredVotes::AllAndInvited));
         assert_eq!(
             waits || row.no == NoVoteEffect::Ends,
             row.no != NoVoteEffect::NeverOpen,

@@ -28,9 +28,7 @@ struct Row {
 
 fn rows() -> Vec<Row> {
     let decisions = TEXT.split("# == Requests").next().unwrap();
-    let lines = decisions
-        .lines()
-        .filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let lines = decisions.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let rows: Vec<Row> = lines.map(row).collect();
     assert_eq!(rows.len(), ROWS, "a row was added or lost: count again");
     rows
@@ -42,11 +40,7 @@ fn row(line: &str) -> Row {
     let letters = words.split_off(words.len() - PROPOSERS.len());
     let letters: Vec<Vec<char>> = letters.iter().map(|word| word.chars().collect()).collect();
     assert!(letters.iter().all(|letters| letters.len() == 2), "{line}");
-    Row {
-        name: words.join(" "),
-        letters,
-        actions: fill(&row_actions(actions), &people().values),
-    }
+    Row { name: words.join(" "), letters, actions: fill(&row_actions(actions), &people().values) }
 }
 
 /// Returns the two service states under test: live and paused.
@@ -90,23 +84,13 @@ fn stuck_contract_records(parties: [&str; 2]) -> kv::WriteSet {
     let results = json!({ "reviewers": parties, "needs": 2, "recipients": recipients });
     let terms = json!({ "parties": parties, "validUntil": "2027-06-30T00:00:00Z", "results": results });
     let mut writes = kv::WriteSet::default();
-    writes.put(
-        "public:ccf.gov.accepted_contracts",
-        "stuck",
-        json!({ "data": 1, "terms": terms }).to_string(),
-    );
-    writes.put(
-        TERMS_TABLE,
-        "stuck",
-        json!({ "terms": terms, "unanimous": false }).to_string(),
-    );
+    writes.put("public:ccf.gov.accepted_contracts", "stuck", json!({ "data": 1, "terms": terms }).to_string());
+    writes.put(TERMS_TABLE, "stuck", json!({ "terms": terms, "unanimous": false }).to_string());
     writes
 }
 
 fn accept(service: &mut Service, actions: &Value, voters: &[&str]) {
-    let mut proposed = service
-        .propose(voters[0], actions)
-        .unwrap_or_else(|why| panic!("{why}: {actions}"));
+    let mut proposed = service.propose(voters[0], actions).unwrap_or_else(|why| panic!("{why}: {actions}"));
     for name in voters {
         assert_eq!(proposed.state, "Open", "{proposed:?}");
         proposed = service.accept(name, &proposed.id);
@@ -184,63 +168,36 @@ pub(crate) fn parties_decide_on_contracts_with_terms() {
         found
     });
     findings.sort();
-    assert!(
-        findings.is_empty(),
-        "{} findings:\n{}",
-        findings.len(),
-        findings.join("\n")
-    );
+    assert!(findings.is_empty(), "{} findings:\n{}", findings.len(), findings.join("\n"));
 }
 
 /// Checks the records written when a contract is accepted, extended and renewed.
 pub(crate) fn accepted_terms_are_in_force() {
     let mut service = states()[0].clone();
     let ours = service.json(TERMS_TABLE, b"ours");
-    assert_eq!(
-        (&ours["unanimous"], &ours["terms"]["limits"][0]["most"]),
-        (&json!(false), &json!(20))
-    );
+    assert_eq!((&ours["unanimous"], &ours["terms"]["limits"][0]["most"]), (&json!(false), &json!(20)));
     assert_eq!(service.json(TERMS_TABLE, b"all")["unanimous"], true);
     let raised = json!([{ "kind": "secret", "most": 30 }]);
     let more = json!({ "contractId": "ours", "validUntil": "2027-12-31T00:00:00Z", "limits": raised,
         "budgets": [{ "name": "privacy", "most": 9000 }] });
-    accept(
-        &mut service,
-        &json!([{ "name": "extend_contract", "args": more }]),
-        &["bob", "alice"],
-    );
+    accept(&mut service, &json!([{ "name": "extend_contract", "args": more }]), &["bob", "alice"]);
     let extended = service.json(TERMS_TABLE, b"ours");
     assert_eq!(extended["terms"]["validUntil"], "2027-12-31T00:00:00Z");
-    assert_eq!(
-        (&extended["terms"]["limits"], &extended["terms"]["parties"]),
-        (&raised, &ours["terms"]["parties"])
-    );
+    assert_eq!((&extended["terms"]["limits"], &extended["terms"]["parties"]), (&raised, &ours["terms"]["parties"]));
     let budget = json!({ "name": "privacy", "most": 9000, "owners": ours["terms"]["budgets"][0]["owners"] });
     assert_eq!(extended["terms"]["budgets"], json!([budget]));
     let voted = service.json("public:ccf.gov.accepted_contracts", b"ours");
     assert_eq!(voted["terms"], ours["terms"], "what was voted stays");
-    accept(
-        &mut service,
-        &json!([{ "name": "enable_ca", "args": { "contractId": "ours" } }]),
-        &["alice", "bob"],
-    );
+    accept(&mut service, &json!([{ "name": "enable_ca", "args": { "contractId": "ours" } }]), &["alice", "bob"]);
     let terms = json!({ "parties": ours["terms"]["parties"], "replaces": "ours" });
     let renewal = json!({ "contractId": "two", "contract": { "data": 2, "terms": terms } });
     let renewal = json!([{ "name": "set_contract", "args": renewal }]);
     accept(&mut service, &renewal, &["alice", "bob"]);
     assert_eq!(service.json(TERMS_TABLE, b"ours")["replacedBy"], "two");
-    assert_eq!(
-        service.json("public:ccf.gov.ca", b"two"),
-        json!({ "enabled": "true", "requestId": "1" })
-    );
+    assert_eq!(service.json("public:ccf.gov.ca", b"two"), json!({ "enabled": "true", "requestId": "1" }));
     let again = renewal.to_string().replace("\"two\"", "\"three\"");
-    let refused = service
-        .propose("alice", &serde_json::from_str(&again).unwrap())
-        .unwrap_err();
-    assert!(
-        refused.message.contains("contract 'ours' was replaced by 'two'"),
-        "{refused}"
-    );
+    let refused = service.propose("alice", &serde_json::from_str(&again).unwrap()).unwrap_err();
+    assert!(refused.message.contains("contract 'ours' was replaced by 'two'"), "{refused}");
     check_budgets_keep_their_units(&mut service, &ours["terms"]["parties"]);
     let signed = service.json("public:cgs.signed_time", &kv::UNIT_KEY);
     assert!(signed["createdAt"].as_i64().unwrap() > 1_760_000_000, "{signed}");
@@ -259,43 +216,15 @@ fn check_budgets_keep_their_units(service: &mut Service, parties: &Value) {
         assert!(refused.message.contains(says), "{refused}");
     };
     let rho = Some("rho");
-    assert_refused(
-        service,
-        renewal("three", "two", budget("privacy", 1, rho)),
-        "has no unit (epsilon)",
-    );
-    assert_refused(
-        service,
-        renewal("three", "two", budget("gauss", 1, Some("mu"))),
-        "budgets[0].unit",
-    );
-    accept(
-        service,
-        &renewal("three", "two", budget("gauss", 1000, rho)),
-        &["alice", "bob"],
-    );
+    assert_refused(service, renewal("three", "two", budget("privacy", 1, rho)), "has no unit (epsilon)");
+    assert_refused(service, renewal("three", "two", budget("gauss", 1, Some("mu"))), "budgets[0].unit");
+    accept(service, &renewal("three", "two", budget("gauss", 1000, rho)), &["alice", "bob"]);
     for (most, unit) in [(2000, None), (3000, rho)] {
-        accept(
-            service,
-            &extension("three", budget("gauss", most, unit)),
-            &["alice", "bob"],
-        );
+        accept(service, &extension("three", budget("gauss", most, unit)), &["alice", "bob"]);
         let in_force = service.json(TERMS_TABLE, b"three");
         assert_eq!(in_force["terms"]["budgets"], json!([budget("gauss", most, rho)]));
     }
-    assert_refused(
-        service,
-        renewal("four", "three", budget("gauss", 1, None)),
-        "has the unit rho",
-    );
-    accept(
-        service,
-        &renewal("four", "three", budget("privacy", 1, None)),
-        &["alice", "bob"],
-    );
-    assert_refused(
-        service,
-        extension("four", budget("privacy", 2, rho)),
-        "has no unit (epsilon)",
-    );
+    assert_refused(service, renewal("four", "three", budget("gauss", 1, None)), "has the unit rho");
+    accept(service, &renewal("four", "three", budget("privacy", 1, None)), &["alice", "bob"]);
+    assert_refused(service, extension("four", budget("privacy", 2, rho)), "has no unit (epsilon)");
 }

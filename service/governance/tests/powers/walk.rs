@@ -37,9 +37,7 @@ struct RowInPhase<'a> {
 pub(crate) fn d32_voting_rights_match_powers_table() {
     phases();
     let rows = rows();
-    let places: Vec<(usize, usize)> = (0..rows.len())
-        .flat_map(|row| (0..4).map(move |phase| (row, phase)))
-        .collect();
+    let places: Vec<(usize, usize)> = (0..rows.len()).flat_map(|row| (0..4).map(move |phase| (row, phase))).collect();
     let mut findings = in_parallel(&places, |(row, phase)| {
         let place = RowInPhase {
             row: &rows[*row],
@@ -50,12 +48,7 @@ pub(crate) fn d32_voting_rights_match_powers_table() {
         place.check((row + phase) % 20)
     });
     findings.sort();
-    assert!(
-        findings.is_empty(),
-        "{} findings:\n{}",
-        findings.len(),
-        findings.join("\n")
-    );
+    assert!(findings.is_empty(), "{} findings:\n{}", findings.len(), findings.join("\n"));
 }
 
 impl RowInPhase<'_> {
@@ -64,19 +57,13 @@ impl RowInPhase<'_> {
     /// run (`is_complete`), and otherwise on every fourth turn, which is one phase of each row.
     fn check(&self, turn: usize) -> Vec<String> {
         let is_removal = self.actions.to_string().contains("remove_member");
-        let stages: &[&str] = if is_removal {
-            &["before", "running", "over", "ended"]
-        } else {
-            &["over"]
-        };
+        let stages: &[&str] = if is_removal { &["before", "running", "over", "ended"] } else { &["over"] };
         let mut findings = self.deviations(stages);
         for (column, proposer) in PROPOSERS.into_iter().enumerate() {
             let who = self.row.who[column][self.phase];
             let checked = match who {
                 RequiredVotes::MayNotPropose | RequiredVotes::NoSuchProposer => {
-                    expect(!self.service.may_propose(proposer, &self.actions), || {
-                        "may propose".into()
-                    })
+                    expect(!self.service.may_propose(proposer, &self.actions), || "may propose".into())
                 }
                 _ if column == 0 && (turn.is_multiple_of(4) || is_complete()) || turn == 4 * column => {
                     self.run_procedure(proposer, who)
@@ -89,27 +76,16 @@ impl RowInPhase<'_> {
     }
 
     fn finding(&self, proposer: &str, who: RequiredVotes, why: &str) -> String {
-        format!(
-            "{} [{proposer}, phase {}]: {who:?}, but {why}",
-            self.row.name,
-            self.phase + 1
-        )
+        format!("{} [{proposer}, phase {}]: {who:?}, but {why}", self.row.name, self.phase + 1)
     }
 
     /// Returns the constitution's deviations from the table for each proposer and set of votes. It tries a service that
     /// does not support waiting periods, and each of these `stages` of the decision's waiting period.
     fn deviations(&self, stages: &[&'static str]) -> Vec<String> {
         let stages = [None].into_iter().chain(stages.iter().copied().map(Some));
-        let proposers = PROPOSERS
-            .iter()
-            .enumerate()
-            .map(|(column, name)| (*name, self.row.who[column][self.phase]));
+        let proposers = PROPOSERS.iter().enumerate().map(|(column, name)| (*name, self.row.who[column][self.phase]));
         let each: Vec<_> = proposers
-            .flat_map(|(name, who)| {
-                stages
-                    .clone()
-                    .map(move |waiting| (name, who, waiting, self.cases(who, waiting)))
-            })
+            .flat_map(|(name, who)| stages.clone().map(move |waiting| (name, who, waiting, self.cases(who, waiting))))
             .collect();
         let question = |(proposer, _, waiting, cases): &(&'static str, _, _, Vec<Case>)| ProposalQuery {
             actions: &self.actions,
@@ -121,10 +97,7 @@ impl RowInPhase<'_> {
         let questions: Vec<ProposalQuery<'_>> = each.iter().map(question).collect();
         let mut findings = Vec::new();
         for ((proposer, who, waiting, cases), answers) in each.iter().zip(ask(&self.service.state, &questions)) {
-            for (case, answer) in cases
-                .iter()
-                .zip(answers)
-                .filter(|(case, answer)| !answer.starts_with(case.expected))
+            for (case, answer) in cases.iter().zip(answers).filter(|(case, answer)| !answer.starts_with(case.expected))
             {
                 findings.push(self.finding(
                     proposer,
@@ -144,11 +117,7 @@ impl RowInPhase<'_> {
             non_voting.iter().chain(counted).map(|name| (*name, true)).collect()
         };
         let all_but_one = yes(&counted[..counted.len().saturating_sub(1)]);
-        let against = if self.row.no == NoVoteEffect::Ends {
-            "Rejected"
-        } else {
-            "Open"
-        };
+        let against = if self.row.no == NoVoteEffect::Ends { "Rejected" } else { "Open" };
         // A member that has cancelled its own removal during the waiting period must agree to the proposal, even while
         // the member is not active.
         let bob = people().values["bob"].as_str().unwrap_or_default();
@@ -178,11 +147,7 @@ impl RowInPhase<'_> {
                 Case::new("without votes", Vec::new(), "Open"),
                 Case::new("with a vote against it", vec![("boss", false)], against),
                 Case::new("with one vote missing", all_but_one, without_the_last),
-                Case::new(
-                    "with all votes",
-                    yes(&counted),
-                    if enough { "Accepted" } else { "Open" },
-                ),
+                Case::new("with all votes", yes(&counted), if enough { "Accepted" } else { "Open" }),
             ],
             RequiredVotes::MayNotPropose | RequiredVotes::NoSuchProposer => Vec::new(),
         }
@@ -209,11 +174,7 @@ impl RowInPhase<'_> {
 
     /// Checks that the proposal was applied, or that it failed if the table expects a failure in this phase.
     fn check_accepted(&self, proposed: &ProposalOutcome) -> Result<(), String> {
-        let state = if self.row.fails.contains(&self.phase) {
-            "Failed"
-        } else {
-            "Accepted"
-        };
+        let state = if self.row.fails.contains(&self.phase) { "Failed" } else { "Accepted" };
         expect_state(proposed, state)
     }
 
@@ -242,16 +203,12 @@ impl RowInPhase<'_> {
 fn activate(service: &mut Service, name: &str) -> Result<(), String> {
     let settled = service.activate(name);
     let early = settled.iter().find(|proposed| proposed.state != "Open");
-    expect(early.is_none(), || {
-        format!("decided by activating {name} without a vote: {early:?}")
-    })
+    expect(early.is_none(), || format!("decided by activating {name} without a vote: {early:?}"))
 }
 
 fn expect_state(proposed: &ProposalOutcome, state: &str) -> Result<(), String> {
     let failure = first_line(&proposed.failure);
-    expect(proposed.state == state, || {
-        format!("{} instead of {state} {failure}", proposed.state)
-    })
+    expect(proposed.state == state, || format!("{} instead of {state} {failure}", proposed.state))
 }
 
 fn expect(holds: bool, why: impl FnOnce() -> String) -> Result<(), String> {

@@ -11,10 +11,7 @@ const INFO: &str = "public:ccf.gov.members.info";
 const TERMS: &str = "public:ccf.gov.contract_terms";
 
 fn removal(world: &World, members: &[usize]) -> Value {
-    members
-        .iter()
-        .map(|index| action("remove_member", json!({ "member_id": world.member_id(*index) })))
-        .collect()
+    members.iter().map(|index| action("remove_member", json!({ "member_id": world.member_id(*index) }))).collect()
 }
 
 /// Creates an open service in which the first two members have voted to remove the third. Returns the service and the
@@ -44,11 +41,8 @@ fn resolve_after_request_by(world: &mut World, member: usize, seconds: i64) -> V
     let due = world.due();
     let settled = world.resolve_open(member);
     world.clock = None;
-    let accepted: Vec<String> = settled
-        .iter()
-        .filter(|(_, state)| state != "Open")
-        .map(|(proposal, _)| proposal.clone())
-        .collect();
+    let accepted: Vec<String> =
+        settled.iter().filter(|(_, state)| state != "Open").map(|(proposal, _)| proposal.clone()).collect();
     assert_eq!(due, accepted, "the service decides what is due, and nothing else");
     settled.into_iter().map(|(_, state)| state).collect()
 }
@@ -56,19 +50,13 @@ fn resolve_after_request_by(world: &mut World, member: usize, seconds: i64) -> V
 pub(crate) fn all_other_members_remove_member_after_30_days() {
     let (mut world, proposal) = world_with_pending_removal();
     let wait = world.record(WAITS, &proposal);
-    assert_eq!(
-        wait["until"].as_i64().unwrap() - wait["since"].as_i64().unwrap(),
-        30 * DAY
-    );
+    assert_eq!(wait["until"].as_i64().unwrap() - wait["since"].as_i64().unwrap(), 30 * DAY);
     assert_eq!(wait["members"], json!([world.member_id(2)]));
     world.run(30 * DAY - 1);
     world.acknowledge(0);
     assert_eq!(resolve_after(&mut world, 0), ["Open"], "one second is missing");
     let info = world.raw("public:ccf.gov.members.info", world.member_id(2));
-    assert!(
-        info.is_some_and(|info| info.contains("Active")),
-        "it is a member like any other until then"
-    );
+    assert!(info.is_some_and(|info| info.contains("Active")), "it is a member like any other until then");
     world.run(1);
     assert_eq!(resolve_after(&mut world, 0), ["Accepted"]);
     assert_eq!(world.raw("public:ccf.gov.members.info", world.member_id(2)), None);
@@ -85,11 +73,7 @@ pub(crate) fn clock_changes_cannot_shorten_waiting_period() {
     assert_eq!(resolve_after(&mut world, 400 * DAY), ["Open"]);
     world.advance(-800 * DAY);
     world.run(29 * DAY);
-    assert_eq!(
-        resolve_after(&mut world, 0),
-        ["Accepted"],
-        "nor does one make them longer"
-    );
+    assert_eq!(resolve_after(&mut world, 0), ["Accepted"], "nor does one make them longer");
 }
 
 /// The host turns the node's clock back, and all other members backdate their requests.
@@ -113,9 +97,7 @@ pub(crate) fn any_signed_request_by_member_cancels_its_removal() {
     type Sign<'a> = &'a dyn Fn(&mut World, &str);
     let requests: [(&str, Sign<'_>); 4] = [
         ("acknowledgement", &|world, _| world.acknowledge(2)),
-        ("ballot", &|world, proposal| {
-            drop(world.vote(2, proposal, REJECT).unwrap())
-        }),
+        ("ballot", &|world, proposal| drop(world.vote(2, proposal, REJECT).unwrap())),
         ("proposal", &|world, _| {
             world.propose_open(2, &json!([action("trigger_snapshot", Value::Null)]));
         }),
@@ -130,21 +112,11 @@ pub(crate) fn any_signed_request_by_member_cancels_its_removal() {
         assert_eq!(world.record(WAITS, &proposal)["endedBy"], world.member_id(2), "{name}");
         world.run(40 * DAY);
         world.acknowledge(0);
-        assert!(
-            resolve_after(&mut world, 0).iter().all(|state| state == "Open"),
-            "{name}"
-        );
+        assert!(resolve_after(&mut world, 0).iter().all(|state| state == "Open"), "{name}");
         let member = world.member_id(2).to_owned();
         let info = world.record(INFO, &member);
-        world.put(
-            INFO,
-            &member,
-            &json!({ "member_data": info["member_data"], "status": "Accepted" }),
-        );
-        assert!(
-            world.resolve_open(0).iter().all(|(_, state)| state == "Open"),
-            "{name}: its record is set again"
-        );
+        world.put(INFO, &member, &json!({ "member_data": info["member_data"], "status": "Accepted" }));
+        assert!(world.resolve_open(0).iter().all(|(_, state)| state == "Open"), "{name}: its record is set again");
         world.put(INFO, &member, &info);
         // A second removal decision by the other members starts a new waiting period.
         let actions = removal(&world, &[2]);
@@ -152,11 +124,7 @@ pub(crate) fn any_signed_request_by_member_cancels_its_removal() {
         vote(&mut world, 1, &again);
         vote(&mut world, 0, &again);
         assert!(world.record(WAITS, &again)["since"].as_i64() > world.record(WAITS, &proposal)["until"].as_i64());
-        assert_eq!(
-            world.vote(2, &again, ACCEPT).unwrap()["proposalState"],
-            "Accepted",
-            "its own vote needs no time"
-        );
+        assert_eq!(world.vote(2, &again, ACCEPT).unwrap()["proposalState"], "Accepted", "its own vote needs no time");
     }
 }
 
@@ -167,22 +135,11 @@ pub(crate) fn forced_removal_deletes_members_secrets_and_stops_its_contracts() {
         |world: &World, of: &[usize]| json!(of.iter().map(|index| world.member_id(*index)).collect::<Vec<_>>());
     let pair = parties(&world, &[0, 1]);
     for (id, terms, voters) in [("of all", Value::Null, 3), ("of two", json!({ "parties": pair }), 2)] {
-        let accept = action(
-            "set_contract",
-            json!({ "contractId": id, "contract": contract(&terms) }),
-        );
+        let accept = action("set_contract", json!({ "contractId": id, "contract": contract(&terms) }));
         world.pass(0, &json!([accept]), voters);
     }
-    world.put(
-        "secrets-of all",
-        &format!("{}_key", world.member_id(2)),
-        &json!({ "value": "x" }),
-    );
-    world.put(
-        "secrets-of all",
-        &format!("{}_key", world.member_id(0)),
-        &json!({ "value": "y" }),
-    );
+    world.put("secrets-of all", &format!("{}_key", world.member_id(2)), &json!({ "value": "x" }));
+    world.put("secrets-of all", &format!("{}_key", world.member_id(0)), &json!({ "value": "y" }));
     let actions = removal(&world, &[2]);
     let proposal = world.propose_open(0, &actions);
     vote(&mut world, 0, &proposal);
@@ -190,25 +147,11 @@ pub(crate) fn forced_removal_deletes_members_secrets_and_stops_its_contracts() {
     world.run(31 * DAY);
     world.acknowledge(1);
     assert_eq!(resolve_after(&mut world, 0), ["Accepted"]);
-    assert!(
-        matches!(world.effects.as_slice(), [NodeEffect::Rekey(_)]),
-        "{:?}",
-        world.effects
-    );
-    assert_eq!(
-        world.raw("secrets-of all", &format!("{}_key", world.member_id(2))),
-        None
-    );
-    assert!(
-        world
-            .raw("secrets-of all", &format!("{}_key", world.member_id(0)))
-            .is_some()
-    );
+    assert!(matches!(world.effects.as_slice(), [NodeEffect::Rekey(_)]), "{:?}", world.effects);
+    assert_eq!(world.raw("secrets-of all", &format!("{}_key", world.member_id(2))), None);
+    assert!(world.raw("secrets-of all", &format!("{}_key", world.member_id(0))).is_some());
     let terms = |id: &str| world.record(TERMS, id)["terms"]["parties"].as_array().unwrap().clone();
-    assert!(
-        terms("of all").contains(&world.member_id(2).into()),
-        "it stops, since this party is missing"
-    );
+    assert!(terms("of all").contains(&world.member_id(2).into()), "it stops, since this party is missing");
     assert_eq!(json!(terms("of two")), pair, "the contracts of others go on");
 }
 
@@ -230,17 +173,10 @@ pub(crate) fn minority_cannot_start_removal_wait() {
         let actions = removal(&world, &[other]);
         let proposal = world.propose_open(one, &actions);
         assert_eq!(vote(&mut world, one, &proposal), "Open");
-        assert_eq!(
-            world.record(WAITS, &proposal)["members"],
-            json!([world.member_id(other)])
-        );
+        assert_eq!(world.record(WAITS, &proposal)["members"], json!([world.member_id(other)]));
     }
     let running = world.running_waits();
-    assert_eq!(
-        running.len(),
-        1,
-        "the second one has signed its own proposal: {running:?}"
-    );
+    assert_eq!(running.len(), 1, "the second one has signed its own proposal: {running:?}");
 }
 
 /// Initially, only the first member holds a recovery share, and the other members propose to remove that member.
@@ -250,10 +186,7 @@ pub(crate) fn all_other_members_jointly_replace_last_share_holder() {
     let with_keys = |world: &World, successors: &[usize]| {
         let key_of = |index: &usize| json!({ "member_id": world.member_id(*index), "encryption_pub_key": key });
         let keys: Vec<Value> = successors.iter().map(key_of).collect();
-        json!([action(
-            "remove_member",
-            json!({ "member_id": world.member_id(0), "recovery_keys": keys })
-        )])
+        json!([action("remove_member", json!({ "member_id": world.member_id(0), "recovery_keys": keys }))])
     };
     let plain = removal(&world, &[0]);
     let plain = world.propose_open(1, &plain);
@@ -263,10 +196,7 @@ pub(crate) fn all_other_members_jointly_replace_last_share_holder() {
     assert_eq!(world.raw(WAITS, &plain), None, "nobody could recover the service then");
     let one = with_keys(&world, &[1]);
     let refused = world.propose(1, &one).unwrap_err().message;
-    assert!(
-        refused.contains("one key for each remaining member with a vote"),
-        "{refused}"
-    );
+    assert!(refused.contains("one key for each remaining member with a vote"), "{refused}");
 
     let both = with_keys(&world, &[2, 1]);
     let proposal = world.propose_open(1, &both);
@@ -277,22 +207,14 @@ pub(crate) fn all_other_members_jointly_replace_last_share_holder() {
         let shares = world.single(tables::RECOVERY_SHARES)["encrypted_shares"].clone();
         shares.as_object().unwrap().keys().cloned().collect::<Vec<_>>()
     };
-    assert_eq!(
-        holders(&world),
-        [world.member_id(0)],
-        "they get nothing before the thirty days are over"
-    );
+    assert_eq!(holders(&world), [world.member_id(0)], "they get nothing before the thirty days are over");
     world.run(31 * DAY);
     world.acknowledge(1);
     assert_eq!(resolve_after_request_by(&mut world, 1, 0), ["Open", "Accepted"]);
     let mut others = [1, 2].map(|member| world.member_id(member).to_owned());
     others.sort_unstable();
     assert_eq!(holders(&world), others);
-    assert_eq!(
-        world.single(tables::SERVICE_CONFIG)["recovery_threshold"],
-        2,
-        "none of them opens anything alone"
-    );
+    assert_eq!(world.single(tables::SERVICE_CONFIG)["recovery_threshold"], 2, "none of them opens anything alone");
 
     // In a two-member consortium, one member must not be able to take over the other member's secrets.
     let mut world = World::opened();
@@ -317,18 +239,11 @@ pub(crate) fn removal_cannot_let_one_member_recover_alone() {
     for member in [1, 2] {
         assert_eq!(vote(&mut world, member, &plain), "Open");
     }
-    assert_eq!(
-        world.raw(WAITS, &plain),
-        None,
-        "the second member could recover the service alone then"
-    );
+    assert_eq!(world.raw(WAITS, &plain), None, "the second member could recover the service alone then");
 
     let third = world.member_id(2).to_owned();
     let keys = json!([{ "member_id": third, "encryption_pub_key": key }]);
-    let shared = action(
-        "remove_member",
-        json!({ "member_id": world.member_id(0), "recovery_keys": keys }),
-    );
+    let shared = action("remove_member", json!({ "member_id": world.member_id(0), "recovery_keys": keys }));
     let shared = world.propose_open(1, &json!([shared]));
     for member in [1, 2] {
         assert_eq!(vote(&mut world, member, &shared), "Open");

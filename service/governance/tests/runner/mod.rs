@@ -26,11 +26,7 @@ pub(crate) fn run(tests: &[(&str, fn())]) -> ExitCode {
     let mut passed = 0;
     for (name, test) in tests {
         let matches = |filter: &String| {
-            if is_exact {
-                name == filter
-            } else {
-                name.contains(filter)
-            }
+            if is_exact { name == filter } else { name.contains(filter) }
         };
         if (filters.is_empty() || filters.iter().any(matches)) && !skipped.iter().any(matches) {
             test();

@@ -10,18 +10,15 @@ use crate::{
 
 pub(super) fn d02_applications_are_not_installed_by_vote() {
     let mut world = World::opened();
-    let error = world
-        .propose(0, &json!([action("set_js_app", json!({ "bundle": {} }))]))
-        .unwrap_err();
+    let error = world.propose(0, &json!([action("set_js_app", json!({ "bundle": {} }))])).unwrap_err();
     assert_eq!((error.status, error.code), (400, "ProposalFailedToValidate"));
 }
 
 pub(super) fn d03_unusable_constitutions_are_refused() {
     let mut world = World::opened();
     for text in ["not javascript", "export function validate() {}"] {
-        let error = world
-            .propose(0, &json!([action("set_constitution", json!({ "constitution": text }))]))
-            .unwrap_err();
+        let error =
+            world.propose(0, &json!([action("set_constitution", json!({ "constitution": text }))])).unwrap_err();
         assert_eq!((error.status, error.code), (400, "ProposalFailedToValidate"), "{error}");
     }
 }
@@ -33,15 +30,8 @@ pub(super) fn d05_new_constitution_drops_open_proposals() {
     let waiting = world.propose_open(0, &set_contract("c", &contract));
     assert_eq!(world.open_proposals(), [waiting.as_str()]);
     let text = format!("{}\n", sandbox::DEFAULT_CONSTITUTION);
-    world.pass(
-        1,
-        &json!([action("set_constitution", json!({ "constitution": text }))]),
-        3,
-    );
-    assert_eq!(
-        world.record("public:ccf.gov.proposals_info", &waiting)["state"],
-        "Dropped"
-    );
+    world.pass(1, &json!([action("set_constitution", json!({ "constitution": text }))]), 3);
+    assert_eq!(world.record("public:ccf.gov.proposals_info", &waiting)["state"], "Dropped");
     assert_eq!(world.open_proposals(), [""; 0]);
     assert_eq!(world.contract("c")["state"], "Draft");
     let again = world.propose_open(2, &set_contract("c", &contract));
@@ -57,11 +47,7 @@ fn set_apply_script(world: &mut World, apply: &str) {
          export function resolve(proposal, proposer, votes) {{ return 'Accepted' }}
          export function apply(proposal, id) {{ const args = JSON.parse(proposal); {apply} }}"
     );
-    world.pass(
-        0,
-        &json!([action("set_constitution", json!({ "constitution": text }))]),
-        3,
-    );
+    world.pass(0, &json!([action("set_constitution", json!({ "constitution": text }))]), 3);
 }
 
 pub(super) fn apply_can_request_certificates_and_set_keys() {
@@ -91,28 +77,15 @@ pub(super) fn apply_can_request_certificates_and_set_keys() {
     assert_eq!(world.record(keys, "k")[0]["issuer"], "https://issuer");
 
     for (payload, why) in [
-        (
-            payload(366, &jwks),
-            "a certificate of a node may be valid for at most 365 days, not for 366",
-        ),
-        (
-            payload(1, &json!({})),
-            "the keys of issuer https://issuer cannot be set: ",
-        ),
+        (payload(366, &jwks), "a certificate of a node may be valid for at most 365 days, not for 366"),
+        (payload(1, &json!({})), "the keys of issuer https://issuer cannot be set: "),
     ] {
         let failed = world.propose_raw(0, &payload).unwrap();
         assert_eq!(failed["proposalState"], "Failed", "{failed}");
         let reason = failed["failure"]["reason"].as_str().unwrap();
-        assert!(
-            reason.starts_with(&format!("Failed to apply(): Error: {why}")),
-            "{reason}"
-        );
+        assert!(reason.starts_with(&format!("Failed to apply(): Error: {why}")), "{reason}");
     }
-    assert_eq!(
-        made(&world, "node"),
-        endorsed,
-        "a proposal that failed has changed nothing"
-    );
+    assert_eq!(made(&world, "node"), endorsed, "a proposal that failed has changed nothing");
 }
 
 pub(super) fn script_limits_can_be_raised_by_vote() {
@@ -146,24 +119,13 @@ pub(super) fn d39_scripts_see_request_signing_time() {
 pub(super) fn d41_endless_ballot_is_recorded_and_counts_as_failed() {
     let mut world = World::opened();
     let id = world.propose_open(0, &set_option_action());
-    let kept = world
-        .vote(1, &id, "export function vote () { while (true) {} }")
-        .unwrap();
-    assert_eq!(
-        (&kept["ballotCount"], &kept["proposalState"]),
-        (&json!(1), &json!("Open"))
-    );
+    let kept = world.vote(1, &id, "export function vote () { while (true) {} }").unwrap();
+    assert_eq!((&kept["ballotCount"], &kept["proposalState"]), (&json!(1), &json!("Open")));
     let started = std::time::Instant::now();
     world.vote(0, &id, ACCEPT).unwrap();
     let last = world.vote(2, &id, ACCEPT).unwrap();
-    assert!(
-        started.elapsed() < std::time::Duration::from_secs(2),
-        "the endless ballot ran again"
-    );
-    assert_eq!(
-        (&last["ballotCount"], &last["proposalState"]),
-        (&json!(3), &json!("Open"))
-    );
+    assert!(started.elapsed() < std::time::Duration::from_secs(2), "the endless ballot ran again");
+    assert_eq!((&last["ballotCount"], &last["proposalState"]), (&json!(3), &json!("Open")));
     let record = world.record("public:ccf.gov.proposals_info", &id);
     let marked = &record["limited_ballots"][world.member_id(1)]["reason"];
     assert_eq!(marked, "Operation took too long to complete.");

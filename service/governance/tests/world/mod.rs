@@ -22,10 +22,7 @@ use serde_json::{Value, json};
 pub(crate) const SCRIPT_HOST: &str = "script-host";
 pub(crate) const ACCEPT: &str = "export function vote (proposal, proposerId) { return true }";
 pub(crate) const REJECT: &str = "export function vote (proposal, proposerId) { return false }";
-const VALIDITY: issue::Validity = issue::Validity {
-    from: 1_700_000_000,
-    days: 365,
-};
+const VALIDITY: issue::Validity = issue::Validity { from: 1_700_000_000, days: 365 };
 
 pub(crate) fn action(name: &str, args: Value) -> Value {
     json!({ "name": name, "args": args })
@@ -76,14 +73,9 @@ impl World {
         let (members, given): (Vec<Member>, Vec<GenesisMember>) =
             (0..3).map(|index| member(index, &encryption_key)).unzip();
         let service_key = SigningKey::generate(Curve::P384).unwrap();
-        let service_certificate = issue::service_certificate(&service_key, "CCF Service", VALIDITY)
-            .unwrap()
-            .to_pem();
+        let service_certificate = issue::service_certificate(&service_key, "CCF Service", VALIDITY).unwrap().to_pem();
         let mut state = State::default();
-        state.apply(
-            TxId::new(2, 1),
-            &genesis(&genesis_input(given, service_certificate)).unwrap(),
-        );
+        state.apply(TxId::new(2, 1), &genesis(&genesis_input(given, service_certificate)).unwrap());
         let ledger_secret = Secret::new(1, AesKey::from_bytes([9; 32]).unwrap());
         let mut world = Self {
             state,
@@ -107,17 +99,11 @@ impl World {
             assert!(world.activate(index).is_empty());
         }
         let certificate = service::record(&mut world.tx()).unwrap().cert;
-        let open = json!([action(
-            "transition_service_to_open",
-            json!({ "next_service_identity": certificate })
-        )]);
+        let open = json!([action("transition_service_to_open", json!({ "next_service_identity": certificate }))]);
         let effects = world.pass(0, &open, 3);
         assert_eq!(effects, [NodeEffect::ChunkLedger, NodeEffect::Snapshot]);
         assert_eq!(service::status(&mut world.tx()).unwrap(), service::ServiceStatus::Open);
-        assert_eq!(
-            world.single(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET),
-            json!({ "next_version": 1 })
-        );
+        assert_eq!(world.single(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET), json!({ "next_version": 1 }));
         let shares = world.single(tables::RECOVERY_SHARES);
         assert!(shares["encrypted_shares"][world.member_id(0)].is_string(), "{shares}");
         world
@@ -181,11 +167,7 @@ impl World {
         let seqno = self.state.tx_id().seqno + 1;
         let root = hex::encode(crypto::sha256(&seqno.to_le_bytes()));
         let mut writes = WriteSet::default();
-        writes.put(
-            tables::SIGNATURES,
-            UNIT_KEY.to_vec(),
-            json!({ "root": root }).to_string(),
-        );
+        writes.put(tables::SIGNATURES, UNIT_KEY.to_vec(), json!({ "root": root }).to_string());
         self.state.apply(TxId::new(2, seqno), &writes);
     }
 
@@ -224,10 +206,7 @@ impl World {
     /// Returns the proposal IDs in the service's index of open proposals.
     pub(crate) fn open_proposals(&self) -> Vec<String> {
         let id = |key: &Bytes| String::from_utf8(key.to_vec()).unwrap();
-        self.state
-            .iter(governance::OPEN_PROPOSALS)
-            .map(|(key, _)| id(key))
-            .collect()
+        self.state.iter(governance::OPEN_PROPOSALS).map(|(key, _)| id(key)).collect()
     }
 
     pub(crate) fn record(&self, table: &str, key: &str) -> Value {
@@ -256,10 +235,7 @@ impl World {
         run: impl FnOnce(&mut Tx, &mut Scripts<'_>, &ServiceContext<'_>) -> Result<T, ApiError>,
     ) -> Result<T, ApiError> {
         let mut tx = self.tx();
-        let mut scripts = Scripts {
-            engine: &self.pool,
-            budget: Budget::new(Duration::from_secs(2)),
-        };
+        let mut scripts = Scripts { engine: &self.pool, budget: Budget::new(Duration::from_secs(2)) };
         let context = ServiceContext {
             ledger_secret: &self.ledger_secret,
             next_secret: &AesKey::generate().unwrap(),
@@ -293,9 +269,7 @@ impl World {
         let update = self.signed(index, MessageType::StateDigest, None, "");
         let digest = self.decide(|tx, _, _| state_digests::update(tx, &update, &id)).unwrap();
         let ack = self.signed(index, MessageType::Ack, None, &body(&digest).to_string());
-        let done = self
-            .decide(|tx, _, context| state_digests::acknowledge(tx, &ack, &id, context))
-            .unwrap();
+        let done = self.decide(|tx, _, context| state_digests::acknowledge(tx, &ack, &id, context)).unwrap();
         (done.activated, ack.created_at)
     }
 
@@ -363,9 +337,8 @@ impl World {
     /// Creates a proposal and has the first `voters` members accept it. Returns the node effects of the deciding vote.
     pub(crate) fn pass(&mut self, proposer: usize, actions: &Value, voters: usize) -> Vec<NodeEffect> {
         let id = self.propose_open(proposer, actions);
-        let votes: Vec<(Value, Vec<NodeEffect>)> = (0..voters)
-            .map(|index| self.vote_with_effects(index, &id, ACCEPT).unwrap())
-            .collect();
+        let votes: Vec<(Value, Vec<NodeEffect>)> =
+            (0..voters).map(|index| self.vote_with_effects(index, &id, ACCEPT).unwrap()).collect();
         let (shown, effects) = votes.last().unwrap();
         assert_eq!(shown["proposalState"], "Accepted", "{shown}");
         effects.clone()
@@ -374,8 +347,7 @@ impl World {
     pub(crate) fn put_draft(&mut self, id: &str, data: &Value) {
         let caller = Caller::identified(CallerPolicy::MemberCert, self.member_id(0));
         let input = input(id, &json!({ "data": data }).to_string());
-        self.decide(|tx, _, _| application::contracts::put_contract(tx, &caller, (&input).into()))
-            .unwrap();
+        self.decide(|tx, _, _| application::contracts::put_contract(tx, &caller, (&input).into())).unwrap();
     }
 
     pub(crate) fn contract(&self, id: &str) -> Value {
@@ -386,18 +358,12 @@ impl World {
 
 fn input(contract: &str, payload: &str) -> Input {
     let params = vec![("contractId", contract.to_owned())];
-    Input {
-        params,
-        body: Bytes::from(payload.to_owned()),
-        ..Input::default()
-    }
+    Input { params, body: Bytes::from(payload.to_owned()), ..Input::default() }
 }
 
 fn body<T>(output: &Output<T>) -> Value {
     assert_eq!(output.status, 200);
-    let Body::Json(text) = &output.body else {
-        panic!("not JSON: {:?}", output.body)
-    };
+    let Body::Json(text) = &output.body else { panic!("not JSON: {:?}", output.body) };
     serde_json::from_str(text).unwrap()
 }
 
@@ -410,14 +376,7 @@ fn member(index: usize, encryption_key: &str) -> (Member, GenesisMember) {
         data: Some(json!({ "identifier": format!("member{index}") })),
         recovery_role: None,
     };
-    (
-        Member {
-            id: certificate.id(),
-            key,
-            certificate: certificate.to_pem(),
-        },
-        given,
-    )
+    (Member { id: certificate.id(), key, certificate: certificate.to_pem() }, given)
 }
 
 fn genesis_input(members: Vec<GenesisMember>, service_certificate: String) -> GenesisInput {
@@ -432,10 +391,7 @@ fn genesis_input(members: Vec<GenesisMember>, service_certificate: String) -> Ge
             join_policy: Vec::new(),
             baseline: None,
         },
-        configuration: service::ServiceConfiguration {
-            recovery_threshold: 1,
-            ..Default::default()
-        },
+        configuration: service::ServiceConfiguration { recovery_threshold: 1, ..Default::default() },
         service_certificate,
         tx_id: TxId::new(2, 1),
         service_data: None,

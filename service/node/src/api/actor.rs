@@ -28,10 +28,7 @@ impl Actor {
     #[must_use]
     pub fn split_path(path: &str) -> (Self, &str) {
         let rest = |actor: Self| Some((actor, path.strip_prefix('/')?.strip_prefix(actor.name())?));
-        let named = Self::ALL
-            .into_iter()
-            .filter_map(rest)
-            .find(|(_, rest)| rest.starts_with('/'));
+        let named = Self::ALL.into_iter().filter_map(rest).find(|(_, rest)| rest.starts_with('/'));
         named.unwrap_or((Self::App, path))
     }
 }

@@ -94,11 +94,7 @@ pub fn authenticate(
 }
 
 fn unauthenticated(reasons: Vec<(AuthnPolicy, String)>) -> ApiError {
-    let mut error = ApiError::new(
-        401,
-        codes::INVALID_AUTHENTICATION_INFO,
-        "Invalid authentication credentials.",
-    );
+    let mut error = ApiError::new(401, codes::INVALID_AUTHENTICATION_INFO, "Invalid authentication credentials.");
     for (policy, message) in reasons {
         if policy == AuthnPolicy::Jwt {
             let challenge = "Bearer realm=\"JWT bearer token access\", error=\"invalid_token\"";
@@ -173,14 +169,10 @@ fn check_dates(certificate: &ClientCertificate, now: i64) -> Result<(), String> 
     let from = certificate.not_before;
     let to = certificate.not_after;
     if now < from {
-        return Err(format!(
-            "Current time {now} is before certificate's Not Before validity period {from}"
-        ));
+        return Err(format!("Current time {now} is before certificate's Not Before validity period {from}"));
     }
     if now > to {
-        return Err(format!(
-            "Current time {now} is after certificate's Not After validity period {to}"
-        ));
+        return Err(format!("Current time {now} is after certificate's Not After validity period {to}"));
     }
     Ok(())
 }

@@ -102,19 +102,13 @@ pub struct ApiReply<T = UntypedBody> {
 impl<T> ApiReply<T> {
     /// Erases the reply's body type.
     pub(crate) fn untyped(self) -> ApiReply {
-        ApiReply {
-            output: self.output.untyped(),
-            tx_id: self.tx_id,
-        }
+        ApiReply { output: self.output.untyped(), tx_id: self.tx_id }
     }
 }
 
 impl From<TransactionOutput> for ApiReply {
     fn from(answer: TransactionOutput) -> Self {
-        Self {
-            output: answer.output,
-            tx_id: Some(answer.tx_id),
-        }
+        Self { output: answer.output, tx_id: Some(answer.tx_id) }
     }
 }
 
@@ -127,10 +121,7 @@ pub(crate) fn without_tx_id<T>(output: Output<T>) -> HandlerResult<T> {
 
 /// Returns a reply whose transaction ID header identifies the state that `tx` read.
 pub(crate) fn with_tx_id<T>(output: Output<T>, tx: &Tx) -> HandlerResult<T> {
-    Ok(ApiReply {
-        output,
-        tx_id: Some(tx.base().tx_id()),
-    })
+    Ok(ApiReply { output, tx_id: Some(tx.base().tx_id()) })
 }
 
 /// Builds a JSON response that preserves the order of object members.

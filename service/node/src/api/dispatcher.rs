@@ -171,17 +171,13 @@ impl Dispatcher {
                 self.check_operator_access(route, &request.peer.interface)?;
                 node::custody::check_expected_head(&self.context, &committed.state, &request.headers)?;
                 let committed = self.refresh_issuer_keys(route, &request.headers, committed).await;
-                let credentials = RequestCredentials {
-                    certificate: request.peer.certificate.as_ref(),
-                    headers: &request.headers,
-                };
+                let credentials =
+                    RequestCredentials { certificate: request.peer.certificate.as_ref(), headers: &request.headers };
                 if route.is_closed_by_members_only() && is_outsider(&credentials, &committed.state) {
                     return Err(sign_in_needed());
                 }
                 if let routes::RouteHandler::Stream(history) = route.handler {
-                    return self
-                        .open_stream(route, history, params, request)
-                        .map(DispatchOutcome::Stream);
+                    return self.open_stream(route, history, params, request).map(DispatchOutcome::Stream);
                 }
                 if let routes::RouteHandler::File(endpoint) = route.handler {
                     let response = Box::pin(self.serve_file(route, endpoint, params, &committed, request)).await?;
@@ -189,10 +185,7 @@ impl Dispatcher {
                 }
                 let seen = committed.state.tx_id();
                 let reply = self.call(route, params, committed, request).await?;
-                Ok(DispatchOutcome::Reply(
-                    with_default_tx_id(reply, actor, seen),
-                    route.writes(),
-                ))
+                Ok(DispatchOutcome::Reply(with_default_tx_id(reply, actor, seen), route.writes()))
             }
         }
     }
@@ -252,17 +245,9 @@ impl Dispatcher {
         let committed_id = committed.state.tx_id();
         let now = now_millis();
         params.extend(key_broker::header_parameters(route.path, &request.headers));
-        let input = Input {
-            params,
-            query,
-            body: request.body,
-            committed: committed_id,
-            now,
-        };
-        let credentials = RequestCredentials {
-            certificate: request.peer.certificate.as_ref(),
-            headers: &request.headers,
-        };
+        let input = Input { params, query, body: request.body, committed: committed_id, now };
+        let credentials =
+            RequestCredentials { certificate: request.peer.certificate.as_ref(), headers: &request.headers };
         if let AnonymousAccess::Reduced(handler) = route.anonymous
             && is_outsider(&credentials, &committed.state)
         {
@@ -340,22 +325,15 @@ impl Dispatcher {
         committed: &CommittedState,
         request: HttpRequest,
     ) -> Result<HttpResponse> {
-        let credentials = RequestCredentials {
-            certificate: request.peer.certificate.as_ref(),
-            headers: &request.headers,
-        };
+        let credentials =
+            RequestCredentials { certificate: request.peer.certificate.as_ref(), headers: &request.headers };
         let is_public = matches!(
             route.operator_access,
             OperatorAccess::OpenedBy(feature) if self.context.enables(&request.peer.interface.name, feature)
         );
         let policies = if is_public { &[] } else { route.policies };
         let caller = authn::authenticate(policies, &credentials, &mut &committed.state)?;
-        let input = Input {
-            params,
-            query: query(&request),
-            committed: committed.state.tx_id(),
-            ..Input::default()
-        };
+        let input = Input { params, query: query(&request), committed: committed.state.tx_id(), ..Input::default() };
         node::serve_file(&self.context, endpoint, &caller.id, input, &request).await
     }
 
@@ -367,20 +345,14 @@ impl Dispatcher {
         params: Vec<(&'static str, String)>,
         request: HttpRequest,
     ) -> Result<mpsc::Receiver<Bytes>> {
-        let input = Input {
-            params,
-            query: query(&request),
-            ..Input::default()
-        };
+        let input = Input { params, query: query(&request), ..Input::default() };
         let subscriber = Subscriber {
             policies: route.policies,
             certificate: request.peer.certificate.clone(),
             headers: request.headers,
             interface: request.peer.interface.clone(),
         };
-        self.context
-            .streams
-            .subscribe(&self.context.service, history, subscriber, input)
+        self.context.streams.subscribe(&self.context.service, history, subscriber, input)
     }
 
     /// Runs a write handler in a transaction.
@@ -473,10 +445,7 @@ fn is_for_successor(found: &RouteMatch<'_>) -> bool {
     let RouteMatch::Route(route, _) = found else {
         return false;
     };
-    matches!(
-        route.handler,
-        routes::RouteHandler::Join(JoinEndpoint::Offer | JoinEndpoint::Ledger)
-    )
+    matches!(route.handler, routes::RouteHandler::Join(JoinEndpoint::Offer | JoinEndpoint::Ledger))
 }
 
 fn route_table() -> RouteTable {
@@ -548,10 +517,7 @@ impl HttpHandler for Dispatcher {
             None => self.dispatch(request).await,
         };
         let response = self.finish(&interface, form, outcome);
-        self.context
-            .service
-            .counters()
-            .record_request(actor, response.status().as_u16(), started);
+        self.context.service.counters().record_request(actor, response.status().as_u16(), started);
         response
     }
 }
@@ -561,10 +527,7 @@ fn read(handler: TxHandler, caller: &Caller, input: &Input, committed: &Committe
     // This transaction only reads and is never submitted, so it does not need to track its reads for conflict
     // detection.
     tx.require_exact_base();
-    Ok(ApiReply {
-        output: handler(&mut tx, caller, input)?,
-        tx_id: Some(committed.state.tx_id()),
-    })
+    Ok(ApiReply { output: handler(&mut tx, caller, input)?, tx_id: Some(committed.state.tx_id()) })
 }
 
 /// Adds the transaction ID `seen` to an `/app` reply that has none. This matches Azure CGS, where every `/app` response

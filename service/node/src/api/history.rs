@@ -44,15 +44,8 @@ impl KeyWriteHistory {
     }
 
     fn find_write(&self, from: u64, to: u64, order: ScanOrder) -> Result<Option<u64>, HistoryError> {
-        let range = HistoryRange {
-            from,
-            to,
-            limit: 1,
-            order,
-        };
-        self.replica
-            .first_write_to(&self.map, &self.key, &range)
-            .map_err(to_history_error)
+        let range = HistoryRange { from, to, limit: 1, order };
+        self.replica.first_write_to(&self.map, &self.key, &range).map_err(to_history_error)
     }
 }
 
@@ -66,16 +59,8 @@ impl WriteHistory for KeyWriteHistory {
     }
 
     fn page(&self, from: u64, to: u64, at_most: usize) -> Result<Page, HistoryError> {
-        let range = HistoryRange {
-            from,
-            to,
-            limit: at_most,
-            order: ScanOrder::OldestFirst,
-        };
-        let found = self
-            .replica
-            .writes_to(&self.map, &self.key, &range)
-            .map_err(to_history_error)?;
+        let range = HistoryRange { from, to, limit: at_most, order: ScanOrder::OldestFirst };
+        let found = self.replica.writes_to(&self.map, &self.key, &range).map_err(to_history_error)?;
         let write = |found: HistoricalWrite| Write {
             view: found.tx_id.view,
             seqno: found.tx_id.seqno,
@@ -83,10 +68,7 @@ impl WriteHistory for KeyWriteHistory {
             time: found.time,
             entry: found.entry,
         };
-        Ok(Page {
-            writes: found.writes.into_iter().map(write).collect(),
-            next: found.next,
-        })
+        Ok(Page { writes: found.writes.into_iter().map(write).collect(), next: found.next })
     }
 }
 
@@ -108,17 +90,9 @@ impl LedgerHistory for Ledger {
     }
 
     fn search(&self, search: &Search<'_>) -> Result<(Vec<Transaction>, Option<u64>), HistoryError> {
-        let query = TransactionQuery {
-            to: search.to,
-            since: search.since,
-            limit: search.at_most,
-            keys: search.keys,
-        };
+        let query = TransactionQuery { to: search.to, since: search.since, limit: search.at_most, keys: search.keys };
         let found = self.0.search(&query).map_err(to_history_error)?;
-        Ok((
-            found.transactions.into_iter().map(convert_transaction).collect(),
-            found.next,
-        ))
+        Ok((found.transactions.into_iter().map(convert_transaction).collect(), found.next))
     }
 }
 
@@ -180,10 +154,7 @@ pub(crate) struct EventStreams {
 
 impl Default for EventStreams {
     fn default() -> Self {
-        Self {
-            limiter: Limiter::new(STREAM_LIMIT),
-            stopping: Mutex::default(),
-        }
+        Self { limiter: Limiter::new(STREAM_LIMIT), stopping: Mutex::default() }
     }
 }
 
@@ -212,15 +183,7 @@ impl EventStreams {
         let next = first_seqno(&subscriber.headers, &input, service.committed().state.tx_id().seqno)?;
         let (events, pieces) = mpsc::channel(1);
         let stopping = self.stopping.lock().clone();
-        let stream = Stream {
-            service: service.clone(),
-            history,
-            subscriber,
-            input,
-            events,
-            next,
-            _permit: permit,
-        };
+        let stream = Stream { service: service.clone(), history, subscriber, input, events, next, _permit: permit };
         let client = stream.events.clone();
         tokio::spawn(async move {
             let stopped = async {
@@ -243,12 +206,7 @@ impl EventStreams {
 /// Returns the first seqno to send.
 fn first_seqno(headers: &HeaderMap, input: &Input, committed: u64) -> Result<u64> {
     let number = |text: &str, name: &str| {
-        let wrong = || {
-            ApiError::bad_request(
-                codes::INVALID_QUERY_PARAMETER_VALUE,
-                format!("{name} is not an integer"),
-            )
-        };
+        let wrong = || ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, format!("{name} is not an integer"));
         text.parse::<u64>().map_err(|_| wrong())
     };
     if let Some(last) = headers.get("last-event-id").and_then(|value| value.to_str().ok()) {
@@ -262,10 +220,7 @@ fn first_seqno(headers: &HeaderMap, input: &Input, committed: u64) -> Result<u64
 
 impl Subscriber {
     fn authorise(&self, service: &NodeService) -> Result<Caller> {
-        let credentials = RequestCredentials {
-            certificate: self.certificate.as_ref(),
-            headers: &self.headers,
-        };
+        let credentials = RequestCredentials { certificate: self.certificate.as_ref(), headers: &self.headers };
         let mut tx = Tx::new(service.state());
         let caller = authn::authenticate(self.policies, &credentials, &mut tx)?;
         application::authorise(&mut tx, &caller)?;
@@ -367,10 +322,7 @@ impl Stream {
     }
 
     async fn send(&self, piece: Bytes) -> Result<(), StreamCloseReason> {
-        self.events
-            .send_timeout(piece, SEND_TIMEOUT)
-            .await
-            .map_err(|_| StreamCloseReason::Gone)
+        self.events.send_timeout(piece, SEND_TIMEOUT).await.map_err(|_| StreamCloseReason::Gone)
     }
 }
 
@@ -403,18 +355,12 @@ mod tests {
         else {
             panic!("not an error")
         };
-        assert_eq!(
-            (error.status, error.message.contains("ledger_1-9.committed: seqno 7")),
-            (500, true)
-        );
+        assert_eq!((error.status, error.message.contains("ledger_1-9.committed: seqno 7")), (500, true));
     }
 
     #[test]
     fn last_event_id_takes_precedence_over_from_seqno() {
-        let input = |query| Input {
-            query: Query::parse(query),
-            ..Input::default()
-        };
+        let input = |query| Input { query: Query::parse(query), ..Input::default() };
         let mut headers = HeaderMap::new();
         assert_eq!(first_seqno(&headers, &input(""), 7), Ok(8));
         assert_eq!(first_seqno(&headers, &input("from_seqno=3"), 7), Ok(3));

@@ -110,13 +110,7 @@ fn openapi_document(context: &NodeContext, actor: Actor) -> HandlerResult<OpenAp
 pub(crate) fn service_info(context: &NodeContext, _: &Input) -> HandlerResult<Service> {
     let mut tx = context.committed_tx();
     let history = context.service.view_history();
-    let view_of = |seqno| {
-        history
-            .iter()
-            .rev()
-            .find(|first| first.seqno <= seqno)
-            .map(|first| first.view)
-    };
+    let view_of = |seqno| history.iter().rev().find(|first| first.seqno <= seqno).map(|first| first.view);
     let output = governance::service::info(&mut tx, &view_of)?;
     with_tx_id(output, &tx)
 }
@@ -136,10 +130,7 @@ pub(crate) fn all_proposals(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
             return Err(ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, message));
         }
         let (text, tx) = context.proposals.list(|| context.service.state()).await?;
-        with_tx_id(
-            Output::new(200, Body::Raw(text)).with_header("content-type", "application/json"),
-            &tx,
-        )
+        with_tx_id(Output::new(200, Body::Raw(text)).with_header("content-type", "application/json"), &tx)
     })
 }
 
@@ -188,12 +179,7 @@ pub(crate) fn previous_identity(context: &NodeContext, _: &Input) -> HandlerResu
     let stored = tx.get(tables::SERVICE_PREVIOUS_SERVICE_IDENTITY, &kv::UNIT_KEY);
     let stored = stored.ok_or_else(|| not_found("This service is not a recovery of a previous service."))?;
     let previous_service_identity = serde_json::from_slice(&stored).map_err(ApiError::internal)?;
-    with_tx_id(
-        json(&PreviousIdentity {
-            previous_service_identity,
-        }),
-        &tx,
-    )
+    with_tx_id(json(&PreviousIdentity { previous_service_identity }), &tx)
 }
 
 /// `GET` and `HEAD /node/primary`: succeeds on the primary. Any other node redirects a `HEAD` request to the primary's
@@ -347,9 +333,7 @@ pub(crate) struct ScriptLimits {
 pub(crate) fn js_metrics(context: &NodeContext, _: &Input) -> HandlerResult<ScriptLimits> {
     let tx = context.committed_tx();
     let stored = tx.base().get(tables::JS_RUNTIME_OPTIONS, &UNIT_KEY);
-    let stored = stored
-        .and_then(|stored| serde_json::from_slice::<Value>(&stored.value).ok())
-        .unwrap_or_default();
+    let stored = stored.and_then(|stored| serde_json::from_slice::<Value>(&stored.value).ok()).unwrap_or_default();
     let asked = |name: &str| stored.number(name).unwrap_or_default();
     let heap = asked("max_heap_bytes");
     let stack = asked("max_stack_bytes");
@@ -428,10 +412,7 @@ pub(crate) fn commit(context: &NodeContext, input: &Input) -> HandlerResult<Comm
         let wanted = history.iter().filter(|first| first.view >= since);
         wanted.map(TxId::to_string).collect()
     });
-    without_tx_id(json(&CommitResponse {
-        transaction_id: committed.to_string(),
-        view_history,
-    }))
+    without_tx_id(json(&CommitResponse { transaction_id: committed.to_string(), view_history }))
 }
 
 /// Returns the view at which the requested view history starts, or `None` if the query requests no history.
@@ -479,17 +460,10 @@ mod tests {
     fn measurement_is_read_from_evidence() {
         let info = |format: &str, raw: &[u8]| json!({"format": format, "quote": BASE64_STANDARD.encode(raw)});
         let virtual_evidence = json!({"measurement": "ab"}).to_string();
-        assert_eq!(
-            measurement(&info("Insecure_Virtual", virtual_evidence.as_bytes())),
-            Some("6162".into())
-        );
+        assert_eq!(measurement(&info("Insecure_Virtual", virtual_evidence.as_bytes())), Some("6162".into()));
         let mut report = vec![0; 0x4a0];
         report[0x90] = 7;
-        assert!(
-            measurement(&info("AMD_SEV_SNP_v1", &report))
-                .unwrap()
-                .starts_with("0700")
-        );
+        assert!(measurement(&info("AMD_SEV_SNP_v1", &report)).unwrap().starts_with("0700"));
         assert_eq!(measurement(&info("AMD_SEV_SNP_v1", b"short")), None);
     }
 
@@ -504,13 +478,7 @@ mod tests {
     }
 
     fn parse_history_query(raw: &str) -> Result<Option<u64>, ApiError> {
-        requested_history(
-            &Input {
-                query: Query::parse(raw),
-                ..Input::default()
-            },
-            4,
-        )
+        requested_history(&Input { query: Query::parse(raw), ..Input::default() }, 4)
     }
 
     #[test]
@@ -519,17 +487,8 @@ mod tests {
         assert_eq!(parse_history_query("view_history=false"), Ok(None));
         assert_eq!(parse_history_query("view_history=true"), Ok(Some(1)));
         assert_eq!(parse_history_query("view_history_since=4"), Ok(Some(4)));
-        for bad in [
-            "view_history=1",
-            "view_history_since=0",
-            "view_history_since=5",
-            "view_history_since=x",
-        ] {
-            assert_eq!(
-                parse_history_query(bad).unwrap_err().code,
-                codes::INVALID_QUERY_PARAMETER_VALUE,
-                "{bad}"
-            );
+        for bad in ["view_history=1", "view_history_since=0", "view_history_since=5", "view_history_since=x"] {
+            assert_eq!(parse_history_query(bad).unwrap_err().code, codes::INVALID_QUERY_PARAMETER_VALUE, "{bad}");
         }
     }
 }

@@ -27,18 +27,9 @@ const COMPONENTS: &str = include_str!("openapi/components.json");
 
 /// Descriptions of error responses, by status code.
 const ERRORS: [(u16, &str); 14] = [
-    (
-        308,
-        "Another node serves this request. Its address is in the `location` header.",
-    ),
-    (
-        400,
-        "The request is invalid. The error message identifies the parameter or field.",
-    ),
-    (
-        401,
-        "None of the route's authentication policies accepts the caller's credentials.",
-    ),
+    (308, "Another node serves this request. Its address is in the `location` header."),
+    (400, "The request is invalid. The error message identifies the parameter or field."),
+    (401, "None of the route's authentication policies accepts the caller's credentials."),
     (403, "The caller is authenticated but not authorised."),
     (404, "The resource does not exist, or the service is not open yet."),
     (405, "The operation is not allowed in the resource's current state."),
@@ -46,16 +37,10 @@ const ERRORS: [(u16, &str); 14] = [
     (408, "The request body did not arrive in time."),
     (409, "The resource already exists or has already been decided."),
     (410, "The service has handed over to a successor."),
-    (
-        412,
-        "The resource has changed since the version specified in the request.",
-    ),
+    (412, "The resource has changed since the version specified in the request."),
     (413, "The request body is too large."),
     (431, "The request headers are too large."),
-    (
-        503,
-        "The service is overloaded. Try again after the number of seconds in the `retry-after` header.",
-    ),
+    (503, "The service is overloaded. Try again after the number of seconds in the `retry-after` header."),
 ];
 
 /// The OpenAPI document for one actor (`/app`, `/gov` or `/node`). All actors share the same components.
@@ -89,14 +74,8 @@ pub fn documents(table: &RouteTable) -> [String; 3] {
 
 fn info(actor: Actor) -> Value {
     let (title, description) = match actor {
-        Actor::App => (
-            "Clean room governance: application",
-            "Contracts, documents, secrets, users and history.",
-        ),
-        Actor::Gov => (
-            "Clean room governance: governance",
-            "Members, proposals, ballots and service state.",
-        ),
+        Actor::App => ("Clean room governance: application", "Contracts, documents, secrets, users and history."),
+        Actor::Gov => ("Clean room governance: governance", "Members, proposals, ballots and service state."),
         Actor::Node => ("Clean room governance: node", "Node and network state."),
     };
     json!({ "description": description, "title": title, "version": env!("CARGO_PKG_VERSION") })
@@ -124,15 +103,9 @@ fn components(definitions: Map<String, Value>) -> Value {
         let busy = json!({ "retry-after": { "schema": { "type": "string" } } });
         let headers = if status == 503 { busy } else { json!({}) };
         let content = json_content(reference("Error"));
-        (
-            status.to_string(),
-            json!({ "content": content, "description": text, "headers": headers }),
-        )
+        (status.to_string(), json!({ "content": content, "description": text, "headers": headers }))
     };
-    components.insert(
-        "responses".into(),
-        Value::Object(ERRORS.into_iter().map(response).collect()),
-    );
+    components.insert("responses".into(), Value::Object(ERRORS.into_iter().map(response).collect()));
     components.insert("securitySchemes".into(), schemes());
     components.into()
 }
@@ -166,13 +139,7 @@ fn operation(schemas: &mut SchemaGenerator, actor: Actor, route: &ApiRoute) -> V
     let security: Vec<Value> = route
         .policies
         .iter()
-        .map(|policy| {
-            if *policy == AuthnPolicy::NoAuth {
-                json!({})
-            } else {
-                security(policy)
-            }
-        })
+        .map(|policy| if *policy == AuthnPolicy::NoAuth { json!({}) } else { security(policy) })
         .collect();
     if !security.is_empty() {
         operation.insert("security".into(), security.into());
@@ -287,9 +254,7 @@ fn schema(schemas: &mut SchemaGenerator, body: BodySchema) -> Option<Value> {
         BodySchema::Named(name) => Some(reference(name)),
         BodySchema::Of(generate) => {
             let mut schema = generate(schemas)?;
-            schemas
-                .transforms_mut()
-                .for_each(|transform| transform.transform(&mut schema));
+            schemas.transforms_mut().for_each(|transform| transform.transform(&mut schema));
             Some(schema.to_value())
         }
     }
@@ -307,16 +272,10 @@ impl Transform for Conventions {
             *description = description.replace('\n', " ");
         }
         collapse_string_enum(schema);
-        let required = schema
-            .get("required")
-            .and_then(Value::as_array)
-            .cloned()
-            .unwrap_or_default();
+        let required = schema.get("required").and_then(Value::as_array).cloned().unwrap_or_default();
         let properties = schema.get_mut("properties").and_then(Value::as_object_mut);
         for (name, property) in properties.into_iter().flatten() {
-            let is_required = required
-                .iter()
-                .any(|required_name| required_name.as_str() == Some(name));
+            let is_required = required.iter().any(|required_name| required_name.as_str() == Some(name));
             if let Some(property) = property.as_object_mut().filter(|_| !is_required) {
                 remove_null(property);
             }
@@ -408,17 +367,8 @@ mod tests {
             for route in routes::all().filter(|route| route.actors.contains(&actor)) {
                 let path = &paths[&format!("/{}{}", actor.name(), route.path)];
                 let operation = &path[route.verb.name().to_lowercase()];
-                assert!(
-                    operation["summary"].as_str().is_some_and(|text| !text.is_empty()),
-                    "{}",
-                    route.path
-                );
-                assert_eq!(
-                    path.get("parameters").is_some(),
-                    route.path.contains('{'),
-                    "{}",
-                    route.path
-                );
+                assert!(operation["summary"].as_str().is_some_and(|text| !text.is_empty()), "{}", route.path);
+                assert_eq!(path.get("parameters").is_some(), route.path.contains('{'), "{}", route.path);
             }
             assert_references_resolve(&document, &document);
         }
@@ -432,10 +382,7 @@ mod tests {
         let written = components["schemas"].as_object().unwrap();
         for name in definitions().keys() {
             assert!(!written.contains_key(name), "{name} is in components.json too");
-            assert!(
-                !name.ends_with(|last: char| last.is_ascii_digit()),
-                "{name} is a second type"
-            );
+            assert!(!name.ends_with(|last: char| last.is_ascii_digit()), "{name} is a second type");
         }
     }
 
@@ -457,18 +404,13 @@ mod tests {
     /// Checks that every `$ref` resolves.
     fn assert_references_resolve(document: &Value, part: &Value) {
         if let Some(to) = part.get("$ref").and_then(Value::as_str) {
-            assert!(
-                document.pointer(to.trim_start_matches('#')).is_some(),
-                "there is no {to}"
-            );
+            assert!(document.pointer(to.trim_start_matches('#')).is_some(), "there is no {to}");
         }
         let inside: Vec<&Value> = match part {
             Value::Array(items) => items.iter().collect(),
             Value::Object(members) => members.values().collect(),
             _ => Vec::new(),
         };
-        inside
-            .into_iter()
-            .for_each(|part| assert_references_resolve(document, part));
+        inside.into_iter().for_each(|part| assert_references_resolve(document, part));
     }
 }

@@ -523,10 +523,7 @@ impl ApiRoute {
     /// even if the response memory is exhausted.
     #[must_use]
     pub fn writes(&self) -> bool {
-        matches!(
-            self.guarantee,
-            Guarantee::Committed | Guarantee::ReleaseCommitted | Guarantee::SnapshotRequested
-        )
+        matches!(self.guarantee, Guarantee::Committed | Guarantee::ReleaseCommitted | Guarantee::SnapshotRequested)
     }
 
     /// Returns whether only the primary can handle the route. Only the primary can write, and only the primary knows

@@ -92,10 +92,7 @@ pub(crate) fn others<'a>(state: &'a State, own: &'a str) -> impl Iterator<Item =
 pub(crate) fn node_to_node(state: &State, node_id: &str) -> Option<Address> {
     let record = record(state, node_id)?;
     let interface = NodeInterface::new(NodeRecord::new(&record).node_to_node_interface);
-    Some(Address {
-        bind: interface.bind_address?.to_owned(),
-        published: interface.published_address?.to_owned(),
-    })
+    Some(Address { bind: interface.bind_address?.to_owned(), published: interface.published_address?.to_owned() })
 }
 
 /// Returns the last transaction that changed a node record.
@@ -124,15 +121,7 @@ impl NodeDirectory {
         nodes: impl IntoIterator<Item = (String, String)>,
         since: TxId,
     ) {
-        let node = |(id, address)| {
-            (
-                id,
-                Node {
-                    address,
-                    standing: NodeStatus::Trusted,
-                },
-            )
-        };
+        let node = |(id, address)| (id, Node { address, standing: NodeStatus::Trusted });
         self.known.store(Arc::new(DirectorySnapshot {
             changed: None,
             since,
@@ -160,10 +149,7 @@ impl NodeDirectory {
 
     /// Returns whether the committed state lists another node as trusted.
     pub(crate) fn trusts(&self, node_id: &str) -> bool {
-        self.current_snapshot()
-            .others
-            .get(node_id)
-            .is_some_and(|node| node.standing == NodeStatus::Trusted)
+        self.current_snapshot().others.get(node_id).is_some_and(|node| node.standing == NodeStatus::Trusted)
     }
 
     fn current_snapshot(&self) -> Arc<DirectorySnapshot> {
@@ -191,9 +177,7 @@ impl NodeDirectory {
 impl DirectorySnapshot {
     fn read(state: &State, changed: (TxId, TxId), before: &Self) -> Self {
         let service = service::record(&mut Tx::new(state.clone())).ok();
-        let certificate = service
-            .as_ref()
-            .and_then(|record| Certificate::from_pem(&record.cert).ok());
+        let certificate = service.as_ref().and_then(|record| Certificate::from_pem(&record.cert).ok());
         let others = records(state).filter(|(id, _)| *id != before.own);
         Self {
             changed: Some(changed),
@@ -220,10 +204,7 @@ impl Node {
     fn from_record(record: &Value) -> Self {
         let node = NodeRecord::new(record);
         let address = NodeInterface::new(node.node_to_node_interface).published_address;
-        Self {
-            address: address.unwrap_or_default().to_owned(),
-            standing: node.status().unwrap_or(NodeStatus::Left),
-        }
+        Self { address: address.unwrap_or_default().to_owned(), standing: node.status().unwrap_or(NodeStatus::Left) }
     }
 }
 
@@ -232,17 +213,8 @@ impl Directory for NodeDirectory {
     /// lone node accepts no connections.
     fn service(&self) -> Option<ServiceId> {
         let known = self.current_snapshot();
-        let key = known
-            .service
-            .as_ref()
-            .filter(|_| !known.others.is_empty())?
-            .public_key()
-            .ok()?
-            .id();
-        Some(ServiceId {
-            key,
-            created: known.created.clone(),
-        })
+        let key = known.service.as_ref().filter(|_| !known.others.is_empty())?.public_key().ok()?.id();
+        Some(ServiceId { key, created: known.created.clone() })
     }
 
     /// Returns a node's candidate addresses. Retired nodes remain reachable, so that they can learn that they have left
@@ -279,10 +251,7 @@ mod tests {
 
     use super::*;
 
-    const VALIDITY: issue::Validity = issue::Validity {
-        from: 1_700_000_000,
-        days: 1,
-    };
+    const VALIDITY: issue::Validity = issue::Validity { from: 1_700_000_000, days: 1 };
 
     fn key() -> SigningKey {
         SigningKey::generate(Curve::P384).unwrap()
@@ -300,10 +269,7 @@ mod tests {
     }
 
     fn directory(known: DirectorySnapshot) -> NodeDirectory {
-        NodeDirectory {
-            known: ArcSwap::from_pointee(known),
-            ..NodeDirectory::default()
-        }
+        NodeDirectory { known: ArcSwap::from_pointee(known), ..NodeDirectory::default() }
     }
 
     #[test]
@@ -312,10 +278,7 @@ mod tests {
             |status: &str| json!({ "status": status, "node_to_node_interface": { "published_address": "h:1" } });
         let mut gone = record("Retired");
         gone["retired_committed"] = json!(true);
-        let before = DirectorySnapshot {
-            own: "own".into(),
-            ..DirectorySnapshot::default()
-        };
+        let before = DirectorySnapshot { own: "own".into(), ..DirectorySnapshot::default() };
         let records = [
             ("own", record("Trusted")),
             ("trusted", record("Trusted")),
@@ -329,10 +292,7 @@ mod tests {
         let which = |is: &dyn Fn(&str) -> bool| names.into_iter().filter(|name| is(name)).collect::<Vec<_>>();
         assert_eq!(which(&|name| nodes.admits(name, &[])), ["trusted", "leaving"]);
         assert_eq!(which(&|name| nodes.trusts(name)), ["trusted"]);
-        assert_eq!(
-            which(&|name| nodes.addresses(name) == ["h:1"]),
-            ["trusted", "leaving", "gone"]
-        );
+        assert_eq!(which(&|name| nodes.addresses(name) == ["h:1"]), ["trusted", "leaving", "gone"]);
         nodes.set_address_hints(vec!["h:1".into(), "h:2".into()]);
         assert_eq!(nodes.addresses("trusted"), ["h:1", "h:2"]);
         assert_eq!(nodes.addresses("pending"), [""; 0]);
@@ -361,27 +321,16 @@ mod tests {
             !directory(known("own")).admits(&other_key.public().id(), earlier.der()),
             "the key of an earlier service"
         );
-        let retired = read(
-            &[(&id, json!({ "status": "Retired", "retired_committed": true }))],
-            &known("own"),
-        );
+        let retired = read(&[(&id, json!({ "status": "Retired", "retired_committed": true }))], &known("own"));
         assert!(!directory(retired).admits(&id, good.der()));
     }
 
     #[test]
     fn lone_node_accepts_no_connections() {
         let service = issue::service_certificate(&key(), "CN=s", VALIDITY).unwrap();
-        let before = DirectorySnapshot {
-            own: "own".into(),
-            service: Some(service),
-            ..DirectorySnapshot::default()
-        };
+        let before = DirectorySnapshot { own: "own".into(), service: Some(service), ..DirectorySnapshot::default() };
         let own = ("own", json!({ "status": "Trusted" }));
         assert_eq!(directory(read(std::slice::from_ref(&own), &before)).service(), None);
-        assert!(
-            directory(read(&[own, ("other", json!({ "status": "Trusted" }))], &before))
-                .service()
-                .is_some()
-        );
+        assert!(directory(read(&[own, ("other", json!({ "status": "Trusted" }))], &before)).service().is_some());
     }
 }

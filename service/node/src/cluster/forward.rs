@@ -69,13 +69,7 @@ impl Forwarder {
     pub(crate) fn new(links: Links, replica: Replica) -> Self {
         let own = replica.group().node_id;
         let view = replica.watch_group();
-        Self {
-            links,
-            replica,
-            own,
-            view,
-            current_as_of: Mutex::default(),
-        }
+        Self { links, replica, own, view, current_as_of: Mutex::default() }
     }
 
     pub(crate) fn is_primary(&self) -> bool {
@@ -90,11 +84,7 @@ impl Forwarder {
 
     /// Starts a time-limited search for a primary to handle one request.
     pub(crate) fn search(&self) -> PrimarySearch {
-        PrimarySearch {
-            view: self.view.clone(),
-            deadline: Instant::now() + FIND_TIMEOUT,
-            term: 0,
-        }
+        PrimarySearch { view: self.view.clone(), deadline: Instant::now() + FIND_TIMEOUT, term: 0 }
     }
 
     /// Sends a request to the primary, unless this node is the primary. The client is redirected if `may_redirect` is
@@ -118,11 +108,8 @@ impl Forwarder {
                 return Ok(ForwardOutcome::Own);
             }
             if let Some(target) = interface.redirection.as_ref().filter(|_| may_redirect) {
-                let nodes = RedirectCandidates {
-                    state: &self.replica.committed().state,
-                    primary: &primary,
-                    own: &self.own,
-                };
+                let nodes =
+                    RedirectCandidates { state: &self.replica.committed().state, primary: &primary, own: &self.own };
                 return nodes.redirect(target, request).map(ForwardOutcome::Answered);
             }
             let call = match &encoded {
@@ -169,9 +156,7 @@ impl Forwarder {
     /// Returns 503 `NodeBehind` if this node is lagging. If the primary does not have the transaction either, the read
     /// is served, so that the client can detect that the service was rolled back.
     pub(crate) async fn catch_up(&self, headers: &HeaderMap, needs_latest: bool) -> Result {
-        let seen = headers
-            .get(SEEN_HEADER)
-            .and_then(|id| id.to_str().ok()?.parse::<TxId>().ok());
+        let seen = headers.get(SEEN_HEADER).and_then(|id| id.to_str().ok()?.parse::<TxId>().ok());
         if seen.is_none() && needs_latest {
             let caught_up = timeout(FIND_TIMEOUT, self.catch_up_with_primary()).await;
             return caught_up.map_err(|_| {
@@ -255,9 +240,7 @@ impl Forwarder {
     /// Decodes the primary's response, and waits until this node has applied the transaction that the response reports.
     async fn finish(&self, answer: Bytes) -> Result<HttpResponse> {
         let (ResponseHead { status, headers }, body) = encoding::decode_response(&answer)?;
-        let tx_id = headers
-            .get(&TRANSACTION_ID)
-            .and_then(|id| id.to_str().ok()?.parse::<TxId>().ok());
+        let tx_id = headers.get(&TRANSACTION_ID).and_then(|id| id.to_str().ok()?.parse::<TxId>().ok());
         if let Some(tx_id) = tx_id {
             // It is harmless if this node does not apply the transaction in time. The client sends the transaction ID
             // with its next read, so it cannot be given stale data.
@@ -296,9 +279,7 @@ impl PrimarySearch {
             return Err(failure);
         }
         let term = self.term;
-        let _ = timeout(RETRY_PAUSE, self.view.wait_for(|view| view.term != term))
-            .await
-            .is_ok();
+        let _ = timeout(RETRY_PAUSE, self.view.wait_for(|view| view.term != term)).await.is_ok();
         Ok(())
     }
 }
@@ -318,37 +299,19 @@ pub(crate) async fn serve_forwarded<F: Future<Output = Option<HttpResponse>>>(
     answer: impl FnOnce(HttpRequest) -> F,
 ) -> Result<Bytes, Refusal> {
     let (head, body) = encoding::decode_request(&call).map_err(|why| Refusal::new(why.message))?;
-    let RequestHead {
-        method,
-        uri,
-        headers,
-        certificate,
-    } = head;
-    let request = HttpRequest {
-        method,
-        uri,
-        headers,
-        body,
-        peer: Arc::new(Peer { certificate, interface }),
-    };
+    let RequestHead { method, uri, headers, certificate } = head;
+    let request = HttpRequest { method, uri, headers, body, peer: Arc::new(Peer { certificate, interface }) };
     let response = answer(request).await;
     let response = response.ok_or_else(|| Refusal::new("this node is not the primary"))?;
     let (parts, body) = response.into_parts();
-    let body = body
-        .collect()
-        .await
-        .map(http_body_util::Collected::to_bytes)
-        .unwrap_or_default();
+    let body = body.collect().await.map(http_body_util::Collected::to_bytes).unwrap_or_default();
     encoding::encode_response(parts.status, &parts.headers, &body).map_err(|why| Refusal::new(why.message))
 }
 
 /// Creates the internal interface for forwarded requests. The forwarding node has already enforced the limits of the
 /// client's interface.
 pub(crate) fn interface() -> Arc<HttpInterface> {
-    let address = Address {
-        bind: String::new(),
-        published: String::new(),
-    };
+    let address = Address { bind: String::new(), published: String::new() };
     Arc::new(HttpInterface::new(&RpcInterface {
         name: "node-to-node".into(),
         address,
@@ -403,8 +366,7 @@ impl RedirectCandidates<'_> {
             RedirectTarget::Address(address) => address.clone(),
             RedirectTarget::Node { role, interface } => {
                 let interface = interface.as_ref().unwrap_or(&request.peer.interface.name);
-                self.address(*role, interface)
-                    .ok_or_else(|| no_redirect_target(*role, interface))?
+                self.address(*role, interface).ok_or_else(|| no_redirect_target(*role, interface))?
             }
         };
         let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
@@ -449,20 +411,11 @@ mod tests {
         let mut state = State::default();
         let mut writes = WriteSet::default();
         let node = |status: &str, host: &str| json!({ "status": status, "rpc_interfaces": { "a": { "published_address": format!("{host}:1") } } });
-        for (id, status) in [
-            ("own", "Trusted"),
-            ("left", "Retired"),
-            ("main", "Trusted"),
-            ("third", "Trusted"),
-        ] {
+        for (id, status) in [("own", "Trusted"), ("left", "Retired"), ("main", "Trusted"), ("third", "Trusted")] {
             writes.put(tables::NODES_INFO, id.to_owned(), node(status, id).to_string());
         }
         state.apply(TxId::new(2, 1), &writes);
-        let nodes = RedirectCandidates {
-            state: &state,
-            primary: "main",
-            own: "own",
-        };
+        let nodes = RedirectCandidates { state: &state, primary: "main", own: "own" };
         assert_eq!(nodes.address(RedirectRole::Primary, "a").as_deref(), Some("main:1"));
         assert_eq!(nodes.address(RedirectRole::Backup, "a").as_deref(), Some("third:1"));
         for role in [RedirectRole::Primary, RedirectRole::Backup] {

@@ -153,12 +153,7 @@ impl Links {
     /// Waits until this node's startup depends on responses from other nodes.
     pub(crate) async fn wait_for_others(&self) {
         // The wait cannot fail, because the sender lives as long as `self`.
-        let _ = self
-            .shared
-            .needs_others
-            .subscribe()
-            .wait_for(|needs_others| *needs_others)
-            .await;
+        let _ = self.shared.needs_others.subscribe().wait_for(|needs_others| *needs_others).await;
     }
 
     /// Replaces the node-to-node listener. Has no effect if the links are already open.
@@ -228,12 +223,7 @@ struct PeerRaftTransport(Peers);
 impl Transport for PeerRaftTransport {
     fn send(&self, node: String, message: Bytes) -> ResponseFuture {
         let peers = self.0.clone();
-        Box::pin(async move {
-            peers
-                .call(&node, RAFT, message, MESSAGE_TIMEOUT)
-                .await
-                .map_err(Unreachable::new)
-        })
+        Box::pin(async move { peers.call(&node, RAFT, message, MESSAGE_TIMEOUT).await.map_err(Unreachable::new) })
     }
 }
 
@@ -254,15 +244,14 @@ impl Service for LinksState {
         Box::pin(async move {
             let dispatcher = self.dispatcher.get().and_then(Weak::upgrade);
             match (call.kind.as_str(), self.replica.get(), dispatcher) {
-                (RAFT, Some(replica), _) => replica
-                    .receive(call.body)
-                    .await
-                    .map_err(|why| Refusal::new(why.to_string())),
+                (RAFT, Some(replica), _) => {
+                    replica.receive(call.body).await.map_err(|why| Refusal::new(why.to_string()))
+                }
                 // A node that forwards a request vouches for the client's identity, so this node's state must list it
                 // as trusted. A node certificate endorsed by the service is not enough on its own.
-                (REQUEST | KEYS, _, Some(_)) if !self.directory.trusts(&call.from) => Err(Refusal::new(
-                    "this node has no record of the calling node being trusted",
-                )),
+                (REQUEST | KEYS, _, Some(_)) if !self.directory.trusts(&call.from) => {
+                    Err(Refusal::new("this node has no record of the calling node being trusted"))
+                }
                 (REQUEST, _, Some(dispatcher)) => dispatcher.answer(call.body).await,
                 (KEYS, _, Some(dispatcher)) => dispatcher.fetch_keys(call.body).await,
                 (CLOCK, ..) => Ok(clock::host_time().to_string().into()),

@@ -44,11 +44,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Manages the Raft group's membership until the node stops. Returns `true` if the node is stopping because it has been
 /// retired.
 pub(crate) async fn run(service: NodeService, mut stopping: watch::Receiver<bool>) -> bool {
-    let membership = Membership {
-        service: service.clone(),
-        leads_since: None,
-        was_trusted: false,
-    };
+    let membership = Membership { service: service.clone(), leads_since: None, was_trusted: false };
     tokio::select! {
         () = membership.follow_ledger() => true,
         why = own_record::maintain_own_record(&service) => {
@@ -130,11 +126,7 @@ impl Membership {
         }
         // Plan again on a linearisable read, because a new leader's state may be missing transactions that a previous
         // leader committed.
-        let current = self
-            .replica()
-            .read_linearizable()
-            .await
-            .map_err(|why| why.to_string())?;
+        let current = self.replica().read_linearizable().await.map_err(|why| why.to_string())?;
         let planned = plan(&self.replica().group(), &current.state, since.elapsed()).change;
         let Some(change) = planned else { return Ok(false) };
         tracing::info!(change = %change, "changing the cluster membership");
@@ -144,11 +136,7 @@ impl Membership {
     /// Completes a voter change that a previous leader started. Nothing else would complete it, and until then every
     /// transaction needs a majority of both the old and the new voters.
     async fn finish_change(&self, leads: Duration) -> Result<bool, String> {
-        let current = self
-            .replica()
-            .read_linearizable()
-            .await
-            .map_err(|why| why.to_string())?;
+        let current = self.replica().read_linearizable().await.map_err(|why| why.to_string())?;
         let group = self.replica().group();
         if !group.is_changing {
             return Ok(true);
@@ -157,11 +145,7 @@ impl Membership {
             return Ok(false);
         };
         tracing::info!(?voters, "completing a voter change that a previous primary started");
-        self.replica()
-            .set_voters(&voters)
-            .await
-            .map(|()| true)
-            .map_err(|why| why.to_string())
+        self.replica().set_voters(&voters).await.map(|()| true).map_err(|why| why.to_string())
     }
 
     /// Raises the format level in use if all trusted nodes support a higher level, and then migrates to that level.
@@ -251,11 +235,7 @@ fn has_left(group: &GroupStatus, standing: Option<NodeStatus>, was_trusted: bool
 
 /// Returns the reasons why the leader has not yet changed the Raft group to match the nodes in the ledger.
 pub(crate) fn pending_change_reasons(group: &GroupStatus, state: &State) -> Vec<MembershipWaitReason> {
-    if group.role == GroupRole::Leader {
-        plan(group, state, Duration::MAX).waiting
-    } else {
-        Vec::new()
-    }
+    if group.role == GroupRole::Leader { plan(group, state, Duration::MAX).waiting } else { Vec::new() }
 }
 
 /// Returns whether this node is the leader and is making, or is about to make, a membership change.
@@ -276,19 +256,8 @@ fn plan(group: &GroupStatus, state: &State, leads: Duration) -> MembershipPlan {
 
 fn members(group: &GroupStatus, leads: Duration) -> BTreeMap<String, Member> {
     let member = |(id, member): (&String, &GroupMember)| {
-        let health = if *id == group.node_id {
-            MemberHealth::Current
-        } else {
-            health(member, leads)
-        };
-        (
-            id.clone(),
-            Member {
-                is_voter: member.is_voter,
-                health,
-                has_all: member.lag == Some(0),
-            },
-        )
+        let health = if *id == group.node_id { MemberHealth::Current } else { health(member, leads) };
+        (id.clone(), Member { is_voter: member.is_voter, health, has_all: member.lag == Some(0) })
     };
     group.members.iter().map(member).collect()
 }
@@ -311,9 +280,7 @@ fn health(member: &GroupMember, leads: Duration) -> MemberHealth {
 }
 
 fn node_statuses(state: &State) -> BTreeMap<String, NodeStatus> {
-    directory::records(state)
-        .filter_map(|(id, record)| Some((id, NodeRecord::new(&record).status()?)))
-        .collect()
+    directory::records(state).filter_map(|(id, record)| Some((id, NodeRecord::new(&record).status()?))).collect()
 }
 
 #[cfg(test)]

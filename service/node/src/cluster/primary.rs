@@ -73,10 +73,7 @@ pub(crate) async fn hand_over(replica: &Replica) {
     let group = replica.group();
     let is_near =
         |member: &GroupMember| member.is_voter && member.last_answer.is_some_and(|time| time < MAX_SUCCESSOR_SILENCE);
-    let others = group
-        .members
-        .iter()
-        .filter(|(id, member)| **id != group.node_id && is_near(member));
+    let others = group.members.iter().filter(|(id, member)| **id != group.node_id && is_near(member));
     let successor = others.min_by_key(|(_, member)| member.lag.unwrap_or(u64::MAX));
     let Some((successor, _)) = successor.filter(|_| group.role == GroupRole::Leader) else {
         return;
@@ -85,10 +82,7 @@ pub(crate) async fn hand_over(replica: &Replica) {
         replica.hand_over(successor).await?;
         // Stay until the election is decided. The successor may have to repeat it, and the other nodes refuse to vote
         // for a while after this node's last message.
-        wait(&mut replica.watch_group(), |view| {
-            view.term > group.term && view.leader.is_some()
-        })
-        .await;
+        wait(&mut replica.watch_group(), |view| view.term > group.term && view.leader.is_some()).await;
         Ok::<_, GroupError>(())
     };
     match timeout(HAND_OVER_TIMEOUT, handed_over).await {
@@ -173,11 +167,7 @@ mod tests {
                 for _ in 0..10 {
                     tokio::task::yield_now().await;
                 }
-                assert_eq!(
-                    (running.get(), started.get()),
-                    expected,
-                    "term {term}, leader {leader:?}"
-                );
+                assert_eq!((running.get(), started.get()), expected, "term {term}, leader {leader:?}");
             }
         };
         tokio::select! {

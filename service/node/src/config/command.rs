@@ -113,10 +113,7 @@ pub struct CoseSignatures {
 
 impl Default for CoseSignatures {
     fn default() -> Self {
-        Self {
-            issuer: "service.example.com".into(),
-            subject: "ledger.signature".into(),
-        }
+        Self { issuer: "service.example.com".into(), subject: "ledger.signature".into() }
     }
 }
 
@@ -128,11 +125,7 @@ pub struct Join {
     #[serde(default)]
     pub successor: bool,
     /// File with a signed statement about this node's host data, including the service's receipt for it.
-    #[serde(
-        default,
-        alias = "host_data_transparent_statement_path",
-        deserialize_with = "optional_file"
-    )]
+    #[serde(default, alias = "host_data_transparent_statement_path", deserialize_with = "optional_file")]
     pub code_transparent_statement_path: Option<PathBuf>,
     /// Delay between attempts to join.
     #[serde(default = "one_second", deserialize_with = "duration")]
@@ -165,10 +158,7 @@ fn default_snapshot_attempts() -> u64 {
 }
 
 fn default_max_snapshot_size() -> Size {
-    Size {
-        bytes: 10 << 30,
-        text: "10GB".into(),
-    }
+    Size { bytes: 10 << 30, text: "10GB".into() }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -183,10 +173,7 @@ pub struct Recover {
 
 impl Default for Recover {
     fn default() -> Self {
-        Self {
-            previous_service_identity_file: None,
-            initial_service_certificate_validity_days: 1,
-        }
+        Self { previous_service_identity_file: None, initial_service_certificate_validity_days: 1 }
     }
 }
 
@@ -200,10 +187,7 @@ impl Recover {
         }
         let why = "refers to the same file as command.service_certificate_file, which will be overwritten. Point this \
              setting to a copy of the file, or remove the setting";
-        Err(ConfigError::invalid_setting(
-            "command.recover.previous_service_identity_file",
-            why,
-        ))
+        Err(ConfigError::invalid_setting("command.recover.previous_service_identity_file", why))
     }
 }
 
@@ -243,10 +227,7 @@ impl CommandSection {
             CommandType::Join => CommandKind::Join(self.join.ok_or_else(|| missing("command.join"))?),
             CommandType::Recover => CommandKind::Recover(self.recover.check(&self.service_certificate_file)?),
         };
-        Ok(Command {
-            service_certificate_file: self.service_certificate_file,
-            kind,
-        })
+        Ok(Command { service_certificate_file: self.service_certificate_file, kind })
     }
 }
 

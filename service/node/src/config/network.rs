@@ -99,10 +99,7 @@ pub struct HttpLimits {
     #[serde(deserialize_with = "integer::<_, _, 1, 1024>")]
     pub max_headers_count: usize,
     /// Maximum number of concurrent streams per HTTP/2 connection.
-    #[serde(
-        rename = "max_concurrent_streams_count",
-        deserialize_with = "integer::<_, _, 1, 1000>"
-    )]
+    #[serde(rename = "max_concurrent_streams_count", deserialize_with = "integer::<_, _, 1, 1000>")]
     pub max_concurrent_streams: u32,
     /// Initial window size of an HTTP/2 stream, in bytes.
     #[serde(deserialize_with = "window::<_, { (1 << 31) - 1 }>")]
@@ -181,10 +178,7 @@ struct Endorsement {
 impl NetworkSection {
     /// Validates the section, and appends a warning for each setting that has no effect.
     pub(super) fn resolve(self, warnings: &mut Vec<String>) -> Result<Network, ConfigError> {
-        let NodeToNodeSection {
-            bind_address,
-            published_address,
-        } = self.node_to_node_interface;
+        let NodeToNodeSection { bind_address, published_address } = self.node_to_node_interface;
         let node_to_node = Address::new(bind_address.unwrap_or_else(|| "127.0.0.1:0".into()), published_address);
         let rpc_interfaces: Vec<_> = self
             .rpc_interfaces
@@ -217,10 +211,7 @@ impl InterfaceSection {
             ));
         }
         let sessions = |limit| usize::try_from(limit).unwrap_or(usize::MAX);
-        let redirection = self
-            .redirections
-            .map(|section| section.resolve(&name, warnings))
-            .transpose()?;
+        let redirection = self.redirections.map(|section| section.resolve(&name, warnings)).transpose()?;
         Ok(RpcInterface {
             name,
             address: Address::new(self.bind_address, self.published_address),
@@ -238,10 +229,7 @@ impl InterfaceSection {
 
 impl Address {
     fn new(bind: String, published: Option<String>) -> Self {
-        Self {
-            published: published.unwrap_or_else(|| bind.clone()),
-            bind,
-        }
+        Self { published: published.unwrap_or_else(|| bind.clone()), bind }
     }
 }
 
@@ -253,25 +241,15 @@ fn window<'de, D: Deserializer<'de>, const MAX: u64>(value: D) -> Result<u32, D:
 /// Deserialises `max_frame_size`, enforcing the minimum for `SETTINGS_MAX_FRAME_SIZE` (RFC 9113 section 6.5.2).
 fn frame_size<'de, D: Deserializer<'de>>(value: D) -> Result<u32, D::Error> {
     let bytes = window::<D, { (1 << 24) - 1 }>(value)?;
-    if bytes < 16 << 10 {
-        Err(D::Error::custom("must be at least 16KB (RFC 9113)"))
-    } else {
-        Ok(bytes)
-    }
+    if bytes < 16 << 10 { Err(D::Error::custom("must be at least 16KB (RFC 9113)")) } else { Ok(bytes) }
 }
 
 impl Default for HttpLimits {
     /// Returns CCF's default limits.
     fn default() -> Self {
         Self {
-            max_body_size: Size {
-                bytes: 1 << 20,
-                text: "1MB".into(),
-            },
-            max_header_size: Size {
-                bytes: 16 << 10,
-                text: "16KB".into(),
-            },
+            max_body_size: Size { bytes: 1 << 20, text: "1MB".into() },
+            max_header_size: Size { bytes: 16 << 10, text: "16KB".into() },
             max_headers_count: 256,
             max_concurrent_streams: 100,
             initial_window_size: 64 << 10,
@@ -343,10 +321,7 @@ impl RedirectionsSection {
         }
         match self.to_primary {
             Some(resolver) => resolver.resolve(&setting("to_primary")),
-            None => Ok(RedirectTarget::Node {
-                role: RedirectRole::Primary,
-                interface: None,
-            }),
+            None => Ok(RedirectTarget::Node { role: RedirectRole::Primary, interface: None }),
         }
     }
 }
@@ -355,20 +330,15 @@ impl Resolver {
     fn resolve(self, setting: &str) -> Result<RedirectTarget, ConfigError> {
         let wrong =
             |member: &str, why: &str| Err(ConfigError::invalid_setting(&format!("{setting}.target.{member}"), why));
-        let Target {
-            role,
-            interface,
-            address,
-        } = self.target;
+        let Target { role, interface, address } = self.target;
         match (self.kind, address) {
             (TargetKind::NodeByRole, None) if interface.as_deref() == Some("") => {
                 wrong("interface", "must be the name of an interface")
             }
             // The role defaults to the primary, as in CCF.
-            (TargetKind::NodeByRole, None) => Ok(RedirectTarget::Node {
-                role: role.unwrap_or(RedirectRole::Primary),
-                interface,
-            }),
+            (TargetKind::NodeByRole, None) => {
+                Ok(RedirectTarget::Node { role: role.unwrap_or(RedirectRole::Primary), interface })
+            }
             (TargetKind::NodeByRole, Some(_)) => wrong("address", "is only valid when kind is StaticAddress"),
             (TargetKind::StaticAddress, None) => wrong("address", "is missing"),
             (TargetKind::StaticAddress, Some(_)) if role.is_some() => {
@@ -390,20 +360,14 @@ impl Config {
     #[must_use]
     pub fn unverifiable_addresses(&self) -> Vec<String> {
         let names = &self.node_certificate.subject_alt_names;
-        let interfaces = self
-            .network
-            .rpc_interfaces
-            .iter()
-            .filter(|interface| interface.authority != Authority::Unsecured);
+        let interfaces =
+            self.network.rpc_interfaces.iter().filter(|interface| interface.authority != Authority::Unsecured);
         let explain = |published: &str| explain(published, names);
         interfaces
             .filter_map(|interface| {
                 let why = explain(&interface.address.published)?;
                 let setting = format!("network.rpc_interfaces.{}.published_address", interface.name);
-                Some(format!(
-                    "{setting}: clients cannot verify {} because {why}",
-                    interface.address.published
-                ))
+                Some(format!("{setting}: clients cannot verify {} because {why}", interface.address.published))
             })
             .collect()
     }
@@ -412,18 +376,13 @@ impl Config {
 /// Returns the reason why the node certificate would not be valid for a published address, or `None` if it would be. If
 /// `names` is empty, the certificate lists the published addresses themselves.
 fn explain(published: &str, names: &[String]) -> Option<String> {
-    let host = published
-        .rsplit_once(':')
-        .map_or(published, |(host, _)| host)
-        .trim_matches(['[', ']']);
+    let host = published.rsplit_once(':').map_or(published, |(host, _)| host).trim_matches(['[', ']']);
     if let Ok(ip) = host.parse::<IpAddr>() {
         let is_named = |name: &String| name.strip_prefix("iPAddress:").and_then(|name| name.parse().ok()) == Some(ip);
         return match ip.is_unspecified() {
             true => Some("it is a wildcard address. Publish the host name or IP address that clients use".into()),
             false if names.is_empty() || names.iter().any(is_named) => None,
-            false => Some(format!(
-                "node_certificate.subject_alt_names does not contain iPAddress:{ip}"
-            )),
+            false => Some(format!("node_certificate.subject_alt_names does not contain iPAddress:{ip}")),
         };
     }
     if !host.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
@@ -432,25 +391,18 @@ fn explain(published: &str, names: &[String]) -> Option<String> {
         );
     }
     if names.is_empty()
-        || names
-            .iter()
-            .filter_map(|name| name.strip_prefix("dNSName:"))
-            .any(|name| dns_name_matches(name, host))
+        || names.iter().filter_map(|name| name.strip_prefix("dNSName:")).any(|name| dns_name_matches(name, host))
     {
         return None;
     }
-    Some(format!(
-        "node_certificate.subject_alt_names does not contain dNSName:{host}"
-    ))
+    Some(format!("node_certificate.subject_alt_names does not contain dNSName:{host}"))
 }
 
 /// Returns whether a certificate's DNS name, which may start with `*.`, matches `host` (RFC 6125).
 fn dns_name_matches(name: &str, host: &str) -> bool {
     let parent = host.split_once('.').map(|(_, parent)| parent);
     name.eq_ignore_ascii_case(host)
-        || name
-            .strip_prefix("*.")
-            .is_some_and(|name| parent.is_some_and(|parent| name.eq_ignore_ascii_case(parent)))
+        || name.strip_prefix("*.").is_some_and(|name| parent.is_some_and(|parent| name.eq_ignore_ascii_case(parent)))
 }
 
 #[cfg(test)]

@@ -57,21 +57,11 @@ struct SettingDeserializer<'de> {
 
 impl<'de> SettingDeserializer<'de> {
     fn root(value: &'de Value, findings: &'de RefCell<Findings>) -> Self {
-        Self {
-            path: String::new(),
-            pattern: String::new(),
-            value,
-            findings,
-        }
+        Self { path: String::new(), pattern: String::new(), value, findings }
     }
 
     fn member(&self, name: &str, pattern: &str, value: &'de Value) -> Self {
-        Self {
-            path: join(&self.path, name),
-            pattern: join(&self.pattern, pattern),
-            value,
-            findings: self.findings,
-        }
+        Self { path: join(&self.path, name), pattern: join(&self.pattern, pattern), value, findings: self.findings }
     }
 
     fn element(&self, index: usize, value: &'de Value) -> Self {
@@ -89,16 +79,11 @@ impl<'de> SettingDeserializer<'de> {
     }
 
     fn text(&self) -> Result<&'de str, SettingError> {
-        self.value
-            .as_str()
-            .ok_or_else(|| SettingError::value("must be a string"))
+        self.value.as_str().ok_or_else(|| SettingError::value("must be a string"))
     }
 
     fn object(&self) -> Result<impl Iterator<Item = (&'de str, &'de Value)> + use<'de>, SettingError> {
-        let members = self
-            .value
-            .as_object()
-            .ok_or_else(|| SettingError::value("must be an object"))?;
+        let members = self.value.as_object().ok_or_else(|| SettingError::value("must be an object"))?;
         Ok(members.iter().map(|(name, value)| (name.as_str(), value)))
     }
 
@@ -125,28 +110,18 @@ impl<'de> SettingDeserializer<'de> {
 }
 
 pub(super) fn join(path: &str, name: &str) -> String {
-    if path.is_empty() {
-        name.to_owned()
-    } else {
-        format!("{path}.{name}")
-    }
+    if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
 }
 
 impl<'de> Deserializer<'de> for SettingDeserializer<'de> {
     type Error = SettingError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
-        self.value
-            .deserialize_any(visitor)
-            .map_err(|why| SettingError::value(why.to_string()))
+        self.value.deserialize_any(visitor).map_err(|why| SettingError::value(why.to_string()))
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
-        visitor.visit_bool(
-            self.value
-                .as_bool()
-                .ok_or_else(|| SettingError::value("must be true or false"))?,
-        )
+        visitor.visit_bool(self.value.as_bool().ok_or_else(|| SettingError::value("must be true or false"))?)
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
@@ -179,27 +154,14 @@ impl<'de> Deserializer<'de> for SettingDeserializer<'de> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
-        let items = self
-            .value
-            .as_array()
-            .ok_or_else(|| SettingError::value("must be a list"))?;
-        let items: Vec<_> = items
-            .iter()
-            .enumerate()
-            .map(|(index, value)| self.element(index, value))
-            .collect();
+        let items = self.value.as_array().ok_or_else(|| SettingError::value("must be a list"))?;
+        let items: Vec<_> = items.iter().enumerate().map(|(index, value)| self.element(index, value)).collect();
         visitor.visit_seq(Elements(items.into_iter()))
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
-        let members: Vec<_> = self
-            .object()?
-            .map(|(name, value)| (name, self.member(name, "*", value)))
-            .collect();
-        visitor.visit_map(Members {
-            members: members.into_iter(),
-            value: None,
-        })
+        let members: Vec<_> = self.object()?.map(|(name, value)| (name, self.member(name, "*", value))).collect();
+        visitor.visit_map(Members { members: members.into_iter(), value: None })
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -221,10 +183,7 @@ impl<'de> Deserializer<'de> for SettingDeserializer<'de> {
                 false => member.skip()?,
             }
         }
-        visitor.visit_map(Members {
-            members: members.into_iter(),
-            value: None,
-        })
+        visitor.visit_map(Members { members: members.into_iter(), value: None })
     }
 
     forward_to_deserialize_any! {
@@ -260,10 +219,7 @@ impl<'de> MapAccess<'de> for Members<'de> {
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, SettingError> {
-        self.value
-            .take()
-            .ok_or_else(|| SettingError::value("has no value"))?
-            .read(seed)
+        self.value.take().ok_or_else(|| SettingError::value("has no value"))?.read(seed)
     }
 }
 

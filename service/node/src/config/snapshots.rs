@@ -28,12 +28,7 @@ pub struct Snapshots {
 impl Default for Snapshots {
     /// Returns the same defaults as CCF.
     fn default() -> Self {
-        Self {
-            directory: "snapshots".into(),
-            read_only_directory: None,
-            tx_count: 10_000,
-            cose_receipts: false,
-        }
+        Self { directory: "snapshots".into(), read_only_directory: None, tx_count: 10_000, cose_receipts: false }
     }
 }
 

@@ -26,9 +26,7 @@ fn error_with(path: &str, value: Value) -> String {
 fn d38_example_config_has_long_lived_certificates() {
     let config = Config::parse(&base().to_string()).unwrap();
     assert_eq!(config.node_certificate.initial_validity_days, 90);
-    let CommandKind::Start(start) = &config.command.kind else {
-        panic!("the example starts a service")
-    };
+    let CommandKind::Start(start) = &config.command.kind else { panic!("the example starts a service") };
     assert_eq!(start.initial_service_certificate_validity_days, 365);
     assert_eq!(start.members.len(), 1);
     assert_eq!(config.warnings, Vec::<String>::new());
@@ -39,14 +37,8 @@ fn defaults_match_ccf() {
     let config = Config::parse(&base().to_string()).unwrap();
     let interface = &config.network.rpc_interfaces[0];
     assert_eq!(interface.http, HttpLimits::default());
-    assert_eq!(
-        (interface.max_open_sessions_soft, interface.max_open_sessions_hard),
-        (1000, 1010)
-    );
-    assert_eq!(
-        (interface.authority, interface.protocol),
-        (Authority::Service, AppProtocol::Http1)
-    );
+    assert_eq!((interface.max_open_sessions_soft, interface.max_open_sessions_hard), (1000, 1010));
+    assert_eq!((interface.authority, interface.protocol), (Authority::Service, AppProtocol::Http1));
     assert_eq!(config.ledger.chunk_size.bytes, 5 << 20);
     assert_eq!(config.idle_connection_timeout, Duration::from_secs(60));
     assert_eq!(config.node_certificate.curve, Curve::P384);
@@ -57,14 +49,8 @@ fn d35_state_directory_defaults_to_sibling_of_ledger() {
     let mut config = base();
     config.as_object_mut().unwrap().remove("node_state");
     config["ledger"]["directory"] = json!("/data/l");
-    assert_eq!(
-        Config::parse(&config.to_string()).unwrap().state_directory,
-        PathBuf::from("/data/l.state")
-    );
-    assert_eq!(
-        parse_with("/node_state/directory", json!("s")).unwrap().state_directory,
-        PathBuf::from("s")
-    );
+    assert_eq!(Config::parse(&config.to_string()).unwrap().state_directory, PathBuf::from("/data/l.state"));
+    assert_eq!(parse_with("/node_state/directory", json!("s")).unwrap().state_directory, PathBuf::from("s"));
 }
 
 #[test]
@@ -81,9 +67,7 @@ fn d35_state_directory_inside_ledger_directory_is_rejected() {
 #[test]
 fn d31_resume_mode_is_read_from_start_section() {
     let config = parse_with("/command/start/resume", json!("witnessed")).unwrap();
-    let CommandKind::Start(start) = &config.command.kind else {
-        panic!("not a start")
-    };
+    let CommandKind::Start(start) = &config.command.kind else { panic!("not a start") };
     assert_eq!(start.resume, Some(governance::genesis::ResumeMode::Witnessed));
     assert_eq!(
         error_with("/command/start/resume", json!("never")),
@@ -127,10 +111,7 @@ fn misspelt_section_is_reported_as_missing() {
         let value = parent.remove(name).unwrap();
         parent.insert(format!("{name}s"), value);
         let full = format!("{section}/{name}").trim_start_matches('/').replace('/', ".");
-        assert_eq!(
-            Config::parse(&config.to_string()).unwrap_err().to_string(),
-            format!("{full} is missing")
-        );
+        assert_eq!(Config::parse(&config.to_string()).unwrap_err().to_string(), format!("{full} is missing"));
     }
 }
 
@@ -139,62 +120,22 @@ fn invalid_values_are_reported_with_full_path() {
     let interface = "/network/rpc_interfaces/primary_rpc_interface";
     let name = "network.rpc_interfaces.primary_rpc_interface";
     for (path, value, text) in [
-        (
-            format!("{interface}/bind_address"),
-            json!("nowhere"),
-            format!("{name}.bind_address is \"nowhere\""),
-        ),
-        (
-            format!("{interface}/max_open_sessions_hard"),
-            json!(5),
-            format!("{name}.max_open_sessions_hard is 5"),
-        ),
-        (
-            format!("{interface}/http_configuration/max_body_size"),
-            json!("much"),
-            "max_body_size must be a size".into(),
-        ),
-        (
-            format!("{interface}/endorsement/authority"),
-            json!("ACME"),
-            "endorsement.authority is \"ACME\"".into(),
-        ),
+        (format!("{interface}/bind_address"), json!("nowhere"), format!("{name}.bind_address is \"nowhere\"")),
+        (format!("{interface}/max_open_sessions_hard"), json!(5), format!("{name}.max_open_sessions_hard is 5")),
+        (format!("{interface}/http_configuration/max_body_size"), json!("much"), "max_body_size must be a size".into()),
+        (format!("{interface}/endorsement/authority"), json!("ACME"), "endorsement.authority is \"ACME\"".into()),
         ("/command/type".into(), json!("Stop"), "command.type is \"Stop\"".into()),
-        (
-            "/command/start/members".into(),
-            json!([]),
-            "command.start.members is missing".into(),
-        ),
-        (
-            "/command/start/members".into(),
-            json!([{}]),
-            "command.start.members[0].certificate_file is missing".into(),
-        ),
-        (
-            "/ledger/chunk_size".into(),
-            json!(5),
-            "ledger.chunk_size must be a string".into(),
-        ),
+        ("/command/start/members".into(), json!([]), "command.start.members is missing".into()),
+        ("/command/start/members".into(), json!([{}]), "command.start.members[0].certificate_file is missing".into()),
+        ("/ledger/chunk_size".into(), json!(5), "ledger.chunk_size must be a string".into()),
         (
             "/node_certificate/subject_alt_names".into(),
             json!(["localhost"]),
             "subject_alt_names[0] is \"localhost\"".into(),
         ),
-        (
-            "/idle_connection_timeout".into(),
-            json!("0s"),
-            "idle_connection_timeout must be".into(),
-        ),
-        (
-            "/network/rpc_interfaces".into(),
-            json!({}),
-            "network.rpc_interfaces.NAME is missing".into(),
-        ),
-        (
-            "/worker_threads".into(),
-            json!(-1),
-            "worker_threads must be an integer".into(),
-        ),
+        ("/idle_connection_timeout".into(), json!("0s"), "idle_connection_timeout must be".into()),
+        ("/network/rpc_interfaces".into(), json!({}), "network.rpc_interfaces.NAME is missing".into()),
+        ("/worker_threads".into(), json!(-1), "worker_threads must be an integer".into()),
     ] {
         let error = error_with(&path, value);
         assert!(error.contains(&text), "{error} / {text}");
@@ -204,12 +145,8 @@ fn invalid_values_are_reported_with_full_path() {
 #[test]
 fn operator_features_use_ccf_names() {
     let path = "/network/rpc_interfaces/primary_rpc_interface/enabled_operator_features";
-    let features = parse_with(path, json!(["LedgerChunkRead"]))
-        .unwrap()
-        .network
-        .rpc_interfaces[0]
-        .operator_features
-        .clone();
+    let features =
+        parse_with(path, json!(["LedgerChunkRead"])).unwrap().network.rpc_interfaces[0].operator_features.clone();
     assert_eq!(features, [OperatorFeature::LedgerChunkRead]);
     assert!(error_with(path, json!(["Everything"])).contains("enabled_operator_features[0] is \"Everything\""));
 }
@@ -219,16 +156,10 @@ fn unsupported_settings_that_change_behaviour_are_rejected() {
     for (path, value) in [
         ("/ledger/read_only_directories", json!(["old"])),
         ("/files_cleanup/max_committed_ledger_chunks", json!(5)),
-        (
-            "/sealing_recovery",
-            json!({"location": {"name": "a", "address": "a:1"}}),
-        ),
+        ("/sealing_recovery", json!({"location": {"name": "a", "address": "a:1"}})),
         ("/output_files/sealed_ledger_secret_location", json!("x")),
         ("/command/recover/previous_sealed_ledger_secret_location", json!("x")),
-        (
-            "/network/rpc_interfaces/primary_rpc_interface/accepted_endpoints",
-            json!(["/node/.*"]),
-        ),
+        ("/network/rpc_interfaces/primary_rpc_interface/accepted_endpoints", json!(["/node/.*"])),
     ] {
         let error = error_with(path, value);
         let name = path.trim_start_matches('/').replace('/', ".");
@@ -254,10 +185,7 @@ fn d40_unsupported_tuning_settings_are_accepted_with_warning() {
         ("/pending_node_timeout", json!("1h")),
         ("/jwt/key_refresh_max_response_size", json!("1MB")),
         ("/node_to_node/max_message_size", json!("64MB")),
-        (
-            "/observability/fluentd",
-            json!({"host": "collector.example", "port": "24224"}),
-        ),
+        ("/observability/fluentd", json!({"host": "collector.example", "port": "24224"})),
     ] {
         assert_eq!(parse_with(setting, value).unwrap().warnings.len(), 1, "{setting}");
     }
@@ -273,17 +201,10 @@ fn snapshot_interval_defaults_to_10000_transactions() {
     assert_eq!((snapshots.directory, snapshots.read_only_directory), directories);
     assert_eq!(snapshots.tx_count, 5);
     assert!(error_with("/snapshots/tx_count", json!(0)).starts_with("snapshots.tx_count "));
-    for (setting, directory) in [
-        ("ledger", "ledger"),
-        ("ledger", "./ledger/x"),
-        ("node_state", "ledger.state"),
-    ] {
+    for (setting, directory) in [("ledger", "ledger"), ("ledger", "./ledger/x"), ("node_state", "ledger.state")] {
         for field in ["directory", "read_only_directory"] {
             let error = error_with(&format!("/snapshots/{field}"), json!(directory));
-            assert!(
-                error.starts_with(&format!("snapshots.{field} is inside {setting}.directory")),
-                "{error}"
-            );
+            assert!(error.starts_with(&format!("snapshots.{field} is inside {setting}.directory")), "{error}");
         }
     }
 }
@@ -304,24 +225,16 @@ fn newer_ccf_settings_are_accepted() {
     let config = Config::parse(&config.to_string()).unwrap();
     assert_eq!(config.max_snapshots, NonZeroUsize::new(5));
     assert_eq!(config.warnings.len(), 6, "{:?}", config.warnings);
-    let CommandKind::Join(join) = config.command.kind else {
-        panic!("not a join")
-    };
+    let CommandKind::Join(join) = config.command.kind else { panic!("not a join") };
     assert_eq!(join.code_transparent_statement_path, Some("statement.cose".into()));
     assert!(error_with("/files_cleanup/max_snapshots", json!(0)).starts_with("files_cleanup.max_snapshots must be"));
 }
 
 #[test]
 fn issuer_key_refresh_defaults_to_30_minutes() {
-    assert_eq!(
-        Config::parse(&base().to_string()).unwrap().jwt_key_refresh_interval,
-        Duration::from_secs(1800)
-    );
+    assert_eq!(Config::parse(&base().to_string()).unwrap().jwt_key_refresh_interval, Duration::from_secs(1800));
     let config = parse_with("/jwt/key_refresh_interval", json!("2s")).unwrap();
-    assert_eq!(
-        (config.jwt_key_refresh_interval, config.warnings.len()),
-        (Duration::from_secs(2), 0)
-    );
+    assert_eq!((config.jwt_key_refresh_interval, config.warnings.len()), (Duration::from_secs(2), 0));
     for interval in ["0s", "500ms", "25h"] {
         assert!(
             error_with("/jwt/key_refresh_interval", json!(interval)).starts_with("jwt.key_refresh_interval must be")
@@ -333,19 +246,11 @@ fn issuer_key_refresh_defaults_to_30_minutes() {
 fn commands_other_than_start_are_parsed() {
     let mut config = base();
     config["command"]["type"] = json!("Join");
-    assert_eq!(
-        Config::parse(&config.to_string()).unwrap_err().to_string(),
-        "command.join is missing"
-    );
+    assert_eq!(Config::parse(&config.to_string()).unwrap_err().to_string(), "command.join is missing");
     config["command"]["join"] = json!({"target_rpc_address": "10.0.0.1:8080", "retry_timeout": "2s"});
     let joined = Config::parse(&config.to_string()).unwrap();
-    let CommandKind::Join(join) = joined.command.kind else {
-        panic!("not a join")
-    };
-    assert_eq!(
-        (join.retry_timeout, join.fetch_snapshot_max_attempts),
-        (Duration::from_secs(2), 3)
-    );
+    let CommandKind::Join(join) = joined.command.kind else { panic!("not a join") };
+    assert_eq!((join.retry_timeout, join.fetch_snapshot_max_attempts), (Duration::from_secs(2), 3));
     config["command"] = json!({"type": "Recover", "recover": {"previous_service_identity_file": "old.pem"}});
     let recovered = Config::parse(&config.to_string()).unwrap();
     assert!(matches!(recovered.command.kind, CommandKind::Recover(_)));
@@ -358,28 +263,15 @@ fn recovery_cannot_overwrite_previous_service_certificate() {
     assert!(Config::parse(&config.to_string()).is_ok());
     config["command"]["recover"] = json!({"previous_service_identity_file": "service.pem"});
     let error = Config::parse(&config.to_string()).unwrap_err().to_string();
-    assert!(
-        error.starts_with("command.recover.previous_service_identity_file refers to the same file"),
-        "{error}"
-    );
+    assert!(error.starts_with("command.recover.previous_service_identity_file refers to the same file"), "{error}");
 }
 
 #[test]
 fn unreadable_or_invalid_config_files_are_reported() {
-    let error = Config::load(Path::new("/nonexistent/node.json"))
-        .unwrap_err()
-        .to_string();
+    let error = Config::load(Path::new("/nonexistent/node.json")).unwrap_err().to_string();
     assert!(error.starts_with("/nonexistent/node.json: "), "{error}");
-    assert!(
-        Config::parse("{")
-            .unwrap_err()
-            .to_string()
-            .starts_with("the configuration is not valid JSON: ")
-    );
-    assert_eq!(
-        Config::parse("[]").unwrap_err().to_string(),
-        "(the whole file) must be an object"
-    );
+    assert!(Config::parse("{").unwrap_err().to_string().starts_with("the configuration is not valid JSON: "));
+    assert_eq!(Config::parse("[]").unwrap_err().to_string(), "(the whole file) must be an object");
 }
 
 #[test]
@@ -388,22 +280,10 @@ fn oversized_or_malformed_config_files_are_rejected() {
     let file = directory.path().join("node.json");
     let deep = "[".repeat(200);
     for (content, says) in [
-        (
-            &br#"{"network":{},"network":{}}"#[..],
-            "the configuration is not valid JSON: duplicate member \"network\"",
-        ),
-        (
-            &vec![b' '; (8 << 20) + 1],
-            "node.json: the file is larger than 8388608 bytes",
-        ),
-        (
-            deep.as_bytes(),
-            "the configuration is not valid JSON: recursion limit exceeded",
-        ),
-        (
-            b"{\"network\":\"\xff\"}",
-            "node.json: line 1 is not valid UTF-8 (byte 0xff). Save the file",
-        ),
+        (&br#"{"network":{},"network":{}}"#[..], "the configuration is not valid JSON: duplicate member \"network\""),
+        (&vec![b' '; (8 << 20) + 1], "node.json: the file is larger than 8388608 bytes"),
+        (deep.as_bytes(), "the configuration is not valid JSON: recursion limit exceeded"),
+        (b"{\"network\":\"\xff\"}", "node.json: line 1 is not valid UTF-8 (byte 0xff). Save the file"),
         (b"PK\x03\x04", "node.json: the file is a Word"),
     ] {
         std::fs::write(&file, content).unwrap();
@@ -418,10 +298,7 @@ fn utf8_bom_and_utf16_config_files_are_accepted() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("node.json");
     let text = serde_json::to_string_pretty(&base()).unwrap();
-    let expected = Config {
-        file: Some(file.clone()),
-        ..Config::parse(&text).unwrap()
-    };
+    let expected = Config { file: Some(file.clone()), ..Config::parse(&text).unwrap() };
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for content in [windows.into_bytes(), utf16] {
@@ -442,25 +319,16 @@ fn requests_are_forwarded_unless_redirections_are_configured() {
     assert_eq!(interface(config).forwarding_timeout, Some(Duration::from_millis(1500)));
 
     let redirections = format!("{INTERFACE}/redirections");
-    let node = |role, interface: Option<&str>| RedirectTarget::Node {
-        role,
-        interface: interface.map(str::to_owned),
-    };
+    let node = |role, interface: Option<&str>| RedirectTarget::Node { role, interface: interface.map(str::to_owned) };
     for (to_primary, target) in [
         (json!(null), node(RedirectRole::Primary, None)),
         (json!({"kind": "NodeByRole"}), node(RedirectRole::Primary, None)),
-        (
-            json!({"kind": "NodeByRole", "target": {"role": "primary"}}),
-            node(RedirectRole::Primary, None),
-        ),
+        (json!({"kind": "NodeByRole", "target": {"role": "primary"}}), node(RedirectRole::Primary, None)),
         (
             json!({"kind": "NodeByRole", "target": {"role": "backup", "interface": "x"}}),
             node(RedirectRole::Backup, Some("x")),
         ),
-        (
-            json!({"kind": "StaticAddress", "target": {"address": "h:443"}}),
-            RedirectTarget::Address("h:443".into()),
-        ),
+        (json!({"kind": "StaticAddress", "target": {"address": "h:443"}}), RedirectTarget::Address("h:443".into())),
     ] {
         let config = parse_with(&redirections, json!({ "to_primary": to_primary })).unwrap();
         assert_eq!(config.warnings, Vec::<String>::new());
@@ -486,11 +354,7 @@ fn dotted_path(path: &str) -> String {
 fn invalid_redirections_are_reported_with_full_path() {
     for (direction, resolver, why) in [
         ("to_primary", json!({"target": {"role": "primary"}}), ".kind is missing"),
-        (
-            "to_primary",
-            json!({"kind": "Nowhere"}),
-            ".kind is \"Nowhere\", must be one of",
-        ),
+        ("to_primary", json!({"kind": "Nowhere"}), ".kind is \"Nowhere\", must be one of"),
         (
             "to_primary",
             json!({"kind": "NodeByRole", "target": {"role": "leader"}}),
@@ -501,11 +365,7 @@ fn invalid_redirections_are_reported_with_full_path() {
             json!({"kind": "NodeByRole", "target": {"address": "h:1"}}),
             ".target.address is only valid when kind",
         ),
-        (
-            "to_backup",
-            json!({"kind": "StaticAddress"}),
-            ".target.address is missing",
-        ),
+        ("to_backup", json!({"kind": "StaticAddress"}), ".target.address is missing"),
         (
             "to_primary",
             json!({"kind": "StaticAddress", "target": {"address": "h"}}),
@@ -522,15 +382,9 @@ fn invalid_redirections_are_reported_with_full_path() {
         assert!(error.starts_with(&format!("{}{why}", dotted_path(&path))), "{error}");
     }
     let error = error_with(&format!("{INTERFACE}/redirections/to_leader"), json!({}));
-    assert!(
-        error.contains("redirections.to_leader is not a known setting"),
-        "{error}"
-    );
+    assert!(error.contains("redirections.to_leader is not a known setting"), "{error}");
     for milliseconds in [json!(0), json!("3s"), json!(3_600_001)] {
         let error = error_with(&format!("{INTERFACE}/forwarding_timeout_ms"), milliseconds);
-        assert!(
-            error.contains("forwarding_timeout_ms must be an integer from 1 to 3600000"),
-            "{error}"
-        );
+        assert!(error.contains("forwarding_timeout_ms must be an integer from 1 to 3600000"), "{error}");
     }
 }

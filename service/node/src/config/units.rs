@@ -12,22 +12,10 @@ pub struct Size {
     pub text: String,
 }
 
-const SIZES: [(&str, u64); 6] = [
-    ("TB", 1 << 40),
-    ("GB", 1 << 30),
-    ("MB", 1 << 20),
-    ("KB", 1 << 10),
-    ("B", 1),
-    ("", 1),
-];
+const SIZES: [(&str, u64); 6] = [("TB", 1 << 40), ("GB", 1 << 30), ("MB", 1 << 20), ("KB", 1 << 10), ("B", 1), ("", 1)];
 
-const MICROSECONDS: [(&str, u64); 5] = [
-    ("us", 1),
-    ("ms", 1_000),
-    ("min", 60_000_000),
-    ("s", 1_000_000),
-    ("h", 3_600_000_000),
-];
+const MICROSECONDS: [(&str, u64); 5] =
+    [("us", 1), ("ms", 1_000), ("min", 60_000_000), ("s", 1_000_000), ("h", 3_600_000_000)];
 
 impl Size {
     /// Parses a size such as `5MB`. Units are powers of 1024, as in CCF.
@@ -51,25 +39,19 @@ impl<'de> Deserialize<'de> for Size {
 /// Formats a byte count in the largest unit that divides it exactly.
 pub(super) fn format_size(bytes: u64) -> String {
     let unit = SIZES.iter().find(|(_, factor)| bytes.is_multiple_of(*factor));
-    unit.map(|(name, factor)| format!("{}{name}", bytes / factor))
-        .unwrap_or_default()
+    unit.map(|(name, factor)| format!("{}{name}", bytes / factor)).unwrap_or_default()
 }
 
 /// Parses a duration such as `1000ms`.
 pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
     let wrong = || "must be a duration such as 100ms, 10s, 30min or 1h".to_owned();
-    parse_with_unit(text, &MICROSECONDS)
-        .map(Duration::from_micros)
-        .ok_or_else(wrong)
+    parse_with_unit(text, &MICROSECONDS).map(Duration::from_micros).ok_or_else(wrong)
 }
 
 fn parse_with_unit(text: &str, units: &[(&str, u64)]) -> Option<u64> {
     let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(end);
-    let factor = units
-        .iter()
-        .find(|(name, _)| *name == unit.trim_start())
-        .map(|(_, factor)| *factor)?;
+    let factor = units.iter().find(|(name, _)| *name == unit.trim_start()).map(|(_, factor)| *factor)?;
     number.parse::<u64>().ok()?.checked_mul(factor)
 }
 

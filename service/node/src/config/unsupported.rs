@@ -31,28 +31,16 @@ const IGNORED: &[(&str, &str)] = &[
     ("snapshots.min_tx_count", BY_COUNT),
     ("snapshots.time_interval", BY_COUNT),
     ("snapshots.backup_fetch", "every node writes its own snapshots"),
-    (
-        "files_cleanup.interval",
-        "old snapshots are removed at startup and whenever a new snapshot is complete",
-    ),
+    ("files_cleanup.interval", "old snapshots are removed at startup and whenever a new snapshot is complete"),
     ("ledger.max_read_size", "entries are read one at a time"),
-    (
-        "ledger.max_pending_append_bytes",
-        "the size of the transaction queue is fixed",
-    ),
-    (
-        "jwt.key_refresh_max_response_size",
-        "the size limit for token issuer responses is fixed",
-    ),
+    ("ledger.max_pending_append_bytes", "the size of the transaction queue is fixed"),
+    ("jwt.key_refresh_max_response_size", "the size limit for token issuer responses is fixed"),
     (
         "network.rpc_interfaces.*.http_configuration.max_request_target_size",
         "max_header_size limits the request line and headers together",
     ),
     ("node_to_node", "the size limit for node-to-node messages is fixed"),
-    (
-        "pending_node_timeout",
-        "pending nodes remain until an operator removes them (cgs node remove)",
-    ),
+    ("pending_node_timeout", "pending nodes remain until an operator removes them (cgs node remove)"),
     ("observability", "consensus is reported in the log and the metrics"),
     ("identity_history_fetch", NO_COUNTERPART),
     ("node_client_interface", NO_COUNTERPART),
@@ -73,16 +61,10 @@ const IGNORED: &[(&str, &str)] = &[
 const REFUSED: &[(&str, &str)] = &[
     ("ledger.read_only_directories", ONE_DIRECTORY),
     ("files_cleanup.max_committed_ledger_chunks", ONE_DIRECTORY),
-    (
-        "sealing_recovery",
-        "command.start.resume determines how the service resumes after a restart",
-    ),
+    ("sealing_recovery", "command.start.resume determines how the service resumes after a restart"),
     ("output_files.sealed_ledger_secret_location", SEALED),
     ("command.recover.previous_sealed_ledger_secret_location", SHARES),
-    (
-        "network.rpc_interfaces.*.accepted_endpoints",
-        "every interface serves all paths",
-    ),
+    ("network.rpc_interfaces.*.accepted_endpoints", "every interface serves all paths"),
 ];
 
 /// Returns the reason why a setting has no effect, or `None` if it is not an ignored setting.
@@ -101,8 +83,5 @@ pub(super) fn why_refused(pattern: &str) -> Option<&'static str> {
 }
 
 fn find_reason(table: &[(&str, &'static str)], pattern: &str) -> Option<&'static str> {
-    table
-        .iter()
-        .find(|(setting, _)| *setting == pattern)
-        .map(|(_, why)| *why)
+    table.iter().find(|(setting, _)| *setting == pattern).map(|(_, why)| *why)
 }

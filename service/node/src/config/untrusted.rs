@@ -26,18 +26,10 @@ enum Rule {
 /// The allowed settings, as (section, rule, names). `*` matches an interface name or an index. The names are separated
 /// by spaces.
 const ALLOWED: &[(&str, Rule, &str)] = &[
-    (
-        "",
-        Rule::Any,
-        "idle_connection_timeout worker_threads ignore_first_sigterm",
-    ),
+    ("", Rule::Any, "idle_connection_timeout worker_threads ignore_first_sigterm"),
     ("", Rule::Path, "node_data_json_file service_data_json_file"),
     ("network", Rule::Any, "other_nodes"),
-    (
-        "network.node_to_node_interface",
-        Rule::Any,
-        "bind_address published_address",
-    ),
+    ("network.node_to_node_interface", Rule::Any, "bind_address published_address"),
     (
         "network.rpc_interfaces.*",
         Rule::Any,
@@ -45,11 +37,7 @@ const ALLOWED: &[(&str, Rule, &str)] = &[
          enabled_operator_features forwarding_timeout_ms",
     ),
     // Without TLS, the host could read callers' tokens and the responses that they receive.
-    (
-        "network.rpc_interfaces.*.endorsement",
-        Rule::Except("\"Unsecured\""),
-        "authority",
-    ),
+    ("network.rpc_interfaces.*.endorsement", Rule::Except("\"Unsecured\""), "authority"),
     (
         "network.rpc_interfaces.*.http_configuration",
         Rule::Any,
@@ -73,11 +61,7 @@ const ALLOWED: &[(&str, Rule, &str)] = &[
          cose_signatures.subject resume strict members_only_governance",
     ),
     ("command.start.members.*", Rule::Any, "recovery_role"),
-    (
-        "command.start.members.*",
-        Rule::Path,
-        "certificate_file encryption_public_key_file data_json_file",
-    ),
+    ("command.start.members.*", Rule::Path, "certificate_file encryption_public_key_file data_json_file"),
     (
         "command.start.service_configuration",
         Rule::Any,
@@ -90,33 +74,17 @@ const ALLOWED: &[(&str, Rule, &str)] = &[
         "target_rpc_address retry_timeout follow_redirect fetch_recent_snapshot fetch_snapshot_max_attempts \
          fetch_snapshot_retry_interval fetch_snapshot_max_size successor",
     ),
-    (
-        "command.join",
-        Rule::Path,
-        "host_data_transparent_statement_path code_transparent_statement_path",
-    ),
-    (
-        "command.recover",
-        Rule::Any,
-        "initial_service_certificate_validity_days",
-    ),
+    ("command.join", Rule::Path, "host_data_transparent_statement_path code_transparent_statement_path"),
+    ("command.recover", Rule::Any, "initial_service_certificate_validity_days"),
     ("command.recover", Rule::Path, "previous_service_identity_file"),
-    (
-        "node_certificate",
-        Rule::Any,
-        "subject_name subject_alt_names curve_id initial_validity_days",
-    ),
+    ("node_certificate", Rule::Any, "subject_name subject_alt_names curve_id initial_validity_days"),
     ("attestation", Rule::Except("false"), "require_tee"),
     // The key's origin shows which machines it admits, and members check that.
     ("attestation", Rule::Any, "require_baseline snp_other_processors"),
     // Certificates and collateral are verified against built-in roots, wherever they come from.
     ("attestation", Rule::Path, "snp_endorsements_file"),
     ("attestation", Rule::Literal, "tdx_collateral_url"),
-    (
-        "attestation.snp_endorsements_servers.*",
-        Rule::Any,
-        "type max_retries_count",
-    ),
+    ("attestation.snp_endorsements_servers.*", Rule::Any, "type max_retries_count"),
     ("attestation.snp_endorsements_servers.*", Rule::Literal, "url"),
     ("ledger", Rule::Any, "chunk_size"),
     ("ledger", Rule::Path, "directory"),
@@ -124,11 +92,7 @@ const ALLOWED: &[(&str, Rule, &str)] = &[
     ("snapshots", Rule::Any, "tx_count cose_receipts"),
     ("snapshots", Rule::Path, "directory read_only_directory"),
     ("files_cleanup", Rule::Any, "max_snapshots"),
-    (
-        "output_files",
-        Rule::Path,
-        "node_certificate_file pid_file node_to_node_address_file rpc_addresses_file",
-    ),
+    ("output_files", Rule::Path, "node_certificate_file pid_file node_to_node_address_file rpc_addresses_file"),
     ("admin", Rule::Any, "bind_address"),
     ("logging", Rule::Any, "format"),
     ("jwt", Rule::Any, "key_refresh_interval"),
@@ -160,10 +124,7 @@ impl Config {
     /// # Errors
     /// Returns the same errors as [`Self::load`], or [`ConfigError::Field`] for a setting that is not allowed.
     pub fn load_untrusted(file: &Path) -> Result<Self, ConfigError> {
-        Ok(Self {
-            is_untrusted: true,
-            ..Self::load_with(file, parse)?
-        })
+        Ok(Self { is_untrusted: true, ..Self::load_with(file, parse)? })
     }
 }
 
@@ -202,9 +163,7 @@ fn check(path: &str, pattern: &str, value: &Value) -> Result<(), ConfigError> {
 
 /// Returns the pattern and rule of every allowed setting.
 fn allowed() -> impl Iterator<Item = (String, Rule)> {
-    ALLOWED
-        .iter()
-        .flat_map(|(section, rule, names)| names.split(' ').map(|name| (join(section, name), *rule)))
+    ALLOWED.iter().flat_map(|(section, rule, names)| names.split(' ').map(|name| (join(section, name), *rule)))
 }
 
 /// Returns whether `pattern` is a section that contains allowed or ignored settings.
@@ -223,9 +182,9 @@ impl Rule {
                 "{value} is not below the directory of the configuration file. Use a relative path without `..` or \
                  an environment variable"
             )),
-            Self::Literal if literal.is_none() => Err(format!(
-                "{value} refers to an environment variable. Write the address itself"
-            )),
+            Self::Literal if literal.is_none() => {
+                Err(format!("{value} refers to an environment variable. Write the address itself"))
+            }
             Self::Except(refused) if serde_json::from_str::<Value>(refused).is_ok_and(|refused| refused == *value) => {
                 Err(format!("{value} would disable a protection. Remove the setting"))
             }
@@ -236,10 +195,7 @@ impl Rule {
 
 /// Returns whether `path` is strictly below the working directory, provided that symbolic links are not followed.
 fn is_below(path: &str) -> bool {
-    let mut parts = Path::new(path)
-        .components()
-        .filter(|part| *part != Component::CurDir)
-        .peekable();
+    let mut parts = Path::new(path).components().filter(|part| *part != Component::CurDir).peekable();
     parts.peek().is_some() && parts.all(|part| matches!(part, Component::Normal(_)))
 }
 

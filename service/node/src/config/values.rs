@@ -18,9 +18,7 @@ where
     D: Deserializer<'de>,
     T: TryFrom<u64>,
 {
-    let number = u64::deserialize(value)
-        .ok()
-        .filter(|number| (MIN..=MAX).contains(number));
+    let number = u64::deserialize(value).ok().filter(|number| (MIN..=MAX).contains(number));
     let number = number.and_then(|number| T::try_from(number).ok());
     number.ok_or_else(|| D::Error::custom(format_args!("must be an integer from {MIN} to {MAX}")))
 }
@@ -36,11 +34,7 @@ where
 /// Deserialises a non-empty path. Relative paths refer to the working directory.
 pub(super) fn file<'de, D: Deserializer<'de>>(value: D) -> Result<PathBuf, D::Error> {
     let text = String::deserialize(value)?;
-    if text.is_empty() {
-        Err(D::Error::custom("must not be empty"))
-    } else {
-        Ok(text.into())
-    }
+    if text.is_empty() { Err(D::Error::custom("must not be empty")) } else { Ok(text.into()) }
 }
 
 pub(super) fn optional_file<'de, D: Deserializer<'de>>(value: D) -> Result<Option<PathBuf>, D::Error> {
@@ -54,9 +48,7 @@ pub(super) fn address<'de, D: Deserializer<'de>>(value: D) -> Result<String, D::
     if text.rsplit_once(':').is_some_and(is_valid) {
         return Ok(text);
     }
-    Err(D::Error::custom(format_args!(
-        "is {text:?}, but must have the form host:port"
-    )))
+    Err(D::Error::custom(format_args!("is {text:?}, but must have the form host:port")))
 }
 
 pub(super) fn optional_address<'de, D: Deserializer<'de>>(value: D) -> Result<Option<String>, D::Error> {
@@ -83,11 +75,7 @@ pub(super) fn size<'de, D: Deserializer<'de>, const MAX: u64>(value: D) -> Resul
     if (1..=MAX).contains(&size.bytes) {
         return Ok(size);
     }
-    Err(D::Error::custom(format_args!(
-        "is {}, but must be between 1B and {}",
-        size.text,
-        format_size(MAX)
-    )))
+    Err(D::Error::custom(format_args!("is {}, but must be between 1B and {}", size.text, format_size(MAX))))
 }
 
 /// Deserialises a JSON object into its name and value pairs, preserving their order.
@@ -122,17 +110,10 @@ pub(super) fn tcb_versions<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<(S
     const MAX_MODELS: usize = 16;
     let versions = std::collections::BTreeMap::<String, String>::deserialize(input)?;
     let is_hex = |text: &str, digits| text.len() == digits && hex::decode(text).is_ok();
-    if versions.len() > MAX_MODELS
-        || !versions
-            .iter()
-            .all(|(model, version)| is_hex(model, 8) && is_hex(version, 16))
-    {
+    if versions.len() > MAX_MODELS || !versions.iter().all(|(model, version)| is_hex(model, 8) && is_hex(version, 16)) {
         return Err(serde::de::Error::custom(format!(
             "must map at most {MAX_MODELS} CPUIDs of 8 hexadecimal digits to TCB versions of 16 digits"
         )));
     }
-    Ok(versions
-        .iter()
-        .map(|(model, version)| (model.to_ascii_lowercase(), version.to_ascii_lowercase()))
-        .collect())
+    Ok(versions.iter().map(|(model, version)| (model.to_ascii_lowercase(), version.to_ascii_lowercase())).collect())
 }

@@ -77,9 +77,7 @@ pub(crate) fn check_proposal(tx: &mut Tx, proposal: &Value) -> Result {
 /// Checks a new member's certificate. The inner error is the message to show to the proposer.
 fn check_member(tx: &mut Tx, certificate: &Certificate, arguments: &Value) -> Result<Result<(), String>> {
     if let Err(why) = check_member_key(certificate) {
-        return Ok(Err(format!(
-            "{why}. To create a suitable key and certificate, run `cgs member keygen`"
-        )));
+        return Ok(Err(format!("{why}. To create a suitable key and certificate, run `cgs member keygen`")));
     }
     if let Err(why) = check_client_certificate(certificate) {
         return Ok(Err(why));
@@ -132,10 +130,7 @@ mod tests {
 
     use super::*;
 
-    const VALIDITY: Validity = Validity {
-        from: 1_700_000_000,
-        days: 9,
-    };
+    const VALIDITY: Validity = Validity { from: 1_700_000_000, days: 9 };
 
     fn certificate(name: &str) -> Certificate {
         self_signed(&SigningKey::generate(Curve::P256).unwrap(), name, &[], VALIDITY).unwrap()
@@ -156,21 +151,9 @@ mod tests {
         let both = format!("{}{key}", certificate("x").to_pem());
         for (action, arguments, place) in [
             ("set_member", json!({"cert": both}), "args.cert"),
-            (
-                "set_ca_cert_bundle",
-                json!({"name": "x", "cert_bundle": both}),
-                "args.cert_bundle",
-            ),
-            (
-                "set_member_data",
-                json!({"member_id": "x", "member_data": {"tls": [both]}}),
-                "args.member_data.tls[0]",
-            ),
-            (
-                "of_another_constitution",
-                json!({"x": {"kty": "EC", "d": "A".repeat(43)}}),
-                "args.x",
-            ),
+            ("set_ca_cert_bundle", json!({"name": "x", "cert_bundle": both}), "args.cert_bundle"),
+            ("set_member_data", json!({"member_id": "x", "member_data": {"tls": [both]}}), "args.member_data.tls[0]"),
+            ("of_another_constitution", json!({"x": {"kty": "EC", "d": "A".repeat(43)}}), "args.x"),
         ] {
             let (code, message) = refusal(&mut tx, action, &arguments).unwrap();
             assert_eq!(code, "PrivateKeyNotAllowed");
@@ -180,12 +163,8 @@ mod tests {
         let ballot = json!({"ballot": format!("// {key}\nexport const vote = () => true")});
         assert!(check_public(ballot.to_string().as_bytes()).is_err());
         assert!(
-            check_public(
-                json!({"data": "-----BEGIN PRIVATE KEY----- is how it begins"})
-                    .to_string()
-                    .as_bytes()
-            )
-            .is_ok()
+            check_public(json!({"data": "-----BEGIN PRIVATE KEY----- is how it begins"}).to_string().as_bytes())
+                .is_ok()
         );
     }
 
@@ -202,15 +181,8 @@ mod tests {
         );
         assert_eq!(refusal(&mut tx, "set_user", &json!({"cert": rsa})), None);
         for action in ["set_member", "set_user"] {
-            assert_eq!(
-                refusal(&mut tx, action, &json!({"cert": certificate("x").to_pem()})),
-                None
-            );
-            assert_eq!(
-                refusal(&mut tx, action, &json!({"cert": "no certificate"})),
-                None,
-                "said by the constitution"
-            );
+            assert_eq!(refusal(&mut tx, action, &json!({"cert": certificate("x").to_pem()})), None);
+            assert_eq!(refusal(&mut tx, action, &json!({"cert": "no certificate"})), None, "said by the constitution");
         }
     }
 
@@ -223,17 +195,10 @@ mod tests {
         writes.put(tables::MEMBERS_INFO, uni.id(), record.to_string());
         state.apply(TxId::new(2, 1), &writes);
         let set = |data: Value| {
-            refusal(
-                &mut Tx::new(state.clone()),
-                "set_member",
-                &json!({"cert": uni.to_pem(), "member_data": data}),
-            )
+            refusal(&mut Tx::new(state.clone()), "set_member", &json!({"cert": uni.to_pem(), "member_data": data}))
         };
         let (_, message) = set(json!({"identifier": "bank"})).unwrap();
-        assert!(
-            message.contains("the existing member \"uni\"") && message.contains("set_member_data"),
-            "{message}"
-        );
+        assert!(message.contains("the existing member \"uni\"") && message.contains("set_member_data"), "{message}");
         assert_eq!((set(json!({"identifier": "uni"})), set(json!({}))), (None, None));
     }
 }

@@ -177,13 +177,7 @@ impl AttestedExecutor {
     {
         let seed = crypto::random_bytes().map_err(ApiError::internal)?;
         let context = AttestedContext::new(now_millis(), seed, self.caches.clone()).with_uptime(uptime());
-        let mut request = AttestedDecision {
-            shared: self,
-            handler,
-            context,
-            dependencies: 0,
-            is_rated: false,
-        };
+        let mut request = AttestedDecision { shared: self, handler, context, dependencies: 0, is_rated: false };
         let deadline = tokio::time::Instant::now() + COUNTERSIGNATURE_WAIT;
         let ((mut output, release), tx_id) = loop {
             let seen = self.executor.committed().state.tx_id().seqno;
@@ -207,17 +201,11 @@ impl AttestedExecutor {
     /// must also bind it, and this node must have issued it.
     pub(crate) async fn verify(&self, document: Document, key: &[u8], nonce: Option<[u8; 32]>) -> Result<Proven> {
         let verifiers = self.verifiers.clone();
-        let proven = self
-            .step(move || verifiers.verify(document.evidence()))
-            .await?
-            .map_err(invalid_quote)?;
+        let proven = self.step(move || verifiers.verify(document.evidence())).await?.map_err(invalid_quote)?;
         if let Some(nonce) = &nonce {
             self.nonces.take(nonce, &proven.bound)?;
         }
-        proven
-            .bound
-            .check_key_and_nonce(key, nonce.as_ref())
-            .map_err(invalid_quote)?;
+        proven.bound.check_key_and_nonce(key, nonce.as_ref()).map_err(invalid_quote)?;
         Ok(proven)
     }
 
@@ -229,9 +217,7 @@ impl AttestedExecutor {
                 let outcome = self.step(move || verifiers.verify(&*evidence)).await?;
                 let outcome = outcome.and_then(|proven| {
                     if let Some(admission) = &self.admission {
-                        admission
-                            .check_machine(&proven)
-                            .map_err(|found| below_baseline(&found))?;
+                        admission.check_machine(&proven).map_err(|found| below_baseline(&found))?;
                     }
                     Ok(Arc::new(proven))
                 });
@@ -239,9 +225,7 @@ impl AttestedExecutor {
                     (Ok(proven), Some(nonce)) => self.nonces.take(&nonce, &proven.bound).map(|()| Some(nonce)),
                     (_, nonce) => Ok(nonce),
                 };
-                Ok(ResolvedDependency::Evidence(
-                    nonce.map(|nonce| VerifiedEvidence { outcome, nonce }),
-                ))
+                Ok(ResolvedDependency::Evidence(nonce.map(|nonce| VerifiedEvidence { outcome, nonce })))
             }
             Dependency::Statement(statement) => {
                 let checked = self.step(move || statement.verify()).await?;
@@ -252,10 +236,7 @@ impl AttestedExecutor {
                 Ok(ResolvedDependency::RsaKey(Arc::new(key)))
             }
             Dependency::EcKey => {
-                let key = self
-                    .step(|| SigningKey::generate(Curve::P384))
-                    .await?
-                    .map_err(ApiError::internal)?;
+                let key = self.step(|| SigningKey::generate(Curve::P384)).await?.map_err(ApiError::internal)?;
                 Ok(ResolvedDependency::EcKey(Arc::new(key)))
             }
         }
@@ -351,10 +332,7 @@ impl<F> AttestedDecision<'_, F> {
         if tx.is_read_only() {
             return Ok(DecisionResult::Read(outcome.into_parts(), tx.base().tx_id()));
         }
-        Ok(DecisionResult::Write(
-            PendingTransaction::new(tx, claims_digest),
-            outcome.into_parts(),
-        ))
+        Ok(DecisionResult::Write(PendingTransaction::new(tx, claims_digest), outcome.into_parts()))
     }
 }
 
@@ -366,11 +344,7 @@ struct Verifiers(Vec<Mutex<Verifier>>);
 
 impl Verifiers {
     fn new(threads: usize) -> Self {
-        Self(
-            (0..threads.max(1))
-                .map(|_| Mutex::new(Verifier::new(VERIFIER_CACHE_SIZE)))
-                .collect(),
-        )
+        Self((0..threads.max(1)).map(|_| Mutex::new(Verifier::new(VERIFIER_CACHE_SIZE))).collect())
     }
 
     /// Verifies evidence with the first idle verifier in the pool.
@@ -397,11 +371,7 @@ impl Verifiers {
 
 /// Returns the 401 `InvalidQuote` error for a node whose evidence is invalid.
 pub(crate) fn invalid_quote(why: impl ToString) -> ApiError {
-    ApiError::new(
-        401,
-        codes::INVALID_QUOTE,
-        format!("The node's evidence is invalid: {}.", why.to_string()),
-    )
+    ApiError::new(401, codes::INVALID_QUOTE, format!("The node's evidence is invalid: {}.", why.to_string()))
 }
 
 #[cfg(test)]
@@ -433,11 +403,7 @@ pub(crate) mod tests {
         let key = BASE64_STANDARD.encode(recorded["publicKey"].as_str().unwrap());
         let body = json!({ "attestation": attestation, "encrypt": { "publicKey": key } });
         let params = vec![("contractId", "c".to_owned()), ("secretName", "m_s".to_owned())];
-        Input {
-            params,
-            body: body.to_string().into(),
-            ..Input::default()
-        }
+        Input { params, body: body.to_string().into(), ..Input::default() }
     }
 
     /// Returns a request to charge 500 thousandths to the `privacy` budget, from the same clean room as in `request()`.
@@ -460,27 +426,13 @@ pub(crate) mod tests {
         let budgets = json!([{ "name": "privacy", "most": 500 * most }]);
         let terms = json!({ "limits": [{ "kind": "secret", "most": most }], "budgets": budgets });
         let records = [
-            (
-                "public:ccf.gov.accepted_contracts",
-                "c",
-                json!({ "data": 1, "terms": terms }),
-            ),
-            (
-                "public:ccf.gov.contract_terms",
-                "c",
-                json!({ "terms": terms, "unanimous": true }),
-            ),
-            (
-                "public:ccf.gov.policies.cleanroom-c",
-                "x-ms-sevsnpvm-hostdata",
-                json!([HOST_DATA]),
-            ),
+            ("public:ccf.gov.accepted_contracts", "c", json!({ "data": 1, "terms": terms })),
+            ("public:ccf.gov.contract_terms", "c", json!({ "terms": terms, "unanimous": true })),
+            ("public:ccf.gov.policies.cleanroom-c", "x-ms-sevsnpvm-hostdata", json!([HOST_DATA])),
             ("secrets-c", "m_s", json!({ "value": "v" })),
         ];
         let write = |tx: &mut Tx| {
-            records
-                .iter()
-                .for_each(|(table, key, record)| tx.put(table, *key, record.to_string()));
+            records.iter().for_each(|(table, key, record)| tx.put(table, *key, record.to_string()));
             Ok(Output::empty())
         };
         executor.write(write).await.unwrap();
@@ -512,11 +464,7 @@ pub(crate) mod tests {
                 }
                 let answers = asked.join_all().await;
                 let count = |answer: Result<(), &str>| answers.iter().filter(|outcome| **outcome == answer).count();
-                assert_eq!(
-                    (count(Ok(())), count(Err(refusal))),
-                    (most, ASKED - most),
-                    "{answers:?}"
-                );
+                assert_eq!((count(Ok(())), count(Err(refusal))), (most, ASKED - most), "{answers:?}");
             }
             attested.executor.replica().stop().await.unwrap();
         }
@@ -530,28 +478,16 @@ pub(crate) mod tests {
             format!("{header}: {chain}\r\n")
         };
         let signed = |name: &str, part: &str| {
-            format!(
-                "{{\"{name}\":{},\"signature\":\"{}\"}}",
-                text(part),
-                text(&format!("{part}_signature"))
-            )
+            format!("{{\"{name}\":{},\"signature\":\"{}\"}}", text(part), text(&format!("{part}_signature")))
         };
         let replies = [
-            (
-                "tcb?",
-                chain("tcb-info-issuer-chain", "tcb_info_issuer_chain"),
-                signed("tcbInfo", "tcb_info"),
-            ),
+            ("tcb?", chain("tcb-info-issuer-chain", "tcb_info_issuer_chain"), signed("tcbInfo", "tcb_info")),
             (
                 "identity",
                 chain("sgx-enclave-identity-issuer-chain", "qe_identity_issuer_chain"),
                 signed("enclaveIdentity", "qe_identity"),
             ),
-            (
-                "pckcrl",
-                chain("sgx-pck-crl-issuer-chain", "pck_crl_issuer_chain"),
-                text("pck_crl"),
-            ),
+            ("pckcrl", chain("sgx-pck-crl-issuer-chain", "pck_crl_issuer_chain"), text("pck_crl")),
             ("rootcacrl", String::new(), text("root_ca_crl")),
         ];
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -560,9 +496,7 @@ pub(crate) mod tests {
             for mut stream in listener.incoming().flatten() {
                 let mut lines = std::io::BufReader::new(stream.try_clone().unwrap()).lines();
                 let first = lines.next().unwrap().unwrap();
-                lines
-                    .take_while(|line| line.as_ref().is_ok_and(|line| !line.is_empty()))
-                    .for_each(drop);
+                lines.take_while(|line| line.as_ref().is_ok_and(|line| !line.is_empty())).for_each(drop);
                 let (_, headers, body) = replies.iter().find(|(path, ..)| first.contains(path)).unwrap();
                 let length = body.len();
                 let reply =

@@ -13,9 +13,8 @@ use prometheus_client::{
 use crate::api::actor::Actor;
 
 /// Histogram buckets in seconds, ranging from a fast read to a script that exhausts its time budget.
-const DURATION_BUCKETS: [f64; 12] = [
-    0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.1, 0.25, 1.0, 5.0,
-];
+const DURATION_BUCKETS: [f64; 12] =
+    [0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.1, 0.25, 1.0, 5.0];
 
 const STATUS_CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
@@ -39,14 +38,7 @@ pub(crate) enum ScriptRunStatus {
 }
 
 impl ScriptRunStatus {
-    const ALL: [Self; 6] = [
-        Self::Returned,
-        Self::Failed,
-        Self::TimeLimit,
-        Self::MemoryLimit,
-        Self::Busy,
-        Self::NotRun,
-    ];
+    const ALL: [Self; 6] = [Self::Returned, Self::Failed, Self::TimeLimit, Self::MemoryLimit, Self::Busy, Self::NotRun];
 
     fn name(self) -> &'static str {
         match self {
@@ -80,15 +72,8 @@ pub(crate) enum RefusalReason {
 }
 
 impl RefusalReason {
-    const ALL: [Self; 7] = [
-        Self::CommitPath,
-        Self::Late,
-        Self::Governance,
-        Self::Past,
-        Self::Answer,
-        Self::CleanRoom,
-        Self::Stream,
-    ];
+    const ALL: [Self; 7] =
+        [Self::CommitPath, Self::Late, Self::Governance, Self::Past, Self::Answer, Self::CleanRoom, Self::Stream];
 
     fn name(self) -> &'static str {
         match self {
@@ -173,10 +158,7 @@ impl RequestCounters {
 
     /// Records a request that was rejected with a 503 response.
     pub(crate) fn record_refusal(&self, reason: RefusalReason) {
-        let at = RefusalReason::ALL
-            .iter()
-            .position(|other| *other == reason)
-            .unwrap_or_default();
+        let at = RefusalReason::ALL.iter().position(|other| *other == reason).unwrap_or_default();
         if let Some(counter) = self.by_reason.get(at) {
             counter.inc();
         }
@@ -184,10 +166,7 @@ impl RequestCounters {
 
     /// Records a script run's outcome and duration.
     pub(crate) fn record_script(&self, ending: ScriptRunStatus, took: Duration) {
-        let at = ScriptRunStatus::ALL
-            .iter()
-            .position(|other| *other == ending)
-            .unwrap_or_default();
+        let at = ScriptRunStatus::ALL.iter().position(|other| *other == ending).unwrap_or_default();
         if let Some(counter) = self.by_ending.get(at) {
             counter.inc();
         }
@@ -196,11 +175,7 @@ impl RequestCounters {
 
     /// Registers all metrics with `registry`, which adds its prefix to their names.
     pub(crate) fn register(&self, registry: &mut Registry) {
-        registry.register(
-            "http_requests",
-            "HTTP responses, by status class",
-            self.requests.clone(),
-        );
+        registry.register("http_requests", "HTTP responses, by status class", self.requests.clone());
         let help = "Time from receiving a complete request to sending its response";
         registry.register("http_request_duration_seconds", help, self.request_seconds.clone());
         let help = "Time from submitting a transaction until it is durable, committed and signed";
@@ -241,10 +216,6 @@ impl JwtCounters {
     pub fn read(&self) -> JwtRefreshCounts {
         let successes = self.successes.load(Relaxed);
         let failures = self.failures.load(Relaxed);
-        JwtRefreshCounts {
-            attempts: successes + failures,
-            successes,
-            failures,
-        }
+        JwtRefreshCounts { attempts: successes + failures, successes, failures }
     }
 }

@@ -55,10 +55,7 @@ struct PreviousSigningIdentity {
 
 impl Endorsements {
     pub(crate) fn new(identity: Arc<Identity>) -> Self {
-        Self {
-            identity,
-            made: Mutex::default(),
-        }
+        Self { identity, made: Mutex::default() }
     }
 
     /// Returns a PEM certificate in which the current service endorses the identity that signed transaction `seqno`.
@@ -99,12 +96,7 @@ impl Endorsements {
         seqno: u64,
         signed_root: impl FnOnce(TxId) -> Result<Digest>,
     ) -> Result<Option<Vec<u8>>> {
-        let Some(PreviousSigningIdentity {
-            certificate,
-            first,
-            last,
-        }) = signer(state, seqno)?
-        else {
+        let Some(PreviousSigningIdentity { certificate, first, last }) = signer(state, seqno)? else {
             return Ok(None);
         };
         if let Some(known) = self.made.lock().messages.get(&certificate) {
@@ -112,16 +104,9 @@ impl Endorsements {
         }
         let root = signed_root(last)?;
         let end = last.to_string();
-        let message = Certificate::from_pem(&certificate)
-            .and_then(|certificate| certificate.public_key())
-            .and_then(|key| {
-                cose::endorse_identity(
-                    &self.identity.service_key,
-                    &key,
-                    clock::now(),
-                    &first,
-                    Some((&end, &root)),
-                )
+        let message =
+            Certificate::from_pem(&certificate).and_then(|certificate| certificate.public_key()).and_then(|key| {
+                cose::endorse_identity(&self.identity.service_key, &key, clock::now(), &first, Some((&end, &root)))
             });
         let message = message.map_err(ApiError::internal)?;
         self.made.lock().messages.insert(certificate, message.clone());
@@ -135,10 +120,7 @@ fn signer(state: &State, seqno: u64) -> Result<Option<PreviousSigningIdentity>> 
     for (_, stored) in state.iter(RECOVERIES) {
         let damaged = |why: String| ApiError::internal(format!("invalid record in {RECOVERIES}: {why}"));
         let recovery: Recovery = serde_json::from_slice(&stored.value).map_err(|why| damaged(why.to_string()))?;
-        let last: TxId = recovery
-            .last_transaction_id
-            .parse()
-            .map_err(|_| damaged("lastTransactionId".into()))?;
+        let last: TxId = recovery.last_transaction_id.parse().map_err(|_| damaged("lastTransactionId".into()))?;
         if seqno <= last.seqno && found.as_ref().is_none_or(|other| last.seqno < other.last.seqno) {
             found = Some(PreviousSigningIdentity {
                 certificate: recovery.previous_service_identity,
@@ -173,10 +155,7 @@ struct QueryQueue {
 
 impl Default for LedgerQueries {
     fn default() -> Self {
-        Self {
-            limiter: Limiter::new(LEDGER_QUERIES),
-            queue: Arc::default(),
-        }
+        Self { limiter: Limiter::new(LEDGER_QUERIES), queue: Arc::default() }
     }
 }
 
@@ -191,10 +170,7 @@ impl LedgerQueries {
         counters: &RequestCounters,
         query: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T> {
-        let permit = self
-            .limiter
-            .admit()
-            .inspect_err(|_| counters.record_refusal(RefusalReason::Past))?;
+        let permit = self.limiter.admit().inspect_err(|_| counters.record_refusal(RefusalReason::Past))?;
         let (sender, answer) = oneshot::channel();
         self.start(Box::new(move || {
             if sender.is_closed() {
@@ -206,9 +182,7 @@ impl LedgerQueries {
             // Sending fails only if the client has disconnected.
             let _ = sender.send(found);
         }));
-        answer
-            .await
-            .map_err(|_| ApiError::internal("a ledger query ended without a result (see the log)"))
+        answer.await.map_err(|_| ApiError::internal("a ledger query ended without a result (see the log)"))
     }
 
     fn start(&self, query: Box<dyn FnOnce() + Send>) {
@@ -273,12 +247,8 @@ mod tests {
             });
         }
         for _ in 0..5 {
-            let refused = timeout(Duration::from_secs(5), asked.join_next())
-                .await
-                .unwrap()
-                .unwrap()
-                .unwrap()
-                .unwrap_err();
+            let refused =
+                timeout(Duration::from_secs(5), asked.join_next()).await.unwrap().unwrap().unwrap().unwrap_err();
             assert_eq!((refused.status, refused.code), (503, "TooManyPendingTransactions"));
             assert_eq!(refused.headers, [("retry-after", "1".to_owned())]);
         }

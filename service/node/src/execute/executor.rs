@@ -40,10 +40,7 @@ pub(crate) struct DecisionBase {
 
 impl From<Arc<CommittedState>> for DecisionBase {
     fn from(committed: Arc<CommittedState>) -> Self {
-        Self {
-            state: committed.state.clone(),
-            committed,
-        }
+        Self { state: committed.state.clone(), committed }
     }
 }
 
@@ -90,21 +87,13 @@ impl Retries {
 
     /// Creates a policy with `attempts` optimistic attempts and no exclusive slot.
     pub(crate) const fn optimistic(attempts: usize) -> Self {
-        Self {
-            attempts,
-            optimistic: attempts,
-            slot: None,
-        }
+        Self { attempts, optimistic: attempts, slot: None }
     }
 
     /// Creates a policy with `optimistic` optimistic attempts, followed by three attempts in an exclusive slot. Each
     /// slot expires after the duration `slot`.
     pub(crate) const fn then_exclusive(optimistic: usize, purpose: SlotPurpose, slot: Duration) -> Self {
-        Self {
-            attempts: optimistic + 3,
-            optimistic,
-            slot: Some((purpose, slot)),
-        }
+        Self { attempts: optimistic + 3, optimistic, slot: Some((purpose, slot)) }
     }
 }
 
@@ -118,11 +107,7 @@ pub(crate) struct Executor {
 
 impl Executor {
     pub(crate) fn new(replica: Replica, counters: Arc<RequestCounters>) -> Self {
-        Self {
-            replica,
-            counters,
-            timeout: COMMIT_TIMEOUT,
-        }
+        Self { replica, counters, timeout: COMMIT_TIMEOUT }
     }
 
     #[cfg(test)]
@@ -215,10 +200,7 @@ impl Executor {
                                 let committed = self.replica.wait_for_commit(head.tx_id().seqno);
                                 let _ = tokio::time::timeout(CONFLICT_WAIT, committed).await;
                             }
-                            base = DecisionBase {
-                                state: *head,
-                                committed: self.committed(),
-                            };
+                            base = DecisionBase { state: *head, committed: self.committed() };
                             continue;
                         }
                         Err(error) => return Err(error.into()),
@@ -243,8 +225,7 @@ impl Executor {
     /// the state was read in the returned view.
     async fn confirm(&self, seen: TxId) -> Result<u64> {
         if seen.seqno > self.committed().state.tx_id().seqno {
-            self.with_commit_timeout(self.replica.wait_for_commit(seen.seqno))
-                .await?;
+            self.with_commit_timeout(self.replica.wait_for_commit(seen.seqno)).await?;
         }
         Ok(self.with_commit_timeout(self.replica.confirm_leadership()).await?)
     }
@@ -266,9 +247,7 @@ impl Executor {
     }
 
     async fn exclusive_slot(&self, purpose: SlotPurpose, limit: Duration) -> Result<ExclusiveSlot> {
-        Ok(self
-            .with_commit_timeout(self.replica.exclusive_slot(purpose, limit))
-            .await?)
+        Ok(self.with_commit_timeout(self.replica.exclusive_slot(purpose, limit)).await?)
     }
 
     async fn with_commit_timeout<T>(
@@ -276,9 +255,7 @@ impl Executor {
         work: impl Future<Output = Result<T, SubmitError>>,
     ) -> Result<T, CommitFailure> {
         let outcome = tokio::time::timeout(self.timeout, work).await;
-        let outcome = outcome
-            .map_err(|_| CommitFailure::Late)
-            .and_then(|done| done.map_err(CommitFailure::from));
+        let outcome = outcome.map_err(|_| CommitFailure::Late).and_then(|done| done.map_err(CommitFailure::from));
         match &outcome {
             Err(CommitFailure::Late) => self.counters.record_refusal(RefusalReason::Late),
             Err(CommitFailure::Other(SubmitError::Busy { .. })) => {
@@ -341,10 +318,9 @@ impl From<CommitFailure> for ApiError {
                 let text = format!("Nothing was written because {error}. Try again later.");
                 Self::new(503, codes::TOO_MANY_PENDING_TRANSACTIONS, text).with_header("retry-after", "1")
             }
-            CommitFailure::Other(error @ SubmitError::PrivateMissing) => unavailable(
-                format!("Nothing was written because {error}. Try again when the service is open."),
-                "10",
-            ),
+            CommitFailure::Other(error @ SubmitError::PrivateMissing) => {
+                unavailable(format!("Nothing was written because {error}. Try again when the service is open."), "10")
+            }
             CommitFailure::Other(error @ SubmitError::HandedOver) => {
                 let text = format!("Nothing was written because {error}. Try again later.");
                 Self::new(503, codes::SERVICE_HANDED_OVER, text).with_header("retry-after", "1")
@@ -357,19 +333,14 @@ impl From<CommitFailure> for ApiError {
                 ),
                 "10",
             ),
-            CommitFailure::Other(error @ SubmitError::Unconfirmed) => unavailable(
-                format!("{error}. Check the current state before sending the request again."),
-                "1",
-            ),
+            CommitFailure::Other(error @ SubmitError::Unconfirmed) => {
+                unavailable(format!("{error}. Check the current state before sending the request again."), "1")
+            }
             CommitFailure::Other(error @ (SubmitError::NoQuorum | SubmitError::NotLeader | SubmitError::Stalled)) => {
                 let text = format!("Nothing was written because {error}. Try again later.");
                 Self::new(503, codes::PRIMARY_NOT_FOUND, text).with_header("retry-after", "1")
             }
-            _ => Self::new(
-                503,
-                codes::TRANSACTION_REPLICATION_FAILED,
-                "Transaction failed to replicate.",
-            ),
+            _ => Self::new(503, codes::TRANSACTION_REPLICATION_FAILED, "Transaction failed to replicate."),
         }
     }
 }

@@ -65,9 +65,7 @@ impl NodeService {
         if !request.ready {
             return Ok(OfferResponse::Approved);
         }
-        self.executor()
-            .execute(Retries::HANDLER, FinalTransaction(&offer))
-            .await?;
+        self.executor().execute(Retries::HANDLER, FinalTransaction(&offer)).await?;
         tracing::info!(
             successor = offer.url,
             "handed over the service; this node now only refers clients to the successor"
@@ -113,10 +111,7 @@ impl NodeService {
             }
             Ok::<_, String>((Offer { key: attested, url }, is_admitted))
         };
-        tokio::task::spawn_blocking(verify)
-            .await
-            .map_err(ApiError::internal)?
-            .map_err(invalid_quote)
+        tokio::task::spawn_blocking(verify).await.map_err(ApiError::internal)?.map_err(invalid_quote)
     }
 
     /// Returns the last ledger secret to the successor that the committed final transaction specifies, and refers the
@@ -136,10 +131,7 @@ impl NodeService {
         };
         let secrets = self.replica().secrets();
         let secret = replication::current_secret(tx.base(), &secrets).map_err(ApiError::internal)?;
-        Ok(OfferResponse::HandedOver {
-            seqno: written.seqno,
-            secret: hex::encode(secret.key().as_bytes()),
-        })
+        Ok(OfferResponse::HandedOver { seqno: written.seqno, secret: hex::encode(secret.key().as_bytes()) })
     }
 
     /// Lists the waiting successors.
@@ -160,9 +152,7 @@ impl NodeService {
             };
             Ok(ListedSuccessor { waiting, upgrade })
         };
-        Ok(Successors {
-            successors: self.offers().list().into_iter().map(describe).collect::<Result<_>>()?,
-        })
+        Ok(Successors { successors: self.offers().list().into_iter().map(describe).collect::<Result<_>>()? })
     }
 
     /// Returns part of the complete chunk that starts at seqno `first` to the approved successor.
@@ -171,9 +161,7 @@ impl NodeService {
     /// 409 `HandoverRefused` for any other caller.
     pub(crate) async fn ledger_part(&self, key: &PublicKey, first: u64, offset: u64) -> Result<LedgerPart> {
         if handover::approved(&mut Tx::new(self.state()))?.is_none_or(|origin| origin.node != key.id()) {
-            return Err(refused(
-                "the members have not approved this node since the service last restarted or changed",
-            ));
+            return Err(refused("the members have not approved this node since the service last restarted or changed"));
         }
         self.offers().touch(&key.id());
         let directory = self.node().config.ledger.directory.clone();
@@ -211,11 +199,7 @@ fn read_part(directory: &Path, first: u64, offset: u64) -> io::Result<LedgerPart
     file.seek(SeekFrom::Start(offset.min(size)))?;
     let mut bytes = Vec::new();
     file.take(PART_BYTES).read_to_end(&mut bytes)?;
-    Ok(LedgerPart {
-        last: name.end,
-        size,
-        bytes: BASE64_STANDARD.encode(bytes),
-    })
+    Ok(LedgerPart { last: name.end, size, bytes: BASE64_STANDARD.encode(bytes) })
 }
 
 struct FinalTransaction<'a>(&'a Offer);
@@ -226,12 +210,9 @@ impl StateDecision for FinalTransaction<'_> {
     async fn decide(&mut self, base: &DecisionBase) -> Result<DecisionResult<()>> {
         let mut tx = Tx::new(base.state.clone());
         Ok(match handover::conclude(&mut tx, self.0) {
-            Ok(()) => DecisionResult::Write(
-                PendingTransaction::new(tx, [0; 32])
-                    .with_precedence()
-                    .with_chunk_after(),
-                (),
-            ),
+            Ok(()) => {
+                DecisionResult::Write(PendingTransaction::new(tx, [0; 32]).with_precedence().with_chunk_after(), ())
+            }
             Err(why) => DecisionResult::Refused(why, base.state.tx_id()),
         })
     }

@@ -62,15 +62,12 @@ fn verify(tx: &mut Tx, host_data: &str, message: &[u8]) -> Result<(VerifiedState
     // signed with a service key from before a disaster recovery that has since been stolen.
     if !is_registered(tx, message).map_err(|why| why.message)? {
         return Err(
-            "the statement is not registered with this service. Register it with `cgs software register`".into(),
+            "the statement is not registered with this service. Register it with `cgs software register`".into()
         );
     }
     let message = Sign1::from_bytes(message).map_err(|why| text(&why))?;
     if hex::encode(message.payload().unwrap_or_default()) != host_data {
-        let stated = verified
-            .digest
-            .as_ref()
-            .map_or_else(|| "no digest".to_owned(), hex::encode);
+        let stated = verified.digest.as_ref().map_or_else(|| "no digest".to_owned(), hex::encode);
         return Err(format!(
             "the statement's payload must be the node's host data, {host_data}, but it refers to {stated}"
         ));
@@ -82,10 +79,7 @@ fn verify(tx: &mut Tx, host_data: &str, message: &[u8]) -> Result<(VerifiedState
     let held = parsed.receipts().zip(message.receipts());
     let held = held.filter(|(receipt, _)| is_held(receipt));
     let receipts: Vec<Value> = held.filter_map(|(_, bytes)| describe_receipt(bytes)).collect();
-    Ok((
-        verified,
-        json!([{ "phdr": describe_header(&message), "receipts": receipts }]),
-    ))
+    Ok((verified, json!([{ "phdr": describe_header(&message), "receipts": receipts }])))
 }
 
 /// Returns the statement's protected header in the JSON form that CCF passes to the policy script.

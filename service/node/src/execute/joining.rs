@@ -52,22 +52,13 @@ impl NodeService {
         let pair = tokio::task::spawn_blocking(move || own.encryption_key.pair()).await;
         let pair = pair.map_err(ApiError::internal)?.map_err(ApiError::internal)?;
         let validity = certificates::validity(&self.node().config, &self.committed().state, clock::now());
-        let request = join::JoinRequest {
-            key: key.clone(),
-            info: record(key, &request, &claims),
-            claims,
-        };
+        let request = join::JoinRequest { key: key.clone(), info: record(key, &request, &claims), claims };
         let host = JoinResponder {
             node_id: &self.node().node_id,
             encryption_key: &pair.public,
             issuer: self.identity(),
             validity: validity?,
-            secret_version: self
-                .replica()
-                .secrets()
-                .latest()
-                .map(Secret::version)
-                .unwrap_or_default(),
+            secret_version: self.replica().secrets().latest().map(Secret::version).unwrap_or_default(),
         };
         let mut status = NodeStatus::Pending;
         let write = |tx: &mut Tx| {
@@ -143,21 +134,13 @@ impl NodeService {
                 if self.identity().binding().is_some() {
                     let record = directory::record(state, &id).unwrap_or_default();
                     let evidence = serde_json::from_value(NodeRecord::new(&record).quote_info.clone());
-                    self.check_binding(id.clone(), evidence.map_err(ApiError::internal)?)
-                        .await?;
+                    self.check_binding(id.clone(), evidence.map_err(ApiError::internal)?).await?;
                 }
                 Some(self.network_info(state, &id)?)
             }
         };
         let node_status = status.map(NodeStatus::name).unwrap_or_default().to_owned();
-        Ok((
-            JoinResponse {
-                network_info,
-                node_id: id,
-                node_status,
-            },
-            state.tx_id(),
-        ))
+        Ok((JoinResponse { network_info, node_id: id, node_status }, state.tx_id()))
     }
 
     fn is_voter(&self, node_id: &str) -> bool {
@@ -175,15 +158,10 @@ impl NodeService {
         // Send only the ledger secrets that are in use as of this state. If a rekey is not committed yet, the joining
         // node receives its secret later through ledger replication.
         let secrets = self.replica().secrets();
-        let secrets = secrets.up_to(
-            replication::current_secret(state, &secrets)
-                .map_err(ApiError::internal)?
-                .version(),
-        );
-        let secret = |secret: &Secret| LedgerSecret {
-            version: secret.version(),
-            key: hex::encode(secret.key().as_bytes()),
-        };
+        let secrets =
+            secrets.up_to(replication::current_secret(state, &secrets).map_err(ApiError::internal)?.version());
+        let secret =
+            |secret: &Secret| LedgerSecret { version: secret.version(), key: hex::encode(secret.key().as_bytes()) };
         let CoseSignatures { issuer, subject } = node_record::claims(state);
         Ok(NetworkInfo {
             cose_signatures_config: CoseClaims { issuer, subject },
@@ -202,17 +180,9 @@ impl NodeService {
 
     /// Verifies a joining node's evidence and returns its claims.
     async fn verify_node_evidence(&self, key: &PublicKey, request: &JoinRequest) -> Result<Claims> {
-        let QuoteInfo {
-            format,
-            quote,
-            endorsements,
-            uvm_endorsements,
-            endorsed_tcb,
-        } = &request.quote_info;
+        let QuoteInfo { format, quote, endorsements, uvm_endorsements, endorsed_tcb } = &request.quote_info;
         let decode = |name: &str, text: &str| {
-            BASE64_STANDARD
-                .decode(text)
-                .map_err(|why| invalid(format!("quote_info.{name}: invalid base64: {why}")))
+            BASE64_STANDARD.decode(text).map_err(|why| invalid(format!("quote_info.{name}: invalid base64: {why}")))
         };
         let quote = decode("quote", quote)?;
         match format.as_str() {
@@ -233,9 +203,9 @@ impl NodeService {
                 let proven = self.verify_evidence(document, key.spki_der(), request.nonce()?).await?;
                 claims(&proven).ok_or_else(|| invalid_quote("it does not contain a hardware attestation report"))
             }
-            other => Err(invalid_quote(format!(
-                "its format is {other:?}, but must be AMD_SEV_SNP_v1 or Insecure_Virtual"
-            ))),
+            other => {
+                Err(invalid_quote(format!("its format is {other:?}, but must be AMD_SEV_SNP_v1 or Insecure_Virtual")))
+            }
         }
     }
 }
@@ -246,9 +216,7 @@ fn virtual_claims(key: &PublicKey, quote: &[u8]) -> Result<Claims> {
         return Err(invalid_quote("its format is not Insecure_Virtual"));
     };
     if evidence.report_data != crypto::sha256(key.spki_der()) {
-        return Err(invalid_quote(
-            "its report_data is not the SHA-256 hash of the node's key",
-        ));
+        return Err(invalid_quote("its report_data is not the SHA-256 hash of the node's key"));
     }
     Ok(Claims {
         cpuid: None,

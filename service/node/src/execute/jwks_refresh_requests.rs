@@ -57,11 +57,7 @@ impl IssuerKeyFetches {
         issuers.retain(|_, wanted| now.saturating_duration_since(wanted.since) < MIN_FETCH_INTERVAL);
         let wanted = issuers.entry(issuer.to_owned()).or_insert_with(|| {
             self.added.notify_one();
-            IssuerFetchState {
-                since: now,
-                is_taken: false,
-                is_fetched: watch::Sender::new(false),
-            }
+            IssuerFetchState { since: now, is_taken: false, is_fetched: watch::Sender::new(false) }
         });
         let is_over = *wanted.is_fetched.borrow() || wanted.is_fetched.receiver_count() >= MAX_WAITING;
         (!is_over).then(|| wanted.is_fetched.subscribe())

@@ -31,20 +31,9 @@ impl Offers {
         let mut offers = self.0.lock();
         let node = &offer.key.origin.node;
         offers.retain(|id, listing| id != node && listing.renewed.elapsed() < LIFETIME);
-        let has_room = offers
-            .values()
-            .filter(|listing| listing.is_admitted == is_admitted)
-            .count()
-            < MAX_PENDING;
+        let has_room = offers.values().filter(|listing| listing.is_admitted == is_admitted).count() < MAX_PENDING;
         if has_room {
-            offers.insert(
-                node.clone(),
-                Listing {
-                    offer: offer.clone(),
-                    is_admitted,
-                    renewed: Instant::now(),
-                },
-            );
+            offers.insert(node.clone(), Listing { offer: offer.clone(), is_admitted, renewed: Instant::now() });
         }
         has_room
     }

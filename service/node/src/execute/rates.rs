@@ -24,11 +24,7 @@ struct CallerTokenBucket {
 
 impl CallerRateLimiter {
     pub(super) fn new(per_second: u32, burst: u32) -> Self {
-        Self {
-            per_second,
-            burst,
-            left: Mutex::default(),
-        }
+        Self { per_second, burst, left: Mutex::default() }
     }
 
     /// Returns the sustained number of requests per second allowed for each caller.
@@ -47,14 +43,9 @@ impl CallerRateLimiter {
         if callers.len() >= MAX_CALLERS {
             callers.clear();
         }
-        let left = callers
-            .entry(caller)
-            .or_insert(CallerTokenBucket { count: burst, at: now });
+        let left = callers.entry(caller).or_insert(CallerTokenBucket { count: burst, at: now });
         let gained = now.saturating_duration_since(left.at).as_secs_f64() * f64::from(self.per_second);
-        *left = CallerTokenBucket {
-            count: (left.count + gained).min(burst),
-            at: now,
-        };
+        *left = CallerTokenBucket { count: (left.count + gained).min(burst), at: now };
         let is_admitted = left.count >= 1.0;
         if is_admitted {
             left.count -= 1.0;

@@ -117,20 +117,14 @@ impl Governance {
             Kind::RenewCertificate | Kind::NameSpareKey => admission::check_key_change(request.payload())?,
             _ => {}
         }
-        let _turn = self
-            .enter(decider::select_queue(&request, state, clock::now())?)
-            .await?;
+        let _turn = self.enter(decider::select_queue(&request, state, clock::now())?).await?;
         let valid = match request.kind {
             Kind::Create => Some(self.validate(&request).await?),
             Kind::Ballot => self.check_ballot_quota(&request).await.map(|()| None)?,
             _ => None,
         };
         let slot = self.decider.exclusive_slot_duration(self.executor.state());
-        let decision = RequestDecision {
-            decider: self.decider.clone(),
-            request,
-            valid,
-        };
+        let decision = RequestDecision { decider: self.decider.clone(), request, valid };
         let retries = Retries::then_exclusive(OPTIMISTIC_ATTEMPTS, SlotPurpose::Governance, slot);
         let ((output, follow_up), tx_id) = self.executor.execute(retries, decision).await?;
         let ledger_secret = match follow_up {
@@ -182,9 +176,7 @@ impl Governance {
         if change <= self.people_up_to.load(SeqCst) {
             return;
         }
-        let unused = blocking(move || personal_data::has_unused(state))
-            .await
-            .and_then(std::convert::identity);
+        let unused = blocking(move || personal_data::has_unused(state)).await.and_then(std::convert::identity);
         let deleted = match unused {
             Ok(true) => self.executor.write(personal_data::forget_unused).await.map(drop),
             unused => unused.map(drop),
@@ -252,10 +244,7 @@ impl Governance {
             member: member.to_owned(),
             created_at,
         };
-        self.executor
-            .execute(Retries::optimistic(RESOLVE_ATTEMPTS), decision)
-            .await
-            .map(|((), _)| ())
+        self.executor.execute(Retries::optimistic(RESOLVE_ATTEMPTS), decision).await.map(|((), _)| ())
     }
 }
 
@@ -325,12 +314,7 @@ impl GovernanceRequest {
     pub fn with_personal_data(mut input: Input) -> Result<Self> {
         let (message, personal_data) = PersonalData::read(&input)?;
         input.body = message.into();
-        Ok(Self {
-            kind: Kind::Create,
-            input,
-            content_type: Some(CONTENT_TYPE.into()),
-            personal_data,
-        })
+        Ok(Self { kind: Kind::Create, input, content_type: Some(CONTENT_TYPE.into()), personal_data })
     }
 }
 
@@ -352,12 +336,7 @@ impl VerifiedGovernanceRequest {
     /// # Errors
     /// Returns any error from [`VerifiedEnvelope::verify`].
     fn verify(request: GovernanceRequest, state: State) -> Result<Self> {
-        let GovernanceRequest {
-            kind,
-            input,
-            content_type,
-            personal_data,
-        } = request;
+        let GovernanceRequest { kind, input, content_type, personal_data } = request;
         let (policy, message) = kind.message();
         let mut tx = Tx::new(state);
         let envelope = VerifiedEnvelope::verify(&mut tx, &input.body, content_type.as_deref(), policy, message)?;
@@ -366,13 +345,7 @@ impl VerifiedGovernanceRequest {
         } else {
             Value::Null
         };
-        Ok(Self {
-            kind,
-            input,
-            personal_data,
-            proposal,
-            envelope,
-        })
+        Ok(Self { kind, input, personal_data, proposal, envelope })
     }
 
     fn payload(&self) -> &[u8] {
@@ -414,8 +387,7 @@ fn check_not_future_dated(signed: &SignedRequest, now: i64) -> Result {
 
 fn format_timestamp(seconds: i64) -> String {
     let date = OffsetDateTime::from_unix_timestamp(seconds).ok();
-    date.and_then(|date| date.format(&Rfc3339).ok())
-        .unwrap_or_else(|| seconds.to_string())
+    date.and_then(|date| date.format(&Rfc3339).ok()).unwrap_or_else(|| seconds.to_string())
 }
 
 fn format_duration(seconds: i64) -> String {
@@ -488,11 +460,7 @@ impl Queues {
         let _permit = self.limiter.admit_caller(format!("{} {:?}", id.0, id.1))?;
         let _queue = self.queue(id).lock_owned().await;
         // Acquiring the `decided` semaphore cannot fail, because it is never closed.
-        Ok(Turn {
-            _queue,
-            _decided: self.decided.clone().acquire_owned().await.ok(),
-            _permit,
-        })
+        Ok(Turn { _queue, _decided: self.decided.clone().acquire_owned().await.ok(), _permit })
     }
 
     fn queue(&self, id: QueueId) -> Arc<tokio::sync::Mutex<()>> {
@@ -537,11 +505,7 @@ mod tests {
         ),
         "{message}"
     );
-        for (ahead, told) in [
-            (301, "5 minutes ahead"),
-            (1800, "30 minutes ahead"),
-            (400 * 86_400, "400 days ahead"),
-        ] {
+        for (ahead, told) in [(301, "5 minutes ahead"), (1800, "30 minutes ahead"), (400 * 86_400, "400 days ahead")] {
             assert!(refusal(NOW + ahead).unwrap().contains(told), "{told}");
         }
     }

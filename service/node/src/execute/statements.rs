@@ -23,8 +23,7 @@ impl NodeService {
     /// limit.
     pub(crate) async fn register_statement(&self, caller: &Caller, input: &Input) -> Result<TxId> {
         admission::check_public(&input.body)?;
-        self.commit_registration(|tx| statements::register(tx, caller, input))
-            .await
+        self.commit_registration(|tx| statements::register(tx, caller, input)).await
     }
 
     /// Registers the service's own statement about an accepted proposal, unless it is already registered. Returns the
@@ -34,8 +33,7 @@ impl NodeService {
     /// Returns any error from [`statements::register_decision`].
     pub(crate) async fn register_decision_statement(&self, caller: &Caller, proposal: &str) -> Result<TxId> {
         let sign = |state: &State, decision: &Decision| self.sign_statement(state, decision);
-        self.commit_registration(|tx| statements::register_decision(tx, caller, proposal, sign))
-            .await
+        self.commit_registration(|tx| statements::register_decision(tx, caller, proposal, sign)).await
     }
 
     /// Returns the issuer name that the service puts in its receipts.

@@ -25,10 +25,7 @@ pub(super) struct Withdrawals {
 
 impl Withdrawals {
     pub(super) fn new(executor: Executor) -> Self {
-        Self {
-            executor,
-            exclusive: Limiter::new(URGENT_WITHDRAWALS),
-        }
+        Self { executor, exclusive: Limiter::new(URGENT_WITHDRAWALS) }
     }
 
     /// Runs a handler as an ordinary write, and again in an exclusive slot if other writes have crowded it out. Only a
@@ -47,9 +44,5 @@ impl Withdrawals {
 }
 
 fn is_crowded_out(refusal: &ApiError) -> bool {
-    [
-        codes::TRANSACTION_COMMIT_ATTEMPTS_EXCEED_LIMIT,
-        codes::TOO_MANY_PENDING_TRANSACTIONS,
-    ]
-    .contains(&refusal.code)
+    [codes::TRANSACTION_COMMIT_ATTEMPTS_EXCEED_LIMIT, codes::TOO_MANY_PENDING_TRANSACTIONS].contains(&refusal.code)
 }

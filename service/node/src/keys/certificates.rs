@@ -46,9 +46,7 @@ pub struct Certificates {
 impl Certificates {
     #[must_use]
     pub fn new(set: CertificateSet) -> Arc<Self> {
-        Arc::new(Self {
-            current: ArcSwap::from_pointee(set),
-        })
+        Arc::new(Self { current: ArcSwap::from_pointee(set) })
     }
 
     #[must_use]
@@ -76,17 +74,14 @@ impl CertificateSet {
         let service = "Members can renew it with set_service_certificate_validity";
         let node = "The node should have renewed it automatically. Check the errors above, or ask the members to \
              renew it with set_node_certificate_validity";
-        [
-            ("the service", &self.service, service),
-            ("this node", &self.endorsed, node),
-        ]
-        .into_iter()
-        .filter(|(_, certificate, _)| needs_renewal(certificate, now))
-        .map(|(whose, certificate, advice)| {
-            let (period, rejected) = rejection(certificate, now);
-            format!("{whose}'s certificate {period}, and clients reject {whose} {rejected}. {advice}")
-        })
-        .collect()
+        [("the service", &self.service, service), ("this node", &self.endorsed, node)]
+            .into_iter()
+            .filter(|(_, certificate, _)| needs_renewal(certificate, now))
+            .map(|(whose, certificate, advice)| {
+                let (period, rejected) = rejection(certificate, now);
+                format!("{whose}'s certificate {period}, and clients reject {whose} {rejected}. {advice}")
+            })
+            .collect()
     }
 }
 
@@ -105,10 +100,7 @@ fn rejection(certificate: &Certificate, now: i64) -> (String, &'static str) {
     let date = |at| time(at).date().to_string();
     if now < begin {
         let (hour, minute, _) = time(begin).to_hms();
-        return (
-            format!("is not valid before {} {hour:02}:{minute:02} UTC", date(begin)),
-            "until then",
-        );
+        return (format!("is not valid before {} {hour:02}:{minute:02} UTC", date(begin)), "until then");
     }
     let period = match (end - now).div_euclid(DAY) {
         ..0 => format!("expired on {}", date(end)),
@@ -131,18 +123,12 @@ pub(crate) enum CertificateError {
 /// Reads the service certificate from the ledger, and checks that it matches the service key.
 pub(crate) fn read_service_certificate(state: &State, identity: &Identity) -> Result<Certificate, CertificateError> {
     let table = tables::SERVICE_INFO;
-    let unreadable = |why: &dyn ToString| CertificateError::Unreadable {
-        table,
-        why: why.to_string(),
-    };
+    let unreadable = |why: &dyn ToString| CertificateError::Unreadable { table, why: why.to_string() };
     let record = service::record(&mut Tx::new(state.clone())).map_err(|why| unreadable(&why))?;
     let certificate = Certificate::from_pem(&record.cert).map_err(|why| unreadable(&why))?;
     match certificate.public_key() {
         Ok(key) if key == *identity.service_key.public() => Ok(certificate),
-        _ => Err(CertificateError::OtherKey {
-            table,
-            whose: "service",
-        }),
+        _ => Err(CertificateError::OtherKey { table, whose: "service" }),
     }
 }
 
@@ -155,20 +141,13 @@ pub(crate) fn read_node_certificate(
 ) -> Result<Certificate, CertificateError> {
     let table = tables::NODES_ENDORSED_CERTIFICATES;
     let id = identity.node_key.public().id();
-    let stored = state
-        .get(table, id.as_bytes())
-        .map(|stored| String::from_utf8_lossy(&stored.value).into_owned());
-    let certificate =
-        Certificate::from_pem(&stored.unwrap_or_default()).map_err(|why| CertificateError::Unreadable {
-            table,
-            why: why.to_string(),
-        })?;
+    let stored = state.get(table, id.as_bytes()).map(|stored| String::from_utf8_lossy(&stored.value).into_owned());
+    let certificate = Certificate::from_pem(&stored.unwrap_or_default())
+        .map_err(|why| CertificateError::Unreadable { table, why: why.to_string() })?;
     if certificate.public_key().ok().as_ref() != Some(identity.node_key.public()) {
         return Err(CertificateError::OtherKey { table, whose: "node" });
     }
-    certificate
-        .verify_issued_by(service)
-        .map_err(|_| CertificateError::NotEndorsed { table })?;
+    certificate.verify_issued_by(service).map_err(|_| CertificateError::NotEndorsed { table })?;
     Ok(certificate)
 }
 
@@ -202,18 +181,13 @@ pub(crate) fn reusable_node_certificate(
 pub(crate) fn validity(config: &Config, state: &State, now: i64) -> Result<Validity, GovernanceError> {
     let most = maximum_days(state)?;
     let wanted = config.node_certificate.initial_validity_days;
-    Ok(Validity {
-        from: valid_from(now),
-        days: wanted.min(u32::try_from(most).unwrap_or(u32::MAX)).max(1),
-    })
+    Ok(Validity { from: valid_from(now), days: wanted.min(u32::try_from(most).unwrap_or(u32::MAX)).max(1) })
 }
 
 /// Returns the maximum validity period that the members allow for a node certificate, in days.
 pub(crate) fn maximum_days(state: &State) -> Result<u64, GovernanceError> {
     let settings = service::configuration(&mut Tx::new(state.clone()))?;
-    Ok(settings
-        .maximum_node_certificate_validity_days
-        .unwrap_or(service::DEFAULT_MAXIMUM_VALIDITY_DAYS))
+    Ok(settings.maximum_node_certificate_validity_days.unwrap_or(service::DEFAULT_MAXIMUM_VALIDITY_DAYS))
 }
 
 /// Issues a node certificate endorsed by the service.
@@ -237,14 +211,6 @@ pub(crate) fn self_signed(
     endorsed: &Certificate,
 ) -> crypto::Result<Certificate> {
     let days = (endorsed.not_after() - endorsed.not_before() + 1) / DAY;
-    let validity = Validity {
-        from: endorsed.not_before(),
-        days: u32::try_from(days).unwrap_or(1).max(1),
-    };
-    issue::self_signed(
-        &identity.node_key,
-        &config.node_certificate.subject_name,
-        names,
-        validity,
-    )
+    let validity = Validity { from: endorsed.not_before(), days: u32::try_from(days).unwrap_or(1).max(1) };
+    issue::self_signed(&identity.node_key, &config.node_certificate.subject_name, names, validity)
 }

@@ -207,9 +207,7 @@ impl Keystore {
     pub(crate) fn is_node_file(name: &str) -> bool {
         name.ends_with(".tmp")
             || [SEALING_KEY, SEALED_KEY, IDENTITY, PROCESSOR_CHAIN, "lock"].contains(&name)
-            || name
-                .strip_suffix(STAGED)
-                .is_some_and(|name| SEALED_FILES.contains(&name))
+            || name.strip_suffix(STAGED).is_some_and(|name| SEALED_FILES.contains(&name))
             || AFTER_IDENTITY.contains(&name)
     }
 
@@ -236,9 +234,7 @@ impl Keystore {
         let path = directory.join(SEALING_KEY);
         if !disk.exists(&path)? {
             if Self::exists(&*disk, &directory)? {
-                return Err(KeystoreError::NoKey {
-                    file: directory.join(IDENTITY),
-                });
+                return Err(KeystoreError::NoKey { file: directory.join(IDENTITY) });
             }
             let key = AesKey::generate()?;
             disk::write_atomically(&*disk, &path, key.as_bytes())?;
@@ -248,12 +244,7 @@ impl Keystore {
             file: path,
             why: format!("expected 32 bytes, but found {}", bytes.len()),
         })?;
-        Ok(Self {
-            disk,
-            directory,
-            key: AesKey::from_bytes(bytes)?,
-            derived_from: None,
-        })
+        Ok(Self { disk, directory, key: AesKey::from_bytes(bytes)?, derived_from: None })
     }
 
     /// Creates a keystore with a new sealing key on the virtual platform. Any files sealed with the previous key become
@@ -285,20 +276,13 @@ impl Keystore {
         derived_from: Option<KeyInputs>,
     ) -> Result<Self> {
         disk::remove_if_present(&*disk, &directory.join(ENCRYPTION_KEY))?;
-        Ok(Self {
-            disk,
-            directory,
-            key,
-            derived_from,
-        })
+        Ok(Self { disk, directory, key, derived_from })
     }
 
     /// Reads and unseals the service and node identity.
     pub(crate) fn identity(&self) -> Result<Identity> {
         let stored: StoredIdentity = self.read(IDENTITY)?;
-        let mac_key = hex::decode(&stored.mac_key)
-            .ok()
-            .and_then(|bytes| bytes.try_into().ok());
+        let mac_key = hex::decode(&stored.mac_key).ok().and_then(|bytes| bytes.try_into().ok());
         Ok(Identity {
             service_key: SigningKey::from_pem(&stored.service_key)?,
             service_certificate: Certificate::from_pem(&stored.service_certificate)?,
@@ -338,10 +322,7 @@ impl Keystore {
             let pushed = secrets.push(version, self.parse_secret(key)?);
             pushed.map_err(|why| self.content_error(SECRETS, why))?;
         }
-        Ok(StoredLedgerSecrets {
-            secrets,
-            next: Some(self.parse_secret(stored.next)?),
-        })
+        Ok(StoredLedgerSecrets { secrets, next: Some(self.parse_secret(stored.next)?) })
     }
 
     /// Durably stores the ledger secrets, together with the secret prepared for the next rekey.
@@ -351,13 +332,7 @@ impl Keystore {
             key: hex::encode(secret.key().as_bytes()),
         };
         let secrets = secrets.iter().map(stored).collect();
-        self.write(
-            SECRETS,
-            &StoredSecrets {
-                secrets,
-                next: hex::encode(next.as_bytes()),
-            },
-        )
+        self.write(SECRETS, &StoredSecrets { secrets, next: hex::encode(next.as_bytes()) })
     }
 
     /// Reads the key pair to which other nodes encrypt ledger secrets, or returns `None` if none is stored.
@@ -366,41 +341,25 @@ impl Keystore {
             return Ok(None);
         }
         let StoredPair { public, private } = self.read(ENCRYPTION_KEY)?;
-        Ok(Some(EncryptionKeyPair {
-            public,
-            private: private.into(),
-        }))
+        Ok(Some(EncryptionKeyPair { public, private: private.into() }))
     }
 
     /// Durably stores the key pair to which other nodes encrypt ledger secrets.
     pub(crate) fn store_encryption_key(&self, pair: &EncryptionKeyPair) -> Result {
-        self.write(
-            ENCRYPTION_KEY,
-            &StoredPair {
-                public: pair.public.clone(),
-                private: pair.private.to_string(),
-            },
-        )
+        self.write(ENCRYPTION_KEY, &StoredPair { public: pair.public.clone(), private: pair.private.to_string() })
     }
 
     fn parse_secret(&self, key: String) -> Result<AesKey> {
-        let bytes = hex::decode(Zeroizing::new(key))
-            .ok()
-            .and_then(|bytes| bytes.try_into().ok());
-        Ok(AesKey::from_bytes(bytes.ok_or_else(|| {
-            self.content_error(SECRETS, "a key is not a hex-encoded 32-byte value")
-        })?)?)
+        let bytes = hex::decode(Zeroizing::new(key)).ok().and_then(|bytes| bytes.try_into().ok());
+        Ok(AesKey::from_bytes(
+            bytes.ok_or_else(|| self.content_error(SECRETS, "a key is not a hex-encoded 32-byte value"))?,
+        )?)
     }
 
     /// If the ledger error `why` means that the ledger uses a secret that the keystore does not contain, returns an
     /// error that identifies the ledger secrets file. Otherwise returns `None`.
     pub(crate) fn mismatch(&self, why: &ReplicationError) -> Option<KeystoreError> {
-        let ReplicationError::Ledger {
-            file,
-            seqno,
-            source: source @ LedgerError::UnknownSecret { .. },
-        } = why
-        else {
+        let ReplicationError::Ledger { file, seqno, source: source @ LedgerError::UnknownSecret { .. } } = why else {
             return None;
         };
         Some(KeystoreError::OtherDay {
@@ -450,10 +409,7 @@ impl Keystore {
     }
 
     fn content_error(&self, name: &str, why: impl ToString) -> KeystoreError {
-        KeystoreError::Content {
-            file: self.directory.join(name),
-            why: why.to_string(),
-        }
+        KeystoreError::Content { file: self.directory.join(name), why: why.to_string() }
     }
 }
 
@@ -468,10 +424,7 @@ mod tests {
     use super::*;
 
     fn identity() -> Identity {
-        let validity = Validity {
-            from: 1_700_000_000,
-            days: 1,
-        };
+        let validity = Validity { from: 1_700_000_000, days: 1 };
         let service_key = SigningKey::generate(Curve::P384).unwrap();
         let node_key = SigningKey::generate(Curve::P384).unwrap();
         let service_certificate = issue::service_certificate(&service_key, "CCF Service", validity).unwrap();
@@ -495,27 +448,19 @@ mod tests {
         let mut secrets = LedgerSecrets::new();
         secrets.push(1, AesKey::from_bytes([5; 32]).unwrap()).unwrap();
         open().store_identity(&identity).unwrap();
-        open()
-            .store_ledger_secrets(&secrets, &AesKey::from_bytes([6; 32]).unwrap())
-            .unwrap();
+        open().store_ledger_secrets(&secrets, &AesKey::from_bytes([6; 32]).unwrap()).unwrap();
         let again = open().identity().unwrap();
         assert_eq!(again.service_key.public(), identity.service_key.public());
         assert_eq!(again.node_key.public(), identity.node_key.public());
         assert_eq!(again.mac_key, identity.mac_key);
         let kept = open().ledger_secrets().unwrap();
-        assert_eq!(
-            kept.secrets.latest().map(|secret| *secret.key().as_bytes()),
-            Some([5; 32])
-        );
+        assert_eq!(kept.secrets.latest().map(|secret| *secret.key().as_bytes()), Some([5; 32]));
         assert_eq!(kept.next.map(|next| *next.as_bytes()), Some([6; 32]));
         let scalar = identity.service_key.scalar().unwrap();
         for name in [IDENTITY, SECRETS] {
             let bytes = std::fs::read(directory.path().join(name)).unwrap();
             let leaks = |needle: &[u8]| bytes.windows(needle.len()).any(|window| window == needle);
-            assert!(
-                !leaks(&scalar) && !leaks(&[5; 32]) && !leaks(&[6; 32]) && !leaks(b"PRIVATE KEY"),
-                "{name}"
-            );
+            assert!(!leaks(&scalar) && !leaks(&[5; 32]) && !leaks(&[6; 32]) && !leaks(b"PRIVATE KEY"), "{name}");
         }
     }
 
@@ -524,9 +469,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let keystore = Keystore::open(Arc::new(RealDisk), directory.path().to_owned()).unwrap();
         keystore.store_identity(&identity()).unwrap();
-        keystore
-            .store_ledger_secrets(&LedgerSecrets::new(), &AesKey::generate().unwrap())
-            .unwrap();
+        keystore.store_ledger_secrets(&LedgerSecrets::new(), &AesKey::generate().unwrap()).unwrap();
         let path = directory.path().join(IDENTITY);
         let good = std::fs::read(&path).unwrap();
         for at in (0..good.len()).step_by(37) {
@@ -537,10 +480,6 @@ mod tests {
         }
         // Swapping one sealed file for another must also be detected.
         std::fs::write(&path, std::fs::read(directory.path().join(SECRETS)).unwrap()).unwrap();
-        assert!(
-            keystore
-                .identity()
-                .is_err_and(|error| error.to_string().contains(IDENTITY))
-        );
+        assert!(keystore.identity().is_err_and(|error| error.to_string().contains(IDENTITY)));
     }
 }

@@ -89,10 +89,7 @@ impl StoredSecrets {
     }
 
     fn with(keystore: Arc<Keystore>, known: LedgerSecrets, prepared: PreparedSecret) -> Arc<Self> {
-        Arc::new(Self {
-            keystore,
-            content: Mutex::new(Content { known, prepared }),
-        })
+        Arc::new(Self { keystore, content: Mutex::new(Content { known, prepared }) })
     }
 
     /// Stores the secrets of a new term, which the replica does not know yet.
@@ -102,16 +99,9 @@ impl StoredSecrets {
     pub(crate) fn store_for_term(&self, known: &LedgerSecrets) -> Result<(), KeystoreError> {
         let mut content = self.content.lock();
         // With a spent secret, a concurrent call of `next` would overwrite the file with the replica's secrets.
-        let prepared = if content.prepared.is_spent() {
-            AesKey::generate()?.into()
-        } else {
-            content.prepared.clone()
-        };
+        let prepared = if content.prepared.is_spent() { AesKey::generate()?.into() } else { content.prepared.clone() };
         self.keystore.store_ledger_secrets(known, prepared.key())?;
-        *content = Content {
-            known: known.clone(),
-            prepared,
-        };
+        *content = Content { known: known.clone(), prepared };
         Ok(())
     }
 
@@ -129,10 +119,7 @@ impl StoredSecrets {
             let known = known();
             let next = AesKey::generate()?;
             self.keystore.store_ledger_secrets(&known, &next)?;
-            *content = Content {
-                known,
-                prepared: next.into(),
-            };
+            *content = Content { known, prepared: next.into() };
         }
         Ok(content.prepared.clone())
     }
@@ -152,10 +139,7 @@ impl LedgerSecretStore {
         let next = self.stored.next(|| (*self.replica.secrets()).clone())?;
         let known = self.replica.secrets();
         let current = replication::current_secret(base, &known).map_err(|_| self.stored.keystore.no_secret())?;
-        Ok(DecisionSecrets {
-            current: current.clone(),
-            next,
-        })
+        Ok(DecisionSecrets { current: current.clone(), next })
     }
 
     /// Stores the ledger secrets that a disaster recovery has restored, together with the new secret that it
@@ -181,20 +165,13 @@ pub(crate) struct ReceivedSecrets {
 
 impl ReceivedSecrets {
     pub(crate) fn new(node_id: &str, encryption_key: &Arc<EncryptionKey>, stored: &Arc<StoredSecrets>) -> Arc<Self> {
-        Arc::new(Self {
-            node_id: node_id.to_owned(),
-            encryption_key: encryption_key.clone(),
-            stored: stored.clone(),
-        })
+        Arc::new(Self { node_id: node_id.to_owned(), encryption_key: encryption_key.clone(), stored: stored.clone() })
     }
 
     fn decrypt(&self, encrypted: &[u8]) -> Result<AesKey, LedgerError> {
         let pair = self.encryption_key.pair().map_err(failed)?;
         let plain = pair.decrypt(encrypted)?;
-        let bytes = plain
-            .as_slice()
-            .try_into()
-            .map_err(|_| failed("a ledger secret must be 32 bytes long"))?;
+        let bytes = plain.as_slice().try_into().map_err(|_| failed("a ledger secret must be 32 bytes long"))?;
         Ok(AesKey::from_bytes(bytes)?)
     }
 }
@@ -222,10 +199,7 @@ impl SecretOpener for ReceivedSecrets {
             known.push(previous.version, previous.open(&secret)?)?;
         }
         known.push(version, secret.clone())?;
-        self.stored
-            .keystore
-            .store_ledger_secrets(&known, content.prepared.key())
-            .map_err(failed)?;
+        self.stored.keystore.store_ledger_secrets(&known, content.prepared.key()).map_err(failed)?;
         content.known = known;
         Ok(Some(secret))
     }
@@ -233,10 +207,7 @@ impl SecretOpener for ReceivedSecrets {
 
 #[expect(clippy::needless_pass_by_value, reason = "signature required by map_err")]
 fn failed(why: impl ToString) -> LedgerError {
-    LedgerError::Malformed {
-        field: tables::ENCRYPTED_LEDGER_SECRETS,
-        reason: why.to_string(),
-    }
+    LedgerError::Malformed { field: tables::ENCRYPTED_LEDGER_SECRETS, reason: why.to_string() }
 }
 
 #[cfg(test)]

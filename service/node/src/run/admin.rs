@@ -53,17 +53,11 @@ pub(crate) struct Overview {
 impl Overview {
     /// Creates the initial overview for a node that is starting up. It is swapped out once the node serves requests.
     pub(crate) fn for_startup() -> Arc<ArcSwap<Self>> {
-        Arc::new(ArcSwap::from_pointee(Self {
-            metrics: Metrics::for_startup(),
-            service: None,
-        }))
+        Arc::new(ArcSwap::from_pointee(Self { metrics: Metrics::for_startup(), service: None }))
     }
 
     pub(crate) fn for_service(service: NodeService, metrics: Metrics) -> Arc<Self> {
-        Arc::new(Self {
-            metrics,
-            service: Some(service),
-        })
+        Arc::new(Self { metrics, service: Some(service) })
     }
 
     /// Describes a disk that has hung for at least `tolerated`.
@@ -140,23 +134,14 @@ async fn handle_request(
     let response = match (method, request.uri().path()) {
         (&Method::GET, "/metrics") => match tokio::task::spawn_blocking(move || overview.metrics.page()).await {
             Ok(Ok(page)) => text(StatusCode::OK, CONTENT_TYPE, page),
-            _ => text(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                "text/plain",
-                "Failed to encode the metrics.\n".into(),
-            ),
+            _ => text(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", "Failed to encode the metrics.\n".into()),
         },
         (&Method::GET, "/livez") => probe_response(overview.stall_reason(MAX_LIVE_STALL)),
         (&Method::GET, "/readyz") => probe_response(overview.unready_reason()),
         _ if known => {
-            let mut refused = text(
-                StatusCode::METHOD_NOT_ALLOWED,
-                "text/plain",
-                "Only GET and HEAD are supported.\n".into(),
-            );
-            refused
-                .headers_mut()
-                .insert(header::ALLOW, header::HeaderValue::from_static("GET, HEAD"));
+            let mut refused =
+                text(StatusCode::METHOD_NOT_ALLOWED, "text/plain", "Only GET and HEAD are supported.\n".into());
+            refused.headers_mut().insert(header::ALLOW, header::HeaderValue::from_static("GET, HEAD"));
             refused
         }
         _ => text(
@@ -171,19 +156,13 @@ async fn handle_request(
 fn probe_response(failure: Option<String>) -> Response<Full<Bytes>> {
     match failure {
         None => text(StatusCode::OK, "text/plain", "ok\n".into()),
-        Some(why) => text(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "text/plain",
-            format!("This node {why}.\n"),
-        ),
+        Some(why) => text(StatusCode::SERVICE_UNAVAILABLE, "text/plain", format!("This node {why}.\n")),
     }
 }
 
 fn text(status: StatusCode, kind: &'static str, body: String) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(header::CONTENT_TYPE, header::HeaderValue::from_static(kind));
+    response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(kind));
     response
 }

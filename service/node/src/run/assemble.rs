@@ -63,11 +63,7 @@ pub(crate) async fn prepare(config: Arc<Config>, program: PathBuf, links: Links)
         // working directory.
         directories::check(&RealDisk, &config)?;
     }
-    let engine = Arc::new(
-        scripts
-            .await
-            .map_err(|why| NodeError::Runtime(std::io::Error::other(why)))??,
-    );
+    let engine = Arc::new(scripts.await.map_err(|why| NodeError::Runtime(std::io::Error::other(why)))??);
     let check = |constitution: &str| check::check_new_constitution(&*engine, constitution, Budget::new(SCRIPT_BUDGET));
     match startup::start(Machine::real(&config)?, &config, &check, digest, links, now).await {
         Ok(mut started) => {
@@ -91,29 +87,12 @@ pub(crate) fn check(config: &Arc<Config>, program: PathBuf) -> Result<StartEffec
 
 /// Connects a started node to the script engine, producing a service that is ready for requests.
 fn connect(started: StartedNode, engine: Arc<dyn Engine>, config: &Config, now: i64) -> Result<ReadyService> {
-    let StartedNode {
-        replica,
-        identity,
-        node,
-        names,
-        signing_certificate,
-        secrets,
-        lock,
-        inherited_secret: _,
-    } = started;
+    let StartedNode { replica, identity, node, names, signing_certificate, secrets, lock, inherited_secret: _ } =
+        started;
     let identity_endorsement = endorsement(&replica, &identity, now)?;
     let counters = Arc::new(RequestCounters::default());
-    let engine = Arc::new(CountedEngine {
-        engine,
-        counters: counters.clone(),
-    });
-    let decider = Decider {
-        engine,
-        budget: SCRIPT_BUDGET,
-        secrets,
-        issuer: identity.clone(),
-        identity_endorsement,
-    };
+    let engine = Arc::new(CountedEngine { engine, counters: counters.clone() });
+    let decider = Decider { engine, budget: SCRIPT_BUDGET, secrets, issuer: identity.clone(), identity_endorsement };
     let executor = Executor::new(replica, counters);
     let governance = Governance::new(executor.clone(), decider);
     let mut attested = AttestedExecutor::new(executor.clone(), config.releases_per_second)?;

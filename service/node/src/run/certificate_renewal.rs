@@ -147,12 +147,8 @@ impl CertificateRenewer {
     /// Starts presenting the certificates recorded in the ledger, if they have changed.
     pub(crate) fn apply_ledger(&mut self) {
         let state = self.executor.state();
-        let changed = [
-            tables::SERVICE_INFO,
-            tables::NODES_ENDORSED_CERTIFICATES,
-            key_broker::AUTHORITY,
-        ]
-        .map(|table| state.changed(table));
+        let changed = [tables::SERVICE_INFO, tables::NODES_ENDORSED_CERTIFICATES, key_broker::AUTHORITY]
+            .map(|table| state.changed(table));
         if changed == self.progress.applied {
             return;
         }
@@ -187,20 +183,12 @@ impl CertificateRenewer {
             }
         };
         let issued_for = [authority.certificate(), service, endorsed].map(Clone::clone);
-        if self
-            .progress
-            .for_pods
-            .as_ref()
-            .is_some_and(|last| last.issued_for == issued_for)
-        {
+        if self.progress.for_pods.as_ref().is_some_and(|last| last.issued_for == issued_for) {
             return false;
         }
         match authority.certify(service, endorsed) {
             Ok(certificate) => {
-                self.progress.for_pods = Some(PodServiceCertificate {
-                    certificate,
-                    issued_for,
-                });
+                self.progress.for_pods = Some(PodServiceCertificate { certificate, issued_for });
                 true
             }
             Err(why) => {
@@ -217,11 +205,7 @@ impl CertificateRenewer {
         if service != before.service {
             tracing::info!(not_after = service.not_after(), "the service certificate has changed");
         }
-        let mut shown = CertificateSet {
-            service,
-            endorsed,
-            self_signed: before.self_signed.clone(),
-        };
+        let mut shown = CertificateSet { service, endorsed, self_signed: before.self_signed.clone() };
         let key = &self.identity.node_key;
         let is_endorsed_new = shown.endorsed != before.endorsed;
         if is_endorsed_new || is_chain_new {
@@ -233,10 +217,7 @@ impl CertificateRenewer {
             shown.self_signed = self_signed(&self.identity, &self.config, &self.names, &shown.endorsed)?;
             self.own.replace(&shown.self_signed, key)?;
             self.signing_certificate.replace(shown.endorsed.to_pem());
-            tracing::info!(
-                not_after = shown.endorsed.not_after(),
-                "this node's certificate has changed"
-            );
+            tracing::info!(not_after = shown.endorsed.not_after(), "this node's certificate has changed");
         }
         self.certificates().replace(shown.clone());
         self.write_files(shown)
@@ -244,10 +225,7 @@ impl CertificateRenewer {
 
     /// Updates the certificate files. Called after the change has taken effect for clients.
     fn write_files(&mut self, shown: CertificateSet) -> Result<(), NodeError> {
-        let written = self
-            .progress
-            .written
-            .get_or_insert_with(|| CertificateSet::from_identity(&self.identity));
+        let written = self.progress.written.get_or_insert_with(|| CertificateSet::from_identity(&self.identity));
         if *written != shown {
             files::write_service_certificate(&self.config, &shown.service)?;
             files::replace_output(
@@ -305,11 +283,7 @@ impl CertificateRenewer {
 
     fn warn(&mut self, now: i64) {
         // A last warning time in the future means that the clock has since been corrected, so it is ignored.
-        if self
-            .progress
-            .warned
-            .is_some_and(|last| (last..last.saturating_add(DAY)).contains(&now))
-        {
+        if self.progress.warned.is_some_and(|last| (last..last.saturating_add(DAY)).contains(&now)) {
             return;
         }
         self.progress.warned = Some(now);
@@ -327,11 +301,7 @@ impl CertificateRenewer {
 fn put_certificate(tx: &mut Tx, node: &str, certificate: &Certificate) -> Result {
     tx.get(tables::NODES_ENDORSED_CERTIFICATES, node.as_bytes());
     if nodes::is_trusted(tx, node)? {
-        tx.put(
-            tables::NODES_ENDORSED_CERTIFICATES,
-            node.to_owned(),
-            certificate.to_pem(),
-        );
+        tx.put(tables::NODES_ENDORSED_CERTIFICATES, node.to_owned(), certificate.to_pem());
     }
     Ok(())
 }
@@ -357,15 +327,9 @@ fn due_certificates(state: &State, own: &str, now: i64) -> Vec<DueNodeCertificat
             return None;
         }
         let days = u64::try_from((current.not_after() - current.not_before() + 1) / DAY).unwrap_or(1);
-        let validity = Validity {
-            from: valid_from(now),
-            days: u32::try_from(days.min(maximum).max(1)).unwrap_or(u32::MAX),
-        };
-        Some(DueNodeCertificate {
-            request: NodeRecord::new(&record).signing_request?.to_owned(),
-            node,
-            validity,
-        })
+        let validity =
+            Validity { from: valid_from(now), days: u32::try_from(days.min(maximum).max(1)).unwrap_or(u32::MAX) };
+        Some(DueNodeCertificate { request: NodeRecord::new(&record).signing_request?.to_owned(), node, validity })
     };
     let others = directory::trusted(state).filter(|(node, _)| node != own);
     others.filter_map(of).collect()

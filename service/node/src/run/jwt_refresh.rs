@@ -79,10 +79,7 @@ struct Refresher {
 type Versions = [TxId; 2];
 
 fn versions(state: &State) -> Versions {
-    [
-        state.changed(tables::JWT_ISSUERS),
-        state.changed(tables::TLS_CA_CERT_BUNDLES),
-    ]
+    [state.changed(tables::JWT_ISSUERS), state.changed(tables::TLS_CA_CERT_BUNDLES)]
 }
 
 impl Refresher {
@@ -148,12 +145,7 @@ impl Refresher {
     /// Records in the ledger, where members can see it, whether a token issuer's keys could be fetched. Writes nothing
     /// if the recorded status is unchanged.
     async fn record_fetch_status(&self, issuer: &str, is_fetched: bool) {
-        let is_noted = self
-            .service
-            .committed()
-            .state
-            .get(jwt::FAILURES, issuer.as_bytes())
-            .is_some();
+        let is_noted = self.service.committed().state.get(jwt::FAILURES, issuer.as_bytes()).is_some();
         if is_noted != is_fetched {
             return;
         }
@@ -188,18 +180,11 @@ async fn wait_for_change(service: &NodeService, seen: Option<Versions>) {
 /// Returns the issuers to refresh, each with its CA bundle or the reason why it has none.
 fn issuers_to_refresh(state: State) -> Vec<IssuerRefreshTarget> {
     let mut tx = Tx::new(state);
-    let names: Vec<_> = tx
-        .entries(tables::JWT_ISSUERS)
-        .into_iter()
-        .map(|(name, _)| name)
-        .collect();
+    let names: Vec<_> = tx.entries(tables::JWT_ISSUERS).into_iter().map(|(name, _)| name).collect();
     let of = |name: bytes::Bytes| {
         let issuer = String::from_utf8_lossy(&name).into_owned();
         let bundle = IssuerCaBundle::for_issuer(&mut tx, &issuer).transpose()?;
-        Some(IssuerRefreshTarget {
-            issuer,
-            bundle: bundle.map_err(|why| why.to_string()),
-        })
+        Some(IssuerRefreshTarget { issuer, bundle: bundle.map_err(|why| why.to_string()) })
     };
     let mut wanted: Vec<_> = names.into_iter().filter_map(of).collect();
     if wanted.len() > MAX_ISSUERS {
@@ -266,11 +251,7 @@ fn report(issuer: &str, outcome: Result<KeyRefreshOutcome, Failure>) {
             tracing::info!(issuer, "a token issuer was changed while its keys were being fetched")
         }
         Err(Failure { why: reason, .. }) => {
-            tracing::warn!(
-                issuer,
-                reason,
-                "failed to fetch a token issuer's keys; keeping the previous keys"
-            );
+            tracing::warn!(issuer, reason, "failed to fetch a token issuer's keys; keeping the previous keys");
         }
     }
 }
@@ -301,23 +282,13 @@ struct ScheduledKeyRefresh {
 
 impl ScheduledKeyRefresh {
     fn new(due: IssuerRefreshTarget, now: Instant) -> Self {
-        Self {
-            due,
-            at: now,
-            failures: 0,
-            held_until: None,
-            is_running: false,
-            is_wanted: false,
-        }
+        Self { due, at: now, failures: 0, held_until: None, is_running: false, is_wanted: false }
     }
 }
 
 impl KeyRefreshSchedule {
     fn new(interval: Duration) -> Self {
-        Self {
-            interval,
-            issuers: BTreeMap::new(),
-        }
+        Self { interval, issuers: BTreeMap::new() }
     }
 
     /// Replaces the set of scheduled issuers. New and changed issuers are due immediately.
@@ -325,20 +296,14 @@ impl KeyRefreshSchedule {
         let mut before = std::mem::take(&mut self.issuers);
         let plan = |due: IssuerRefreshTarget| {
             let same = before.remove(&due.issuer).filter(|planned| planned.due == due);
-            (
-                due.issuer.clone(),
-                same.unwrap_or_else(|| ScheduledKeyRefresh::new(due, now)),
-            )
+            (due.issuer.clone(), same.unwrap_or_else(|| ScheduledKeyRefresh::new(due, now)))
         };
         self.issuers = wanted.into_iter().map(plan).collect();
     }
 
     /// Marks up to `most` due issuers as running, and returns them.
     fn start(&mut self, most: usize, now: Instant) -> Vec<IssuerRefreshTarget> {
-        let due = self
-            .issuers
-            .values_mut()
-            .filter(|planned| planned.at <= now && !planned.is_running);
+        let due = self.issuers.values_mut().filter(|planned| planned.at <= now && !planned.is_running);
         due.take(most)
             .map(|planned| {
                 planned.is_running = true;
@@ -378,16 +343,10 @@ impl KeyRefreshSchedule {
             return true;
         };
         planned.is_running = false;
-        planned.failures = if outcome.is_ok() {
-            0
-        } else {
-            planned.failures.saturating_add(1)
-        };
+        planned.failures = if outcome.is_ok() { 0 } else { planned.failures.saturating_add(1) };
         let wait = match planned.failures {
             0 => self.interval,
-            failures => self
-                .interval
-                .min(FIRST_RETRY_PAUSE.saturating_mul(1 << (failures - 1).min(16))),
+            failures => self.interval.min(FIRST_RETRY_PAUSE.saturating_mul(1 << (failures - 1).min(16))),
         };
         let asked = outcome.err().and_then(|failure| failure.retry_after);
         planned.held_until = asked.map(|pause| now + pause.min(MAX_RETRY_AFTER));
@@ -415,10 +374,7 @@ mod tests {
     fn wanted(issuer: &str, text: &str) -> IssuerRefreshTarget {
         IssuerRefreshTarget {
             issuer: issuer.into(),
-            bundle: Ok(IssuerCaBundle {
-                name: "b".into(),
-                text: text.into(),
-            }),
+            bundle: Ok(IssuerCaBundle { name: "b".into(), text: text.into() }),
         }
     }
 
@@ -462,10 +418,7 @@ mod tests {
         assert!(!plan.done(&a, Ok(()), now), "the refresh may have begun too early");
         assert_eq!(plan.start(1, now), std::slice::from_ref(&a));
         assert!(plan.done(&a, Ok(()), now));
-        let throttled = Failure {
-            retry_after: Some(INTERVAL),
-            ..String::new().into()
-        };
+        let throttled = Failure { retry_after: Some(INTERVAL), ..String::new().into() };
         plan.done(&a, Err(&throttled), now);
         assert!(!plan.expedite("a", now), "its server has named a later time");
         assert!(plan.expedite("a", now + INTERVAL));
@@ -496,10 +449,7 @@ mod tests {
         let mut plan = KeyRefreshSchedule::new(INTERVAL);
         plan.update(vec![wanted("a", "1")], now);
         for (asked, waited) in [(60, 60), (u64::MAX, 24 * 3600)] {
-            let throttled = Failure {
-                retry_after: Some(Duration::from_secs(asked)),
-                ..String::new().into()
-            };
+            let throttled = Failure { retry_after: Some(Duration::from_secs(asked)), ..String::new().into() };
             plan.done(&wanted("a", "1"), Err(&throttled), now);
             assert_eq!(plan.next(now) - now, Duration::from_secs(waited));
         }

@@ -50,19 +50,13 @@ pub(super) async fn for_nodes(config: &mut Config) -> Result<Option<Socket>> {
         let listener = listen(address).await?;
         return Ok(Some(Box::pin(async { listener })));
     }
-    match bind(&address.bind)
-        .await
-        .and_then(|listener| record_bound_address(listener, address))
-    {
+    match bind(&address.bind).await.and_then(|listener| record_bound_address(listener, address)) {
         Ok(listener) => Ok(Some(Box::pin(async { listener }))),
         Err(why) if [ErrorKind::AddrNotAvailable, ErrorKind::AddrInUse].contains(&why.kind()) => {
             Ok(Some(Box::pin(listen_later(address.bind.clone()))))
         }
         Err(why) => {
-            let error = NodeError::Listen {
-                address: address.bind.clone(),
-                why,
-            };
+            let error = NodeError::Listen { address: address.bind.clone(), why };
             tracing::warn!(%error, "network.node_to_node_interface: other nodes cannot reach this node");
             Ok(None)
         }
@@ -74,13 +68,8 @@ pub(super) async fn for_admin(config: &Config) -> Result<Option<TcpListener>> {
     let Some(address) = &config.admin_address else {
         return Ok(None);
     };
-    let failed = |why| NodeError::Listen {
-        address: format!("{address} (admin.bind_address)"),
-        why,
-    };
-    let listener = bind_when_available(address, readiness::announce)
-        .await
-        .map_err(failed)?;
+    let failed = |why| NodeError::Listen { address: format!("{address} (admin.bind_address)"), why };
+    let listener = bind_when_available(address, readiness::announce).await.map_err(failed)?;
     let bound = listener.local_addr().map_err(failed)?;
     tracing::info!(address = %bound, "started the admin listener for /metrics");
     if !bound.ip().is_loopback() {
@@ -108,10 +97,7 @@ async fn listen(address: &mut Address) -> Result<TcpListener> {
     let listener = bind_when_available(&address.bind, readiness::announce).await;
     listener
         .and_then(|listener| record_bound_address(listener, address))
-        .map_err(|why| NodeError::Listen {
-            address: address.bind.clone(),
-            why,
-        })
+        .map_err(|why| NodeError::Listen { address: address.bind.clone(), why })
 }
 
 /// Updates `address` with the listener's actual local address, including the port that the operating system chose.
@@ -225,10 +211,7 @@ mod tests {
     async fn address_that_stays_in_use_is_error() {
         let held = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = held.local_addr().unwrap().to_string();
-        assert_eq!(
-            bind_when_available(&address, |_| ()).await.unwrap_err().kind(),
-            ErrorKind::AddrInUse
-        );
+        assert_eq!(bind_when_available(&address, |_| ()).await.unwrap_err().kind(), ErrorKind::AddrInUse);
     }
 
     /// If the node-to-node address is in use at startup, the node must bind it once it is free. Otherwise the cluster
@@ -255,9 +238,6 @@ mod tests {
         let waiting = bind_when_available("192.0.2.1:24", report);
         assert!(tokio::time::timeout(MISSING_RETRY_PAUSE * 2, waiting).await.is_err());
         let reported = reported.lock().unwrap();
-        assert!(
-            reported.len() == 1 && reported[0].contains("waiting for address 192.0.2.1:24"),
-            "{reported:?}"
-        );
+        assert!(reported.len() == 1 && reported[0].contains("waiting for address 192.0.2.1:24"), "{reported:?}");
     }
 }

@@ -47,11 +47,7 @@ impl Metrics {
     ) -> Self {
         let mut registry = Registry::default();
         counters.register(registry.sub_registry_with_prefix("cgs"));
-        registry.register_collector(Box::new(scrape::Scrape {
-            service,
-            interfaces,
-            now,
-        }));
+        registry.register_collector(Box::new(scrape::Scrape { service, interfaces, now }));
         registry.register_collector(Box::new(Process { serves: true }));
         Self { registry }
     }
@@ -112,9 +108,7 @@ impl Page<'_> {
         help: &str,
         series: impl IntoIterator<Item = (Labels<'l, N>, V)>,
     ) -> fmt::Result {
-        self.series(name, help, MetricType::Gauge, series, |encoder, value| {
-            encoder.encode_gauge(value)
-        })
+        self.series(name, help, MetricType::Gauge, series, |encoder, value| encoder.encode_gauge(value))
     }
 
     /// Writes a counter. The encoder appends `_total` to its name.
@@ -136,14 +130,9 @@ impl Page<'_> {
 
     /// Writes a histogram of integers. Each bucket is a pair of upper bound and count.
     fn histogram(&mut self, name: &str, help: &str, sum: u64, buckets: &[(u64, u64)]) -> fmt::Result {
-        let mut encoder = self
-            .0
-            .encode_descriptor(name, &format!("{help}."), None, MetricType::Histogram)?;
+        let mut encoder = self.0.encode_descriptor(name, &format!("{help}."), None, MetricType::Histogram)?;
         let count = buckets.iter().map(|(_, count)| count).sum();
-        let buckets: Vec<(f64, u64)> = buckets
-            .iter()
-            .map(|(bound, count)| (as_float(*bound), *count))
-            .collect();
+        let buckets: Vec<(f64, u64)> = buckets.iter().map(|(bound, count)| (as_float(*bound), *count)).collect();
         encoder.encode_histogram::<[(&str, &str); 0]>(as_float(sum), count, &buckets, None)
     }
 
@@ -168,17 +157,12 @@ impl Page<'_> {
     }
 }
 
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "the lost precision does not matter in metrics"
-)]
+#[expect(clippy::cast_precision_loss, reason = "the lost precision does not matter in metrics")]
 fn as_float(number: u64) -> f64 {
     number as f64
 }
 
 /// Name and help string of the metric that reports whether this node has a primary. Alerts for a total outage watch
 /// this metric, so a node that is still starting up exports it too.
-const HAS_PRIMARY: (&str, &str) = (
-    "cgs_node_has_primary",
-    "1 if this node is the primary and has a quorum, or is in contact with the primary",
-);
+const HAS_PRIMARY: (&str, &str) =
+    ("cgs_node_has_primary", "1 if this node is the primary and has a quorum, or is in contact with the primary");

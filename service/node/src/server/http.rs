@@ -269,11 +269,7 @@ impl HttpInterface {
             increment(&self.refused.dropped);
             return None;
         };
-        increment(if self.is_surplus(&permit) {
-            &self.refused.surplus
-        } else {
-            &self.entered
-        });
+        increment(if self.is_surplus(&permit) { &self.refused.surplus } else { &self.entered });
         self.peak.fetch_max(permit.position(), Relaxed);
         Some(permit)
     }
@@ -294,9 +290,7 @@ impl HttpInterface {
         if bytes <= SMALL_RESPONSE {
             return Ok(None);
         }
-        self.response_memory
-            .admit_bytes(u64::try_from(bytes).unwrap_or(u64::MAX))
-            .map(Some)
+        self.response_memory.admit_bytes(u64::try_from(bytes).unwrap_or(u64::MAX)).map(Some)
     }
 }
 

@@ -94,9 +94,7 @@ impl CertificateResolver {
         let der = key.to_pkcs8_der().map_err(|why| wrong(&why))?;
         let der = PrivateKeyDer::try_from(der.as_slice()).map_err(|why| wrong(&why))?;
         let key = aws_lc_rs::sign::any_ecdsa_type(&der).map_err(|why| wrong(&why))?;
-        let chain = chain
-            .iter()
-            .map(|certificate| CertificateDer::from(certificate.der().to_vec()));
+        let chain = chain.iter().map(|certificate| CertificateDer::from(certificate.der().to_vec()));
         let certified = CertifiedKey::new(chain.collect(), key);
         certified.keys_match().map_err(|why| wrong(&why))?;
         self.current.store(Some(Arc::new(certified)));
@@ -213,10 +211,7 @@ struct Session {
 
 impl Default for Sessions {
     fn default() -> Self {
-        Self {
-            began: Instant::now(),
-            kept: Mutex::default(),
-        }
+        Self { began: Instant::now(), kept: Mutex::default() }
     }
 }
 
@@ -231,10 +226,7 @@ impl Sessions {
         let mut kept = self.kept.lock();
         let period = now.as_secs() / PERIOD.as_secs();
         if kept.period != period {
-            *kept = StoredTlsSessions {
-                period,
-                ..StoredTlsSessions::default()
-            };
+            *kept = StoredTlsSessions { period, ..StoredTlsSessions::default() };
         }
         run(&mut kept)
     }
@@ -302,18 +294,12 @@ mod tests {
     #[test]
     fn key_must_match_certificate() {
         let key = SigningKey::generate(Curve::P384).unwrap();
-        let validity = issue::Validity {
-            from: 1_700_000_000,
-            days: 1,
-        };
+        let validity = issue::Validity { from: 1_700_000_000, days: 1 };
         let certificate = issue::self_signed(&key, "CN=x", &[], validity).unwrap();
         let identity = CertificateResolver::empty();
         identity.replace(&certificate, &key).unwrap();
         let other = SigningKey::generate(Curve::P384).unwrap();
-        assert!(matches!(
-            identity.replace(&certificate, &other),
-            Err(TlsError::Identity(_))
-        ));
+        assert!(matches!(identity.replace(&certificate, &other), Err(TlsError::Identity(_))));
         let known = ClientCertificate::from_der(certificate.der()).unwrap();
         assert_eq!((known.id, known.not_before), (certificate.id(), 1_700_000_000));
     }

@@ -104,11 +104,7 @@ pub(crate) fn check_processor_is_reachable(guest: Option<&Guest>, disk: &Arc<dyn
         }
         _ => "",
     };
-    Err(NodeError::NoProcessor {
-        state: state.clone(),
-        why,
-        next,
-    })
+    Err(NodeError::NoProcessor { state: state.clone(), why, next })
 }
 
 /// Opens the keystore that a previous start left on this machine.
@@ -164,13 +160,8 @@ impl Guest {
             evidence.uvm_endorsements = uvm_endorsements(&config.attestation)?.or(evidence.uvm_endorsements);
         }
         let document = Document::Caci(evidence.clone());
-        let proven = Verifier::new(0)
-            .verify(&document, &mut Trail::new())
-            .map_err(NodeError::evidence)?;
-        proven
-            .bound
-            .check_key_and_nonce(&bound, nonce)
-            .map_err(NodeError::evidence)?;
+        let proven = Verifier::new(0).verify(&document, &mut Trail::new()).map_err(NodeError::evidence)?;
+        proven.bound.check_key_and_nonce(&bound, nonce).map_err(NodeError::evidence)?;
         let join_policy = join_policy(&proven, security_policy(&config.attestation)?)?;
         log_evidence(&proven, node_key.public());
         let quote = quote(evidence, &proven, self.is_canned());
@@ -218,23 +209,13 @@ impl Guest {
             return None;
         }
         let tcb = proven.report.committed_tcb(proven.chain.family()).to_bits();
-        let derived = WrappingKey::derive(
-            &**processor,
-            KeyInputs {
-                tcb,
-                vmpl: proven.report.vmpl(),
-            },
-        );
+        let derived = WrappingKey::derive(&**processor, KeyInputs { tcb, vmpl: proven.report.vmpl() });
         derived.inspect_err(|why| tracing::warn!("{why}; {CONSEQUENCE}")).ok()
     }
 }
 
 fn quote(evidence: Caci, proven: &Proven, is_canned: bool) -> Quote {
-    let measurement = proven
-        .snp
-        .as_ref()
-        .map(|snp| hex::encode(snp.report.measurement()))
-        .unwrap_or_default();
+    let measurement = proven.snp.as_ref().map(|snp| hex::encode(snp.report.measurement())).unwrap_or_default();
     Quote {
         format: "AMD_SEV_SNP_v1",
         raw: evidence.report,
@@ -299,11 +280,8 @@ fn join_policy(proven: &Proven, security: Option<String>) -> Result<JoinPolicy> 
         )));
     }
     let entry = |table, key: String, value: &Value| (table, key.into_bytes(), value.to_string().into_bytes());
-    let mut policy = vec![entry(
-        tables::NODES_SNP_HOST_DATA,
-        hex::encode(host_data),
-        &security.unwrap_or_default().into(),
-    )];
+    let mut policy =
+        vec![entry(tables::NODES_SNP_HOST_DATA, hex::encode(host_data), &security.unwrap_or_default().into())];
     policy.push(match &proven.uvm {
         Some(uvm) => {
             let feeds = Map::from_iter([(uvm.feed.clone(), json!({ "svn": uvm.svn }))]);
@@ -326,9 +304,7 @@ impl AttestedNodeKey {
         policy.retain(|(table, ..)| *table != tables::NODES_SNP_TCB_VERSIONS);
         if let Program::Container { minimum_svn, .. } = key.program {
             let feeds = json!({ (uvm::AZURE_FEED): { "svn": minimum_svn.to_string() } });
-            let endorsers = policy
-                .iter_mut()
-                .filter(|(table, ..)| *table == tables::NODES_SNP_UVM_ENDORSEMENTS);
+            let endorsers = policy.iter_mut().filter(|(table, ..)| *table == tables::NODES_SNP_UVM_ENDORSEMENTS);
             endorsers.for_each(|(.., value)| *value = feeds.to_string().into_bytes());
         }
         policy.extend(key.minimum_tcb.iter().filter_map(|(cpuid, version)| {

@@ -50,14 +50,8 @@ pub fn returns_to_others(config: &Config) -> bool {
             return None;
         }
         let guest = Guest::find(&config.attestation).ok()?;
-        let identity = open_keystore(guest.as_ref(), &disk, &config.state_directory)
-            .ok()?
-            .identity()
-            .ok()?;
-        let options = Options {
-            mac_key: identity.mac_key,
-            ..recover::options(config)
-        };
+        let identity = open_keystore(guest.as_ref(), &disk, &config.state_directory).ok()?.identity().ok()?;
+        let options = Options { mac_key: identity.mac_key, ..recover::options(config) };
         replication::member_role(&options, &identity.node_key.public().id()).ok()
     };
     role() == Some(MemberRole::OneOfSeveral)

@@ -46,28 +46,14 @@ pub(crate) fn prepare(
         // the log.
         None => {
             let (identity, genesis) = new_service(plan, command)?;
-            (
-                Identity {
-                    mac_key: stored.mac_key,
-                    ..identity
-                },
-                genesis,
-            )
+            (Identity { mac_key: stored.mac_key, ..identity }, genesis)
         }
     };
-    let node = plan.describe(
-        &identity,
-        resume_mode(plan, command),
-        build_digest.clone(),
-        TxId::default(),
-    );
+    let node = plan.describe(&identity, resume_mode(plan, command), build_digest.clone(), TxId::default());
     let ledger = absolute(&plan.config.ledger.directory);
     let transaction = move |view| {
         tracing::info!(ledger = %ledger.display(), "creating a new service");
-        Ok(PendingTransaction::new(
-            genesis.transaction(TxId::new(view, 1), &build_digest)?,
-            [0; 32],
-        ))
+        Ok(PendingTransaction::new(genesis.transaction(TxId::new(view, 1), &build_digest)?, [0; 32]))
     };
     Ok(PreparedStartup {
         identity,
@@ -84,22 +70,12 @@ fn resume_mode(plan: &Plan<'_>, command: &Start) -> ResumeMode {
 
 /// Generates the keys for a new service, and checks that the service can be created.
 pub(crate) fn new_service(plan: &Plan<'_>, command: &Start) -> Result<(Identity, Genesis)> {
-    let key = plan
-        .founding_key
-        .as_ref()
-        .map_or_else(NewKey::generate, NewKey::try_clone)?;
+    let key = plan.founding_key.as_ref().map_or_else(NewKey::generate, NewKey::try_clone)?;
     let baseline = key.baseline.clone();
     let identity = identity(plan.config, command, key, plan.node_key()?, &plan.names, plan.now)?;
     let node = plan.describe(&identity, resume_mode(plan, command), String::new(), TxId::default());
-    let genesis = Genesis::read(
-        plan.config,
-        command,
-        &identity,
-        &node,
-        &plan.names,
-        plan.join_policy(&identity),
-        baseline,
-    )?;
+    let genesis =
+        Genesis::read(plan.config, command, &identity, &node, &plan.names, plan.join_policy(&identity), baseline)?;
     (plan.check_constitution)(genesis.constitution())?;
     Ok((identity, genesis))
 }
@@ -114,10 +90,8 @@ pub(crate) fn identity(
     names: &[String],
     now: i64,
 ) -> Result<Identity> {
-    let validity = Validity {
-        from: certificates::valid_from(now),
-        days: command.initial_service_certificate_validity_days,
-    };
+    let validity =
+        Validity { from: certificates::valid_from(now), days: command.initial_service_certificate_validity_days };
     let service_certificate = issue::service_certificate(service_key.key(), &command.service_subject_name, validity)?;
     certify_node(config, (service_key, service_certificate), node_key, names, now)
 }
@@ -130,20 +104,12 @@ pub(crate) fn certify_node(
     names: &[String],
     now: i64,
 ) -> Result<Identity> {
-    let validity = Validity {
-        from: certificates::valid_from(now),
-        days: config.node_certificate.initial_validity_days,
-    };
+    let validity =
+        Validity { from: certificates::valid_from(now), days: config.node_certificate.initial_validity_days };
     let (service_key, origin) = service_key.into_parts();
     let subject = &config.node_certificate.subject_name;
-    let node_certificate = issue::node_certificate(
-        node_key.public(),
-        subject,
-        names,
-        validity,
-        &service_key,
-        &service_certificate,
-    )?;
+    let node_certificate =
+        issue::node_certificate(node_key.public(), subject, names, validity, &service_key, &service_certificate)?;
     let self_signed = issue::self_signed(&node_key, subject, names, validity)?;
     Ok(Identity {
         service_key,
@@ -176,12 +142,7 @@ impl Genesis {
         node_record::check_data(config, &info)?;
         let input = GenesisInput {
             constitution: constitution(command)?,
-            members: command
-                .members
-                .iter()
-                .enumerate()
-                .map(read_member)
-                .collect::<Result<_, _>>()?,
+            members: command.members.iter().enumerate().map(read_member).collect::<Result<_, _>>()?,
             node: GenesisNode {
                 id: node.node_id.clone(),
                 info,
@@ -279,11 +240,7 @@ fn from_file<T>(setting: &str, file: &Path, take: impl FnOnce(&KeyFile) -> Resul
     let read = File::open(file).and_then(|file| file.take(MAX_KEY_FILE_BYTES + 1).read_to_end(&mut bytes));
     read.map_err(|why| file_error(setting, file, why))?;
     if bytes.len() as u64 > MAX_KEY_FILE_BYTES {
-        return Err(file_error(
-            setting,
-            file,
-            format!("the file exceeds the limit of {MAX_KEY_FILE_BYTES} bytes"),
-        ));
+        return Err(file_error(setting, file, format!("the file exceeds the limit of {MAX_KEY_FILE_BYTES} bytes")));
     }
     let passphrase = || {
         let [from, to] = [file.to_path_buf(), file.with_extension("new.pem")].map(|path| shell_path(&path));
@@ -292,9 +249,7 @@ fn from_file<T>(setting: &str, file: &Path, take: impl FnOnce(&KeyFile) -> Resul
              -clcerts -nokeys -out {to}"
         ))
     };
-    KeyFile::read(file, &bytes, &passphrase)
-        .and_then(|keys| take(&keys))
-        .map_err(|why| file_error(setting, file, why))
+    KeyFile::read(file, &bytes, &passphrase).and_then(|keys| take(&keys)).map_err(|why| file_error(setting, file, why))
 }
 
 #[cfg(test)]
@@ -318,9 +273,7 @@ mod tests {
         };
         let key = SigningKey::generate(Curve::P256).unwrap();
         let private = key.to_pem().unwrap();
-        let certificate = self_signed(&key, "x", &[], Validity { from: 0, days: 1 })
-            .unwrap()
-            .to_pem();
+        let certificate = self_signed(&key, "x", &[], Validity { from: 0, days: 1 }).unwrap().to_pem();
         let (public, secret) = generate_rsa_pair().unwrap();
         let member = |certificate: &str, data: &Value| {
             let member = Member {
@@ -332,15 +285,9 @@ mod tests {
             read_member((3, &member)).map_err(|why| why.to_string())
         };
         let found = member(&format!("{}{certificate}", &*private).replace('\n', "\r\n"), &json!({})).unwrap();
-        assert_eq!(
-            (found.certificate, found.encryption_public_key),
-            (certificate.clone(), Some(public.clone()))
-        );
+        assert_eq!((found.certificate, found.encryption_public_key), (certificate.clone(), Some(public.clone())));
         let refused = member(&certificate, &json!({"key": *private})).unwrap_err();
-        assert!(
-            refused.contains("members[3].data_json_file") && refused.contains("(PEM) in key"),
-            "{refused}"
-        );
+        assert!(refused.contains("members[3].data_json_file") && refused.contains("(PEM) in key"), "{refused}");
         let refused = member(&private, &json!({})).unwrap_err();
         assert!(
             refused.contains("members[3].certificate_file") && refused.contains("contains a private key"),

@@ -44,9 +44,7 @@ pub(crate) fn check(disk: &dyn Disk, config: &Config) -> Result {
         checked.map_err(|why| directory_error(setting, directory, &existing, &why))?;
     }
     for ((setting, directory), strays) in
-        settings(config)
-            .into_iter()
-            .zip([ledger_strays, state_strays, snapshot_strays])
+        settings(config).into_iter().zip([ledger_strays, state_strays, snapshot_strays])
     {
         if let Some(file) = find_unreadable_file(directory, strays) {
             return Err(files::file_error(setting, &file, ownership_advice(&file, config)));
@@ -59,21 +57,11 @@ pub(crate) fn check(disk: &dyn Disk, config: &Config) -> Result {
 /// another user, such as root, leaves such files.
 fn find_unreadable_file(directory: &Path, strays: fn(&[&str]) -> Vec<String>) -> Option<PathBuf> {
     let entries = std::fs::read_dir(directory).ok()?;
-    let names: Vec<String> = entries
-        .flatten()
-        .map(|entry| entry.file_name().to_string_lossy().into_owned())
-        .collect();
+    let names: Vec<String> = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
     let strays = strays(&names.iter().map(String::as_str).collect::<Vec<_>>());
-    let own = names
-        .into_iter()
-        .filter(|name| !strays.contains(name))
-        .map(|name| directory.join(name));
+    let own = names.into_iter().filter(|name| !strays.contains(name)).map(|name| directory.join(name));
     own.filter_map(|path| {
-        let needed = if path.is_dir() {
-            Access::READ_OK | Access::EXEC_OK
-        } else {
-            Access::READ_OK
-        };
+        let needed = if path.is_dir() { Access::READ_OK | Access::EXEC_OK } else { Access::READ_OK };
         match accessat(CWD, &path, needed, AtFlags::EACCESS) {
             Err(Errno::ACCESS) => Some(path),
             _ if path.is_dir() => find_unreadable_file(&path, |_| Vec::new()),
@@ -95,11 +83,8 @@ fn ownership_advice(file: &Path, config: &Config) -> String {
         );
     }
     let directories = settings(config).map(|(_, directory)| absolute(directory));
-    let existing: Vec<_> = directories
-        .iter()
-        .filter(|directory| directory.exists())
-        .map(|path| shell_path(path))
-        .collect();
+    let existing: Vec<_> =
+        directories.iter().filter(|directory| directory.exists()).map(|path| shell_path(path)).collect();
     format!(
         "the file belongs to user {owner}, but this process runs as user {user}. The node may have been started by a \
          different user before. Nothing was changed. To fix the ownership, run `chown -R {user} {}` as root",
@@ -138,16 +123,8 @@ fn directory_error(setting: &str, directory: &Path, existing: &Path, why: &DiskE
         ErrorKind::NotADirectory => "Choose a different path, or move the file that is in the way".to_owned(),
         _ => return files::file_error(setting, directory, why),
     };
-    let place = if directory.is_relative() {
-        working_directory_hint()
-    } else {
-        String::new()
-    };
-    files::file_error(
-        setting,
-        directory,
-        format!("{why}{place}. Nothing was changed. {advice}"),
-    )
+    let place = if directory.is_relative() { working_directory_hint() } else { String::new() };
+    files::file_error(setting, directory, format!("{why}{place}. Nothing was changed. {advice}"))
 }
 
 fn permission_advice(directory: &Path, existing: &Path) -> String {
@@ -173,27 +150,16 @@ fn permission_advice(directory: &Path, existing: &Path) -> String {
 /// Logs any files in the node's directories that do not belong to the node. Such files are otherwise ignored.
 pub(crate) fn log_strays(disk: &dyn Disk, config: &Config) {
     let [ledger, state, snapshots] = settings(config).map(|(_, directory)| directory);
-    let found = [
-        (ledger, ledger_strays as fn(&[&str]) -> Vec<String>),
-        (state, state_strays),
-        (snapshots, snapshot_strays),
-    ];
+    let found =
+        [(ledger, ledger_strays as fn(&[&str]) -> Vec<String>), (state, state_strays), (snapshots, snapshot_strays)];
     for (directory, strays) in found {
         let names = disk.list(directory).unwrap_or_default();
         let strays = strays(&names.iter().map(String::as_str).collect::<Vec<_>>());
         if !strays.is_empty() {
             let more = strays.len().saturating_sub(MAX_LOGGED_NAMES);
-            let more = if more > 0 {
-                format!(" and {more} more")
-            } else {
-                String::new()
-            };
-            let names = strays
-                .iter()
-                .take(MAX_LOGGED_NAMES)
-                .map(|name| format!("{name:?}"))
-                .collect::<Vec<_>>()
-                .join(", ");
+            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+            let names =
+                strays.iter().take(MAX_LOGGED_NAMES).map(|name| format!("{name:?}")).collect::<Vec<_>>().join(", ");
             tracing::info!(
                 directory = %absolute(directory).display(),
                 "ignoring files that do not belong to this node: {names}{more}"
@@ -207,36 +173,22 @@ fn ledger_strays(names: &[&str]) -> Vec<String> {
 }
 
 fn state_strays(names: &[&str]) -> Vec<String> {
-    names
-        .iter()
-        .filter(|name| !Keystore::is_node_file(name))
-        .map(|name| (*name).to_owned())
-        .collect()
+    names.iter().filter(|name| !Keystore::is_node_file(name)).map(|name| (*name).to_owned()).collect()
 }
 
 fn snapshot_strays(names: &[&str]) -> Vec<String> {
     let is_own = |name: &str| {
         name.starts_with("unfinished_") || name.trim_end_matches(".ignored").parse::<SnapshotName>().is_ok()
     };
-    names
-        .iter()
-        .filter(|name| !is_own(name))
-        .map(|name| (*name).to_owned())
-        .collect()
+    names.iter().filter(|name| !is_own(name)).map(|name| (*name).to_owned()).collect()
 }
 
 /// Returns whether `directory` contains ledger chunk files, including renamed chunks.
 pub(crate) fn has_ledger(disk: &dyn Disk, directory: &Path) -> Result<bool, DiskError> {
-    let names = if disk.exists(directory)? {
-        disk.list(directory)?
-    } else {
-        Vec::new()
-    };
+    let names = if disk.exists(directory)? { disk.list(directory)? } else { Vec::new() };
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let strays = chunk::strays(&names);
-    Ok(names
-        .iter()
-        .any(|name| ChunkName::is_chunk(name) && !strays.contains(name)))
+    Ok(names.iter().any(|name| ChunkName::is_chunk(name) && !strays.contains(name)))
 }
 
 /// Creates a directory that only this node can access, and any missing parents. The directory entry is synced even if

@@ -56,11 +56,7 @@ pub(crate) fn check_working_directory(disk: &dyn Disk, config: &Config, here: &P
 /// path.
 fn path_from(folder: &Path, file: &Path) -> PathBuf {
     let name = file.file_name().map_or_else(|| file.to_owned(), PathBuf::from);
-    if folder.join(&name).canonicalize().ok() == file.canonicalize().ok() {
-        name
-    } else {
-        absolute(file)
-    }
+    if folder.join(&name).canonicalize().ok() == file.canonicalize().ok() { name } else { absolute(file) }
 }
 
 /// Refuses to create a service on top of a previous service's files, such as a ledger without its keys, ledger secrets
@@ -73,25 +69,14 @@ pub(crate) fn refuse_leftovers(disk: &dyn Disk, config: &Config) -> Result {
     }
     let ledger = &config.ledger.directory;
     if has_ledger(disk, ledger)? {
-        return Err(NodeError::NoState {
-            ledger: ledger.clone(),
-            state: state.clone(),
-        });
+        return Err(NodeError::NoState { ledger: ledger.clone(), state: state.clone() });
     }
-    let names = if disk.exists(state)? {
-        disk.list(state)?
-    } else {
-        Vec::new()
-    };
+    let names = if disk.exists(state)? { disk.list(state)? } else { Vec::new() };
     if let Some(name) = names.iter().find(|name| Keystore::comes_after_identity(name)) {
         return Err(NodeError::NoIdentity { left: state.join(name) });
     }
     if let Some(file) = snapshot(disk, config) {
-        return Err(NodeError::OldSnapshot {
-            file,
-            ledger: absolute(ledger),
-            state: absolute(state),
-        });
+        return Err(NodeError::OldSnapshot { file, ledger: absolute(ledger), state: absolute(state) });
     }
     match certificate(config).filter(|_| !config.new_service) {
         None => Ok(()),
@@ -112,13 +97,10 @@ pub(crate) fn refuse_leftovers(disk: &dyn Disk, config: &Config) -> Result {
 fn snapshot(disk: &dyn Disk, config: &Config) -> Option<PathBuf> {
     let snapshots = &config.snapshots;
     let is_complete = |name: &String| name.parse::<SnapshotName>().is_ok_and(|name| name.committed);
-    [Some(&snapshots.directory), snapshots.read_only_directory.as_ref()]
-        .into_iter()
-        .flatten()
-        .find_map(|directory| {
-            let name = disk.list(directory).unwrap_or_default().into_iter().find(is_complete)?;
-            Some(directory.join(name))
-        })
+    [Some(&snapshots.directory), snapshots.read_only_directory.as_ref()].into_iter().flatten().find_map(|directory| {
+        let name = disk.list(directory).unwrap_or_default().into_iter().find(is_complete)?;
+        Some(directory.join(name))
+    })
 }
 
 /// Finds a service certificate written by a previous node, in the working directory or next to the configuration file.
@@ -150,10 +132,7 @@ fn other_directories(config: &Config, file: &Path, here: &Path) -> Vec<PathBuf> 
     let here_itself = here.canonicalize().ok();
     let file = here.join(file);
     let given = file.parent().and_then(|folder| folder.canonicalize().ok());
-    let real = file
-        .canonicalize()
-        .ok()
-        .and_then(|file| file.parent().map(Path::to_owned));
+    let real = file.canonicalize().ok().and_then(|file| file.parent().map(Path::to_owned));
     let mut folders: Vec<PathBuf> = [given, real].into_iter().flatten().collect();
     folders.dedup();
     folders.retain(|folder| Some(folder) != here_itself.as_ref());
@@ -170,17 +149,9 @@ fn configured_file_directories(config: &Config) -> BTreeSet<PathBuf> {
     let CommandKind::Start(start) = &config.command.kind else {
         return BTreeSet::new();
     };
-    let Start {
-        constitution_files,
-        members,
-        ..
-    } = &**start;
+    let Start { constitution_files, members, .. } = &**start;
     let of_members = members.iter().flat_map(|member| {
-        [
-            Some(&member.certificate_file),
-            member.encryption_public_key_file.as_ref(),
-            member.data_json_file.as_ref(),
-        ]
+        [Some(&member.certificate_file), member.encryption_public_key_file.as_ref(), member.data_json_file.as_ref()]
     });
     let files = [
         Some(&config.command.service_certificate_file),
@@ -189,10 +160,7 @@ fn configured_file_directories(config: &Config) -> BTreeSet<PathBuf> {
         config.service_data_json_file.as_ref(),
     ];
     let files = files.into_iter().chain(of_members).flatten().chain(constitution_files);
-    files
-        .filter(|file| file.is_absolute())
-        .filter_map(|file| file.parent().map(Path::to_owned))
-        .collect()
+    files.filter(|file| file.is_absolute()).filter_map(|file| file.parent().map(Path::to_owned)).collect()
 }
 
 /// Returns whether the ledger in `directory` was created by a node with this configuration's addresses. This

@@ -27,11 +27,7 @@ pub(crate) fn text(setting: &str, file: &Path) -> Result<String> {
 
 /// Builds the error for the file that `setting` specifies.
 pub(crate) fn file_error(setting: &str, file: &Path, why: impl ToString) -> NodeError {
-    NodeError::File {
-        setting: setting.to_owned(),
-        file: file.to_owned(),
-        why: why.to_string(),
-    }
+    NodeError::File { setting: setting.to_owned(), file: file.to_owned(), why: why.to_string() }
 }
 
 /// Reads the signed statement about a joining node's host data, if configured, and returns it in base64.
@@ -49,13 +45,8 @@ pub(crate) fn statement(config: &Config) -> Result<Option<String>> {
 
 /// Rejects a file that is destined for the ledger if a private key was `found` in it.
 pub(crate) fn check_public(setting: &str, file: &Path, found: Option<ExposedKey>) -> Result {
-    let refused = |key| {
-        file_error(
-            setting,
-            file,
-            format!("the file contains {key}, which would become public in the ledger"),
-        )
-    };
+    let refused =
+        |key| file_error(setting, file, format!("the file contains {key}, which would become public in the ledger"));
     found.map_or(Ok(()), |key| Err(refused(key)))
 }
 
@@ -106,10 +97,7 @@ fn replace(setting: &str, file: &Path, content: impl AsRef<[u8]>) -> Result {
 /// Returns whether an error indicates that the file cannot be replaced by renaming, because it is mounted individually
 /// into a container or is in a read-only directory.
 fn is_fixed(why: &io::Error) -> bool {
-    matches!(
-        why.kind(),
-        ErrorKind::ResourceBusy | ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem
-    )
+    matches!(why.kind(), ErrorKind::ResourceBusy | ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem)
 }
 
 /// Writes the file that `setting` specifies, in place.
@@ -139,22 +127,12 @@ pub(crate) fn write_outputs(config: &Config, identity: &Identity) -> Result {
     let outputs = &config.output_files;
     write_service_certificate(config, &identity.service_certificate)?;
     let self_signed = identity.self_signed.to_pem();
-    replace_output(
-        config,
-        "output_files.node_certificate_file",
-        &outputs.node_certificate_file,
-        self_signed,
-    )?;
+    replace_output(config, "output_files.node_certificate_file", &outputs.node_certificate_file, self_signed)?;
     if let Some(file) = &outputs.pid_file {
         replace_output(config, "output_files.pid_file", file, std::process::id().to_string())?;
     }
     if let Some(file) = &outputs.node_to_node_address_file {
-        replace_output(
-            config,
-            "output_files.node_to_node_address_file",
-            file,
-            &config.network.node_to_node.published,
-        )?;
+        replace_output(config, "output_files.node_to_node_address_file", file, &config.network.node_to_node.published)?;
     }
     Ok(())
 }
@@ -237,11 +215,7 @@ mod tests {
         let advice = || write_error_message(&file, &io::Error::from(ErrorKind::PermissionDenied));
         let user = geteuid().as_raw();
         let word = format!("'{}'", file.display());
-        assert!(
-            advice().ends_with(&format!("`install -m 644 -o {user} /dev/null {word}` as root")),
-            "{}",
-            advice()
-        );
+        assert!(advice().ends_with(&format!("`install -m 644 -o {user} /dev/null {word}` as root")), "{}", advice());
         std::fs::write(&file, "").unwrap();
         assert!(advice().ends_with(&format!("`chmod u+w {word}`")), "{}", advice());
     }

@@ -120,15 +120,7 @@ impl<'a> Applicant<'a> {
         let service =
             Certificate::from_pem(&files::text(SETTING, file)?).map_err(|why| files::file_error(SETTING, file, why))?;
         let is_replacement = member::has_previous_node(disk, config, guest.as_ref(), &service)?;
-        Ok(Self {
-            config,
-            command,
-            service,
-            is_replacement,
-            names: node_record::names(config),
-            guest,
-            now,
-        })
+        Ok(Self { config, command, service, is_replacement, names: node_record::names(config), guest, now })
     }
 
     /// Requests to join until the service trusts this node. Each request uses a fresh key and fresh evidence, because a
@@ -164,19 +156,14 @@ impl<'a> Applicant<'a> {
             let candidate = self.candidate(approved, nonce).await?;
             let identity = Some((&candidate.key, &candidate.self_signed));
             let mut client = Client::new(&address, command.follow_redirect, &self.service, identity)?;
-            let answer = client
-                .send(Method::POST, JOIN_PATH, Some(&json!(candidate.request)))
-                .await;
+            let answer = client.send(Method::POST, JOIN_PATH, Some(&json!(candidate.request))).await;
             if let Err(Failure::Refused { code, why }) = &answer
                 && code == codes::OTHER_PROGRAM
             {
                 tracing::info!("{why}");
                 return Ok(None);
             }
-            if let Some(info) = self
-                .poll_until_trusted(&mut client, answer, &mut targets, &mut log)
-                .await?
-            {
+            if let Some(info) = self.poll_until_trusted(&mut client, answer, &mut targets, &mut log).await? {
                 return self.admission(candidate, info, &client).map(Some);
             }
             if client.address() == address {
@@ -197,10 +184,7 @@ impl<'a> Applicant<'a> {
             log.note(&format!("waiting for the successor at {address} to open the service"));
             tokio::time::sleep(self.command.retry_timeout).await;
         };
-        let command = Join {
-            target_rpc_address: address.clone(),
-            ..self.command.clone()
-        };
+        let command = Join { target_rpc_address: address.clone(), ..self.command.clone() };
         let applicant = Applicant {
             command: &command,
             service,
@@ -210,10 +194,7 @@ impl<'a> Applicant<'a> {
             ..*self
         };
         let why = "the successor's key does not admit this node".into();
-        applicant
-            .join(None, Some(key))
-            .await?
-            .ok_or(NodeError::Join { address, why })
+        applicant.join(None, Some(key)).await?.ok_or(NodeError::Join { address, why })
     }
 
     /// Obtains evidence for a node key, which is generated unless one is `approved`.
@@ -227,14 +208,11 @@ impl<'a> Applicant<'a> {
             None => SigningKey::generate(config.node_certificate.curve)?,
             Some(attested) => attested.node_key()?,
         };
-        let quote = attested.as_ref().map_or_else(
-            || Quote::for_virtual_platform(key.public()),
-            |attested| attested.quote.clone(),
-        );
-        let validity = Validity {
-            from: certificates::valid_from(self.now),
-            days: config.node_certificate.initial_validity_days,
-        };
+        let quote = attested
+            .as_ref()
+            .map_or_else(|| Quote::for_virtual_platform(key.public()), |attested| attested.quote.clone());
+        let validity =
+            Validity { from: certificates::valid_from(self.now), days: config.node_certificate.initial_validity_days };
         let subject = &config.node_certificate.subject_name;
         let self_signed = issue::self_signed(&key, subject, &self.names, validity)?;
         let encryption_key = Arc::<EncryptionKey>::default();
@@ -247,24 +225,13 @@ impl<'a> Applicant<'a> {
             certificate_signing_request: issue::signing_request(&key, subject, &self.names)?,
             format_level: replication::FORMAT_LEVEL,
             keeps_encryption_key: true,
-            node_data: node_data
-                .map(|file| files::lossless_json("node_data_json_file", file))
-                .transpose()?,
+            node_data: node_data.map(|file| files::lossless_json("node_data_json_file", file)).transpose()?,
             node_info_network: Addresses::from_network(&config.network),
-            nonce: attested
-                .as_ref()
-                .and_then(|attested| attested.nonce)
-                .map(|nonce| BASE64_STANDARD.encode(nonce)),
+            nonce: attested.as_ref().and_then(|attested| attested.nonce).map(|nonce| BASE64_STANDARD.encode(nonce)),
             public_encryption_key: pair.public.clone(),
             quote_info: quote.record(),
         };
-        Ok(Candidate {
-            key,
-            self_signed,
-            attested,
-            encryption_key,
-            request,
-        })
+        Ok(Candidate { key, self_signed, attested, encryption_key, request })
     }
 
     /// Polls the status of a join request until the node is trusted. Returns `None` if the request never reached the
@@ -279,10 +246,7 @@ impl<'a> Applicant<'a> {
         let mut is_waiting = false;
         loop {
             match answer {
-                Ok(JoinResponse {
-                    network_info: Some(info),
-                    ..
-                }) => return Ok(Some(info)),
+                Ok(JoinResponse { network_info: Some(info), .. }) => return Ok(Some(info)),
                 Ok(JoinResponse { node_id, .. }) => {
                     let status = format!(
                         "node {node_id} waits until the members or an operator admit it with `cgs node trust --vote`"
@@ -310,15 +274,9 @@ impl<'a> Applicant<'a> {
     /// node.
     async fn wait(&self, client: &Client, failure: Failure, log: &mut ProgressLog) -> Result {
         match failure {
-            Failure::Refused { why, .. } => Err(NodeError::Join {
-                address: client.address().to_owned(),
-                why,
-            }),
+            Failure::Refused { why, .. } => Err(NodeError::Join { address: client.address().to_owned(), why }),
             Failure::Unavailable(why) => {
-                log.note(&format!(
-                    "{} is not responding and will be retried: {why}",
-                    client.address()
-                ));
+                log.note(&format!("{} is not responding and will be retried: {why}", client.address()));
                 tokio::time::sleep(self.command.retry_timeout).await;
                 Ok(())
             }
@@ -327,24 +285,13 @@ impl<'a> Applicant<'a> {
 
     /// Validates the keys and certificates that the service has sent.
     fn admission(&self, candidate: Candidate, info: NetworkInfo, client: &Client) -> Result<Admission> {
-        let Candidate {
-            key,
-            self_signed,
-            attested,
-            encryption_key,
-            ..
-        } = candidate;
-        let wrong = |why: &str| NodeError::Join {
-            address: client.address().to_owned(),
-            why: why.to_owned(),
-        };
+        let Candidate { key, self_signed, attested, encryption_key, .. } = candidate;
+        let wrong = |why: &str| NodeError::Join { address: client.address().to_owned(), why: why.to_owned() };
         let service_key = SigningKey::from_pem(&info.identity.priv_key)?;
         let service_certificate = Certificate::from_pem(&info.identity.cert)?;
         let certified = service_certificate.public_key()?;
         if certified != self.service.public_key()? || certified != *service_key.public() {
-            return Err(wrong(
-                "the service sent keys that do not match command.service_certificate_file",
-            ));
+            return Err(wrong("the service sent keys that do not match command.service_certificate_file"));
         }
         let origin = info.identity.origin;
         if let Some(origin) = &origin {
@@ -363,10 +310,7 @@ impl<'a> Applicant<'a> {
             ))
         };
         let secrets: Result<Vec<_>> = info.ledger_secrets.iter().map(secret).collect();
-        let since = info
-            .transaction_id
-            .parse()
-            .map_err(|_| wrong("the service sent an invalid transaction ID"))?;
+        let since = info.transaction_id.parse().map_err(|_| wrong("the service sent an invalid transaction ID"))?;
         let identity = Identity {
             service_key,
             service_certificate,
@@ -378,19 +322,9 @@ impl<'a> Applicant<'a> {
         };
         let secrets = LedgerSecrets::from_keys(secrets?)?;
         let CoseClaims { issuer, subject } = info.cose_signatures_config;
-        let settings = ServiceSettings {
-            resume: info.resume,
-            claims: CoseSignatures { issuer, subject },
-        };
+        let settings = ServiceSettings { resume: info.resume, claims: CoseSignatures { issuer, subject } };
         tracing::info!(node = identity.node_key.public().id(), %since, "the service has admitted this node");
-        let keys = Keys {
-            identity,
-            encryption_key,
-            secrets,
-            settings,
-            peers: info.nodes,
-            since,
-        };
+        let keys = Keys { identity, encryption_key, secrets, settings, peers: info.nodes, since };
         Ok(Admission { attested, keys })
     }
 }
@@ -404,12 +338,8 @@ pub(super) fn check_origin(origin: &AttestedOrigin, key: &str, node: Option<&Att
     let Some(binding) = &origin.origin.binding else {
         return Ok(());
     };
-    let own = node
-        .and_then(|node| node.binding.as_ref())
-        .ok_or("this node has no TEE")?;
-    binding
-        .admits(own)
-        .map_err(|why| format!("it does not admit this node: {why}"))
+    let own = node.and_then(|node| node.binding.as_ref()).ok_or("this node has no TEE")?;
+    binding.admits(own).map_err(|why| format!("it does not admit this node: {why}"))
 }
 
 /// The nodes that a joining node can contact: the configured node and, because that node may stop in the meantime, the
@@ -428,12 +358,7 @@ impl Targets {
         let configured = command.target_rpc_address.clone();
         let may_change = command.follow_redirect;
         let others = living.filter(|address| may_change && *address != configured);
-        Self {
-            configured,
-            others: others.into_iter().collect(),
-            may_change,
-            learned: None,
-        }
+        Self { configured, others: others.into_iter().collect(), may_change, learned: None }
     }
 
     /// Returns the address to try first: another node that is known to be responding, or else the configured node.

@@ -36,11 +36,7 @@ pub(super) struct Predecessor {
 impl NewKey {
     /// Generates a key without an origin.
     pub(crate) fn generate() -> Result<Self> {
-        Ok(Self {
-            key: SigningKey::generate(Curve::P384)?,
-            origin: None,
-            baseline: None,
-        })
+        Ok(Self { key: SigningKey::generate(Curve::P384)?, origin: None, baseline: None })
     }
 
     /// Adds an origin for the node that has the key `node`. Only an attester can bind the key.
@@ -51,10 +47,7 @@ impl NewKey {
         previous: Option<Predecessor>,
     ) -> Result<Self> {
         let inherited = previous.as_ref().and_then(|previous| previous.binding.clone());
-        let mut attested = AttestedOrigin {
-            origin: self.describe(node, previous),
-            evidence: None,
-        };
+        let mut attested = AttestedOrigin { origin: self.describe(node, previous), evidence: None };
         let mut baseline = None;
         if let Some(Attester { guest, node, config }) = attester {
             let binding = choose_binding(node, config, inherited.as_ref())?;
@@ -68,24 +61,14 @@ impl NewKey {
                 .and_then(|proven| key_origin::verify_baseline(&attested, proven.as_ref(), baseline))
                 .map_err(|why| NodeError::evidence(format!("the key's origin is invalid, because {why}")))?;
         }
-        Ok(Self {
-            origin: Some(attested),
-            baseline,
-            ..self
-        })
+        Ok(Self { origin: Some(attested), baseline, ..self })
     }
 
     /// Returns the key's origin without a binding.
     pub(super) fn describe(&self, node: &PublicKey, previous: Option<Predecessor>) -> Origin {
         let (previous_key, previous_root) =
             previous.map_or((None, None), |previous| (Some(previous.key), previous.root));
-        Origin {
-            service_key: self.key.public().id(),
-            node: node.id(),
-            previous_key,
-            previous_root,
-            binding: None,
-        }
+        Origin { service_key: self.key.public().id(), node: node.id(), previous_key, previous_root, binding: None }
     }
 
     pub(super) fn key(&self) -> &SigningKey {
@@ -114,10 +97,7 @@ fn choose_binding(node: &AttestedNodeKey, config: &Config, recovered: Option<&Bi
     let found: Shortfalls = found.chain(Shortfalls::from_binding(&binding)).collect();
     if let Some(risk) = found.risk() {
         if config.attestation.require_baseline {
-            return Err(NodeError::BelowBaseline {
-                found: found.to_string(),
-                risk: risk.name(),
-            });
+            return Err(NodeError::BelowBaseline { found: found.to_string(), risk: risk.name() });
         }
         tracing::warn!(
             "the new key admits machines that are exposed to {found}. Members must accept {risk}, and refuse the key if \

@@ -55,23 +55,14 @@ pub(crate) fn keep_encryption_key(record: &mut Value) {
 
 /// Checks that the configured node data contains no private key.
 pub(crate) fn check_data(config: &Config, record: &Value) -> Result {
-    let data = config
-        .node_data_json_file
-        .as_deref()
-        .zip(NodeRecord::new(record).node_data);
-    data.map_or(Ok(()), |(file, data)| {
-        files::check_public("node_data_json_file", file, ExposedKey::find_in_json(data))
-    })
+    let data = config.node_data_json_file.as_deref().zip(NodeRecord::new(record).node_data);
+    data.map_or(Ok(()), |(file, data)| files::check_public("node_data_json_file", file, ExposedKey::find_in_json(data)))
 }
 
 /// Returns the join policy for the virtual platform, which accepts this node's claims.
 pub(crate) fn join_policy() -> JoinPolicy {
     vec![
-        (
-            tables::NODES_VIRTUAL_MEASUREMENTS,
-            VIRTUAL_MEASUREMENT.into(),
-            br#""AllowedToJoin""#.to_vec(),
-        ),
+        (tables::NODES_VIRTUAL_MEASUREMENTS, VIRTUAL_MEASUREMENT.into(), br#""AllowedToJoin""#.to_vec()),
         (tables::NODES_VIRTUAL_HOST_DATA, VIRTUAL_HOST_DATA.into(), vec![0; 8]),
     ]
 }
@@ -81,11 +72,7 @@ pub(crate) fn names(config: &Config) -> Vec<String> {
     if !config.node_certificate.subject_alt_names.is_empty() {
         return config.node_certificate.subject_alt_names.clone();
     }
-    let addresses = config
-        .network
-        .rpc_interfaces
-        .iter()
-        .map(|interface| &interface.address.published);
+    let addresses = config.network.rpc_interfaces.iter().map(|interface| &interface.address.published);
     let mut names: Vec<_> = addresses.filter_map(|address| name(address)).collect();
     names.sort();
     names.dedup();
@@ -95,11 +82,7 @@ pub(crate) fn names(config: &Config) -> Vec<String> {
 fn name(address: &str) -> Option<String> {
     let (host, _) = address.rsplit_once(':')?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    let kind = if host.parse::<std::net::IpAddr>().is_ok() {
-        "iPAddress"
-    } else {
-        "dNSName"
-    };
+    let kind = if host.parse::<std::net::IpAddr>().is_ok() { "iPAddress" } else { "dNSName" };
     Some(format!("{kind}:{host}"))
 }
 
@@ -107,9 +90,7 @@ fn name(address: &str) -> Option<String> {
 /// the same claims.
 pub(crate) fn claims(state: &State) -> CoseSignatures {
     let signature = last_signature(state);
-    let claims = signature
-        .as_ref()
-        .and_then(|message| Some((message.claimed_issuer()?, message.claimed_subject()?)));
+    let claims = signature.as_ref().and_then(|message| Some((message.claimed_issuer()?, message.claimed_subject()?)));
     claims.map_or_else(CoseSignatures::default, |(issuer, subject)| CoseSignatures {
         issuer: issuer.into(),
         subject: subject.into(),

@@ -103,16 +103,7 @@ impl<'a> Plan<'a> {
         directories::log_strays(disk, config);
         let guest = machine.guest.clone();
         let names = node_record::names(config);
-        Ok(Self {
-            config,
-            check_constitution,
-            guest,
-            attested: None,
-            founding_key: None,
-            links,
-            names,
-            now,
-        })
+        Ok(Self { config, check_constitution, guest, attested: None, founding_key: None, links, names, now })
     }
 
     /// Obtains evidence for the `stored` node key, or for a new key if there is none. Does nothing on the virtual
@@ -129,9 +120,7 @@ impl<'a> Plan<'a> {
     pub(crate) async fn attest_again(&mut self, identity: &Identity) -> Result {
         self.attest(Some(&identity.node_key)).await?;
         let admission = identity.origin.as_ref().and_then(key_origin::Admission::from_origin);
-        let checked = admission
-            .zip(self.attested.as_ref())
-            .map(|(key, node)| key.check(&node.shortfalls));
+        let checked = admission.zip(self.attested.as_ref()).map(|(key, node)| key.check(&node.shortfalls));
         checked.unwrap_or(Ok(())).map_err(|found| {
             crate::NodeError::evidence(format!(
                 "this machine is now exposed to {found}. Restore its firmware and BIOS settings, and start the node again"
@@ -187,18 +176,12 @@ impl<'a> Plan<'a> {
 
     /// Returns the resume mode that a new service uses if none is configured.
     pub(crate) fn default_resume_mode(&self) -> ResumeMode {
-        if self.attested.is_some() {
-            ResumeMode::Witnessed
-        } else {
-            ResumeMode::Auto
-        }
+        if self.attested.is_some() { ResumeMode::Witnessed } else { ResumeMode::Auto }
     }
 
     /// Returns the join policy for a new service key, which accepts this node's claims.
     pub(crate) fn join_policy(&self, identity: &Identity) -> JoinPolicy {
-        self.attested.as_ref().map_or_else(node_record::join_policy, |node| {
-            node.join_policy_for(identity.binding())
-        })
+        self.attested.as_ref().map_or_else(node_record::join_policy, |node| node.join_policy_for(identity.binding()))
     }
 
     /// Builds this node's `NodeInfo`. `last` is the last transaction from before this start.
@@ -233,12 +216,7 @@ impl<'a> Plan<'a> {
         mac_key: [u8; 32],
         service_certificate: Certificate,
     ) -> replication::Options {
-        let Machine {
-            disk,
-            segment_bytes,
-            background,
-            guest: _,
-        } = machine;
+        let Machine { disk, segment_bytes, background, guest: _ } = machine;
         replication::Options {
             disk,
             ledger_directory: self.config.ledger.directory.clone(),

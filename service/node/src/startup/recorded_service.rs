@@ -22,10 +22,7 @@ use crate::{
 /// Returns whether the ledger ends partway through a recovery, before the private tables were read.
 pub(crate) fn is_recovering(state: &State) -> Result<bool> {
     let status = service::status(&mut Tx::new(state.clone()))?;
-    Ok(matches!(
-        status,
-        ServiceStatus::Recovering | ServiceStatus::WaitingForRecoveryShares
-    ))
+    Ok(matches!(status, ServiceStatus::Recovering | ServiceStatus::WaitingForRecoveryShares))
 }
 
 /// Checks that the ledger does not end with a handover, after which the old nodes stay stopped.
@@ -37,32 +34,22 @@ pub(crate) fn check_not_handed_over(state: &State) -> Result {
 /// Reads the service's resume mode from the ledger.
 pub(crate) fn mode(state: &State) -> Result<ResumeMode> {
     let stored = state.get(RESUME_MODE, &UNIT_KEY);
-    stored
-        .and_then(|stored| serde_json::from_slice(&stored.value).ok())
-        .ok_or(NodeError::NoResumeMode)
+    stored.and_then(|stored| serde_json::from_slice(&stored.value).ok()).ok_or(NodeError::NoResumeMode)
 }
 
 /// Checks that the stored service key and node key are the keys recorded in the ledger. Returns the service certificate
 /// from the ledger.
 pub(crate) fn check_identity(state: &State, identity: &Identity, directory: &Path) -> Result<Certificate> {
-    let other = |whose| NodeError::OtherKeys {
-        state: directory.to_owned(),
-        whose,
-    };
+    let other = |whose| NodeError::OtherKeys { state: directory.to_owned(), whose };
     let service = match certificates::read_service_certificate(state, identity) {
         Err(CertificateError::OtherKey { .. }) => return Err(other("service")),
         found => found?,
     };
     let node = identity.node_key.public().id();
-    state
-        .get(tables::NODES_INFO, node.as_bytes())
-        .map(|_| service)
-        .ok_or_else(|| other("node"))
+    state.get(tables::NODES_INFO, node.as_bytes()).map(|_| service).ok_or_else(|| other("node"))
 }
 
 /// Reads the service certificate from the ledger state.
 pub(super) fn service_certificate(state: &State) -> Result<Certificate> {
-    Ok(Certificate::from_pem(
-        &service::record(&mut Tx::new(state.clone()))?.cert,
-    )?)
+    Ok(Certificate::from_pem(&service::record(&mut Tx::new(state.clone()))?.cert)?)
 }

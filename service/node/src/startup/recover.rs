@@ -78,11 +78,7 @@ pub(crate) async fn start(
     if !has_ledger(&*disk, ledger)? {
         return Err(NodeError::NoLedger { ledger: ledger.clone() });
     }
-    let held = if disk.exists(state)? {
-        Some(disk.lock(&state.join("lock"))?)
-    } else {
-        None
-    };
+    let held = if disk.exists(state)? { Some(disk.lock(&state.join("lock"))?) } else { None };
     let lock = || held.map_or_else(|| disk.lock(&state.join("lock")), Ok);
     let keys = match StoredKeys::read(&plan, &machine)? {
         StoredKeys::Intact(intact) => {
@@ -103,10 +99,7 @@ pub(crate) async fn start(
     keys.check_abandoned(&before.state, command, state)?;
     if governance::binding::is_bound(&mut Tx::new(before.state.clone()))? {
         let previous = Some(predecessor(&before.state)?);
-        new_keys.service = new_keys
-            .service
-            .with_origin(plan.attester(), new_keys.node.public(), previous)
-            .await?;
+        new_keys.service = new_keys.service.with_origin(plan.attester(), new_keys.node.public(), previous).await?;
     }
 
     let build_digest = build_digest.await.unwrap_or_default();
@@ -117,15 +110,7 @@ pub(crate) async fn start(
     directories::create_private(&*disk, state)?;
     let lock = lock()?;
     let keystore = plan.new_keystore(&disk)?;
-    let started = write(
-        &plan,
-        prepared,
-        ReadLedger::Recovered(Box::new(ledger)),
-        secrets,
-        keystore,
-        lock,
-    )
-    .await?;
+    let started = write(&plan, prepared, ReadLedger::Recovered(Box::new(ledger)), secrets, keystore, lock).await?;
     report_next_steps();
     Ok(started)
 }
@@ -141,10 +126,7 @@ pub(super) fn previous_identity(command: &Recover) -> Result<Option<Certificate>
 }
 
 fn validity(plan: &Plan<'_>, command: &Recover) -> Validity {
-    Validity {
-        from: certificates::valid_from(plan.now),
-        days: command.initial_service_certificate_validity_days,
-    }
+    Validity { from: certificates::valid_from(plan.now), days: command.initial_service_certificate_validity_days }
 }
 
 /// The keys of the recovered service and its first node.
@@ -156,11 +138,7 @@ pub(super) struct NewKeys {
 
 impl NewKeys {
     pub(super) fn new(service: NewKey, node: SigningKey) -> Result<Self> {
-        Ok(Self {
-            mac_key: crypto::random_bytes()?,
-            service,
-            node,
-        })
+        Ok(Self { mac_key: crypto::random_bytes()?, service, node })
     }
 }
 
@@ -179,11 +157,8 @@ pub(super) fn read_ledger(plan: &Plan<'_>, machine: Machine, keys: &NewKeys) -> 
     let disk = machine.disk.clone();
     // Read the ledger with a provisional service certificate, because the subject name for the real certificate is
     // known only once the ledger has been read.
-    let provisional = issue::service_certificate(
-        keys.service.key(),
-        "CN=CCF Service",
-        validity(plan, &Recover::default()),
-    )?;
+    let provisional =
+        issue::service_certificate(keys.service.key(), "CN=CCF Service", validity(plan, &Recover::default()))?;
     let ledger = match replication::recover(plan.options(machine, keys.mac_key, provisional), None) {
         // A valid CCF ledger can fail the checks that are specific to cgs, and must not be reported as damaged (D60).
         Err(_) if is_from_ccf(&*disk, &plan.config.ledger.directory) => return Err(NodeError::NoResumeMode),
@@ -197,10 +172,7 @@ pub(super) fn read_ledger(plan: &Plan<'_>, machine: Machine, keys: &NewKeys) -> 
 fn is_from_ccf(disk: &dyn Disk, directory: &Path) -> bool {
     let has_cgs_tables = || {
         let names = disk.list(directory).ok()?;
-        let is_first = |name: &&String| {
-            name.parse::<ChunkName>()
-                .is_ok_and(|name| name.start == 1 && !name.ignored)
-        };
+        let is_first = |name: &&String| name.parse::<ChunkName>().is_ok_and(|name| name.start == 1 && !name.ignored);
         let chunk = disk.read(&directory.join(names.iter().find(is_first)?)).ok()?;
         let (_, entries) = chunk.split_first_chunk::<{ CHUNK_HEADER_LEN as usize }>()?;
         let first = entry::decode(entry::split_first(entries).ok()?.0).ok()?;
@@ -248,22 +220,10 @@ pub(super) fn prepare(
     let state = state.clone();
     let transaction = move |view| {
         let mut tx = Tx::new(state);
-        recovery::begin(
-            &mut tx,
-            &BeginInput {
-                tx_id: TxId::new(view, first.seqno),
-                ..input
-            },
-        )?;
+        recovery::begin(&mut tx, &BeginInput { tx_id: TxId::new(view, first.seqno), ..input })?;
         Ok(PendingTransaction::new(tx, [0; 32]))
     };
-    Ok(PreparedStartup {
-        identity,
-        is_stored: false,
-        node,
-        claims,
-        transaction: Box::new(transaction),
-    })
+    Ok(PreparedStartup { identity, is_stored: false, node, claims, transaction: Box::new(transaction) })
 }
 
 /// Logs the last transaction that was recovered, and anything that was discarded. `state` holds the public tables.
@@ -310,11 +270,7 @@ pub(crate) async fn suggest_rejoin_on_loss(why: NodeError, config: &Config) -> N
         return why;
     };
     match RunningServiceNode::find(config, &state).await {
-        Ok(Some(RunningServiceNode { address, join })) => NodeError::Replaceable {
-            address,
-            join,
-            why: Box::new(why),
-        },
+        Ok(Some(RunningServiceNode { address, join })) => NodeError::Replaceable { address, join, why: Box::new(why) },
         _ if has_several_nodes(&state) => NodeError::NoOther { why: Box::new(why) },
         _ => why,
     }
@@ -343,10 +299,7 @@ fn check_not_already_recovered(
 ) -> Result {
     let present = service_certificate(state)?;
     let recovered = recovered_keys(state)?;
-    let repeated = || NodeError::Recovered {
-        service: present.id(),
-        next: preparing_command(config),
-    };
+    let repeated = || NodeError::Recovered { service: present.id(), next: preparing_command(config) };
     match earlier {
         Some(earlier) if earlier.spki_der() == present.spki_der() => Ok(()),
         Some(earlier) if recovered.contains(&earlier.public_key()?) => Err(repeated()),
@@ -373,10 +326,7 @@ fn recovered_keys(state: &State) -> Result<Vec<PublicKey>> {
         table: RECOVERIES,
         why: "previousServiceIdentity is not a certificate".into(),
     };
-    state
-        .iter(RECOVERIES)
-        .map(|(_, record)| key(&record.value).ok_or_else(|| invalid().into()))
-        .collect()
+    state.iter(RECOVERIES).map(|(_, record)| key(&record.value).ok_or_else(|| invalid().into())).collect()
 }
 
 pub(super) fn has_several_nodes(state: &State) -> bool {
@@ -414,19 +364,12 @@ impl RunningServiceNode {
         };
         let written = &config.command.service_certificate_file;
         let certificate = match &config.command.kind {
-            CommandKind::Recover(Recover {
-                previous_service_identity_file: Some(named),
-                ..
-            }) => named,
+            CommandKind::Recover(Recover { previous_service_identity_file: Some(named), .. }) => named,
             _ => written,
         };
         let join = format!(
             "cgs node init NEW_DIRECTORY --address {} --join {address} --service-cert {}",
-            config
-                .network
-                .rpc_interfaces
-                .first()
-                .map_or("HOST:PORT", |own| own.address.published.as_str()),
+            config.network.rpc_interfaces.first().map_or("HOST:PORT", |own| own.address.published.as_str()),
             shell_path(&absolute(certificate))
         );
         Ok(Some(Self { address, join }))
@@ -478,15 +421,7 @@ mod tests {
 
     fn certificate() -> Certificate {
         let key = SigningKey::generate(Curve::P384).unwrap();
-        issue::service_certificate(
-            &key,
-            "CN=CCF Service",
-            Validity {
-                from: 1_750_000_000,
-                days: 1,
-            },
-        )
-        .unwrap()
+        issue::service_certificate(&key, "CN=CCF Service", Validity { from: 1_750_000_000, days: 1 }).unwrap()
     }
 
     /// Returns the public tables of a service that has been recovered once.
@@ -494,11 +429,7 @@ mod tests {
         let mut writes = WriteSet::default();
         let info = json!({ "cert": after.to_pem(), "recovery_count": 1, "status": "Open" });
         writes.put(tables::SERVICE_INFO, UNIT_KEY.to_vec(), info.to_string());
-        writes.put(
-            RECOVERIES,
-            "1",
-            json!({ "previousServiceIdentity": before.to_pem() }).to_string(),
-        );
+        writes.put(RECOVERIES, "1", json!({ "previousServiceIdentity": before.to_pem() }).to_string());
         for node in 0..nodes {
             writes.put(tables::NODES_INFO, node.to_string(), r#"{"status":"Trusted"}"#);
         }
@@ -509,10 +440,8 @@ mod tests {
 
     fn checked(earlier: Option<&Certificate>, state: &State, has_keys: bool) -> Result<(), String> {
         let config = crate::config::example("127.0.0.1:8080", &["iPAddress:127.0.0.1"]);
-        let config = Config {
-            file: Some("my service/node.json".into()),
-            ..Config::parse(&config.to_string()).unwrap()
-        };
+        let config =
+            Config { file: Some("my service/node.json".into()), ..Config::parse(&config.to_string()).unwrap() };
         check_not_already_recovered(&config, earlier, state, has_keys).map_err(|why| why.to_string())
     }
 
@@ -522,10 +451,7 @@ mod tests {
         let after = certificate();
         let state = recovered(&before, &after, 1);
         let why = checked(Some(&before), &state, true).unwrap_err();
-        assert!(
-            why.contains("`cgs service recover 'my service'`") && why.contains(&after.id()),
-            "{why}"
-        );
+        assert!(why.contains("`cgs service recover 'my service'`") && why.contains(&after.id()), "{why}");
         assert_eq!(checked(Some(&after), &state, true), Ok(()));
         let other = checked(Some(&certificate()), &state, true).unwrap_err();
         assert!(other.contains("belongs to the service with key"), "{other}");
@@ -537,11 +463,7 @@ mod tests {
         let after = certificate();
         assert_eq!(checked(None, &recovered(&before, &after, 1), true), Ok(()));
         let several = recovered(&before, &after, 3);
-        assert!(
-            checked(None, &several, true)
-                .unwrap_err()
-                .contains("is not repeated on restart")
-        );
+        assert!(checked(None, &several, true).unwrap_err().contains("is not repeated on restart"));
         assert_eq!(checked(None, &several, false), Ok(()), "a new machine");
     }
 

@@ -87,10 +87,7 @@ pub(super) async fn start(
     machine: Machine,
     build_digest: JoinHandle<String>,
 ) -> Result<StartedNode> {
-    let Member {
-        mut keystore,
-        mut identity,
-    } = member;
+    let Member { mut keystore, mut identity } = member;
     let config = plan.config;
     let lock = machine.disk.lock(&config.state_directory.join("lock"))?;
     plan.attest_again(&identity).await?;
@@ -114,16 +111,12 @@ pub(super) async fn start(
     adopt_ledger_certificates(&mut identity, &expected);
     files::write_outputs(config, &identity)?;
     let config = Arc::new(keep_address(config, &expected, &node_id, &plan.links).await);
-    let plan = Plan {
-        config: &config,
-        ..plan
-    };
+    let plan = Plan { config: &config, ..plan };
     let node = plan.describe(&identity, mode, build_digest.await.unwrap_or_default(), opened.last());
     let node = NodeInfo { encryption_key, ..node };
 
     plan.links.need_others();
-    plan.links
-        .set_initial_nodes(&identity, directory::others(&expected, &node_id), expected.tx_id());
+    plan.links.set_initial_nodes(&identity, directory::others(&expected, &node_id), expected.tx_id());
     plan.links.set_address_hints(possible_addresses(&config, &expected));
     let transport = plan.links.open(&identity)?;
     // Dropping the set cancels the comparison, which the running node then takes over.
@@ -140,12 +133,7 @@ pub(super) async fn start(
         lock,
     };
     let started = ready.enter_group(&plan, transport, Participation::Returns).await?;
-    let returned = ClusterRejoin {
-        started: &started,
-        config: &config,
-        links: &plan.links,
-        expected: &expected,
-    };
+    let returned = ClusterRejoin { started: &started, config: &config, links: &plan.links, expected: &expected };
     if let Err(why) = returned.wait().await {
         // Stop the replica, so that its files are released for the next start.
         let _ = started.replica.stop().await;
@@ -218,9 +206,7 @@ impl ClusterRejoin<'_> {
                 }
             }
             if Instant::now() >= next_question {
-                let StartedNode {
-                    identity, node, names, ..
-                } = self.started;
+                let StartedNode { identity, node, names, .. } = self.started;
                 join::check_still_trusted(self.config, identity, self.expected).await?;
                 let announced = join::announce_move(self.config, identity, node, names, self.expected).await;
                 if let Err(why) = announced {
@@ -228,9 +214,7 @@ impl ClusterRejoin<'_> {
                 }
                 next_question = Instant::now() + REMOVAL_CHECK_INTERVAL;
                 let status = self.describe();
-                let is_new = logged
-                    .as_ref()
-                    .is_none_or(|(last, at)| *last != status || at.elapsed() > LOG_INTERVAL);
+                let is_new = logged.as_ref().is_none_or(|(last, at)| *last != status || at.elapsed() > LOG_INTERVAL);
                 if is_new {
                     tracing::info!("{status}");
                     readiness::announce(&status);
@@ -249,12 +233,7 @@ impl ClusterRejoin<'_> {
     /// Returns the last transaction that the service has committed, or `None` if there is no primary or it does not
     /// respond.
     async fn committed(&self) -> Option<TxId> {
-        if self
-            .started
-            .replica
-            .returning()
-            .is_some_and(|returning| !returning.has_leader)
-        {
+        if self.started.replica.returning().is_some_and(|returning| !returning.has_leader) {
             return None;
         }
         let group = self.started.replica.group();
@@ -269,21 +248,11 @@ impl ClusterRejoin<'_> {
     fn describe(&self) -> String {
         let own = self.expected.tx_id();
         let address = |node: &String| {
-            let address = directory::others(self.expected, "")
-                .find(|(id, _)| id == node)
-                .map(|(_, address)| address);
-            format!(
-                "{} ({})",
-                node.get(..12).unwrap_or(node),
-                address.unwrap_or_else(|| "unknown address".into())
-            )
+            let address = directory::others(self.expected, "").find(|(id, _)| id == node).map(|(_, address)| address);
+            format!("{} ({})", node.get(..12).unwrap_or(node), address.unwrap_or_else(|| "unknown address".into()))
         };
         match self.started.replica.returning() {
-            Some(RejoinStatus {
-                ahead: Some(ahead),
-                has_leader: false,
-                ..
-            }) => format!(
+            Some(RejoinStatus { ahead: Some(ahead), has_leader: false, .. }) => format!(
                 "this node cannot resume because its disk is out of date. Node {} has committed transaction {}, \
                  which no reachable voter has. Start this node from its most recent disk, or start another node that \
                  was a voter. If those disks are permanently lost, stop all nodes and recover the service from the \
@@ -293,16 +262,9 @@ impl ClusterRejoin<'_> {
             ),
             Some(returning) if !returning.missing.is_empty() && !returning.has_leader => {
                 let missing: Vec<_> = returning.missing.iter().map(address).collect();
-                let found = returning
-                    .answering
-                    .iter()
-                    .map(|(node, end)| format!("{}, log up to {end}", address(node)));
+                let found = returning.answering.iter().map(|(node, end)| format!("{}, log up to {end}", address(node)));
                 let found: Vec<_> = found.collect();
-                let found = if found.is_empty() {
-                    "none".to_owned()
-                } else {
-                    found.join("; ")
-                };
+                let found = if found.is_empty() { "none".to_owned() } else { found.join("; ") };
                 let way_out = match self.started.node.resume != ResumeMode::Recovery {
                     true => {
                         "If their disks are permanently lost, stop this node and recover the service (see `cgs \

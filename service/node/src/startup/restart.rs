@@ -49,26 +49,14 @@ pub(super) async fn start(
     lock: disk::Lock,
     build_digest: JoinHandle<String>,
 ) -> Result<StartedNode> {
-    let IntactServiceState {
-        keystore,
-        identity,
-        ledger,
-    } = intact;
+    let IntactServiceState { keystore, identity, ledger } = intact;
     plan.attest_again(&identity).await?;
     let committed = ledger.committed();
     let build_digest = build_digest.await.unwrap_or_default();
     let secrets = secrets(&ledger.secrets(), committed.state.tx_id().seqno + 1)?;
     let prepared = prepare(&plan, claims, identity, &committed, &secrets, build_digest)?;
     files::write_outputs(plan.config, &prepared.identity)?;
-    write(
-        &plan,
-        prepared,
-        ReadLedger::Opened(Box::new(ledger)),
-        secrets,
-        keystore,
-        lock,
-    )
-    .await
+    write(&plan, prepared, ReadLedger::Opened(Box::new(ledger)), secrets, keystore, lock).await
 }
 
 /// Prepares the restart of a service whose ledger ends with the state `before`. `claims` are the claims for the
@@ -85,9 +73,7 @@ fn prepare(
     let state = &before.state;
     let last = before.state.tx_id();
     if config.new_service {
-        return Err(NodeError::NotNew {
-            state: absolute(&config.state_directory),
-        });
+        return Err(NodeError::NotNew { state: absolute(&config.state_directory) });
     }
     if is_recovering(state)? {
         return Err(NodeError::UnfinishedRecovery);
@@ -173,11 +159,7 @@ pub(crate) fn transaction(
         node_record::check_data(config, &info)?;
     }
     tx.put(tables::NODES_INFO, id.clone(), info.to_string());
-    tx.put(
-        tables::NODES_ENDORSED_CERTIFICATES,
-        id,
-        identity.node_certificate.to_pem(),
-    );
+    tx.put(tables::NODES_ENDORSED_CERTIFICATES, id, identity.node_certificate.to_pem());
     if has_others {
         governance::send_to_nodes(&mut tx, latest.key())?;
     }
@@ -238,19 +220,14 @@ fn put_record(tx: &mut Tx, before: &CommittedState, node: &NodeInfo, version: u6
     governance::custody::record_restart(tx, &nonce)?;
     if node.resume == ResumeMode::Witnessed {
         let awaited = resume::begin(tx, counter)?;
-        tracing::info!(
-            awaited,
-            "key releases and changes are blocked until the members confirm this restart"
-        );
+        tracing::info!(awaited, "key releases and changes are blocked until the members confirm this restart");
     }
     Ok(())
 }
 
 /// Returns the ledger secret that precedes `next`.
 fn previous_of<'a>(secrets: &'a LedgerSecrets, next: &Secret) -> Result<&'a Secret> {
-    secrets
-        .for_seqno(next.version().saturating_sub(1))
-        .ok_or(NodeError::NoSecret)
+    secrets.for_seqno(next.version().saturating_sub(1)).ok_or(NodeError::NoSecret)
 }
 
 /// Builds a new primary's first transaction, which records a restart of all nodes, introduces a ledger secret, or both.
@@ -262,11 +239,7 @@ pub(crate) struct GroupRestart {
 
 impl GroupRestart {
     pub(crate) fn new(identity: &Arc<Identity>, node: &NodeInfo, stored: &Arc<StoredSecrets>) -> Arc<Self> {
-        Arc::new(Self {
-            identity: identity.clone(),
-            node: node.clone(),
-            stored: stored.clone(),
-        })
+        Arc::new(Self { identity: identity.clone(), node: node.clone(), stored: stored.clone() })
     }
 
     fn open_term(
@@ -329,9 +302,7 @@ impl TermOpener for GroupRestart {
         if replication::format_level(&before.state) < handover::LEVEL || handover::has_handed_over(&before.state) {
             return Ok(None);
         }
-        self.open_term(before, secrets, is_restart)
-            .map(Some)
-            .map_err(|why| why.to_string())
+        self.open_term(before, secrets, is_restart).map(Some).map_err(|why| why.to_string())
     }
 }
 
@@ -345,10 +316,7 @@ fn put_chain(tx: &mut Tx, before: &CommittedState, secrets: &LedgerSecrets) -> R
     let stored = before.state.get(table, &UNIT_KEY).map(|stored| stored.written.seqno);
     let iv = crypto::random_bytes()?;
     let sealed = PreviousSecret::seal((previous.version(), previous.key()), new.key(), iv, stored)?;
-    let chain = HistoricalSecret {
-        next_version: Some(new.version()),
-        previous_ledger_secret: Some(sealed),
-    };
+    let chain = HistoricalSecret { next_version: Some(new.version()), previous_ledger_secret: Some(sealed) };
     tx.put(table, UNIT_KEY.to_vec(), chain.to_json()?);
     Ok(())
 }

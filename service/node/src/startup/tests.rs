@@ -78,14 +78,7 @@ impl Fixture {
         let encryption = path("member0_enc.pem");
         start["members"] = json!([{ "certificate_file": certificate, "encryption_public_key_file": encryption }]);
         start.remove("constitution_files");
-        Self {
-            root,
-            config,
-            member: (key, decryption),
-            new_service: false,
-            is_untrusted: false,
-            guest: None,
-        }
+        Self { root, config, member: (key, decryption), new_service: false, is_untrusted: false, guest: None }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -108,15 +101,7 @@ impl Fixture {
     async fn start_with(&self, check_constitution: ConstitutionCheck<'_>, now: i64) -> Result<StartedNode, NodeError> {
         let config = self.parsed();
         let digest = tokio::task::spawn_blocking(String::new);
-        start(
-            self.machine(&config)?,
-            &config,
-            check_constitution,
-            digest,
-            Links::default(),
-            now,
-        )
-        .await
+        start(self.machine(&config)?, &config, check_constitution, digest, Links::default(), now).await
     }
 
     /// Starts a node that other nodes can connect to.
@@ -132,19 +117,12 @@ impl Fixture {
 
     fn machine(&self, config: &Config) -> Result<Machine, NodeError> {
         let machine = Machine::real(config)?;
-        Ok(Machine {
-            guest: self.guest.clone().or(machine.guest),
-            ..machine
-        })
+        Ok(Machine { guest: self.guest.clone().or(machine.guest), ..machine })
     }
 
     pub(crate) fn parsed(&self) -> Arc<Config> {
         let config = Config::parse(&self.config.to_string()).unwrap();
-        Arc::new(Config {
-            new_service: self.new_service,
-            is_untrusted: self.is_untrusted,
-            ..config
-        })
+        Arc::new(Config { new_service: self.new_service, is_untrusted: self.is_untrusted, ..config })
     }
 
     /// Starts and stops a node, and returns the service key.
@@ -182,11 +160,7 @@ impl Fixture {
 
     fn remove(&self, path: &Path) {
         assert!(path.exists(), "{}", path.display());
-        if path.is_dir() {
-            fs::remove_dir_all(path).unwrap()
-        } else {
-            fs::remove_file(path).unwrap()
-        }
+        if path.is_dir() { fs::remove_dir_all(path).unwrap() } else { fs::remove_file(path).unwrap() }
     }
 }
 
@@ -208,17 +182,8 @@ pub(crate) async fn open_service(started: &StartedNode) {
         now: 0,
     };
     let next = started.identity.service_certificate.to_pem();
-    effects::apply(
-        &mut tx,
-        Effect::TransitionServiceToOpen { previous: None, next },
-        &context,
-    )
-    .unwrap();
-    started
-        .replica
-        .submit(PendingTransaction::new(tx, [0; 32]))
-        .await
-        .unwrap();
+    effects::apply(&mut tx, Effect::TransitionServiceToOpen { previous: None, next }, &context).unwrap();
+    started.replica.submit(PendingTransaction::new(tx, [0; 32])).await.unwrap();
 }
 
 #[tokio::test]
@@ -237,18 +202,9 @@ async fn rejected_configuration_creates_no_files() {
         fixture.config.pointer_mut(section).unwrap()[name] = Value::Null;
         *fixture.config.pointer_mut(setting).unwrap() = value;
         let why = fixture.start_error().await;
-        let full = setting
-            .trim_start_matches('/')
-            .replace("members/0", "members[0]")
-            .replace('/', ".");
-        assert!(
-            setting.ends_with("threshold") || why.starts_with(&full),
-            "{full} is not named: {why}"
-        );
-        assert!(
-            !fixture.path("data").exists() && !fixture.path("chunks").exists(),
-            "{setting}"
-        );
+        let full = setting.trim_start_matches('/').replace("members/0", "members[0]").replace('/', ".");
+        assert!(setting.ends_with("threshold") || why.starts_with(&full), "{full} is not named: {why}");
+        assert!(!fixture.path("data").exists() && !fixture.path("chunks").exists(), "{setting}");
         fixture.config.clone_from(&good);
     }
     fixture.run().await;
@@ -263,27 +219,16 @@ async fn service_is_created_with_validated_constitution() {
     fixture.config["command"]["start"]["constitution_files"] = json!([file]);
     let check = |text: &str| {
         fs::write(&file, "another").unwrap();
-        if text == "good" {
-            Ok(())
-        } else {
-            Err(NodeError::Constitution { why: text.to_owned() })
-        }
+        if text == "good" { Ok(()) } else { Err(NodeError::Constitution { why: text.to_owned() }) }
     };
     fs::write(&file, "good").unwrap();
     let started = fixture.start_with(&check, NOW).await.unwrap();
     let state = started.replica.state();
-    assert_eq!(
-        state.get(ledger::tables::CONSTITUTION, &kv::UNIT_KEY).unwrap().value,
-        r#""good""#
-    );
+    assert_eq!(state.get(ledger::tables::CONSTITUTION, &kv::UNIT_KEY).unwrap().value, r#""good""#);
     started.replica.stop().await.unwrap();
     drop(started.lock);
 
-    for left in [
-        fixture.path("chunks/ledger"),
-        fixture.state("log"),
-        fixture.state("ledger_secrets.sealed"),
-    ] {
+    for left in [fixture.path("chunks/ledger"), fixture.state("log"), fixture.state("ledger_secrets.sealed")] {
         fixture.remove(&left);
     }
     assert!(matches!(fixture.start_with(&check, NOW).await, Err(NodeError::Constitution { why }) if why == "another"));
@@ -323,12 +268,7 @@ async fn service_key_creates_only_one_service() {
     assert_ne!(fixture.run().await, founded);
     // The first service's keys are rejected when they are restored next to the new service's ledger.
     fs::write(fixture.state("identity.sealed"), keys).unwrap();
-    assert!(
-        fixture
-            .start_error()
-            .await
-            .contains("do not match the service in the ledger")
-    );
+    assert!(fixture.start_error().await.contains("do not match the service in the ledger"));
 }
 
 #[tokio::test]
@@ -359,10 +299,7 @@ async fn missing_or_outdated_sealed_files_are_rejected_by_name() {
 
     fs::write(fixture.state("ledger_secrets.sealed"), yesterday).unwrap();
     let why = fixture.start_error().await;
-    assert!(
-        why.contains("ledger_secrets.sealed: the file does not match the ledger"),
-        "{why}"
-    );
+    assert!(why.contains("ledger_secrets.sealed: the file does not match the ledger"), "{why}");
     fixture.remove(&fixture.state("ledger_secrets.sealed"));
     assert!(fixture.start_error().await.contains("ledger_secrets.sealed"));
     fs::write(fixture.state("ledger_secrets.sealed"), today).unwrap();
@@ -388,10 +325,7 @@ async fn restarted_node_presents_renewed_certificate() {
     // Restart late enough for the first certificate to be due for renewal.
     let again = fixture.start_at(NOW + 61 * 86_400).await.unwrap();
     assert_ne!(again.identity.self_signed.to_pem(), identity);
-    assert_eq!(
-        again.node.certificates.current().self_signed.to_pem(),
-        again.identity.self_signed.to_pem()
-    );
+    assert_eq!(again.node.certificates.current().self_signed.to_pem(), again.identity.self_signed.to_pem());
     assert_eq!(
         fs::read_to_string(fixture.path("node_cert.pem")).unwrap(),
         again.node.certificates.current().self_signed.to_pem()
@@ -417,10 +351,7 @@ async fn node_data_set_by_members_survives_restart() {
     let data = |replica: &Replica| {
         let state = replica.state();
         let stored = state.get(ledger::tables::NODES_INFO, id.as_bytes()).unwrap();
-        serde_json::from_slice::<Value>(&stored.value)
-            .unwrap()
-            .get("node_data")
-            .cloned()
+        serde_json::from_slice::<Value>(&stored.value).unwrap().get("node_data").cloned()
     };
     assert_eq!(data(&started.replica), None);
     let mut tx = Tx::new(started.replica.state());
@@ -428,11 +359,7 @@ async fn node_data_set_by_members_survives_restart() {
     let mut info: Value = serde_json::from_slice(&stored).unwrap();
     info["node_data"] = json!({"rack": 7});
     tx.put(ledger::tables::NODES_INFO, id.clone(), info.to_string());
-    started
-        .replica
-        .submit(PendingTransaction::new(tx, [0; 32]))
-        .await
-        .unwrap();
+    started.replica.submit(PendingTransaction::new(tx, [0; 32])).await.unwrap();
     started.replica.stop().await.unwrap();
     drop(started.lock);
     let again = fixture.start().await.unwrap();
@@ -450,10 +377,7 @@ async fn node_data_with_private_key_is_rejected() {
     for is_founded in [false, true] {
         fixture.config["node_data_json_file"] = json!(file);
         let why = fixture.start_error().await;
-        assert!(
-            why.contains("node_data_json_file") && why.contains("(PEM) in tls"),
-            "founded {is_founded}: {why}"
-        );
+        assert!(why.contains("node_data_json_file") && why.contains("(PEM) in tls"), "founded {is_founded}: {why}");
         fixture.config.as_object_mut().unwrap().remove("node_data_json_file");
         fixture.run().await;
     }

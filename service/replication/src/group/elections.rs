@@ -89,11 +89,9 @@ impl Elections {
     }
 
     fn publish(&self, now: &Metrics) {
-        let view = NodeIdLookup {
-            own: (self.links.id(), self.links.name()),
-            members: now.membership_config.membership(),
-        }
-        .view(now);
+        let view =
+            NodeIdLookup { own: (self.links.id(), self.links.name()), members: now.membership_config.membership() }
+                .view(now);
         self.view.send_if_modified(|last| {
             let is_new = *last != view;
             *last = view;
@@ -132,10 +130,7 @@ impl Elections {
         if self.links.set_isolated(is_isolated) {
             match is_isolated {
                 true if is_stalled => tracing::warn!(term, "stopping heartbeats so that another node can take over"),
-                true => tracing::warn!(
-                    term,
-                    "lost contact with a majority of the nodes; rejecting transactions"
-                ),
+                true => tracing::warn!(term, "lost contact with a majority of the nodes; rejecting transactions"),
                 false => tracing::info!(term, "regained contact with a majority of the nodes"),
             }
         }
@@ -151,12 +146,7 @@ impl Elections {
 
     /// Logs which members have stopped or resumed responding.
     fn log_reachability_changes(&mut self, now: &Metrics, missing: BTreeSet<u64>) {
-        let node = |id: &u64| {
-            now.membership_config
-                .membership()
-                .get_node(id)
-                .map(|node| node.addr.clone())
-        };
+        let node = |id: &u64| now.membership_config.membership().get_node(id).map(|node| node.addr.clone());
         for node in missing.difference(&self.missing).filter_map(node) {
             tracing::warn!(node, "a node is not responding");
         }
@@ -173,10 +163,7 @@ impl Elections {
         for (id, node) in now.membership_config.nodes() {
             let links = self.links.clone();
             let raft = self.raft.clone();
-            let to = Peer {
-                id: *id,
-                name: node.addr.clone(),
-            };
+            let to = Peer { id: *id, name: node.addr.clone() };
             self.links.runtime().spawn(timeout(limit, async move {
                 if to.id != own {
                     let ping = Message::Election(ElectionMessage::Ping { term });
@@ -256,14 +243,7 @@ impl Elections {
         let last = self.raft.data_metrics().borrow().last_log;
         let limit = self.links.timing().heartbeat * 2;
         self.links
-            .ask_majority(
-                now.membership_config.membership(),
-                ElectionMessage::Poll {
-                    last,
-                    knows_doubt: true,
-                },
-                limit,
-            )
+            .ask_majority(now.membership_config.membership(), ElectionMessage::Poll { last, knows_doubt: true }, limit)
             .await
     }
 
@@ -275,9 +255,7 @@ impl Elections {
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;
-        let range = u64::try_from(to.saturating_sub(from).as_micros())
-            .unwrap_or(u64::MAX)
-            .max(1);
+        let range = u64::try_from(to.saturating_sub(from).as_micros()).unwrap_or(u64::MAX).max(1);
         from + Duration::from_micros(self.random % range)
     }
 }

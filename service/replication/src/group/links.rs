@@ -309,9 +309,7 @@ impl GroupLinks {
 
     /// Sets whether this leader is unable to reach a majority. Returns whether the value changed.
     pub(super) fn set_isolated(&self, is_isolated: bool) -> bool {
-        self.0
-            .is_isolated
-            .send_if_modified(|last| std::mem::replace(last, is_isolated) != is_isolated)
+        self.0.is_isolated.send_if_modified(|last| std::mem::replace(last, is_isolated) != is_isolated)
     }
 
     /// Waits until this leader has had no responses from a majority for twice [`RaftTiming::patience`].
@@ -383,11 +381,7 @@ impl GroupLinks {
     /// suspended its duties towards the other nodes, but still responds to its successor.
     pub(super) fn is_silent_for(&self, node: u64) -> bool {
         let is_successor = self.0.successor.load(Relaxed) == node && !failpoints::active(Failpoint::SuccessorNotTold);
-        let is_silent = if is_successor {
-            *self.0.is_isolated.borrow()
-        } else {
-            self.is_silent()
-        };
+        let is_silent = if is_successor { *self.0.is_isolated.borrow() } else { self.is_silent() };
         is_silent || self.0.is_deposed.load(Relaxed)
     }
 
@@ -428,14 +422,7 @@ impl GroupLinks {
 
     fn encode(&self, message: Message, body: &[u8]) -> Result<Bytes, Unreachable> {
         let leads = Some(self.0.leads.load(Relaxed)).filter(|term| *term > 0 && self.replicates());
-        Ok(message::encode(
-            &NodeRequest {
-                from: self.0.id,
-                leads,
-                message,
-            },
-            body,
-        )?)
+        Ok(message::encode(&NodeRequest { from: self.0.id, leads, message }, body)?)
     }
 
     /// Sends a message without retrying.
@@ -488,9 +475,7 @@ impl GroupLinks {
         let mut was_silent = false;
         loop {
             sleep(self.0.timing.heartbeat).await;
-            let answers = self
-                .last_response(id)
-                .is_some_and(|sent| sent.elapsed() < self.0.timing.patience);
+            let answers = self.last_response(id).is_some_and(|sent| sent.elapsed() < self.0.timing.patience);
             if answers && was_silent {
                 return;
             }

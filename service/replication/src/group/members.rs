@@ -105,10 +105,7 @@ impl Group {
             self.check_trusted(names, &shared.committed().state)?;
             Some(changing)
         };
-        let ids = names
-            .iter()
-            .map(|name| self.member_raft_id(name))
-            .collect::<Result<BTreeSet<_>, _>>()?;
+        let ids = names.iter().map(|name| self.member_raft_id(name)).collect::<Result<BTreeSet<_>, _>>()?;
         let own = self.links.id();
         let term = self.raft.server_metrics().borrow().vote.leader_id.term;
         let leaves = !ids.contains(&own);
@@ -142,11 +139,7 @@ impl Group {
         if now.voter_ids().any(|voter| gone.contains(&voter)) {
             self.change(ChangeMembers::RemoveVoters(gone.clone())).await?;
         }
-        if gone.is_empty() {
-            Ok(())
-        } else {
-            self.change(ChangeMembers::RemoveNodes(gone)).await
-        }
+        if gone.is_empty() { Ok(()) } else { self.change(ChangeMembers::RemoveNodes(gone)).await }
     }
 
     /// Transfers leadership to another voter. Transactions are rejected during the handover. `drained` must resolve
@@ -183,25 +176,16 @@ impl Group {
 
     /// Asks a voter to start an election to succeed the leader of `term`.
     async fn request_takeover(&self, name: &str, term: u64) -> Result<(), GroupError> {
-        let to = Peer {
-            id: self.member_raft_id(name)?,
-            name: name.to_owned(),
-        };
+        let to = Peer { id: self.member_raft_id(name)?, name: name.to_owned() };
         let message = Message::Election(ElectionMessage::Stand { term });
         let stands = timeout(self.links.timing().patience, self.links.deliver(&to, message, &[])).await;
-        stands
-            .ok()
-            .and_then(Result::ok)
-            .map(|_| ())
-            .ok_or(GroupError::Unconfirmed)
+        stands.ok().and_then(Result::ok).map(|_| ()).ok_or(GroupError::Unconfirmed)
     }
 
     /// Waits up to `limit` for the Raft metrics to satisfy `condition`.
     async fn wait(&self, limit: Duration, condition: impl FnMut(&Metrics) -> bool) -> Result<(), GroupError> {
         let mut metrics = self.raft.metrics();
-        let reached = timeout(limit, metrics.wait_for(condition))
-            .await
-            .map_err(|_| GroupError::Unconfirmed)?;
+        let reached = timeout(limit, metrics.wait_for(condition)).await.map_err(|_| GroupError::Unconfirmed)?;
         reached.map(|_| ()).map_err(|_| GroupError::Stopping)
     }
 
@@ -216,10 +200,7 @@ impl Group {
             return Ok(self.links.id());
         }
         let now = self.raft.server_metrics().borrow().membership_config.clone();
-        let found = now
-            .nodes()
-            .find(|(id, node)| **id != self.links.id() && node.addr == name)
-            .map(|(id, _)| *id);
+        let found = now.nodes().find(|(id, node)| **id != self.links.id() && node.addr == name).map(|(id, _)| *id);
         found.ok_or_else(|| GroupError::NotMember(name.to_owned()))
     }
 
@@ -227,9 +208,7 @@ impl Group {
     /// was left by a previous process with a different key.
     async fn write_own_name(&self) -> Result<(), GroupError> {
         let id = self.links.id();
-        let own = BasicNode {
-            addr: self.links.name().to_owned(),
-        };
+        let own = BasicNode { addr: self.links.name().to_owned() };
         let now = self.raft.server_metrics().borrow().membership_config.clone();
         if now.membership().get_node(&id) == Some(&own) {
             return Ok(());
@@ -269,15 +248,9 @@ async fn write_members(
         // The term has changed, but wait a little longer for the result. A leader that has removed itself from the
         // voters learns of its successor before openraft reports that the change was committed.
         let done = timeout(CHANGE_RESPONSE_TIMEOUT, changing).await;
-        if matches!(done, Ok(Ok(_))) {
-            Ok(())
-        } else {
-            Err(GroupError::Unconfirmed)
-        }
+        if matches!(done, Ok(Ok(_))) { Ok(()) } else { Err(GroupError::Unconfirmed) }
     });
-    let done = timeout(MEMBERSHIP_CHANGE_TIMEOUT, writing)
-        .await
-        .map_err(|_| GroupError::Unconfirmed)?;
+    let done = timeout(MEMBERSHIP_CHANGE_TIMEOUT, writing).await.map_err(|_| GroupError::Unconfirmed)?;
     done.map_err(|_| GroupError::Stopping)?
 }
 
@@ -319,11 +292,7 @@ pub(crate) async fn demote_removed_voters(
         let eligible = |id: u64| EligibleMember {
             id,
             is_voter: true,
-            health: if answering.contains(&id) {
-                MemberHealth::Current
-            } else {
-                MemberHealth::Silent
-            },
+            health: if answering.contains(&id) { MemberHealth::Current } else { MemberHealth::Silent },
         };
         let keeps_all = keeps_responsive && left.is_subset(&answering);
         let eligible: Vec<_> = left.into_iter().map(eligible).collect();
@@ -395,21 +364,8 @@ impl GroupLinks {
         if self.last_leader_contact().elapsed() < heartbeat * 3 {
             return false;
         }
-        let ping = Message::Election(ElectionMessage::Ping {
-            term: now.vote.leader_id.term,
-        });
-        let answer = timeout(
-            heartbeat,
-            self.send(
-                &Peer {
-                    id,
-                    name: node.addr.clone(),
-                },
-                ping,
-                &[],
-            ),
-        )
-        .await;
+        let ping = Message::Election(ElectionMessage::Ping { term: now.vote.leader_id.term });
+        let answer = timeout(heartbeat, self.send(&Peer { id, name: node.addr.clone() }, ping, &[])).await;
         matches!(answer, Ok(Err(_)))
     }
 
@@ -419,20 +375,14 @@ impl GroupLinks {
         let voters: BTreeSet<u64> = members.voter_ids().filter(|id| *id != self.id()).collect();
         for (id, node) in members.nodes().filter(|(id, _)| voters.contains(id)) {
             let links = self.clone();
-            let to = Peer {
-                id: *id,
-                name: node.addr.clone(),
-            };
+            let to = Peer { id: *id, name: node.addr.clone() };
             let question = question.clone();
             let asking = async move {
                 let answer = links.send(&to, Message::Election(question), &[]).await;
                 if matches!(answer, Ok(Response::InDoubt)) {
                     links.set_in_doubt(true);
                 }
-                (
-                    to.id,
-                    matches!(answer, Ok(Response::Election(true) | Response::InDoubt)),
-                )
+                (to.id, matches!(answer, Ok(Response::Election(true) | Response::InDoubt)))
             };
             asked.spawn_on(asking, self.runtime());
         }
@@ -487,11 +437,7 @@ impl Group {
         };
         let (term, committed, members) = self.raft.with_raft_state(leadership).await.ok()??;
         let limit = self.links.timing().patience;
-        if !self
-            .links
-            .ask_majority(&members, ElectionMessage::Ping { term }, limit)
-            .await
-        {
+        if !self.links.ask_majority(&members, ElectionMessage::Ping { term }, limit).await {
             return None;
         }
         // Wait until a log entry from the current term has been applied, because such an entry follows everything that

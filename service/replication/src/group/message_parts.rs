@@ -81,10 +81,7 @@ impl PartsBuffer {
         }
         let mut all = lock(&self.0);
         all.retain(|message| message.changed.elapsed() < MAX_AGE);
-        let known = all
-            .iter()
-            .position(|message| message.from == from)
-            .and_then(|at| all.remove(at));
+        let known = all.iter().position(|message| message.from == from).and_then(|at| all.remove(at));
         let fresh = || PartialMessage {
             from,
             number,
@@ -118,18 +115,7 @@ mod tests {
     use super::*;
 
     fn add(parts: &PartsBuffer, from: u64, number: u64, offset: usize, body: &[u8]) -> Result<usize, Bytes> {
-        match parts
-            .add(
-                from,
-                Part {
-                    number,
-                    offset,
-                    total: 6,
-                },
-                body,
-            )
-            .unwrap()
-        {
+        match parts.add(from, Part { number, offset, total: 6 }, body).unwrap() {
             Progress::Received(received) => Ok(received),
             Progress::Complete(bytes) => Err(bytes),
         }
@@ -143,11 +129,7 @@ mod tests {
         assert_eq!(add(&parts, 1, 0, 4, b"ef"), Ok(2), "too early");
         assert_eq!(add(&parts, 1, 0, 2, b"cdef"), Err(Bytes::from_static(b"abcdef")));
         assert_eq!(add(&parts, 1, 0, 0, b"ab"), Ok(6), "an early part is late");
-        assert_eq!(
-            add(&parts, 1, 0, 4, b"ef"),
-            Err(Bytes::from_static(b"abcdef")),
-            "the last part is repeated"
-        );
+        assert_eq!(add(&parts, 1, 0, 4, b"ef"), Err(Bytes::from_static(b"abcdef")), "the last part is repeated");
     }
 
     #[tokio::test]
@@ -160,11 +142,7 @@ mod tests {
         assert_eq!(add(&parts, 9, 1, 0, b"x"), Ok(1), "the next message replaces it");
         assert_eq!(add(&parts, 9, 0, 2, b"cd"), Ok(0), "the sender gave it up");
         assert_eq!(add(&parts, 9, 1, 1, b"y"), Ok(2));
-        let large = Part {
-            number: 0,
-            offset: 0,
-            total: MAX_TOTAL + 1,
-        };
+        let large = Part { number: 0, offset: 0, total: MAX_TOTAL + 1 };
         assert!(parts.add(1, large, b"x").is_err());
     }
 }

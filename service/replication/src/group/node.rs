@@ -36,10 +36,7 @@ pub struct RaftTiming {
 
 impl Default for RaftTiming {
     fn default() -> Self {
-        Self {
-            heartbeat: Duration::from_millis(200),
-            patience: Duration::from_secs(1),
-        }
+        Self { heartbeat: Duration::from_millis(200), patience: Duration::from_secs(1) }
     }
 }
 
@@ -156,20 +153,13 @@ impl GroupNode {
 
     /// Returns the Raft ID under which `membership` lists this node.
     fn own_id(&self, membership: &StoredMembership<u64, BasicNode>) -> Option<u64> {
-        membership
-            .nodes()
-            .find(|(_, node)| node.addr == self.node_id)
-            .map(|(id, _)| *id)
+        membership.nodes().find(|(_, node)| node.addr == self.node_id).map(|(id, _)| *id)
     }
 
     /// Returns whether `voter`, the group's only voter, is this node. A node that merely holds a copy of the ledger
     /// must not resume in the voter's place.
     fn is_own(&self, voter: u64, membership: &StoredMembership<u64, BasicNode>) -> bool {
-        let name = membership
-            .membership()
-            .get_node(&voter)
-            .map(|node| node.addr.as_str())
-            .unwrap_or_default();
+        let name = membership.membership().get_node(&voter).map(|node| node.addr.as_str()).unwrap_or_default();
         // The group creator's node ID is not recorded until another node joins.
         let is_unnamed = name.is_empty() && membership.nodes().count() == 1;
         is_unnamed || name == self.node_id || self.node_id.is_empty()
@@ -180,9 +170,7 @@ impl GroupNode {
 /// Non-hexadecimal node IDs, which only tests use, are hashed first.
 #[must_use]
 pub fn raft_id(node_id: &str) -> u64 {
-    let digits = node_id
-        .get(..16)
-        .and_then(|digits| u64::from_str_radix(digits, 16).ok());
+    let digits = node_id.get(..16).and_then(|digits| u64::from_str_radix(digits, 16).ok());
     digits.unwrap_or_else(|| {
         let [a, b, c, d, e, f, g, h, ..] = crypto::sha256(node_id.as_bytes());
         u64::from_be_bytes([a, b, c, d, e, f, g, h])
@@ -198,37 +186,17 @@ mod tests {
     #[test]
     fn node_resumes_only_as_sole_voter() {
         let members = |voters: &[u64], names: &[(u64, &str)]| {
-            let nodes = names.iter().map(|(id, name)| {
-                (
-                    *id,
-                    BasicNode {
-                        addr: (*name).to_owned(),
-                    },
-                )
-            });
-            let membership = openraft::Membership::new(
-                vec![voters.iter().copied().collect()],
-                nodes.collect::<BTreeMap<_, _>>(),
-            );
+            let nodes = names.iter().map(|(id, name)| (*id, BasicNode { addr: (*name).to_owned() }));
+            let membership =
+                openraft::Membership::new(vec![voters.iter().copied().collect()], nodes.collect::<BTreeMap<_, _>>());
             StoredMembership::new(None, membership)
         };
-        let resumes = |name: &str, members| {
-            GroupNode::new(name, Arc::new(NoTransport), Participation::Leads)
-                .id(&members)
-                .ok()
-        };
+        let resumes =
+            |name: &str, members| GroupNode::new(name, Arc::new(NoTransport), Participation::Leads).id(&members).ok();
         assert_eq!(resumes("a", members(&[1], &[(1, "")])), Some(1), "alone so far");
         assert_eq!(resumes("a", members(&[1], &[(1, "a"), (2, "b")])), Some(1));
-        assert_eq!(
-            resumes("b", members(&[1], &[(1, "a"), (2, "b")])),
-            None,
-            "it has only a copy"
-        );
-        assert_eq!(
-            resumes("b", members(&[2], &[(2, "b")])),
-            Some(2),
-            "the last one of its group"
-        );
+        assert_eq!(resumes("b", members(&[1], &[(1, "a"), (2, "b")])), None, "it has only a copy");
+        assert_eq!(resumes("b", members(&[2], &[(2, "b")])), Some(2), "the last one of its group");
         assert_eq!(resumes("a", members(&[1, 2, 3], &[(1, "a"), (2, "b"), (3, "c")])), None);
     }
 

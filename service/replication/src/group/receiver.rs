@@ -75,22 +75,13 @@ impl Group {
 
     async fn receive_raft(&self, message: RaftMessage, body: &Bytes) -> Result<Response, MessageError> {
         match message {
-            RaftMessage::Append {
-                vote,
-                prev: prev_log_id,
-                committed: leader_commit,
-            } => {
+            RaftMessage::Append { vote, prev: prev_log_id, committed: leader_commit } => {
                 let entries = log::decode_entries(body).ok_or_else(|| message::invalid("malformed log entries"))?;
                 let first = entries.first().map(|entry| entry.log_id.index);
                 if first.is_some_and(|first| first != prev_log_id.map_or(0, |prev| prev.index + 1)) {
                     return Err(message::invalid("the log entries do not follow the previous entry"));
                 }
-                let request = AppendEntriesRequest {
-                    vote,
-                    prev_log_id,
-                    entries,
-                    leader_commit,
-                };
+                let request = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit };
                 let done: AppendEntriesResponse<u64> = self.raft.append_entries(request).await.map_err(stopping)?;
                 Ok(Response::Append(done))
             }
@@ -98,14 +89,8 @@ impl Group {
             RaftMessage::Snapshot { vote, meta } => {
                 let members = meta.last_membership.nodes().map(|(_, node)| node.addr.clone());
                 let others = members.filter(|name| name != self.links.name());
-                self.catch_up
-                    .prepare(others, body)
-                    .await
-                    .map_err(|why| MessageError::NotReady(why.to_string()))?;
-                let snapshot = Snapshot {
-                    meta,
-                    snapshot: Box::new(Cursor::new(body.to_vec())),
-                };
+                self.catch_up.prepare(others, body).await.map_err(|why| MessageError::NotReady(why.to_string()))?;
+                let snapshot = Snapshot { meta, snapshot: Box::new(Cursor::new(body.to_vec())) };
                 let done = self.raft.install_full_snapshot(vote, snapshot).await;
                 Ok(Response::Snapshot(done.map_err(stopping)?))
             }
@@ -117,9 +102,7 @@ impl Group {
         match self.links.seat() {
             Seat::Taken => Ok(()),
             Seat::Receives if !is_vote => Ok(()),
-            _ => Err(MessageError::NotReady(
-                "this node has restarted and must contact the other nodes first".into(),
-            )),
+            _ => Err(MessageError::NotReady("this node has restarted and must contact the other nodes first".into())),
         }
     }
 
@@ -129,10 +112,7 @@ impl Group {
         match message {
             ElectionMessage::Ping { term } => {
                 self.check_seat(false)?;
-                let follows = self
-                    .raft
-                    .with_raft_state(move |state| state.vote_ref().leader_id.term <= term)
-                    .await;
+                let follows = self.raft.with_raft_state(move |state| state.vote_ref().leader_id.term <= term).await;
                 follows.map(Response::Election).map_err(stopping)
             }
             ElectionMessage::Poll { last, knows_doubt } => {
@@ -140,11 +120,7 @@ impl Group {
                 self.raft.with_raft_state(|_| ()).await.map_err(stopping)?;
                 let would_vote = self.would_vote(last).await;
                 let is_in_doubt = would_vote && knows_doubt && self.links.is_in_doubt();
-                Ok(if is_in_doubt {
-                    Response::InDoubt
-                } else {
-                    Response::Election(would_vote)
-                })
+                Ok(if is_in_doubt { Response::InDoubt } else { Response::Election(would_vote) })
             }
             ElectionMessage::Stand { term } => {
                 self.check_seat(true)?;
@@ -188,13 +164,7 @@ impl RaftNetworkFactory<TypeConfig> for GroupLinks {
     type Network = RaftLink;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> RaftLink {
-        RaftLink::new(
-            self.clone(),
-            Peer {
-                id: target,
-                name: node.addr.clone(),
-            },
-        )
+        RaftLink::new(self.clone(), Peer { id: target, name: node.addr.clone() })
     }
 }
 
@@ -225,18 +195,13 @@ impl InFlightAppend {
 
 impl RaftLink {
     fn new(links: GroupLinks, to: Peer) -> Self {
-        Self {
-            links,
-            to,
-            append: None,
-        }
+        Self { links, to, append: None }
     }
 
     fn start(&self, message: RaftMessage, body: Vec<u8>) -> Task<Result<Response, Unreachable>> {
         let links = self.links.clone();
         let to = self.to.clone();
-        self.links
-            .spawn(async move { links.deliver(&to, Message::Raft(message), &body).await })
+        self.links.spawn(async move { links.deliver(&to, Message::Raft(message), &body).await })
     }
 
     fn start_append(
@@ -247,14 +212,7 @@ impl RaftLink {
         let vote = request.vote;
         let prev = request.prev_log_id;
         let body = log::encode_entries(&request.entries).map_err(Unreachable::new)?;
-        let task = self.start(
-            RaftMessage::Append {
-                vote,
-                prev,
-                committed: request.leader_commit,
-            },
-            body,
-        );
+        let task = self.start(RaftMessage::Append { vote, prev, committed: request.leader_commit }, body);
         Ok(InFlightAppend { vote, prev, last, task })
     }
 
@@ -287,17 +245,8 @@ impl RaftLink {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<u64>, Unreachable> {
-        let AppendEntriesRequest {
-            vote,
-            prev_log_id: prev,
-            leader_commit: committed,
-            ..
-        } = request;
-        match self
-            .start(RaftMessage::Append { vote, prev, committed }, Vec::new())
-            .result()
-            .await??
-        {
+        let AppendEntriesRequest { vote, prev_log_id: prev, leader_commit: committed, .. } = request;
+        match self.start(RaftMessage::Append { vote, prev, committed }, Vec::new()).result().await?? {
             Response::Append(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
@@ -308,10 +257,7 @@ impl RaftLink {
         vote: Vote<u64>,
         snapshot: Snapshot<TypeConfig>,
     ) -> Result<SnapshotResponse<u64>, Unreachable> {
-        let message = RaftMessage::Snapshot {
-            vote,
-            meta: snapshot.meta,
-        };
+        let message = RaftMessage::Snapshot { vote, meta: snapshot.meta };
         match self.start(message, snapshot.snapshot.into_inner()).result().await?? {
             Response::Snapshot(response) => Ok(response),
             other => Err(unexpected(&other)),

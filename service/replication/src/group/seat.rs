@@ -48,11 +48,7 @@ pub(super) struct SeatKeeper {
 
 impl SeatKeeper {
     pub(super) fn new(raft: Raft<TypeConfig>, links: GroupLinks) -> Self {
-        Self {
-            raft,
-            links,
-            owed: None,
-        }
+        Self { raft, links, owed: None }
     }
 
     /// Runs until openraft stops.
@@ -91,13 +87,7 @@ impl SeatKeeper {
     async fn take_seat(&mut self) {
         let mut asked_since = Instant::now();
         loop {
-            let members = self
-                .raft
-                .server_metrics()
-                .borrow()
-                .membership_config
-                .membership()
-                .clone();
+            let members = self.raft.server_metrics().borrow().membership_config.membership().clone();
             if members.nodes().next().is_none() {
                 // The membership is empty because openraft has not read its log yet.
                 sleep(self.links.timing().heartbeat / 8).await;
@@ -113,9 +103,7 @@ impl SeatKeeper {
             self.publish_rejoin_status(&members, &answers);
             // Peers report the last log entry that this node acknowledged to them as leader. This node's disk may have
             // lost entries up to that point.
-            self.owed = self
-                .owed
-                .max(answers.values().map(|answer| answer.confirmed).max().flatten());
+            self.owed = self.owed.max(answers.values().map(|answer| answer.confirmed).max().flatten());
             let leaders = answers.values().filter(|answer| answer.role == StandingRole::Leads);
             if let Some(leader) = leaders.max_by_key(|answer| answer.last) {
                 if self.receive_log(leader).await {
@@ -208,11 +196,7 @@ impl SeatKeeper {
             return false;
         }
         let patience = self.links.timing().patience;
-        let votes = |id: u64| {
-            answers
-                .get(&id)
-                .is_some_and(|answer| answer.role == StandingRole::Votes)
-        };
+        let votes = |id: u64| answers.get(&id).is_some_and(|answer| answer.role == StandingRole::Votes);
         let is_voter = |id: u64| members.voter_ids().any(|voter| voter == id);
         // If a peer reports that it is a voter but the local log does not list it as such, the peer was promoted after
         // this node's last log entry.
@@ -225,9 +209,7 @@ impl SeatKeeper {
         if !has_all {
             return waited > ABANDON_AFTER;
         }
-        let all_answer = members
-            .nodes()
-            .all(|(id, _)| *id == self.links.id() || answers.contains_key(id));
+        let all_answer = members.nodes().all(|(id, _)| *id == self.links.id() || answers.contains_key(id));
         all_answer || waited > patience
     }
 
@@ -243,8 +225,7 @@ impl SeatKeeper {
             Some(owed) => self.links.prefer_log(Some(owed), ABANDON_AFTER),
             None => self.links.prefer_log(longest, patience * 4),
         }
-        self.links
-            .schedule_election(if longest == own { Duration::ZERO } else { patience });
+        self.links.schedule_election(if longest == own { Duration::ZERO } else { patience });
         self.links.set_seat(Seat::Taken);
     }
 }
@@ -267,10 +248,7 @@ async fn query_standings(links: &GroupLinks, members: &Membership<u64, BasicNode
     let mut asked = JoinSet::new();
     for (id, node) in members.nodes().filter(|(id, _)| **id != links.id()) {
         let own = links.clone();
-        let to = Peer {
-            id: *id,
-            name: node.addr.clone(),
-        };
+        let to = Peer { id: *id, name: node.addr.clone() };
         asked.spawn_on(
             async move {
                 let question = Message::Election(ElectionMessage::Return { node: own.id() });
@@ -300,64 +278,28 @@ impl Group {
         let last = self.raft.data_metrics().borrow().last_log;
         let own = self.links.id();
         let applied = self.catch_up.last_applied();
-        let committed = now.last_applied.map(|entry| CommittedEnd {
-            entry,
-            view: applied.view,
-            seqno: applied.seqno,
-        });
+        let committed = now.last_applied.map(|entry| CommittedEnd { entry, view: applied.view, seqno: applied.seqno });
         if self.links.seat() == Seat::Asks {
-            return PeerStanding {
-                role: StandingRole::Asks,
-                last,
-                confirmed: None,
-                committed,
-            };
+            return PeerStanding { role: StandingRole::Asks, last, confirmed: None, committed };
         }
         if now.state == ServerState::Leader {
             let patience = self.links.timing().patience;
             let follows = |id: u64| {
-                let answers = || {
-                    self.links
-                        .last_response(id)
-                        .is_some_and(|sent| sent.elapsed() < patience)
-                };
+                let answers = || self.links.last_response(id).is_some_and(|sent| sent.elapsed() < patience);
                 id != node && (id == own || answers())
             };
             // If every majority includes this leader, no newer leader can have been elected without its vote.
             let members = now.membership_config.membership();
             let is_followed = !self.links.is_silent_for(node) && is_majority(members, follows);
             let leads = !self.links.is_in_doubt() && (is_followed || is_needed(members, own));
-            let confirmed = now
-                .replication
-                .as_ref()
-                .and_then(|all| all.get(&node))
-                .copied()
-                .flatten();
-            let role = if leads {
-                StandingRole::Leads
-            } else {
-                StandingRole::Votes
-            };
-            return PeerStanding {
-                role,
-                last,
-                confirmed,
-                committed,
-            };
+            let confirmed = now.replication.as_ref().and_then(|all| all.get(&node)).copied().flatten();
+            let role = if leads { StandingRole::Leads } else { StandingRole::Votes };
+            return PeerStanding { role, last, confirmed, committed };
         }
         let votes = now.membership_config.voter_ids().any(|voter| voter == own);
-        let role = if votes {
-            StandingRole::Votes
-        } else {
-            StandingRole::Learns
-        };
+        let role = if votes { StandingRole::Votes } else { StandingRole::Learns };
         let of_leader = self.standing_of_leader(node, now.current_leader).await;
-        of_leader.unwrap_or(PeerStanding {
-            role,
-            last,
-            confirmed: None,
-            committed,
-        })
+        of_leader.unwrap_or(PeerStanding { role, last, confirmed: None, committed })
     }
 
     /// Queries the leader on behalf of a restarted node, which may not know the leader if the voters changed while it

@@ -100,10 +100,7 @@ impl NodeIdLookup<'_> {
         if id == self.own.0 {
             return Some(self.own.1.to_owned());
         }
-        self.members
-            .get_node(&id)
-            .map(|node| node.addr.clone())
-            .filter(|name| !name.is_empty())
+        self.members.get_node(&id).map(|node| node.addr.clone()).filter(|name| !name.is_empty())
     }
 
     pub(super) fn view(&self, now: &RaftServerMetrics<u64, BasicNode>) -> GroupView {
@@ -122,17 +119,9 @@ impl Group {
         let members = now.membership_config.membership();
         let id = self.links.id();
         let name = self.links.name();
-        let names = NodeIdLookup {
-            own: (id, name),
-            members,
-        };
+        let names = NodeIdLookup { own: (id, name), members };
         let voters: BTreeSet<u64> = members.voter_ids().collect();
-        let replicated = |id: &u64| {
-            now.replication
-                .as_ref()?
-                .get(id)
-                .map(|matching| matching.map(|at| at.index + 1))
-        };
+        let replicated = |id: &u64| now.replication.as_ref()?.get(id).map(|matching| matching.map(|at| at.index + 1));
         let next = now.last_log_index.map_or(0, |last| last + 1);
         let member = |id: u64| {
             let last_answer = self.links.last_response(id).filter(|_| id != now.id);
@@ -140,24 +129,14 @@ impl Group {
             let is_voter = voters.contains(&id);
             let last_answer = last_answer.map(|at| Instant::now().saturating_duration_since(at));
             let silence = self.links.silence(id).filter(|_| id != now.id);
-            GroupMember {
-                raft_id: id,
-                is_voter,
-                lag,
-                last_answer,
-                silence,
-            }
+            GroupMember { raft_id: id, is_voter, lag, last_answer, silence }
         };
         let is_leader = now.state == ServerState::Leader;
         let has_quorum = is_leader && !self.links.is_silent();
         // Treat the leader as lost after three election timeouts without contact, because the other nodes elect a new
         // leader within that time.
         let patience = self.links.timing().patience * 3;
-        let hears_leader = if is_leader {
-            has_quorum
-        } else {
-            self.links.last_leader_contact().elapsed() < patience
-        };
+        let hears_leader = if is_leader { has_quorum } else { self.links.last_leader_contact().elapsed() < patience };
         GroupStatus {
             node_id: name.to_owned(),
             raft_id: id,
@@ -165,10 +144,7 @@ impl Group {
             term: now.current_term,
             view: view_of(now.current_term),
             leader: now.current_leader.and_then(|leader| names.node_id(leader)),
-            members: members
-                .nodes()
-                .filter_map(|(id, _)| Some((names.node_id(*id)?, member(*id))))
-                .collect(),
+            members: members.nodes().filter_map(|(id, _)| Some((names.node_id(*id)?, member(*id)))).collect(),
             has_quorum,
             hears_leader,
             is_changing: members.get_joint_config().len() > 1,

@@ -35,11 +35,7 @@ pub fn choose_voters<Id: Ord + Copy>(leader: Id, eligible: &[EligibleMember<Id>]
     let mut ranked: Vec<_> = eligible.iter().collect();
     ranked.sort_by_key(|member| (rank(leader, member), member.id));
     let count = ranked.len();
-    let odd = if count.is_multiple_of(2) {
-        count.saturating_sub(1)
-    } else {
-        count
-    };
+    let odd = if count.is_multiple_of(2) { count.saturating_sub(1) } else { count };
     ranked.into_iter().take(odd).map(|member| member.id).collect()
 }
 
@@ -61,11 +57,7 @@ mod tests {
 
     #[test]
     fn chooses_odd_number_of_voters_preferring_responsive_nodes() {
-        let voter = |id, health| EligibleMember {
-            id,
-            is_voter: true,
-            health,
-        };
+        let voter = |id, health| EligibleMember { id, is_voter: true, health };
         let voters = [
             voter(1, MemberHealth::Silent),
             voter(2, MemberHealth::Current),

@@ -19,9 +19,7 @@ impl SigningTime {
     pub(crate) fn read(signature: Option<&[u8]>) -> Self {
         let message = signature.and_then(|json| cose_bytes(json).ok());
         let message = message.and_then(|bytes| Sign1::from_bytes(&bytes).ok());
-        message
-            .and_then(|message| message.issued_at())
-            .map_or_else(Self::default, Self::from_seconds)
+        message.and_then(|message| message.issued_at()).map_or_else(Self::default, Self::from_seconds)
     }
 
     /// Converts a Unix time in seconds. Times before 1970 are treated as unknown.
@@ -53,11 +51,7 @@ pub(crate) struct ChunkWrites {
 impl ChunkWrites {
     /// Creates an empty index for the chunk that starts at seqno `start`.
     pub(super) fn new(start: u64) -> Self {
-        Self {
-            start,
-            times: Vec::new(),
-            writes: Writes::new(),
-        }
+        Self { start, times: Vec::new(), writes: Writes::new() }
     }
 
     pub(super) fn start(&self) -> u64 {
@@ -84,28 +78,19 @@ impl ChunkWrites {
     /// Returns a compact copy, for use once the chunk is complete.
     pub(crate) fn packed(&self) -> Self {
         let writes = self.writes.iter().map(|(map, keys)| (map.clone(), keys.packed()));
-        Self {
-            start: self.start,
-            times: self.times.clone(),
-            writes: writes.collect(),
-        }
+        Self { start: self.start, times: self.times.clone(), writes: writes.collect() }
     }
 
     /// Returns the timestamp of the first signature transaction at or after `seqno`, or `None` if the chunk has no such
     /// signature.
     pub(super) fn time_of(&self, seqno: u64) -> Option<SigningTime> {
-        let at = self
-            .times
-            .partition_point(|(last, _)| self.start + u64::from(*last) < seqno);
+        let at = self.times.partition_point(|(last, _)| self.start + u64::from(*last) < seqno);
         self.times.get(at).map(|(_, time)| *time)
     }
 
     /// Returns the seqnos of the transactions that match `query`, newest first. No seqno exceeds `query.to`.
     pub(crate) fn select(&self, query: &TransactionQuery<'_>) -> Vec<u64> {
-        if query
-            .since
-            .is_some_and(|since| self.times.iter().all(|(_, time)| !time.is_since(since)))
-        {
+        if query.since.is_some_and(|since| self.times.iter().all(|(_, time)| !time.is_since(since))) {
             return Vec::new();
         }
         let mut found: Vec<u32> = Vec::new();
@@ -118,11 +103,8 @@ impl ChunkWrites {
         }
         found.sort_unstable_by(|position, other| other.cmp(position));
         found.dedup();
-        let is_since = |seqno: &u64| {
-            query
-                .since
-                .is_none_or(|since| self.time_of(*seqno).is_some_and(|time| time.is_since(since)))
-        };
+        let is_since =
+            |seqno: &u64| query.since.is_none_or(|since| self.time_of(*seqno).is_some_and(|time| time.is_since(since)));
         let seqnos = found.into_iter().map(|position| self.start + u64::from(position));
         seqnos.filter(|seqno| *seqno <= query.to).filter(is_since).collect()
     }
@@ -162,12 +144,7 @@ pub(crate) struct ChunkEntries {
 impl ChunkEntries {
     /// Creates an empty table for the chunk that starts at seqno `start`.
     pub(super) fn new(start: u64) -> Self {
-        Self {
-            start,
-            leaves: Vec::new(),
-            offsets: Vec::new(),
-            signatures: Vec::new(),
-        }
+        Self { start, leaves: Vec::new(), offsets: Vec::new(), signatures: Vec::new() }
     }
 
     pub(crate) fn start(&self) -> u64 {
@@ -222,10 +199,7 @@ pub(crate) struct ChunkIndex {
 impl ChunkIndex {
     /// Creates an empty index for the chunk that starts at seqno `start`.
     pub(crate) fn new(start: u64) -> Self {
-        Self {
-            entries: ChunkEntries::new(start),
-            writes: ChunkWrites::new(start),
-        }
+        Self { entries: ChunkEntries::new(start), writes: ChunkWrites::new(start) }
     }
 
     /// Returns the chunk's last seqno, or one less than its first seqno if the chunk is empty.
@@ -283,11 +257,7 @@ impl CompleteChunk {
 
 impl From<ChunkIndex> for CompleteChunk {
     fn from(ChunkIndex { entries, writes }: ChunkIndex) -> Self {
-        Self {
-            last: entries.last(),
-            writes: Arc::new(writes),
-            entries: EntryTable::Held(Arc::new(entries)),
-        }
+        Self { last: entries.last(), writes: Arc::new(writes), entries: EntryTable::Held(Arc::new(entries)) }
     }
 }
 
@@ -316,28 +286,20 @@ mod tests {
     #[test]
     fn writes_are_found_by_range() {
         let mut index = ChunkWrites::new(5);
-        (5..15)
-            .filter(|seqno| seqno % 2 == 1)
-            .for_each(|seqno| index.record_write("m", b"k", seqno));
+        (5..15).filter(|seqno| seqno % 2 == 1).for_each(|seqno| index.record_write("m", b"k", seqno));
         let found = |from, to| index.writes_to("m", b"k", (from, to)).collect::<Vec<_>>();
         assert_eq!((found(1, 100), found(7, 11)), (vec![5, 7, 9, 11, 13], vec![7, 9, 11]));
         assert_eq!((found(8, 8), found(9, 8), found(14, 20)), (vec![], vec![], vec![]));
-        assert_eq!(
-            index.writes_to("m", b"other", (1, 100)).count() + index.writes_to("n", b"k", (1, 100)).count(),
-            0
-        );
+        assert_eq!(index.writes_to("m", b"other", (1, 100)).count() + index.writes_to("n", b"k", (1, 100)).count(), 0);
         assert_eq!(index.writes_to("m", b"k", (1, 100)).next_back(), Some(13));
     }
 
     #[test]
     fn signing_time_is_read_from_cose_signature() {
         let key = SigningKey::generate(Curve::P256).unwrap();
-        for (time, read) in [
-            (1_700_000_000, Some(1_700_000_000)),
-            (0, None),
-            (-5, None),
-            (1 << 40, Some(4_294_967_295)),
-        ] {
+        for (time, read) in
+            [(1_700_000_000, Some(1_700_000_000)), (0, None), (-5, None), (1 << 40, Some(4_294_967_295))]
+        {
             let message = sign_ledger_root(&key, &[1; 32], "2.2", time, "issuer", "subject").unwrap();
             let json = format!("\"{}\"", BASE64_STANDARD.encode(message));
             assert_eq!(SigningTime::read(Some(json.as_bytes())).seconds(), read, "{time}");

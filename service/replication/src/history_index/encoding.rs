@@ -19,10 +19,7 @@ use super::{
 /// Names and keys are prefixed with their length.
 pub(crate) fn encode(entries: &ChunkEntries, writes: &ChunkWrites) -> Vec<u8> {
     let mut out = entries.to_bytes();
-    let times = entries
-        .signatures
-        .iter()
-        .map(|position| writes.time_of(entries.start + u64::from(*position)));
+    let times = entries.signatures.iter().map(|position| writes.time_of(entries.start + u64::from(*position)));
     times.for_each(|time| out.extend_from_slice(&time.unwrap_or_default().0.to_le_bytes()));
     write_count(&mut out, writes.writes.len());
     for (map, keys) in &writes.writes {
@@ -43,9 +40,7 @@ impl ChunkEntries {
         let mut out = Vec::with_capacity(64 + 36 * self.leaves.len() + 8 * self.signatures.len());
         write_count(&mut out, self.leaves.len());
         out.extend_from_slice(self.leaves.as_flattened());
-        self.offsets
-            .iter()
-            .for_each(|offset| out.extend_from_slice(&offset.to_le_bytes()));
+        self.offsets.iter().for_each(|offset| out.extend_from_slice(&offset.to_le_bytes()));
         write_numbers(&mut out, &self.signatures);
         out
     }
@@ -67,10 +62,7 @@ impl ChunkIndex {
         let signatures = cursor.counted_numbers()?;
         let mut index = ChunkWrites::new(start);
         let times = cursor.numbers(signatures.len())?.into_iter().map(SigningTime);
-        signatures
-            .iter()
-            .zip(times)
-            .for_each(|(position, time)| index.record_signature(*position, time));
+        signatures.iter().zip(times).for_each(|(position, time)| index.record_signature(*position, time));
         let mut writes = Writes::new();
         for _ in 0..cursor.count()? {
             let map = std::str::from_utf8(cursor.length_prefixed_bytes()?).ok()?.into();
@@ -81,15 +73,10 @@ impl ChunkIndex {
             writes.insert(map, KeyWrites::Recorded(keys));
         }
         index.writes = writes;
-        cursor.0.is_empty().then_some(Self {
-            entries: ChunkEntries {
-                start,
-                leaves,
-                offsets,
-                signatures,
-            },
-            writes: index,
-        })
+        cursor
+            .0
+            .is_empty()
+            .then_some(Self { entries: ChunkEntries { start, leaves, offsets, signatures }, writes: index })
     }
 }
 
@@ -100,9 +87,7 @@ fn write_count(out: &mut Vec<u8>, count: usize) {
 
 fn write_numbers(out: &mut Vec<u8>, numbers: &[u32]) {
     write_count(out, numbers.len());
-    numbers
-        .iter()
-        .for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
+    numbers.iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
 }
 
 fn write_bytes(out: &mut Vec<u8>, text: &[u8]) {

@@ -109,11 +109,7 @@ impl<'a> FromIterator<(&'a [u8], &'a [u32])> for PackedKeys {
             positions.extend_from_slice(written);
             ends.push((end(keys.len()), end(positions.len())));
         }
-        Self {
-            keys: keys.into(),
-            positions: positions.into(),
-            ends: ends.into(),
-        }
+        Self { keys: keys.into(), positions: positions.into(), ends: ends.into() }
     }
 }
 

@@ -30,10 +30,7 @@ fn look_up<T>(
     Ok(match history.entries_at(seqno)? {
         None => None,
         Some(ContainingChunk::Open(entries)) => find(entries),
-        Some(ContainingChunk::Complete(CompleteChunk {
-            entries: EntryTable::Held(entries),
-            ..
-        })) => find(entries),
+        Some(ContainingChunk::Complete(CompleteChunk { entries: EntryTable::Held(entries), .. })) => find(entries),
         Some(ContainingChunk::Complete(_)) => panic!("moved to a file"),
     })
 }
@@ -47,9 +44,7 @@ fn signature_covering(history: &HistoryIndex, seqno: u64) -> Result<Option<u64>,
 }
 
 fn location(history: &HistoryIndex, seqno: u64) -> Option<(u64, u64)> {
-    locate(history, seqno)
-        .unwrap()
-        .map(|position| (position.chunk, position.offset))
+    locate(history, seqno).unwrap().map(|position| (position.chunk, position.offset))
 }
 
 #[test]
@@ -59,27 +54,15 @@ fn finds_entries_views_and_signatures() {
     assert_eq!(location(&history, 4), Some((4, 8)));
     assert_eq!((location(&history, 0), location(&history, 5)), (None, None));
     assert_eq!(locate(&history, 4).unwrap().unwrap().leaf, [2; 32]);
-    assert_eq!(
-        [1, 2, 3, 4].map(|seqno| history.view_of(seqno)),
-        [Some(2), Some(2), Some(4), Some(4)]
-    );
+    assert_eq!([1, 2, 3, 4].map(|seqno| history.view_of(seqno)), [Some(2), Some(2), Some(4), Some(4)]);
     assert_eq!((history.view_of(0), history.view_of(5)), (None, None));
     let signatures = [1, 3, 4, 5].map(|seqno| signature_covering(&history, seqno).unwrap());
-    assert_eq!(
-        (signatures, history.last_signature()),
-        ([Some(3), Some(3), None, None], 3)
-    );
+    assert_eq!((signatures, history.last_signature()), ([Some(3), Some(3), None, None], 3));
 }
 
 #[test]
 fn skipped_views_start_at_next_views_first_seqno() {
-    let shown = |history: &HistoryIndex| {
-        history
-            .view_history()
-            .iter()
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-    };
+    let shown = |history: &HistoryIndex| history.view_history().iter().map(ToString::to_string).collect::<Vec<_>>();
     assert_eq!(shown(&history()), ["1.1", "2.1", "3.3", "4.3"]);
     assert_eq!(shown(&from_snapshot()), ["1.1", "2.1", "3.3", "4.3"]);
 }
@@ -95,10 +78,7 @@ fn prefix_before_snapshot_is_initially_unavailable() {
     );
     assert_eq!((location(&history, 4), history.last_signature()), (Some((4, 8)), 3));
     let missing = NotIndexed::Indexing(IndexProgress { done: 0, total: 3 });
-    assert_eq!(
-        (locate(&history, 3), signature_covering(&history, 2)),
-        (Err(missing.clone()), Err(missing.clone()))
-    );
+    assert_eq!((locate(&history, 3), signature_covering(&history, 2)), (Err(missing.clone()), Err(missing.clone())));
     assert_eq!(history.writes_to("m", b"k", &all(1, 4)), Err(missing));
     assert_eq!(history.writes_to("m", b"k", &all(4, 4)), Ok(vec![]));
 }
@@ -116,57 +96,21 @@ fn inserting_prefix_completes_index() {
         }))
     );
     history.set_progress(2);
-    assert_eq!(
-        locate(&history, 1),
-        Err(NotIndexed::Indexing(IndexProgress { done: 2, total: 3 }))
-    );
-    assert_eq!(
-        history.status(),
-        IndexStatus {
-            indexed: 3,
-            missing: 1,
-            unreadable: false
-        }
-    );
+    assert_eq!(locate(&history, 1), Err(NotIndexed::Indexing(IndexProgress { done: 2, total: 3 })));
+    assert_eq!(history.status(), IndexStatus { indexed: 3, missing: 1, unreadable: false });
     history.set_unreadable("ledger_1-3.committed");
-    assert_eq!(
-        locate(&history, 1),
-        Err(NotIndexed::Unreadable("ledger_1-3.committed".into()))
-    );
-    assert_eq!(
-        history.status(),
-        IndexStatus {
-            indexed: 1,
-            missing: 3,
-            unreadable: true
-        }
-    );
+    assert_eq!(locate(&history, 1), Err(NotIndexed::Unreadable("ledger_1-3.committed".into())));
+    assert_eq!(history.status(), IndexStatus { indexed: 1, missing: 3, unreadable: true });
     history.insert_prefix(whole.complete.clone(), Vec::new());
-    assert_eq!(
-        history.status(),
-        IndexStatus {
-            indexed: 4,
-            missing: 0,
-            unreadable: false
-        }
-    );
+    assert_eq!(history.status(), IndexStatus { indexed: 4, missing: 0, unreadable: false });
     for seqno in 0..6 {
         assert_eq!(locate(&history, seqno), locate(&whole, seqno), "{seqno}");
-        assert_eq!(
-            signature_covering(&history, seqno),
-            signature_covering(&whole, seqno),
-            "{seqno}"
-        );
+        assert_eq!(signature_covering(&history, seqno), signature_covering(&whole, seqno), "{seqno}");
     }
 }
 
 fn all(from: u64, to: u64) -> HistoryRange {
-    HistoryRange {
-        from,
-        to,
-        limit: 10,
-        order: ScanOrder::OldestFirst,
-    }
+    HistoryRange { from, to, limit: 10, order: ScanOrder::OldestFirst }
 }
 
 /// Builds an index with seven transactions per chunk, in which every third transaction writes the same key.
@@ -187,31 +131,13 @@ fn history_with_writes() -> HistoryIndex {
 #[test]
 fn writes_are_paged_from_either_end() {
     let history = history_with_writes();
-    for (from, to, limit) in [
-        (1, 50, 3),
-        (0, 99, 100),
-        (9, 9, 1),
-        (10, 11, 5),
-        (4, 30, 4),
-        (49, 50, 1),
-        (30, 20, 9),
-    ] {
-        let all: Vec<u64> = (from..=to)
-            .filter(|seqno| (1..=50).contains(seqno) && seqno % 3 == 0)
-            .collect();
+    for (from, to, limit) in [(1, 50, 3), (0, 99, 100), (9, 9, 1), (10, 11, 5), (4, 30, 4), (49, 50, 1), (30, 20, 9)] {
+        let all: Vec<u64> = (from..=to).filter(|seqno| (1..=50).contains(seqno) && seqno % 3 == 0).collect();
         let range = |order| HistoryRange { from, to, limit, order };
         let expected: Vec<u64> = all.iter().copied().take(limit + 1).collect();
-        assert_eq!(
-            history.writes_to("m", b"k", &range(ScanOrder::OldestFirst)).unwrap(),
-            expected,
-            "{from}-{to}"
-        );
+        assert_eq!(history.writes_to("m", b"k", &range(ScanOrder::OldestFirst)).unwrap(), expected, "{from}-{to}");
         let expected: Vec<u64> = all.iter().rev().copied().take(limit + 1).collect();
-        assert_eq!(
-            history.writes_to("m", b"k", &range(ScanOrder::NewestFirst)).unwrap(),
-            expected,
-            "{from}-{to}"
-        );
+        assert_eq!(history.writes_to("m", b"k", &range(ScanOrder::NewestFirst)).unwrap(), expected, "{from}-{to}");
     }
 }
 
@@ -222,17 +148,9 @@ fn newest_writes_are_available_before_prefix_is_indexed() {
         history.append(4, 8 * seqno, [0; 32]);
         history.record_write("m", b"k", seqno);
     }
-    let newest = |limit| HistoryRange {
-        from: 1,
-        to: 9,
-        limit,
-        order: ScanOrder::NewestFirst,
-    };
+    let newest = |limit| HistoryRange { from: 1, to: 9, limit, order: ScanOrder::NewestFirst };
     assert_eq!(history.writes_to("m", b"k", &newest(4)), Ok(vec![9, 8, 7, 6, 5]));
-    assert!(
-        history.writes_to("m", b"k", &newest(5)).is_err(),
-        "whether there is one more is not known"
-    );
+    assert!(history.writes_to("m", b"k", &newest(5)).is_err(), "whether there is one more is not known");
 }
 
 /// Runs a query over the open chunk and then over the complete chunks.
@@ -242,17 +160,9 @@ fn select<'a>(
     since: Option<i64>,
     keys: &'a (dyn Fn(&str) -> Keys<'a> + Sync),
 ) -> Vec<u64> {
-    let query = TransactionQuery {
-        to,
-        since,
-        limit: 9,
-        keys,
-    };
+    let query = TransactionQuery { to, since, limit: 9, keys };
     let (mut found, chunks) = history.begin_search(&query);
-    chunks
-        .iter()
-        .rev()
-        .for_each(|writes| found.extend(writes.select(&query)));
+    chunks.iter().rev().for_each(|writes| found.extend(writes.select(&query)));
     found
 }
 
@@ -270,26 +180,13 @@ fn queries_select_transactions_by_key_and_time() {
         }
     }
     let only = [vec![0]].into();
-    assert_eq!(
-        select(&history, 99, None, &|_| Keys::All),
-        (1..=12).rev().collect::<Vec<_>>()
-    );
-    assert_eq!(
-        select(&history, 9, None, &|map| if map == "m" {
-            Keys::All
-        } else {
-            Keys::None
-        }),
-        [8, 6, 4, 2]
-    );
+    assert_eq!(select(&history, 99, None, &|_| Keys::All), (1..=12).rev().collect::<Vec<_>>());
+    assert_eq!(select(&history, 9, None, &|map| if map == "m" { Keys::All } else { Keys::None }), [8, 6, 4, 2]);
     assert_eq!(select(&history, 11, None, &|_| Keys::Only(&only)), [9, 6, 3]);
     // A transaction's time is the timestamp of the next signature.
     assert_eq!(select(&history, 99, Some(1008), &|_| Keys::All), [12, 11, 10, 9, 8, 7]);
     assert_eq!(select(&history, 99, Some(2000), &|_| Keys::All), [0u64; 0]);
-    assert_eq!(
-        [1, 7, 8, 13].map(|seqno| history.time_of(seqno).unwrap()),
-        [Some(1002), Some(1008), Some(1008), None]
-    );
+    assert_eq!([1, 7, 8, 13].map(|seqno| history.time_of(seqno).unwrap()), [Some(1002), Some(1008), Some(1008), None]);
 }
 
 #[test]

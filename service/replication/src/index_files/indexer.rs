@@ -133,9 +133,8 @@ impl Indexer {
             return;
         };
         self.written = seqno;
-        match catch_panic(ReplicationError::Panicked, || {
-            self.read_prefix(&prefix, shared, (seqno, root), keep_running)
-        }) {
+        match catch_panic(ReplicationError::Panicked, || self.read_prefix(&prefix, shared, (seqno, root), keep_running))
+        {
             Ok(Some(IndexedPrefix { chunks, roots, blocks })) => {
                 shared.history_mut().insert_prefix(chunks, roots);
                 self.blocks = blocks;
@@ -201,11 +200,7 @@ impl Indexer {
             indexed.push(index);
             shared.history_mut().set_progress(last);
         }
-        Ok(Some(if tree.root() == root {
-            Ok(indexed)
-        } else {
-            Err(RootMismatch)
-        }))
+        Ok(Some(if tree.root() == root { Ok(indexed) } else { Err(RootMismatch) }))
     }
 
     /// Rebuilds the index of the chunks before the startup snapshot from the chunk files, replacing any index files
@@ -260,11 +255,7 @@ pub(crate) struct EntryTables {
 
 impl EntryTables {
     pub(super) fn new(files: Arc<IndexFiles>, reader: EntryReader) -> Self {
-        Self {
-            files,
-            reader,
-            recent: Mutex::default(),
-        }
+        Self { files, reader, recent: Mutex::default() }
     }
 
     /// Returns a complete chunk's entry table. Blocks on file I/O.
@@ -353,13 +344,7 @@ mod tests {
             insert_cached(&mut recent, &entries(start, MAX_RECENT / 3));
         }
         assert_eq!(starts(&recent), [1, 4, 3]);
-        assert_eq!(
-            (
-                take_cached(&mut recent, 4).is_some(),
-                take_cached(&mut recent, 4).is_some()
-            ),
-            (true, false)
-        );
+        assert_eq!((take_cached(&mut recent, 4).is_some(), take_cached(&mut recent, 4).is_some()), (true, false));
         insert_cached(&mut recent, &entries(9, MAX_RECENT + 1));
         assert_eq!(starts(&recent), [9], "one chunk is always kept");
     }

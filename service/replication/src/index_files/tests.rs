@@ -32,22 +32,14 @@ impl TestLedger {
         disk.create_dir(Path::new(LEDGER)).unwrap();
         disk.sync_dir(Path::new("/"), "test").unwrap();
         let secrets = LedgerSecrets::from_keys([(1, crypto::AesKey::generate().unwrap())]).unwrap();
-        let mut ledger = Self {
-            disk,
-            history: HistoryIndex::default(),
-            state: State::default(),
-            secrets,
-        };
+        let mut ledger = Self { disk, history: HistoryIndex::default(), state: State::default(), secrets };
         ledger.grow(chunks, b"a");
         ledger
     }
 
     /// Copies the ledger so that the copy can diverge from the original.
     fn fork(&self) -> Self {
-        Self {
-            disk: self.disk.copy(),
-            ..self.clone()
-        }
+        Self { disk: self.disk.copy(), ..self.clone() }
     }
 
     /// Appends complete chunks of three batches each.
@@ -71,22 +63,15 @@ impl TestLedger {
             let tx_id = TxId::new(2, seqno);
             let writes = tx.into_parts().1;
             self.state.apply(tx_id, &writes);
-            placed.push(OrderedTransaction {
-                tx_id,
-                domains: Domains::from_writes(&writes),
-                claims_digest: [0; 32],
-            });
+            placed.push(OrderedTransaction { tx_id, domains: Domains::from_writes(&writes), claims_digest: [0; 32] });
         }
-        let sealed = sealer
-            .seal(first, placed, ends_chunk, &mut self.state, &self.secrets)
-            .unwrap();
+        let sealed = sealer.seal(first, placed, ends_chunk, &mut self.state, &self.secrets).unwrap();
         let content = BatchContent::read(&sealed.batch).unwrap();
         let mut offset = store.append(first.seqno, &content.entries).unwrap();
         for (seqno, (length, leaf)) in (first.seqno..).zip(&sealed.entries) {
             self.history.append(2, offset, *leaf);
             if seqno < first.seqno + 3 {
-                self.history
-                    .record_write(tables::PROPOSALS_INFO, format!("key {}", seqno % 2).as_bytes(), seqno);
+                self.history.record_write(tables::PROPOSALS_INFO, format!("key {}", seqno % 2).as_bytes(), seqno);
             }
             offset += *length as u64;
         }
@@ -108,27 +93,13 @@ impl TestLedger {
     fn options(&self) -> IndexOptions {
         let disk = Arc::new(self.disk.clone());
         let directory = INDEX.into();
-        IndexOptions {
-            disk,
-            directory,
-            mac_key: [3; 32],
-            background: Background::Inline,
-        }
+        IndexOptions { disk, directory, mac_key: [3; 32], background: Background::Inline }
     }
 
     /// Builds the replica state for a node that starts with the index `history`.
     fn shared(&self, history: HistoryIndex) -> Arc<ReplicaState> {
-        let committed = CommittedState {
-            state: self.state.clone(),
-            root: history.tree().root(),
-        };
-        Arc::new(ReplicaState::new(
-            committed,
-            history,
-            self.secrets.clone(),
-            Vec::new(),
-            SnapshotStatus::default(),
-        ))
+        let committed = CommittedState { state: self.state.clone(), root: history.tree().root() };
+        Arc::new(ReplicaState::new(committed, history, self.secrets.clone(), Vec::new(), SnapshotStatus::default()))
     }
 
     fn entry_reader(&self) -> EntryReader {
@@ -155,10 +126,8 @@ impl TestLedger {
 
     /// Simulates startup from a snapshot taken at the end of the ledger.
     fn start(&self) -> Arc<ReplicaState> {
-        let shared = self.shared(HistoryIndex::after_snapshot(
-            self.history.view_history(),
-            self.history.tree().clone(),
-        ));
+        let shared =
+            self.shared(HistoryIndex::after_snapshot(self.history.view_history(), self.history.tree().clone()));
         self.indexer(self.chunks()).work(&shared, &|| true);
         shared
     }
@@ -170,22 +139,10 @@ impl TestLedger {
         self.assert_matches_in_memory_index(&shared);
         let found = shared.history();
         let last = self.history.last_seqno();
-        assert_eq!(
-            found.status(),
-            IndexStatus {
-                indexed: last,
-                missing: 0,
-                unreadable: false
-            }
-        );
+        assert_eq!(found.status(), IndexStatus { indexed: last, missing: 0, unreadable: false });
         assert!(found.time_of(1).unwrap().is_some());
         for key in ["key 0", "key 1", "none"] {
-            let all = HistoryRange {
-                from: 1,
-                to: last,
-                limit: 1000,
-                order: ScanOrder::OldestFirst,
-            };
+            let all = HistoryRange { from: 1, to: last, limit: 1000, order: ScanOrder::OldestFirst };
             let writes =
                 |history: &HistoryIndex| history.writes_to(tables::PROPOSALS_INFO, key.as_bytes(), &all).unwrap();
             assert_eq!(writes(&found), writes(&self.history));
@@ -209,32 +166,19 @@ impl TestLedger {
     /// queries fail. Returns the error message.
     fn indexing_error(&self) -> String {
         let history = self.reader(self.start());
-        let Err(QueryError::Unreadable(why)) = history.locate(1) else {
-            panic!("seqno 1 was answered")
-        };
+        let Err(QueryError::Unreadable(why)) = history.locate(1) else { panic!("seqno 1 was answered") };
         for seqno in 1..=self.history.last_seqno() {
-            assert!(
-                history.locate(seqno).is_err() && history.signature_covering(seqno).is_err(),
-                "{seqno}"
-            );
+            assert!(history.locate(seqno).is_err() && history.signature_covering(seqno).is_err(), "{seqno}");
         }
         why.to_string()
     }
 
     fn index(&self) -> Vec<PathBuf> {
-        self.disk
-            .list(Path::new(INDEX))
-            .unwrap()
-            .iter()
-            .map(|name| Path::new(INDEX).join(name))
-            .collect()
+        self.disk.list(Path::new(INDEX)).unwrap().iter().map(|name| Path::new(INDEX).join(name)).collect()
     }
 
     fn chunk_files(&self) -> Vec<PathBuf> {
-        self.chunks()
-            .iter()
-            .map(|name| Path::new(LEDGER).join(name.to_string()))
-            .collect()
+        self.chunks().iter().map(|name| Path::new(LEDGER).join(name.to_string())).collect()
     }
 
     fn read(&self, path: &Path) -> Vec<u8> {
@@ -354,12 +298,7 @@ fn moved_entries_are_read_back_and_checked() {
     ledger.assert_matches_in_memory_index(&shared);
     let file = &ledger.index()[3];
     let genuine = ledger.read(file);
-    for other in [
-        fork.read(file),
-        ledger.read(&ledger.index()[0]),
-        genuine[1..].to_vec(),
-        Vec::new(),
-    ] {
+    for other in [fork.read(file), ledger.read(&ledger.index()[0]), genuine[1..].to_vec(), Vec::new()] {
         ledger.put(file, &other);
         ledger.assert_matches_in_memory_index(&shared);
         assert_eq!(ledger.read(file).len(), genuine.len(), "it was made again");
@@ -371,13 +310,8 @@ fn moved_entries_are_read_back_and_checked() {
     ledger.put(file, &fork.read(file));
     ledger.put(chunk, &fork.read(&fork.chunk_files()[3]));
     let history = ledger.reader(shared);
-    let Err(QueryError::Unreadable(why)) = history.locate(ledger.history.last_seqno()) else {
-        panic!("answered")
-    };
-    assert!(
-        why.contains(&ledger.chunks()[3].to_string()) && why.contains("digest of the entries"),
-        "{why}"
-    );
+    let Err(QueryError::Unreadable(why)) = history.locate(ledger.history.last_seqno()) else { panic!("answered") };
+    assert!(why.contains(&ledger.chunks()[3].to_string()) && why.contains("digest of the entries"), "{why}");
     assert!(history.locate(1).is_ok());
 }
 
@@ -386,11 +320,7 @@ fn moved_entries_are_read_back_and_checked() {
 fn outdated_index_files_are_ignored() {
     let mut ledger = TestLedger::new(2);
     ledger.write_index();
-    let older: Vec<_> = ledger
-        .index()
-        .into_iter()
-        .map(|file| (file.clone(), ledger.read(&file)))
-        .collect();
+    let older: Vec<_> = ledger.index().into_iter().map(|file| (file.clone(), ledger.read(&file))).collect();
     ledger.grow(2, b"b");
     ledger.write_index();
     ledger.index().iter().for_each(|file| ledger.disk.remove(file).unwrap());
@@ -404,10 +334,8 @@ fn outdated_index_files_are_ignored() {
 fn unreadable_chunk_files_are_retried() {
     let ledger = TestLedger::new(3);
     for reads in 0..6 {
-        let shared = ledger.shared(HistoryIndex::after_snapshot(
-            ledger.history.view_history(),
-            ledger.history.tree().clone(),
-        ));
+        let shared =
+            ledger.shared(HistoryIndex::after_snapshot(ledger.history.view_history(), ledger.history.tree().clone()));
         let mut indexer = ledger.indexer(ledger.chunks());
         ledger.disk.fail_read_after(reads);
         indexer.work(&shared, &|| true);
@@ -467,14 +395,9 @@ fn chunk_from_fork_is_rejected() {
     // Swap in the fork's entire ledger and index files, which are internally consistent.
     fork.write_index();
     ledger.write_index();
-    let with_index = files
-        .iter()
-        .zip(&theirs)
-        .map(|(to, from)| (to.clone(), fork.read(from)));
+    let with_index = files.iter().zip(&theirs).map(|(to, from)| (to.clone(), fork.read(from)));
     let index = fork.index().into_iter().map(|file| (file.clone(), fork.read(&file)));
-    with_index
-        .chain(index)
-        .for_each(|(file, bytes)| ledger.put(&file, &bytes));
+    with_index.chain(index).for_each(|(file, bytes)| ledger.put(&file, &bytes));
     assert!(ledger.indexing_error().contains("root at the snapshot"));
 }
 
@@ -486,18 +409,14 @@ fn missing_chunk_is_reported_unless_index_file_exists() {
     let file = &ledger.chunk_files()[0];
     ledger.disk.remove(file).unwrap();
     let start = || {
-        let shared = ledger.shared(HistoryIndex::after_snapshot(
-            ledger.history.view_history(),
-            ledger.history.tree().clone(),
-        ));
+        let shared =
+            ledger.shared(HistoryIndex::after_snapshot(ledger.history.view_history(), ledger.history.tree().clone()));
         ledger.indexer(chunks.clone()).work(&shared, &|| true);
         shared
     };
     assert_eq!(start().history().status().missing, 0);
     ledger.disk.remove(&ledger.index()[0]).unwrap();
-    let Err(QueryError::Unreadable(why)) = ledger.reader(start()).locate(1) else {
-        panic!("answered")
-    };
+    let Err(QueryError::Unreadable(why)) = ledger.reader(start()).locate(1) else { panic!("answered") };
     assert!(why.contains(&chunks[0].to_string()), "{why}");
 }
 
@@ -536,10 +455,8 @@ fn write_errors_for_index_files_are_ignored() {
 #[test]
 fn indexer_thread_finishes_and_stops() {
     let ledger = TestLedger::new(5);
-    let shared = ledger.shared(HistoryIndex::after_snapshot(
-        ledger.history.view_history(),
-        ledger.history.tree().clone(),
-    ));
+    let shared =
+        ledger.shared(HistoryIndex::after_snapshot(ledger.history.view_history(), ledger.history.tree().clone()));
     let index = IndexWorker::start(ledger.indexer(ledger.chunks()), Background::Thread, &shared).unwrap();
     index.wake(&shared);
     while shared.history().unindexed_prefix().is_some() {
@@ -556,11 +473,7 @@ fn index_files_contain_no_plaintext() {
     let ledger = TestLedger::new(1);
     ledger.write_index();
     let bytes = ledger.read(&ledger.index()[0]);
-    let leaf = ledger
-        .reader(ledger.shared(ledger.history.clone()))
-        .locate(1)
-        .unwrap()
-        .leaf;
+    let leaf = ledger.reader(ledger.shared(ledger.history.clone())).locate(1).unwrap().leaf;
     assert!(!bytes.windows(5).any(|window| window == b"key 0") && !bytes.windows(32).any(|window| window == leaf));
     assert_eq!(bytes[0], 2, "the version");
 }

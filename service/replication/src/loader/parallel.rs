@@ -61,22 +61,9 @@ pub(crate) fn scan<T: Send>(
             }
         });
         for batch in batches {
-            for PreparedEntry {
-                chunk,
-                seqno,
-                offset,
-                len,
-                content,
-            } in batch?
-            {
+            for PreparedEntry { chunk, seqno, offset, len, content } in batch? {
                 let content = content.map_err(|why| ReplicationError::ledger(chunk, seqno, why))?;
-                each(PreparedEntry {
-                    chunk,
-                    seqno,
-                    offset,
-                    len,
-                    content,
-                })?;
+                each(PreparedEntry { chunk, seqno, offset, len, content })?;
             }
         }
         Ok(())
@@ -92,11 +79,7 @@ fn prepare_chunk<T: Send>(
     sender: &SyncSender<Result<PreparedBatch<T>>>,
 ) -> ControlFlow<()> {
     let send = |batch| {
-        if sender.send(batch).is_ok() {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
+        if sender.send(batch).is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     };
     let mut entries = match reader.read_chunk(chunk) {
         Ok(entries) => entries,

@@ -123,16 +123,11 @@ pub enum LogError {
 }
 
 fn describe_position(index: Option<u64>) -> String {
-    index.map_or_else(
-        || "the start of the log".to_owned(),
-        |index| format!("log entry {index}"),
-    )
+    index.map_or_else(|| "the start of the log".to_owned(), |index| format!("log entry {index}"))
 }
 
 impl LogError {
     pub(super) fn panicked() -> Self {
-        Self::Poisoned {
-            first: "the thread that writes the Raft log panicked".into(),
-        }
+        Self::Poisoned { first: "the thread that writes the Raft log panicked".into() }
     }
 }

@@ -29,10 +29,7 @@ impl FrameKeys {
 
     /// Returns keys that accept any frame without authenticating it. Only for reading a log whose key is lost.
     pub(super) fn any() -> Self {
-        Self {
-            accepts_any: true,
-            ..Self::new(&[0; 32])
-        }
+        Self { accepts_any: true, ..Self::new(&[0; 32]) }
     }
 
     fn tag(&self, tagged: &[u8]) -> [u8; 8] {
@@ -54,10 +51,7 @@ pub(super) struct ChainPosition {
 
 impl ChainPosition {
     /// The position before a log's first frame.
-    pub(super) const START: Self = Self {
-        number: 0,
-        mac: [0; 32],
-    };
+    pub(super) const START: Self = Self { number: 0, mac: [0; 32] };
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -72,10 +66,7 @@ pub(super) struct Frame<'a> {
 
 impl Frame<'_> {
     pub(super) fn chain(&self) -> ChainPosition {
-        ChainPosition {
-            number: self.after.number + 1,
-            mac: self.mac,
-        }
+        ChainPosition { number: self.after.number + 1, mac: self.mac }
     }
 }
 
@@ -160,9 +151,7 @@ pub(super) fn find(keys: &FrameKeys, bytes: &[u8], after: ChainPosition) -> Opti
             && parse_unauthenticated(bytes)
                 .is_ok_and(|frame| frame.after.number >= after.number && is_authentic(keys, bytes, &frame))
     };
-    (0..bytes.len())
-        .step_by(ALIGN)
-        .find(|at| bytes.get(*at..).is_some_and(is_frame))
+    (0..bytes.len()).step_by(ALIGN).find(|at| bytes.get(*at..).is_some_and(is_frame))
 }
 
 fn is_authentic(keys: &FrameKeys, bytes: &[u8], frame: &Frame<'_>) -> bool {
@@ -208,21 +197,10 @@ fn parse_fields(mut reader: Reader<'_>) -> Option<(Frame<'_>, u32)> {
     let len = usize::try_from(reader.u32()?).ok()?;
     let number = reader.u64()?;
     let _tag: [u8; 8] = reader.array()?;
-    let after = ChainPosition {
-        number: number.saturating_sub(1),
-        mac: reader.array()?,
-    };
+    let after = ChainPosition { number: number.saturating_sub(1), mac: reader.array()? };
     let body = reader.bytes(len)?;
     let mac = reader.array()?;
-    Some((
-        Frame {
-            after,
-            body,
-            mac,
-            len: OVERHEAD + len,
-        },
-        reader.u32()?,
-    ))
+    Some((Frame { after, body, mac, len: OVERHEAD + len }, reader.u32()?))
 }
 
 #[cfg(test)]
@@ -239,10 +217,7 @@ mod tests {
         let mut frame = Vec::new();
         start(&mut frame);
         frame.extend(body);
-        let after = ChainPosition {
-            number: 41,
-            mac: [9; 32],
-        };
+        let after = ChainPosition { number: 41, mac: [9; 32] };
         seal(&keys(), after, &mut frame);
         frame
     }

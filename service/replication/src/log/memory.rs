@@ -21,29 +21,17 @@ pub(super) struct LogMemory {
 
 impl LogMemory {
     pub(super) fn at_segment(summary: Summary) -> Self {
-        let absent = summary
-            .last
-            .filter(|last| summary.purged.is_none_or(|purged| *last > purged.index));
-        Self {
-            vote: summary.vote,
-            purged: summary.purged,
-            absent,
-            ..Self::default()
-        }
+        let absent = summary.last.filter(|last| summary.purged.is_none_or(|purged| *last > purged.index));
+        Self { vote: summary.vote, purged: summary.purged, absent, ..Self::default() }
     }
 
     pub(super) fn summary(&self) -> Summary {
-        Summary {
-            vote: self.vote,
-            purged: self.purged,
-            last: self.last_index(),
-        }
+        Summary { vote: self.vote, purged: self.purged, last: self.last_index() }
     }
 
     /// Returns the first and last index of any entries that are missing without having been purged.
     pub(super) fn missing(&self) -> Option<(u64, u64)> {
-        self.absent
-            .map(|last| (self.purged.map_or(0, |purged| purged.index + 1), last))
+        self.absent.map(|last| (self.purged.map_or(0, |purged| purged.index + 1), last))
     }
 
     pub(super) fn vote(&self) -> Option<Vote> {
@@ -125,10 +113,7 @@ impl LogMemory {
     /// Returns whether truncating from index `since` onwards would remove any entries.
     pub(super) fn truncates(&self, since: u64) -> Result<bool> {
         match self.purged {
-            Some(purged) if purged.index >= since => Err(LogError::TruncatesPurged {
-                since,
-                purged: purged.index,
-            }),
+            Some(purged) if purged.index >= since => Err(LogError::TruncatesPurged { since, purged: purged.index }),
             _ => Ok(self.last_index().is_some_and(|last| last >= since)),
         }
     }
@@ -140,11 +125,7 @@ impl LogMemory {
             Record::Truncate { since } => self.truncates(*since).is_ok(),
             Record::Segment { .. } | Record::Vote(_) | Record::Purge { .. } => true,
         };
-        if fits {
-            Ok(())
-        } else {
-            Err("its log entries are not contiguous")
-        }
+        if fits { Ok(()) } else { Err("its log entries are not contiguous") }
     }
 
     pub(super) fn apply(&mut self, record: Record) {
@@ -162,18 +143,12 @@ impl LogMemory {
             self.entries.pop_back();
         }
         if self.absent.is_some_and(|absent| absent >= since) {
-            self.absent = since
-                .checked_sub(1)
-                .filter(|last| self.purged.is_none_or(|purged| *last > purged.index));
+            self.absent = since.checked_sub(1).filter(|last| self.purged.is_none_or(|purged| *last > purged.index));
         }
     }
 
     fn purge(&mut self, upto: LogId) {
-        while self
-            .entries
-            .front()
-            .is_some_and(|entry| entry.log_id.index <= upto.index)
-        {
+        while self.entries.front().is_some_and(|entry| entry.log_id.index <= upto.index) {
             self.entries.pop_front();
         }
         self.absent = self.absent.filter(|absent| *absent > upto.index);

@@ -113,18 +113,13 @@ impl LogOptions {
     /// Creates options with segments of [`DEFAULT_SEGMENT_BYTES`].
     #[must_use]
     pub fn new(mac_key: [u8; 32]) -> Self {
-        Self {
-            segment_bytes: DEFAULT_SEGMENT_BYTES,
-            mac_key: Zeroizing::new(mac_key),
-        }
+        Self { segment_bytes: DEFAULT_SEGMENT_BYTES, mac_key: Zeroizing::new(mac_key) }
     }
 }
 
 impl std::fmt::Debug for LogOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LogOptions")
-            .field("segment_bytes", &self.segment_bytes)
-            .finish_non_exhaustive()
+        f.debug_struct("LogOptions").field("segment_bytes", &self.segment_bytes).finish_non_exhaustive()
     }
 }
 
@@ -285,12 +280,8 @@ impl SegmentLog {
     /// A follower's appends always block. This keeps a deposed leader's sequencer from running between the steps in
     /// which openraft applies the new leader's entries and announces the change.
     pub(crate) fn start_leader_thread(&mut self) -> std::io::Result<()> {
-        let mut log = Self {
-            memory: self.memory.clone(),
-            writer: self.writer.clone(),
-            own_id: self.own_id,
-            leader_thread: None,
-        };
+        let mut log =
+            Self { memory: self.memory.clone(), writer: self.writer.clone(), own_id: self.own_id, leader_thread: None };
         let thread = AppendThread::start(move |entries| log.append_entries(entries))?;
         self.leader_thread = Some(thread);
         Ok(())

@@ -18,24 +18,14 @@ use crate::failpoints::{self, Failpoint};
 
 /// Reads and verifies all segments without modifying them. Returns `None` if there are no segments.
 pub(super) fn read(disk: Arc<dyn Disk>, dir: PathBuf, options: &LogOptions) -> Result<Option<ScannedLog>> {
-    let names = if disk.exists(&dir)? {
-        disk.list(&dir)?
-    } else {
-        Vec::new()
-    };
+    let names = if disk.exists(&dir)? { disk.list(&dir)? } else { Vec::new() };
     let numbers: Vec<u64> = names.iter().filter_map(|name| segment::number(name)).collect();
     if numbers.is_empty() {
         return Ok(None);
     }
     let keys = FrameKeys::new(&options.mac_key);
     let replayed = Replay::new(&*disk, &dir, &keys).run(&numbers)?;
-    Ok(Some(ScannedLog {
-        disk,
-        dir,
-        keys,
-        segment_bytes: options.segment_bytes,
-        replayed,
-    }))
+    Ok(Some(ScannedLog { disk, dir, keys, segment_bytes: options.segment_bytes, replayed }))
 }
 
 /// Entries read from a Raft log whose authentication key is lost.
@@ -56,10 +46,7 @@ pub(super) fn read_unauthenticated(disk: &dyn Disk, dir: &Path) -> Result<Unauth
         Err(LogError::Disk(why)) => return Err(why.into()),
         result => result.err(),
     };
-    Ok(UnauthenticatedLog {
-        entries: replay.memory.range(&(..)),
-        damage,
-    })
+    Ok(UnauthenticatedLog { entries: replay.memory.range(&(..)), damage })
 }
 
 pub(super) fn create(disk: Arc<dyn Disk>, dir: PathBuf, options: &LogOptions) -> Result<(LogMemory, Writer)> {
@@ -121,13 +108,7 @@ impl ScannedLog {
     /// # Errors
     /// Returns [`LogError::Disk`] on I/O failure.
     pub fn resume(self) -> Result<(SegmentLog, RecoveryReport)> {
-        let Self {
-            disk,
-            dir,
-            keys,
-            segment_bytes,
-            replayed,
-        } = self;
+        let Self { disk, dir, keys, segment_bytes, replayed } = self;
         sync_parent_dir(&*disk, &dir)?;
         let (memory, mut writer, cut) = replayed.resume(disk, dir, keys, segment_bytes)?;
         writer.remove_purged(memory.purged().map(|purged| purged.index))?;
@@ -169,24 +150,8 @@ impl<'a> Replay<'a> {
     fn run(mut self, numbers: &[u64]) -> Result<ReplayOutcome> {
         self.segments(numbers)?;
         let last = numbers.last().copied().unwrap_or(0);
-        let Self {
-            chain,
-            memory,
-            segments,
-            end,
-            torn_frame,
-            last_frame,
-            ..
-        } = self;
-        Ok(ReplayOutcome {
-            number: last,
-            chain,
-            memory,
-            segments,
-            end,
-            torn_frame,
-            last_frame,
-        })
+        let Self { chain, memory, segments, end, torn_frame, last_frame, .. } = self;
+        Ok(ReplayOutcome { number: last, chain, memory, segments, end, torn_frame, last_frame })
     }
 
     fn segments(&mut self, numbers: &[u64]) -> Result {
@@ -196,21 +161,14 @@ impl<'a> Replay<'a> {
         for number in first..=last {
             let path = segment::path(self.dir, number);
             if numbers.binary_search(&number).is_err() {
-                return Err(LogError::MissingSegment {
-                    file: path,
-                    index: self.memory.last_index(),
-                });
+                return Err(LogError::MissingSegment { file: path, index: self.memory.last_index() });
             }
             let reader = SegmentReader::open(self.disk, path.clone())?;
             self.segments.push(ClosedSegment { path, last: None });
             self.segment(reader, number, number == last)?;
         }
         if let Some((first, last)) = self.memory.missing() {
-            let file = self
-                .segments
-                .first()
-                .map(|segment| segment.path.clone())
-                .unwrap_or_default();
+            let file = self.segments.first().map(|segment| segment.path.clone()).unwrap_or_default();
             return Err(LogError::MissingEntries { file, first, last });
         }
         Ok(())
@@ -220,11 +178,7 @@ impl<'a> Replay<'a> {
         match segment::version(&here.peek(PREAMBLE)?) {
             Some(VERSION) => {}
             Some(version) => {
-                return Err(LogError::UnknownVersion {
-                    file: here.path,
-                    version,
-                    known: VERSION,
-                });
+                return Err(LogError::UnknownVersion { file: here.path, version, known: VERSION });
             }
             None => return Err(self.damaged(&here, "invalid file header")),
         }
@@ -242,21 +196,12 @@ impl<'a> Replay<'a> {
         let frame = match frame::read(self.keys, &bytes) {
             Ok(frame) => frame,
             Err(Fault::Unauthentic) if is_first => {
-                return Err(LogError::WrongKey {
-                    file: here.path.clone(),
-                    offset: here.at,
-                });
+                return Err(LogError::WrongKey { file: here.path.clone(), offset: here.at });
             }
             Err(_) => return Err(self.damaged(here, "the first frame is incomplete")),
         };
         let records = record::decode(frame.body).unwrap_or_default();
-        let [
-            Record::Segment {
-                number: written,
-                summary,
-            },
-        ] = records.as_slice()
-        else {
+        let [Record::Segment { number: written, summary }] = records.as_slice() else {
             return Err(self.damaged(here, "the first frame is not a segment header"));
         };
         if *written != number {
@@ -283,11 +228,7 @@ impl<'a> Replay<'a> {
             && failpoints::active(Failpoint::ValidFrameTruncated)
             && here.written_from(here.at + frame.len as u64)? == 0
         {
-            self.torn_frame = Some(TornFrame {
-                file: here.path.clone(),
-                offset: here.at,
-                bytes: frame.len as u64,
-            });
+            self.torn_frame = Some(TornFrame { file: here.path.clone(), offset: here.at, bytes: frame.len as u64 });
             return Ok(false);
         }
         let Some(records) = record::decode(frame.body) else {
@@ -296,11 +237,7 @@ impl<'a> Replay<'a> {
         for record in records {
             self.memory.check(&record).map_err(|fault| self.damaged(here, fault))?;
             if let Some((newest, older)) = self.segments.split_last_mut() {
-                segment::account(
-                    older.iter_mut().map(|segment| &mut segment.last),
-                    &mut newest.last,
-                    &record,
-                );
+                segment::account(older.iter_mut().map(|segment| &mut segment.last), &mut newest.last, &record);
             }
             self.memory.apply(record);
         }
@@ -330,21 +267,12 @@ impl<'a> Replay<'a> {
         if !is_last || frame::find(self.keys, &here.peek(usize::MAX)?, self.chain).is_some() {
             return Err(self.damaged(here, fault));
         }
-        self.torn_frame = Some(TornFrame {
-            file: here.path.clone(),
-            offset: here.at,
-            bytes: written,
-        });
+        self.torn_frame = Some(TornFrame { file: here.path.clone(), offset: here.at, bytes: written });
         Ok(())
     }
 
     fn damaged(&self, here: &SegmentReader, fault: &'static str) -> LogError {
-        LogError::Damaged {
-            file: here.path.clone(),
-            offset: here.at,
-            index: self.memory.last_index(),
-            fault,
-        }
+        LogError::Damaged { file: here.path.clone(), offset: here.at, index: self.memory.last_index(), fault }
     }
 }
 
@@ -376,11 +304,7 @@ impl ReplayOutcome {
         let last = self.segments.pop();
         let path = segment::path(&dir, self.number);
         let mut file = disk.open(&path)?;
-        if let Some(cut) = self
-            .torn_frame
-            .as_ref()
-            .filter(|_| !failpoints::active(Failpoint::TornFrameNotErased))
-        {
+        if let Some(cut) = self.torn_frame.as_ref().filter(|_| !failpoints::active(Failpoint::TornFrameNotErased)) {
             erase(&mut *file, cut)?;
         }
         if let Some((offset, bytes)) = &self.last_frame {

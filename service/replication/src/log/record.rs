@@ -100,10 +100,8 @@ fn encode_entry(entry: &LogEntry, out: &mut Vec<u8>) -> Result {
     out.push(kind);
     encode_id(&entry.log_id, out);
     if let Some(bytes) = payload {
-        let count = u32::try_from(bytes.len()).map_err(|_| LogError::FrameTooLong {
-            bytes: bytes.len(),
-            limit: super::MAX_FRAME_BYTES,
-        })?;
+        let count = u32::try_from(bytes.len())
+            .map_err(|_| LogError::FrameTooLong { bytes: bytes.len(), limit: super::MAX_FRAME_BYTES })?;
         out.extend(count.to_le_bytes());
         out.extend(&bytes);
     }
@@ -112,17 +110,12 @@ fn encode_entry(entry: &LogEntry, out: &mut Vec<u8>) -> Result {
 
 fn membership_json(entry: &LogEntry, membership: &Membership<u64, BasicNode>) -> Result<Bytes> {
     let json = serde_json::to_vec(membership);
-    json.map(Bytes::from).map_err(|e| LogError::Membership {
-        index: entry.log_id.index,
-        reason: e.to_string(),
-    })
+    json.map(Bytes::from).map_err(|e| LogError::Membership { index: entry.log_id.index, reason: e.to_string() })
 }
 
 fn encode_vote(vote: &Vote, out: &mut Vec<u8>) {
     out.extend(vote.leader_id.term.to_le_bytes());
-    encode_option(vote.leader_id.voted_for.as_ref(), out, |node, out| {
-        out.extend(node.to_le_bytes())
-    });
+    encode_option(vote.leader_id.voted_for.as_ref(), out, |node, out| out.extend(node.to_le_bytes()));
     out.push(u8::from(vote.committed));
 }
 
@@ -155,16 +148,11 @@ fn decode_one(reader: &mut Reader<'_>) -> Option<Record> {
             let vote = reader.optional(decode_vote)?;
             let purged = reader.optional(decode_id)?;
             let last = reader.optional(Reader::u64)?;
-            Record::Segment {
-                number,
-                summary: Summary { vote, purged, last },
-            }
+            Record::Segment { number, summary: Summary { vote, purged, last } }
         }
         VOTE => Record::Vote(decode_vote(reader)?),
         TRUNCATE => Record::Truncate { since: reader.u64()? },
-        PURGE => Record::Purge {
-            upto: decode_id(reader)?,
-        },
+        PURGE => Record::Purge { upto: decode_id(reader)? },
         kind => Record::Entry(decode_entry(kind, reader)?),
     })
 }
@@ -181,21 +169,12 @@ fn decode_entry(kind: u8, reader: &mut Reader<'_>) -> Option<LogEntry> {
 }
 
 fn decode_vote(reader: &mut Reader<'_>) -> Option<Vote> {
-    let leader_id = LeaderId {
-        term: reader.u64()?,
-        voted_for: reader.optional(Reader::u64)?,
-    };
-    Some(Vote {
-        leader_id,
-        committed: reader.flag()?,
-    })
+    let leader_id = LeaderId { term: reader.u64()?, voted_for: reader.optional(Reader::u64)? };
+    Some(Vote { leader_id, committed: reader.flag()? })
 }
 
 fn decode_id(reader: &mut Reader<'_>) -> Option<LogId> {
-    Some(LogId {
-        leader_id: CommittedLeaderId::new(reader.u64()?, 0),
-        index: reader.u64()?,
-    })
+    Some(LogId { leader_id: CommittedLeaderId::new(reader.u64()?, 0), index: reader.u64()? })
 }
 
 /// Reads little-endian values from the front of a byte slice. Each method returns `None` if too few bytes remain.
@@ -255,17 +234,12 @@ mod tests {
     use super::*;
 
     fn id() -> impl Strategy<Value = LogId> {
-        any::<(u64, u64)>().prop_map(|(term, index)| LogId {
-            leader_id: CommittedLeaderId::new(term, 0),
-            index,
-        })
+        any::<(u64, u64)>().prop_map(|(term, index)| LogId { leader_id: CommittedLeaderId::new(term, 0), index })
     }
 
     fn vote() -> impl Strategy<Value = Vote> {
-        any::<(u64, Option<u64>, bool)>().prop_map(|(term, voted_for, committed)| Vote {
-            leader_id: LeaderId { term, voted_for },
-            committed,
-        })
+        any::<(u64, Option<u64>, bool)>()
+            .prop_map(|(term, voted_for, committed)| Vote { leader_id: LeaderId { term, voted_for }, committed })
     }
 
     fn membership() -> impl Strategy<Value = Membership<u64, BasicNode>> {

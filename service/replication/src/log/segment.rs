@@ -52,10 +52,7 @@ pub(super) struct ActiveSegment {
 
 impl ActiveSegment {
     pub(super) fn close(self) -> ClosedSegment {
-        ClosedSegment {
-            path: self.path,
-            last: self.last,
-        }
+        ClosedSegment { path: self.path, last: self.last }
     }
 
     /// Creates a segment with its first frame and makes both durable. The file is renamed only when it is complete, so
@@ -90,14 +87,7 @@ impl ActiveSegment {
         }
         disk.sync_dir(dir, "name of a new segment of the raft log")?;
         let file = disk.open(&path)?; // under the name that errors shall say
-        Ok(Self {
-            file,
-            path,
-            number,
-            offset: start.len() as u64,
-            size,
-            last: None,
-        })
+        Ok(Self { file, path, number, offset: start.len() as u64, size, last: None })
     }
 }
 
@@ -115,13 +105,7 @@ pub(super) fn account<'a>(
 }
 
 fn truncated(last: Option<u64>, since: u64) -> Option<u64> {
-    last.and_then(|last| {
-        if last >= since {
-            since.checked_sub(1)
-        } else {
-            Some(last)
-        }
-    })
+    last.and_then(|last| if last >= since { since.checked_sub(1) } else { Some(last) })
 }
 
 pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
@@ -216,20 +200,14 @@ impl Writer {
             // Each removal is synced, because a gap between the remaining segments would look like a lost file.
             let result = self.disk.remove(&segment.path);
             self.poison(result.map_err(LogError::from))?;
-            let result = self
-                .disk
-                .sync_dir(&self.dir, "removal of a purged segment of the raft log");
+            let result = self.disk.sync_dir(&self.dir, "removal of a purged segment of the raft log");
             self.poison(result.map_err(LogError::from))?;
         }
         Ok(())
     }
 
     fn account(&mut self, record: &Record) {
-        account(
-            self.closed.iter_mut().map(|segment| &mut segment.last),
-            &mut self.active.last,
-            record,
-        );
+        account(self.closed.iter_mut().map(|segment| &mut segment.last), &mut self.active.last, record);
     }
 
     /// Seals and writes a frame whose body has already been filled in.
@@ -265,8 +243,7 @@ impl Writer {
         let size = self.segment_bytes.max(first_len(&first) + len);
         let active = ActiveSegment::create(&*self.disk, &self.dir, number, size, &first, self.next.take())?;
         self.chain = chain;
-        self.closed
-            .push_back(std::mem::replace(&mut self.active, active).close());
+        self.closed.push_back(std::mem::replace(&mut self.active, active).close());
         if failpoints::active(Failpoint::LogPurgedBeforeChunk) {
             self.remove_purged(Some(u64::MAX))?;
         }
@@ -274,9 +251,7 @@ impl Writer {
     }
 
     fn check_not_poisoned(&self) -> Result {
-        self.poisoned
-            .as_ref()
-            .map_or(Ok(()), |first| Err(LogError::Poisoned { first: first.clone() }))
+        self.poisoned.as_ref().map_or(Ok(()), |first| Err(LogError::Poisoned { first: first.clone() }))
     }
 
     fn poison<T>(&mut self, result: Result<T>) -> Result<T> {
@@ -313,11 +288,7 @@ fn encode(records: &[Record], frame: &mut Vec<u8>) -> Result {
     }
     let bytes = frame::body_len(frame);
     let limit = MAX_FRAME_BYTES;
-    if bytes > limit {
-        Err(LogError::FrameTooLong { bytes, limit })
-    } else {
-        Ok(())
-    }
+    if bytes > limit { Err(LogError::FrameTooLong { bytes, limit }) } else { Ok(()) }
 }
 
 #[cfg(test)]
@@ -326,17 +297,9 @@ mod tests {
 
     #[test]
     fn segment_names_and_numbers_round_trip() {
-        assert_eq!(
-            path(Path::new("/log"), 17),
-            Path::new("/log/segment-0000000000000017.log")
-        );
+        assert_eq!(path(Path::new("/log"), 17), Path::new("/log/segment-0000000000000017.log"));
         assert_eq!(number("segment-0000000000000017.log"), Some(17));
-        for other in [
-            "segment-17.log",
-            "segment-0000000000000017.log.new",
-            "segment-+000000000000017.log",
-            "lock",
-        ] {
+        for other in ["segment-17.log", "segment-0000000000000017.log.new", "segment-+000000000000017.log", "lock"] {
             assert_eq!(number(other), None, "{other}");
         }
     }

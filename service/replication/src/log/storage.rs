@@ -57,21 +57,15 @@ impl RaftLogStorage<TypeConfig> for SegmentLog {
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>> {
         let memory = self.memory();
-        Ok(LogState {
-            last_purged_log_id: memory.purged(),
-            last_log_id: memory.last(),
-        })
+        Ok(LogState { last_purged_log_id: memory.purged(), last_log_id: memory.last() })
     }
 
     async fn get_log_reader(&mut self) -> LogReader {
-        LogReader {
-            memory: Arc::clone(&self.memory),
-        }
+        LogReader { memory: Arc::clone(&self.memory) }
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<()> {
-        self.set_vote(*vote)
-            .map_err(|e| StorageIOError::write_vote(AnyError::new(&e)).into())
+        self.set_vote(*vote).map_err(|e| StorageIOError::write_vote(AnyError::new(&e)).into())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>> {

@@ -17,24 +17,15 @@ use crate::types::Batch;
 const KEY: [u8; 32] = [7; 32];
 
 fn options(segment_bytes: u64) -> LogOptions {
-    LogOptions {
-        segment_bytes,
-        ..LogOptions::new(KEY)
-    }
+    LogOptions { segment_bytes, ..LogOptions::new(KEY) }
 }
 
 fn id(term: u64, index: u64) -> LogId {
-    LogId {
-        leader_id: CommittedLeaderId::new(term, 0),
-        index,
-    }
+    LogId { leader_id: CommittedLeaderId::new(term, 0), index }
 }
 
 fn entry(term: u64, index: u64, bytes: impl Into<Bytes>) -> LogEntry {
-    LogEntry {
-        log_id: id(term, index),
-        payload: EntryPayload::Normal(Batch(bytes.into())),
-    }
+    LogEntry { log_id: id(term, index), payload: EntryPayload::Normal(Batch(bytes.into())) }
 }
 
 fn open(disk: &SimDisk, segment_bytes: u64) -> Result<(SegmentLog, RecoveryReport), LogError> {
@@ -49,14 +40,7 @@ fn indexes(log: &SegmentLog) -> Vec<u64> {
 fn entries_and_vote_survive_reopening() {
     let disk = SimDisk::new();
     let (mut log, opened) = open(&disk, 4096).unwrap();
-    let nothing = RecoveryReport {
-        torn_frame: None,
-        segments: 1,
-        entries: 0,
-        purged: None,
-        last: None,
-        vote: None,
-    };
+    let nothing = RecoveryReport { torn_frame: None, segments: 1, entries: 0, purged: None, last: None, vote: None };
     assert_eq!(opened, nothing);
     let entries = [entry(1, 0, "zero"), entry(1, 1, "one"), entry(2, 2, "two")];
     log.append_entries(entries[..2].to_vec()).unwrap();
@@ -66,12 +50,7 @@ fn entries_and_vote_survive_reopening() {
     let (log, opened) = open(&disk, 4096).unwrap();
     assert_eq!(
         opened,
-        RecoveryReport {
-            entries: 3,
-            last: Some(id(2, 2)),
-            vote: Some(Vote::new_committed(2, 5)),
-            ..nothing
-        }
+        RecoveryReport { entries: 3, last: Some(id(2, 2)), vote: Some(Vote::new_committed(2, 5)), ..nothing }
     );
     assert_eq!(log.entries().collect::<Vec<_>>(), entries);
     assert_eq!((log.last_log_id(), log.vote()), (opened.last, opened.vote));
@@ -82,8 +61,7 @@ fn one_append_is_one_write_and_one_sync() {
     let disk = SimDisk::new();
     let (mut log, _) = open(&disk, 1 << 20).unwrap();
     let before = disk.operations();
-    log.append_entries((0..50).map(|index| entry(1, index, "batch")).collect())
-        .unwrap();
+    log.append_entries((0..50).map(|index| entry(1, index, "batch")).collect()).unwrap();
     assert_eq!(disk.operations() - before, 2);
 }
 
@@ -93,17 +71,13 @@ fn appended_entries_share_frames_up_to_limit() {
     let (mut log, _) = open(&disk, 1 << 20).unwrap();
     let before = disk.operations();
     let large = Bytes::from(vec![1; TARGET_FRAME_BYTES / 2 - 100]);
-    log.append_entries((0..3).map(|index| entry(1, index, large.clone())).collect())
-        .unwrap();
+    log.append_entries((0..3).map(|index| entry(1, index, large.clone())).collect()).unwrap();
     let grown: u64 = 2 * 6; // each of the two frames is longer than a segment: create, write, sync, rename, sync, frame
     assert!(disk.operations() - before > grown);
     assert_eq!(indexes(&open(&disk, 1 << 20).unwrap().0), [0, 1, 2]);
 
     let too_long = entry(1, 3, vec![0; MAX_FRAME_BYTES]);
-    assert!(matches!(
-        log.append_entries(vec![too_long]),
-        Err(LogError::FrameTooLong { .. })
-    ));
+    assert!(matches!(log.append_entries(vec![too_long]), Err(LogError::FrameTooLong { .. })));
     log.append_entries(vec![entry(1, 3, "shorter")]).unwrap();
 }
 
@@ -124,10 +98,7 @@ fn log_reopens_after_purged_segments_are_removed() {
 
     let (log, opened) = open(&disk, 1024).unwrap();
     assert_eq!(indexes(&log), (31..40).collect::<Vec<_>>());
-    assert_eq!(
-        (opened.segments, opened.purged, opened.vote),
-        (left, Some(id(1, 30)), Some(Vote::new(3, 1)))
-    );
+    assert_eq!((opened.segments, opened.purged, opened.vote), (left, Some(id(1, 30)), Some(Vote::new(3, 1))));
 }
 
 #[test]
@@ -142,10 +113,7 @@ fn preallocated_segments_are_used_and_leave_no_temp_file() {
     }
     drop(log);
     let names = RealDisk.list(directory.path()).unwrap();
-    assert!(
-        names.len() > 10 && names.iter().all(|name| name.ends_with(".log")),
-        "{names:?}"
-    );
+    assert!(names.len() > 10 && names.iter().all(|name| name.ends_with(".log")), "{names:?}");
     let (log, opened) = open().unwrap();
     assert_eq!((opened.torn_frame, opened.segments), (None, names.len()));
     assert_eq!(indexes(&log), (0..40).collect::<Vec<_>>());
@@ -167,15 +135,8 @@ fn truncated_entries_do_not_reappear_or_retain_segments() {
     assert_eq!(log.last_log_id(), Some(id(2, 5)));
 
     log.purge_upto(id(2, 5)).unwrap();
-    assert_eq!(
-        disk.list(Path::new("/log")).unwrap().len(),
-        1,
-        "no segment has an entry that counts"
-    );
-    assert!(matches!(
-        log.truncate_since(3),
-        Err(LogError::TruncatesPurged { since: 3, purged: 5 })
-    ));
+    assert_eq!(disk.list(Path::new("/log")).unwrap().len(), 1, "no segment has an entry that counts");
+    assert!(matches!(log.truncate_since(3), Err(LogError::TruncatesPurged { since: 3, purged: 5 })));
     let (log, opened) = open(&disk, 1024).unwrap();
     assert_eq!((indexes(&log), opened.purged), (vec![], Some(id(2, 5))));
 }
@@ -188,23 +149,13 @@ fn snapshot_may_be_ahead_of_log() {
     log.purge_upto(id(4, 100)).unwrap();
     assert!(matches!(
         log.append_entries(vec![entry(4, 102, "")]),
-        Err(LogError::IndexGap {
-            expected: 101,
-            found: 102
-        })
+        Err(LogError::IndexGap { expected: 101, found: 102 })
     ));
-    log.append_entries(vec![entry(4, 99, "in the snapshot"), entry(4, 100, "too")])
-        .unwrap();
+    log.append_entries(vec![entry(4, 99, "in the snapshot"), entry(4, 100, "too")]).unwrap();
     assert_eq!((indexes(&log), log.last_log_id()), (vec![], Some(id(4, 100))));
     log.append_entries(vec![entry(4, 101, "next")]).unwrap();
     let holes = vec![entry(4, 102, ""), entry(4, 104, "")];
-    assert!(matches!(
-        log.append_entries(holes),
-        Err(LogError::IndexGap {
-            expected: 103,
-            found: 104
-        })
-    ));
+    assert!(matches!(log.append_entries(holes), Err(LogError::IndexGap { expected: 103, found: 104 })));
     assert_eq!(indexes(&open(&disk, 1024).unwrap().0), [101]);
 }
 
@@ -215,9 +166,7 @@ fn failed_sync_poisons_log() {
     disk.fail_sync_after(0);
     let failed = log.append_entries(vec![entry(1, 0, "lost")]).unwrap_err();
     assert!(
-        failed
-            .to_string()
-            .contains("failed to sync /log/segment-0000000000000001.log (frame of the raft log)"),
+        failed.to_string().contains("failed to sync /log/segment-0000000000000001.log (frame of the raft log)"),
         "{failed}"
     );
     assert_eq!(indexes(&log), [] as [u64; 0]);
@@ -232,11 +181,7 @@ fn reads_for_peers_are_limited_by_size() {
     let mut memory = LogMemory::default();
     (5..10).for_each(|index| memory.apply(Record::Entry(entry(1, index, vec![0; 100]))));
     let read = |range, limit| -> Vec<u64> {
-        memory
-            .range_limited(&range, limit)
-            .iter()
-            .map(|entry: &LogEntry| entry.log_id.index)
-            .collect()
+        memory.range_limited(&range, limit).iter().map(|entry: &LogEntry| entry.log_id.index).collect()
     };
     assert_eq!(read(0..100, usize::MAX), [5, 6, 7, 8, 9]);
     assert_eq!(read(6..8, usize::MAX), [6, 7]);

@@ -36,15 +36,7 @@ pub(super) fn complete_ledger(disk: &dyn Disk, directory: &Path, last: u64, chun
     // the suffix.
     let in_recovery: Vec<_> = kept.iter().filter(|name| name.recovery).collect();
     for name in &in_recovery {
-        rename(
-            disk,
-            directory,
-            **name,
-            ChunkName {
-                recovery: false,
-                ..**name
-            },
-        )?;
+        rename(disk, directory, **name, ChunkName { recovery: false, ..**name })?;
     }
     if !in_recovery.is_empty() {
         disk.sync_dir(directory, "names of the chunks of a complete recovery")?;
@@ -93,11 +85,7 @@ pub(super) fn remove_checkpoint(disk: &dyn Disk, state_directory: &Path) -> Resu
 pub(super) fn remove_log(disk: &dyn Disk, state_directory: &Path) -> Result {
     SegmentLog::remove(disk, &state_directory.join("log"))?;
     let index = state_directory.join("index");
-    for name in if disk.exists(&index)? {
-        disk.list(&index)?
-    } else {
-        Vec::new()
-    } {
+    for name in if disk.exists(&index)? { disk.list(&index)? } else { Vec::new() } {
         disk.remove(&index.join(name))?;
     }
     Ok(())
@@ -117,23 +105,12 @@ pub(super) fn create_log(options: &Options, (last, root): (TxId, Digest), last_v
     let id = CREATOR;
     let mut log = options.create_log()?;
     // View = term + 1, so term `last_view` corresponds to view `last_view + 1`, in which no transactions are ordered.
-    let log_id = LogId {
-        leader_id: CommittedLeaderId::new(last_view, id),
-        index: 0,
-    };
+    let log_id = LogId { leader_id: CommittedLeaderId::new(last_view, id), index: 0 };
     log.continue_after(Vote::new(last_view, id), log_id)?;
     let membership = Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, BasicNode::default())]));
     let membership = StoredMembership::new(Some(log_id), membership);
     let checkpoint = options.open_checkpoint()?;
-    let end = ChunkEnd {
-        seqno: last.seqno,
-        root: Some(root),
-    };
+    let end = ChunkEnd { seqno: last.seqno, root: Some(root) };
     checkpoint.write(Checkpoint::new(end, Some(log_id), membership.clone()))?;
-    Ok(NewLog {
-        log,
-        checkpoint,
-        last_applied: log_id,
-        membership,
-    })
+    Ok(NewLog { log, checkpoint, last_applied: log_id, membership })
 }

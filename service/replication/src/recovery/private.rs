@@ -36,12 +36,7 @@ pub(crate) fn read(history: &HistoryReader, latest: AesKey, progress: &(dyn Fn(u
         }
         Ok(())
     };
-    scan(
-        reader,
-        &reader.complete_chunks(last),
-        |found| private_writes(found, history, &earlier),
-        each,
-    )?;
+    scan(reader, &reader.complete_chunks(last), |found| private_writes(found, history, &earlier), each)?;
     let secrets = join(&earlier, &shared.secrets()).map_err(failed)?;
     Ok(PrivateTables { state, secrets })
 }
@@ -56,13 +51,8 @@ fn previous_secrets(latest: AesKey, records: &[(u64, HistoricalSecret)]) -> Resu
 
 /// Checks that the latest secret in `secrets` authenticates the previous service's last transaction.
 fn check_latest(history: &HistoryReader, last: u64, secrets: &LedgerSecrets) -> Result {
-    let location = history
-        .locate(last)
-        .map_err(|why| ReplicationError::ledger("ledger", last, unreadable(&why)))?;
-    let bytes = history
-        .reader()
-        .open(location.chunk)
-        .and_then(|mut chunk| chunk.read(location.offset));
+    let location = history.locate(last).map_err(|why| ReplicationError::ledger("ledger", last, unreadable(&why)))?;
+    let bytes = history.reader().open(location.chunk).and_then(|mut chunk| chunk.read(location.offset));
     let bytes = bytes.map_err(|why| ReplicationError::ledger("ledger", last, why))?;
     let version = secrets.latest().map_or(0, Secret::version);
     let unknown = |_| ReplicationError::ledger("ledger", last, LedgerError::UnknownSecret { version });
@@ -71,10 +61,7 @@ fn check_latest(history: &HistoryReader, last: u64, secrets: &LedgerSecrets) -> 
 }
 
 fn unreadable(why: &QueryError) -> LedgerError {
-    LedgerError::Malformed {
-        field: "history index",
-        reason: why.to_string(),
-    }
+    LedgerError::Malformed { field: "history index", reason: why.to_string() }
 }
 
 /// Verifies an entry against its leaf in the signed Merkle tree, and returns its private writes, if any.
@@ -84,29 +71,17 @@ fn private_writes(
     secrets: &LedgerSecrets,
 ) -> Result<Option<(TxId, WriteSet)>, LedgerError> {
     let seqno = found.seqno;
-    let known = history.look_up(seqno, |entries| {
-        (entries.signature_covering(seqno), entries.locate(seqno))
-    });
+    let known = history.look_up(seqno, |entries| (entries.signature_covering(seqno), entries.locate(seqno)));
     let (signature, location) = known.map_err(|why| unreadable(&why))?.unwrap_or_default();
     if signature == Some(seqno) {
         // Signature transactions only write to public tables.
         return Ok(None);
     }
-    let leaf = location
-        .ok_or(LedgerError::NoLeaf {
-            index: seqno,
-            first: 0,
-            size: seqno,
-        })?
-        .leaf;
+    let leaf = location.ok_or(LedgerError::NoLeaf { index: seqno, first: 0, size: seqno })?.leaf;
     let entry = entry::decode(&found.bytes)?;
     let got = entry.leaf();
     if got != leaf {
-        return Err(LedgerError::Changed {
-            seqno,
-            expected: hex::encode(leaf),
-            got: hex::encode(got),
-        });
+        return Err(LedgerError::Changed { seqno, expected: hex::encode(leaf), got: hex::encode(got) });
     }
     if entry.private.is_empty() {
         return Ok(None);

@@ -81,10 +81,7 @@ impl SignedGroup {
             entries.push((found.len() as u64, decoded));
             rest = remaining;
             if is_signature {
-                return Some(Self {
-                    entries,
-                    len: bytes.len() - rest.len(),
-                });
+                return Some(Self { entries, len: bytes.len() - rest.len() });
             }
         }
     }
@@ -105,11 +102,7 @@ impl SignedGroup {
 impl PublicReader {
     /// Reads the whole ledger.
     pub(super) fn read(disk: &Arc<dyn Disk>, directory: &Path, state_directory: &Path) -> Result<Self> {
-        let names = if disk.exists(directory)? {
-            disk.list(directory)?
-        } else {
-            Vec::new()
-        };
+        let names = if disk.exists(directory)? { disk.list(directory)? } else { Vec::new() };
         let names = sequence(directory, &names, true)?;
         if let Some(first) = names.first().filter(|first| first.start != 1) {
             return Err(ReplicationError::Missing {
@@ -128,9 +121,7 @@ impl PublicReader {
             rests: Vec::new(),
         };
         let (complete, open): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| name.committed);
-        let read = reader
-            .read_complete(&complete)
-            .and_then(|()| reader.read_rest(&open, state_directory));
+        let read = reader.read_complete(&complete).and_then(|()| reader.read_rest(&open, state_directory));
         read.map_err(|why| reader.with_last_valid(why))?;
         Ok(reader)
     }
@@ -138,23 +129,12 @@ impl PublicReader {
     fn read_complete(&mut self, names: &[ChunkName]) -> Result {
         let known = names.iter().map(|name| (name.start, *name)).collect();
         let reader = EntryReader::new(self.disk.clone(), self.directory.clone(), known);
-        scan(
-            &reader,
-            names,
-            |found| DecodedEntry::public(&found.bytes),
-            |entry| self.complete_entry(entry),
-        )
+        scan(&reader, names, |found| DecodedEntry::public(&found.bytes), |entry| self.complete_entry(entry))
     }
 
     /// Replays an entry from a complete chunk. The signature at the end of the chunk covers all of the chunk's entries.
     fn complete_entry(&mut self, entry: PreparedEntry<DecodedEntry>) -> Result {
-        let PreparedEntry {
-            chunk,
-            seqno,
-            offset,
-            len,
-            content,
-        } = entry;
+        let PreparedEntry { chunk, seqno, offset, len, content } = entry;
         let failed = |why| ReplicationError::ledger(chunk, seqno, why);
         if seqno == chunk.start {
             self.replay.history.start_chunk();
@@ -196,10 +176,7 @@ impl PublicReader {
                 got: flags.to_string(),
             });
         }
-        self.unopened = Some(Box::new(BeforeUnopened {
-            replay: self.replay.clone(),
-            bytes: self.bytes,
-        }));
+        self.unopened = Some(Box::new(BeforeUnopened { replay: self.replay.clone(), bytes: self.bytes }));
         Ok(())
     }
 
@@ -248,11 +225,7 @@ impl PublicReader {
                 continue;
             }
             let follows = content.follows(self.replay.last(), entry.log_id.leader_id.term);
-            let used = if follows {
-                self.take_groups(&content.entries)?
-            } else {
-                0
-            };
+            let used = if follows { self.take_groups(&content.entries)? } else { 0 };
             self.record_unusable_tail(RAFT_LOG, content.entries.get(used..).unwrap_or_default());
         }
         if let Some(LogError::Damaged { file, offset, .. }) = &damage {
@@ -286,11 +259,7 @@ impl PublicReader {
 
     fn take_group(&mut self, group: SignedGroup, bytes: &[u8]) -> Result {
         let first = self.replay.last().seqno + 1;
-        if group
-            .entries
-            .first()
-            .is_some_and(|(_, entry)| entry.flags & FLAG_CHUNK_BEFORE != 0)
-        {
+        if group.entries.first().is_some_and(|(_, entry)| entry.flags & FLAG_CHUNK_BEFORE != 0) {
             self.chunks.complete(first - 1);
         }
         let mut offset = self.chunks.append(first, bytes);
@@ -301,8 +270,7 @@ impl PublicReader {
         for (len, entry) in group.entries {
             let seqno = entry.tx_id.seqno;
             flags = entry.flags;
-            self.append(offset, len, entry)
-                .map_err(|why| ReplicationError::ledger(RAFT_LOG, seqno, why))?;
+            self.append(offset, len, entry).map_err(|why| ReplicationError::ledger(RAFT_LOG, seqno, why))?;
             offset += len;
         }
         self.verified = self.replay.last();
@@ -335,12 +303,9 @@ impl PublicReader {
     /// without the damaged file.
     fn with_last_valid(&self, why: ReplicationError) -> ReplicationError {
         match why {
-            ReplicationError::Ledger { file, seqno, source } => ReplicationError::Unrecoverable {
-                file,
-                seqno,
-                last: self.verified,
-                source: Box::new(source),
-            },
+            ReplicationError::Ledger { file, seqno, source } => {
+                ReplicationError::Unrecoverable { file, seqno, last: self.verified, source: Box::new(source) }
+            }
             why => why,
         }
     }
@@ -368,9 +333,7 @@ impl PublicReader {
                 missing: "no ledger with a valid signature was found".to_owned(),
             });
         }
-        self.replay
-            .check_last_signature("the last complete chunk file")
-            .map_err(|why| self.with_last_valid(why))?;
+        self.replay.check_last_signature("the last complete chunk file").map_err(|why| self.with_last_valid(why))?;
         self.chunks.complete(last);
         dropped.extend(self.rests.into_iter().filter(|rest| rest.after >= last));
         let views = dropped.iter().filter_map(|rest| rest.last).map(|last| last.view);
@@ -389,8 +352,6 @@ fn entries_of(bytes: &[u8]) -> &[u8] {
     let Some((header, entries)) = bytes.split_first_chunk::<{ CHUNK_HEADER_LEN as usize }>() else {
         return &[];
     };
-    let table = u64::from_le_bytes(*header)
-        .checked_sub(CHUNK_HEADER_LEN)
-        .and_then(|table| usize::try_from(table).ok());
+    let table = u64::from_le_bytes(*header).checked_sub(CHUNK_HEADER_LEN).and_then(|table| usize::try_from(table).ok());
     table.and_then(|table| entries.get(..table)).unwrap_or(entries)
 }

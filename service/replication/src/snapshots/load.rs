@@ -55,48 +55,31 @@ pub(crate) fn load_newest(
     let mut all = list(disk, &options.directory)?;
     all.append(&mut list_read_only(disk, options)?);
     // If both directories contain the same snapshot name, the main directory takes precedence.
-    let newest = all
-        .into_iter()
-        .rev()
-        .max_by_key(|(name, _)| (name.seqno, name.evidence));
-    newest
-        .map(|(name, file)| read(disk, options, (name, file), secrets, candidates))
-        .transpose()
+    let newest = all.into_iter().rev().max_by_key(|(name, _)| (name.seqno, name.evidence));
+    newest.map(|(name, file)| read(disk, options, (name, file), secrets, candidates)).transpose()
 }
 
 /// Returns the newest complete snapshot whose evidence precedes seqno `last`, if any.
 pub(crate) fn newest_before(disk: &dyn Disk, options: &SnapshotOptions, last: u64) -> Result<Option<SnapshotName>> {
-    let all = list(disk, &options.directory)?
-        .into_iter()
-        .chain(list_read_only(disk, options)?);
+    let all = list(disk, &options.directory)?.into_iter().chain(list_read_only(disk, options)?);
     let proven = all.map(|(name, _)| name).filter(|name| name.evidence < last);
     Ok(proven.max_by_key(|name| (name.seqno, name.evidence)))
 }
 
 /// Returns the path of a complete snapshot, if it exists.
 pub(crate) fn find(disk: &dyn Disk, options: &SnapshotOptions, name: SnapshotName) -> Result<Option<PathBuf>> {
-    let mut all = list(disk, &options.directory)?
-        .into_iter()
-        .chain(list_read_only(disk, options)?);
+    let mut all = list(disk, &options.directory)?.into_iter().chain(list_read_only(disk, options)?);
     Ok(all.find(|(found, _)| *found == name).map(|(_, path)| path))
 }
 
 /// Checks, before disaster recovery, that no snapshot is newer than the ledger, which ends at seqno `last`.
 pub(crate) fn check_not_after(disk: &dyn Disk, options: &SnapshotOptions, last: u64) -> Result {
-    let later = list(disk, &options.directory)?
-        .into_iter()
-        .filter(|(name, _)| name.seqno > last);
+    let later = list(disk, &options.directory)?.into_iter().filter(|(name, _)| name.seqno > last);
     // Also reject a snapshot in the read-only directory whose evidence transaction lies beyond the end of the ledger.
     // Such a file cannot be renamed to mark it as ignored, so the next startup would still try to use it.
-    let unproven = list_read_only(disk, options)?
-        .into_iter()
-        .filter(|(name, _)| name.evidence > last);
+    let unproven = list_read_only(disk, options)?.into_iter().filter(|(name, _)| name.evidence > last);
     match later.chain(unproven).next() {
-        Some((name, file)) => Err(ReplicationError::LedgerBehindSnapshot {
-            file,
-            evidence: name.evidence,
-            last,
-        }),
+        Some((name, file)) => Err(ReplicationError::LedgerBehindSnapshot { file, evidence: name.evidence, last }),
         None => Ok(()),
     }
 }
@@ -104,30 +87,20 @@ pub(crate) fn check_not_after(disk: &dyn Disk, options: &SnapshotOptions, last: 
 /// Marks snapshots whose evidence comes after seqno `last` as ignored, because the recovered ledger continues from
 /// there with different transactions.
 pub(crate) fn ignore_unproven(disk: &dyn Disk, options: &SnapshotOptions, last: u64) -> Result {
-    for (name, file) in list(disk, &options.directory)?
-        .into_iter()
-        .filter(|(name, _)| name.evidence > last)
-    {
+    for (name, file) in list(disk, &options.directory)?.into_iter().filter(|(name, _)| name.evidence > last) {
         disk.rename(&file, &options.directory.join(format!("{name}.ignored")))?;
     }
     Ok(disk.sync_dir(&options.directory, "names of ignored snapshots")?)
 }
 
 fn list_read_only(disk: &dyn Disk, options: &SnapshotOptions) -> Result<Vec<(SnapshotName, PathBuf)>> {
-    options
-        .read_only_directory
-        .as_ref()
-        .map_or(Ok(Vec::new()), |directory| list(disk, directory))
+    options.read_only_directory.as_ref().map_or(Ok(Vec::new()), |directory| list(disk, directory))
 }
 
 /// Lists the complete snapshots in a directory. Other files are ignored.
 pub(super) fn list(disk: &dyn Disk, directory: &Path) -> Result<Vec<(SnapshotName, PathBuf)>> {
     let mut found = Vec::new();
-    for name in if disk.exists(directory)? {
-        disk.list(directory)?
-    } else {
-        Vec::new()
-    } {
+    for name in if disk.exists(directory)? { disk.list(directory)? } else { Vec::new() } {
         let snapshot = name.parse::<SnapshotName>().ok().filter(|snapshot| snapshot.committed);
         found.extend(snapshot.map(|snapshot| (snapshot, directory.join(&name))));
     }
@@ -152,24 +125,11 @@ fn read(
     })?;
     let digest = restored.digest;
     let evidence = restored.evidence;
-    Ok(LoadedSnapshot {
-        base: BaseSnapshot {
-            name,
-            bytes,
-            file,
-            digest,
-            evidence,
-            is_verified: false,
-        },
-        restored,
-    })
+    Ok(LoadedSnapshot { base: BaseSnapshot { name, bytes, file, digest, evidence, is_verified: false }, restored })
 }
 
 fn invalid(file: &Path, source: LedgerError) -> ReplicationError {
-    ReplicationError::Snapshot {
-        file: file.to_owned(),
-        source,
-    }
+    ReplicationError::Snapshot { file: file.to_owned(), source }
 }
 
 impl BaseSnapshot {
@@ -194,10 +154,11 @@ impl BaseSnapshot {
     /// ledger.
     fn attribute(&self, why: ReplicationError) -> ReplicationError {
         match why {
-            ReplicationError::Ledger {
-                source: source @ LedgerError::Differs { field, .. },
-                ..
-            } if !self.is_verified && field == SIGNATURE_ROOT_FIELD => self.invalid(source),
+            ReplicationError::Ledger { source: source @ LedgerError::Differs { field, .. }, .. }
+                if !self.is_verified && field == SIGNATURE_ROOT_FIELD =>
+            {
+                self.invalid(source)
+            }
             why => why,
         }
     }
@@ -224,10 +185,7 @@ impl BaseSnapshot {
     /// receipt is not enough, because it can be from any earlier identity that the snapshot claims.
     pub(crate) fn is_proven(&self, last: u64, log: &ScannedLog) -> bool {
         let has_evidence = |content: BatchContent| {
-            let found = content
-                .split()
-                .flatten()
-                .find(|(seqno, _)| *seqno == self.evidence.seqno);
+            let found = content.split().flatten().find(|(seqno, _)| *seqno == self.evidence.seqno);
             found.is_some_and(|(seqno, bytes)| self.check_evidence(TxId::new(content.first.view, seqno), bytes).is_ok())
         };
         self.check_reached(last).is_ok()
@@ -242,10 +200,6 @@ impl BaseSnapshot {
         if (self.name.seqno.saturating_add(1)..last).contains(&self.evidence.seqno) {
             return Ok(());
         }
-        Err(ReplicationError::LedgerBehindSnapshot {
-            file: self.file.clone(),
-            evidence: self.evidence.seqno,
-            last,
-        })
+        Err(ReplicationError::LedgerBehindSnapshot { file: self.file.clone(), evidence: self.evidence.seqno, last })
     }
 }

@@ -152,13 +152,8 @@ impl SnapshotQueue {
     /// Records a completed snapshot.
     pub(crate) fn record_success(&self, name: SnapshotName, bytes: u64, took: Duration) {
         self.done(|status| {
-            *status = SnapshotStatus {
-                last: Some(name),
-                bytes,
-                took: Some(took),
-                taken: status.taken + 1,
-                ..status.clone()
-            };
+            *status =
+                SnapshotStatus { last: Some(name), bytes, took: Some(took), taken: status.taken + 1, ..status.clone() };
         });
     }
 
@@ -202,17 +197,8 @@ mod tests {
     use super::*;
 
     fn job(mark: u8) -> SnapshotJob {
-        let committed = Arc::new(CommittedState {
-            state: State::default(),
-            root: [mark; 32],
-        });
-        SnapshotJob {
-            committed,
-            leaf: [mark; 32],
-            views: Vec::new(),
-            secrets: Arc::default(),
-            evidence: None,
-        }
+        let committed = Arc::new(CommittedState { state: State::default(), root: [mark; 32] });
+        SnapshotJob { committed, leaf: [mark; 32], views: Vec::new(), secrets: Arc::default(), evidence: None }
     }
 
     #[test]
@@ -228,10 +214,7 @@ mod tests {
         assert_eq!(queue.try_next().unwrap().leaf, [3; 32], "the later one takes the place");
         queue.record_failure(true);
         let status = queue.status();
-        assert_eq!(
-            (status.last, status.bytes, status.taken, status.failures),
-            (Some(name), 100, 1, 1)
-        );
+        assert_eq!((status.last, status.bytes, status.taken, status.failures), (Some(name), 100, 1, 1));
         assert!(!status.writing && queue.try_next().is_none());
     }
 

@@ -110,9 +110,7 @@ impl SnapshotWriter {
     /// Processes requests on the current thread until the queue is closed.
     pub(super) fn run(&self, requests: &WeakSender<SequencerRequest>) {
         while let Some(job) = self.queue.wait_next() {
-            self.record_outcome(catch_panic(SnapshotError::Panicked, || {
-                self.write_and_commit(job, requests)
-            }));
+            self.record_outcome(catch_panic(SnapshotError::Panicked, || self.write_and_commit(job, requests)));
         }
     }
 
@@ -161,21 +159,12 @@ impl SnapshotWriter {
         let since = Instant::now();
         let state = &job.committed.state;
         let seqno = state.tx_id().seqno;
-        let contents = Contents {
-            state,
-            leaf: job.leaf,
-            view_history: &job.views,
-        };
+        let contents = Contents { state, leaf: job.leaf, view_history: &job.views };
         let sealed = contents.seal(&job.secrets)?;
         self.check_space(sealed.size())?;
         let mut file = UnfinishedFile::create(&*self.disk, &self.directory, seqno, &self.queue)?;
         let digest = sealed.write(&mut file)?;
-        Ok(WrittenSnapshot {
-            file,
-            seqno,
-            digest,
-            since,
-        })
+        Ok(WrittenSnapshot { file, seqno, digest, since })
     }
 
     fn check_space(&self, bytes: u64) -> Result<(), SnapshotError> {
@@ -197,17 +186,9 @@ impl SnapshotWriter {
         } else {
             snapshot::receipt_bytes(&self.history.receipt(evidence)?)?
         };
-        let name = SnapshotName {
-            seqno: written.seqno,
-            evidence: evidence.seqno,
-            committed: true,
-        };
+        let name = SnapshotName { seqno: written.seqno, evidence: evidence.seqno, committed: true };
         let bytes = written.file.finish(name, &receipt)?;
-        Ok(CompletedSnapshot {
-            name,
-            bytes,
-            took: written.since.elapsed(),
-        })
+        Ok(CompletedSnapshot { name, bytes, took: written.since.elapsed() })
     }
 
     /// Records a snapshot's outcome, and deletes its file if the snapshot was abandoned.
@@ -239,9 +220,7 @@ impl SnapshotWriter {
 fn submit(requests: &WeakSender<SequencerRequest>, transaction: PendingTransaction) -> Result<TxId, SubmitError> {
     let (submission, answer) = Submission::new(transaction)?;
     let requests = requests.upgrade().ok_or(SubmitError::Stopping)?;
-    requests
-        .blocking_send(SequencerRequest::Submit(Box::new(submission)))
-        .map_err(|_| SubmitError::Stopping)?;
+    requests.blocking_send(SequencerRequest::Submit(Box::new(submission))).map_err(|_| SubmitError::Stopping)?;
     // Drop the sender so that it does not keep the channel open while this thread waits for the outcome.
     drop(requests);
     answer.blocking_recv().unwrap_or(Err(SubmitError::Stopping))
@@ -269,15 +248,7 @@ impl<'a> UnfinishedFile<'a> {
         let path = directory.join(format!("{UNFINISHED_PREFIX}{seqno}"));
         disk::remove_if_present(disk, &path)?;
         let file = disk.create_new(&path)?;
-        Ok(Self {
-            disk,
-            directory,
-            path,
-            file,
-            written: 0,
-            synced: 0,
-            queue,
-        })
+        Ok(Self { disk, directory, path, file, written: 0, synced: 0, queue })
     }
 
     /// Appends the receipt, syncs the file and renames it. The snapshot is durable when this returns.
@@ -340,11 +311,7 @@ pub(crate) fn remove_old(disk: &dyn Disk, directory: &Path, max_files: Option<No
 
 /// Deletes incomplete snapshot files left by this process or previous processes.
 fn remove_unfinished(disk: &dyn Disk, directory: &Path) -> Result<(), DiskError> {
-    for name in disk
-        .list(directory)?
-        .iter()
-        .filter(|name| name.starts_with(UNFINISHED_PREFIX))
-    {
+    for name in disk.list(directory)?.iter().filter(|name| name.starts_with(UNFINISHED_PREFIX)) {
         disk.remove(&directory.join(name))?;
     }
     Ok(())

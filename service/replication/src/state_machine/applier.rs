@@ -45,15 +45,7 @@ impl Applier {
         copies: Option<SnapshotCopies>,
     ) -> Self {
         shared.set_chunk_bytes(store.chunk_bytes());
-        Self {
-            shared,
-            store,
-            checkpoint,
-            last_applied,
-            membership,
-            copies,
-            failed: None,
-        }
+        Self { shared, store, checkpoint, last_applied, membership, copies, failed: None }
     }
 
     /// Returns the last applied Raft log entry, and the membership as of that entry.
@@ -108,8 +100,7 @@ impl Applier {
         self.append_and_publish(Some(log_id), entries, batch)?;
         self.copy_snapshot(first, end);
         if failpoints::active(Failpoint::ReplicatedBatchAppendedTwice) {
-            self.store
-                .append(self.shared.committed().state.tx_id().seqno + 1, entries)?;
+            self.store.append(self.shared.committed().state.tx_id().seqno + 1, entries)?;
         }
         Ok(())
     }
@@ -150,9 +141,7 @@ impl Applier {
         }
         self.shared.discard_uncommitted();
         let batch = catch_panic(ReplicationError::Panicked, || self.decode_batch(entries, signer))?;
-        let appended = catch_panic(ReplicationError::Panicked, || {
-            self.append_and_publish(None, entries, batch)
-        });
+        let appended = catch_panic(ReplicationError::Panicked, || self.append_and_publish(None, entries, batch));
         self.failed = appended.err().map(|why| why.to_string());
         self.check_usable().map(|()| true)
     }
@@ -168,9 +157,7 @@ impl Applier {
     }
 
     fn check_usable(&self) -> Result {
-        self.failed
-            .clone()
-            .map_or(Ok(()), |why| Err(ReplicationError::Raft(why)))
+        self.failed.clone().map_or(Ok(()), |why| Err(ReplicationError::Raft(why)))
     }
 
     /// Installs a Raft snapshot whose transactions are already in the ledger files.
@@ -180,10 +167,7 @@ impl Applier {
         let last = committed.state.tx_id().seqno;
         if !failpoints::active(Failpoint::InstalledSnapshotTruncated) {
             if last < end.seqno {
-                let missing = format!(
-                    "the ledger ends at seqno {last}, before the installed seqno {}",
-                    end.seqno
-                );
+                let missing = format!("the ledger ends at seqno {last}, before the installed seqno {}", end.seqno);
                 return Err(ReplicationError::Raft(missing));
             }
             if last == end.seqno && end.root.is_some_and(|root| root != committed.root) {
@@ -192,8 +176,7 @@ impl Applier {
         }
         let membership = meta.last_membership.clone();
         (self.membership, self.last_applied) = (membership.clone(), meta.last_log_id);
-        self.checkpoint
-            .write(Checkpoint::new(end, meta.last_log_id, membership))
+        self.checkpoint.write(Checkpoint::new(end, meta.last_log_id, membership))
     }
 
     /// Decodes a batch's entries, the last of which must be a signature transaction, by `signer` if one is given.
@@ -208,13 +191,8 @@ impl Applier {
         for entry in sealer::split(state.tx_id().seqno + 1, entries) {
             let (seqno, bytes) = entry?;
             let failed = |why| ReplicationError::ledger("Raft log", seqno, why);
-            let DecodedEntry {
-                tx_id,
-                writes,
-                leaf,
-                flags,
-                signature,
-            } = keys.read(state.tx_id(), &tree, bytes).map_err(failed)?;
+            let DecodedEntry { tx_id, writes, leaf, flags, signature } =
+                keys.read(state.tx_id(), &tree, bytes).map_err(failed)?;
             self.shared.record_pending_writes(seqno, &writes);
             state.apply(tx_id, &writes);
             tree.append(leaf);
@@ -224,9 +202,7 @@ impl Applier {
         }
         let Some(first) = first.filter(|_| is_signed) else {
             let last = self.shared.committed().state.tx_id().seqno;
-            return Err(ReplicationError::Raft(format!(
-                "the entries after seqno {last} do not end with a signature"
-            )));
+            return Err(ReplicationError::Raft(format!("the entries after seqno {last} do not end with a signature")));
         };
         if let Some(signer) = signer {
             check_genuine(&state, signer, &keys.secrets)?;
@@ -241,18 +217,8 @@ impl Applier {
         // there.
         let cose = state.get(tables::COSE_SIGNATURES, &UNIT_KEY);
         let time = SigningTime::read(cose.map(|stored| stored.value.as_ref()));
-        let committed = Arc::new(CommittedState {
-            state,
-            root: tree.root(),
-        });
-        Ok(InFlightBatch {
-            first,
-            entries: found,
-            time,
-            ends_chunk,
-            committed,
-            answers: Vec::new(),
-        })
+        let committed = Arc::new(CommittedState { state, root: tree.root() });
+        Ok(InFlightBatch { first, entries: found, time, ends_chunk, committed, answers: Vec::new() })
     }
 
     /// Appends entries to the ledger files and publishes the resulting state. `log_id` is the entries' Raft log
@@ -263,27 +229,13 @@ impl Applier {
             self.shared.add_log_bytes(entries.len());
         }
         let last = batch.committed.state.tx_id();
-        index_entries(
-            &mut self.shared.history_mut(),
-            batch.first,
-            offset,
-            &batch.entries,
-            batch.time,
-        );
+        index_entries(&mut self.shared.history_mut(), batch.first, offset, &batch.entries, batch.time);
         if batch.ends_chunk {
-            self.complete_chunk(
-                ChunkEnd {
-                    seqno: last.seqno,
-                    root: Some(batch.committed.root),
-                },
-                log_id,
-            )?;
+            self.complete_chunk(ChunkEnd { seqno: last.seqno, root: Some(batch.committed.root) }, log_id)?;
         }
         let unreadable = |why| ReplicationError::ledger("chunk files", last.seqno, why);
         if self.store.is_recovering()
-            && service::recovery_start_seqno(&batch.committed.state)
-                .map_err(unreadable)?
-                .is_none()
+            && service::recovery_start_seqno(&batch.committed.state).map_err(unreadable)?.is_none()
         {
             self.store.end_recovery()?;
         }
@@ -305,10 +257,7 @@ impl Applier {
     fn complete_chunk(&mut self, end: ChunkEnd, log_id: Option<LogId<u64>>) -> Result {
         let checkpoint = log_id.map(|log_id| Checkpoint::new(end, Some(log_id), self.membership.clone()));
         if failpoints::active(Failpoint::CheckpointBeforeChunk) {
-            checkpoint
-                .iter()
-                .cloned()
-                .try_for_each(|checkpoint| self.checkpoint.write(checkpoint))?;
+            checkpoint.iter().cloned().try_for_each(|checkpoint| self.checkpoint.write(checkpoint))?;
         }
         self.store.complete(end.seqno)?;
         checkpoint.map_or(Ok(()), |checkpoint| self.checkpoint.write(checkpoint))

@@ -28,11 +28,7 @@ pub(crate) struct EntryReader {
 impl EntryReader {
     /// Creates a reader for the chunk files in `names`, which is keyed by first seqno.
     pub(crate) fn new(disk: Arc<dyn Disk>, directory: PathBuf, names: BTreeMap<u64, ChunkName>) -> Self {
-        Self {
-            disk,
-            directory,
-            names: Arc::new(RwLock::new(names)),
-        }
+        Self { disk, directory, names: Arc::new(RwLock::new(names)) }
     }
 
     pub(crate) fn read_chunk(&self, name: ChunkName) -> Result<ChunkReader<Cursor<Vec<u8>>>, ReplicationError> {
@@ -43,62 +39,32 @@ impl EntryReader {
     /// Returns the complete chunks that end at or before seqno `last`, in order.
     pub(crate) fn complete_chunks(&self, last: u64) -> Vec<ChunkName> {
         let names = self.names.read().unwrap_or_else(PoisonError::into_inner);
-        names
-            .values()
-            .copied()
-            .filter(|name| name.end.is_some_and(|end| end <= last))
-            .collect()
+        names.values().copied().filter(|name| name.end.is_some_and(|end| end <= last)).collect()
     }
 
     /// Returns the current file name of the chunk that starts at seqno `start`.
     pub(crate) fn name(&self, start: u64) -> Option<ChunkName> {
-        self.names
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&start)
-            .copied()
+        self.names.read().unwrap_or_else(PoisonError::into_inner).get(&start).copied()
     }
 
     /// Returns whether a chunk starts at seqno `start`.
     pub(crate) fn has(&self, start: u64) -> bool {
-        self.names
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains_key(&start)
+        self.names.read().unwrap_or_else(PoisonError::into_inner).contains_key(&start)
     }
 
     /// Opens the chunk that starts at seqno `start`. The name map stays locked during the call, so that the file cannot
     /// be renamed concurrently.
     pub(crate) fn open(&self, start: u64) -> Result<ChunkFile, LedgerError> {
         let names = self.names.read().unwrap_or_else(PoisonError::into_inner);
-        let missing = LedgerError::NoLeaf {
-            index: start,
-            first: 1,
-            size: start,
-        };
+        let missing = LedgerError::NoLeaf { index: start, first: 1, size: start };
         let name = *names.get(&start).ok_or(missing)?;
-        let io = |why: disk::DiskError| LedgerError::Io {
-            file: name.to_string(),
-            source: std::io::Error::other(why),
-        };
-        let file = self
-            .disk
-            .open_read(&self.directory.join(name.to_string()))
-            .map_err(io)?;
-        Ok(ChunkFile {
-            name,
-            file,
-            length: None,
-            window: ReadWindow::default(),
-            loaded: 0,
-        })
+        let io = |why: disk::DiskError| LedgerError::Io { file: name.to_string(), source: std::io::Error::other(why) };
+        let file = self.disk.open_read(&self.directory.join(name.to_string())).map_err(io)?;
+        Ok(ChunkFile { name, file, length: None, window: ReadWindow::default(), loaded: 0 })
     }
 
     pub(super) fn set_name(&self, name: ChunkName) {
-        self.names
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(name.start, name);
+        self.names.write().unwrap_or_else(PoisonError::into_inner).insert(name.start, name);
     }
 }
 
@@ -156,10 +122,7 @@ impl ChunkFile {
         }
         // Fall back to a direct read. The entry is too large for the window, the window was unreadable, or the host has
         // modified the file.
-        let mut cursor = FileCursor {
-            file: &*self.file,
-            at: 0,
-        };
+        let mut cursor = FileCursor { file: &*self.file, at: 0 };
         let entry = chunk::read_entry_at(self.name, &mut cursor, offset)?;
         self.loaded += entry.len();
         Ok(entry.into())

@@ -22,12 +22,8 @@ use crate::{
 
 /// Successive timeouts for fetching one part of a file. After each timeout, unresponsive nodes are asked again, because
 /// the message may have been lost.
-const PART_TIMEOUTS: [Duration; 4] = [
-    Duration::from_secs(1),
-    Duration::from_secs(2),
-    Duration::from_secs(4),
-    Duration::from_secs(8),
-];
+const PART_TIMEOUTS: [Duration; 4] =
+    [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4), Duration::from_secs(8)];
 
 /// Delay before retrying all nodes.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -58,11 +54,7 @@ pub(crate) struct FileSource {
 
 impl FileSource {
     pub(crate) fn new(transport: Arc<dyn Transport>, nodes: Vec<String>) -> Self {
-        Self {
-            transport,
-            nodes,
-            attempts: 1,
-        }
+        Self { transport, nodes, attempts: 1 }
     }
 
     /// Sets how many times all nodes are tried for each part of a file.
@@ -106,15 +98,7 @@ impl FileSource {
             FileResponse::Snapshot { size } if !piece.is_empty() => Some((piece, size)),
             _ => None,
         };
-        self.ask(
-            FileRequest::Snapshot {
-                name: name.to_owned(),
-                offset,
-            },
-            name,
-            read,
-        )
-        .await
+        self.ask(FileRequest::Snapshot { name: name.to_owned(), offset }, name, read).await
     }
 
     /// Sends `request` to each node in turn until `read` accepts a response.
@@ -124,16 +108,9 @@ impl FileSource {
         file: &str,
         read: impl Fn(FileResponse, Bytes) -> Option<T>,
     ) -> Result<T, TransferError> {
-        let failed = |why: String| TransferError {
-            file: file.to_owned(),
-            why,
-        };
+        let failed = |why: String| TransferError { file: file.to_owned(), why };
         // Send the placeholder Raft ID 0, because a node that is fetching files may not be a group member yet.
-        let head = NodeRequest {
-            from: 0,
-            leads: None,
-            message: Message::File(request),
-        };
+        let head = NodeRequest { from: 0, leads: None, message: Message::File(request) };
         let message = message::encode(&head, &[]).map_err(|why| failed(why.to_string()))?;
         let mut attempt = 1;
         loop {
@@ -230,15 +207,9 @@ pub async fn fetch_ledger(
     ensure_directories(options)?;
     let disk = &*options.disk;
     let directory = &options.ledger_directory;
-    let mut fetcher = Fetcher {
-        disk,
-        source: FileSource::new(transport, nodes).with_attempts(MAX_ATTEMPTS),
-    };
+    let mut fetcher = Fetcher { disk, source: FileSource::new(transport, nodes).with_attempts(MAX_ATTEMPTS) };
     let names = disk.list(directory)?;
-    let existing = sequence(directory, &names, false)?
-        .into_iter()
-        .filter_map(|name| name.end)
-        .max();
+    let existing = sequence(directory, &names, false)?.into_iter().filter_map(|name| name.end).max();
     let mut next = existing.unwrap_or_default() + 1;
     loop {
         // More chunks may have been completed during the download.
@@ -252,10 +223,7 @@ pub async fn fetch_ledger(
         }
         while next <= last {
             next = fetcher.chunk(directory, next).await? + 1;
-            progress(FetchProgress {
-                fetched: next - 1,
-                total: last.max(next - 1),
-            });
+            progress(FetchProgress { fetched: next - 1, total: last.max(next - 1) });
         }
     }
 }
@@ -308,9 +276,7 @@ impl Fetcher<'_> {
     /// Fetches a snapshot file unless it already exists locally.
     async fn snapshot(&mut self, directory: &Path, name: &str) -> Result {
         // Parse the name before using it as a file name, because it comes from another node.
-        let name: SnapshotName = name
-            .parse()
-            .map_err(|why| ReplicationError::ledger("snapshot", 0, why))?;
+        let name: SnapshotName = name.parse().map_err(|why| ReplicationError::ledger("snapshot", 0, why))?;
         let path = directory.join(name.to_string());
         let unfinished = directory.join(UNFINISHED_SNAPSHOT_NAME);
         if self.disk.exists(&path)? {
@@ -356,10 +322,7 @@ mod tests {
             if node != "here" || !self.0.swap(true, Relaxed) {
                 return Box::pin(pending());
             }
-            let response = Response::File(FileResponse::Overview(Overview {
-                last: 7,
-                snapshot: None,
-            }));
+            let response = Response::File(FileResponse::Overview(Overview { last: 7, snapshot: None }));
             Box::pin(async move { Ok(message::encode(&response, &[]).unwrap()) })
         }
     }

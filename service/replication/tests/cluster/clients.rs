@@ -117,11 +117,7 @@ impl Client {
         };
         if !is_answered {
             let any = ids[self.random.usize(..ids.len())];
-            self.preferred = self
-                .cluster
-                .leader()
-                .filter(|_| !one_in(&mut self.random, 3))
-                .unwrap_or(any);
+            self.preferred = self.cluster.leader().filter(|_| !one_in(&mut self.random, 3)).unwrap_or(any);
         }
     }
 
@@ -131,12 +127,7 @@ impl Client {
 
     fn record_operation(&self, key: u8, action: Action, called: u64, is_answered: bool) {
         let answered = is_answered.then(|| self.now());
-        self.observed.lock().unwrap().history.push(Operation {
-            key,
-            action,
-            called,
-            answered,
-        });
+        self.observed.lock().unwrap().history.push(Operation { key, action, called, answered });
     }
 
     async fn read(&self, replica: &Replica, key: u8) -> bool {
@@ -188,11 +179,7 @@ impl Client {
             _ => transaction,
         };
         let answer = timeout(REQUEST_TIMEOUT, replica.submit(transaction)).await;
-        let action = if swaps {
-            Action::Swap(old, new)
-        } else {
-            Action::Write(new)
-        };
+        let action = if swaps { Action::Swap(old, new) } else { Action::Write(new) };
         match answer {
             Ok(Ok(tx_id)) => {
                 self.record_operation(key, action, called, true);
@@ -226,7 +213,5 @@ impl Client {
 
 /// Returns the value of register `key`.
 pub(crate) fn value(state: &State, key: u8) -> Option<Value> {
-    state
-        .get("test.values", &[key])
-        .map(|stored| u64::from_le_bytes(stored.value[..].try_into().unwrap()))
+    state.get("test.values", &[key]).map(|stored| u64::from_le_bytes(stored.value[..].try_into().unwrap()))
 }

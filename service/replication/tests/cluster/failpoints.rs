@@ -45,10 +45,7 @@ fn enabled_failpoints_are_detected() {
         match find_failing(Some(failpoint), SEEDS, |seed| simulate(first + seed)) {
             Some((seed, why)) => {
                 let why = why.lines().next().unwrap_or_default();
-                println!(
-                    "{failpoint:?}: detected by seed number {}: {why:.160}",
-                    first + seed + 1
-                );
+                println!("{failpoint:?}: detected by seed number {}: {why:.160}", first + seed + 1);
             }
             None => missed.push(failpoint),
         }

@@ -58,10 +58,7 @@ async fn leader_with_hung_disk_is_replaced_and_rejoins() {
 
         repair_disk(&cluster).await;
         let observed = clients.end().await.unwrap();
-        let invariants = Invariants {
-            cluster: &cluster,
-            observed: &observed,
-        };
+        let invariants = Invariants { cluster: &cluster, observed: &observed };
         invariants.check().await.unwrap();
         cluster.network().end();
     }
@@ -107,11 +104,7 @@ async fn leader_with_slow_disk_stays_leader() {
     for _ in 0..4 {
         sleep(SLOW).await;
         assert!(stalled_nodes(&cluster).is_empty());
-        cluster
-            .node(leader)
-            .disk
-            .sync_dir(Path::new("/"), "a slow sync")
-            .unwrap();
+        cluster.node(leader).disk.sync_dir(Path::new("/"), "a slow sync").unwrap();
     }
     repair_disk(&cluster).await;
     pending.await.unwrap().unwrap();

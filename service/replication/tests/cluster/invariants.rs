@@ -26,23 +26,15 @@ impl Invariants<'_> {
         self.cluster.network().check()?;
         self.check_alive().await?;
         let last = self.write_last().await?;
-        let nodes: Vec<(u64, Node)> = self
-            .cluster
-            .nodes()
-            .iter()
-            .map(|(id, node)| (*id, node.clone()))
-            .collect();
+        let nodes: Vec<(u64, Node)> = self.cluster.nodes().iter().map(|(id, node)| (*id, node.clone())).collect();
         for (id, node) in &nodes {
             let reached = timeout(TIMEOUT, node.replica.wait_for_commit(last)).await;
-            reached
-                .map_err(|_| format!("node {id} does not catch up"))?
-                .map_err(|why| format!("node {id}: {why}"))?;
+            reached.map_err(|_| format!("node {id} does not catch up"))?.map_err(|why| format!("node {id}: {why}"))?;
         }
         linearizability::check(&self.observed.history)?;
         let chunks = check_same_files(&nodes)?;
         for (id, node) in &nodes {
-            self.check_acknowledged_writes(&node.replica)
-                .map_err(|why| format!("node {id}: {why}"))?;
+            self.check_acknowledged_writes(&node.replica).map_err(|why| format!("node {id}: {why}"))?;
         }
         check_same_history(&nodes)?;
         let copies = check_same_snapshots(&nodes)?;
@@ -53,24 +45,18 @@ impl Invariants<'_> {
         }
         let views = nodes[0].1.replica.view_history().len() as u64;
         for (id, node) in &nodes {
-            let stopped = timeout(TIMEOUT, node.replica.stop())
-                .await
-                .map_err(|_| format!("node {id} does not stop"))?;
+            let stopped =
+                timeout(TIMEOUT, node.replica.stop()).await.map_err(|_| format!("node {id} does not stop"))?;
             stopped.map_err(|why| format!("node {id} ended with: {why}"))?;
         }
-        Ok(Summary {
-            copies,
-            ..self.summary(views, chunks)
-        })
+        Ok(Summary { copies, ..self.summary(views, chunks) })
     }
 
     /// Checks that every node responds to a submission, even if only with `NotLeader`.
     async fn check_alive(&self) -> Result<(), String> {
         for id in self.cluster.ids() {
             let node = self.cluster.node(id);
-            metrics(&node)
-                .running_state
-                .map_err(|why| format!("node {id} has stopped: {why}"))?;
+            metrics(&node).running_state.map_err(|why| format!("node {id} has stopped: {why}"))?;
             let answer = timeout(TIMEOUT, node.replica.submit(chunk_ending_transaction(&node.replica))).await;
             let answer = answer.map_err(|_| format!("node {id} does not answer"))?;
             if let Err(SubmitError::Stopping) = answer {
@@ -86,11 +72,8 @@ impl Invariants<'_> {
             loop {
                 if let Some(id) = self.cluster.leader() {
                     let replica = self.cluster.node(id).replica;
-                    if let Ok(Ok(tx_id)) = timeout(
-                        Duration::from_secs(2),
-                        replica.submit(chunk_ending_transaction(&replica)),
-                    )
-                    .await
+                    if let Ok(Ok(tx_id)) =
+                        timeout(Duration::from_secs(2), replica.submit(chunk_ending_transaction(&replica))).await
                     {
                         return tx_id.seqno + 1;
                     }
@@ -98,9 +81,7 @@ impl Invariants<'_> {
                 sleep(Duration::from_millis(50)).await;
             }
         };
-        timeout(TIMEOUT, written)
-            .await
-            .map_err(|_| "no leader commits writes".to_owned())
+        timeout(TIMEOUT, written).await.map_err(|_| "no leader commits writes".to_owned())
     }
 
     /// Checks that every acknowledged write is committed under its transaction ID.
@@ -115,26 +96,15 @@ impl Invariants<'_> {
         }
         let last = self.observed.written.iter().max_by_key(|(_, _, tx_id)| tx_id.seqno);
         if let Some((_, _, tx_id)) = last {
-            replica
-                .receipt(*tx_id)
-                .map_err(|why| format!("{tx_id} has no receipt: {why}"))?;
+            replica.receipt(*tx_id).map_err(|why| format!("{tx_id} has no receipt: {why}"))?;
         }
         Ok(())
     }
 
     fn summary(&self, views: u64, chunks: u64) -> Summary {
-        let reads = self
-            .observed
-            .history
-            .iter()
-            .filter(|operation| matches!(operation.action, Action::Read(_)))
-            .count();
-        let unanswered = self
-            .observed
-            .history
-            .iter()
-            .filter(|operation| operation.answered.is_none())
-            .count();
+        let reads =
+            self.observed.history.iter().filter(|operation| matches!(operation.action, Action::Read(_))).count();
+        let unanswered = self.observed.history.iter().filter(|operation| operation.answered.is_none()).count();
         Summary {
             answered: self.observed.written.len() as u64,
             unanswered: unanswered as u64,
@@ -161,17 +131,10 @@ fn check_same_files(nodes: &[(u64, Node)]) -> Result<u64, String> {
         let directory = Path::new(LEDGER);
         let names = node.disk.list(directory).map_err(|why| why.to_string())?;
         let read = |name: String| Ok((name.clone(), node.disk.read(&directory.join(name))?));
-        let files = names
-            .into_iter()
-            .map(read)
-            .collect::<Result<BTreeMap<_, _>, disk::DiskError>>();
+        let files = names.into_iter().map(read).collect::<Result<BTreeMap<_, _>, disk::DiskError>>();
         let files = files.map_err(|why| why.to_string())?;
         let expected = first.get_or_insert_with(|| files.clone());
-        if let Some(name) = files
-            .keys()
-            .chain(expected.keys())
-            .find(|name| files.get(*name) != expected.get(*name))
-        {
+        if let Some(name) = files.keys().chain(expected.keys()).find(|name| files.get(*name) != expected.get(*name)) {
             return Err(format!("{name} is not the same on node {id} as on node {}", nodes[0].0));
         }
     }
@@ -205,12 +168,7 @@ fn check_same_snapshots(nodes: &[(u64, Node)]) -> Result<u64, String> {
 
 /// Checks that all nodes return the same write history for each key.
 fn check_same_history(nodes: &[(u64, Node)]) -> Result<(), String> {
-    let range = HistoryRange {
-        from: 1,
-        to: u64::MAX,
-        limit: 10_000,
-        order: ScanOrder::OldestFirst,
-    };
+    let range = HistoryRange { from: 1, to: u64::MAX, limit: 10_000, order: ScanOrder::OldestFirst };
     for key in 0..KEYS {
         let ask = |node: &Node| node.replica.writes_to(tables::PROPOSALS_INFO, &[key], &range);
         let expected = ask(&nodes[0].1).map_err(|why| why.to_string())?;

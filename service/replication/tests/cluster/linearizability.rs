@@ -44,10 +44,7 @@ pub(crate) fn check(history: &[Operation]) -> Result<(), String> {
 
 /// Removes operations that received no response and whose value was never read, because they cannot affect the result.
 fn relevant_operations(mut operations: Vec<Operation>) -> Vec<Operation> {
-    let seen: HashSet<Value> = operations
-        .iter()
-        .filter_map(|operation| required_value(operation.action))
-        .collect();
+    let seen: HashSet<Value> = operations.iter().filter_map(|operation| required_value(operation.action)).collect();
     operations.retain(|operation| {
         operation.answered.is_some() || written_value(operation.action).is_some_and(|v| seen.contains(&v))
     });
@@ -89,11 +86,7 @@ fn has(done: &OperationSet, index: usize) -> bool {
 
 /// Searches for a linearization. `operations` must be sorted by invocation time.
 fn is_linearizable(operations: &[Operation]) -> bool {
-    assert!(
-        operations.len() <= 256,
-        "too many operations for the checker: {}",
-        operations.len()
-    );
+    assert!(operations.len() <= 256, "too many operations for the checker: {}", operations.len());
     let mut visited = HashSet::new();
     let mut waiting = vec![(OperationSet::default(), None)];
     while let Some((done, value)) = waiting.pop() {
@@ -140,21 +133,13 @@ mod tests {
     fn overlapping_operations_take_effect_in_any_order() {
         assert!(is_good(&[(Write(1), 1, 4), (Read(None), 2, 3), (Read(Some(1)), 5, 6)]));
         assert!(is_good(&[(Write(1), 1, 4), (Read(Some(1)), 2, 3)]));
-        assert!(is_good(&[
-            (Write(1), 1, 6),
-            (Write(2), 2, 5),
-            (Read(Some(2)), 3, 4),
-            (Read(Some(1)), 7, 8)
-        ]));
+        assert!(is_good(&[(Write(1), 1, 6), (Write(2), 2, 5), (Read(Some(2)), 3, 4), (Read(Some(1)), 7, 8)]));
     }
 
     #[test]
     fn stale_reads_and_lost_writes_are_detected() {
         assert!(!is_good(&[(Write(1), 1, 2), (Read(None), 3, 4)]), "a lost write");
-        assert!(
-            !is_good(&[(Write(1), 1, 2), (Write(2), 3, 4), (Read(Some(1)), 5, 6)]),
-            "a stale read"
-        );
+        assert!(!is_good(&[(Write(1), 1, 2), (Write(2), 3, 4), (Read(Some(1)), 5, 6)]), "a stale read");
         assert!(
             !is_good(&[(Write(1), 1, 6), (Read(Some(1)), 2, 3), (Read(None), 4, 5)]),
             "a value that comes and goes"
@@ -164,11 +149,7 @@ mod tests {
 
     #[test]
     fn only_one_swap_of_same_value_succeeds() {
-        let swaps = [
-            (Swap(None, 1), 1, 10),
-            (Swap(Some(1), 2), 2, 9),
-            (Swap(Some(1), 3), 3, 8),
-        ];
+        let swaps = [(Swap(None, 1), 1, 10), (Swap(Some(1), 2), 2, 9), (Swap(Some(1), 3), 3, 8)];
         assert!(is_good(&swaps[..2]) && !is_good(&swaps));
     }
 
@@ -177,10 +158,7 @@ mod tests {
         assert!(is_good(&[(Write(1), 1, 0), (Read(None), 2, 3), (Read(Some(1)), 4, 5)]));
         assert!(is_good(&[(Write(1), 1, 0), (Read(None), 2, 3)]));
         assert!(!is_good(&[(Write(1), 1, 0), (Read(Some(1)), 2, 3), (Read(None), 4, 5)]));
-        assert!(
-            !is_good(&[(Write(2), 3, 0), (Read(Some(2)), 1, 2)]),
-            "seen before it was asked for"
-        );
+        assert!(!is_good(&[(Write(2), 3, 0), (Read(Some(2)), 1, 2)]), "seen before it was asked for");
     }
 
     #[test]

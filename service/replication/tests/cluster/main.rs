@@ -48,10 +48,7 @@ const SEEDS: u64 = 200;
 
 #[test]
 fn network_faults_lose_no_acknowledged_write() {
-    println!(
-        "{:?}",
-        run_seeds("network_faults_lose_no_acknowledged_write", 3, simulate)
-    );
+    println!("{:?}", run_seeds("network_faults_lose_no_acknowledged_write", 3, simulate));
 }
 
 #[test]

@@ -85,10 +85,7 @@ impl Network {
     /// Returns the transport through which node `id` sends messages.
     pub(crate) fn transport_for(&self, id: u64) -> SimTransport {
         self.state().gone.remove(&id);
-        SimTransport {
-            network: self.clone(),
-            id,
-        }
+        SimTransport { network: self.clone(), id }
     }
 
     /// Registers `replica` to receive the messages for node `id`.
@@ -165,24 +162,14 @@ impl State {
             let time = random.u64(..delay + 1);
             (lost == 0 || !one_in(random, lost)).then_some(time)
         };
-        let fate = Fate {
-            there: way(&mut self.random),
-            back: way(&mut self.random),
-        };
+        let fate = Fate { there: way(&mut self.random), back: way(&mut self.random) };
         let now = self.begin.elapsed().as_millis() as u64;
         let number = match kind {
             MessageKind::Append(entries) => 2 + entries as u64,
             MessageKind::Snapshot => 1,
             _ => 0,
         };
-        for part in [
-            now,
-            from,
-            to,
-            number,
-            fate.there.unwrap_or(u64::MAX),
-            fate.back.unwrap_or(u64::MAX),
-        ] {
+        for part in [now, from, to, number, fate.there.unwrap_or(u64::MAX), fate.back.unwrap_or(u64::MAX)] {
             self.trace = (self.trace ^ part).wrapping_mul(0x0100_0000_01b3).rotate_left(17);
         }
         self.messages += 1;

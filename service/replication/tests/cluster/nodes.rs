@@ -100,9 +100,7 @@ impl RestartRecorder for Recorder {
     fn record(&self, before: &CommittedState, secrets: &LedgerSecrets) -> Result<PendingTransaction, String> {
         let mut tx = Tx::new(before.state.clone());
         let next = AesKey::generate().unwrap();
-        let current = secrets
-            .for_seqno(before.state.tx_id().seqno + 1)
-            .ok_or("there is no ledger secret")?;
+        let current = secrets.for_seqno(before.state.tx_id().seqno + 1).ok_or("there is no ledger secret")?;
         put_record(&mut tx, current, &next, None);
         if !failpoints::active(Failpoint::RestartSecretNotSent) {
             send_to_nodes(&mut tx, &next);
@@ -131,11 +129,7 @@ pub(crate) fn send_to_nodes(tx: &mut Tx, secret: &AesKey) {
         let value = serde_json::json!([{ "encrypted_secret": STANDARD.encode(encrypted), "version": null }]);
         sent.insert(String::from_utf8(id.to_vec()).unwrap(), value);
     }
-    tx.put(
-        tables::ENCRYPTED_LEDGER_SECRETS,
-        UNIT_KEY.to_vec(),
-        serde_json::Value::Object(sent).to_string(),
-    );
+    tx.put(tables::ENCRYPTED_LEDGER_SECRETS, UNIT_KEY.to_vec(), serde_json::Value::Object(sent).to_string());
 }
 
 impl Cluster {
@@ -180,30 +174,21 @@ impl Cluster {
     /// Returns the node that considers itself the leader. If several do, returns the node with the latest term.
     pub(crate) fn leader(&self) -> Option<u64> {
         let nodes = self.nodes();
-        let leaders = nodes
-            .iter()
-            .filter(|(_, node)| metrics(node).state == ServerState::Leader);
-        leaders
-            .max_by_key(|(_, node)| metrics(node).current_term)
-            .map(|(id, _)| *id)
+        let leaders = nodes.iter().filter(|(_, node)| metrics(node).state == ServerState::Leader);
+        leaders.max_by_key(|(_, node)| metrics(node).current_term).map(|(id, _)| *id)
     }
 
     /// Creates the service with its first node.
     async fn create(&self) -> Result<(), String> {
         let keys = &self.0.keys;
         let disk = new_disk()?;
-        let opened = keys
-            .open(Arc::new(disk.clone()), DIRECTORY, CHUNK)
-            .map_err(|why| why.to_string())?;
+        let opened = keys.open(Arc::new(disk.clone()), DIRECTORY, CHUNK).map_err(|why| why.to_string())?;
         let secrets = LedgerSecrets::from_keys([(1, AesKey::generate().unwrap())]).unwrap();
         let replica = self.start(1, disk, opened, secrets, Participation::Leads).await?;
         let mut tx = Tx::new(replica.committed().state.clone());
         keys.write_genesis(&mut tx);
         tx.put(tables::NODES_INFO, name_of(1), TRUSTED);
-        replica
-            .submit(PendingTransaction::new(tx, [0; 32]))
-            .await
-            .map_err(|why| why.to_string())?;
+        replica.submit(PendingTransaction::new(tx, [0; 32])).await.map_err(|why| why.to_string())?;
         Ok(())
     }
 
@@ -216,24 +201,15 @@ impl Cluster {
         let disk = new_disk()?;
         let options = keys.options(Arc::new(disk.clone()), DIRECTORY, CHUNK);
         if one_in(random, 2) {
-            let others = self
-                .ids()
-                .into_iter()
-                .filter(|other| *other != id)
-                .map(name_of)
-                .collect();
+            let others = self.ids().into_iter().filter(|other| *other != id).map(name_of).collect();
             let access = Arc::new(self.network().transport_for(id));
-            fetch_ledger(&options, access, others, &|_| ())
-                .await
-                .map_err(|why| why.to_string())?;
+            fetch_ledger(&options, access, others, &|_| ()).await.map_err(|why| why.to_string())?;
         }
         let opener = Some(Arc::new(Opener(name_of(id))) as Arc<dyn SecretOpener>);
         let opened = open_fetched(options, &secrets, opener, keys.service_certificate());
         let opened = opened.map_err(|why| why.to_string())?;
         let secrets = opened.secrets();
-        self.start(id, disk, opened, secrets, Participation::Joins)
-            .await
-            .map(|_| ())
+        self.start(id, disk, opened, secrets, Participation::Joins).await.map(|_| ())
     }
 
     async fn start(
@@ -244,35 +220,18 @@ impl Cluster {
         secrets: LedgerSecrets,
         participation: Participation,
     ) -> Result<Replica, String> {
-        let Inner {
-            keys,
-            network,
-            max_log_bytes,
-            ..
-        } = &*self.0;
+        let Inner { keys, network, max_log_bytes, .. } = &*self.0;
         let node = GroupNode {
-            timing: RaftTiming {
-                heartbeat: Duration::from_millis(50),
-                patience: Duration::from_millis(250),
-            },
+            timing: RaftTiming { heartbeat: Duration::from_millis(50), patience: Duration::from_millis(250) },
             runtime: Some(Handle::current()),
             secret_opener: Some(Arc::new(Opener(name_of(id)))),
             restart_recorder: Some(Arc::new(Recorder)),
             max_log_bytes: *max_log_bytes,
             ..GroupNode::new(name_of(id), Arc::new(network.transport_for(id)), participation)
         };
-        let replica = opened
-            .start_in_group(node, secrets, keys.signer())
-            .await
-            .map_err(|why| why.to_string())?;
+        let replica = opened.start_in_group(node, secrets, keys.signer()).await.map_err(|why| why.to_string())?;
         network.connect(id, replica.clone());
-        self.nodes().insert(
-            id,
-            Node {
-                replica: replica.clone(),
-                disk,
-            },
-        );
+        self.nodes().insert(id, Node { replica: replica.clone(), disk });
         Ok(replica)
     }
 
@@ -284,11 +243,8 @@ impl Cluster {
                 let replica = self.node(leader).replica;
                 let mut tx = Tx::new(replica.committed().state.clone());
                 tx.put(tables::NODES_INFO, name_of(id), TRUSTED);
-                let answer = timeout(
-                    Duration::from_secs(2),
-                    replica.submit(PendingTransaction::new(tx, [0; 32])),
-                )
-                .await;
+                let answer =
+                    timeout(Duration::from_secs(2), replica.submit(PendingTransaction::new(tx, [0; 32]))).await;
                 if let Ok(Ok(_)) = answer {
                     let committed = replica.committed().state.tx_id().seqno;
                     return replica.secrets().up_to(committed + 1);
@@ -326,8 +282,7 @@ impl Cluster {
         let leader = self.leader().ok_or("there is no leader")?;
         let replica = self.node(leader).replica;
         let mut tx = Tx::new(replica.committed().state.clone());
-        ids.iter()
-            .for_each(|id| tx.put(tables::NODES_INFO, name_of(*id), RETIRED));
+        ids.iter().for_each(|id| tx.put(tables::NODES_INFO, name_of(*id), RETIRED));
         Ok((replica, tx))
     }
 
@@ -346,9 +301,7 @@ impl Cluster {
                 sleep(Duration::from_millis(1)).await;
             }
         };
-        timeout(TIMEOUT, accepted)
-            .await
-            .map_err(|_| format!("no leader commits a transaction: {:?}", self.states()))
+        timeout(TIMEOUT, accepted).await.map_err(|_| format!("no leader commits a transaction: {:?}", self.states()))
     }
 
     /// Removes a node and its disk, and adds a new node in its place.
@@ -358,14 +311,8 @@ impl Cluster {
         let gone = self.nodes().remove(&lost).unwrap();
         // Kill the node instead of stopping it, because it cannot complete pending requests without a quorum.
         let killed = timeout(TIMEOUT, gone.replica.raft().shutdown()).await;
-        killed
-            .map_err(|_| format!("node {lost} does not end"))?
-            .map_err(|why| why.to_string())?;
-        let id = if failpoints::active(Failpoint::VoteForgotten) {
-            lost
-        } else {
-            lost + 5
-        };
+        killed.map_err(|_| format!("node {lost} does not end"))?.map_err(|why| why.to_string())?;
+        let id = if failpoints::active(Failpoint::VoteForgotten) { lost } else { lost + 5 };
         self.join(id, random).await?;
         self.settle().await
     }
@@ -376,26 +323,17 @@ impl Cluster {
         let committed = |node: &Node| node.replica.committed().state.tx_id().seqno;
         let last = self.nodes().values().map(committed).max();
         let all_return = async {
-            while self
-                .nodes()
-                .values()
-                .any(|node| node.replica.returning().is_some() || Some(committed(node)) < last)
-            {
+            while self.nodes().values().any(|node| node.replica.returning().is_some() || Some(committed(node)) < last) {
                 sleep(Duration::from_millis(20)).await;
             }
         };
-        timeout(TIMEOUT, all_return)
-            .await
-            .map_err(|_| format!("a node does not return: {:?}", self.states()))
+        timeout(TIMEOUT, all_return).await.map_err(|_| format!("a node does not return: {:?}", self.states()))
     }
 
     pub(crate) fn copy_disk(&self, id: u64) -> DiskCopy {
         let Node { replica, disk } = self.node(id);
         let committed = replica.committed().state.tx_id().seqno;
-        DiskCopy {
-            secrets: replica.secrets().up_to(committed + 1),
-            disk: disk.copy(),
-        }
+        DiskCopy { secrets: replica.secrets().up_to(committed + 1), disk: disk.copy() }
     }
 
     /// Kills the given nodes simultaneously and returns their disks. If `power_loss` holds a seed, the disks also
@@ -413,9 +351,7 @@ impl Cluster {
         let mut disks = Vec::new();
         for (replica, disk) in left {
             let ended = timeout(TIMEOUT, replica.raft().shutdown()).await;
-            ended
-                .map_err(|_| "a process does not end")?
-                .map_err(|why| why.to_string())?;
+            ended.map_err(|_| "a process does not end")?.map_err(|why| why.to_string())?;
             disks.push(disk);
         }
         Ok(disks)
@@ -428,9 +364,7 @@ impl Cluster {
         let opener = Arc::new(Opener(name_of(id))) as Arc<dyn SecretOpener>;
         let opened = open_member(options, &secrets, &[], Some(opener)).map_err(|why| format!("node {id}: {why}"))?;
         let secrets = opened.secrets();
-        self.start(id, disk, opened, secrets, Participation::Returns)
-            .await
-            .map(|_| ())
+        self.start(id, disk, opened, secrets, Participation::Returns).await.map(|_| ())
     }
 
     /// Waits until the group's members are exactly the existing nodes.
@@ -460,11 +394,7 @@ impl Cluster {
         let Some(leader) = self.leader() else { return false };
         let replica = self.node(leader).replica;
         let status = replica.group();
-        let voters = status
-            .members
-            .iter()
-            .filter(|(_, member)| member.is_voter)
-            .map(|(name, _)| name);
+        let voters = status.members.iter().filter(|(_, member)| member.is_voter).map(|(name, _)| name);
         let now = replica.raft().metrics().borrow().clone();
         let is_final = !status.is_changing && now.last_applied >= *now.membership_config.log_id();
         is_final && status.members.len() == wanted.len() && voters.eq(wanted)
@@ -479,12 +409,7 @@ impl Cluster {
         }
         // Only the leader knows how many entries each member is missing.
         let members = replica.group().members;
-        let is_ready = |name| {
-            members
-                .get(name)
-                .and_then(|member| member.lag)
-                .is_some_and(|lag| lag <= 10)
-        };
+        let is_ready = |name| members.get(name).and_then(|member| member.lag).is_some_and(|lag| lag <= 10);
         if !wanted.iter().all(is_ready) {
             return;
         }
@@ -497,8 +422,7 @@ impl Cluster {
 fn new_disk() -> Result<SimDisk, String> {
     let disk = SimDisk::new();
     disk.create_dir(Path::new(DIRECTORY)).map_err(|why| why.to_string())?;
-    disk.sync_dir(Path::new("/"), "name of the directory of a node")
-        .map_err(|why| why.to_string())?;
+    disk.sync_dir(Path::new("/"), "name of the directory of a node").map_err(|why| why.to_string())?;
     Ok(disk)
 }
 

@@ -72,11 +72,7 @@ impl std::ops::AddAssign for Summary {
 }
 
 pub(crate) fn simulate(seed: u64) -> Result<Summary, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     let all = async { timeout(SIMULATION_TIMEOUT, run(Rng::with_seed(seed))).await };
     let result = catch_unwind(AssertUnwindSafe(|| runtime.block_on(all)));
     let result = result.unwrap_or_else(|_| Ok(Err("panic".into())));
@@ -102,12 +98,7 @@ async fn work(random: &mut Rng, network: Network) -> Result<Summary, String> {
     cluster.network().set_conditions(LinkConditions::default());
     let observed = clients.end().await?;
     late.abort();
-    let mut done = Invariants {
-        cluster: &cluster,
-        observed: &observed,
-    }
-    .check()
-    .await?;
+    let mut done = Invariants { cluster: &cluster, observed: &observed }.check().await?;
     (done.replaced, done.restarted, done.put_back) = (faults.replaced, faults.restarted, faults.put_back);
     cluster.network().count(&mut done);
     Ok(done)
@@ -116,11 +107,8 @@ async fn work(random: &mut Rng, network: Network) -> Result<Summary, String> {
 /// Injects a random fault for a random duration.
 async fn inject_fault(cluster: &Cluster, random: &mut Rng) -> Result<Summary, String> {
     let network = cluster.network();
-    let conditions = LinkConditions {
-        lost: [0, 0, 20, 6][random.usize(..4)],
-        twice: random.u64(..8),
-        delay: random.u64(..30),
-    };
+    let conditions =
+        LinkConditions { lost: [0, 0, 20, 6][random.usize(..4)], twice: random.u64(..8), delay: random.u64(..30) };
     network.set_conditions(conditions);
     let ids = cluster.ids();
     let any = ids[random.usize(..ids.len())];
@@ -167,9 +155,7 @@ async fn restart(cluster: &Cluster, random: &mut Rng) -> Result<u64, String> {
         cluster.wait_until_all_caught_up().await?;
     }
     let power_loss = one_in(random, 2).then(|| random.u64(..));
-    cluster
-        .network()
-        .event(format!("{ids:?} end, power loss {}", power_loss.is_some()));
+    cluster.network().event(format!("{ids:?} end, power loss {}", power_loss.is_some()));
     let disks = cluster.kill_nodes(&ids, power_loss).await?;
     for (id, disk) in ids.iter().zip(disks) {
         sleep(Duration::from_millis(random.u64(..300))).await;
@@ -184,11 +170,7 @@ async fn restart(cluster: &Cluster, random: &mut Rng) -> Result<u64, String> {
 async fn roll_back_disk(cluster: &Cluster, random: &mut Rng) -> Result<u64, String> {
     let network = cluster.network();
     network.heal();
-    network.set_conditions(LinkConditions {
-        lost: 0,
-        twice: 0,
-        delay: 1 + random.u64(..30),
-    });
+    network.set_conditions(LinkConditions { lost: 0, twice: 0, delay: 1 + random.u64(..30) });
     sleep(Duration::from_secs(2)).await;
     let Some(leader) = cluster.leader() else { return Ok(0) };
     let mut others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
@@ -217,9 +199,7 @@ async fn roll_back_disk(cluster: &Cluster, random: &mut Rng) -> Result<u64, Stri
 
 /// Cuts all links to node `id` if `is_deaf` is set, and all links from it if `is_dumb` is set.
 pub(crate) fn isolate(cluster: &Cluster, id: u64, is_deaf: bool, is_dumb: bool) {
-    cluster
-        .network()
-        .event(format!("{id} is isolated, deaf {is_deaf}, dumb {is_dumb}"));
+    cluster.network().event(format!("{id} is isolated, deaf {is_deaf}, dumb {is_dumb}"));
     for other in cluster.ids().into_iter().filter(|other| *other != id) {
         if is_dumb {
             cluster.network().cut(id, other);
@@ -242,9 +222,7 @@ async fn submit_late_batches(cluster: Cluster) {
         let next = node.replica.committed().state.tx_id().seqno + 1;
         let view = metrics(&node).current_term + 1;
         if let Some(batch) = cluster.network().take_late(next, view) {
-            cluster
-                .network()
-                .event(format!("{batch} for seqno {next} is submitted late"));
+            cluster.network().event(format!("{batch} for seqno {next} is submitted late"));
             tokio::spawn(async move { node.replica.raft().client_write(batch).await });
         }
     }
@@ -259,12 +237,7 @@ async fn restarted_learner_queries_peers_first() {
     let cluster = Cluster::bootstrap(&KEYS, &mut random, network).await.unwrap();
     let leader = cluster.leader().unwrap();
     let copy = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
-    let voters = cluster
-        .ids()
-        .into_iter()
-        .filter(|id| *id != copy)
-        .map(name_of)
-        .collect();
+    let voters = cluster.ids().into_iter().filter(|id| *id != copy).map(name_of).collect();
     cluster.node(leader).replica.set_voters(&voters).await.unwrap();
     sleep(Duration::from_secs(1)).await;
     assert!(!cluster.node(copy).replica.group().members[&name_of(copy)].is_voter);

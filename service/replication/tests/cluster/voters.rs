@@ -85,10 +85,7 @@ async fn set_voters_during_removal(steps: u64) -> Result<(), String> {
     let (left_out, named) = tokio::join!(cluster.retire_and_rekey(&others), naming);
     let accepted = cluster.wait_for_working_leader().await;
     cluster.network().end();
-    left_out
-        .and(accepted)
-        .map(drop)
-        .map_err(|why| format!("{named:?}, {why}"))
+    left_out.and(accepted).map(drop).map_err(|why| format!("{named:?}, {why}"))
 }
 
 /// One node is removed by a rekey while others are unreachable, so that the reachable nodes form a majority only if the
@@ -148,12 +145,7 @@ async fn hand_over_after_restart(delay: u64) -> Result<(), String> {
 /// left in the old leader's log would also stop that leader from voting for its successor.
 #[tokio::test(start_paused = true)]
 async fn handover_under_load_leaves_no_write_unconfirmed() {
-    check(
-        &[0, 1, 2, 3, 10, 17],
-        Failpoint::HandOverNotDrained,
-        hand_over_under_load,
-    )
-    .await;
+    check(&[0, 1, 2, 3, 10, 17], Failpoint::HandOverNotDrained, hand_over_under_load).await;
 }
 
 /// Makes the leader hand over `delay` milliseconds after its clients have started writing. The last client
@@ -161,10 +153,7 @@ async fn handover_under_load_leaves_no_write_unconfirmed() {
 async fn hand_over_under_load(delay: u64) -> Result<(), String> {
     let (cluster, first, others) = start(0).await;
     cluster.wait_until_all_caught_up().await?;
-    cluster.network().set_conditions(LinkConditions {
-        delay: 4,
-        ..LinkConditions::default()
-    });
+    cluster.network().set_conditions(LinkConditions { delay: 4, ..LinkConditions::default() });
     let replica = cluster.node(first).replica;
     let mut clients = JoinSet::new();
     for number in 0..4 {

@@ -33,9 +33,7 @@ impl WireObserver {
 
     fn batch(&mut self, batch: &Batch) -> Result<(), String> {
         let number = |at: usize| u64::from_le_bytes(batch.0[at..at + 8].try_into().unwrap());
-        self.batches
-            .entry(TxId::new(number(1), number(9)))
-            .or_insert_with(|| Some(batch.clone()));
+        self.batches.entry(TxId::new(number(1), number(9))).or_insert_with(|| Some(batch.clone()));
         let mut rest = &batch.0[HEADER..];
         while !rest.is_empty() {
             let (bytes, remaining) = entry::split_first(rest).map_err(|why| why.to_string())?;
@@ -52,11 +50,7 @@ impl WireObserver {
     /// Removes and returns a batch that starts with seqno `next` and was sealed before `view`.
     pub(crate) fn take_late(&mut self, next: u64, view: u64) -> Option<Batch> {
         let fits = |(first, _): &(&TxId, &mut Option<Batch>)| first.seqno == next && first.view < view;
-        self.batches
-            .iter_mut()
-            .rev()
-            .filter(fits)
-            .find_map(|(_, batch)| batch.take())
+        self.batches.iter_mut().rev().filter(fits).find_map(|(_, batch)| batch.take())
     }
 
     /// Checks that no IV was reused.

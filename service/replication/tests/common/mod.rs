@@ -56,10 +56,7 @@ pub(crate) struct Keys {
 
 impl Keys {
     pub(crate) fn new() -> Self {
-        let validity = Validity {
-            from: 1_700_000_000,
-            days: 1000,
-        };
+        let validity = Validity { from: 1_700_000_000, days: 1000 };
         // P-256 is several times faster than the curve that a real service uses, and signing dominates the run time.
         let service = SigningKey::generate(Curve::P256).unwrap();
         let node = SigningKey::generate(Curve::P256).unwrap();
@@ -124,11 +121,7 @@ impl Keys {
         directory: &str,
         chunk_size: u64,
     ) -> Result<OpenedLedger, ReplicationError> {
-        open(
-            self.options(disk, directory, chunk_size),
-            &self.secrets,
-            self.prepared_secret.as_slice(),
-        )
+        open(self.options(disk, directory, chunk_size), &self.secrets, self.prepared_secret.as_slice())
     }
 
     /// Returns the ledger options for a node with these keys.
@@ -176,12 +169,7 @@ impl Keys {
         } else if is_fresh {
             tx.put("public:test.resumes", next.to_le_bytes().to_vec(), "resumed");
             let fresh = self.secrets.latest().unwrap();
-            put_record(
-                &mut tx,
-                self.secrets.for_seqno(next - 1).unwrap(),
-                fresh.key(),
-                Some(next),
-            );
+            put_record(&mut tx, self.secrets.for_seqno(next - 1).unwrap(), fresh.key(), Some(next));
         }
         match replica.submit(PendingTransaction::new(tx, [0; 32])).await {
             Ok(_) => Ok(replica),
@@ -195,21 +183,13 @@ impl Keys {
         let service = serde_json::json!({ "cert": self.service_certificate.to_pem(), "status": "Opening" });
         tx.put(tables::SERVICE_INFO, UNIT_KEY.to_vec(), service.to_string());
         tx.put(tables::NODES_INFO, self.node_id(), r#"{"status":"Trusted"}"#);
-        tx.put(
-            tables::NODES_ENDORSED_CERTIFICATES,
-            self.node_id(),
-            self.node_certificate.clone(),
-        );
+        tx.put(tables::NODES_ENDORSED_CERTIFICATES, self.node_id(), self.node_certificate.clone());
     }
 
     /// Returns a rekey transaction based on the committed state. The new secret is stored first.
     pub(crate) fn rekey(&mut self, replica: &Replica) -> PendingTransaction {
         let known = replica.secrets();
-        if self
-            .prepared_secret
-            .as_ref()
-            .is_none_or(|prepared_secret| known.contains(prepared_secret))
-        {
+        if self.prepared_secret.as_ref().is_none_or(|prepared_secret| known.contains(prepared_secret)) {
             self.secrets = (*known).clone();
             self.prepared_secret = Some(AesKey::generate().unwrap());
         }
@@ -227,10 +207,7 @@ pub(crate) fn put_record(tx: &mut Tx, previous: &Secret, next: &AesKey, next_ver
     let stored = tx.written(table, &UNIT_KEY).map(|written| written.seqno);
     let iv = crypto::random_bytes().unwrap();
     let sealed = PreviousSecret::seal((previous.version(), previous.key()), next, iv, stored).unwrap();
-    let record = HistoricalSecret {
-        next_version,
-        previous_ledger_secret: Some(sealed),
-    };
+    let record = HistoricalSecret { next_version, previous_ledger_secret: Some(sealed) };
     tx.put(table, UNIT_KEY.to_vec(), record.to_json().unwrap());
 }
 
@@ -244,11 +221,7 @@ pub(crate) fn write(state: State, key: &str, value: &[u8]) -> PendingTransaction
 
 /// Returns whether `state` contains the values that a [`write`] transaction committed as `tx_id`.
 pub(crate) fn has(state: &State, key: &str, value: &[u8], tx_id: TxId) -> bool {
-    let found = |map| {
-        state
-            .get(map, key.as_bytes())
-            .is_some_and(|v| v.value == value && v.written == tx_id)
-    };
+    let found = |map| state.get(map, key.as_bytes()).is_some_and(|v| v.value == value && v.written == tx_id);
     found("public:test.values") && found("test.secrets")
 }
 
@@ -262,10 +235,7 @@ pub(crate) fn verify(
     let names = disk.list(Path::new(directory)).map_err(|why| why.to_string())?;
     let names = sequence(names.iter().map(String::as_str), Selection::default()).map_err(|why| why.to_string())?;
     let open = |name: ChunkName| {
-        ChunkReader::open(
-            name,
-            Cursor::new(disk.read(&Path::new(directory).join(name.to_string()))?),
-        )
+        ChunkReader::open(name, Cursor::new(disk.read(&Path::new(directory).join(name.to_string()))?))
     };
     let options = ledger::verify::Options {
         service: Some(service),
@@ -279,17 +249,8 @@ pub(crate) fn verify(
 
 /// Returns all committed writes to a watched key, oldest first.
 pub(crate) fn all_writes(replica: &Replica, map: &str, key: &[u8]) -> Result<Vec<(u64, Option<Bytes>)>, QueryError> {
-    let range = HistoryRange {
-        from: 1,
-        to: u64::MAX,
-        limit: 100_000,
-        order: ScanOrder::OldestFirst,
-    };
+    let range = HistoryRange { from: 1, to: u64::MAX, limit: 100_000, order: ScanOrder::OldestFirst };
     let page = replica.writes_to(map, key, &range)?;
     assert_eq!(page.next, None);
-    Ok(page
-        .writes
-        .into_iter()
-        .map(|write| (write.tx_id.seqno, write.value))
-        .collect())
+    Ok(page.writes.into_iter().map(|write| (write.tx_id.seqno, write.value)).collect())
 }

@@ -18,9 +18,7 @@ use serde_json::{Value, json};
 use super::{Keys, put_record};
 
 fn value(state: &State, table: &str) -> Option<Value> {
-    state
-        .get(table, &UNIT_KEY)
-        .map(|stored| serde_json::from_slice(&stored.value).unwrap())
+    state.get(table, &UNIT_KEY).map(|stored| serde_json::from_slice(&stored.value).unwrap())
 }
 
 fn text(json: &Value, member: &str) -> String {
@@ -41,12 +39,7 @@ impl Keys {
         let segment_bytes = self.segment_bytes;
         let snapshots = self.snapshots;
         let background = self.background;
-        Self {
-            segment_bytes,
-            snapshots,
-            background,
-            ..Self::new()
-        }
+        Self { segment_bytes, snapshots, background, ..Self::new() }
     }
 
     fn info(&self, status: &str, created: TxId) -> String {
@@ -60,11 +53,7 @@ impl Keys {
         let created = TxId::new(2, 1);
         tx.put(tables::SERVICE_INFO, UNIT_KEY.to_vec(), self.info("Open", created));
         if !tx.has(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY) {
-            tx.put(
-                tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET,
-                UNIT_KEY.to_vec(),
-                r#"{"next_version":1}"#,
-            );
+            tx.put(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, UNIT_KEY.to_vec(), r#"{"next_version":1}"#);
         }
         let key = self.signer().service_key;
         let endorsement = endorse_identity(&key, key.public(), 1_700_000_000, &created.to_string(), None).unwrap();
@@ -73,15 +62,8 @@ impl Keys {
             "endorsement_epoch_begin": created.to_string(),
             "endorsing_key": STANDARD.encode(key.public().spki_der()),
         });
-        tx.put(
-            tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT,
-            UNIT_KEY.to_vec(),
-            link.to_string(),
-        );
-        replica
-            .submit(PendingTransaction::new(tx, [0; 32]).with_chunk_after())
-            .await
-            .unwrap()
+        tx.put(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, UNIT_KEY.to_vec(), link.to_string());
+        replica.submit(PendingTransaction::new(tx, [0; 32]).with_chunk_after()).await.unwrap()
     }
 
     /// Recovers the ledger in `directory`, up to and including the new service's first transaction.
@@ -102,11 +84,7 @@ impl Keys {
         let mut tx = Tx::new(replica.committed().state.clone());
         self.create(&mut tx, TxId::new(replica.view(), last.seqno + 1));
         match replica.submit(PendingTransaction::new(tx, [0; 32])).await {
-            Ok(_) => Ok(RecoveryInProgress {
-                replica,
-                last,
-                discarded,
-            }),
+            Ok(_) => Ok(RecoveryInProgress { replica, last, discarded }),
             Err(SubmitError::Stopping) => Err(ReplicationError::Raft(replica.stopped().await.unwrap_err())),
             Err(why) => Err(ReplicationError::Raft(why.to_string())),
         }
@@ -121,41 +99,23 @@ impl Keys {
         }
         let signed = tx.get(tables::SIGNATURES, &UNIT_KEY).unwrap();
         let root = NodeSignature::from_json(&signed).unwrap().root;
-        tx.put(
-            tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT,
-            UNIT_KEY.to_vec(),
-            format!("\"{root}\""),
-        );
+        tx.put(tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT, UNIT_KEY.to_vec(), format!("\"{root}\""));
         self.write_genesis(tx);
-        tx.put(
-            tables::SERVICE_INFO,
-            UNIT_KEY.to_vec(),
-            self.info("Recovering", created),
-        );
+        tx.put(tables::SERVICE_INFO, UNIT_KEY.to_vec(), self.info("Recovering", created));
     }
 
     /// Restores the private tables using the previous service's latest ledger secret, and opens the new service.
     pub(crate) async fn complete(&mut self, replica: &Replica, latest: &AesKey) -> Result<TxId, String> {
-        let private = replica
-            .read_private(latest.clone(), &|_| {})
-            .map_err(|why| why.to_string())?;
+        let private = replica.read_private(latest.clone(), &|_| {}).map_err(|why| why.to_string())?;
         self.secrets = private.secrets().clone();
         replica.adopt_private(private).await.map_err(|why| why.to_string())?;
         let state = replica.committed().state.clone();
-        let created = text(
-            &value(&state, tables::SERVICE_INFO).unwrap(),
-            "current_service_create_txid",
-        );
+        let created = text(&value(&state, tables::SERVICE_INFO).unwrap(), "current_service_create_txid");
         let created: TxId = created.parse().unwrap();
         let mut tx = Tx::new(state.clone());
         tx.put(tables::SERVICE_INFO, UNIT_KEY.to_vec(), self.info("Open", created));
         let previous = self.secrets.for_seqno(created.seqno - 1).unwrap();
-        put_record(
-            &mut tx,
-            previous,
-            self.secrets.latest().unwrap().key(),
-            Some(created.seqno),
-        );
+        put_record(&mut tx, previous, self.secrets.latest().unwrap().key(), Some(created.seqno));
         self.endorse_previous_identity(&mut tx, &state, created);
         self.prepared_secret = Some(AesKey::generate().unwrap());
         let transaction = PendingTransaction::new(tx, [0; 32]).with_chunk_after().with_snapshot();
@@ -197,8 +157,6 @@ pub(crate) fn latest(secrets: &LedgerSecrets) -> AesKey {
 
 /// Returns the last record in the ledger secret chain.
 pub(crate) fn last_record(state: &State) -> HistoricalSecret {
-    let stored = state
-        .get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY)
-        .unwrap();
+    let stored = state.get(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET, &UNIT_KEY).unwrap();
     HistoricalSecret::from_json(&stored.value).unwrap()
 }

@@ -26,11 +26,7 @@ pub(crate) fn one_in(random: &mut Rng, n: u64) -> bool {
 
 /// Runs a future on a new single-threaded runtime.
 pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .unwrap()
-        .block_on(work)
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work)
 }
 
 /// Interval between progress messages.
@@ -54,10 +50,7 @@ fn range(usual: u64) -> Range<u64> {
 }
 
 fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| {
-        text.parse()
-            .unwrap_or_else(|_| panic!("{name} is not a number: {text}"))
-    })
+    std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} is not a number: {text}")))
 }
 
 /// Runs the default seeds `0..usual`, or the seeds selected by `SEEDS`, `FROM` or `SEED`, and sums the results. On
@@ -84,10 +77,7 @@ pub(crate) fn run_seeds<T: Default + Send + std::ops::AddAssign>(
     }
     let seconds = begin.elapsed().as_secs_f64();
     let count = seeds.end - seeds.start;
-    println!(
-        "{test}: {count} seeds in {seconds:.1} s, {:.0}/s",
-        count as f64 / seconds
-    );
+    println!("{test}: {count} seeds in {seconds:.1} s, {:.0}/s", count as f64 / seconds);
     sum
 }
 

@@ -39,10 +39,7 @@ async fn new_leader_is_elected_within_seconds_of_leader_loss() {
     // The former leader rejoins as a follower, without deposing the new leader.
     let term = leader.group().term;
     service.board.heal();
-    timeout(Duration::from_secs(5), first.wait_for_commit(last.seqno))
-        .await
-        .unwrap()
-        .unwrap();
+    timeout(Duration::from_secs(5), first.wait_for_commit(last.seqno)).await.unwrap().unwrap();
     sleep(Duration::from_secs(10)).await;
     assert_eq!((first.group().role, leader.group().term), (GroupRole::Follower, term));
 }
@@ -112,11 +109,7 @@ async fn exited_leader_is_replaced_within_about_one_second() {
         service.board.lock().ended.insert("a".into());
         let begin = Instant::now();
         service.next_leader("a").await;
-        assert!(
-            begin.elapsed() < Duration::from_millis(1_300),
-            "seed {seed}: {:?}",
-            begin.elapsed()
-        );
+        assert!(begin.elapsed() < Duration::from_millis(1_300), "seed {seed}: {:?}", begin.elapsed());
     }
 }
 
@@ -134,10 +127,7 @@ async fn status_reports_unreachable_leader_and_members() {
     let members = service.node(&next).group().members;
     let silence = |name: &str| members[name].silence.map(|silence| silence.as_secs());
     let other = if next == "b" { "c" } else { "b" };
-    assert!(
-        silence("a").is_some_and(|silence| (38..=40).contains(&silence)),
-        "{members:?}"
-    );
+    assert!(silence("a").is_some_and(|silence| (38..=40).contains(&silence)), "{members:?}");
     assert_eq!((silence(other), silence(&next)), (Some(0), None));
     assert_eq!(hears_leader(), [false, true, true]);
     service.board.isolate(&next);
@@ -170,15 +160,9 @@ async fn large_transaction_on_slow_link_commits_in_same_term() {
     service.board.lock().speed = 2_500;
     let value = vec![7; 7 << 20];
     let begin = Instant::now();
-    let tx_id = leader
-        .submit(write(leader.committed().state.clone(), "large", &value))
-        .await
-        .unwrap();
+    let tx_id = leader.submit(write(leader.committed().state.clone(), "large", &value)).await.unwrap();
     assert!(begin.elapsed() < Duration::from_secs(12), "{:?}", begin.elapsed());
-    timeout(Duration::from_secs(20), service.node("b").wait_for_commit(tx_id.seqno))
-        .await
-        .unwrap()
-        .unwrap();
+    timeout(Duration::from_secs(20), service.node("b").wait_for_commit(tx_id.seqno)).await.unwrap().unwrap();
     assert_eq!(leader.group().term, term);
     assert!(service.board.lock().largest <= MAX_MESSAGE);
 }
@@ -196,10 +180,7 @@ async fn leader_must_hand_over_before_removal() {
     let second = service.node("b");
     second.remove_members(&names(&["a"])).await.unwrap();
     put(&second, "key").await.unwrap();
-    assert_eq!(
-        second.group().members.into_keys().collect::<BTreeSet<_>>(),
-        names(&["b", "c"])
-    );
+    assert_eq!(second.group().members.into_keys().collect::<BTreeSet<_>>(), names(&["b", "c"]));
     assert_eq!(first.add_learner("d").await, Err(GroupError::NotLeader));
 }
 
@@ -213,11 +194,7 @@ async fn leadership_can_be_handed_back_and_forth() {
             let begin = Instant::now();
             service.node(leader).hand_over(next).await.unwrap();
             assert_eq!(service.next_leader(leader).await, next);
-            assert!(
-                begin.elapsed() < Duration::from_millis(1200),
-                "delay {delay}, {next}: {:?}",
-                begin.elapsed()
-            );
+            assert!(begin.elapsed() < Duration::from_millis(1200), "delay {delay}, {next}: {:?}", begin.elapsed());
         }
     }
 }
@@ -258,11 +235,7 @@ async fn next_leader_completes_interrupted_voter_change() {
     assert!(leader.group().is_changing, "openraft does not end it");
     leader.set_voters(&wanted).await.unwrap();
     let group = leader.group();
-    let voters = group
-        .members
-        .iter()
-        .filter(|(_, member)| member.is_voter)
-        .map(|(name, _)| name.clone());
+    let voters = group.members.iter().filter(|(_, member)| member.is_voter).map(|(name, _)| name.clone());
     assert_eq!((group.is_changing, voters.collect::<BTreeSet<_>>()), (false, wanted));
 }
 

@@ -88,10 +88,7 @@ impl Switchboard {
 
     fn reach(&self, from: &str, to: &str) -> Option<Replica> {
         let all = self.lock();
-        all.nodes
-            .get(to)
-            .filter(|_| !all.cuts.contains(&(from.to_owned(), to.to_owned())))
-            .cloned()
+        all.nodes.get(to).filter(|_| !all.cuts.contains(&(from.to_owned(), to.to_owned()))).cloned()
     }
 }
 
@@ -136,10 +133,7 @@ pub(crate) struct Service {
 impl Service {
     /// Creates a service with `nodes` as its voters.
     pub(crate) async fn create(nodes: &[&str], random: Rng) -> Self {
-        let service = Self {
-            board: Switchboard::new(random),
-            secret: AesKey::generate().unwrap(),
-        };
+        let service = Self { board: Switchboard::new(random), secret: AesKey::generate().unwrap() };
         let first = service.start(nodes[0], Participation::Leads).await;
         let mut tx = Tx::new(first.committed().state.clone());
         KEYS.write_genesis(&mut tx);
@@ -162,11 +156,8 @@ impl Service {
         let disk = SimDisk::new();
         disk.create_dir(Path::new("/node")).unwrap();
         let opened = KEYS.open(Arc::new(disk), "/node", u64::MAX).unwrap();
-        let mut node = GroupNode::new(
-            name,
-            Arc::new(SwitchboardTransport(self.board.clone(), name.to_owned())),
-            participation,
-        );
+        let mut node =
+            GroupNode::new(name, Arc::new(SwitchboardTransport(self.board.clone(), name.to_owned())), participation);
         node.runtime = Some(Handle::current());
         let secrets = LedgerSecrets::from_keys([(1, self.secret.clone())]).unwrap();
         let replica = opened.start_in_group(node, secrets, KEYS.signer()).await.unwrap();
@@ -182,10 +173,7 @@ impl Service {
     /// term.
     pub(crate) fn leader(&self) -> Option<String> {
         let nodes = self.board.lock().nodes.clone();
-        let leaders = nodes
-            .into_iter()
-            .map(|(name, node)| (node.group(), name))
-            .filter(|(group, _)| group.has_quorum);
+        let leaders = nodes.into_iter().map(|(name, node)| (node.group(), name)).filter(|(group, _)| group.has_quorum);
         leaders.max_by_key(|(group, _)| group.term).map(|(_, name)| name)
     }
 
@@ -216,7 +204,5 @@ pub(crate) fn names(names: &[&str]) -> BTreeSet<String> {
 }
 
 pub(crate) async fn put(replica: &Replica, key: &str) -> Result<TxId, SubmitError> {
-    replica
-        .submit(write(replica.committed().state.clone(), key, b"value"))
-        .await
+    replica.submit(write(replica.committed().state.clone(), key, b"value")).await
 }

@@ -46,10 +46,7 @@ impl std::ops::AddAssign for Summary {
 
 #[test]
 fn there_is_a_leader_soon_and_a_healthy_one_stays() {
-    println!(
-        "{:?}",
-        run_seeds("there_is_a_leader_soon_and_a_healthy_one_stays", 5, simulate)
-    );
+    println!("{:?}", run_seeds("there_is_a_leader_soon_and_a_healthy_one_stays", 5, simulate));
 }
 
 #[test]
@@ -67,31 +64,18 @@ fn enabled_failpoints_are_detected() {
 }
 
 fn simulate(seed: u64) -> Result<Summary, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     let run = async { timeout(SIMULATION_TIMEOUT, run(Rng::with_seed(seed))).await };
     let result = catch_unwind(AssertUnwindSafe(|| runtime.block_on(run)));
-    result
-        .unwrap_or_else(|_| Ok(Err("panic".into())))
-        .unwrap_or_else(|_| Err("the simulation does not end".into()))
+    result.unwrap_or_else(|_| Ok(Err("panic".into()))).unwrap_or_else(|_| Err("the simulation does not end".into()))
 }
 
 async fn run(mut random: Rng) -> Result<Summary, String> {
     let service = Service::create(&NODES, random.fork()).await;
     service.board.lock().delay = 1 + random.u64(..15);
-    let mut simulation = Simulation {
-        service,
-        random,
-        done: Summary::default(),
-    };
+    let mut simulation = Simulation { service, random, done: Summary::default() };
     for round in 0..12 {
-        let leader = simulation
-            .settle()
-            .await
-            .map_err(|why| format!("round {round}: {why}"))?;
+        let leader = simulation.settle().await.map_err(|why| format!("round {round}: {why}"))?;
         let event = simulation.random.u64(..5);
         let result = match event {
             0 => simulation.minority_returns(&leader).await,
@@ -129,9 +113,7 @@ impl Simulation {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        timeout(MAX_LEADERLESS_TIME, settled)
-            .await
-            .map_err(|_| "the nodes do not agree on a leader".to_owned())
+        timeout(MAX_LEADERLESS_TIME, settled).await.map_err(|_| "the nodes do not agree on a leader".to_owned())
     }
 
     /// Returns the leader, if all nodes follow it in its current term.
@@ -139,9 +121,7 @@ impl Simulation {
         let leader = self.service.leader()?;
         let term = self.service.node(&leader).group().term;
         let mut views = NODES.iter().map(|name| self.service.node(name).group());
-        views
-            .all(|view| view.term == term && view.leader.as_ref() == Some(&leader))
-            .then_some(leader)
+        views.all(|view| view.term == term && view.leader.as_ref() == Some(&leader)).then_some(leader)
     }
 
     async fn pause(&mut self, milliseconds: u64) {
@@ -162,11 +142,7 @@ impl Simulation {
         self.pause(4_000).await;
         let now = self.service.node(leader).group();
         self.done.unchanged += 1;
-        if now.term == term {
-            Ok(())
-        } else {
-            Err(format!("a returning node deposed {leader} of term {term}"))
-        }
+        if now.term == term { Ok(()) } else { Err(format!("a returning node deposed {leader} of term {term}")) }
     }
 
     /// Cuts the leader's incoming links, its outgoing links, or both.
@@ -184,10 +160,7 @@ impl Simulation {
         // Retry the write until it commits, because two nodes may start elections at the same time and the second
         // winner may depose the first.
         let written = async {
-            while put(&self.service.node(&self.service.next_leader(leader).await), "next")
-                .await
-                .is_err()
-            {
+            while put(&self.service.node(&self.service.next_leader(leader).await), "next").await.is_err() {
                 sleep(Duration::from_millis(10)).await;
             }
         };
@@ -238,10 +211,6 @@ impl Simulation {
         self.service.board.lock().speed = 1_000;
         let transaction = crate::common::write(node.committed().state.clone(), "large", &vec![7; 1 << 20]);
         let written = timeout(Duration::from_secs(30), node.submit(transaction)).await;
-        if matches!(written, Ok(Ok(_))) {
-            Ok(())
-        } else {
-            Err("a large transaction is not committed".into())
-        }
+        if matches!(written, Ok(Ok(_))) { Ok(()) } else { Err("a large transaction is not committed".into()) }
     }
 }

@@ -53,12 +53,7 @@ impl Scenario {
         let mut trace = Vec::new();
         for number in 0..=processes {
             let next = simulation.copy();
-            block_on(
-                simulation
-                    .service
-                    .run_process(&simulation.disk, &SCRIPT, &mut simulation.nonces),
-            )
-            .unwrap();
+            block_on(simulation.service.run_process(&simulation.disk, &SCRIPT, &mut simulation.nonces)).unwrap();
             trace = simulation.disk.trace();
             simulation.disk = simulation.disk.restart();
             if number == processes {
@@ -103,12 +98,7 @@ pub(crate) fn crash_point(seed: u64, sync_fault: SyncFault) -> Result<Summary, S
     let simulation = scenario.begin();
     let mut sum = Summary::default();
     block_on(async {
-        let Simulation {
-            disk,
-            mut service,
-            mut nonces,
-            ..
-        } = simulation;
+        let Simulation { disk, mut service, mut nonces, .. } = simulation;
         sync_fault.apply(&disk);
         disk.fail_after(operation);
         let end = service.run_process(&disk, &SCRIPT, &mut nonces).await?;
@@ -119,18 +109,9 @@ pub(crate) fn crash_point(seed: u64, sync_fault: SyncFault) -> Result<Summary, S
         }
         for survival in 0..OUTCOMES_PER_CRASH {
             let mut random = Rng::with_seed(seed * OUTCOMES_PER_CRASH + survival);
-            let left = if survival == 0 {
-                disk.copy()
-            } else {
-                disk.copy().crash(random.u64(..))
-            };
+            let left = if survival == 0 { disk.copy() } else { disk.copy().crash(random.u64(..)) };
             sum += survive(
-                Simulation {
-                    disk: left,
-                    service: service.copy(),
-                    nonces: std::mem::take(&mut nonces),
-                    crashes: 1,
-                },
+                Simulation { disk: left, service: service.copy(), nonces: std::mem::take(&mut nonces), crashes: 1 },
                 &mut random,
                 &mut nonces,
             )
@@ -163,28 +144,16 @@ async fn survive(mut simulation: Simulation, random: &mut Rng, nonces: &mut Nonc
 pub(crate) fn killed_after_rename(seed: u64, sync_fault: SyncFault) -> Result<Summary, String> {
     let scenario = &SCENARIOS[(seed % 2) as usize];
     let is_name = |what: &str| what.starts_with("name of a ") && what != "name of a directory";
-    let places: Vec<_> = (0_u64..)
-        .zip(&scenario.trace)
-        .filter(|(_, (what, _))| is_name(what))
-        .collect();
+    let places: Vec<_> = (0_u64..).zip(&scenario.trace).filter(|(_, (what, _))| is_name(what)).collect();
     let operation = places[(seed / 2) as usize % places.len()].0;
     let mut simulation = scenario.begin();
     sync_fault.apply(&simulation.disk);
     block_on(async {
         simulation.disk.fail_after(operation);
-        simulation
-            .service
-            .run_process(&simulation.disk, &SCRIPT, &mut simulation.nonces)
-            .await?;
+        simulation.service.run_process(&simulation.disk, &SCRIPT, &mut simulation.nonces).await?;
         simulation.disk = simulation.disk.restart();
-        let script = [Step::Writes(1), Step::Writes(2)]
-            .into_iter()
-            .take((seed % 5 / 2) as usize)
-            .collect::<Vec<_>>();
-        simulation
-            .service
-            .run_process(&simulation.disk, &script, &mut simulation.nonces)
-            .await?;
+        let script = [Step::Writes(1), Step::Writes(2)].into_iter().take((seed % 5 / 2) as usize).collect::<Vec<_>>();
+        simulation.service.run_process(&simulation.disk, &script, &mut simulation.nonces).await?;
         simulation.disk = simulation.disk.crash(seed);
         simulation.service.check(&simulation.disk)?;
         simulation.end().await
@@ -195,10 +164,7 @@ pub(crate) fn killed_after_rename(seed: u64, sync_fault: SyncFault) -> Result<Su
 fn renames_seen_by_a_restart_are_durable() {
     println!(
         "{:?}",
-        run_seeds("renames_seen_by_a_restart_are_durable", 20, |seed| killed_after_rename(
-            seed,
-            SyncFault::None
-        ))
+        run_seeds("renames_seen_by_a_restart_are_durable", 20, |seed| killed_after_rename(seed, SyncFault::None))
     );
 }
 
@@ -212,31 +178,15 @@ fn a_crash_at_any_operation_loses_no_acknowledged_transaction() {
     let [creating, restarting] = &*SCENARIOS;
     let first = kinds(&creating.trace);
     let second = kinds(&restarting.trace);
-    println!(
-        "{} and {} operations: {first:?}",
-        creating.trace.len(),
-        restarting.trace.len()
-    );
-    for kind in [
-        "create",
-        "write to",
-        "rename",
-        "remove",
-        "name of a complete chunk",
-        "frame of the raft log",
-    ] {
-        assert!(
-            first.contains(kind) && second.contains(kind),
-            "the script has no `{kind}`"
-        );
+    println!("{} and {} operations: {first:?}", creating.trace.len(), restarting.trace.len());
+    for kind in ["create", "write to", "rename", "remove", "name of a complete chunk", "frame of the raft log"] {
+        assert!(first.contains(kind) && second.contains(kind), "the script has no `{kind}`");
     }
     assert!(!operations().is_multiple_of(STRIDE), "the seeds cover every operation");
     let seeds = operations() / 10;
-    let done = run_seeds(
-        "a_crash_at_any_operation_loses_no_acknowledged_transaction",
-        seeds,
-        |seed| crash_point(seed, SyncFault::None),
-    );
+    let done = run_seeds("a_crash_at_any_operation_loses_no_acknowledged_transaction", seeds, |seed| {
+        crash_point(seed, SyncFault::None)
+    });
     println!("{done:?}");
     assert!(are_selected() || done.crashes * 10 > seeds * OUTCOMES_PER_CRASH * 9);
 }

@@ -61,11 +61,8 @@ fn enabled_failpoints_are_detected() {
         let by_seed = |seeds| find_failing(Some(failpoint), seeds, |seed| random_simulation(seed, SyncFault::None));
         let everywhere = |seeds| find_failing(Some(failpoint), seeds, |seed| crash_point(seed, SyncFault::None));
         let by_error = |seeds| find_failing(Some(failpoint), seeds, failed_operation);
-        let tests: [(_, _, &dyn Fn(u64) -> FailingSeed); 3] = [
-            ("by seed", SEEDS, &by_seed),
-            ("everywhere", 330, &everywhere),
-            ("by error", 990, &by_error),
-        ];
+        let tests: [(_, _, &dyn Fn(u64) -> FailingSeed); 3] =
+            [("by seed", SEEDS, &by_seed), ("everywhere", 330, &everywhere), ("by error", 990, &by_error)];
         look_for(&format!("{failpoint:?}"), tests, &mut missed);
     }
     assert!(missed.is_empty(), "not detected: {missed:?}");
@@ -74,33 +71,20 @@ fn enabled_failpoints_are_detected() {
 #[test]
 fn every_sync_is_necessary_and_in_order() {
     let others = ["create", "write to", "rename", "remove", "resize"];
-    let all = SCENARIOS
-        .iter()
-        .flat_map(|scenario| &scenario.trace)
-        .map(|(action, _)| *action);
+    let all = SCENARIOS.iter().flat_map(|scenario| &scenario.trace).map(|(action, _)| *action);
     let syncs: BTreeSet<_> = all.filter(|action| !others.contains(action)).collect();
-    let omitted = syncs
-        .into_iter()
-        .map(|what| ("omitted", what, SyncFault::Omitted(what)));
-    let delayed = ORDERED_SYNCS
-        .into_iter()
-        .map(|what| ("delayed", what, SyncFault::Delayed(what)));
+    let omitted = syncs.into_iter().map(|what| ("omitted", what, SyncFault::Omitted(what)));
+    let delayed = ORDERED_SYNCS.into_iter().map(|what| ("delayed", what, SyncFault::Delayed(what)));
     let mut missed = Vec::new();
     // Unless seeds are selected explicitly, only omit or delay the sync of Raft log frames. Faults in the other syncs
     // need thousands of seeds to detect.
     let is_quick = |what: &str| what == "frame of the raft log";
-    for (how, what, sync_fault) in omitted
-        .chain(delayed)
-        .filter(|(_, what, _)| are_selected() || is_quick(what))
-    {
+    for (how, what, sync_fault) in omitted.chain(delayed).filter(|(_, what, _)| are_selected() || is_quick(what)) {
         let killed = |seeds| find_failing(None, seeds, |seed| killed_after_rename(seed, sync_fault));
         let by_seed = |seeds| find_failing(None, seeds, |seed| random_simulation(seed, sync_fault));
         let everywhere = |seeds| find_failing(None, seeds, |seed| crash_point(seed, sync_fault));
-        let tests: [(_, _, &dyn Fn(u64) -> FailingSeed); 3] = [
-            ("after a rename", 200, &killed),
-            ("by seed", SEEDS, &by_seed),
-            ("everywhere", 4000, &everywhere),
-        ];
+        let tests: [(_, _, &dyn Fn(u64) -> FailingSeed); 3] =
+            [("after a rename", 200, &killed), ("by seed", SEEDS, &by_seed), ("everywhere", 4000, &everywhere)];
         look_for(&format!("{how}: {what}"), tests, &mut missed);
     }
     assert!(missed.is_empty(), "not detected: {missed:?}");

@@ -21,33 +21,22 @@ pub(crate) fn failed_operation(seed: u64) -> Result<Summary, String> {
     // operation is tried with every fault.
     let fault = FAULTS[((seed % operations() + seed / operations()) % 3) as usize];
     let (scenario, operation) = crash_point_of(seed);
-    let named = |why: String| {
-        format!(
-            "{fault:?} at operation {operation}, {:?}: {why}",
-            scenario.trace[operation as usize]
-        )
-    };
+    let named =
+        |why: String| format!("{fault:?} at operation {operation}, {:?}: {why}", scenario.trace[operation as usize]);
     let simulation = scenario.begin();
     simulation.disk.fail_operation(operation, fault);
     block_on(run(simulation, fault, &mut Rng::with_seed(seed))).map_err(named)
 }
 
 async fn run(simulation: Simulation, fault: DiskFault, random: &mut Rng) -> Result<Summary, String> {
-    let Simulation {
-        disk,
-        mut service,
-        mut nonces,
-        ..
-    } = simulation;
+    let Simulation { disk, mut service, mut nonces, .. } = simulation;
     let end = service.run_process(&disk, &SCRIPT, &mut nonces).await?;
     let failures = disk.failures();
     let stops = must_stop(&disk);
     match &end.stopped {
         Ok(()) if stops => return Err(format!("the process went on after {failures:?}")),
         Err(why) if !stops => {
-            return Err(format!(
-                "the process stopped though {failures:?} is not a reason to stop: {why}"
-            ));
+            return Err(format!("the process stopped though {failures:?} is not a reason to stop: {why}"));
         }
         Err(why) if !mentions_injected_fault(why) => return Err(format!("the reason does not say what failed: {why}")),
         _ => {}
@@ -61,33 +50,20 @@ async fn run(simulation: Simulation, fault: DiskFault, random: &mut Rng) -> Resu
         service.check(&left)?;
         let service = service.copy();
         let nonces = nonces.clone();
-        done += Simulation {
-            disk: left,
-            service,
-            nonces,
-            crashes: 1,
-        }
-        .end()
-        .await?;
+        done += Simulation { disk: left, service, nonces, crashes: 1 }.end().await?;
     }
     Ok(done)
 }
 
 fn mentions_injected_fault(why: &str) -> bool {
     let why = why.to_lowercase();
-    ["injected by the test", "no space", "storage"]
-        .iter()
-        .any(|text| why.contains(text))
-        && why.contains(DIRECTORY)
+    ["injected by the test", "no space", "storage"].iter().any(|text| why.contains(text)) && why.contains(DIRECTORY)
 }
 
 /// Checks that startup on a full disk causes no damage, although it may fail.
 fn start_without_space(service: &crate::service::Service, disk: &SimDisk) -> Result<(), String> {
     let full = disk.copy();
-    if let Err(why) = service
-        .keys
-        .open(std::sync::Arc::new(full.clone()), DIRECTORY, service.chunk_size)
-    {
+    if let Err(why) = service.keys.open(std::sync::Arc::new(full.clone()), DIRECTORY, service.chunk_size) {
         let why = why.to_string();
         if !mentions_injected_fault(&why) {
             return Err(format!("the refusal on a full disk does not say so: {why}"));
@@ -107,12 +83,7 @@ const READS: u64 = 41;
 fn failed_read(seed: u64) -> Result<Summary, String> {
     let simulation = SCENARIOS[1].begin();
     simulation.disk.fail_read_after(seed * 18 % READS);
-    let Simulation {
-        disk,
-        mut service,
-        mut nonces,
-        ..
-    } = simulation;
+    let Simulation { disk, mut service, mut nonces, .. } = simulation;
     block_on(async {
         let end = service.run_process(&disk, &SCRIPT, &mut nonces).await?;
         match (end.stopped, has_failed(&disk)) {
@@ -122,14 +93,7 @@ fn failed_read(seed: u64) -> Result<Summary, String> {
         }
         let disk = disk.restart();
         service.check(&disk)?;
-        Simulation {
-            disk,
-            service,
-            nonces,
-            crashes: 1,
-        }
-        .end()
-        .await
+        Simulation { disk, service, nonces, crashes: 1 }.end().await
     })
 }
 
@@ -137,20 +101,13 @@ fn failed_read(seed: u64) -> Result<Summary, String> {
 fn an_io_error_at_any_operation_is_reported_and_recoverable() {
     println!(
         "{:?}",
-        run_seeds(
-            "an_io_error_at_any_operation_is_reported_and_recoverable",
-            operations() / 10,
-            failed_operation
-        )
+        run_seeds("an_io_error_at_any_operation_is_reported_and_recoverable", operations() / 10, failed_operation)
     );
 }
 
 #[test]
 fn an_io_error_at_any_read_is_recoverable() {
-    println!(
-        "{:?}",
-        run_seeds("an_io_error_at_any_read_is_recoverable", 16, failed_read)
-    );
+    println!("{:?}", run_seeds("an_io_error_at_any_read_is_recoverable", 16, failed_read));
 }
 
 /// The Raft log is purged after the response has been sent, so an error during the purge must be detected without any
@@ -161,28 +118,19 @@ fn idle_process_stops_after_disk_error() {
     let is_removal = |(what, path): &&(&str, std::path::PathBuf)| {
         *what == "remove" && path.ends_with("segment-0000000000000001.log")
     };
-    let (operation, _) = (0..)
-        .zip(&scenario.trace)
-        .find(|(_, operation)| is_removal(operation))
-        .unwrap();
+    let (operation, _) = (0..).zip(&scenario.trace).find(|(_, operation)| is_removal(operation)).unwrap();
     let simulation = scenario.begin();
     simulation.disk.fail_operation(operation, DiskFault::InputOutput);
     let why = block_on(async {
         let mut keys = simulation.service.keys.copy();
-        let replica = keys
-            .start(std::sync::Arc::new(simulation.disk.clone()), DIRECTORY, 1)
-            .await
-            .unwrap();
+        let replica = keys.start(std::sync::Arc::new(simulation.disk.clone()), DIRECTORY, 1).await.unwrap();
         for number in 0..40 {
             let transaction = write(replica.committed().state.clone(), &format!("{number}"), b"value");
             if replica.submit(transaction).await.is_err() || has_failed(&simulation.disk) {
                 break;
             }
         }
-        tokio::time::timeout(std::time::Duration::from_secs(10), replica.stopped())
-            .await
-            .unwrap()
-            .unwrap_err()
+        tokio::time::timeout(std::time::Duration::from_secs(10), replica.stopped()).await.unwrap().unwrap_err()
     });
     assert!(mentions_injected_fault(&why), "{why}");
 }

@@ -31,13 +31,10 @@ impl Nonces {
         if !disk.exists(&Path::new(STATE).join("log")).map_err(text)? {
             return Ok(());
         }
-        for name in sequence(
-            disk.list(directory).map_err(text)?.iter().map(String::as_str),
-            Selection::default(),
-        )
-        .map_err(text)?
-        .into_iter()
-        .filter(|name| name.committed)
+        for name in sequence(disk.list(directory).map_err(text)?.iter().map(String::as_str), Selection::default())
+            .map_err(text)?
+            .into_iter()
+            .filter(|name| name.committed)
         {
             let bytes = disk.read(&directory.join(name.to_string())).map_err(text)?;
             let mut reader = ChunkReader::open(name, Cursor::new(bytes)).map_err(text)?;
@@ -46,10 +43,7 @@ impl Nonces {
             }
         }
         // A process that was interrupted while creating its log has not encrypted anything.
-        let options = LogOptions {
-            segment_bytes: 1024,
-            ..LogOptions::new(MAC_KEY)
-        };
+        let options = LogOptions { segment_bytes: 1024, ..LogOptions::new(MAC_KEY) };
         let Ok((log, _)) = SegmentLog::open(Arc::new(disk), Path::new(STATE).join("log"), options) else {
             return Ok(());
         };

@@ -38,9 +38,7 @@ async fn crash_under_load(seed: u64) -> Result<Summary, String> {
     let Simulation { disk, service, .. } = &mut simulation;
     service.keys.background = Background::Thread;
     service.keys.segment_bytes = 128 << 10;
-    let started = service
-        .keys
-        .start(Arc::new(disk.clone()), DIRECTORY, service.chunk_size);
+    let started = service.keys.start(Arc::new(disk.clone()), DIRECTORY, service.chunk_size);
     let replica = started.await.map_err(text)?;
     match random.u64(..3) {
         0 => disk.fail_operation(random.u64(..60), DiskFault::InputOutput),

@@ -77,10 +77,7 @@ impl Service {
             Ok(replica) => replica,
             Err(why) => {
                 nonces.record_disk(disk, &self.keys.secrets)?;
-                return Ok(ProcessOutcome {
-                    finished: false,
-                    stopped: Err(why.to_string()),
-                });
+                return Ok(ProcessOutcome { finished: false, stopped: Err(why.to_string()) });
             }
         };
         if replica.view() <= self.view {
@@ -119,14 +116,9 @@ impl Service {
                 self.batch(replica, &keys, None, &[]).await
             }
             Step::Rekey(before, after) => {
-                let keys = |when, count| {
-                    (0..count)
-                        .map(|part| format!("{name}-{when}-{part}"))
-                        .collect::<Vec<_>>()
-                };
+                let keys = |when, count| (0..count).map(|part| format!("{name}-{when}-{part}")).collect::<Vec<_>>();
                 let rekey = self.keys.rekey(replica);
-                self.batch(replica, &keys("before", before), Some(rekey), &keys("after", after))
-                    .await
+                self.batch(replica, &keys("before", before), Some(rekey), &keys("after", after)).await
             }
             Step::EndChunk => {
                 let transaction = self.write(replica, name).with_chunk_after();
@@ -136,8 +128,7 @@ impl Service {
             Step::Receipt => {
                 if let Some(tx_id) = self.writes.values().max().copied() {
                     // Fetching a receipt reads from the disk, which may fail.
-                    self.receipts
-                        .extend(replica.receipt(tx_id).ok().map(|receipt| (tx_id, receipt)));
+                    self.receipts.extend(replica.receipt(tx_id).ok().map(|receipt| (tx_id, receipt)));
                 }
                 Ok(true)
             }
@@ -193,11 +184,7 @@ impl Service {
 /// Returns whether a disk operation that is required for acknowledging transactions has failed. Failed reads and
 /// failures on index files or snapshots do not count.
 pub(crate) fn must_stop(disk: &SimDisk) -> bool {
-    let beside = |path: &Path| {
-        ["/index", "/snapshots"]
-            .iter()
-            .any(|part| path.to_string_lossy().contains(part))
-    };
+    let beside = |path: &Path| ["/index", "/snapshots"].iter().any(|part| path.to_string_lossy().contains(part));
     let failures = disk.failures();
     let dead = disk.exists("/".as_ref()).is_err();
     dead || failures.iter().any(|(action, path)| *action != "read" && !beside(path))
@@ -244,7 +231,5 @@ async fn settle(replica: &Replica, disk: &SimDisk) -> Result<(), String> {
 }
 
 async fn with_timeout<T>(work: impl Future<Output = T>) -> Result<T, String> {
-    timeout(TIMEOUT, work)
-        .await
-        .map_err(|_| text("a request was never answered"))
+    timeout(TIMEOUT, work).await.map_err(|_| text("a request was never answered"))
 }

@@ -92,14 +92,8 @@ impl Service {
     fn check_acknowledged(&self, opened: &OpenedLedger) -> Result<(), String> {
         let state = opened.state();
         let last = opened.last();
-        if let Some((key, tx_id)) = self
-            .writes
-            .iter()
-            .find(|(key, tx_id)| !has(state, key, &value(key), **tx_id))
-        {
-            return Err(format!(
-                "{key} was answered with {tx_id} and is lost; the ledger ends at {last}"
-            ));
+        if let Some((key, tx_id)) = self.writes.iter().find(|(key, tx_id)| !has(state, key, &value(key), **tx_id)) {
+            return Err(format!("{key} was answered with {tx_id} and is lost; the ledger ends at {last}"));
         }
         let secrets = opened.secrets();
         if let Some(lost) = self.rekeys.iter().find(|at| secrets.of_version(at.seqno + 1).is_none()) {
@@ -144,10 +138,7 @@ impl Service {
     pub(crate) fn verify(&self, disk: &SimDisk) -> Result<(), String> {
         let verified = verify(disk, LEDGER, self.keys.service_certificate(), &self.keys.secrets)?;
         if verified < self.seen.seqno {
-            return Err(format!(
-                "the ledger is signed up to {verified}, readers saw {}",
-                self.seen
-            ));
+            return Err(format!("the ledger is signed up to {verified}, readers saw {}", self.seen));
         }
         Ok(())
     }

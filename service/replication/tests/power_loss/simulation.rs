@@ -77,24 +77,14 @@ pub(crate) struct Simulation {
 impl Simulation {
     pub(crate) fn new(chunk_size: u64, sync_fault: SyncFault) -> Self {
         let service = Service::new(&KEYS, chunk_size);
-        Self {
-            disk: new_disk(sync_fault),
-            service,
-            nonces: Nonces::default(),
-            crashes: 0,
-        }
+        Self { disk: new_disk(sync_fault), service, nonces: Nonces::default(), crashes: 0 }
     }
 
     /// Copies the simulation, including its recorded ciphertexts.
     pub(crate) fn copy(&self) -> Self {
         let disk = self.disk.copy();
         let service = self.service.copy();
-        Self {
-            disk,
-            service,
-            nonces: self.nonces.clone(),
-            crashes: self.crashes,
-        }
+        Self { disk, service, nonces: self.nonces.clone(), crashes: self.crashes }
     }
 
     /// Runs one process, ends it with a power loss or a kill, and checks the acknowledged transactions.
@@ -104,11 +94,7 @@ impl Simulation {
             return Err(format!("a process on a good disk ended: {:?}", end.stopped));
         }
         let killed = one_in(random, 4) && !self.disk.is_read_only();
-        self.disk = if killed {
-            self.disk.restart()
-        } else {
-            self.disk.crash(random.u64(..))
-        };
+        self.disk = if killed { self.disk.restart() } else { self.disk.crash(random.u64(..)) };
         self.crashes += 1;
         self.service.check(&self.disk)?;
         // Everything that a restarted process builds on must be durable, even if that process then loses power.
@@ -124,9 +110,7 @@ impl Simulation {
     pub(crate) async fn fork(&mut self, random: &mut Rng) -> Result<(), String> {
         let disk = self.disk.copy();
         let mut service = self.service.copy();
-        service
-            .run_process(&disk, &[Step::Writes(1), Step::Writes(2)], &mut self.nonces)
-            .await?;
+        service.run_process(&disk, &[Step::Writes(1), Step::Writes(2)], &mut self.nonces).await?;
         service.check(&disk.crash(random.u64(..)))?;
         Ok(())
     }
@@ -138,13 +122,7 @@ impl Simulation {
 
     /// Like [`Self::end`], but also stores the recorded ciphertexts in `nonces`.
     pub(crate) async fn end_with(mut self, nonces: &mut Nonces) -> Result<Summary, String> {
-        let last = [
-            Step::Writes(2),
-            Step::Rekey(1, 1),
-            Step::EndChunk,
-            Step::Writes(1),
-            Step::Receipt,
-        ];
+        let last = [Step::Writes(2), Step::Rekey(1, 1), Step::EndChunk, Step::Writes(1), Step::Receipt];
         let end = self.service.run_process(&self.disk, &last, &mut self.nonces).await?;
         if !end.finished || end.stopped.is_err() {
             return Err(format!("a process on a good disk ended: {:?}", end.stopped));
@@ -172,9 +150,7 @@ pub(crate) fn random_simulation(seed: u64, sync_fault: SyncFault) -> Result<Summ
             let script = Step::any(&mut random, count);
             let operations = if one_in(&mut random, 4) { 40 } else { 20 * count };
             match random.u64(..8) {
-                0 => simulation
-                    .disk
-                    .fail_operation(random.u64(..operations), DiskFault::InputOutput),
+                0 => simulation.disk.fail_operation(random.u64(..operations), DiskFault::InputOutput),
                 1 => simulation.disk.fail_sync_after(random.u64(..operations / 3)),
                 _ => simulation.disk.fail_after(random.u64(..operations)),
             }

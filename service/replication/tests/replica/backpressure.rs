@@ -49,10 +49,7 @@ impl Gate {
     /// Blocks until at least one sync is waiting at the gate.
     fn wait_for_sync(&self) {
         let state = self.state.lock().unwrap();
-        let (_state, late) = self
-            .changed
-            .wait_timeout_while(state, TIMEOUT, |(_, waiting)| *waiting == 0)
-            .unwrap();
+        let (_state, late) = self.changed.wait_timeout_while(state, TIMEOUT, |(_, waiting)| *waiting == 0).unwrap();
         assert!(!late.timed_out(), "nothing is synced");
     }
 }
@@ -64,10 +61,7 @@ struct StallingFile {
 
 impl StallingDisk {
     fn file(&self, file: Box<dyn DiskFile>) -> Box<dyn DiskFile> {
-        Box::new(StallingFile {
-            file,
-            gate: self.gate.clone(),
-        })
+        Box::new(StallingFile { file, gate: self.gate.clone() })
     }
 }
 
@@ -133,15 +127,8 @@ impl DiskFile for StallingFile {
 /// Starts a service whose disk stalls while the first transaction is being written.
 async fn start_stalled_service(
     background: Background,
-) -> (
-    Arc<Gate>,
-    Replica,
-    tokio::task::JoinHandle<std::result::Result<TxId, SubmitError>>,
-) {
-    let disk = StallingDisk {
-        disk: SimDisk::new(),
-        gate: Arc::default(),
-    };
+) -> (Arc<Gate>, Replica, tokio::task::JoinHandle<std::result::Result<TxId, SubmitError>>) {
+    let disk = StallingDisk { disk: SimDisk::new(), gate: Arc::default() };
     disk.create_dir(Path::new("/node")).unwrap();
     let gate = disk.gate.clone();
     let mut keys = Keys::new();
@@ -150,9 +137,7 @@ async fn start_stalled_service(
     gate.set(true);
     let first = submit(&replica, write(replica.state(), "first", &FIRST_VALUE));
     let waits = gate.clone();
-    tokio::task::spawn_blocking(move || waits.wait_for_sync())
-        .await
-        .unwrap();
+    tokio::task::spawn_blocking(move || waits.wait_for_sync()).await.unwrap();
     (gate, replica, first)
 }
 
@@ -192,11 +177,7 @@ async fn requests_over_queue_limit_fail_immediately_and_others_commit() {
             "{number}: {refused:?}"
         );
     }
-    println!(
-        "{} writers were refused within {:?}",
-        WRITERS - MAX_WAITING,
-        asked.elapsed()
-    );
+    println!("{} writers were refused within {:?}", WRITERS - MAX_WAITING, asked.elapsed());
     // Although the queue is full, a transaction with precedence and an exclusive slot request still fit into the
     // capacity reserved for governance. Reads are not affected either.
     let urgent = submit(&replica, small_write(&replica, "urgent").with_precedence());
@@ -211,15 +192,7 @@ async fn requests_over_queue_limit_fail_immediately_and_others_commit() {
     let mut written = 0;
     while let Some(done) = timeout(TIMEOUT, writers.join_next()).await.unwrap() {
         let (number, tx_id) = done.unwrap();
-        assert!(
-            has(
-                &replica.committed().state,
-                &number.to_string(),
-                &[7; 512],
-                tx_id.unwrap()
-            ),
-            "{number}"
-        );
+        assert!(has(&replica.committed().state, &number.to_string(), &[7; 512], tx_id.unwrap()), "{number}");
         written += 1;
     }
     assert_eq!(written, MAX_WAITING);
@@ -227,10 +200,7 @@ async fn requests_over_queue_limit_fail_immediately_and_others_commit() {
     timeout(TIMEOUT, holding).await.unwrap().unwrap().unwrap();
     // The rejected transactions had no effect, and the queue has capacity again.
     assert_eq!(replica.committed().state.len("public:test.values"), MAX_WAITING + 2);
-    timeout(TIMEOUT, replica.submit(small_write(&replica, "again")))
-        .await
-        .unwrap()
-        .unwrap();
+    timeout(TIMEOUT, replica.submit(small_write(&replica, "again"))).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

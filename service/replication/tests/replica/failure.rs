@@ -17,10 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 async fn service() -> (SimDisk, Replica) {
     let disk = SimDisk::new();
     disk.create_dir(Path::new("/node")).unwrap();
-    let replica = Keys::new()
-        .start(Arc::new(disk.clone()), "/node", 1 << 20)
-        .await
-        .unwrap();
+    let replica = Keys::new().start(Arc::new(disk.clone()), "/node", 1 << 20).await.unwrap();
     (disk, replica)
 }
 
@@ -43,29 +40,16 @@ async fn pending_requests_fail_when_the_disk_fails() {
         async move { replica.wait_for_commit(last + 1).await }
     });
     disk.fail_sync_after(0);
-    let submitted = timeout(TIMEOUT, replica.submit(small_write(&replica, "a")))
-        .await
-        .unwrap();
+    let submitted = timeout(TIMEOUT, replica.submit(small_write(&replica, "a"))).await.unwrap();
     assert!(is_stopping(submitted), "it was not written");
     assert!(is_stopping(timeout(TIMEOUT, waiting).await.unwrap().unwrap()));
+    assert!(is_stopping(timeout(TIMEOUT, replica.submit(small_write(&replica, "b"))).await.unwrap()));
     assert!(is_stopping(
-        timeout(TIMEOUT, replica.submit(small_write(&replica, "b")))
-            .await
-            .unwrap()
-    ));
-    assert!(is_stopping(
-        timeout(TIMEOUT, replica.exclusive_slot(SlotPurpose::Governance, TIMEOUT))
-            .await
-            .unwrap()
-            .map(|_| ())
+        timeout(TIMEOUT, replica.exclusive_slot(SlotPurpose::Governance, TIMEOUT)).await.unwrap().map(|_| ())
     ));
     let why = timeout(TIMEOUT, replica.stopped()).await.unwrap().unwrap_err();
     assert!(why.contains("sync"), "{why}");
-    assert_eq!(
-        replica.committed().state.tx_id().seqno,
-        last,
-        "nothing of it is visible"
-    );
+    assert_eq!(replica.committed().state.tx_id().seqno, last, "nothing of it is visible");
 }
 
 /// When a disk write fails during startup, the reported error must not depend on thread scheduling.
@@ -77,10 +61,7 @@ async fn failed_startup_reports_write_error() {
         disk.fail_after(operations);
         if let Err(why) = Keys::new().start(Arc::new(disk), "/node", 1 << 20).await {
             let why = why.to_string();
-            assert!(
-                why.contains("crashed") || why.contains("shutting down"),
-                "{operations}: {why}"
-            );
+            assert!(why.contains("crashed") || why.contains("shutting down"), "{operations}: {why}");
         }
     }
 }
@@ -99,10 +80,7 @@ async fn size_limit_applies_in_exclusive_slot() {
     assert!(matches!(refused, Err(SubmitError::TooLarge { .. })), "{refused:?}");
     let refused = replica.submit(large(replica.committed().state.clone())).await;
     assert!(matches!(refused, Err(SubmitError::TooLarge { .. })), "{refused:?}");
-    let tx_id = timeout(TIMEOUT, replica.submit(small_write(&replica, "a")))
-        .await
-        .unwrap()
-        .unwrap();
+    let tx_id = timeout(TIMEOUT, replica.submit(small_write(&replica, "a"))).await.unwrap().unwrap();
     assert!(has(&replica.committed().state, "a", b"value", tx_id));
 }
 
@@ -110,20 +88,10 @@ async fn size_limit_applies_in_exclusive_slot() {
 #[tokio::test]
 async fn pending_requests_fail_when_applying_a_batch_panics() {
     let disk = PanickingDisk::new();
-    let replica = Keys::new()
-        .start(Arc::new(disk.clone()), "/node", 1 << 20)
-        .await
-        .unwrap();
-    replica
-        .submit(small_write(&replica, "a").with_chunk_after())
-        .await
-        .unwrap();
+    let replica = Keys::new().start(Arc::new(disk.clone()), "/node", 1 << 20).await.unwrap();
+    replica.submit(small_write(&replica, "a").with_chunk_after()).await.unwrap();
     disk.panic_at(Some("ledger/ledger_"));
-    assert!(is_stopping(
-        timeout(TIMEOUT, replica.submit(small_write(&replica, "b")))
-            .await
-            .unwrap()
-    ));
+    assert!(is_stopping(timeout(TIMEOUT, replica.submit(small_write(&replica, "b"))).await.unwrap()));
     let why = timeout(TIMEOUT, replica.stopped()).await.unwrap().unwrap_err();
     assert!(why.contains("panic"), "{why}");
 }
@@ -138,10 +106,7 @@ async fn panics_in_background_threads_are_handled_like_errors() {
     let replica = keys.start(Arc::new(disk.clone()), "/node", 1 << 20).await.unwrap();
     for (path, taken) in [(Some("unfinished_"), 0), (None, 1)] {
         disk.panic_at(path);
-        replica
-            .submit(small_write(&replica, "a").with_snapshot())
-            .await
-            .unwrap();
+        replica.submit(small_write(&replica, "a").with_snapshot()).await.unwrap();
         let status = timeout(TIMEOUT, replica.wait_for_snapshots()).await.unwrap();
         assert_eq!((status.taken, status.failures), (taken, 1));
     }

@@ -37,27 +37,13 @@ async fn fill(replica: &Replica) -> Vec<TxId> {
 /// Reads all writes to `key`, page by page.
 fn read_all_pages(replica: &Replica, key: &str, limit: usize, order: ScanOrder) -> Vec<(u64, u64)> {
     let last = replica.committed().state.tx_id().seqno;
-    let mut range = HistoryRange {
-        from: 1,
-        to: last,
-        limit,
-        order,
-    };
+    let mut range = HistoryRange { from: 1, to: last, limit, order };
     let mut found = Vec::new();
     loop {
-        let page = replica
-            .writes_to(tables::PROPOSALS_INFO, key.as_bytes(), &range)
-            .unwrap();
-        assert!(
-            page.writes.len() == limit || page.next.is_none(),
-            "a page is full unless it is the last"
-        );
+        let page = replica.writes_to(tables::PROPOSALS_INFO, key.as_bytes(), &range).unwrap();
+        assert!(page.writes.len() == limit || page.next.is_none(), "a page is full unless it is the last");
         let number = |value: &[u8]| u64::from_le_bytes(value.try_into().unwrap());
-        found.extend(
-            page.writes
-                .iter()
-                .map(|write| (write.tx_id.seqno, number(write.value.as_ref().unwrap()))),
-        );
+        found.extend(page.writes.iter().map(|write| (write.tx_id.seqno, number(write.value.as_ref().unwrap()))));
         match (page.next, order) {
             (None, _) => return found,
             (Some(next), ScanOrder::OldestFirst) => range.from = next,
@@ -67,21 +53,13 @@ fn read_all_pages(replica: &Replica, key: &str, limit: usize, order: ScanOrder) 
 }
 
 fn check(replica: &Replica, keys: &Keys, written: &[TxId]) {
-    let mut expected: Vec<_> = written
-        .iter()
-        .zip(0..)
-        .map(|(tx_id, number)| (tx_id.seqno, number))
-        .collect();
+    let mut expected: Vec<_> = written.iter().zip(0..).map(|(tx_id, number)| (tx_id.seqno, number)).collect();
     // Sort the writes by seqno, because transactions that were submitted concurrently are ordered arbitrarily.
     expected.sort_unstable();
     assert!(read_all_pages(replica, "p", 100, ScanOrder::OldestFirst) == expected);
     let newest_first: Vec<_> = expected.iter().rev().copied().collect();
     assert!(read_all_pages(replica, "p", 333, ScanOrder::NewestFirst) == newest_first);
-    let others: Vec<_> = expected
-        .iter()
-        .filter(|(_, number)| number % 10 == 0)
-        .copied()
-        .collect();
+    let others: Vec<_> = expected.iter().filter(|(_, number)| number % 10 == 0).copied().collect();
     assert!(read_all_pages(replica, "q", 7, ScanOrder::OldestFirst) == others);
     for tx_id in written.iter().step_by(997) {
         let found = receipt::verify(&replica.receipt(*tx_id).unwrap(), keys.service_certificate()).unwrap();
@@ -112,14 +90,7 @@ async fn d22_long_history_supports_paging_and_receipts() {
     let replica = keys.start(Arc::new(disk.clone()), "/node", CHUNK).await.unwrap();
     check(&replica, &keys, &written);
     let all = replica.committed().state.tx_id().seqno;
-    assert_eq!(
-        replica.index_status(),
-        IndexStatus {
-            indexed: all,
-            missing: 0,
-            unreadable: false
-        }
-    );
+    assert_eq!(replica.index_status(), IndexStatus { indexed: all, missing: 0, unreadable: false });
     replica.stop().await.unwrap();
     let again = disk.list(Path::new("/node/ledger.state/index")).unwrap();
     assert!(indexed.iter().all(|name| again.contains(name)), "{again:?}");
@@ -129,23 +100,12 @@ async fn d22_long_history_supports_paging_and_receipts() {
 async fn damaged_chunk_is_reported_until_repaired() {
     let directory = tempfile::tempdir().unwrap();
     let mut keys = Keys::new();
-    let replica = keys
-        .start(Arc::new(RealDisk), directory.path().to_str().unwrap(), CHUNK)
-        .await
-        .unwrap();
+    let replica = keys.start(Arc::new(RealDisk), directory.path().to_str().unwrap(), CHUNK).await.unwrap();
     let mut tx = Tx::new(replica.committed().state.clone());
     tx.put(tables::PROPOSALS_INFO, "p", "value");
-    let written = replica
-        .submit(PendingTransaction::new(tx, [0; 32]).with_chunk_after())
-        .await
-        .unwrap();
-    let files = std::fs::read_dir(directory.path().join("ledger"))
-        .unwrap()
-        .map(|file| file.unwrap().path());
-    let file = files
-        .into_iter()
-        .find(|file| file.extension().is_some_and(|end| end == "committed"))
-        .unwrap();
+    let written = replica.submit(PendingTransaction::new(tx, [0; 32]).with_chunk_after()).await.unwrap();
+    let files = std::fs::read_dir(directory.path().join("ledger")).unwrap().map(|file| file.unwrap().path());
+    let file = files.into_iter().find(|file| file.extension().is_some_and(|end| end == "committed")).unwrap();
     let whole = std::fs::read(&file).unwrap();
     std::fs::write(&file, "").unwrap();
     assert!(!replica.index_status().unreadable, "nobody has read it");
@@ -169,12 +129,7 @@ async fn page_memory_is_bounded() {
         tx.put(tables::PROPOSALS_INFO, "p", vec![number; 3 << 20]);
         replica.submit(PendingTransaction::new(tx, [0; 32])).await.unwrap();
     }
-    let mut range = HistoryRange {
-        from: 1,
-        to: u64::MAX,
-        limit: 100,
-        order: ScanOrder::OldestFirst,
-    };
+    let mut range = HistoryRange { from: 1, to: u64::MAX, limit: 100, order: ScanOrder::OldestFirst };
     let mut pages = Vec::new();
     loop {
         let page = replica.writes_to(tables::PROPOSALS_INFO, b"p", &range).unwrap();

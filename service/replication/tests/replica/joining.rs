@@ -54,9 +54,7 @@ impl Transport for Connections {
         let fails_at = self.fails_at.load(Relaxed);
         let fails = fails_at != 0 && (fails_at..fails_at + 2).contains(&number);
         Box::pin(async move {
-            let node = found
-                .filter(|_| !fails)
-                .ok_or_else(|| Unreachable::new("no connection"))?;
+            let node = found.filter(|_| !fails).ok_or_else(|| Unreachable::new("no connection"))?;
             Ok(node.receive(message).await?)
         })
     }
@@ -68,14 +66,8 @@ fn name(number: u64) -> String {
 
 /// Returns a node configuration with a long election timeout, because the test machine may be busy.
 fn node(number: u64, connections: &Connections, participation: Participation) -> GroupNode {
-    let timing = RaftTiming {
-        patience: Duration::from_secs(10),
-        ..RaftTiming::default()
-    };
-    GroupNode {
-        timing,
-        ..GroupNode::new(name(number), Arc::new(connections.clone()), participation)
-    }
+    let timing = RaftTiming { patience: Duration::from_secs(10), ..RaftTiming::default() };
+    GroupNode { timing, ..GroupNode::new(name(number), Arc::new(connections.clone()), participation) }
 }
 
 fn new_disk() -> SimDisk {
@@ -127,12 +119,7 @@ impl Service {
         let mut tx = Tx::new(first.committed().state.clone());
         keys.write_genesis(&mut tx);
         first.submit(PendingTransaction::new(tx, [0; 32])).await.unwrap();
-        let service = Self {
-            keys,
-            connections,
-            first,
-            disk,
-        };
+        let service = Self { keys, connections, first, disk };
         service.write(60).await;
         service.first.wait_for_snapshots().await;
         // Write more, because the snapshot's evidence must be in a complete chunk.
@@ -143,10 +130,7 @@ impl Service {
     async fn write(&self, count: u8) {
         for number in 0..count {
             let state = self.first.committed().state.clone();
-            self.first
-                .submit(write(state, &format!("key {number}"), &[number; 300]))
-                .await
-                .unwrap();
+            self.first.submit(write(state, &format!("key {number}"), &[number; 300])).await.unwrap();
         }
     }
 
@@ -158,41 +142,24 @@ impl Service {
         let progress = Mutex::new(Vec::new());
         let nodes = nodes.iter().copied().map(name).collect();
         let connections = Arc::new(self.connections.clone());
-        fetch_ledger(&self.options(disk), connections, nodes, &|now| {
-            progress.lock().unwrap().push(now)
-        })
-        .await?;
+        fetch_ledger(&self.options(disk), connections, nodes, &|now| progress.lock().unwrap().push(now)).await?;
         Ok(progress.into_inner().unwrap())
     }
 
     fn secrets(&self) -> LedgerSecrets {
-        self.first
-            .secrets()
-            .up_to(self.first.committed().state.tx_id().seqno + 1)
+        self.first.secrets().up_to(self.first.committed().state.tx_id().seqno + 1)
     }
 
     fn open(&self, disk: &SimDisk) -> Result<OpenedLedger, ReplicationError> {
-        open_fetched(
-            self.options(disk),
-            &self.secrets(),
-            None,
-            self.keys.service_certificate(),
-        )
+        open_fetched(self.options(disk), &self.secrets(), None, self.keys.service_certificate())
     }
 
     /// Starts a joining node and waits until it has all transactions.
     async fn join(&self, number: u64, opened: OpenedLedger, opener: Option<Arc<dyn SecretOpener>>) -> Replica {
-        let node = GroupNode {
-            secret_opener: opener,
-            ..node(number, &self.connections, Participation::Joins)
-        };
+        let node = GroupNode { secret_opener: opener, ..node(number, &self.connections, Participation::Joins) };
         let secrets = opened.secrets();
         let joined = opened.start_in_group(node, secrets, self.keys.signer()).await.unwrap();
-        self.connections
-            .nodes
-            .lock()
-            .unwrap()
-            .insert(name(number), joined.clone());
+        self.connections.nodes.lock().unwrap().insert(name(number), joined.clone());
         self.first.add_learner(&name(number)).await.unwrap();
         self.wait_for(&joined).await;
         joined
@@ -211,14 +178,8 @@ impl Service {
 
 /// Returns the names and contents of the `.committed` files in a directory.
 fn files(disk: &SimDisk, directory: &str) -> BTreeMap<String, Vec<u8>> {
-    let names = disk
-        .list(Path::new(directory))
-        .unwrap()
-        .into_iter()
-        .filter(|name| name.ends_with(".committed"));
-    names
-        .map(|name| (name.clone(), disk.read(&Path::new(directory).join(name)).unwrap()))
-        .collect()
+    let names = disk.list(Path::new(directory)).unwrap().into_iter().filter(|name| name.ends_with(".committed"));
+    names.map(|name| (name.clone(), disk.read(&Path::new(directory).join(name)).unwrap())).collect()
 }
 
 fn damage(disk: &SimDisk, file: &Path) {
@@ -235,23 +196,13 @@ async fn joining_node_starts_from_fetched_files() {
     let progress = service.fetch(&disk, &[1]).await.unwrap();
     let fetched = files(&disk, LEDGER);
     assert_eq!(fetched, files(&service.disk, LEDGER));
-    assert_eq!(
-        (progress.len(), progress.last().map(|last| last.fetched == last.total)),
-        (fetched.len(), Some(true))
-    );
+    assert_eq!((progress.len(), progress.last().map(|last| last.fetched == last.total)), (fetched.len(), Some(true)));
     let opened = service.open(&disk).unwrap();
-    assert!(
-        opened.snapshot().is_some(),
-        "only the transactions after the snapshot are replayed"
-    );
+    assert!(opened.snapshot().is_some(), "only the transactions after the snapshot are replayed");
     let joined = service.join(2, opened, None).await;
 
     // The joined node continues as a voter, and writes the same chunk files and snapshots.
-    service
-        .first
-        .set_voters(&BTreeSet::from([name(1), name(2)]))
-        .await
-        .unwrap();
+    service.first.set_voters(&BTreeSet::from([name(1), name(2)])).await.unwrap();
     service.write(60).await;
     service.first.wait_for_snapshots().await;
     service.write(20).await;
@@ -260,11 +211,7 @@ async fn joining_node_starts_from_fetched_files() {
     joined.wait_for_snapshots().await;
     let copied = files(&disk, SNAPSHOTS);
     let taken = files(&service.disk, SNAPSHOTS);
-    assert!(
-        copied.len() >= 2 && copied.iter().all(|(name, bytes)| taken.get(name) == Some(bytes)),
-        "{}",
-        copied.len()
-    );
+    assert!(copied.len() >= 2 && copied.iter().all(|(name, bytes)| taken.get(name) == Some(bytes)), "{}", copied.len());
     assert_eq!(joined.snapshot_status().failures, 0);
 }
 
@@ -284,10 +231,7 @@ async fn interrupted_transfer_resumes() {
     let service = Service::start().await;
     let disk = new_disk();
     let total = files(&service.disk, LEDGER).len();
-    service
-        .connections
-        .fails_at
-        .store(service.connections.sent.load(Relaxed) + 3, Relaxed);
+    service.connections.fails_at.store(service.connections.sent.load(Relaxed) + 3, Relaxed);
     let progress = service.fetch(&disk, &[1]).await.unwrap();
     assert_eq!(progress.len(), total);
     // Delete the last chunk file and fetch the ledger again. Only that file is downloaded, because the complete files
@@ -326,26 +270,13 @@ async fn lagging_node_never_applies_modified_chunk_file() {
     let opened = service.open(&disk).unwrap();
     let node = node(2, &service.connections, Participation::Joins);
     let secrets = opened.secrets();
-    let joined = opened
-        .start_in_group(node, secrets, service.keys.signer())
-        .await
-        .unwrap();
-    service
-        .connections
-        .nodes
-        .lock()
-        .unwrap()
-        .insert(name(2), joined.clone());
+    let joined = opened.start_in_group(node, secrets, service.keys.signer()).await.unwrap();
+    service.connections.nodes.lock().unwrap().insert(name(2), joined.clone());
     service.first.add_learner(&name(2)).await.unwrap();
     sleep(Duration::from_secs(2)).await;
     assert!(files(&disk, LEDGER).is_empty());
     // Undo the damage to the first node's chunk file, after which the joining node can fetch it and catch up.
-    service
-        .disk
-        .open(&path)
-        .unwrap()
-        .write_at(0, &original[&name_of_chunk])
-        .unwrap();
+    service.disk.open(&path).unwrap().write_at(0, &original[&name_of_chunk]).unwrap();
     service.wait_for(&joined).await;
     assert_eq!(files(&disk, LEDGER), original);
 }
@@ -371,11 +302,7 @@ async fn uncommitted_transactions_in_chunk_stop_joining_node() {
     // Disable snapshots, because their evidence transactions would interleave with the test's transactions.
     let service = Service::start_with(None).await;
     let ending = |replica: &Replica, key| write(replica.committed().state.clone(), key, b"value").with_chunk_after();
-    service
-        .first
-        .submit(ending(&service.first, "last common one"))
-        .await
-        .unwrap();
+    service.first.submit(ending(&service.first, "last common one")).await.unwrap();
 
     // A clone of the node orders a different transaction, in its own view and under the same ledger secret.
     let copy = service.disk.copy();
@@ -388,10 +315,7 @@ async fn uncommitted_transactions_in_chunk_stop_joining_node() {
     service.first.submit(ending(&service.first, "committed")).await.unwrap();
     let forged = files(&copy, LEDGER);
     let committed = files(&service.disk, LEDGER);
-    let last = committed
-        .keys()
-        .max_by_key(|name| name.parse::<ChunkName>().unwrap().start)
-        .unwrap();
+    let last = committed.keys().max_by_key(|name| name.parse::<ChunkName>().unwrap().start).unwrap();
     assert_ne!(forged[last], committed[last]);
     let path = Path::new(LEDGER).join(last);
     service.disk.remove(&path).unwrap();
@@ -402,21 +326,10 @@ async fn uncommitted_transactions_in_chunk_stop_joining_node() {
     let opened = service.open(&disk).unwrap();
     let secrets = opened.secrets();
     let node = node(2, &service.connections, Participation::Joins);
-    let joined = opened
-        .start_in_group(node, secrets, service.keys.signer())
-        .await
-        .unwrap();
-    service
-        .connections
-        .nodes
-        .lock()
-        .unwrap()
-        .insert(name(2), joined.clone());
+    let joined = opened.start_in_group(node, secrets, service.keys.signer()).await.unwrap();
+    service.connections.nodes.lock().unwrap().insert(name(2), joined.clone());
     service.first.add_learner(&name(2)).await.unwrap();
-    let why = timeout(Duration::from_secs(20), joined.stopped())
-        .await
-        .unwrap()
-        .unwrap_err();
+    let why = timeout(Duration::from_secs(20), joined.stopped()).await.unwrap().unwrap_err();
     assert!(why.contains("differ from the primary's"), "{why}");
 }
 
@@ -426,12 +339,7 @@ async fn ledger_from_another_service_is_rejected() {
     let other = Keys::new();
     let disk = new_disk();
     service.fetch(&disk, &[1]).await.unwrap();
-    let opened = open_fetched(
-        service.options(&disk),
-        &service.secrets(),
-        None,
-        other.service_certificate(),
-    );
+    let opened = open_fetched(service.options(&disk), &service.secrets(), None, other.service_certificate());
     let why = opened.map(|_| ()).unwrap_err();
     assert!(matches!(why, ReplicationError::JoinsOtherService { .. }), "{why}");
 }
@@ -458,11 +366,7 @@ async fn directories_of_previous_node_are_rejected() {
 async fn raise(service: &Service) -> bool {
     let mut tx = Tx::new(service.first.committed().state.clone());
     let rises = raise_format(&mut tx);
-    service
-        .first
-        .submit(PendingTransaction::new(tx, [0; 32]))
-        .await
-        .unwrap();
+    service.first.submit(PendingTransaction::new(tx, [0; 32])).await.unwrap();
     rises
 }
 
@@ -470,19 +374,10 @@ async fn record(service: &Service, number: u64, json: &str) {
     let mut tx = Tx::new(service.first.committed().state.clone());
     // The test has signing keys only for the first node, so find that node's record, which was written at genesis, and
     // give it the next format level.
-    let genesis = tx
-        .entries(tables::NODES_INFO)
-        .into_iter()
-        .map(|(id, _)| id)
-        .next()
-        .unwrap();
+    let genesis = tx.entries(tables::NODES_INFO).into_iter().map(|(id, _)| id).next().unwrap();
     tx.put(tables::NODES_INFO, genesis, r#"{"status":"Trusted","format_level":8}"#);
     tx.put(tables::NODES_INFO, name(number), json.to_owned());
-    service
-        .first
-        .submit(PendingTransaction::new(tx, [0; 32]))
-        .await
-        .unwrap();
+    service.first.submit(PendingTransaction::new(tx, [0; 32])).await.unwrap();
 }
 
 /// The first node runs the next cgs version, and the other nodes run the current version.
@@ -501,19 +396,13 @@ async fn new_format_waits_until_last_old_node_is_retired() {
     failpoints::enable(None);
     assert_eq!(format_level(&service.first.committed().state), 8);
     // An old node that is still following stops, and nodes running the old version can no longer join or start.
-    let why = timeout(Duration::from_secs(20), old.stopped())
-        .await
-        .unwrap()
-        .unwrap_err();
+    let why = timeout(Duration::from_secs(20), old.stopped()).await.unwrap().unwrap_err();
     assert!(why.contains("Install a newer version"), "{why}");
     service.write(60).await;
     let disk = new_disk();
     service.fetch(&disk, &[1]).await.unwrap();
     let why = service.open(&disk).map(|_| ()).unwrap_err();
-    assert!(
-        matches!(why, ReplicationError::NewerFormat { level: 8, supported: 7 }),
-        "{why}"
-    );
+    assert!(matches!(why, ReplicationError::NewerFormat { level: 8, supported: 7 }), "{why}");
 }
 
 /// Submits a rekey whose secret is sent only to `node`.
@@ -524,12 +413,7 @@ async fn rekey(service: &Service, node: &str, key: &str) -> u64 {
     let mut tx = Tx::new(service.first.committed().state.clone());
     put_record(&mut tx, service.secrets().latest().unwrap(), &next, None);
     tx.put(tables::ENCRYPTED_LEDGER_SECRETS, UNIT_KEY.to_vec(), sent.to_string());
-    service
-        .first
-        .submit(PendingTransaction::new(tx, [0; 32]).with_next_secret(next))
-        .await
-        .unwrap()
-        .seqno
+    service.first.submit(PendingTransaction::new(tx, [0; 32]).with_next_secret(next)).await.unwrap().seqno
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -537,10 +421,7 @@ async fn trusted_node_follows_rekeys() {
     let service = Service::start().await;
     let given = service.secrets();
     let (public, private) = wrap::generate_rsa_pair().unwrap();
-    let opener: Arc<dyn SecretOpener> = Arc::new(Opener {
-        node: name(2),
-        key: private.to_string(),
-    });
+    let opener: Arc<dyn SecretOpener> = Arc::new(Opener { node: name(2), key: private.to_string() });
     // The joining node encounters three rekeys: one in the chunk files that it fetches, one in the leader's Raft log,
     // and one after it has joined.
     rekey(&service, &name(2), &public).await;
@@ -549,24 +430,12 @@ async fn trusted_node_follows_rekeys() {
     service.fetch(&disk, &[1]).await.unwrap();
     rekey(&service, &name(2), &public).await;
     let service_certificate = service.keys.service_certificate();
-    let opened = open_fetched(
-        service.options(&disk),
-        &given,
-        Some(opener.clone()),
-        service_certificate,
-    )
-    .unwrap();
+    let opened = open_fetched(service.options(&disk), &given, Some(opener.clone()), service_certificate).unwrap();
     let joined = service.join(2, opened, Some(opener)).await;
     let last = rekey(&service, &name(2), &public).await;
     service.write(3).await;
     service.wait_for(&joined).await;
-    let versions = |replica: &Replica| {
-        replica
-            .secrets()
-            .iter()
-            .map(|secret| secret.version())
-            .collect::<Vec<_>>()
-    };
+    let versions = |replica: &Replica| replica.secrets().iter().map(|secret| secret.version()).collect::<Vec<_>>();
     assert_eq!(versions(&joined), versions(&service.first));
     assert_eq!(versions(&joined).last(), Some(&(last + 1)));
 
@@ -574,10 +443,7 @@ async fn trusted_node_follows_rekeys() {
     // entries.
     rekey(&service, &name(3), &public).await;
     service.write(3).await;
-    let why = timeout(Duration::from_secs(20), joined.stopped())
-        .await
-        .unwrap()
-        .unwrap_err();
+    let why = timeout(Duration::from_secs(20), joined.stopped()).await.unwrap().unwrap_err();
     assert!(why.contains("ledger secret"), "{why}");
 }
 
@@ -588,29 +454,14 @@ async fn d89_leader_drops_a_secret_from_another_copy() {
     service.fetch(&disk, &[1]).await.unwrap();
     let mut secrets = service.secrets();
     let foreign = AesKey::generate().unwrap();
-    secrets
-        .push(service.first.committed().state.tx_id().seqno + 1, foreign.clone())
-        .unwrap();
-    let opened = open_fetched(
-        service.options(&disk),
-        &secrets,
-        None,
-        service.keys.service_certificate(),
-    );
+    secrets.push(service.first.committed().state.tx_id().seqno + 1, foreign.clone()).unwrap();
+    let opened = open_fetched(service.options(&disk), &secrets, None, service.keys.service_certificate());
     let joined = service.join(2, opened.unwrap(), None).await;
-    service
-        .first
-        .set_voters(&BTreeSet::from([name(1), name(2)]))
-        .await
-        .unwrap();
+    service.first.set_voters(&BTreeSet::from([name(1), name(2)])).await.unwrap();
     service.first.hand_over(&name(2)).await.unwrap();
 
     let written = async {
-        while joined
-            .submit(write(joined.committed().state.clone(), "key", b"value"))
-            .await
-            .is_err()
-        {
+        while joined.submit(write(joined.committed().state.clone(), "key", b"value")).await.is_err() {
             sleep(Duration::from_millis(10)).await;
         }
     };
@@ -633,10 +484,7 @@ async fn d89_member_ignores_a_snapshot_without_evidence() {
         disk.create_dir(Path::new(SNAPSHOTS)).unwrap();
     }
     let (name, bytes) = files(&service.disk, SNAPSHOTS).pop_last().unwrap();
-    disk.create_new(&Path::new(SNAPSHOTS).join(name))
-        .unwrap()
-        .append(&bytes)
-        .unwrap();
+    disk.create_new(&Path::new(SNAPSHOTS).join(name)).unwrap().append(&bytes).unwrap();
 
     // Both disks have the same complete chunks, but only the first node's Raft log has the evidence.
     for (disk, expected) in [(&service.disk, Some(taken.seqno)), (&disk, None)] {

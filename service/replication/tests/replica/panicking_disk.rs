@@ -17,10 +17,7 @@ impl PanickingDisk {
     pub(crate) fn new() -> Self {
         let disk = SimDisk::new();
         disk.create_dir(Path::new("/node")).unwrap();
-        Self {
-            disk,
-            panics_at: Arc::default(),
-        }
+        Self { disk, panics_at: Arc::default() }
     }
 
     /// Sets the path substring that triggers a panic. `None` disables panics.

@@ -36,31 +36,19 @@ async fn start(keys: &mut Keys, disk: &SimDisk) -> Replica {
 }
 
 fn open_error(keys: &Keys, disk: &SimDisk) -> ReplicationError {
-    keys.open(Arc::new(disk.clone()), DIRECTORY, CHUNK)
-        .map(|opened| opened.last())
-        .unwrap_err()
+    keys.open(Arc::new(disk.clone()), DIRECTORY, CHUNK).map(|opened| opened.last()).unwrap_err()
 }
 
 fn is_unknown_secret(why: &ReplicationError) -> bool {
-    matches!(
-        why,
-        ReplicationError::Ledger {
-            source: LedgerError::UnknownSecret { .. },
-            ..
-        }
-    )
+    matches!(why, ReplicationError::Ledger { source: LedgerError::UnknownSecret { .. }, .. })
 }
 
 /// Returns all entries in the ledger's only chunk.
 fn entries(disk: &SimDisk) -> Vec<Vec<u8>> {
     let name = ChunkName::open(1);
-    let bytes = disk
-        .read(&Path::new(DIRECTORY).join("ledger").join(name.to_string()))
-        .unwrap();
+    let bytes = disk.read(&Path::new(DIRECTORY).join("ledger").join(name.to_string())).unwrap();
     let mut reader = ChunkReader::open(name, Cursor::new(bytes)).unwrap();
-    std::iter::from_fn(|| reader.next_entry().unwrap())
-        .map(|found| found.bytes)
-        .collect()
+    std::iter::from_fn(|| reader.next_entry().unwrap()).map(|found| found.bytes).collect()
 }
 
 /// Submits transactions concurrently. They form a single batch if they are queued while an exclusive slot is held.
@@ -91,51 +79,31 @@ async fn rekey_takes_effect_within_batch() {
     let disk = new_disk();
     let mut keys = Keys::new();
     let replica = start(&mut keys, &disk).await;
-    let slot = replica
-        .exclusive_slot(SlotPurpose::Governance, std::time::Duration::from_secs(5))
-        .await
-        .unwrap();
+    let slot = replica.exclusive_slot(SlotPurpose::Governance, std::time::Duration::from_secs(5)).await.unwrap();
     let state = replica.committed().state.clone();
     let rekey = keys.rekey(&replica);
     let all = vec![write(state.clone(), "a", b"1"), rekey, write(state.clone(), "b", b"2")];
     let placed = batch(&replica, Some(slot), all).await;
     let at: Vec<TxId> = placed.into_iter().map(Result::unwrap).collect();
-    assert_eq!(
-        [at[1].seqno, at[2].seqno],
-        [at[0].seqno + 1, at[0].seqno + 2],
-        "one batch"
-    );
+    assert_eq!([at[1].seqno, at[2].seqno], [at[0].seqno + 1, at[0].seqno + 2], "one batch");
     let secrets = replica.secrets();
     assert_eq!(secrets.latest().unwrap().version(), at[1].seqno + 1);
     assert_eq!(replica.last_signature(), at[2].seqno + 1);
 
     let found = entries(&disk);
-    for (seqno, new) in [
-        (at[0].seqno, false),
-        (at[1].seqno, false),
-        (at[2].seqno, true),
-        (at[2].seqno + 1, true),
-    ] {
+    for (seqno, new) in [(at[0].seqno, false), (at[1].seqno, false), (at[2].seqno, true), (at[2].seqno + 1, true)] {
         let decoded = entry::decode(&found[seqno as usize - 1]).unwrap();
         for secret in secrets.iter() {
             let alone = ledger::secrets::LedgerSecrets::from_keys([(1, secret.key().clone())]).unwrap();
             let is_new = secret.version() == at[1].seqno + 1;
-            assert_eq!(
-                decoded.open(&alone).is_ok(),
-                is_new == new,
-                "{seqno} under the secret of {}",
-                secret.version()
-            );
+            assert_eq!(decoded.open(&alone).is_ok(), is_new == new, "{seqno} under the secret of {}", secret.version());
         }
     }
     // Receipts for transactions before, at and after the rekey contain the correct commit evidence.
     for id in &at {
         let receipt = replica.receipt(*id).unwrap();
         let told = receipt.leaf_components.as_ref().unwrap().commit_evidence.clone();
-        let expected = entry::decode(&found[id.seqno as usize - 1])
-            .unwrap()
-            .commit_evidence_digest
-            .unwrap();
+        let expected = entry::decode(&found[id.seqno as usize - 1]).unwrap().commit_evidence_digest.unwrap();
         assert_eq!(crypto::sha256(told.as_bytes()), expected, "{id}");
     }
     replica.stop().await.unwrap();
@@ -156,10 +124,7 @@ async fn latest_secret_decrypts_every_private_entry() {
             for when in ["before", "after"] {
                 let key = format!("{life}-{number}-{when}");
                 let value = [life, number];
-                let at = replica
-                    .submit(write(replica.committed().state.clone(), &key, &value))
-                    .await
-                    .unwrap();
+                let at = replica.submit(write(replica.committed().state.clone(), &key, &value)).await.unwrap();
                 written.push((key, value, at));
                 if when == "before" {
                     replica.submit(keys.rekey(&replica)).await.unwrap();
@@ -182,11 +147,7 @@ async fn latest_secret_decrypts_every_private_entry() {
     for (key, value, at) in written {
         let decoded = entry::decode(&found[at.seqno as usize - 1]).unwrap();
         let writes = decoded.open(&secrets).unwrap();
-        assert_eq!(
-            writes.get("test.secrets", key.as_bytes()).flatten().unwrap(),
-            &value[..],
-            "{key}"
-        );
+        assert_eq!(writes.get("test.secrets", key.as_bytes()).flatten().unwrap(), &value[..], "{key}");
     }
 }
 
@@ -199,21 +160,11 @@ async fn history_is_read_across_rekeys() {
     for number in 0..4u8 {
         let mut tx = Tx::new(replica.committed().state.clone());
         tx.put(tables::PROPOSALS_INFO, "p", vec![number]);
-        written.push(
-            replica
-                .submit(PendingTransaction::new(tx, [0; 32]))
-                .await
-                .unwrap()
-                .seqno,
-        );
+        written.push(replica.submit(PendingTransaction::new(tx, [0; 32])).await.unwrap().seqno);
         replica.submit(keys.rekey(&replica)).await.unwrap();
     }
     let found = all_writes(&replica, tables::PROPOSALS_INFO, b"p").unwrap();
-    let expected: Vec<_> = written
-        .iter()
-        .zip(0u8..)
-        .map(|(at, number)| (*at, Some(vec![number].into())))
-        .collect();
+    let expected: Vec<_> = written.iter().zip(0u8..).map(|(at, number)| (*at, Some(vec![number].into()))).collect();
     assert_eq!(found, expected);
     replica.stop().await.unwrap();
 }
@@ -226,29 +177,15 @@ async fn conflicting_rekey_has_no_effect() {
     let replica = start(&mut keys, &disk).await;
     let both = vec![keys.rekey(&replica), keys.rekey(&replica)];
     let outcomes = batch(&replica, None, both).await;
-    let placed: Vec<TxId> = outcomes
-        .iter()
-        .filter_map(|outcome| outcome.as_ref().ok().copied())
-        .collect();
+    let placed: Vec<TxId> = outcomes.iter().filter_map(|outcome| outcome.as_ref().ok().copied()).collect();
     assert_eq!(placed.len(), 1, "{outcomes:?}");
-    assert!(
-        outcomes
-            .iter()
-            .any(|outcome| matches!(outcome, Err(SubmitError::Conflict { .. })))
-    );
+    assert!(outcomes.iter().any(|outcome| matches!(outcome, Err(SubmitError::Conflict { .. }))));
     assert_eq!(replica.secrets().iter().count(), 2);
     assert_eq!(replica.secrets().latest().unwrap().version(), placed[0].seqno + 1);
     let again = replica.submit(keys.rekey(&replica)).await.unwrap();
     assert_eq!(replica.secrets().latest().unwrap().version(), again.seqno + 1);
     replica.stop().await.unwrap();
-    assert_eq!(
-        keys.open(Arc::new(disk), DIRECTORY, CHUNK)
-            .unwrap()
-            .secrets()
-            .iter()
-            .count(),
-        3
-    );
+    assert_eq!(keys.open(Arc::new(disk), DIRECTORY, CHUNK).unwrap().secrets().iter().count(), 3);
 }
 
 /// The sequencer must never order an entry that a restarted node could not read.
@@ -269,23 +206,11 @@ async fn invalid_rekey_record_is_rejected() {
     let one = fresh();
     let other = fresh();
     let wrong = [
-        (
-            "the secret before the last",
-            record(&used, &one).with_next_secret(one.clone()),
-        ),
-        (
-            "another secret than the record",
-            record(&current, &one).with_next_secret(other),
-        ),
+        ("the secret before the last", record(&used, &one).with_next_secret(one.clone())),
+        ("another secret than the record", record(&current, &one).with_next_secret(other)),
         ("a record without secret", record(&current, &one)),
-        (
-            "a secret without record",
-            write(replica.committed().state.clone(), "k", b"v").with_next_secret(one),
-        ),
-        (
-            "a secret used before",
-            record(&current, used.key()).with_next_secret(used.key().clone()),
-        ),
+        ("a secret without record", write(replica.committed().state.clone(), "k", b"v").with_next_secret(one)),
+        ("a secret used before", record(&current, used.key()).with_next_secret(used.key().clone())),
     ];
     let last = replica.committed().state.tx_id();
     for (what, transaction) in wrong {
@@ -310,21 +235,12 @@ async fn prepared_secret_is_used_only_if_its_rekey_is_durable() {
         let rekey = keys.rekey(&replica);
         let waiting = keys.prepared_secret.clone().unwrap();
         let outcome = replica.submit(rekey).await;
-        let after = replica
-            .submit(write(replica.committed().state.clone(), "k", b"v"))
-            .await;
+        let after = replica.submit(write(replica.committed().state.clone(), "k", b"v")).await;
         let _ = replica.stop().await;
-        disk = if ending == 0 {
-            disk.restart()
-        } else {
-            disk.crash(operations * 5 + ending)
-        };
+        disk = if ending == 0 { disk.restart() } else { disk.crash(operations * 5 + ending) };
         let opened = keys.open(Arc::new(disk.clone()), DIRECTORY, CHUNK).unwrap();
         let kept = opened.secrets().contains(&waiting);
-        assert!(
-            kept || (outcome.is_err() && after.is_err()),
-            "{operations}: an answered rekey is lost"
-        );
+        assert!(kept || (outcome.is_err() && after.is_err()), "{operations}: an answered rekey is lost");
         assert!(after.is_err() || has(opened.state(), "k", b"v", after.unwrap()));
         if kept {
             came_about += 1
@@ -410,10 +326,7 @@ async fn ledger_secrets_from_another_backup_are_rejected() {
     let without = (keys.secrets.clone(), None);
     let in_time = (keys.secrets.clone(), keys.prepared_secret.clone());
     let rekeyed = replica.submit(rekey).await.unwrap();
-    replica
-        .submit(write(replica.committed().state.clone(), "k", b"v"))
-        .await
-        .unwrap();
+    replica.submit(write(replica.committed().state.clone(), "k", b"v")).await.unwrap();
     replica.stop().await.unwrap();
     for (secrets, waiting) in [without.clone(), (without.0, Some(AesKey::generate().unwrap()))] {
         (keys.secrets, keys.prepared_secret) = (secrets, waiting);
@@ -421,10 +334,7 @@ async fn ledger_secrets_from_another_backup_are_rejected() {
         assert!(is_unknown_secret(&why), "{why}");
         let at = format!("seqno {}:", rekeyed.seqno);
         let version = format!("starts at seqno {}", rekeyed.seqno + 1);
-        assert!(
-            why.to_string().contains(&at) && why.to_string().contains(&version),
-            "{why}"
-        );
+        assert!(why.to_string().contains(&at) && why.to_string().contains(&version), "{why}");
     }
     (keys.secrets, keys.prepared_secret) = in_time.clone();
     let resumed = start(&mut keys, &disk).await;
@@ -460,16 +370,7 @@ async fn each_start_requires_a_new_ledger_secret() {
         with(next + 1, AesKey::generate().unwrap()),
     ] {
         let refused = open().start(wrong, keys.signer()).await.map(|_| ()).unwrap_err();
-        assert!(
-            matches!(refused, ReplicationError::LedgerSecretReused { .. }),
-            "{refused}"
-        );
+        assert!(matches!(refused, ReplicationError::LedgerSecretReused { .. }), "{refused}");
     }
-    open()
-        .start(with(next, AesKey::generate().unwrap()), keys.signer())
-        .await
-        .unwrap()
-        .stop()
-        .await
-        .unwrap();
+    open().start(with(next, AesKey::generate().unwrap()), keys.signer()).await.unwrap().stop().await.unwrap();
 }

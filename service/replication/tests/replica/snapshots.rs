@@ -32,10 +32,7 @@ async fn start(keys: &mut Keys, disk: &SimDisk) -> Replica {
 
 /// Writes a value and requests a snapshot.
 async fn snapshot(replica: &Replica, key: &str) -> TxId {
-    let at = replica
-        .submit(write(replica.committed().state.clone(), key, b"v").with_snapshot())
-        .await
-        .unwrap();
+    let at = replica.submit(write(replica.committed().state.clone(), key, b"v").with_snapshot()).await.unwrap();
     let status = replica.wait_for_snapshots().await;
     assert_eq!((status.last.unwrap().seqno, status.failures), (at.seqno + 1, 0));
     at
@@ -43,11 +40,7 @@ async fn snapshot(replica: &Replica, key: &str) -> TxId {
 
 fn files(disk: &SimDisk) -> Vec<PathBuf> {
     let directory = Path::new(DIRECTORY).join("snapshots");
-    disk.list(&directory)
-        .unwrap()
-        .iter()
-        .map(|name| directory.join(name))
-        .collect()
+    disk.list(&directory).unwrap().iter().map(|name| directory.join(name)).collect()
 }
 
 /// Returns the seqno in the name of a snapshot file.
@@ -57,10 +50,7 @@ fn seqno(file: &Path) -> u64 {
 }
 
 fn open_error(keys: &Keys, disk: &SimDisk) -> String {
-    keys.open(Arc::new(disk.clone()), DIRECTORY, CHUNK)
-        .map(|opened| opened.last())
-        .unwrap_err()
-        .to_string()
+    keys.open(Arc::new(disk.clone()), DIRECTORY, CHUNK).map(|opened| opened.last()).unwrap_err().to_string()
 }
 
 #[tokio::test]
@@ -70,17 +60,11 @@ async fn startup_uses_newest_snapshot() {
     let first = snapshot(&replica, "first").await;
     let rekeyed = replica.submit(keys.rekey(&replica)).await.unwrap();
     let second = snapshot(&replica, "second").await;
-    let third = replica
-        .submit(write(replica.committed().state.clone(), "third", b"v"))
-        .await
-        .unwrap();
+    let third = replica.submit(write(replica.committed().state.clone(), "third", b"v")).await.unwrap();
     replica.stop().await.unwrap();
     let opened = keys.open(Arc::new(disk.clone()), DIRECTORY, CHUNK).unwrap();
     assert_eq!(opened.snapshot().unwrap().seqno, second.seqno + 1);
-    assert!(
-        opened.secrets().of_version(rekeyed.seqno + 1).is_some(),
-        "the secret in waiting got its place"
-    );
+    assert!(opened.secrets().of_version(rekeyed.seqno + 1).is_some(), "the secret in waiting got its place");
     for (key, at) in [("first", first), ("second", second), ("third", third)] {
         assert!(has(opened.state(), key, b"v", at), "{key}");
     }
@@ -89,11 +73,7 @@ async fn startup_uses_newest_snapshot() {
     let mut without = keys.copy();
     without.snapshots = None;
     let whole = without.open(Arc::new(disk.clone()), DIRECTORY, CHUNK).unwrap();
-    assert_eq!(
-        (whole.committed().root, whole.snapshot()),
-        (root, None),
-        "the whole ledger says the same"
-    );
+    assert_eq!((whole.committed().root, whole.snapshot()), (root, None), "the whole ledger says the same");
     drop(whole);
     let replica = start(&mut keys, &disk).await;
     snapshot(&replica, "fourth").await;
@@ -164,11 +144,7 @@ async fn d34_snapshots_are_written_automatically() {
     keys.snapshots = Some(12);
     let replica = start(&mut keys, &disk).await;
     for number in 0..60 {
-        let transaction = write(
-            replica.committed().state.clone(),
-            &format!("{}", number % 3),
-            &[b'v'; 500],
-        );
+        let transaction = write(replica.committed().state.clone(), &format!("{}", number % 3), &[b'v'; 500]);
         replica.submit(transaction).await.unwrap();
     }
     let status = replica.wait_for_snapshots().await;
@@ -186,11 +162,7 @@ async fn newer_snapshot_reveals_ledger_rollback() {
     snapshot(&replica, "later").await;
     replica.stop().await.unwrap();
     let file = files(&disk).pop().unwrap();
-    yesterday
-        .create_new(&file)
-        .unwrap()
-        .append(&disk.read(&file).unwrap())
-        .unwrap();
+    yesterday.create_new(&file).unwrap().append(&disk.read(&file).unwrap()).unwrap();
     assert!(open_error(&older, &yesterday).contains("no chunk file begins at seqno 1"));
 }
 
@@ -209,9 +181,7 @@ fn put(disk: &SimDisk, file: &Path, bytes: &[u8]) {
 
 /// Opens the ledger, and returns its Merkle root and the seqno of the snapshot that was used.
 fn open_root_and_snapshot(keys: &Keys, disk: &SimDisk) -> Result<([u8; 32], Option<u64>), String> {
-    let opened = keys
-        .open(Arc::new(disk.clone()), DIRECTORY, CHUNK)
-        .map_err(|why| why.to_string())?;
+    let opened = keys.open(Arc::new(disk.clone()), DIRECTORY, CHUNK).map_err(|why| why.to_string())?;
     Ok((opened.committed().root, opened.snapshot().map(|name| name.seqno)))
 }
 
@@ -219,16 +189,10 @@ fn open_root_and_snapshot(keys: &Keys, disk: &SimDisk) -> Result<([u8; 32], Opti
 async fn run_with_snapshot(keys: &mut Keys, disk: &SimDisk, value: &str, times: usize) {
     let replica = start(keys, disk).await;
     for _ in 0..times {
-        replica
-            .submit(write(replica.committed().state.clone(), "key", value.as_bytes()))
-            .await
-            .unwrap();
+        replica.submit(write(replica.committed().state.clone(), "key", value.as_bytes())).await.unwrap();
     }
     snapshot(&replica, value).await;
-    replica
-        .submit(write(replica.committed().state.clone(), "after", value.as_bytes()))
-        .await
-        .unwrap();
+    replica.submit(write(replica.committed().state.clone(), "after", value.as_bytes())).await.unwrap();
     replica.stop().await.unwrap();
 }
 
@@ -247,10 +211,7 @@ async fn snapshot_from_fork_is_rejected_with_file_name() {
         run_with_snapshot(&mut keys, &disk, "ours", 1).await;
         run_with_snapshot(&mut fork_keys, &fork, "theirs", times).await;
         let good = open_root_and_snapshot(&keys, &disk).unwrap();
-        assert!(
-            open_root_and_snapshot(&fork_keys, &fork).unwrap().1 >= good.1,
-            "it is the newest one"
-        );
+        assert!(open_root_and_snapshot(&fork_keys, &fork).unwrap().1 >= good.1, "it is the newest one");
         let ours = only_snapshot(&disk);
         let theirs = only_snapshot(&fork);
         assert_eq!(ours == theirs, times == 1);
@@ -277,18 +238,12 @@ async fn state_does_not_depend_on_snapshot_used() {
     let first = snapshot(&replica, "first").await;
     let older = only_snapshot(&disk);
     let second = snapshot(&replica, "second").await;
-    let third = replica
-        .submit(write(replica.committed().state.clone(), "third", b"v"))
-        .await
-        .unwrap();
+    let third = replica.submit(write(replica.committed().state.clone(), "third", b"v")).await.unwrap();
     replica.stop().await.unwrap();
     let (root, begins) = open_root_and_snapshot(&keys, &disk).unwrap();
     assert_eq!(begins, Some(second.seqno + 1));
     for expected in [Some(first.seqno + 1), None] {
-        let newest = files(&disk)
-            .into_iter()
-            .rfind(|file| expected.is_none() || *file != older)
-            .unwrap();
+        let newest = files(&disk).into_iter().rfind(|file| expected.is_none() || *file != older).unwrap();
         disk.remove(&newest).unwrap();
         let opened = keys.open(Arc::new(disk.clone()), DIRECTORY, CHUNK).unwrap();
         assert_eq!(opened.snapshot().map(|name| name.seqno), expected);
@@ -300,10 +255,7 @@ async fn state_does_not_depend_on_snapshot_used() {
     let replica = start(&mut keys, &disk).await;
     snapshot(&replica, "fourth").await;
     replica.stop().await.unwrap();
-    assert!(
-        open_root_and_snapshot(&keys, &disk).unwrap().1.is_some(),
-        "snapshots are taken again"
-    );
+    assert!(open_root_and_snapshot(&keys, &disk).unwrap().1.is_some(), "snapshots are taken again");
 }
 
 /// The new ledger secret is stored only as a rekey candidate. The rekey precedes the snapshot and is not replayed, so
@@ -323,11 +275,7 @@ async fn snapshot_after_rekey_opens_only_with_prepared_secret() {
     let mut others = keys.copy();
     for waiting in [None, Some(crypto::AesKey::generate().unwrap())] {
         others.prepared_secret = waiting;
-        assert!(
-            open_error(&others, &disk).contains("secret"),
-            "{}",
-            open_error(&others, &disk)
-        );
+        assert!(open_error(&others, &disk).contains("secret"), "{}", open_error(&others, &disk));
     }
 }
 
@@ -343,35 +291,21 @@ impl SnapshotFixture {
     async fn new() -> Self {
         let (disk, mut keys) = new();
         let replica = start(&mut keys, &disk).await;
-        let before = replica
-            .submit(write(replica.committed().state.clone(), "before", b"v"))
-            .await
-            .unwrap();
-        Self {
-            disk,
-            replica,
-            keys,
-            before,
-        }
+        let before = replica.submit(write(replica.committed().state.clone(), "before", b"v")).await.unwrap();
+        Self { disk, replica, keys, before }
     }
 
     /// Requests a snapshot, and returns the acknowledged transactions.
     async fn request_snapshot(&self) -> Vec<(&'static str, TxId)> {
         let transaction = write(self.replica.committed().state.clone(), "asked", b"v").with_snapshot();
         let answered = self.replica.submit(transaction).await.ok();
-        [("before", self.before)]
-            .into_iter()
-            .chain(answered.map(|at| ("asked", at)))
-            .collect()
+        [("before", self.before)].into_iter().chain(answered.map(|at| ("asked", at))).collect()
     }
 
     /// Opens the disk `left` after a crash, and checks the acknowledged transactions. Returns the seqno of the snapshot
     /// that was used, or the error.
     fn check(&self, left: &SimDisk, answered: &[(&str, TxId)]) -> Result<Option<u64>, String> {
-        let opened = self
-            .keys
-            .open(Arc::new(left.clone()), DIRECTORY, CHUNK)
-            .map_err(|why| why.to_string())?;
+        let opened = self.keys.open(Arc::new(left.clone()), DIRECTORY, CHUNK).map_err(|why| why.to_string())?;
         for (key, at) in answered {
             assert!(has(opened.state(), key, b"v", *at), "{key}");
         }
@@ -397,8 +331,7 @@ async fn steps() -> Vec<(u64, String)> {
     let place = Path::new(DIRECTORY).join("snapshots");
     let after = trace.into_iter().enumerate().skip(before as usize);
     let ours = after.filter(|(_, (_, path))| path.starts_with(&place));
-    ours.map(|(at, (what, path))| (at as u64 - before, format!("{what} {}", path.display())))
-        .collect()
+    ours.map(|(at, (what, path))| (at as u64 - before, format!("{what} {}", path.display()))).collect()
 }
 
 #[tokio::test]
@@ -408,13 +341,7 @@ async fn snapshots_reserve_disk_space_for_the_ledger() {
     scene.request_snapshot().await;
     let status = scene.replica.wait_for_snapshots().await;
     assert_eq!((status.taken, status.failures), (0, 1));
-    assert!(
-        scene
-            .disk
-            .trace()
-            .iter()
-            .all(|(_, path)| path.parent() != Some(Path::new("/node/snapshots")))
-    );
+    assert!(scene.disk.trace().iter().all(|(_, path)| path.parent() != Some(Path::new("/node/snapshots"))));
     scene.disk.set_free_bytes(65 << 20);
     let again = write(scene.replica.committed().state.clone(), "after", b"v").with_snapshot();
     scene.replica.submit(again).await.unwrap();
@@ -430,25 +357,15 @@ async fn disk_errors_while_writing_a_snapshot_do_not_stop_the_node() {
             let mut answered = scene.request_snapshot().await;
             let status = scene.replica.wait_for_snapshots().await;
             let failures = scene.disk.failures();
-            assert!(
-                failures.iter().all(|(_, path)| path.starts_with("/node/snapshots")),
-                "{step}: {failures:?}"
-            );
+            assert!(failures.iter().all(|(_, path)| path.starts_with("/node/snapshots")), "{step}: {failures:?}");
             assert_eq!(status.failures, u64::from(!failures.is_empty()), "{fault:?} at {step}");
-            assert!(
-                fault == DiskFault::NoSpace || status.failures == 1,
-                "{fault:?} at {step}"
-            );
+            assert!(fault == DiskFault::NoSpace || status.failures == 1, "{fault:?} at {step}");
             scene.disk.clear_no_space();
             if !scene.disk.is_read_only() {
                 let go_on = write(scene.replica.committed().state.clone(), "after", b"v").with_snapshot();
                 answered.push(("after", scene.replica.submit(go_on).await.unwrap()));
                 let after = scene.replica.wait_for_snapshots().await;
-                assert_eq!(
-                    (after.failures, after.taken),
-                    (status.failures, status.taken + 1),
-                    "{fault:?} at {step}"
-                );
+                assert_eq!((after.failures, after.taken), (status.failures, status.taken + 1), "{fault:?} at {step}");
             }
             for seed in 0..4 {
                 scene.check(&scene.disk.copy().crash(seed), &answered).unwrap();
@@ -492,16 +409,8 @@ async fn crash_while_writing_snapshot_never_corrupts_restart() {
             }
         }
         assert!(found > 0);
-        assert_eq!(
-            refused > 0,
-            omitted == Some("content of a snapshot"),
-            "{omitted:?}: {refused} refused"
-        );
-        assert_eq!(
-            lost > 0,
-            omitted == Some("name of a snapshot"),
-            "{omitted:?}: {lost} lost"
-        );
+        assert_eq!(refused > 0, omitted == Some("content of a snapshot"), "{omitted:?}: {refused} refused");
+        assert_eq!(lost > 0, omitted == Some("name of a snapshot"), "{omitted:?}: {lost} lost");
     }
 }
 
@@ -520,14 +429,7 @@ async fn incomplete_snapshot_with_final_name_is_rejected() {
             continue;
         };
         let renamed = left.copy();
-        let seqno = unfinished
-            .to_str()
-            .unwrap()
-            .rsplit_once('_')
-            .unwrap()
-            .1
-            .parse::<u64>()
-            .unwrap();
+        let seqno = unfinished.to_str().unwrap().rsplit_once('_').unwrap().1.parse::<u64>().unwrap();
         let name = format!("/node/snapshots/snapshot_{seqno}_{}.committed", seqno + 1);
         renamed.rename(&unfinished, Path::new(&name)).unwrap();
         match scene.check(&renamed, &answered) {

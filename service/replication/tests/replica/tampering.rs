@@ -37,10 +37,7 @@ struct TestLedger {
 
 impl TestLedger {
     fn new() -> Self {
-        Self {
-            root: tempfile::tempdir().unwrap(),
-            keys: Keys::new(),
-        }
+        Self { root: tempfile::tempdir().unwrap(), keys: Keys::new() }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -63,11 +60,7 @@ impl TestLedger {
 
     fn open_error(&self) -> String {
         let directory = self.root.path().to_str().unwrap();
-        self.keys
-            .open(Arc::new(RealDisk), directory, CHUNK)
-            .map(|opened| opened.last())
-            .unwrap_err()
-            .to_string()
+        self.keys.open(Arc::new(RealDisk), directory, CHUNK).map(|opened| opened.last()).unwrap_err().to_string()
     }
 
     /// Returns the error from opening the ledger, and checks that no file was changed.
@@ -75,22 +68,15 @@ impl TestLedger {
         let before = image(self.root.path());
         let why = self.open_error();
         let after = image(self.root.path());
-        let changed = before
-            .iter()
-            .filter(|(path, bytes)| after.get(*path) != Some(bytes))
-            .map(|(path, _)| path);
-        let changed: Vec<_> = changed
-            .chain(after.keys().filter(|path| !before.contains_key(*path)))
-            .collect();
+        let changed = before.iter().filter(|(path, bytes)| after.get(*path) != Some(bytes)).map(|(path, _)| path);
+        let changed: Vec<_> = changed.chain(after.keys().filter(|path| !before.contains_key(*path))).collect();
         assert!(changed.is_empty(), "{why}\nand yet these were changed: {changed:?}");
         why
     }
 
     fn complete_chunks(&self) -> Vec<PathBuf> {
         let names = image(&self.path("ledger")).into_keys();
-        names
-            .filter(|name| name.extension().is_some_and(|end| end == "committed"))
-            .collect()
+        names.filter(|name| name.extension().is_some_and(|end| end == "committed")).collect()
     }
 
     fn open_chunk(&self) -> PathBuf {
@@ -160,15 +146,9 @@ async fn complete_chunks_are_purged_from_the_raft_log() {
     ledger.run(150).await;
     assert!(ledger.complete_chunks().len() > 10);
     let options = LogOptions::new([9; 32]);
-    let log = SegmentLog::read(Arc::new(RealDisk), ledger.path("ledger.state/log"), &options)
-        .unwrap()
-        .unwrap();
+    let log = SegmentLog::read(Arc::new(RealDisk), ledger.path("ledger.state/log"), &options).unwrap().unwrap();
     let batch = |entry: LogEntry| {
-        if let EntryPayload::Normal(batch) = entry.payload {
-            batch.0.len() as u64
-        } else {
-            0
-        }
+        if let EntryPayload::Normal(batch) = entry.payload { batch.0.len() as u64 } else { 0 }
     };
     let kept: u64 = log.entries().map(batch).sum();
     assert!(kept < 2 * CHUNK, "{kept} bytes");
@@ -194,11 +174,7 @@ async fn modified_last_frame_is_rejected_without_changes() {
     fs::write(&last, good).unwrap();
     let directory = ledger.root.path().to_str().unwrap();
     let opened = ledger.keys.open(Arc::new(RealDisk), directory, CHUNK).unwrap();
-    assert!(
-        written
-            .iter()
-            .all(|(key, tx_id)| has(opened.state(), key, &[b'v'; 300], *tx_id))
-    );
+    assert!(written.iter().all(|(key, tx_id)| has(opened.state(), key, &[b'v'; 300], *tx_id)));
 }
 
 /// An older Raft log combined with newer chunk files must be rejected, because the log is missing later transactions.
@@ -224,17 +200,10 @@ async fn missing_and_foreign_chunks_are_rejected_by_name() {
     ledger.run(40).await;
     let before = image(ledger.root.path());
     let chunks = ledger.complete_chunks();
-    let last = chunks
-        .iter()
-        .max_by_key(|path| fs::metadata(path).unwrap().modified().unwrap())
-        .unwrap();
+    let last = chunks.iter().max_by_key(|path| fs::metadata(path).unwrap().modified().unwrap()).unwrap();
 
     fs::remove_dir_all(ledger.path("ledger")).unwrap();
-    assert!(
-        ledger
-            .open_error_without_changes()
-            .contains("complete chunk files end at seqno 0")
-    );
+    assert!(ledger.open_error_without_changes().contains("complete chunk files end at seqno 0"));
     restore(&before);
 
     fs::rename(last, last.with_extension("committed.ignored")).unwrap();
@@ -245,10 +214,7 @@ async fn missing_and_foreign_chunks_are_rejected_by_name() {
     // Nodes never create a chunk file whose name has an end seqno but no `.committed` suffix.
     fs::rename(last, last.with_extension("")).unwrap();
     let why = ledger.open_error_without_changes();
-    assert!(
-        why.contains(last.with_extension("").file_name().unwrap().to_str().unwrap()),
-        "{why}"
-    );
+    assert!(why.contains(last.with_extension("").file_name().unwrap().to_str().unwrap()), "{why}");
 }
 
 /// Only starting a ledger writes to it. Opening writes nothing, whether the crash occurred before or after a chunk was
@@ -276,26 +242,16 @@ async fn opening_a_ledger_does_not_change_it() {
         let opened = keys.open(Arc::new(disk.clone()), "/node", CHUNK).unwrap();
         assert!(ledger_files(&disk) == before, "after {operations} operations");
         drop(opened);
-        keys.start(Arc::new(disk.clone()), "/node", CHUNK)
-            .await
-            .unwrap()
-            .stop()
-            .await
-            .unwrap();
+        keys.start(Arc::new(disk.clone()), "/node", CHUNK).await.unwrap().stop().await.unwrap();
         interrupted += usize::from(ledger_files(&disk).len() > before.len());
     }
-    assert!(
-        interrupted > 0,
-        "no start had a chunk to complete, so this says nothing"
-    );
+    assert!(interrupted > 0, "no start had a chunk to complete, so this says nothing");
 }
 
 fn ledger_files(disk: &SimDisk) -> Vec<(String, Vec<u8>)> {
     let ledger = Path::new("/node/ledger");
     let names = disk.list(ledger).unwrap().into_iter();
-    names
-        .map(|name| (name.clone(), disk.read(&ledger.join(name)).unwrap()))
-        .collect()
+    names.map(|name| (name.clone(), disk.read(&ledger.join(name)).unwrap())).collect()
 }
 
 #[tokio::test]
@@ -306,16 +262,9 @@ async fn open_chunk_is_rebuilt_only_on_start() {
     let before = image(&ledger.path("ledger"));
     let directory = ledger.root.path().to_str().unwrap();
     let opened = ledger.keys.open(Arc::new(RealDisk), directory, CHUNK).unwrap();
-    assert!(
-        written
-            .iter()
-            .all(|(key, tx_id)| has(opened.state(), key, &[b'v'; 300], *tx_id))
-    );
+    assert!(written.iter().all(|(key, tx_id)| has(opened.state(), key, &[b'v'; 300], *tx_id)));
     drop(opened);
-    assert!(
-        image(&ledger.path("ledger")) == before,
-        "the ledger was touched by reading it"
-    );
+    assert!(image(&ledger.path("ledger")) == before, "the ledger was touched by reading it");
 }
 
 /// The host swaps two ledger entries on disk while the node is running. Both entries are authentic and have the same
@@ -324,11 +273,7 @@ async fn open_chunk_is_rebuilt_only_on_start() {
 async fn swapped_entry_is_detected_at_runtime() {
     let mut ledger = TestLedger::new();
     let directory = ledger.root.path().to_str().unwrap().to_owned();
-    let replica = ledger
-        .keys
-        .start(Arc::new(RealDisk), &directory, 1 << 20)
-        .await
-        .unwrap();
+    let replica = ledger.keys.start(Arc::new(RealDisk), &directory, 1 << 20).await.unwrap();
     let mut written = Vec::new();
     for value in ["old", "new"] {
         let mut tx = Tx::new(replica.committed().state.clone());
@@ -336,15 +281,8 @@ async fn swapped_entry_is_detected_at_runtime() {
         written.push(replica.submit(PendingTransaction::new(tx, [0; 32])).await.unwrap());
     }
     let values = || all_writes(&replica, tables::PROPOSALS_INFO, b"p");
-    let found: Vec<_> = values()
-        .unwrap()
-        .into_iter()
-        .map(|(seqno, value)| (seqno, value.unwrap()))
-        .collect();
-    assert_eq!(
-        found,
-        [(written[0].seqno, "old".into()), (written[1].seqno, "new".into())]
-    );
+    let found: Vec<_> = values().unwrap().into_iter().map(|(seqno, value)| (seqno, value.unwrap())).collect();
+    assert_eq!(found, [(written[0].seqno, "old".into()), (written[1].seqno, "new".into())]);
     replica.receipt(written[1]).unwrap();
 
     let chunk = ledger.open_chunk();
@@ -358,10 +296,7 @@ async fn swapped_entry_is_detected_at_runtime() {
     bytes[new.offset as usize..][..old.bytes.len()].copy_from_slice(&old.bytes);
     fs::write(&chunk, bytes).unwrap();
     let why = values().unwrap_err().to_string();
-    assert!(
-        why.contains(&format!("transaction {} was modified", written[1].seqno)),
-        "{why}"
-    );
+    assert!(why.contains(&format!("transaction {} was modified", written[1].seqno)), "{why}");
     assert!(replica.receipt(written[1]).is_err());
     replica.stop().await.unwrap();
 }
@@ -409,10 +344,7 @@ async fn raft_log_is_durable_before_first_secret() {
         for seed in 0..20 {
             let left = Arc::new(disk.copy().crash(seed));
             let opened = keys.open(left, "/node", CHUNK).map(|_| ());
-            assert!(
-                opened.is_ok(),
-                "killed before operation {operations}, seed {seed}: {opened:?}"
-            );
+            assert!(opened.is_ok(), "killed before operation {operations}, seed {seed}: {opened:?}");
         }
     }
 }

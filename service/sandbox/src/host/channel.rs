@@ -19,10 +19,7 @@ pub(super) struct Pipe {
 impl Pipe {
     pub(super) fn from_stdio() -> Self {
         let ends = (BufReader::new(io::stdin()), io::stdout());
-        Self {
-            ends: Rc::new(RefCell::new(ends)),
-            broken: Rc::default(),
-        }
+        Self { ends: Rc::new(RefCell::new(ends)), broken: Rc::default() }
     }
 
     pub(super) fn greet(&self) -> io::Result<()> {

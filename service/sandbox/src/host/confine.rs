@@ -37,13 +37,7 @@ pub(super) fn forbid_new_processes() -> Result<()> {
 }
 
 fn set_limit(resource: Resource, value: u64) -> Result<()> {
-    setrlimit(
-        resource,
-        Rlimit {
-            current: Some(value),
-            maximum: Some(value),
-        },
-    )
+    setrlimit(resource, Rlimit { current: Some(value), maximum: Some(value) })
 }
 
 /// A call's deadline, measured on this process's CPU clock.

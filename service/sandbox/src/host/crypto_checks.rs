@@ -12,9 +12,7 @@ use crate::limits;
 /// The error message can be recorded in the ledger as the reason why a proposal failed, and audits compare it. The
 /// messages of [`Certificate::from_pem`] therefore must not change.
 pub(super) fn pem_to_id(pem: &str) -> Result<String, String> {
-    Certificate::from_pem(pem)
-        .map(|certificate| certificate.id())
-        .map_err(|error| error.to_string())
+    Certificate::from_pem(pem).map(|certificate| certificate.id()).map_err(|error| error.to_string())
 }
 
 /// Whether `pem` consists of one or more certificates.
@@ -28,14 +26,10 @@ pub(super) fn is_chain(chain: &str, trusted: &str) -> bool {
     let (Ok(chain), Ok(trusted)) = (certificates_from_pem(chain), certificates_from_pem(trusted)) else {
         return false;
     };
-    let linked = chain
-        .windows(2)
-        .all(|pair| matches!(pair, [leaf, issuer] if leaf.verify_issued_by(issuer).is_ok()));
-    let anchored = chain.last().is_some_and(|last| {
-        trusted
-            .iter()
-            .any(|root| root.der() == last.der() || last.verify_issued_by(root).is_ok())
-    });
+    let linked = chain.windows(2).all(|pair| matches!(pair, [leaf, issuer] if leaf.verify_issued_by(issuer).is_ok()));
+    let anchored = chain
+        .last()
+        .is_some_and(|last| trusted.iter().any(|root| root.der() == last.der() || last.verify_issued_by(root).is_ok()));
     linked && anchored
 }
 

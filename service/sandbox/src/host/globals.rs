@@ -157,14 +157,8 @@ fn set_conversions<'js>(host: &Object<'js>, session: &Session) -> Result<()> {
         };
     }
     host.set("isBundle", Func::from(|pem: String| crypto_checks::is_bundle(&pem)))?;
-    host.set(
-        "isChain",
-        Func::from(|chain: String, trusted: String| crypto_checks::is_chain(&chain, &trusted)),
-    )?;
-    host.set(
-        "isEncryptionKey",
-        Func::from(|pem: String| crypto_checks::is_encryption_key(&pem)),
-    )
+    host.set("isChain", Func::from(|chain: String, trusted: String| crypto_checks::is_chain(&chain, &trusted)))?;
+    host.set("isEncryptionKey", Func::from(|pem: String| crypto_checks::is_encryption_key(&pem)))
 }
 
 /// The context of the script that is calling a host function.
@@ -187,20 +181,14 @@ impl<'js> Script<'js> {
     }
 
     fn push(&self, effect: Effect) -> Result<()> {
-        if self
-            .session
-            .with(|state| state.evaluating || state.context != Context::Apply)
-        {
+        if self.session.with(|state| state.evaluating || state.context != Context::Apply) {
             return Err(self.unavailable_during_load("ccf.node"));
         }
         self.throw_on_error(self.session.push_effect(effect))
     }
 
     fn unavailable_during_load(&self, what: &str) -> Error {
-        Exception::throw_message(
-            &self.ctx,
-            &format!("{what} cannot be used while the module is evaluated"),
-        )
+        Exception::throw_message(&self.ctx, &format!("{what} cannot be used while the module is evaluated"))
     }
 
     /// Converts an error message into a JavaScript exception.
@@ -220,17 +208,10 @@ fn optional_string(value: &Value<'_>) -> Result<Option<String>> {
 
 fn whole_days(ctx: &Ctx<'_>, days: f64) -> Result<u32> {
     if days.fract() == 0.0 && (1.0..=f64::from(u32::MAX)).contains(&days) {
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            reason = "it was just checked"
-        )]
+        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it was just checked")]
         return Ok(days as u32);
     }
-    Err(Exception::throw_range(
-        ctx,
-        "a certificate is valid for a whole number of days, at least 1",
-    ))
+    Err(Exception::throw_range(ctx, "a certificate is valid for a whole number of days, at least 1"))
 }
 
 /// Builds a JavaScript object with the highest limits that members can set, using the field names of
@@ -240,10 +221,7 @@ fn maximum_runtime_options<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
     let limits = RuntimeLimits::MAX;
     most.set("max_heap_bytes", limits.heap_bytes())?;
     most.set("max_stack_bytes", limits.stack_bytes())?;
-    most.set(
-        "max_execution_time_ms",
-        u32::try_from(limits.time().as_millis()).unwrap_or(u32::MAX),
-    )?;
+    most.set("max_execution_time_ms", u32::try_from(limits.time().as_millis()).unwrap_or(u32::MAX))?;
     Ok(most)
 }
 

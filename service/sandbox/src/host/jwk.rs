@@ -20,10 +20,7 @@ pub(super) fn from_pem(kty: &str, pem: &str, kid: Option<String>) -> Result<Stri
     let parts = KeyParts::from_pem(pem).map_err(|why| why.to_string())?;
     let text = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
     let (kind, mut members) = match &parts {
-        KeyParts::Ec { curve, x, y } => (
-            EC,
-            vec![("crv", curve.name().to_owned()), ("x", text(x)), ("y", text(y))],
-        ),
+        KeyParts::Ec { curve, x, y } => (EC, vec![("crv", curve.name().to_owned()), ("x", text(x)), ("y", text(y))]),
         KeyParts::Rsa { n, e } => (RSA, vec![("n", text(n)), ("e", text(e))]),
         KeyParts::Okp { curve, x } => (OKP, vec![("crv", okp_name(*curve).to_owned()), ("x", text(x))]),
     };
@@ -49,18 +46,10 @@ pub(super) fn to_pem(kty: &str, jwk: &str) -> Result<String, String> {
             x: jwk_bytes(&jwk, "x")?,
             y: jwk_bytes(&jwk, "y")?,
         },
-        RSA => KeyParts::Rsa {
-            n: jwk_bytes(&jwk, "n")?,
-            e: jwk_bytes(&jwk, "e")?,
-        },
+        RSA => KeyParts::Rsa { n: jwk_bytes(&jwk, "n")?, e: jwk_bytes(&jwk, "e")? },
         _ => {
-            let x = jwk_bytes(&jwk, "x")?
-                .try_into()
-                .map_err(|_| "\"x\" must have 32 bytes".to_owned())?;
-            KeyParts::Okp {
-                curve: jwk_curve(&OKP_CURVES, &jwk)?,
-                x,
-            }
+            let x = jwk_bytes(&jwk, "x")?.try_into().map_err(|_| "\"x\" must have 32 bytes".to_owned())?;
+            KeyParts::Okp { curve: jwk_curve(&OKP_CURVES, &jwk)?, x }
         }
     };
     parts.to_pem().map_err(|why| why.to_string())
@@ -82,15 +71,11 @@ fn jwk_curve<T: Copy>(curves: &[(&str, T)], jwk: &Value) -> Result<T, String> {
 
 fn jwk_bytes(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
     let text = jwk_string(jwk, name)?;
-    BASE64_URL_SAFE_NO_PAD
-        .decode(text)
-        .map_err(|_| format!("\"{name}\" is not base64url without padding"))
+    BASE64_URL_SAFE_NO_PAD.decode(text).map_err(|_| format!("\"{name}\" is not base64url without padding"))
 }
 
 fn jwk_string<'a>(jwk: &'a Value, name: &str) -> Result<&'a str, String> {
-    jwk.get(name)
-        .and_then(Value::as_str)
-        .ok_or_else(|| format!("\"{name}\" must be a string"))
+    jwk.get(name).and_then(Value::as_str).ok_or_else(|| format!("\"{name}\" must be a string"))
 }
 
 #[cfg(test)]
@@ -117,44 +102,21 @@ mod tests {
     #[test]
     fn wrong_key_types_and_malformed_jwks_are_refused() {
         let pem = to_pem(EC, P256).unwrap();
-        assert_eq!(
-            from_pem(RSA, &pem, None),
-            Err("the key is of kind EC, not RSA".to_owned())
-        );
+        assert_eq!(from_pem(RSA, &pem, None), Err("the key is of kind EC, not RSA".to_owned()));
         assert!(from_pem(EC, "no", None).is_err());
         for (kty, jwk, expected) in [
             (EC, ED25519, "\"kty\" must be \"EC\""),
             (EC, "[]", "\"kty\" must be a string"),
-            (
-                EC,
-                r#"{"kty":"EC","crv":"P-1"}"#,
-                "\"crv\" must be one of P-256, P-384, P-521",
-            ),
-            (
-                OKP,
-                r#"{"kty":"OKP","crv":"Ed25519","x":"AA"}"#,
-                "\"x\" must have 32 bytes",
-            ),
-            (
-                RSA,
-                r#"{"kty":"RSA","n":"+","e":"AQAB"}"#,
-                "\"n\" is not base64url without padding",
-            ),
-            (
-                RSA,
-                r#"{"kty":"RSA","n":"AQ=="}"#,
-                "\"n\" is not base64url without padding",
-            ),
+            (EC, r#"{"kty":"EC","crv":"P-1"}"#, "\"crv\" must be one of P-256, P-384, P-521"),
+            (OKP, r#"{"kty":"OKP","crv":"Ed25519","x":"AA"}"#, "\"x\" must have 32 bytes"),
+            (RSA, r#"{"kty":"RSA","n":"+","e":"AQAB"}"#, "\"n\" is not base64url without padding"),
+            (RSA, r#"{"kty":"RSA","n":"AQ=="}"#, "\"n\" is not base64url without padding"),
             (RSA, r#"{"kty":"RSA","n":"AQ"}"#, "\"e\" must be a string"),
         ] {
             assert_eq!(to_pem(kty, jwk), Err(expected.to_owned()), "{jwk}");
         }
         let twice = to_pem(EC, r#"{"kty":"EC","kty":"RSA"}"#).unwrap_err();
         assert!(twice.starts_with("duplicate member \"kty\""), "{twice}");
-        assert!(
-            to_pem(EC, &P256.replace("4Etl", "4Etm"))
-                .unwrap_err()
-                .contains("not on the curve")
-        );
+        assert!(to_pem(EC, &P256.replace("4Etl", "4Etm")).unwrap_err().contains("not on the curve"));
     }
 }

@@ -141,10 +141,7 @@ impl Session {
             }
             state.effect_bytes += effect.size();
             if state.effect_bytes > limits::MAX_WRITE_BYTES {
-                return Err(format!(
-                    "what a script triggers may have at most {} bytes",
-                    limits::MAX_WRITE_BYTES
-                ));
+                return Err(format!("what a script triggers may have at most {} bytes", limits::MAX_WRITE_BYTES));
             }
             state.effects.push(effect);
             Ok(())
@@ -177,12 +174,7 @@ impl CompiledModule {
         // The built-in constitutions never mutate their own objects during a call. Other modules, which members supply,
         // might do so, and therefore get a new interpreter for every call.
         let is_stateless = text == DEFAULT_CONSTITUTION || is_previous_constitution(&text);
-        Self {
-            text,
-            bytecode: None,
-            is_stateless,
-            evaluated: Vec::new(),
-        }
+        Self { text, bytecode: None, is_stateless, evaluated: Vec::new() }
     }
 
     /// Declares the module in `ctx`. `compiler` creates a separate interpreter that is used only for compilation.
@@ -224,10 +216,8 @@ fn compile(compiler: &Interpreter, name: &str, text: &str) -> Result<Bytecode, F
 /// # Errors
 /// Returns [`Failure::Compile`] if the source is not a valid module.
 fn declare_text<'js>(ctx: &Ctx<'js>, name: &str, text: &str) -> Result<Module<'js, Declared>, Failure> {
-    Module::declare(ctx.clone(), name, text)
-        .catch(ctx)
-        .map_err(|error| match Failure::from(error) {
-            Failure::Threw { reason, .. } => Failure::Compile { reason },
-            other => other,
-        })
+    Module::declare(ctx.clone(), name, text).catch(ctx).map_err(|error| match Failure::from(error) {
+        Failure::Threw { reason, .. } => Failure::Compile { reason },
+        other => other,
+    })
 }

@@ -20,17 +20,7 @@ use super::{
 
 /// The JavaScript built-ins available to scripts. `performance` (a clock) and `WeakRef` (which exposes garbage
 /// collection) are omitted because they would make results non-deterministic.
-type AllowedIntrinsics = (
-    Date,
-    Eval,
-    RegExpCompiler,
-    RegExp,
-    Json,
-    Proxy,
-    MapSet,
-    TypedArrays,
-    Promise,
-);
+type AllowedIntrinsics = (Date, Eval, RegExpCompiler, RegExp, Json, Proxy, MapSet, TypedArrays, Promise);
 
 /// Runs `call` against a fresh module state.
 pub(super) fn run(state: CallState, module: &mut CompiledModule, call: &Call) -> Result<CallOutput, Failure> {
@@ -52,11 +42,7 @@ pub(super) fn run(state: CallState, module: &mut CompiledModule, call: &Call) ->
 fn finish(session: &Session, value: serde_json::Value) -> CallOutput {
     session.with(|state| {
         let tables = std::mem::replace(&mut state.tables, Tables::new(state.context, None));
-        CallOutput {
-            value,
-            writes: tables.into_writes(),
-            effects: std::mem::take(&mut state.effects),
-        }
+        CallOutput { value, writes: tables.into_writes(), effects: std::mem::take(&mut state.effects) }
     })
 }
 
@@ -122,10 +108,7 @@ impl EvaluatedModule {
     /// Resets the session state for the next call.
     fn begin(&self, state: CallState) {
         self.session.with(|current| {
-            *current = CallState {
-                evaluating: false,
-                ..state
-            };
+            *current = CallState { evaluating: false, ..state };
         });
     }
 
@@ -139,11 +122,7 @@ impl EvaluatedModule {
     }
 
     fn is_small_call(&self, call: &Call) -> bool {
-        let arguments: usize = call
-            .arguments
-            .iter()
-            .map(|value| value.as_str().map_or(0, str::len))
-            .sum();
+        let arguments: usize = call.arguments.iter().map(|value| value.as_str().map_or(0, str::len)).sum();
         arguments + self.session.with(|state| state.tables.cached_bytes()) <= limits::MAX_BYTES_FOR_REUSE
     }
 }
@@ -237,9 +216,7 @@ fn invoke<'js>(ctx: &Ctx<'js>, exports: &Object<'js>, call: &Call) -> Result<ser
 
 fn exported_function<'js>(exports: &Object<'js>, name: &str) -> Result<Function<'js>, Failure> {
     let value: Option<Value<'js>> = exports.get(name).ok();
-    value
-        .and_then(Value::into_function)
-        .ok_or_else(|| Failure::MissingExport { name: name.to_owned() })
+    value.and_then(Value::into_function).ok_or_else(|| Failure::MissingExport { name: name.to_owned() })
 }
 
 fn arguments<'js>(ctx: &Ctx<'js>, values: &[serde_json::Value]) -> rquickjs::Result<Args<'js>> {
@@ -254,9 +231,7 @@ fn to_json<'js>(ctx: &Ctx<'js>, value: Value<'js>, function: &str) -> Result<ser
     // Reject a promise as the script's return value. Promises are always truthy, so an async ballot that returns
     // `false` would count as a vote in favour.
     if value.is_promise() {
-        return Err(Failure::threw(format!(
-            "TypeError: {function} returned a promise, and nobody waits for it here"
-        )));
+        return Err(Failure::threw(format!("TypeError: {function} returned a promise, and nobody waits for it here")));
     }
     let Some(text) = ctx.json_stringify(value).catch(ctx)? else {
         return Ok(serde_json::Value::Null);
@@ -290,9 +265,8 @@ impl From<CaughtError<'_>> for Failure {
 }
 
 fn failure_from_exception(value: &Value<'_>, trace: Option<String>) -> Failure {
-    let reason = value
-        .get::<Coerced<String>>()
-        .map_or_else(|_| "an exception without a text".to_owned(), |text| text.0);
+    let reason =
+        value.get::<Coerced<String>>().map_or_else(|_| "an exception without a text".to_owned(), |text| text.0);
     if reason == "InternalError: out of memory" {
         return Failure::MemoryLimit;
     }
@@ -323,9 +297,7 @@ fn check_constitution(text: &str, now_ms: i64, deadline: CpuDeadline) -> Result<
         .run(&session, |ctx, _| {
             let declared = declare_text(ctx, "constitution", text)?;
             let module = evaluate(ctx, declared)?;
-            REQUIRED_EXPORTS
-                .iter()
-                .try_for_each(|(name, parameters)| check_export(&module, name, parameters))
+            REQUIRED_EXPORTS.iter().try_for_each(|(name, parameters)| check_export(&module, name, parameters))
         })
         .map_err(|failure| explain(&failure))
 }
@@ -341,15 +313,9 @@ fn check_export(module: &Module<'_, Evaluated>, name: &str, parameters: &RangeIn
     }
     let least = parameters.start();
     let most = parameters.end();
-    let expected = if least == most {
-        least.to_string()
-    } else {
-        format!("{least} to {most}")
-    };
+    let expected = if least == most { least.to_string() } else { format!("{least} to {most}") };
     let number = length.map_or_else(|| "an unknown number".to_owned(), |length| length.to_string());
-    Err(Failure::threw(format!(
-        "'{name}' must take {expected} arguments but takes {number}"
-    )))
+    Err(Failure::threw(format!("'{name}' must take {expected} arguments but takes {number}")))
 }
 
 fn parameter_count(function: &Function<'_>) -> Option<usize> {

@@ -69,17 +69,13 @@ impl Tables {
     /// Returns the total size of the keys and values that the call has read, in bytes.
     pub(super) fn cached_bytes(&self) -> usize {
         let entries = self.tables.values().flat_map(|table| &table.cached);
-        entries
-            .map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len))
-            .sum()
+        entries.map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len)).sum()
     }
 
     /// Rejects table names with a reserved prefix, except for internal and governance tables.
     pub(super) fn check_name(table: &str) -> Result<(), Refusal> {
         reserved_prefix(table).map_or(Ok(()), |prefix| {
-            Err(Refusal::Other(format!(
-                "Map name '{table}' includes disallowed reserved prefix '{prefix}'"
-            )))
+            Err(Refusal::Other(format!("Map name '{table}' includes disallowed reserved prefix '{prefix}'")))
         })
     }
 
@@ -94,11 +90,7 @@ impl Tables {
             }
         }
         let value = self.fetch(table, key)?;
-        self.tables
-            .entry(table.to_owned())
-            .or_default()
-            .cached
-            .insert(key.to_vec(), value.clone());
+        self.tables.entry(table.to_owned()).or_default().cached.insert(key.to_vec(), value.clone());
         Ok(value)
     }
 
@@ -111,18 +103,12 @@ impl Tables {
         };
         let mut merged: BTreeMap<&Vec<u8>, &Option<Vec<u8>>> = view.cached.iter().collect();
         merged.extend(&view.writes);
-        Ok(merged
-            .into_iter()
-            .filter_map(|(key, value)| Some((key.as_slice(), value.as_deref()?)))
-            .collect())
+        Ok(merged.into_iter().filter_map(|(key, value)| Some((key.as_slice(), value.as_deref()?))).collect())
     }
 
     pub(super) fn written(&mut self, table: &str, key: &[u8]) -> Result<Option<u64>, Refusal> {
         self.check("getVersionOfPreviousWrite", table, true)?;
-        match self.ask(HostRequest::Written {
-            table: table.to_owned(),
-            key: Blob(key.to_vec()),
-        })? {
+        match self.ask(HostRequest::Written { table: table.to_owned(), key: Blob(key.to_vec()) })? {
             ToHost::Written(seqno) => Ok(seqno),
             _ => Err(no_response_error()),
         }
@@ -155,15 +141,11 @@ impl Tables {
         self.certificates += 1;
         if self.certificates > limits::MAX_CERTIFICATES {
             let most = limits::MAX_CERTIFICATES;
-            return Err(Refusal::Other(format!(
-                "a script may ask for at most {most} certificates"
-            )));
+            return Err(Refusal::Other(format!("a script may ask for at most {most} certificates")));
         }
         if wanted.size() > limits::MAX_CERTIFICATE_REQUEST_BYTES {
             let most = limits::MAX_CERTIFICATE_REQUEST_BYTES;
-            return Err(Refusal::Other(format!(
-                "a certificate may be asked for with at most {most} bytes"
-            )));
+            return Err(Refusal::Other(format!("a certificate may be asked for with at most {most} bytes")));
         }
         match self.ask(HostRequest::Certificate(wanted))? {
             ToHost::Certificate(made) => made.map_err(Refusal::Other),
@@ -174,9 +156,7 @@ impl Tables {
     /// Returns all writes, ordered by table and key.
     pub(super) fn into_writes(self) -> Vec<Write> {
         let each = |(table, view): (String, Table)| {
-            view.writes
-                .into_iter()
-                .map(move |(key, value)| (table.clone(), Blob(key), value.map(Blob)))
+            view.writes.into_iter().map(move |(key, value)| (table.clone(), Blob(key), value.map(Blob)))
         };
         self.tables.into_iter().flat_map(each).collect()
     }
@@ -198,24 +178,14 @@ impl Tables {
     fn write(&mut self, table: &str, key: Vec<u8>, value: Option<Vec<u8>>) -> Result<(), Refusal> {
         self.written_bytes += key.len() + value.as_ref().map_or(0, Vec::len);
         if self.written_bytes > limits::MAX_WRITE_BYTES {
-            return Err(Refusal::Other(format!(
-                "a script may write at most {} bytes",
-                limits::MAX_WRITE_BYTES
-            )));
+            return Err(Refusal::Other(format!("a script may write at most {} bytes", limits::MAX_WRITE_BYTES)));
         }
-        self.tables
-            .entry(table.to_owned())
-            .or_default()
-            .writes
-            .insert(key, value);
+        self.tables.entry(table.to_owned()).or_default().writes.insert(key, value);
         Ok(())
     }
 
     fn fetch(&mut self, table: &str, key: &[u8]) -> Result<Option<Vec<u8>>, Refusal> {
-        let answer = self.ask(HostRequest::Get {
-            table: table.to_owned(),
-            key: Blob(key.to_vec()),
-        })?;
+        let answer = self.ask(HostRequest::Get { table: table.to_owned(), key: Blob(key.to_vec()) })?;
         self.charge_read(answer.table_bytes())?;
         match answer {
             ToHost::Value(value) => Ok(value.map(|value| value.0)),
@@ -230,9 +200,7 @@ impl Tables {
         }
         let mut cached = BTreeMap::new();
         let mut bytes = 0;
-        let mut page = self.ask(HostRequest::Entries {
-            table: table.to_owned(),
-        })?;
+        let mut page = self.ask(HostRequest::Entries { table: table.to_owned() })?;
         loop {
             bytes += page.table_bytes();
             let ToHost::Entries { items, more } = page else {
@@ -254,10 +222,7 @@ impl Tables {
     fn ask(&mut self, question: HostRequest) -> Result<ToHost, Refusal> {
         self.reads += 1;
         if self.reads > limits::MAX_READS {
-            return Err(Refusal::Other(format!(
-                "a script may read tables at most {} times",
-                limits::MAX_READS
-            )));
+            return Err(Refusal::Other(format!("a script may read tables at most {} times", limits::MAX_READS)));
         }
         if let Some(at) = self.known.iter().position(|(known, _)| *known == question) {
             return Ok(self.known.swap_remove(at).1);
@@ -275,10 +240,7 @@ impl Tables {
         if self.read_bytes <= limits::MAX_READ_BYTES {
             return Ok(());
         }
-        Err(Refusal::Other(format!(
-            "a script may read at most {} bytes of tables",
-            limits::MAX_READ_BYTES
-        )))
+        Err(Refusal::Other(format!("a script may read at most {} bytes of tables", limits::MAX_READ_BYTES)))
     }
 
     fn pipe(&self) -> Result<&Pipe, Refusal> {
@@ -299,14 +261,8 @@ mod tests {
         let mut tables = Tables::new(Context::ReadOnly, None);
         let table = "public:ccf.gov.x";
         let answer = |key: &[u8]| {
-            let question = HostRequest::Get {
-                table: table.to_owned(),
-                key: Blob(key.to_vec()),
-            };
-            (
-                question,
-                ToHost::Value(Some(Blob(vec![0; limits::MAX_READ_BYTES / 2 + 1]))),
-            )
+            let question = HostRequest::Get { table: table.to_owned(), key: Blob(key.to_vec()) };
+            (question, ToHost::Value(Some(Blob(vec![0; limits::MAX_READ_BYTES / 2 + 1]))))
         };
         tables.set_prefetched([b"a", b"b", b"c"].map(|key| answer(key)).into());
         assert!(tables.get("get", table, b"b").unwrap().is_some());

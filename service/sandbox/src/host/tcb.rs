@@ -31,25 +31,11 @@ impl TcbPolicy {
         match family(u32::from_be_bytes(decode_hex("CPUID", cpuid)?)) {
             MILAN_AND_GENOA => {
                 let [microcode, snp, _, _, _, _, tee, boot_loader] = bytes;
-                Ok(Self {
-                    boot_loader,
-                    fmc: None,
-                    hexstring,
-                    microcode,
-                    snp,
-                    tee,
-                })
+                Ok(Self { boot_loader, fmc: None, hexstring, microcode, snp, tee })
             }
             TURIN => {
                 let [microcode, _, _, _, snp, tee, boot_loader, fmc] = bytes;
-                Ok(Self {
-                    boot_loader,
-                    fmc: Some(fmc),
-                    hexstring,
-                    microcode,
-                    snp,
-                    tee,
-                })
+                Ok(Self { boot_loader, fmc: Some(fmc), hexstring, microcode, snp, tee })
             }
             other => {
                 let known = format!("{MILAN_AND_GENOA:x} (Milan, Genoa) and {TURIN:x} (Turin)");
@@ -117,18 +103,11 @@ mod tests {
     fn unknown_cpu_families_and_malformed_hex_are_rejected() {
         let refusal = |cpuid, version| TcbPolicy::from_hex(cpuid, version).unwrap_err();
         let ends = "is of family 17; known are 19 (Milan, Genoa) and 1a (Turin)";
-        assert_eq!(
-            refusal("00800f11", "d315000000000004"),
-            format!("CPUID 00800f11 {ends}")
-        );
+        assert_eq!(refusal("00800f11", "d315000000000004"), format!("CPUID 00800f11 {ends}"));
         for (cpuid, version, text) in [
             ("zz", "d315000000000004", "CPUID \"zz\" must be 8 hexadecimal digits"),
             ("00a00f11", "1", "TCB version \"1\" must be 16 hexadecimal digits"),
-            (
-                "00a00f11",
-                "d31500000000000é",
-                "TCB version \"d31500000000000é\" must be 16 hexadecimal digits",
-            ),
+            ("00a00f11", "d31500000000000é", "TCB version \"d31500000000000é\" must be 16 hexadecimal digits"),
         ] {
             assert_eq!(refusal(cpuid, version), text);
         }

@@ -87,9 +87,7 @@ impl ScriptHost {
         let time = budget.remaining();
         let started = Instant::now();
         let before = self.cpu_time.or_else(|| self.clock.used());
-        let guard = self
-            .watchdog
-            .guard_cpu(&self.process, before, time.saturating_add(KILL_GRACE), self.patience);
+        let guard = self.watchdog.guard_cpu(&self.process, before, time.saturating_add(KILL_GRACE), self.patience);
         let sent = match self.module {
             Some(_) => Ok(()),
             None => {
@@ -98,14 +96,7 @@ impl ScriptHost {
             }
         };
         let result = sent.and_then(|()| {
-            protocol::run_call(
-                &mut self.to,
-                &mut self.from,
-                call,
-                tables,
-                time,
-                &mut self.last_questions,
-            )
+            protocol::run_call(&mut self.to, &mut self.from, call, tables, time, &mut self.last_questions)
         });
         let killed = guard.kill_reason();
         drop(guard);
@@ -169,9 +160,9 @@ impl ScriptHost {
     fn classify_exit(&self) -> ScriptError {
         let status = self.exit_status();
         match status.and_then(|status| status.signal()) {
-            Some(signal) if !SCRIPT_SIGNALS.contains(&signal) => ScriptError::host(format!(
-                "the script host was killed by an external signal ({signal}); try again"
-            )),
+            Some(signal) if !SCRIPT_SIGNALS.contains(&signal) => {
+                ScriptError::host(format!("the script host was killed by an external signal ({signal}); try again"))
+            }
             _ => ScriptError::Crashed { how: exit_text(status) },
         }
     }
@@ -198,9 +189,7 @@ impl Drop for ScriptHost {
 /// Returns the time to charge for a call: its CPU time plus the measurement error, capped at the elapsed wall-clock
 /// time.
 fn time_used(elapsed: Duration, before: Option<Duration>, after: Option<Duration>) -> Duration {
-    let cpu = before
-        .zip(after)
-        .map(|(before, after)| after.saturating_sub(before) + crate::pool::cpu_time::TICK * 2);
+    let cpu = before.zip(after).map(|(before, after)| after.saturating_sub(before) + crate::pool::cpu_time::TICK * 2);
     cpu.map_or(elapsed, |cpu| cpu.min(elapsed))
 }
 

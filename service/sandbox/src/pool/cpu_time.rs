@@ -47,11 +47,7 @@ mod tests {
         let line = "7 (a) R 1 (b) S 2 2 2 0 -1 0 99 0 0 0 250 17 0 0 20 0 1";
         assert_eq!(parse_cpu_time(line), Some(Duration::from_millis(2670)));
         assert_eq!(
-            (
-                parse_cpu_time(""),
-                parse_cpu_time("7 (a) S 1 2"),
-                parse_cpu_time("7 (a) S 2 2 2 0 -1 0 99 0 0 0 x 17")
-            ),
+            (parse_cpu_time(""), parse_cpu_time("7 (a) S 1 2"), parse_cpu_time("7 (a) S 2 2 2 0 -1 0 99 0 0 0 x 17")),
             (None, None, None)
         );
     }

@@ -29,9 +29,9 @@ pub fn run_recorded(call: &Call, host_output: &[u8], tables: &mut dyn Tables) ->
     match protocol::run_call(&mut std::io::sink(), &mut from, call, tables, Duration::ZERO, &mut last) {
         Ok(answer) => answer.map_err(ScriptError::from),
         Err(ProtocolError::Closed) => Err(ScriptError::host("the script host closed its output unexpectedly")),
-        Err(ProtocolError::Violation(violation)) => Err(ScriptError::host(format!(
-            "the script host violated the protocol: {violation}"
-        ))),
+        Err(ProtocolError::Violation(violation)) => {
+            Err(ScriptError::host(format!("the script host violated the protocol: {violation}")))
+        }
     }
 }
 
@@ -56,12 +56,7 @@ impl Pool {
         let watchdog = Watchdog::start()?;
         let first = ScriptHost::start(&options, &watchdog)?;
         let queue = Queue::new(&options);
-        Ok(Self {
-            options,
-            queue,
-            idle: Mutex::new(vec![first]),
-            watchdog,
-        })
+        Ok(Self { options, queue, idle: Mutex::new(vec![first]), watchdog })
     }
 
     /// Returns a script host for `module`. Prefers an idle host that has already run this module, then an unused host,
@@ -76,8 +71,7 @@ impl Pool {
             // comparing the contents would take longer than some calls do.
             let is_same = |own: &Arc<str>| Arc::ptr_eq(own, module) || own == module;
             let same = idle.iter().rposition(|host| host.module().is_some_and(is_same));
-            same.or_else(|| idle.iter().rposition(|host| host.module().is_none()))
-                .map(|at| idle.remove(at))
+            same.or_else(|| idle.iter().rposition(|host| host.module().is_none())).map(|at| idle.remove(at))
         };
         reused.map_or_else(|| ScriptHost::start(&self.options, &self.watchdog), Ok)
     }
@@ -94,10 +88,8 @@ impl Pool {
             let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
             idle.push(host);
             if idle.len() > self.options.size.saturating_add(1) {
-                let is_short = |host: &ScriptHost| {
-                    host.module()
-                        .is_some_and(|text| text.len() <= limits::SHORT_MODULE_BYTES)
-                };
+                let is_short =
+                    |host: &ScriptHost| host.module().is_some_and(|text| text.len() <= limits::SHORT_MODULE_BYTES);
                 let retired = idle.iter().position(is_short).unwrap_or_default();
                 Some(idle.remove(retired))
             } else {

@@ -93,14 +93,7 @@ pub(super) fn run_call(
 ) -> Result<Result<ScriptOutcome, Failure>, ProtocolError> {
     let time_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     last.begin(call);
-    wire::send(
-        to,
-        &CallToHost::Run {
-            call,
-            time_ms,
-            known: &last.prefetch(tables),
-        },
-    )?;
+    wire::send(to, &CallToHost::Run { call, time_ms, known: &last.prefetch(tables) })?;
     let mut requests = HostRequestHandler::new(call.context);
     loop {
         match wire::receive(from)? {
@@ -126,12 +119,7 @@ struct HostRequestHandler {
 
 impl HostRequestHandler {
     fn new(context: Context) -> Self {
-        Self {
-            context,
-            reads: 0,
-            bytes: 0,
-            certificates: 0,
-        }
+        Self { context, reads: 0, bytes: 0, certificates: 0 }
     }
 
     fn answer(
@@ -149,10 +137,7 @@ impl HostRequestHandler {
                 self.check_table(table)?;
                 let value = tables.get(table, &key.0).map(Blob);
                 let allowed = self.charge_read(value.as_ref().map_or(0, |value| value.0.len()));
-                Ok(wire::send(
-                    to,
-                    &if allowed { ToHost::Value(value) } else { ToHost::TooMuch },
-                )?)
+                Ok(wire::send(to, &if allowed { ToHost::Value(value) } else { ToHost::TooMuch })?)
             }
             HostRequest::Written { table, key } => {
                 self.check_table(table)?;
@@ -202,22 +187,10 @@ impl HostRequestHandler {
             page.push((Blob(key), Blob(value)));
             if size >= limits::PAGE_BYTES {
                 size = 0;
-                wire::send(
-                    to,
-                    &ToHost::Entries {
-                        items: std::mem::take(&mut page),
-                        more: true,
-                    },
-                )?;
+                wire::send(to, &ToHost::Entries { items: std::mem::take(&mut page), more: true })?;
             }
         }
-        Ok(wire::send(
-            to,
-            &ToHost::Entries {
-                items: page,
-                more: false,
-            },
-        )?)
+        Ok(wire::send(to, &ToHost::Entries { items: page, more: false })?)
     }
 
     /// Adds `bytes` to the total read by this call, and returns whether the total is within the limit.
@@ -228,31 +201,21 @@ impl HostRequestHandler {
 }
 
 fn validate(finished: CallOutput, context: Context) -> Result<ScriptOutcome, ProtocolError> {
-    let size: usize = finished
-        .writes
-        .iter()
-        .map(|(_, key, value)| key.0.len() + value.as_ref().map_or(0, |v| v.0.len()))
-        .sum();
+    let size: usize =
+        finished.writes.iter().map(|(_, key, value)| key.0.len() + value.as_ref().map_or(0, |v| v.0.len())).sum();
     let asked: usize = finished.effects.iter().map(crate::Effect::size).sum();
     if size > limits::MAX_WRITE_BYTES || asked > limits::MAX_WRITE_BYTES || finished.effects.len() > limits::MAX_EFFECTS
     {
         return Err(violation("writes or effects over the limit"));
     }
-    if let Some((table, ..)) = finished
-        .writes
-        .iter()
-        .find(|(table, ..)| !access(context, table).can_write())
-    {
+    if let Some((table, ..)) = finished.writes.iter().find(|(table, ..)| !access(context, table).can_write()) {
         return Err(violation(&format!("no write access to table {table}")));
     }
     if context == Context::ReadOnly && !finished.effects.is_empty() {
         return Err(violation("effect outside of apply"));
     }
-    let write = |(table, key, value): (String, Blob, Option<Blob>)| TableWrite {
-        table,
-        key: key.0,
-        value: value.map(|v| v.0),
-    };
+    let write =
+        |(table, key, value): (String, Blob, Option<Blob>)| TableWrite { table, key: key.0, value: value.map(|v| v.0) };
     Ok(ScriptOutcome {
         value: finished.value,
         writes: finished.writes.into_iter().map(write).collect(),
@@ -352,27 +315,15 @@ mod tests {
             for message in messages {
                 wire::send(&mut from, message).unwrap();
             }
-            let call = Call {
-                seed: [seed; 32],
-                ..call(Context::ReadOnly)
-            };
+            let call = Call { seed: [seed; 32], ..call(Context::ReadOnly) };
             let mut to = Vec::new();
-            let _ = run_call(
-                &mut to,
-                &mut from.as_slice(),
-                &call,
-                &mut PermissiveTables,
-                Duration::ZERO,
-                &mut last,
-            );
+            let _ = run_call(&mut to, &mut from.as_slice(), &call, &mut PermissiveTables, Duration::ZERO, &mut last);
             match wire::receive(&mut to.as_slice()) {
                 Ok(ToHost::Run { known, .. }) => known.len(),
                 _ => panic!("no call"),
             }
         };
-        let long = FromHost::Ask(HostRequest::Entries {
-            table: "public:ccf.gov.x".to_owned(),
-        });
+        let long = FromHost::Ask(HostRequest::Entries { table: "public:ccf.gov.x".to_owned() });
         assert_eq!(answered(1, &[get("public:ccf.gov.x"), long]), 0);
         assert_eq!(answered(1, &[get("public:ccf.gov.y")]), 1);
         assert_eq!(answered(1, &[]), 2);
@@ -386,79 +337,32 @@ mod tests {
     }
 
     fn get(table: &str) -> FromHost {
-        FromHost::Ask(HostRequest::Get {
-            table: table.to_owned(),
-            key: Blob(Vec::new()),
-        })
+        FromHost::Ask(HostRequest::Get { table: table.to_owned(), key: Blob(Vec::new()) })
     }
 
     fn done(table: &str, effects: Vec<crate::Effect>) -> FromHost {
-        let writes = if table.is_empty() {
-            Vec::new()
-        } else {
-            vec![(table.to_owned(), Blob(vec![1]), None)]
-        };
-        FromHost::Done(CallOutput {
-            value: serde_json::Value::Null,
-            writes,
-            effects,
-        })
+        let writes = if table.is_empty() { Vec::new() } else { vec![(table.to_owned(), Blob(vec![1]), None)] };
+        FromHost::Done(CallOutput { value: serde_json::Value::Null, writes, effects })
     }
 
     #[test]
     fn unauthorised_reads_and_writes_are_violations() {
         for (context, message, expected) in [
-            (
-                Context::ReadOnly,
-                get("secrets"),
-                Some("no read access to table secrets"),
-            ),
-            (
-                Context::Apply,
-                get("public:cgs.releases"),
-                Some("no read access to table public:cgs.releases"),
-            ),
-            (
-                Context::Apply,
-                get("ccf.gov.x"),
-                Some("no read access to table ccf.gov.x"),
-            ),
+            (Context::ReadOnly, get("secrets"), Some("no read access to table secrets")),
+            (Context::Apply, get("public:cgs.releases"), Some("no read access to table public:cgs.releases")),
+            (Context::Apply, get("ccf.gov.x"), Some("no read access to table ccf.gov.x")),
             (Context::ReadOnly, get("public:ccf.gov.x"), None),
-            (
-                Context::ReadOnly,
-                done("public:ccf.gov.x", vec![]),
-                Some("no write access to table public:ccf.gov.x"),
-            ),
+            (Context::ReadOnly, done("public:ccf.gov.x", vec![]), Some("no write access to table public:ccf.gov.x")),
             (
                 Context::Apply,
                 done("public:ccf.internal.x", vec![]),
                 Some("no write access to table public:ccf.internal.x"),
             ),
-            (
-                Context::Apply,
-                done("public:cgs.resumes", vec![]),
-                Some("no write access to table public:cgs.resumes"),
-            ),
-            (
-                Context::Apply,
-                done("secrets", vec![]),
-                Some("no write access to table secrets"),
-            ),
-            (
-                Context::Apply,
-                done("public:ccf.gov.x", vec![crate::Effect::Snapshot]),
-                None,
-            ),
-            (
-                Context::ReadOnly,
-                done("", vec![crate::Effect::Snapshot]),
-                Some("effect outside of apply"),
-            ),
-            (
-                Context::ReadOnly,
-                endorse(10),
-                Some("certificate request outside of apply"),
-            ),
+            (Context::Apply, done("public:cgs.resumes", vec![]), Some("no write access to table public:cgs.resumes")),
+            (Context::Apply, done("secrets", vec![]), Some("no write access to table secrets")),
+            (Context::Apply, done("public:ccf.gov.x", vec![crate::Effect::Snapshot]), None),
+            (Context::ReadOnly, done("", vec![crate::Effect::Snapshot]), Some("effect outside of apply")),
+            (Context::ReadOnly, endorse(10), Some("certificate request outside of apply")),
             (Context::ReadOnly, renew(), Some("certificate request outside of apply")),
             (
                 Context::Apply,
@@ -468,21 +372,9 @@ mod tests {
             (Context::Apply, endorse(10), None),
             (Context::Apply, renew(), None),
             (Context::Apply, done("", vec![keys(10)]), None),
-            (
-                Context::ReadOnly,
-                done("", vec![keys(10)]),
-                Some("effect outside of apply"),
-            ),
-            (
-                Context::Apply,
-                done("", vec![keys(limits::MAX_WRITE_BYTES)]),
-                Some("writes or effects over the limit"),
-            ),
-            (
-                Context::ReadOnly,
-                FromHost::Hello { protocol: 1 },
-                Some("repeated greeting"),
-            ),
+            (Context::ReadOnly, done("", vec![keys(10)]), Some("effect outside of apply")),
+            (Context::Apply, done("", vec![keys(limits::MAX_WRITE_BYTES)]), Some("writes or effects over the limit")),
+            (Context::ReadOnly, FromHost::Hello { protocol: 1 }, Some("repeated greeting")),
         ] {
             assert_eq!(violation_in(context, &[message]).as_deref(), expected);
         }
@@ -497,10 +389,7 @@ mod tests {
     }
 
     fn renew() -> FromHost {
-        FromHost::Ask(HostRequest::Certificate(CertificateRequest::Network {
-            valid_from: String::new(),
-            days: 1,
-        }))
+        FromHost::Ask(HostRequest::Certificate(CertificateRequest::Network { valid_from: String::new(), days: 1 }))
     }
 
     fn keys(length: usize) -> crate::Effect {
@@ -517,31 +406,18 @@ mod tests {
             violation_in(Context::Apply, &made)
         };
         assert_eq!(asking(most), None);
-        assert_eq!(
-            asking(most + 1).as_deref(),
-            Some("too many or too large certificate requests")
-        );
+        assert_eq!(asking(most + 1).as_deref(), Some("too many or too large certificate requests"));
         let mut requests = HostRequestHandler::new(Context::ReadOnly);
         let mut to = Vec::new();
-        let wanted = CertificateRequest::Network {
-            valid_from: String::new(),
-            days: 1,
-        };
-        assert!(
-            requests
-                .answer(&mut to, &HostRequest::Certificate(wanted), &mut PermissiveTables)
-                .is_err()
-        );
+        let wanted = CertificateRequest::Network { valid_from: String::new(), days: 1 };
+        assert!(requests.answer(&mut to, &HostRequest::Certificate(wanted), &mut PermissiveTables).is_err());
         assert!(to.is_empty(), "no certificate outside of apply");
     }
 
     #[test]
     fn requests_are_limited() {
         let many: Vec<FromHost> = (0..=limits::MAX_READS).map(|_| get("public:ccf.gov.x")).collect();
-        assert_eq!(
-            violation_in(Context::ReadOnly, &many).as_deref(),
-            Some("too many requests")
-        );
+        assert_eq!(violation_in(Context::ReadOnly, &many).as_deref(), Some("too many requests"));
     }
 
     #[test]
@@ -550,9 +426,7 @@ mod tests {
         let mut sent = 0;
         for _ in 0..40 {
             let mut to = Vec::new();
-            let question = HostRequest::Entries {
-                table: "public:ccf.gov.x".to_owned(),
-            };
+            let question = HostRequest::Entries { table: "public:ccf.gov.x".to_owned() };
             assert!(requests.answer(&mut to, &question, &mut PermissiveTables).is_ok());
             sent += to.len();
         }

@@ -71,16 +71,9 @@ impl Queue {
                 state.cancel(caller, id);
                 return Err(ScriptError::Busy { limit: self.max_queued });
             }
-            state = self
-                .changed
-                .wait_timeout(state, left)
-                .unwrap_or_else(PoisonError::into_inner)
-                .0;
+            state = self.changed.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
         }
-        Ok(Permit {
-            queue: self,
-            caller: caller.to_owned(),
-        })
+        Ok(Permit { queue: self, caller: caller.to_owned() })
     }
 
     fn enqueue(&self, state: &mut QueueState, caller: &str) -> Result<u64, ScriptError> {
@@ -88,14 +81,8 @@ impl Queue {
         if all >= self.max_queued {
             return Err(ScriptError::Busy { limit: self.max_queued });
         }
-        if state
-            .queued
-            .get(caller)
-            .is_some_and(|own| own.len() >= self.max_queued_per_caller)
-        {
-            return Err(ScriptError::Busy {
-                limit: self.max_queued_per_caller,
-            });
+        if state.queued.get(caller).is_some_and(|own| own.len() >= self.max_queued_per_caller) {
+            return Err(ScriptError::Busy { limit: self.max_queued_per_caller });
         }
         let id = state.next_id;
         state.next_id = id.wrapping_add(1);
@@ -116,11 +103,7 @@ impl QueueState {
     /// Grants the free permits to queued callers that have no running script.
     fn grant_permits(&mut self) {
         while self.free_permits > 0 {
-            let Some(at) = self
-                .round_robin
-                .iter()
-                .position(|caller| !self.running.contains(caller))
-            else {
+            let Some(at) = self.round_robin.iter().position(|caller| !self.running.contains(caller)) else {
                 return;
             };
             let Some(caller) = self.round_robin.remove(at) else {

@@ -62,12 +62,7 @@ enum Limit {
     WallClock,
     /// The process can use `time` of CPU time on top of the baseline `before`, and must finish by the wall-clock
     /// deadline `latest`.
-    Cpu {
-        pid: u32,
-        before: Option<Duration>,
-        time: Duration,
-        latest: Instant,
-    },
+    Cpu { pid: u32, before: Option<Duration>, time: Duration, latest: Instant },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,10 +94,7 @@ impl Watchdog {
                 }
             })
             .map_err(|error| ScriptError::host(format!("failed to start the watchdog thread: {error}")))?;
-        Ok(Self {
-            shared,
-            thread: Some(thread),
-        })
+        Ok(Self { shared, thread: Some(thread) })
     }
 
     /// Returns the handle that process owners use to guard and kill their processes.
@@ -114,11 +106,7 @@ impl Watchdog {
 impl Guard {
     /// Returns why the watchdog killed the process, or `None` if it has not.
     pub(super) fn kill_reason(&self) -> Option<KillReason> {
-        self.shared
-            .lock()
-            .guarded
-            .get(&self.id)
-            .and_then(|guarded| guarded.killed)
+        self.shared.lock().guarded.get(&self.id).and_then(|guarded| guarded.killed)
     }
 }
 
@@ -139,16 +127,7 @@ impl WatchdogHandle {
     ) -> Guard {
         let pid = lock(process).id();
         let latest = Instant::now() + time * WALL_CLOCK_FACTOR + patience;
-        self.guard(
-            process,
-            Limit::Cpu {
-                pid,
-                before,
-                time,
-                latest,
-            },
-            time,
-        )
+        self.guard(process, Limit::Cpu { pid, before, time, latest }, time)
     }
 
     fn guard(self: &Arc<Self>, process: &Process, limit: Limit, time: Duration) -> Guard {
@@ -156,15 +135,7 @@ impl WatchdogHandle {
         let id = state.next_id;
         state.next_id = id.wrapping_add(1);
         let next_check = Instant::now() + time;
-        state.guarded.insert(
-            id,
-            GuardedProcess {
-                process: Arc::clone(process),
-                limit,
-                next_check,
-                killed: None,
-            },
-        );
+        state.guarded.insert(id, GuardedProcess { process: Arc::clone(process), limit, next_check, killed: None });
         let is_in_time = state.wakeup.is_some_and(|wakeup| wakeup <= next_check);
         drop(state);
         // Wake the watchdog thread only if it would otherwise miss the first check. Most scripts finish long before
@@ -172,10 +143,7 @@ impl WatchdogHandle {
         if !is_in_time {
             self.changed.notify_one();
         }
-        Guard {
-            shared: Arc::clone(self),
-            id,
-        }
+        Guard { shared: Arc::clone(self), id }
     }
 
     /// Kills a process and leaves it for the watchdog thread to reap.
@@ -194,12 +162,7 @@ impl WatchdogHandle {
             let pause = state.next_wakeup(now);
             state.wakeup = pause.map(|pause| now + pause);
             state = match pause {
-                Some(pause) => {
-                    self.changed
-                        .wait_timeout(state, pause)
-                        .unwrap_or_else(PoisonError::into_inner)
-                        .0
-                }
+                Some(pause) => self.changed.wait_timeout(state, pause).unwrap_or_else(PoisonError::into_inner).0,
                 None => self.changed.wait(state).unwrap_or_else(PoisonError::into_inner),
             };
         }
@@ -216,10 +179,7 @@ impl WatchdogHandle {
 
 impl WatchdogState {
     fn kill_overdue(&mut self, now: Instant) {
-        for guarded in self
-            .guarded
-            .values_mut()
-            .filter(|guarded| guarded.killed.is_none() && guarded.next_check <= now)
+        for guarded in self.guarded.values_mut().filter(|guarded| guarded.killed.is_none() && guarded.next_check <= now)
         {
             match guarded.limit.check(now) {
                 Ok(next_check) => guarded.next_check = next_check,
@@ -234,14 +194,8 @@ impl WatchdogState {
     /// Returns the time until the next check, or `None` if no check is due until the state changes.
     fn next_wakeup(&self, now: Instant) -> Option<Duration> {
         let running = self.guarded.values().filter(|guarded| guarded.killed.is_none());
-        let check = running
-            .map(|guarded| guarded.next_check.saturating_duration_since(now))
-            .min();
-        let reap = if self.killed.is_empty() {
-            None
-        } else {
-            Some(REAP_INTERVAL)
-        };
+        let check = running.map(|guarded| guarded.next_check.saturating_duration_since(now)).min();
+        let reap = if self.killed.is_empty() { None } else { Some(REAP_INTERVAL) };
         [check, reap].into_iter().flatten().min()
     }
 }
@@ -249,13 +203,7 @@ impl WatchdogState {
 impl Limit {
     /// Returns when to check the process next, or the reason to kill it now.
     fn check(&self, now: Instant) -> Result<Instant, KillReason> {
-        let Self::Cpu {
-            pid,
-            before,
-            time,
-            latest,
-        } = self
-        else {
+        let Self::Cpu { pid, before, time, latest } = self else {
             return Err(KillReason::TimeLimit);
         };
         // If the process's CPU time cannot be measured, apply the limit to wall-clock time instead. That much time has

@@ -17,24 +17,14 @@ fn abuse(text: &str) -> Result<sandbox::ScriptOutcome, ScriptError> {
     let pool = pool();
     let mut budget = Budget::new(Duration::from_millis(300));
     let result = pool.run("m", &body(text), &mut MemoryTables::default(), &mut budget);
-    let normal = pool.run(
-        "m",
-        &body("return 1"),
-        &mut MemoryTables::default(),
-        &mut Budget::default(),
-    );
+    let normal = pool.run("m", &body("return 1"), &mut MemoryTables::default(), &mut Budget::default());
     assert_eq!(normal.unwrap().value, json!(1), "the pool must still work after {text}");
     result
 }
 
 /// Runs a script as member `m`, with a budget that is large enough even on a busy machine.
 fn run_with_ample_time(pool: &Pool, call: &Call) -> Result<sandbox::ScriptOutcome, ScriptError> {
-    pool.run(
-        "m",
-        call,
-        &mut MemoryTables::default(),
-        &mut Budget::new(Duration::from_secs(20)),
-    )
+    pool.run("m", call, &mut MemoryTables::default(), &mut Budget::new(Duration::from_secs(20)))
 }
 
 #[test]
@@ -63,10 +53,8 @@ fn memory_is_limited() {
     ] {
         let error = abuse(text).err().unwrap();
         assert!(
-            matches!(
-                &error,
-                ScriptError::MemoryLimit | ScriptError::TimeLimit | ScriptError::Crashed { .. }
-            ) || matches!(&error, ScriptError::Threw { reason, .. } if reason.contains("memory") || reason.contains("string too long")),
+            matches!(&error, ScriptError::MemoryLimit | ScriptError::TimeLimit | ScriptError::Crashed { .. })
+                || matches!(&error, ScriptError::Threw { reason, .. } if reason.contains("memory") || reason.contains("string too long")),
             "{text}: {error:?}"
         );
     }
@@ -95,15 +83,9 @@ fn results_reads_and_writes_are_limited() {
     let pool = pool();
     let threw = |call: &Call| threw(run_with_ample_time(&pool, call));
     let huge = body("return 'x'.repeat(2e6)");
-    assert_eq!(
-        threw(&huge),
-        "RangeError: f returned 2000002 bytes, at most 1048576 are allowed"
-    );
+    assert_eq!(threw(&huge), "RangeError: f returned 2000002 bytes, at most 1048576 are allowed");
     let reads = "const t = ccf.kv['public:ccf.gov.x']; for (let i = 0; ; i++) t.getVersionOfPreviousWrite(ccf.strToBuf('k' + i))";
-    assert_eq!(
-        threw(&body(reads)),
-        "Error: a script may read tables at most 20000 times"
-    );
+    assert_eq!(threw(&body(reads)), "Error: a script may read tables at most 20000 times");
     let mut writes = body(
         "const v = new ArrayBuffer(1e6), t = ccf.kv['public:ccf.gov.x']; for (let i = 0; i < 9; i++) t.set(ccf.strToBuf('k' + i), v)",
     );
@@ -131,11 +113,7 @@ fn abusive_calls_of_one_member_do_not_delay_another() {
         let abusive: Vec<_> = (0..50)
             .map(|number| {
                 let pool = &pool;
-                let text = if number % 2 == 0 {
-                    "for (;;);"
-                } else {
-                    "return [].reverse.call({length: 1e10})"
-                };
+                let text = if number % 2 == 0 { "for (;;);" } else { "return [].reverse.call({length: 1e10})" };
                 scope.spawn(move || {
                     let mut budget = Budget::new(Duration::from_millis(60));
                     pool.run("abuser", &body(text), &mut MemoryTables::default(), &mut budget)
@@ -148,10 +126,7 @@ fn abusive_calls_of_one_member_do_not_delay_another() {
             assert_eq!(result.unwrap().value, json!(true));
         }
         let waiting = abusive.iter().filter(|call| !call.is_finished()).count();
-        assert!(
-            waiting > 10,
-            "the voter waited for all but {waiting} calls of the abuser"
-        );
+        assert!(waiting > 10, "the voter waited for all but {waiting} calls of the abuser");
         for call in abusive {
             assert_eq!(call.join().unwrap(), Err(ScriptError::TimeLimit));
         }
@@ -184,12 +159,7 @@ fn full_queue_rejects_scripts() {
     (options.size, options.max_queued, options.queue_timeout) = (1, 1, Duration::from_millis(50));
     let pool = Pool::new(options).unwrap();
     let slow = |who: &'static str, pool: &Pool| {
-        pool.run(
-            who,
-            &body("for (;;);"),
-            &mut MemoryTables::default(),
-            &mut Budget::new(Duration::from_millis(400)),
-        )
+        pool.run(who, &body("for (;;);"), &mut MemoryTables::default(), &mut Budget::new(Duration::from_millis(400)))
     };
     thread::scope(|scope| {
         let (sender, rendezvous) = mpsc::sync_channel(0);
@@ -199,28 +169,17 @@ fn full_queue_rejects_scripts() {
             pool.run("a", &script, &mut BlockingTables(sender), &mut budget)
         });
         rendezvous.recv().unwrap();
-        let refused: Vec<_> = ["b", "c"]
-            .map(|who| scope.spawn(|| slow(who, &pool)))
-            .into_iter()
-            .map(|t| t.join().unwrap())
-            .collect();
+        let refused: Vec<_> =
+            ["b", "c"].map(|who| scope.spawn(|| slow(who, &pool))).into_iter().map(|t| t.join().unwrap()).collect();
         rendezvous.recv().unwrap();
-        assert!(
-            refused
-                .iter()
-                .all(|result| *result == Err(ScriptError::Busy { limit: 1 })),
-            "{refused:?}"
-        );
+        assert!(refused.iter().all(|result| *result == Err(ScriptError::Busy { limit: 1 })), "{refused:?}");
         assert_eq!(running.join().unwrap(), Err(ScriptError::TimeLimit));
     });
 }
 
 #[test]
 fn pool_rejects_program_that_is_not_script_host() {
-    for (program, text) in [
-        ("/nonexistent", "failed to start"),
-        ("/bin/true", "did not start as a script host"),
-    ] {
+    for (program, text) in [("/nonexistent", "failed to start"), ("/bin/true", "did not start as a script host")] {
         let error = Pool::new(PoolOptions::new(program, [])).err().unwrap();
         assert!(error.to_string().contains(text), "{error}");
         assert!(!error.is_scripts_fault());
@@ -264,12 +223,8 @@ fn host_has_no_privileges_and_low_limits() {
 #[test]
 fn hosts_are_killed_with_their_pool() {
     let pool = pool();
-    let endless = pool.run(
-        "m",
-        &body("for (;;);"),
-        &mut MemoryTables::default(),
-        &mut Budget::new(Duration::from_millis(50)),
-    );
+    let endless =
+        pool.run("m", &body("for (;;);"), &mut MemoryTables::default(), &mut Budget::new(Duration::from_millis(50)));
     assert_eq!(endless, Err(ScriptError::TimeLimit));
     drop(pool);
     assert_eq!(own_children(), "", "child processes are left");
@@ -331,9 +286,7 @@ fn external_signals_are_not_script_failures() {
         options.program = "/bin/sh".into();
         options.args = vec!["-c".into(), script.into()];
         let result =
-            Pool::new(options)
-                .unwrap()
-                .run("m", &body(""), &mut MemoryTables::default(), &mut Budget::default());
+            Pool::new(options).unwrap().run("m", &body(""), &mut MemoryTables::default(), &mut Budget::default());
         assert_eq!(result.err().unwrap().is_scripts_fault(), is_scripts_fault, "{signal}");
     }
 }
@@ -355,15 +308,8 @@ fn exit_during_call_is_script_failure() {
     let script = r#"printf '\0\0\0\030{"Hello":{"protocol":4}}'; head -c 4 >/dev/null; exit 3"#;
     options.program = "/bin/sh".into();
     options.args = vec!["-c".into(), script.into()];
-    let result = Pool::new(options)
-        .unwrap()
-        .run("m", &body(""), &mut MemoryTables::default(), &mut Budget::default());
-    assert_eq!(
-        result,
-        Err(ScriptError::Crashed {
-            how: "exit status: 3".to_owned()
-        })
-    );
+    let result = Pool::new(options).unwrap().run("m", &body(""), &mut MemoryTables::default(), &mut Budget::default());
+    assert_eq!(result, Err(ScriptError::Crashed { how: "exit status: 3".to_owned() }));
 }
 
 #[test]
@@ -394,9 +340,7 @@ fn host_without_cpu_time_reports_starvation() {
     options.args = vec!["-c".into(), script.into()];
     options.patience = Duration::from_millis(100);
     let mut budget = Budget::new(Duration::from_millis(10));
-    let result = Pool::new(options)
-        .unwrap()
-        .run("m", &body(""), &mut MemoryTables::default(), &mut budget);
+    let result = Pool::new(options).unwrap().run("m", &body(""), &mut MemoryTables::default(), &mut budget);
     assert_eq!(result, Err(ScriptError::Starved));
     assert!(!ScriptError::Starved.is_scripts_fault() && !ScriptError::Starved.is_limit());
 }

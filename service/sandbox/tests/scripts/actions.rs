@@ -24,8 +24,5 @@ fn actions_json_matches_constitution() {
         return;
     }
     std::fs::write(&file, text).unwrap();
-    panic!(
-        "an action has changed, and {} was written again: run the test once more",
-        file.display()
-    );
+    panic!("an action has changed, and {} was written again: run the test once more", file.display());
 }

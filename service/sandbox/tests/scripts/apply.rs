@@ -12,9 +12,7 @@ const HEX: &str = "0000000000000000000000000000000000000000000000000000000000000
 #[test]
 fn members_are_set_and_removed() {
     let (mut consortium, _) = consortium();
-    consortium
-        .tables
-        .put("public:ccf.internal.signatures", &SINGLETON_KEY, br#"{"root":"abcd"}"#);
+    consortium.tables.put("public:ccf.internal.signatures", &SINGLETON_KEY, br#"{"root":"abcd"}"#);
     let (pem, id) = certificate();
     let (rsa, _) = crypto::wrap::generate_rsa_pair().unwrap();
     let set = single_action(
@@ -23,58 +21,31 @@ fn members_are_set_and_removed() {
     );
     consortium.apply(&set).unwrap();
     assert_eq!(consortium.raw("members.certs", id.as_bytes()), Some(pem.clone()));
-    assert_eq!(
-        consortium.raw("members.encryption_public_keys", id.as_bytes()),
-        Some(rsa)
-    );
+    assert_eq!(consortium.raw("members.encryption_public_keys", id.as_bytes()), Some(rsa));
     assert_eq!(
         consortium.raw("members.info", id.as_bytes()).unwrap(),
         r#"{"member_data":{"n":1},"recovery_role":"Owner","status":"Accepted"}"#
     );
     assert_eq!(consortium.get("members.acks", &id), json!({"state_digest": "abcd"}));
-    consortium
-        .apply(&single_action("set_member", json!({"cert": pem})))
-        .unwrap();
-    assert_eq!(
-        consortium.raw("members.info", id.as_bytes()).unwrap(),
-        r#"{"status":"Accepted"}"#
-    );
+    consortium.apply(&single_action("set_member", json!({"cert": pem}))).unwrap();
+    assert_eq!(consortium.raw("members.info", id.as_bytes()).unwrap(), r#"{"status":"Accepted"}"#);
     assert_eq!(consortium.raw("members.encryption_public_keys", id.as_bytes()), None);
     consortium.put("history", &id, &json!({}));
     recovery_member(&mut consortium, "r", "Participant");
-    let outcome = consortium
-        .apply(&single_action("remove_member", json!({"member_id": id})))
-        .unwrap();
-    assert_eq!(
-        outcome.effects,
-        [Effect::RekeyLedger],
-        "it may hold a share from before it was set again"
-    );
+    let outcome = consortium.apply(&single_action("remove_member", json!({"member_id": id}))).unwrap();
+    assert_eq!(outcome.effects, [Effect::RekeyLedger], "it may hold a share from before it was set again");
     for name in ["members.certs", "members.info", "members.acks", "history"] {
         assert_eq!(consortium.raw(name, id.as_bytes()), None, "{name}");
     }
-    assert_eq!(
-        consortium
-            .apply(&single_action("remove_member", json!({"member_id": HEX})))
-            .unwrap()
-            .writes,
-        []
-    );
+    assert_eq!(consortium.apply(&single_action("remove_member", json!({"member_id": HEX}))).unwrap().writes, []);
 }
 
 #[test]
 fn renewed_member_is_found_by_current_certificate() {
     let (mut consortium, _) = consortium();
     let (pem, id) = certificate();
-    consortium
-        .tables
-        .put("public:ccf.gov.members.certs", b"first", pem.as_bytes());
-    consortium
-        .apply(&single_action(
-            "set_member",
-            json!({"cert": pem, "member_data": {"n": 1}}),
-        ))
-        .unwrap();
+    consortium.tables.put("public:ccf.gov.members.certs", b"first", pem.as_bytes());
+    consortium.apply(&single_action("set_member", json!({"cert": pem, "member_data": {"n": 1}}))).unwrap();
     let expected = r#"{"member_data":{"n":1},"status":"Accepted"}"#;
     assert_eq!(consortium.raw("members.info", b"first").as_deref(), Some(expected));
     assert_eq!(consortium.raw("members.info", id.as_bytes()), None);
@@ -88,12 +59,7 @@ fn member_data_is_replaced_entirely() {
         "m",
         &json!({"member_data": {"x": 1}, "recovery_role": "Owner", "status": "Active"}),
     );
-    consortium
-        .apply(&single_action(
-            "set_member_data",
-            json!({"member_id": "m", "member_data": {"y": 2}}),
-        ))
-        .unwrap();
+    consortium.apply(&single_action("set_member_data", json!({"member_id": "m", "member_data": {"y": 2}}))).unwrap();
     let expected = json!({"member_data": {"y": 2}, "recovery_role": "Owner", "status": "Active"});
     assert_eq!(consortium.get("members.info", "m"), expected);
 }
@@ -105,9 +71,7 @@ fn d19_failed_action_throws() {
         action("set_user_data", json!({"user_id": "u", "user_data": 1})),
         action("set_member_data", json!({"member_id": HEX, "member_data": {}}))
     ]);
-    let Err(ScriptError::Threw { reason, trace }) = consortium.apply(&proposal) else {
-        panic!("it must throw")
-    };
+    let Err(ScriptError::Threw { reason, trace }) = consortium.apply(&proposal) else { panic!("it must throw") };
     assert_eq!(reason, format!("Error: Member {HEX} does not exist"));
     assert!(trace.unwrap().contains("(public:ccf.gov.constitution[0]:"));
 }
@@ -116,35 +80,19 @@ fn d19_failed_action_throws() {
 fn users_are_set_and_removed() {
     let (mut consortium, _) = consortium();
     let (pem, id) = certificate();
-    consortium
-        .apply(&single_action("set_user", json!({"cert": pem, "user_data": {"t": 1}})))
-        .unwrap();
+    consortium.apply(&single_action("set_user", json!({"cert": pem, "user_data": {"t": 1}}))).unwrap();
     assert_eq!(consortium.raw("users.certs", id.as_bytes()), Some(pem));
-    assert_eq!(
-        consortium.raw("users.info", id.as_bytes()).unwrap(),
-        r#"{"user_data":{"t":1}}"#
-    );
-    consortium
-        .apply(&single_action(
-            "set_user_data",
-            json!({"user_id": id, "user_data": {"t": 2}}),
-        ))
-        .unwrap();
+    assert_eq!(consortium.raw("users.info", id.as_bytes()).unwrap(), r#"{"user_data":{"t":1}}"#);
+    consortium.apply(&single_action("set_user_data", json!({"user_id": id, "user_data": {"t": 2}}))).unwrap();
     assert_eq!(consortium.get("users.info", &id), json!({"user_data": {"t": 2}}));
-    consortium
-        .apply(&single_action("remove_user", json!({"user_id": id})))
-        .unwrap();
+    consortium.apply(&single_action("remove_user", json!({"user_id": id}))).unwrap();
     assert_eq!(consortium.raw("users.certs", id.as_bytes()), None);
     assert_eq!(consortium.raw("users.info", id.as_bytes()), None);
 }
 
 /// Adds an active member with an encryption key and the given recovery role.
 fn recovery_member(consortium: &mut Consortium, id: &str, role: &str) {
-    consortium.put(
-        "members.info",
-        id,
-        &json!({"member_data": {}, "recovery_role": role, "status": "Active"}),
-    );
+    consortium.put("members.info", id, &json!({"member_data": {}, "recovery_role": role, "status": "Active"}));
     consortium.put("members.encryption_public_keys", id, &json!("key"));
 }
 
@@ -163,14 +111,8 @@ fn actions_cannot_make_service_unrecoverable() {
         format!("Error: The number of active recovery members ({n}) would be less than the recovery threshold ({t})")
     };
     assert_eq!(reason(consortium.apply(&threshold(3))), too_few(2, 3));
-    assert_eq!(
-        consortium.apply(&threshold(2)).unwrap().effects,
-        [Effect::RefreshRecoveryShares]
-    );
-    assert_eq!(
-        consortium.get_singleton("service.config"),
-        json!({"recovery_threshold": 2})
-    );
+    assert_eq!(consortium.apply(&threshold(2)).unwrap().effects, [Effect::RefreshRecoveryShares]);
+    assert_eq!(consortium.get_singleton("service.config"), json!({"recovery_threshold": 2}));
     assert_eq!(consortium.apply(&threshold(2)).unwrap().effects, []);
     assert_eq!(reason(consortium.apply(&remove("r"))), too_few(1, 2));
     consortium.apply(&threshold(1)).unwrap();
@@ -193,30 +135,16 @@ fn default_recovery_threshold_follows_share_holders() {
     for id in ["r", "s", "t"] {
         recovery_member(&mut consortium, id, "Participant");
     }
-    consortium
-        .apply(&single_action(
-            "transition_service_to_open",
-            json!({"next_service_identity": pem}),
-        ))
-        .unwrap();
+    consortium.apply(&single_action("transition_service_to_open", json!({"next_service_identity": pem}))).unwrap();
     assert_eq!(threshold(&consortium), 2);
     consortium.service("Open", &pem);
-    consortium
-        .apply(&single_action("remove_member", json!({"member_id": "r"})))
-        .unwrap();
+    consortium.apply(&single_action("remove_member", json!({"member_id": "r"}))).unwrap();
     assert_eq!(threshold(&consortium), 2);
-    consortium
-        .apply(&single_action("remove_member", json!({"member_id": "s"})))
-        .unwrap();
+    consortium.apply(&single_action("remove_member", json!({"member_id": "s"}))).unwrap();
     assert_eq!(threshold(&consortium), 1);
     // Once members vote on the recovery threshold, it no longer adjusts automatically to the number of share holders,
     // even if the vote sets the current value.
-    consortium
-        .apply(&single_action(
-            "set_recovery_threshold",
-            json!({"recovery_threshold": 1}),
-        ))
-        .unwrap();
+    consortium.apply(&single_action("set_recovery_threshold", json!({"recovery_threshold": 1}))).unwrap();
     assert!(consortium.raw("recovery_threshold_follows", &[0; 8]).is_none());
 }
 
@@ -233,10 +161,7 @@ fn opening_service_checks_preconditions() {
     assert!(reason(consortium.apply(&open(json!({"next_service_identity": other})))).contains("next service identity"));
     let both = open(json!({"next_service_identity": pem, "previous_service_identity": other}));
     assert!(reason(consortium.apply(&both)).contains("must not name a previous"));
-    let effect = |previous: Option<String>| Effect::TransitionServiceToOpen {
-        previous,
-        next: pem.clone(),
-    };
+    let effect = |previous: Option<String>| Effect::TransitionServiceToOpen { previous, next: pem.clone() };
     let outcome = consortium.apply(&open(json!({"next_service_identity": pem}))).unwrap();
     assert_eq!(outcome.effects, [effect(None)]);
     consortium.service("Recovering", &pem);
@@ -252,9 +177,7 @@ fn new_constitution_is_stored_verbatim_and_drops_open_proposals() {
     consortium.record("open", &json!([contract("x")]), "Open");
     consortium.record("old", &json!([contract("y")]), "Rejected");
     let text = "// é\nexport function validate(p) {}";
-    consortium
-        .apply(&single_action("set_constitution", json!({"constitution": text})))
-        .unwrap();
+    consortium.apply(&single_action("set_constitution", json!({"constitution": text}))).unwrap();
     assert_eq!(consortium.get_singleton("constitution"), json!(text));
     assert_eq!(consortium.get("proposals_info", "open")["state"], "Dropped");
     assert_eq!(consortium.get("proposals_info", "open")["proposer_id"], "p");
@@ -274,32 +197,20 @@ fn contracts_and_their_settings_are_recorded() {
         consortium.raw("accepted_member_documents", b"d").unwrap(),
         r#"{"data":1,"contractId":"c","proposalId":"P","finalVotes":{"a":true}}"#
     );
-    for (name, field, table) in [
-        ("set_deployment_spec", "spec", "deployment_specs"),
-        ("set_deployment_info", "info", "deployment_info"),
-    ] {
+    for (name, field, table) in
+        [("set_deployment_spec", "spec", "deployment_specs"), ("set_deployment_info", "info", "deployment_info")]
+    {
         consortium
-            .apply(&single_action(
-                name,
-                json!({"contractId": "c", field: {"data": {"i": 1}, "more": 2}}),
-            ))
+            .apply(&single_action(name, json!({"contractId": "c", field: {"data": {"i": 1}, "more": 2}})))
             .unwrap();
         assert_eq!(consortium.raw(table, b"c").unwrap(), r#"{"data":{"i":1}}"#);
     }
-    for (what, status) in [
-        ("logging", "enabled"),
-        ("logging", "disabled"),
-        ("telemetry", "enabled"),
-        ("telemetry", "disabled"),
-    ] {
+    for (what, status) in
+        [("logging", "enabled"), ("logging", "disabled"), ("telemetry", "enabled"), ("telemetry", "disabled")]
+    {
         let name = format!("set_contract_runtime_options_{}_{what}", status.trim_end_matches('d'));
-        consortium
-            .apply(&single_action(&name, json!({"contractId": "c"})))
-            .unwrap();
-        assert_eq!(
-            consortium.get(&format!("contracts_{what}_status"), "c"),
-            json!({"status": status})
-        );
+        consortium.apply(&single_action(&name, json!({"contractId": "c"}))).unwrap();
+        assert_eq!(consortium.get(&format!("contracts_{what}_status"), "c"), json!({"status": status}));
     }
 }
 
@@ -308,19 +219,11 @@ fn options_and_limits_are_recorded() {
     let (mut consortium, _) = consortium();
     let option = "autoapprove-constitution-proposal";
     consortium
-        .apply(&single_action(
-            "set_cgs_runtime_options",
-            json!({"option": option, "status": "enabled"}),
-        ))
+        .apply(&single_action("set_cgs_runtime_options", json!({"option": option, "status": "enabled"})))
         .unwrap();
-    assert_eq!(
-        consortium.get("cgs_runtime_options", option),
-        json!({"status": "enabled"})
-    );
+    assert_eq!(consortium.get("cgs_runtime_options", option), json!({"status": "enabled"}));
     let options = json!({"max_heap_bytes": 1, "max_stack_bytes": 2, "max_execution_time_ms": 3});
-    consortium
-        .apply(&single_action("set_js_runtime_options", options.clone()))
-        .unwrap();
+    consortium.apply(&single_action("set_js_runtime_options", options.clone())).unwrap();
     assert_eq!(consortium.get_singleton("js_runtime_options"), options);
     consortium
         .apply(&single_action(
@@ -337,21 +240,12 @@ fn options_and_limits_are_recorded() {
 #[test]
 fn service_actions_become_effects() {
     let (mut consortium, _) = consortium();
-    let triggers = [
-        "trigger_ledger_chunk",
-        "trigger_snapshot",
-        "trigger_ledger_rekey",
-        "trigger_recovery_shares_refresh",
-    ];
+    let triggers =
+        ["trigger_ledger_chunk", "trigger_snapshot", "trigger_ledger_rekey", "trigger_recovery_shares_refresh"];
     let actions: Vec<_> = triggers.iter().map(|name| json!({"name": name})).collect();
     assert_eq!(
         consortium.apply(&json!(actions)).unwrap().effects,
-        [
-            Effect::ChunkLedger,
-            Effect::Snapshot,
-            Effect::RekeyLedger,
-            Effect::RefreshRecoveryShares
-        ]
+        [Effect::ChunkLedger, Effect::Snapshot, Effect::RekeyLedger, Effect::RefreshRecoveryShares]
     );
 }
 

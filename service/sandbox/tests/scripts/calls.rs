@@ -14,36 +14,21 @@ fn value(text: &str) -> Value {
 #[test]
 fn arguments_and_results_round_trip() {
     let mut call = call("export function f(a, b, c) { return [c, b, a, undefined, () => 1] }");
-    call.arguments = vec![
-        json!({"__proto__": 1, "k\u{0}é": [1.5, null, true]}),
-        json!("x"),
-        json!(-3),
-    ];
+    call.arguments = vec![json!({"__proto__": 1, "k\u{0}é": [1.5, null, true]}), json!("x"), json!(-3)];
     let value = run(&call).unwrap().value;
-    assert_eq!(
-        value,
-        json!([-3, "x", {"__proto__": 1, "k\u{0}é": [1.5, null, true]}, null, null])
-    );
+    assert_eq!(value, json!([-3, "x", {"__proto__": 1, "k\u{0}é": [1.5, null, true]}, null, null]));
     assert_eq!(run(&body("")).unwrap().value, Value::Null);
 }
 
 #[test]
 fn exceptions_carry_reason_and_trace() {
     let result = run(&call("export function f() { throw new Error('boom') }"));
-    let Err(ScriptError::Threw { reason, trace }) = result else {
-        panic!("{result:?}")
-    };
+    let Err(ScriptError::Threw { reason, trace }) = result else { panic!("{result:?}") };
     assert_eq!(reason, "Error: boom");
     assert!(trace.unwrap().starts_with("    at f (test[0]:1:"));
     assert_eq!(threw(run(&body("throw 'plain'"))), "plain");
-    assert_eq!(
-        threw(run(&body("null.x"))),
-        "TypeError: cannot read property 'x' of null"
-    );
-    assert_eq!(
-        threw(run(&body("return 1n"))),
-        "TypeError: BigInt are forbidden in JSON.stringify"
-    );
+    assert_eq!(threw(run(&body("null.x"))), "TypeError: cannot read property 'x' of null");
+    assert_eq!(threw(run(&body("return 1n"))), "TypeError: BigInt are forbidden in JSON.stringify");
     assert!(threw(run(&body("throw {toString() { throw 1 }}"))).contains("without a text"));
     assert_eq!(threw(run(&body("throw 'é'.repeat(1e6)"))).chars().count(), 2049);
 }
@@ -56,10 +41,7 @@ fn prelude_line_numbers_in_traces_are_stable() {
         other => panic!("{other:?}"),
     };
     for (text, expected) in [
-        (
-            "ccf.bufToStr('x')",
-            "    at bytes (ccf:20:17)\n    at bufToStr (ccf:152:47)\n",
-        ),
+        ("ccf.bufToStr('x')", "    at bytes (ccf:20:17)\n    at bufToStr (ccf:152:47)\n"),
         (
             "const b = new ArrayBuffer(8); b.transfer(); ccf.bufToStr(b)",
             "    at Uint8Array (native)\n    at bytes (ccf:22:28)\n    at bufToStr (ccf:152:47)\n",
@@ -90,27 +72,17 @@ fn repeated_calls_behave_like_first_call() {
         );
         call.arguments = vec![json!("!")];
         let result = ask(&call);
-        let Err(ScriptError::Threw { reason, trace }) = result else {
-            panic!("{result:?}")
-        };
+        let Err(ScriptError::Threw { reason, trace }) = result else { panic!("{result:?}") };
         assert_eq!(reason, "Error: 1");
-        assert!(
-            trace.as_ref().unwrap().starts_with(&format!("    at f ({name}:2:")),
-            "{trace:?}"
-        );
+        assert!(trace.as_ref().unwrap().starts_with(&format!("    at f ({name}:2:")), "{trace:?}");
     }
 }
 
 #[test]
 fn promises_are_refused_as_results() {
-    for text in [
-        "export async function f() { return false }",
-        "export function f() { return Promise.resolve(false) }",
-    ] {
-        assert_eq!(
-            threw(run(&call(text))),
-            "TypeError: f returned a promise, and nobody waits for it here"
-        );
+    for text in ["export async function f() { return false }", "export function f() { return Promise.resolve(false) }"]
+    {
+        assert_eq!(threw(run(&call(text))), "TypeError: f returned a promise, and nobody waits for it here");
     }
 }
 
@@ -123,21 +95,11 @@ fn unusable_modules_are_refused() {
     assert!(compile("this is not js").starts_with("SyntaxError"));
     assert!(compile("import x from 'y'; export function f() {}").contains("y"));
     for text in ["", "function f() {}", "export const f = 1;", "export function g() {}"] {
-        assert_eq!(
-            run(&call(text)),
-            Err(ScriptError::MissingExport { name: "f".to_owned() }),
-            "{text}"
-        );
+        assert_eq!(run(&call(text)), Err(ScriptError::MissingExport { name: "f".to_owned() }), "{text}");
     }
-    assert_eq!(
-        threw(run(&call("throw new Error('top'); export function f() {}"))),
-        "Error: top"
-    );
+    assert_eq!(threw(run(&call("throw new Error('top'); export function f() {}"))), "Error: top");
     let early = "ccf.kv['public:ccf.gov.x'].size; export function f() {}";
-    assert_eq!(
-        threw(run(&call(early))),
-        "Error: ccf.kv cannot be used while the module is evaluated"
-    );
+    assert_eq!(threw(run(&call(early))), "Error: ccf.kv cannot be used while the module is evaluated");
     assert!(threw(run(&call("await new Promise(() => {}); export function f() {}"))).contains("promise"));
 }
 
@@ -146,10 +108,7 @@ fn calls_share_no_state() {
     let pool = pool();
     let call = call("let n = 0; export function f() { globalThis.m = (globalThis.m ?? 0) + 1; return ++n + m }");
     for _ in 0..3 {
-        assert_eq!(
-            run_in(&pool, &call, &mut MemoryTables::default()).unwrap().value,
-            json!(2)
-        );
+        assert_eq!(run_in(&pool, &call, &mut MemoryTables::default()).unwrap().value, json!(2));
     }
 }
 
@@ -158,10 +117,7 @@ fn node_functions_require_apply() {
     let text = "ccf.node.triggerLedgerChunk(); ccf.node.triggerSnapshot(); ccf.node.triggerLedgerRekey(); ccf.node.triggerRecoverySharesRefresh();
         ccf.node.transitionServiceToOpen(undefined, 'B'); ccf.node.transitionServiceToOpen('A', ccf.strToBuf('B')); return ccf.network.getLatestLedgerSecretSeqno()";
     let mut call = body(text);
-    assert_eq!(
-        threw(run(&call)),
-        "TypeError: cannot read property 'triggerLedgerChunk' of undefined"
-    );
+    assert_eq!(threw(run(&call)), "TypeError: cannot read property 'triggerLedgerChunk' of undefined");
     call.context = Context::Apply;
     let outcome = run(&call).unwrap();
     let open = |previous: Option<&str>| Effect::TransitionServiceToOpen {
@@ -187,26 +143,14 @@ fn node_functions_require_apply() {
 #[test]
 fn crypto_functions_return_expected_values() {
     let key = crypto::SigningKey::generate(crypto::Curve::P384).unwrap();
-    let validity = crypto::issue::Validity {
-        from: 1_700_000_000,
-        days: 90,
-    };
+    let validity = crypto::issue::Validity { from: 1_700_000_000, days: 90 };
     let certificate = crypto::issue::service_certificate(&key, "x", validity).unwrap();
     let mut call = call(
         "export function f(pem, bad) { const c = ccf.crypto; return [ccf.pemToId(pem), c.isValidX509CertBundle(pem), c.isValidX509CertBundle(pem + pem), c.isValidX509CertBundle(bad),
             c.isValidX509CertBundle(5), c.isValidX509CertChain(pem, pem), c.isValidX509CertChain(pem, bad), Array.from(new Uint8Array(c.digest('SHA-256', ccf.strToBuf('abc')))).slice(0, 3)] }",
     );
     call.arguments = vec![json!(certificate.to_pem()), json!("no")];
-    let expected = json!([
-        certificate.id(),
-        true,
-        true,
-        false,
-        false,
-        true,
-        false,
-        [0xba, 0x78, 0x16]
-    ]);
+    let expected = json!([certificate.id(), true, true, false, false, true, false, [0xba, 0x78, 0x16]]);
     assert_eq!(run(&call).unwrap().value, expected);
 }
 
@@ -224,29 +168,14 @@ fn d03_constitution_must_load_and_export_three_functions() {
         ("not js".to_owned(), "SyntaxError"),
         (String::new(), "does not export a function 'validate'"),
         (good.replace("apply", "enact"), "does not export a function 'apply'"),
-        (
-            good.replace("validate(p)", "validate()"),
-            "'validate' must take 1 arguments but takes 0",
-        ),
-        (
-            good.replace("resolve(p, i, v)", "resolve(p)"),
-            "'resolve' must take 3 to 4 arguments but takes 1",
-        ),
-        (
-            format!("{good} ccf.kv['public:ccf.gov.x'].size"),
-            "ccf.kv cannot be used",
-        ),
+        (good.replace("validate(p)", "validate()"), "'validate' must take 1 arguments but takes 0"),
+        (good.replace("resolve(p, i, v)", "resolve(p)"), "'resolve' must take 3 to 4 arguments but takes 1"),
+        (format!("{good} ccf.kv['public:ccf.gov.x'].size"), "ccf.kv cannot be used"),
         (format!("{good} throw new Error('no')"), "Error: no"),
-        (
-            format!("globalThis.stolen = 1; {good} ccf.gov.validateConstitution('')"),
-            "ccf.gov cannot be used",
-        ),
+        (format!("globalThis.stolen = 1; {good} ccf.gov.validateConstitution('')"), "ccf.gov cannot be used"),
     ] {
         let reason = threw(judge(&text));
-        assert!(
-            reason.starts_with("Error: the constitution is not valid: ") && reason.contains(expected),
-            "{reason}"
-        );
+        assert!(reason.starts_with("Error: the constitution is not valid: ") && reason.contains(expected), "{reason}");
     }
     let endless = format!("{good} while (true) {{}}");
     assert_eq!(judge(&endless), Err(ScriptError::TimeLimit));
@@ -284,12 +213,7 @@ fn d39_time_and_random_numbers_come_from_request() {
     assert_eq!(first.as_array().unwrap()[..14], expected.as_array().unwrap()[..]);
     assert_eq!(
         first.as_array().unwrap()[16..],
-        [
-            json!("undefined"),
-            json!("undefined"),
-            json!("undefined"),
-            json!("undefined")
-        ]
+        [json!("undefined"), json!("undefined"), json!("undefined"), json!("undefined")]
     );
     assert_ne!(first[14], first[15]);
     call.seed = [8; 32];
@@ -298,26 +222,11 @@ fn d39_time_and_random_numbers_come_from_request() {
 
 #[test]
 fn scripts_cannot_access_the_system() {
-    for name in [
-        "process",
-        "require",
-        "std",
-        "os",
-        "print",
-        "setTimeout",
-        "fetch",
-        "Deno",
-        "navigator",
-    ] {
+    for name in ["process", "require", "std", "os", "print", "setTimeout", "fetch", "Deno", "navigator"] {
         assert_eq!(value(&format!("return typeof {name}")), json!("undefined"), "{name}");
     }
     assert_eq!(value("console.log('x'); console.error('y'); return 1"), json!(1));
-    assert!(
-        threw(run(&call(
-            "const m = await import('/etc/passwd'); export function f() {}"
-        )))
-        .contains("/etc/passwd")
-    );
+    assert!(threw(run(&call("const m = await import('/etc/passwd'); export function f() {}"))).contains("/etc/passwd"));
 }
 
 /// The built-in constitution's interpreter is reused by the next call with the same table access. For comparison, the
@@ -339,11 +248,7 @@ fn reused_interpreters_give_same_results_as_new_ones() {
                 function: function.to_owned(),
                 arguments,
                 created_at_ms: seconds * 1000,
-                context: if function == "apply" {
-                    Context::Apply
-                } else {
-                    Context::ReadOnly
-                },
+                context: if function == "apply" { Context::Apply } else { Context::ReadOnly },
                 ..call(text)
             };
             run_in(&pool, &call, &mut tables.clone())
@@ -357,11 +262,7 @@ fn reused_interpreters_give_same_results_as_new_ones() {
             answer("validate", vec![json!(keep)], 1_700_000_000),
             answer("validate", vec![json!(keep)], 1_800_000_000),
             answer("validate", vec![json!("{")], 0),
-            answer(
-                "resolve",
-                vec![json!(snapshot), json!("a"), votes(false), json!("p")],
-                0,
-            ),
+            answer("resolve", vec![json!(snapshot), json!("a"), votes(false), json!("p")], 0),
             answer("resolve", vec![json!(snapshot), json!("a"), votes(true), json!("p")], 0),
             answer("resolve", vec![json!("{"), json!("a"), votes(true), json!("p")], 0),
             answer("resolve", vec![json!(snapshot), json!("a"), votes(true), json!("p")], 0),
@@ -376,16 +277,9 @@ fn reused_interpreters_give_same_results_as_new_ones() {
         ]
     };
     let kept = answers(sandbox::DEFAULT_CONSTITUTION);
-    assert_eq!(
-        kept,
-        answers(&format!("{}// Another text.\n", sandbox::DEFAULT_CONSTITUTION))
-    );
+    assert_eq!(kept, answers(&format!("{}// Another text.\n", sandbox::DEFAULT_CONSTITUTION)));
     let valid = |at: usize| kept[at].as_ref().unwrap().value["valid"].clone();
-    assert_eq!(
-        (valid(0), valid(1)),
-        (json!(true), json!(false)),
-        "the time is that of the call"
-    );
+    assert_eq!((valid(0), valid(1)), (json!(true), json!(false)), "the time is that of the call");
     assert_eq!(kept[3].as_ref().unwrap().value, json!("Open"));
     assert_eq!(kept[4].as_ref().unwrap().value, json!("Accepted"));
     assert!(kept[5].is_err() && kept[7].is_err() && kept[10].is_err());

@@ -10,10 +10,7 @@ use crate::common::{MemoryTables, body, call, pool, run, threw};
 #[test]
 fn tcb_versions_become_policies() {
     let policy = |cpuid: &str, version: &str| {
-        run(&body(&format!(
-            "return JSON.stringify(ccf.tcbHexToPolicy('{cpuid}', '{version}'))"
-        )))
-        .map(|done| done.value)
+        run(&body(&format!("return JSON.stringify(ccf.tcbHexToPolicy('{cpuid}', '{version}'))"))).map(|done| done.value)
     };
     let milan = r#"{"boot_loader":4,"hexstring":"d315000000000004","microcode":211,"snp":21,"tee":0}"#;
     assert_eq!(policy("00a00f11", "d315000000000004"), Ok(json!(milan)));
@@ -21,19 +18,13 @@ fn tcb_versions_become_policies() {
     assert_eq!(policy("00b00f21", "5000000004030201"), Ok(json!(turin)));
     let error = threw(run(&body("ccf.tcbHexToPolicy('00a00f11', '1')")));
     assert_eq!(error, "Error: TCB version \"1\" must be 16 hexadecimal digits");
-    assert_eq!(
-        threw(run(&body("ccf.tcbHexToPolicy(1, '')"))),
-        "TypeError: Argument must be a string"
-    );
+    assert_eq!(threw(run(&body("ccf.tcbHexToPolicy(1, '')"))), "TypeError: Argument must be a string");
 }
 
 #[test]
 fn signatures_are_verified() {
     let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
-    let validity = crypto::issue::Validity {
-        from: 1_700_000_000,
-        days: 90,
-    };
+    let validity = crypto::issue::Validity { from: 1_700_000_000, days: 90 };
     let certificate = crypto::issue::self_signed(&key, "x", &[], validity).unwrap();
     let signature = key.sign(b"message").unwrap();
     let mut call = call(
@@ -46,11 +37,7 @@ fn signatures_are_verified() {
                 refused(key, '', {name: 'RSA-PSS', hash: 'SHA-256'}),
                 refused(key, '', {name: 'RSA-PSS', hash: 'SHA-256', saltLength: 32}), refused('no', '')] }",
     );
-    call.arguments = vec![
-        json!(key.public().to_pem()),
-        json!(certificate.to_pem()),
-        json!(signature),
-    ];
+    call.arguments = vec![json!(key.public().to_pem()), json!(certificate.to_pem()), json!(signature)];
     let expected = json!([
         true,
         true,
@@ -67,16 +54,8 @@ fn signatures_are_verified() {
 #[test]
 fn public_keys_round_trip_through_jwks() {
     let (rsa, _) = crypto::wrap::generate_rsa_pair().unwrap();
-    let ec = crypto::SigningKey::generate(crypto::Curve::P384)
-        .unwrap()
-        .public()
-        .to_pem();
-    let ed = crypto::KeyParts::Okp {
-        curve: crypto::OkpCurve::Ed25519,
-        x: [7; 32],
-    }
-    .to_pem()
-    .unwrap();
+    let ec = crypto::SigningKey::generate(crypto::Curve::P384).unwrap().public().to_pem();
+    let ed = crypto::KeyParts::Okp { curve: crypto::OkpCurve::Ed25519, x: [7; 32] }.to_pem().unwrap();
     let mut call = call(
         "export function f(rsa, ec, ed) { const c = ccf.crypto;
             const jwks = [c.pubPemToJwk(ec, 'me'), c.pubRsaPemToJwk(rsa), c.pubEddsaPemToJwk(ed)];
@@ -84,12 +63,7 @@ fn public_keys_round_trip_through_jwks() {
             return [same, jwks.map((jwk) => Object.keys(jwk).join()), jwks[0].kid, jwks[2].crv] }",
     );
     call.arguments = vec![json!(rsa), json!(ec), json!(ed)];
-    let expected = json!([
-        [true, true, true],
-        ["crv,kid,kty,x,y", "e,kty,n", "crv,kty,x"],
-        "me",
-        "Ed25519"
-    ]);
+    let expected = json!([[true, true, true], ["crv,kid,kty,x,y", "e,kty,n", "crv,kty,x"], "me", "Ed25519"]);
     assert_eq!(run(&call).unwrap().value, expected);
     let error = threw(run(&body("ccf.crypto.pubRsaJwkToPem({kty: 'RSA', n: 1})")));
     assert_eq!(error, "Error: Failed to convert jwk to pem: \"n\" must be a string");
@@ -103,34 +77,20 @@ fn d39_scripts_cannot_use_secret_key_functions() {
                  pemToJwk rsaPemToJwk eddsaPemToJwk jwkToPem rsaJwkToPem eddsaJwkToPem";
     for name in names.split_whitespace() {
         let error = threw(run(&body(&format!("ccf.crypto.{name}(256)"))));
-        assert!(
-            error.starts_with(&format!("Error: ccf.crypto.{name} is left out: ")),
-            "{error}"
-        );
+        assert!(error.starts_with(&format!("Error: ccf.crypto.{name} is left out: ")), "{error}");
     }
 }
 
 #[test]
 fn runtime_settings_return_their_previous_value() {
     let text = "const all = []; for (const set of [ccf.enableUntrustedDateTime, ccf.enableMetricsLogging]) all.push(set(true), set(true), set(false), set(false)); return all";
-    assert_eq!(
-        run(&body(text)).unwrap().value,
-        json!([false, true, true, false, false, true, true, false])
-    );
-    assert_eq!(
-        threw(run(&body("ccf.enableMetricsLogging(1)"))),
-        "TypeError: Argument must be a boolean"
-    );
+    assert_eq!(run(&body(text)).unwrap().value, json!([false, true, true, false, false, true, true, false]));
+    assert_eq!(threw(run(&body("ccf.enableMetricsLogging(1)"))), "TypeError: Argument must be a boolean");
 }
 
 /// Runs a script with enough time to reach its memory limit first, even on a busy machine.
 fn run_with_ample_time(call: &Call) -> Result<ScriptOutcome, ScriptError> {
-    pool().run(
-        "member",
-        call,
-        &mut MemoryTables::default(),
-        &mut Budget::new(Duration::from_secs(20)),
-    )
+    pool().run("member", call, &mut MemoryTables::default(), &mut Budget::new(Duration::from_secs(20)))
 }
 
 #[test]
@@ -143,10 +103,7 @@ fn voted_memory_limits_apply() {
     for (text, value) in [(heap, 150), (stack, 5000)] {
         let mut call = body(text);
         let refused = run_with_ample_time(&call).unwrap_err();
-        assert!(
-            matches!(refused, ScriptError::MemoryLimit | ScriptError::Threw { .. }),
-            "{refused:?}"
-        );
+        assert!(matches!(refused, ScriptError::MemoryLimit | ScriptError::Threw { .. }), "{refused:?}");
         call.limits = RuntimeLimits::MAX;
         assert_eq!(run_with_ample_time(&call).unwrap().value, json!(value));
     }
@@ -165,9 +122,6 @@ fn raised_limits_are_enforced() {
         let mut call = body(text);
         call.limits = RuntimeLimits::MAX;
         let refused = run_with_ample_time(&call).unwrap_err();
-        assert!(
-            matches!(refused, ScriptError::MemoryLimit | ScriptError::Threw { .. }),
-            "{text}: {refused:?}"
-        );
+        assert!(matches!(refused, ScriptError::MemoryLimit | ScriptError::Threw { .. }), "{text}: {refused:?}");
     }
 }

@@ -54,15 +54,9 @@ fn apply_receives_certificates() {
     let text = "const n = ccf.network; return [n.generateEndorsedCertificate('csr', '261124034750Z', 5), n.generateNetworkCertificate('2026-11-24 03:47:50', 365)]";
     let (outcome, asked) = ask(text);
     assert_eq!(outcome.unwrap().value, json!(["certificate 1", "certificate 2"]));
-    let endorsed = CertificateRequest::Endorsed {
-        request: "csr".to_owned(),
-        valid_from: "261124034750Z".to_owned(),
-        days: 5,
-    };
-    let network = CertificateRequest::Network {
-        valid_from: "2026-11-24 03:47:50".to_owned(),
-        days: 365,
-    };
+    let endorsed =
+        CertificateRequest::Endorsed { request: "csr".to_owned(), valid_from: "261124034750Z".to_owned(), days: 5 };
+    let network = CertificateRequest::Network { valid_from: "2026-11-24 03:47:50".to_owned(), days: 365 };
     assert_eq!(asked, [endorsed, network]);
 }
 
@@ -87,10 +81,7 @@ fn invalid_certificate_requests_fail_in_script_host() {
         ("", "TypeError: Argument must be a string"),
         ("'csr', new Date(), 1", "TypeError: Argument must be a string"),
         ("'csr', '', '1'", "TypeError: Argument must be a number"),
-        (
-            "'x'.repeat(20000), '', 1",
-            "Error: a certificate may be asked for with at most 16384 bytes",
-        ),
+        ("'x'.repeat(20000), '', 1", "Error: a certificate may be asked for with at most 16384 bytes"),
     ] {
         let (outcome, asked) = ask(&format!("ccf.network.generateEndorsedCertificate({arguments})"));
         assert_eq!((threw(outcome).as_str(), asked.len()), (expected, 0), "{arguments}");
@@ -112,15 +103,9 @@ fn certificates_and_issuer_keys_require_apply() {
     }
     let mut early = apply("");
     early.module_text = format!("ccf.network.generateNetworkCertificate('', 1); {}", early.module_text).into();
-    assert_eq!(
-        threw(run(&early)),
-        "Error: ccf.kv cannot be used while the module is evaluated"
-    );
+    assert_eq!(threw(run(&early)), "Error: ccf.kv cannot be used while the module is evaluated");
     early.module_text = "ccf.removeJwtPublicSigningKeys('i'); export function f() {}".into();
-    assert_eq!(
-        threw(run(&early)),
-        "Error: ccf.node cannot be used while the module is evaluated"
-    );
+    assert_eq!(threw(run(&early)), "Error: ccf.node cannot be used while the module is evaluated");
 }
 
 #[test]
@@ -152,22 +137,13 @@ fn latest_ledger_secret_seqno_comes_from_last_rekey() {
         if let Some(record) = record {
             tables.put(table, &[0; 8], record.as_bytes());
         }
-        run_in(
-            &pool(),
-            &apply("return ccf.network.getLatestLedgerSecretSeqno()"),
-            &mut tables,
-        )
-        .unwrap()
-        .value
+        run_in(&pool(), &apply("return ccf.network.getLatestLedgerSecretSeqno()"), &mut tables).unwrap().value
     };
     assert_eq!(latest(None), json!(1));
     assert_eq!(latest(Some(r#"{"next_version":4}"#)), json!(4));
     // The mock tables report every entry as written at seqno 7. After a rekey, the new secret applies from the
     // following transaction onwards, which is seqno 8.
-    assert_eq!(
-        latest(Some(r#"{"previous_ledger_secret":{"encrypted_data":"x","version":1}}"#)),
-        json!(8)
-    );
+    assert_eq!(latest(Some(r#"{"previous_ledger_secret":{"encrypted_data":"x","version":1}}"#)), json!(8));
 }
 
 #[test]
@@ -175,24 +151,12 @@ fn oversized_and_deeply_nested_effects_throw() {
     let big =
         "ccf.setJwtPublicSigningKeys('i', {}, 'x'.repeat(5e6)); ccf.setJwtPublicSigningKeys('i', {}, 'x'.repeat(5e6))";
     // On some CPUs, processing strings this large takes longer than the default time limit.
-    let call = Call {
-        limits: RuntimeLimits::MAX,
-        ..apply(big)
-    };
-    let outcome = pool().run(
-        "member",
-        &call,
-        &mut MemoryTables::default(),
-        &mut Budget::new(RuntimeLimits::MAX.time()),
-    );
-    assert_eq!(
-        threw(outcome),
-        "Error: what a script triggers may have at most 8388608 bytes"
-    );
+    let call = Call { limits: RuntimeLimits::MAX, ..apply(big) };
+    let outcome =
+        pool().run("member", &call, &mut MemoryTables::default(), &mut Budget::new(RuntimeLimits::MAX.time()));
+    assert_eq!(threw(outcome), "Error: what a script triggers may have at most 8388608 bytes");
     let nested = |levels: usize, end: &str| {
-        run(&apply(&format!(
-            "let deep = 1; for (let i = 0; i < {levels}; i++) deep = [deep]; {end}"
-        )))
+        run(&apply(&format!("let deep = 1; for (let i = 0; i < {levels}; i++) deep = [deep]; {end}")))
     };
     for end in ["return deep", "ccf.setJwtPublicSigningKeys('i', {}, deep)"] {
         assert!(nested(100, end).is_ok(), "{end}");

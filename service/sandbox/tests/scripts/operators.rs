@@ -21,26 +21,10 @@ fn d32_operators_decide_routine_actions_alone() {
     let word = |alone: bool| if alone { "Accepted" } else { "Open" };
     for (action, alone_before, alone_after) in cases() {
         let proposal = json!([action]);
-        assert_eq!(
-            before.resolve("o", &proposal, "o+"),
-            word(alone_before),
-            "before: {proposal}"
-        );
-        assert_eq!(
-            before.resolve("r", &proposal, "r+"),
-            "Open",
-            "recovery operator: {proposal}"
-        );
-        assert_eq!(
-            after.resolve("o", &proposal, "o+"),
-            word(alone_after),
-            "after: {proposal}"
-        );
-        assert_eq!(
-            after.resolve("c", &proposal, ""),
-            "Open",
-            "counted member alone: {proposal}"
-        );
+        assert_eq!(before.resolve("o", &proposal, "o+"), word(alone_before), "before: {proposal}");
+        assert_eq!(before.resolve("r", &proposal, "r+"), "Open", "recovery operator: {proposal}");
+        assert_eq!(after.resolve("o", &proposal, "o+"), word(alone_after), "after: {proposal}");
+        assert_eq!(after.resolve("c", &proposal, ""), "Open", "counted member alone: {proposal}");
         assert_eq!(after.resolve("o", &proposal, "c+"), "Accepted", "unanimity: {proposal}");
     }
 }
@@ -53,11 +37,7 @@ fn d32_operator_rights_are_independent_of_service_status() {
         consortium.service(state, "x");
         for (action, _, alone) in cases() {
             let expected = if alone { "Accepted" } else { "Open" };
-            assert_eq!(
-                consortium.resolve("o", &json!([action]), "o+ r+"),
-                expected,
-                "{state}: {action}"
-            );
+            assert_eq!(consortium.resolve("o", &json!([action]), "o+ r+"), expected, "{state}: {action}");
         }
     }
 }
@@ -84,37 +64,18 @@ fn d32_removing_and_re_adding_does_not_bypass_vote() {
     // A proposal's actions are compared with the state before the proposal. An operator can therefore remove a UVM
     // endorsement and add it back in one proposal without a vote, if it is unchanged or stricter.
     let steps = |second: Value| json!([remove_uvm("did:known", "feed"), second]);
-    assert_eq!(
-        consortium.resolve("o", &steps(uvm("did:known", "feed", "99")), ""),
-        "Open"
-    );
-    assert_eq!(
-        consortium.resolve("o", &steps(uvm("did:known", "feed", "100")), ""),
-        "Accepted"
-    );
+    assert_eq!(consortium.resolve("o", &steps(uvm("did:known", "feed", "99")), ""), "Open");
+    assert_eq!(consortium.resolve("o", &steps(uvm("did:known", "feed", "100")), ""), "Accepted");
     let raise_first = json!([uvm("did:known", "feed", "200"), uvm("did:known", "feed", "100")]);
     assert_eq!(consortium.resolve("o", &raise_first, ""), "Accepted");
     // Once a previous proposal has removed the UVM endorsement, adding it back requires a vote.
     consortium.apply(&json!([remove_uvm("did:known", "feed")])).unwrap();
-    assert_eq!(
-        consortium.resolve("o", &json!([uvm("did:known", "feed", "100")]), ""),
-        "Open"
-    );
-    assert_eq!(
-        consortium.resolve("o", &json!([uvm("did:known", "feed", "101")]), ""),
-        "Open"
-    );
-    consortium
-        .apply(&single_action("remove_ca_cert_bundle", json!({"name": "bundle"})))
-        .unwrap();
+    assert_eq!(consortium.resolve("o", &json!([uvm("did:known", "feed", "100")]), ""), "Open");
+    assert_eq!(consortium.resolve("o", &json!([uvm("did:known", "feed", "101")]), ""), "Open");
+    consortium.apply(&single_action("remove_ca_cert_bundle", json!({"name": "bundle"}))).unwrap();
     assert_eq!(consortium.resolve("o", &json!([bundle("bundle", "PEM")]), ""), "Open");
-    consortium
-        .apply(&single_action("remove_snp_minimum_tcb_version", json!({"cpuid": CPU})))
-        .unwrap();
-    assert_eq!(
-        consortium.resolve("o", &json!([tcb(CPU, "ffffffffffffffff")]), ""),
-        "Open"
-    );
+    consortium.apply(&single_action("remove_snp_minimum_tcb_version", json!({"cpuid": CPU}))).unwrap();
+    assert_eq!(consortium.resolve("o", &json!([tcb(CPU, "ffffffffffffffff")]), ""), "Open");
 }
 
 #[test]
@@ -122,9 +83,7 @@ fn d32_operators_cannot_lower_minimum_version() {
     let mut consortium = consortium_with_operator();
     consortium.member("c", "Active", json!({}));
     consortium.service("Opening", "x");
-    consortium
-        .apply(&json!([uvm("did:known", "feed", "200"), threshold(3)]))
-        .unwrap();
+    consortium.apply(&json!([uvm("did:known", "feed", "200"), threshold(3)])).unwrap();
     for action in [uvm("did:known", "feed", "199"), threshold(2)] {
         assert_eq!(consortium.resolve("o", &json!([action]), ""), "Open", "{action}");
     }
@@ -141,19 +100,9 @@ fn d32_only_widening_policy_drops_other_proposals() {
     consortium.record("theirs", &single_action("set_user_data", json!({})), "Open");
     // Removing an endorsement and adding it back does not widen the join policy, which is compared with the state
     // before the proposal. Otherwise an operator could drop other members' proposals at will.
-    consortium
-        .apply(&json!([
-            remove_uvm("did:known", "feed"),
-            uvm("did:known", "feed", "100")
-        ]))
-        .unwrap();
+    consortium.apply(&json!([remove_uvm("did:known", "feed"), uvm("did:known", "feed", "100")])).unwrap();
     assert_eq!(state(&consortium), "Open");
-    consortium
-        .apply(&json!([
-            uvm("did:known", "feed", "200"),
-            remove_uvm("did:known", "feed")
-        ]))
-        .unwrap();
+    consortium.apply(&json!([uvm("did:known", "feed", "200"), remove_uvm("did:known", "feed")])).unwrap();
     assert_eq!(state(&consortium), "Open");
     consortium.apply(&json!([uvm("did:known", "feed", "200")])).unwrap();
     assert_eq!(state(&consortium), "Dropped");
@@ -233,15 +182,9 @@ fn d32_consortium_stays_formed_without_active_members() {
     consortium.member("c", "Active", json!({}));
     let grant = json!([member(json!({"isOperator": true}))]);
     assert_eq!(consortium.resolve("o", &grant, ""), "Open");
-    consortium
-        .apply(&single_action("set_user_data", json!({"user_id": "u"})))
-        .unwrap();
+    consortium.apply(&single_action("set_user_data", json!({"user_id": "u"}))).unwrap();
     consortium.member("c", "Accepted", json!({}));
-    assert_eq!(
-        consortium.resolve("o", &grant, ""),
-        "Open",
-        "while the only member confirms a new state"
-    );
+    assert_eq!(consortium.resolve("o", &grant, ""), "Open", "while the only member confirms a new state");
 }
 
 /// The consortium still counts as formed after a vote removes its only active member or changes that member's role.
@@ -261,11 +204,7 @@ fn d32_consortium_stays_formed_after_last_member_leaves() {
         consortium.apply(&last).unwrap();
         for (action, _, alone) in cases() {
             let expected = if alone { "Accepted" } else { "Open" };
-            assert_eq!(
-                consortium.resolve("o", &json!([action]), ""),
-                expected,
-                "{last}: {action}"
-            );
+            assert_eq!(consortium.resolve("o", &json!([action]), ""), expected, "{last}: {action}");
         }
     }
 }
@@ -290,16 +229,8 @@ fn d32_operators_cannot_make_invited_members_operators() {
         let set = set_member(&pem, operator.clone());
         assert_eq!(consortium.resolve("o", &json!([set]), ""), alone, "{known:?}");
         let removed = action("remove_member", json!({"member_id": id}));
-        let expected = if known == Some(operator.clone()) {
-            "Accepted"
-        } else {
-            "Open"
-        };
-        assert_eq!(
-            consortium.resolve("o", &json!([set, removed]), ""),
-            expected,
-            "{known:?}"
-        );
+        let expected = if known == Some(operator.clone()) { "Accepted" } else { "Open" };
+        assert_eq!(consortium.resolve("o", &json!([set, removed]), ""), expected, "{known:?}");
     }
 }
 
@@ -320,16 +251,8 @@ fn d32_rights_of_several_roles_are_not_combined() {
     for (at, one) in alone.iter().enumerate() {
         assert_eq!(consortium.resolve("o", &json!([one]), ""), "Accepted", "{one}");
         for other in alone.iter().skip(at + 1) {
-            assert_eq!(
-                consortium.resolve("o", &json!([one, other]), ""),
-                "Open",
-                "{one} {other}"
-            );
-            assert_eq!(
-                consortium.resolve("o", &json!([other, one]), "o+ r+"),
-                "Open",
-                "{one} {other}"
-            );
+            assert_eq!(consortium.resolve("o", &json!([one, other]), ""), "Open", "{one} {other}");
+            assert_eq!(consortium.resolve("o", &json!([other, one]), "o+ r+"), "Open", "{one} {other}");
         }
     }
 }
@@ -354,29 +277,13 @@ fn d07_new_constitution_needs_all_members_in_every_status() {
         consortium.member("c", "Active", json!({}));
         consortium.member("d", "Active", json!({}));
         for proposer in ["o", "r", "g", "c"] {
-            assert_eq!(
-                consortium.resolve(proposer, &rules, "o+ r+ g+ c+"),
-                "Open",
-                "{proposer}: {state}"
-            );
-            assert_eq!(
-                consortium.resolve(proposer, &rules, "o+ r+ g+ c+ d-"),
-                "Open",
-                "{proposer}: {state}"
-            );
-            assert_eq!(
-                consortium.resolve(proposer, &rules, "o- r- g- c+ d+"),
-                "Accepted",
-                "{proposer}: {state}"
-            );
+            assert_eq!(consortium.resolve(proposer, &rules, "o+ r+ g+ c+"), "Open", "{proposer}: {state}");
+            assert_eq!(consortium.resolve(proposer, &rules, "o+ r+ g+ c+ d-"), "Open", "{proposer}: {state}");
+            assert_eq!(consortium.resolve(proposer, &rules, "o- r- g- c+ d+"), "Accepted", "{proposer}: {state}");
         }
         consortium.enable("autoapprove-constitution-proposal");
         for (proposer, expected) in [("o", "Open"), ("r", "Open"), ("c", "Open"), ("g", "Accepted")] {
-            assert_eq!(
-                consortium.resolve(proposer, &rules, "c- d-"),
-                expected,
-                "delegated, {proposer}: {state}"
-            );
+            assert_eq!(consortium.resolve(proposer, &rules, "c- d-"), expected, "delegated, {proposer}: {state}");
         }
     }
 }
@@ -406,14 +313,8 @@ const REMOVE_ONLY: [&str; 9] = [
 
 impl TrustSettings {
     fn from_consortium(consortium: &Consortium) -> Self {
-        let table = |name: &str| {
-            consortium
-                .tables
-                .0
-                .get(&format!("public:ccf.gov.{name}"))
-                .cloned()
-                .unwrap_or_default()
-        };
+        let table =
+            |name: &str| consortium.tables.0.get(&format!("public:ccf.gov.{name}")).cloned().unwrap_or_default();
         let parse = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).unwrap();
         let mut feeds = BTreeMap::new();
         for (did, record) in table("nodes.snp.uvm_endorsements") {
@@ -423,41 +324,26 @@ impl TrustSettings {
             }
         }
         let minimum = |(cpuid, record): (Vec<u8>, Vec<u8>)| {
-            (
-                String::from_utf8(cpuid).unwrap(),
-                parse(&record)["hexstring"].as_str().unwrap().to_owned(),
-            )
+            (String::from_utf8(cpuid).unwrap(), parse(&record)["hexstring"].as_str().unwrap().to_owned())
         };
-        let records = |name: &str| {
-            table(name)
-                .into_iter()
-                .map(|(key, value)| (name.to_owned(), key, value))
-                .collect::<Vec<_>>()
-        };
+        let records =
+            |name: &str| table(name).into_iter().map(|(key, value)| (name.to_owned(), key, value)).collect::<Vec<_>>();
         Self {
             feeds,
             minimums: table("nodes.snp.tcb_versions").into_iter().map(minimum).collect(),
-            threshold: consortium.get_singleton("service.config")["recovery_threshold"]
-                .as_u64()
-                .unwrap(),
+            threshold: consortium.get_singleton("service.config")["recovery_threshold"].as_u64().unwrap(),
             records: REMOVE_ONLY.iter().flat_map(|name| records(name)).collect(),
         }
     }
 
     /// Returns whether no setting is more permissive than in `before`.
     fn is_within(&self, before: &Self) -> bool {
-        let bytes = |hex: &str| {
-            (0..8)
-                .map(|at| u8::from_str_radix(&hex[2 * at..2 * at + 2], 16).unwrap())
-                .collect::<Vec<_>>()
-        };
+        let bytes =
+            |hex: &str| (0..8).map(|at| u8::from_str_radix(&hex[2 * at..2 * at + 2], 16).unwrap()).collect::<Vec<_>>();
         let not_below =
             |now: &str, before: &str| bytes(now).iter().zip(bytes(before)).all(|(now, before)| *now >= before);
         self.threshold >= before.threshold
-            && self
-                .feeds
-                .iter()
-                .all(|(name, svn)| before.feeds.get(name).is_some_and(|least| svn >= least))
+            && self.feeds.iter().all(|(name, svn)| before.feeds.get(name).is_some_and(|least| svn >= least))
             && self.minimums.len() == before.minimums.len()
             && self
                 .minimums
@@ -469,9 +355,7 @@ impl TrustSettings {
 
 fn trusted_nodes(consortium: &Consortium) -> Vec<&str> {
     let nodes = [NODE, WRONG_HOST_DATA_NODE, WRONG_MEASUREMENT_NODE, TRUSTED].into_iter();
-    nodes
-        .filter(|id| consortium.get("nodes.info", id)["status"] == "Trusted")
-        .collect()
+    nodes.filter(|id| consortium.get("nodes.info", id)["status"] == "Trusted").collect()
 }
 
 proptest! {

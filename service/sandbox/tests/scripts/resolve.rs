@@ -27,11 +27,7 @@ fn unanimity_counts_active_voting_members() {
         ("a+ b+ i+", "Open"),
         ("a- b- c-", "Open"),
     ] {
-        assert_eq!(
-            consortium.resolve("a", &ordinary_proposal(), votes),
-            expected,
-            "{votes}"
-        );
+        assert_eq!(consortium.resolve("a", &ordinary_proposal(), votes), expected, "{votes}");
     }
 }
 
@@ -59,16 +55,8 @@ fn roles_require_exact_values() {
     ] {
         let mut consortium = Consortium::with_members(&["a"]);
         consortium.member("b", "Active", data.clone());
-        assert_eq!(
-            consortium.resolve("a", &ordinary_proposal(), "a+"),
-            "Open",
-            "{data} is counted"
-        );
-        assert_eq!(
-            consortium.resolve("a", &ordinary_proposal(), "a+ b+"),
-            "Accepted",
-            "{data} is counted"
-        );
+        assert_eq!(consortium.resolve("a", &ordinary_proposal(), "a+"), "Open", "{data} is counted");
+        assert_eq!(consortium.resolve("a", &ordinary_proposal(), "a+ b+"), "Accepted", "{data} is counted");
     }
 }
 
@@ -87,10 +75,7 @@ fn d18_ballots_of_removed_members_are_ignored() {
     let mut consortium = Consortium::with_members(&["a", "b"]);
     assert_eq!(consortium.resolve("a", &ordinary_proposal(), "a+ b+ gone-"), "Accepted");
     assert_eq!(consortium.resolve("a", &ordinary_proposal(), "a+ gone+"), "Open");
-    assert_eq!(
-        consortium.resolve("a", &json!([contract("x")]), "a+ b+ gone-"),
-        "Accepted"
-    );
+    assert_eq!(consortium.resolve("a", &json!([contract("x")]), "a+ b+ gone-"), "Accepted");
     assert_eq!(consortium.resolve("gone", &ordinary_proposal(), "a+ b+"), "Accepted");
 }
 
@@ -139,11 +124,7 @@ fn any_member_can_veto_contract_actions() {
             assert_eq!(consortium.resolve("a", &proposal, vote), expected, "{name} {vote}");
         }
     }
-    for proposal in [
-        json!([contract("x")]),
-        json!([document("x")]),
-        json!([ordinary_proposal()[0], document("x")]),
-    ] {
+    for proposal in [json!([contract("x")]), json!([document("x")]), json!([ordinary_proposal()[0], document("x")])] {
         assert_eq!(consortium.resolve("a", &proposal, "a+ b+ o-"), "Rejected");
     }
 }
@@ -169,11 +150,7 @@ fn contracts_cannot_be_mixed_with_other_actions_or_repeated() {
         assert_eq!(consortium.resolve("a", &actions, "a+"), expected, "{actions}");
     }
     consortium.member("i", "Accepted", json!({}));
-    assert_eq!(
-        consortium.resolve("a", &json!([contract("accepted")]), ""),
-        "Rejected",
-        "before any vote"
-    );
+    assert_eq!(consortium.resolve("a", &json!([contract("accepted")]), ""), "Rejected", "before any vote");
 }
 
 #[test]
@@ -182,10 +159,7 @@ fn documents_are_decided_once() {
     consortium.put("accepted_member_documents", "accepted", &json!({}));
     consortium.record("other", &json!([document("pending"), contract("c")]), "Open");
     for (actions, expected) in [
-        (
-            json!([document("x"), document("y"), ordinary_proposal()[0]]),
-            "Accepted",
-        ),
+        (json!([document("x"), document("y"), ordinary_proposal()[0]]), "Accepted"),
         (json!([document("x"), document("x")]), "Rejected"),
         (json!([document("accepted")]), "Rejected"),
         (json!([document("pending")]), "Rejected"),
@@ -198,10 +172,7 @@ fn documents_are_decided_once() {
 #[test]
 fn d05_resolved_proposals_do_not_block_new_ones() {
     let mut consortium = Consortium::with_members(&["a"]);
-    for (number, state) in ["Accepted", "Rejected", "Withdrawn", "Failed", "Dropped"]
-        .into_iter()
-        .enumerate()
-    {
+    for (number, state) in ["Accepted", "Rejected", "Withdrawn", "Failed", "Dropped"].into_iter().enumerate() {
         consortium.record(&format!("old{number}"), &json!([contract("x"), document("x")]), state);
     }
     assert_eq!(consortium.resolve("a", &json!([contract("x")]), "a+"), "Accepted");
@@ -230,29 +201,17 @@ fn d05_decisions_work_with_long_history() {
     consortium.record("other", &json!([contract("y")]), "Open");
     assert_eq!(consortium.resolve("a", &json!([contract("x")]), "a+"), "Accepted");
     assert_eq!(consortium.resolve("a", &json!([contract("y")]), "a+"), "Rejected");
-    consortium
-        .apply(&single_action("set_constitution", json!({"constitution": "x"})))
-        .unwrap();
+    consortium.apply(&single_action("set_constitution", json!({"constitution": "x"}))).unwrap();
     assert_eq!(consortium.get("proposals_info", "other")["state"], "Dropped");
 }
 
 #[test]
 fn disabling_option_requires_no_vote() {
     let mut consortium = Consortium::with_members(&["a", "b"]);
-    let off = |option: &str| {
-        action(
-            &format!("set_contract_runtime_options_disable_{option}"),
-            json!({"contractId": "x"}),
-        )
-    };
-    let on = action(
-        "set_contract_runtime_options_enable_logging",
-        json!({"contractId": "x"}),
-    );
-    assert_eq!(
-        consortium.resolve("a", &json!([off("logging"), off("telemetry")]), ""),
-        "Accepted"
-    );
+    let off =
+        |option: &str| action(&format!("set_contract_runtime_options_disable_{option}"), json!({"contractId": "x"}));
+    let on = action("set_contract_runtime_options_enable_logging", json!({"contractId": "x"}));
+    assert_eq!(consortium.resolve("a", &json!([off("logging"), off("telemetry")]), ""), "Accepted");
     assert_eq!(consortium.resolve("a", &json!([off("logging"), on]), ""), "Open");
 }
 
@@ -260,11 +219,7 @@ fn disabling_option_requires_no_vote() {
 fn d06_proposal_without_actions_is_never_accepted() {
     let mut consortium = Consortium::with_members(&["a"]);
     consortium.member("o", "Active", json!({"isOperator": true}));
-    consortium.member(
-        "g",
-        "Active",
-        json!({"cgsRoles": {"cgsOperator": "true", "contractOperator": "true"}}),
-    );
+    consortium.member("g", "Active", json!({"cgsRoles": {"cgsOperator": "true", "contractOperator": "true"}}));
     for proposer in ["a", "o", "g"] {
         assert_eq!(consortium.resolve(proposer, &json!([]), ""), "Open");
     }
@@ -275,10 +230,7 @@ fn d32_applications_cannot_be_installed() {
     let mut consortium = Consortium::with_members(&["a"]);
     consortium.member("g", "Active", json!({"cgsRoles": {"cgsOperator": "true"}}));
     consortium.enable("autoapprove-jsapp-proposal");
-    assert_eq!(
-        consortium.resolve("g", &single_action("set_js_app", json!({})), ""),
-        "Open"
-    );
+    assert_eq!(consortium.resolve("g", &single_action("set_js_app", json!({})), ""), "Open");
 }
 
 #[test]
@@ -297,21 +249,9 @@ fn contract_operator_cannot_admit_trusted_host_alone() {
 fn delegated_decisions_need_role_and_option() {
     let cases = [
         ("cgsOperator", "set_constitution", "autoapprove-constitution-proposal"),
-        (
-            "contractOperator",
-            "set_deployment_spec",
-            "autoapprove-deploymentspec-proposal",
-        ),
-        (
-            "contractOperator",
-            "set_deployment_info",
-            "autoapprove-deploymentinfo-proposal",
-        ),
-        (
-            "contractOperator",
-            "set_clean_room_policy",
-            "autoapprove-cleanroompolicy-proposal",
-        ),
+        ("contractOperator", "set_deployment_spec", "autoapprove-deploymentspec-proposal"),
+        ("contractOperator", "set_deployment_info", "autoapprove-deploymentinfo-proposal"),
+        ("contractOperator", "set_clean_room_policy", "autoapprove-cleanroompolicy-proposal"),
     ];
     for (role, name, option) in cases {
         let mut consortium = Consortium::with_members(&["a"]);
@@ -319,30 +259,14 @@ fn delegated_decisions_need_role_and_option() {
         consortium.member("o", "Active", json!({"isOperator": true}));
         let proposal = single_action(name, json!({"contractId": "x"}));
         let mixed = json!([proposal[0], ordinary_proposal()[0]]);
-        assert_eq!(
-            consortium.resolve("g", &proposal, ""),
-            "Open",
-            "{name}: option disabled"
-        );
+        assert_eq!(consortium.resolve("g", &proposal, ""), "Open", "{name}: option disabled");
         consortium.enable(option);
         assert_eq!(consortium.resolve("g", &proposal, ""), "Accepted", "{name}");
-        assert_eq!(
-            consortium.resolve("g", &mixed, ""),
-            "Open",
-            "{name}: with something else"
-        );
-        assert_eq!(
-            consortium.resolve("a", &proposal, ""),
-            "Open",
-            "{name}: by a member without the role"
-        );
+        assert_eq!(consortium.resolve("g", &mixed, ""), "Open", "{name}: with something else");
+        assert_eq!(consortium.resolve("a", &proposal, ""), "Open", "{name}: by a member without the role");
         assert_eq!(consortium.resolve("o", &proposal, ""), "Open", "{name}: by an operator");
         consortium.put("cgs_runtime_options", option, &json!({"status": "disabled"}));
-        assert_eq!(
-            consortium.resolve("g", &proposal, ""),
-            "Open",
-            "{name}: option disabled again"
-        );
+        assert_eq!(consortium.resolve("g", &proposal, ""), "Open", "{name}: option disabled again");
     }
 }
 

@@ -24,23 +24,13 @@ fn scripts_read_their_own_writes() {
     let mut call = body(text);
     call.context = Context::Apply;
     let outcome = run_in(&pool(), &call, &mut tables).unwrap();
-    assert_eq!(
-        outcome.value,
-        json!([
-            true, "1", true, 2, "one", true, 3, "aone", "b2", "c3", 1, false, 7, true
-        ])
-    );
+    assert_eq!(outcome.value, json!([true, "1", true, 2, "one", true, 3, "aone", "b2", "c3", 1, false, 7, true]));
     let write = |key: &[u8], value: Option<&[u8]>| TableWrite {
         table: GOV.to_owned(),
         key: key.to_vec(),
         value: value.map(<[u8]>::to_vec),
     };
-    let expected = [
-        write(b"a", None),
-        write(b"b", None),
-        write(b"c", None),
-        write(b"d", Some(b"4")),
-    ];
+    let expected = [write(b"a", None), write(b"b", None), write(b"c", None), write(b"d", Some(b"4"))];
     assert_eq!(outcome.writes, expected);
 }
 
@@ -69,11 +59,7 @@ fn arbitrary_bytes_round_trip_through_tables() {
     call.context = Context::Apply;
     let outcome = run_in(&pool(), &call, &mut tables).unwrap();
     assert_eq!(outcome.value, json!("é\u{0}"));
-    let expected = TableWrite {
-        table: GOV.to_owned(),
-        key: bytes.clone(),
-        value: Some(bytes[..300].to_vec()),
-    };
+    let expected = TableWrite { table: GOV.to_owned(), key: bytes.clone(), value: Some(bytes[..300].to_vec()) };
     assert_eq!(outcome.writes, [expected]);
 }
 
@@ -123,57 +109,17 @@ fn table_access_depends_on_context() {
     let read = "read-only governance";
     let write = "read-write governance";
     for (context, table, action, expected) in [
-        (
-            Context::ReadOnly,
-            GOV,
-            "set(k, k)",
-            Some(denied("set", GOV, "read-only", read)),
-        ),
-        (
-            Context::ReadOnly,
-            GOV,
-            "delete(k)",
-            Some(denied("delete", GOV, "read-only", read)),
-        ),
-        (
-            Context::ReadOnly,
-            GOV,
-            "clear()",
-            Some(denied("clear", GOV, "read-only", read)),
-        ),
+        (Context::ReadOnly, GOV, "set(k, k)", Some(denied("set", GOV, "read-only", read))),
+        (Context::ReadOnly, GOV, "delete(k)", Some(denied("delete", GOV, "read-only", read))),
+        (Context::ReadOnly, GOV, "clear()", Some(denied("clear", GOV, "read-only", read))),
         (Context::ReadOnly, GOV, "get(k)", None),
         (Context::ReadOnly, "public:ccf.internal.tree", "get(k)", None),
-        (
-            Context::ReadOnly,
-            "public:app",
-            "get(k)",
-            Some(denied("get", "public:app", "inaccessible", read)),
-        ),
-        (
-            Context::ReadOnly,
-            "private",
-            "size",
-            Some(denied("size", "private", "inaccessible", read)),
-        ),
-        (
-            Context::Apply,
-            "private",
-            "set(k, k)",
-            Some(denied("set", "private", "inaccessible", write)),
-        ),
+        (Context::ReadOnly, "public:app", "get(k)", Some(denied("get", "public:app", "inaccessible", read))),
+        (Context::ReadOnly, "private", "size", Some(denied("size", "private", "inaccessible", read))),
+        (Context::Apply, "private", "set(k, k)", Some(denied("set", "private", "inaccessible", write))),
         (Context::Apply, "public:app", "set(k, k)", None),
-        (
-            Context::Apply,
-            "public:app",
-            "has(k)",
-            Some(denied("has", "public:app", "write-only", write)),
-        ),
-        (
-            Context::Apply,
-            "public:app",
-            "clear()",
-            Some(denied("clear", "public:app", "write-only", write)),
-        ),
+        (Context::Apply, "public:app", "has(k)", Some(denied("has", "public:app", "write-only", write))),
+        (Context::Apply, "public:app", "clear()", Some(denied("clear", "public:app", "write-only", write))),
         (
             Context::Apply,
             "public:ccf.internal.tree",
@@ -207,12 +153,7 @@ fn table_access_depends_on_context() {
 
 #[test]
 fn keys_and_values_must_be_buffers() {
-    for action in [
-        "get('a')",
-        "get(new Uint8Array(1))",
-        "has()",
-        "getVersionOfPreviousWrite({})",
-    ] {
+    for action in ["get('a')", "get(new Uint8Array(1))", "has()", "getVersionOfPreviousWrite({})"] {
         assert_eq!(
             threw(run(&body(&format!("ccf.kv['{GOV}'].{action}")))),
             "TypeError: Argument must be an ArrayBuffer"

@@ -18,9 +18,8 @@ pub fn guest_evidence(bound: &[u8]) -> Result<Value> {
     let report = chip.report(&Claims::default(), &report_data)?;
     let names = ["VCEK", "ASK", "ARK"];
     let certificates = names.iter().zip(chip.certificates());
-    let certificates: Vec<Value> = certificates
-        .map(|(name, certificate)| json!({"cert_type": name, "data": certificate.der()}))
-        .collect();
+    let certificates: Vec<Value> =
+        certificates.map(|(name, certificate)| json!({"cert_type": name, "data": certificate.der()})).collect();
     Ok(json!({"attestation_report": report_to_json(&report), "cert_chain": certificates}))
 }
 

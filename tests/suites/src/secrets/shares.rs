@@ -48,11 +48,7 @@ impl RecoveryShareSet {
             let encrypted = shares.iter().map(|(id, share)| Ok((id.clone(), decode(share)?)));
             let encrypted = encrypted.collect::<Result<_>>()?;
             let wrapped = decode(&record["wrapped_latest_ledger_secret"])?;
-            all.push(Self {
-                seqno: entry.seqno,
-                encrypted,
-                wrapped,
-            });
+            all.push(Self { seqno: entry.seqno, encrypted, wrapped });
         }
         Ok(all)
     }
@@ -62,9 +58,7 @@ impl RecoveryShareSet {
     /// # Errors
     /// If a record is malformed (see [`Self::all`]), or the ledger contains no share set.
     pub fn last(entries: &[Entry]) -> Result<Self> {
-        Self::all(entries)?
-            .pop()
-            .ok_or_else(|| "the ledger holds no recovery shares".into())
+        Self::all(entries)?.pop().ok_or_else(|| "the ledger holds no recovery shares".into())
     }
 
     /// Returns the IDs of the members that hold a share.
@@ -77,24 +71,12 @@ impl RecoveryShareSet {
     /// # Errors
     /// If the member has no share, or the share is encrypted to a different key.
     pub fn share(&self, member: &str, key: &str) -> Result<Share> {
-        let encrypted = self
-            .encrypted
-            .get(member)
-            .ok_or_else(|| format!("{member} holds no share"))?;
+        let encrypted = self.encrypted.get(member).ok_or_else(|| format!("{member} holds no share"))?;
         let bytes = crypto::wrap::rsa_oaep_decrypt(key, encrypted)?;
         let (numbers, rest) = bytes.as_chunks::<4>();
-        let numbers: Vec<u64> = numbers
-            .iter()
-            .map(|number| u32::from_le_bytes(*number).into())
-            .collect();
-        let (x, y) = numbers
-            .split_first()
-            .filter(|_| rest.is_empty())
-            .ok_or("a share of no length")?;
-        Ok(Share {
-            x: *x,
-            y: y.try_into()?,
-        })
+        let numbers: Vec<u64> = numbers.iter().map(|number| u32::from_le_bytes(*number).into()).collect();
+        let (x, y) = numbers.split_first().filter(|_| rest.is_empty()).ok_or("a share of no length")?;
+        Ok(Share { x: *x, y: y.try_into()? })
     }
 
     /// Reconstructs the wrapping key from `shares`, and uses it to unwrap the ledger secret.
@@ -102,9 +84,8 @@ impl RecoveryShareSet {
     /// # Errors
     /// If the shares yield the wrong key.
     pub fn unwrap(&self, shares: &[Share]) -> Result<[u8; 32]> {
-        let secret: Vec<u8> = (0..LIMBS)
-            .flat_map(|limb| interpolate_at_zero(shares, limb).to_le_bytes()[..4].to_vec())
-            .collect();
+        let secret: Vec<u8> =
+            (0..LIMBS).flat_map(|limb| interpolate_at_zero(shares, limb).to_le_bytes()[..4].to_vec()).collect();
         let wrapping = AesKey::from_bytes(crypto::hkdf_sha256(&secret, b"", &secret)?)?;
         Ok(wrapping.open_blob(b"", &self.wrapped)?.as_slice().try_into()?)
     }
@@ -126,11 +107,7 @@ fn interpolate_at_zero(shares: &[Share], limb: usize) -> u64 {
 fn mod_pow(base: u64, exponent: u64) -> u64 {
     (0..64).rev().fold(1, |result, bit| {
         let squared = result * result % PRIME;
-        if exponent >> bit & 1 == 1 {
-            squared * base % PRIME
-        } else {
-            squared
-        }
+        if exponent >> bit & 1 == 1 { squared * base % PRIME } else { squared }
     })
 }
 
@@ -140,10 +117,7 @@ mod tests {
 
     /// Returns a share whose limbs all equal 5 + 7x + 11x².
     fn point(x: u64) -> Share {
-        Share {
-            x,
-            y: [5 + 7 * x + 11 * x * x; LIMBS],
-        }
+        Share { x, y: [5 + 7 * x + 11 * x * x; LIMBS] }
     }
 
     #[test]

@@ -74,9 +74,7 @@ impl Azurite {
         let trusted = Certificate::from_pem(&std::fs::read(&self.ca_file)?)?;
         let client = http_client().no_proxy().tls_certs_only([trusted]).build()?;
         let request = client.request(method, format!("{}/{path}", self.url));
-        Ok(request
-            .bearer_auth(Self::access_token(300)?)
-            .header("x-ms-version", API_VERSION))
+        Ok(request.bearer_auth(Self::access_token(300)?).header("x-ms-version", API_VERSION))
     }
 
     /// Returns the server's output, which has one line for each request.

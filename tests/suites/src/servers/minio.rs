@@ -62,10 +62,7 @@ impl Minio {
     pub fn mc_environment(&self) -> [(String, String); 3] {
         let credentials = format!("://{}:{}@", Self::ACCESS_KEY, Self::SECRET_KEY);
         [
-            (
-                format!("MC_HOST_{}", Self::ALIAS),
-                self.url.replacen("://", &credentials, 1),
-            ),
+            (format!("MC_HOST_{}", Self::ALIAS), self.url.replacen("://", &credentials, 1)),
             ("MC_CONFIG_DIR".into(), self.directory.join("mc").display().to_string()),
             ("SSL_CERT_FILE".into(), self.ca_file.display().to_string()),
         ]

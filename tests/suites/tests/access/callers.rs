@@ -28,27 +28,14 @@ pub struct Caller<'a> {
 pub fn callers(world: &World) -> Result<[Caller<'_>; CALLERS]> {
     let certified = |name, certificate| -> Result<Caller<'_>> {
         let api = world.node.api(certificate)?;
-        Ok(Caller {
-            name,
-            contract: "c",
-            certificate,
-            api,
-            evidence: None,
-        })
+        Ok(Caller { name, contract: "c", certificate, api, evidence: None })
     };
     let with_token = |name, claims: Value| -> Result<Caller<'_>> {
         let caller = certified(name, None)?;
-        Ok(Caller {
-            api: caller.api.with_token(&world.token(&claims)?),
-            ..caller
-        })
+        Ok(Caller { api: caller.api.with_token(&world.token(&claims)?), ..caller })
     };
     let with_evidence = |name, contract, room| -> Result<Caller<'_>> {
-        Ok(Caller {
-            contract,
-            evidence: Some(room),
-            ..certified(name, None)?
-        })
+        Ok(Caller { contract, evidence: Some(room), ..certified(name, None)? })
     };
     Ok([
         certified(ANONYMOUS, None)?,
@@ -88,9 +75,7 @@ impl Caller<'_> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();
         members.insert("timestamp".into(), now.to_string().into());
         members.extend(said.as_object().ok_or("what is said is an object")?.clone());
-        self.api
-            .send(method, path, "application/json", body.to_string().into())
-            .await
+        self.api.send(method, path, "application/json", body.to_string().into()).await
     }
 
     /// Sends a governance request, signed if the caller has a key.

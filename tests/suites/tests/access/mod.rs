@@ -32,11 +32,7 @@ async fn d51_members_only_governance_closes_non_public_routes() -> Result<()> {
 async fn check_access_table(world: &World, is_members_only: bool) -> Result<()> {
     let rows = rows(is_members_only)?;
     let known: BTreeSet<String> = rows.iter().map(|row| row.route.clone()).collect();
-    assert_eq!(
-        served_routes(world).await?,
-        known,
-        "routes that are served, and those that have a row"
-    );
+    assert_eq!(served_routes(world).await?, known, "routes that are served, and those that have a row");
     let mut words = placeholder_values(world).await?;
     let callers = callers(world)?;
     let mut wrong = Vec::new();
@@ -45,20 +41,11 @@ async fn check_access_table(world: &World, is_members_only: bool) -> Result<()> 
         for (caller, expected) in callers.iter().zip(&row.outcomes) {
             asked += 1;
             words.insert("new".into(), format!("new{asked}"));
-            words.insert(
-                "caller".into(),
-                caller
-                    .certificate
-                    .map_or("none", |member| member.id.as_str())
-                    .to_owned(),
-            );
+            words.insert("caller".into(), caller.certificate.map_or("none", |member| member.id.as_str()).to_owned());
             let answer = call_route(world, row, caller, &words).await?;
             let body = String::from_utf8_lossy(&answer.body);
             if is_members_only && caller.name == ANONYMOUS && body.contains(&world.consortium.first().id) {
-                wrong.push(format!(
-                    "{}: an anonymous caller got a member id: {body:.300}",
-                    row.route
-                ));
+                wrong.push(format!("{}: an anonymous caller got a member id: {body:.300}", row.route));
             }
             if outcome(&answer) != *expected {
                 wrong.push(format!(
@@ -69,12 +56,7 @@ async fn check_access_table(world: &World, is_members_only: bool) -> Result<()> 
         }
     }
     println!("{asked} requests to {} routes", rows.len());
-    assert!(
-        wrong.is_empty(),
-        "{} answers are not those of the table:\n{}",
-        wrong.len(),
-        wrong.join("\n")
-    );
+    assert!(wrong.is_empty(), "{} answers are not those of the table:\n{}", wrong.len(), wrong.join("\n"));
     Ok(())
 }
 
@@ -86,10 +68,7 @@ async fn events_and_key_releases_are_streamed_live() -> Result<()> {
     let nobody = world.node.api(None)?;
     let user = nobody.clone().with_token(&world.token(&json!({}))?);
     let mut events = user.subscribe("/app/contracts/c/events/stream").await?;
-    let mut releases = world
-        .member()?
-        .subscribe("/app/contracts/c/releases/stream?from_seqno=1")
-        .await?;
+    let mut releases = world.member()?.subscribe("/app/contracts/c/releases/stream?from_seqno=1").await?;
     let put = async |message: &str| -> Result<String> {
         let mut body = room.full_request(&json!({"message": message}))?;
         body["timestamp"] = "1".into();
@@ -102,29 +81,18 @@ async fn events_and_key_releases_are_streamed_live() -> Result<()> {
         let event = events.next().await?;
         let (id, data) = event.split_once("\ndata: ").ok_or("an event without data")?;
         let data: Value = serde_json::from_str(data)?;
-        assert_eq!(
-            (id, &data["data"]["message"]),
-            (format!("id: {seqno}").as_str(), &message.into())
-        );
+        assert_eq!((id, &data["data"]["message"]), (format!("id: {seqno}").as_str(), &message.into()));
     }
     let consent = room.full_request(&json!({}))?.to_string().into();
     let path = "/app/contracts/c/runtimeoptions/execution/status";
-    nobody
-        .send(Method::POST, path, "application/json", consent)
-        .await?
-        .expect_status(200)?;
+    nobody.send(Method::POST, path, "application/json", consent).await?.expect_status(200)?;
     let release = releases.next().await?;
     assert!(release.contains(r#""kind":"consent","item":"execution""#), "{release}");
 
-    world
-        .pass(&[action("remove_user_identity", &json!({"id": world.user_id()}))])
-        .await?;
+    world.pass(&[action("remove_user_identity", &json!({"id": world.user_id()}))]).await?;
     put("three").await?;
     let end = events.next().await?;
-    assert!(
-        end.starts_with("event: end\n") && end.contains("CallerNotAuthorized"),
-        "{end}"
-    );
+    assert!(end.starts_with("event: end\n") && end.contains("CallerNotAuthorized"), "{end}");
     assert!(events.next().await.is_err(), "it goes on");
     Ok(())
 }
@@ -133,18 +101,9 @@ async fn events_and_key_releases_are_streamed_live() -> Result<()> {
 async fn served_routes(world: &World) -> Result<BTreeSet<String>> {
     let mut routes = BTreeSet::new();
     for actor in ["app", "gov", "node"] {
-        let document = world
-            .member()?
-            .get(&format!("/{actor}/api"))
-            .await?
-            .expect_status(200)?
-            .json()?;
+        let document = world.member()?.get(&format!("/{actor}/api")).await?.expect_status(200)?.json()?;
         for (path, operations) in document["paths"].as_object().ok_or("no paths")? {
-            let methods = operations
-                .as_object()
-                .ok_or("no operations")?
-                .keys()
-                .filter(|name| *name != "parameters");
+            let methods = operations.as_object().ok_or("no operations")?.keys().filter(|name| *name != "parameters");
             routes.extend(methods.map(|method| format!("{} {path}", method.to_uppercase())));
         }
     }
@@ -158,18 +117,9 @@ async fn placeholder_values(world: &World) -> Result<BTreeMap<String, String>> {
     let identity = json!({"id": "u2", "accountType": "microsoft", "data": {"tenantId": "t1"}});
     let mut proposals = Vec::new();
     for id in ["proposal", "withdrawn"] {
-        let proposed = world
-            .consortium
-            .propose(&api, 0, &[action("set_user_identity", &identity)])
-            .await?;
+        let proposed = world.consortium.propose(&api, 0, &[action("set_user_identity", &identity)]).await?;
         let transaction = proposed.transaction.clone().ok_or("a proposal without transaction")?;
-        proposals.push((
-            id,
-            proposed.json()?["proposalId"]
-                .as_str()
-                .ok_or("a proposal without id")?
-                .to_owned(),
-        ));
+        proposals.push((id, proposed.json()?["proposalId"].as_str().ok_or("a proposal without id")?.to_owned()));
         proposals.push(("transaction", transaction));
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
@@ -187,11 +137,7 @@ async fn placeholder_values(world: &World) -> Result<BTreeMap<String, String>> {
         ("key", public.replace('\n', "\\n")),
         ("boot", boot.to_string()),
     ];
-    Ok(words
-        .into_iter()
-        .chain(proposals)
-        .map(|(name, word)| (name.to_owned(), word))
-        .collect())
+    Ok(words.into_iter().chain(proposals).map(|(name, word)| (name.to_owned(), word)).collect())
 }
 
 async fn call_route(
@@ -203,11 +149,7 @@ async fn call_route(
     let (method, template) = row.route.split_once(' ').ok_or("a route without path")?;
     let mut path = format!("{template}{}", row.query);
     for (name, value) in &row.parameters {
-        let value = if name == "contractId" && value == "c" {
-            caller.contract
-        } else {
-            value
-        };
+        let value = if name == "contractId" && value == "c" { caller.contract } else { value };
         path = path.replace(&format!("{{{name}}}"), value);
     }
     let path = fill(&path, words);
@@ -216,12 +158,8 @@ async fn call_route(
     let method = Method::from_bytes(method.as_bytes())?;
     match message_type(template) {
         Some(kind) if method == Method::POST => {
-            let proposal = template
-                .contains("{proposalId}")
-                .then(|| fill(&row.parameters["proposalId"], words));
-            caller
-                .send_governance_request(kind, proposal.as_deref(), &path, &said)
-                .await
+            let proposal = template.contains("{proposalId}").then(|| fill(&row.parameters["proposalId"], words));
+            caller.send_governance_request(kind, proposal.as_deref(), &path, &said).await
         }
         _ if template.ends_with(":createWithPersonalData") => caller.propose_privately(&path, &said).await,
         _ => caller.send_app_request(world, method, &path, &said).await,
@@ -243,16 +181,11 @@ fn message_type(template: &str) -> Option<&'static str> {
         (":renew", "certificate"),
         (":spare", "spare_key"),
     ];
-    kinds
-        .into_iter()
-        .find(|(verb, _)| template.ends_with(verb))
-        .map(|(_, kind)| kind)
+    kinds.into_iter().find(|(verb, _)| template.ends_with(verb)).map(|(_, kind)| kind)
 }
 
 fn fill(text: &str, words: &BTreeMap<String, String>) -> String {
-    words.iter().fold(text.to_owned(), |text, (name, word)| {
-        text.replace(&format!("<{name}>"), word)
-    })
+    words.iter().fold(text.to_owned(), |text, (name, word)| text.replace(&format!("<{name}>"), word))
 }
 
 fn outcome(answer: &ApiResponse) -> Outcome {

@@ -45,14 +45,9 @@ fn parse_row(line: &str, usual: &BTreeMap<String, String>, is_members_only: bool
     let mut words = parts.next()?.split_whitespace();
     let route = format!("{} {}", words.next()?, words.next()?);
     let mut let_in = parts.next()?.split(' ');
-    let let_in = (
-        let_in.next()?.parse().ok()?,
-        let_in.next().unwrap_or_default().to_owned(),
-    );
-    let outcomes: Option<Vec<Outcome>> = words
-        .flat_map(str::chars)
-        .map(|letter| outcome(letter, &let_in, is_members_only))
-        .collect();
+    let let_in = (let_in.next()?.parse().ok()?, let_in.next().unwrap_or_default().to_owned());
+    let outcomes: Option<Vec<Outcome>> =
+        words.flat_map(str::chars).map(|letter| outcome(letter, &let_in, is_members_only)).collect();
     let outcomes = outcomes.filter(|outcomes| outcomes.len() == CALLERS)?;
     let mut parameters = usual.clone();
     let mut query = String::new();
@@ -65,13 +60,7 @@ fn parse_row(line: &str, usual: &BTreeMap<String, String>, is_members_only: bool
         }
     }
     let body = parts.next().unwrap_or("{}").to_owned();
-    Some(Row {
-        route,
-        outcomes,
-        parameters,
-        query,
-        body,
-    })
+    Some(Row { route, outcomes, parameters, query, body })
 }
 
 fn outcome(letter: char, let_in: &Outcome, is_members_only: bool) -> Option<Outcome> {

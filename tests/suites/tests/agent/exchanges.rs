@@ -32,10 +32,7 @@ pub struct RecordedExchanges {
 pub fn load_exchanges() -> Result<RecordedExchanges> {
     let text = std::fs::read_to_string(repository().join("tests/data/agent-api.txt"))?;
     let mut lines = text.lines().filter(|line| !line.starts_with('#'));
-    let mut recorded = RecordedExchanges {
-        exchanges: Vec::new(),
-        commands: Vec::new(),
-    };
+    let mut recorded = RecordedExchanges { exchanges: Vec::new(), commands: Vec::new() };
     let mut command = None;
     while let Some(line) = lines.next() {
         if line.is_empty() {
@@ -46,9 +43,7 @@ pub fn load_exchanges() -> Result<RecordedExchanges> {
         } else {
             let answer = lines.next().and_then(|answer| answer.strip_prefix("    "));
             let exchange = parse_exchange(line, answer.ok_or("a request without an answer")?, command.clone());
-            recorded
-                .exchanges
-                .push(exchange.map_err(|why| format!("{line}: {why}"))?);
+            recorded.exchanges.push(exchange.map_err(|why| format!("{line}: {why}"))?);
         }
     }
     Ok(recorded)
@@ -56,32 +51,17 @@ pub fn load_exchanges() -> Result<RecordedExchanges> {
 
 fn parse_exchange(request: &str, answer: &str, command: Option<String>) -> Result<Exchange> {
     let mut words = request.splitn(4, ' ');
-    let mut word = || {
-        words
-            .next()
-            .map(str::to_owned)
-            .ok_or("a request has a caller, a method and a path")
-    };
+    let mut word = || words.next().map(str::to_owned).ok_or("a request has a caller, a method and a path");
     let caller = word()?;
     let method = word()?;
     let path = word()?;
     let body = words.next().map(serde_json::from_str).transpose()?;
-    let (status, shape) = answer
-        .split_once(' ')
-        .map_or((answer, None), |(status, shape)| (status, Some(shape)));
+    let (status, shape) = answer.split_once(' ').map_or((answer, None), |(status, shape)| (status, Some(shape)));
     let shape = shape.map(|shape| match shape.starts_with(char::is_alphabetic) {
         true => Ok(json!({"error": {"code": format!("={shape}"), "message": "text"}})),
         false => serde_json::from_str(shape),
     });
-    Ok(Exchange {
-        command,
-        caller,
-        method,
-        path,
-        body,
-        status: status.parse()?,
-        shape: shape.transpose()?,
-    })
+    Ok(Exchange { command, caller, method, path, body, status: status.parse()?, shape: shape.transpose()? })
 }
 
 impl Exchange {
@@ -104,20 +84,13 @@ impl Exchange {
 
 /// Replaces each `$name` string in a JSON value with that variable's value.
 pub fn fill(value: &Value, words: &ExchangeVariables) -> Value {
-    let text = |text: &str| {
-        text.strip_prefix('$')
-            .and_then(|name| words.get(name))
-            .map_or(text, String::as_str)
-            .into()
-    };
+    let text = |text: &str| text.strip_prefix('$').and_then(|name| words.get(name)).map_or(text, String::as_str).into();
     match value {
         Value::String(string) => text(string),
         Value::Array(items) => items.iter().map(|item| fill(item, words)).collect(),
-        Value::Object(members) => members
-            .iter()
-            .map(|(name, value)| (name.clone(), fill(value, words)))
-            .collect::<Map<_, _>>()
-            .into(),
+        Value::Object(members) => {
+            members.iter().map(|(name, value)| (name.clone(), fill(value, words))).collect::<Map<_, _>>().into()
+        }
         other => other.clone(),
     }
 }
@@ -142,10 +115,7 @@ fn compare(shape: &Value, found: &Value, words: &mut ExchangeVariables) -> std::
                 return Ok(());
             }
             let known = shape.strip_prefix('$').and_then(|name| words.get(name));
-            Err((
-                String::new(),
-                format!("{found} instead of {:?}", known.unwrap_or(shape)),
-            ))
+            Err((String::new(), format!("{found} instead of {:?}", known.unwrap_or(shape))))
         }
         (Value::Array(shapes), Value::Array(items)) => match shapes.as_slice() {
             [shape] if !items.is_empty() => items.iter().enumerate().try_for_each(|(index, item)| {
@@ -176,10 +146,7 @@ fn compare_members(
             None => return Err((format!(".{name}"), "is missing".to_owned())),
         }
     }
-    match members
-        .keys()
-        .find(|name| !shapes.contains_key(*name) && !shapes.contains_key(&format!("{name}?")))
-    {
+    match members.keys().find(|name| !shapes.contains_key(*name) && !shapes.contains_key(&format!("{name}?"))) {
         Some(name) => Err((format!(".{name}"), "is new".to_owned())),
         None => Ok(()),
     }

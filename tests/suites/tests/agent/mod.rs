@@ -36,18 +36,14 @@ impl Agents {
             agents.insert(name, agent);
             issuers.push(issuer);
         }
-        Ok(Self {
-            agents,
-            _issuers: issuers,
-        })
+        Ok(Self { agents, _issuers: issuers })
     }
 }
 
 /// Returns the initial values of the variables that the recorded exchanges use.
 fn initial_variables(world: &World) -> Result<ExchangeVariables> {
-    let members = ["ana", "ben", "cem"]
-        .into_iter()
-        .zip(world.consortium.members.iter().map(|member| member.id.clone()));
+    let members =
+        ["ana", "ben", "cem"].into_iter().zip(world.consortium.members.iter().map(|member| member.id.clone()));
     let keys = world.node.directory().with_file_name("keys");
     let files = [
         ("certificate", world.node.service_certificate()),
@@ -68,44 +64,24 @@ async fn agent_responses_match_cgs_client() -> Result<()> {
     for event in ["", "?id=e1&scope=sc"] {
         let mut body = world.room.full_request(&json!({"message": event}))?;
         body["timestamp"] = "1".into();
-        world
-            .node
-            .api(None)?
-            .put(&format!("/app/contracts/c/events{event}"), &body)
-            .await?
-            .expect_status(204)?;
+        world.node.api(None)?.put(&format!("/app/contracts/c/events{event}"), &body).await?.expect_status(204)?;
     }
     // Remove the invited member, because the vote on a contract would otherwise wait for it.
-    world
-        .pass(&[action("remove_member", &json!({"member_id": world.invited.id}))])
-        .await?;
+    world.pass(&[action("remove_member", &json!({"member_id": world.invited.id}))]).await?;
     let agents = Agents::start(&world).await?;
     let mut words = initial_variables(&world)?;
     let mut wrong = Vec::new();
     for exchange in &load_exchanges()?.exchanges {
-        let Exchange {
-            caller, method, path, ..
-        } = exchange;
-        let agent = agents
-            .agents
-            .get(caller.as_str())
-            .ok_or_else(|| format!("nobody is called {caller}"))?;
+        let Exchange { caller, method, path, .. } = exchange;
+        let agent = agents.agents.get(caller.as_str()).ok_or_else(|| format!("nobody is called {caller}"))?;
         let body = exchange.body.as_ref().map(|body| fill(body, &words));
         let answer = agent.ask(method, &fill_path(path, &words), body.as_ref())?;
         if let Err(why) = exchange.compare(&answer, &mut words) {
             let text = String::from_utf8_lossy(&answer.body);
-            wrong.push(format!(
-                "{caller} {method} {path}: {why}\n    {} {text:.1000}",
-                answer.status
-            ));
+            wrong.push(format!("{caller} {method} {path}: {why}\n    {} {text:.1000}", answer.status));
         }
     }
-    assert!(
-        wrong.is_empty(),
-        "{} answers are not those of cgs-client:\n{}",
-        wrong.len(),
-        wrong.join("\n")
-    );
+    assert!(wrong.is_empty(), "{} answers are not those of cgs-client:\n{}", wrong.len(), wrong.join("\n"));
     Ok(())
 }
 
@@ -125,45 +101,26 @@ fn code_spans(text: &str) -> Vec<String> {
 
 fn table() -> Result<Vec<Row>> {
     let page = std::fs::read_to_string(repository().join("docs/reference/azure-cli.md"))?;
-    let table = page
-        .lines()
-        .skip_while(|line| !line.starts_with("| `az cleanroom governance` "));
-    let rows = table
-        .skip(1)
-        .take_while(|line| line.starts_with('|'))
-        .filter_map(|line| {
-            let cells: Vec<_> = line.strip_prefix("| ")?.split('|').map(code_spans).collect();
-            let [command, replacements, routes, ..] = cells.as_slice() else {
-                return None;
-            };
-            let replacements = replacements
-                .iter()
-                .filter_map(|text| text.strip_prefix("cgs "))
-                .map(str::to_owned);
-            Some(Row {
-                command: command.first()?.clone(),
-                replacements: replacements.collect(),
-                routes: routes.clone(),
-            })
-        });
+    let table = page.lines().skip_while(|line| !line.starts_with("| `az cleanroom governance` "));
+    let rows = table.skip(1).take_while(|line| line.starts_with('|')).filter_map(|line| {
+        let cells: Vec<_> = line.strip_prefix("| ")?.split('|').map(code_spans).collect();
+        let [command, replacements, routes, ..] = cells.as_slice() else {
+            return None;
+        };
+        let replacements = replacements.iter().filter_map(|text| text.strip_prefix("cgs ")).map(str::to_owned);
+        Some(Row { command: command.first()?.clone(), replacements: replacements.collect(), routes: routes.clone() })
+    });
     Ok(rows.collect())
 }
 
 /// Returns whether the exchange's request matches the route template.
 fn matches_route(exchange: &Exchange, route: &str) -> bool {
-    let path = exchange
-        .path
-        .split('?')
-        .next()
-        .unwrap_or_default()
-        .trim_end_matches('/');
+    let path = exchange.path.split('?').next().unwrap_or_default().trim_end_matches('/');
     let request = format!("{} {path}", exchange.method);
     let mut expected = route.split('/');
     let mut given = request.split('/');
-    let same = expected
-        .by_ref()
-        .zip(given.by_ref())
-        .all(|(expected, given)| expected.starts_with('{') || expected == given);
+    let same =
+        expected.by_ref().zip(given.by_ref()).all(|(expected, given)| expected.starts_with('{') || expected == given);
     same && route.split('/').count() == request.split('/').count()
 }
 
@@ -173,39 +130,22 @@ fn docs_map_every_azure_command_to_existing_routes_and_commands() -> Result<()> 
     let table = table()?;
     let known: BTreeSet<_> = recorded.commands.iter().collect();
     let documented: BTreeSet<_> = table.iter().map(|row| &row.command).collect();
-    assert_eq!(
-        (known.len(), table.len()),
-        (78, 78),
-        "az cleanroom governance has 78 commands"
-    );
+    assert_eq!((known.len(), table.len()), (78, 78), "az cleanroom governance has 78 commands");
     assert_eq!(documented, known);
     let reference = run(Command::new(cgs_binary()).args(["reference", "commands"]))?.expect_success("cgs reference")?;
-    let titles = reference
-        .lines()
-        .filter_map(|line| line.trim_start_matches('#').strip_prefix(" cgs "));
+    let titles = reference.lines().filter_map(|line| line.trim_start_matches('#').strip_prefix(" cgs "));
     let commands: BTreeSet<_> = titles.collect();
     for row in &table {
-        let sent: Vec<_> = recorded
-            .exchanges
-            .iter()
-            .filter(|sent| sent.command.as_ref() == Some(&row.command))
-            .collect();
+        let sent: Vec<_> =
+            recorded.exchanges.iter().filter(|sent| sent.command.as_ref() == Some(&row.command)).collect();
         for exchange in &sent {
             let has_route = row.routes.iter().any(|route| matches_route(exchange, route));
             assert!(has_route, "{}: {} {}", row.command, exchange.method, exchange.path);
         }
         for route in &row.routes {
-            assert!(
-                sent.iter().any(|exchange| matches_route(exchange, route)),
-                "{} does not use {route}",
-                row.command
-            );
+            assert!(sent.iter().any(|exchange| matches_route(exchange, route)), "{} does not use {route}", row.command);
         }
-        for replacement in row
-            .replacements
-            .iter()
-            .filter(|replacement| !replacement.starts_with('-'))
-        {
+        for replacement in row.replacements.iter().filter(|replacement| !replacement.starts_with('-')) {
             let name = replacement.split(" --").next().unwrap_or_default();
             assert!(commands.contains(name), "{}: there is no cgs {name}", row.command);
         }

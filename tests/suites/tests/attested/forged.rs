@@ -38,13 +38,7 @@ pub(crate) fn forge_genesis(
 
     let secrets = LedgerSecrets::from_keys([(1, AesKey::from_bytes([7; 32])?)])?;
     let seal = |seqno, writes: &WriteSet| {
-        encode(EntryInput {
-            tx_id: TxId::new(2, seqno),
-            flags: 0,
-            writes,
-            claims_digest: [0; 32],
-            secrets: &secrets,
-        })
+        encode(EntryInput { tx_id: TxId::new(2, seqno), flags: 0, writes, claims_digest: [0; 32], secrets: &secrets })
     };
     let genesis = seal(1, &genesis)?;
     let mut tree = Tree::new();

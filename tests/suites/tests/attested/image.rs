@@ -30,21 +30,14 @@ impl Image {
             "firmware": part("firmware", &firmware)?, "kernel": part("kernel", b"kernel")?,
             "initrd": part("initrd", version.as_bytes())?, "programs": {"cgs-node": "00".repeat(32)},
         });
-        let manifest = directory
-            .join(format!("node-{version}.guest.json"))
-            .display()
-            .to_string();
+        let manifest = directory.join(format!("node-{version}.guest.json")).display().to_string();
         fs::write(&manifest, contents.to_string())?;
         let script = "import { readNodeImage } from './node-image.mjs'; \
                       console.log(readNodeImage(process.argv[1], [4])[0].measurement)";
         let mut node = Command::new("node");
         node.args(["--input-type=module", "--eval", script, &manifest]);
         let printed = run(node.current_dir(repository().join("tools/audit")))?.expect_success("node-image.mjs")?;
-        Ok(Self {
-            manifest,
-            contents,
-            measurement: printed.trim().to_owned(),
-        })
+        Ok(Self { manifest, contents, measurement: printed.trim().to_owned() })
     }
 
     /// Returns the `attestation` settings of a node that has booted this image.
@@ -69,8 +62,5 @@ impl Image {
 pub(crate) fn copy_independent_audit(copy: &Path, family: Family) -> Result<()> {
     copy_directory(&repository().join("tools/audit"), copy)?;
     let roots = copy.join("evidence-report.mjs");
-    Ok(fs::write(
-        &roots,
-        fs::read_to_string(&roots)?.replace(family.root(), SIMULATED_ROOT),
-    )?)
+    Ok(fs::write(&roots, fs::read_to_string(&roots)?.replace(family.root(), SIMULATED_ROOT))?)
 }

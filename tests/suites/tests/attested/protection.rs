@@ -40,16 +40,7 @@ impl Fixture {
         let member = self.consortium.first();
         let [certificate, key] = [&member.certificate_file, &member.key_file].map(|file| file.display().to_string());
         let url = self.node.url();
-        let login = [
-            "login",
-            profile,
-            "--url",
-            &url,
-            "--member-cert",
-            &certificate,
-            "--member-key",
-            &key,
-        ];
+        let login = ["login", profile, "--url", &url, "--member-cert", &certificate, "--member-key", &key];
         self.cgs(&[&login, options].concat())
     }
 
@@ -57,12 +48,7 @@ impl Fixture {
     fn expect_level(&self, options: &[&str], code: i32, level: &str) -> Result<String> {
         let said = self.cgs(&[&["service", "verify", "--output", "json"], options].concat())?;
         let report: Value = serde_json::from_str(&said.stdout).map_err(|why| format!("{why}: {said:?}"))?;
-        assert_eq!(
-            (said.code, &report["protection"]),
-            (code, &json!(level)),
-            "{}",
-            report["findings"]
-        );
+        assert_eq!((said.code, &report["protection"]), (code, &json!(level)), "{}", report["findings"]);
         Ok(report["findings"].to_string())
     }
 
@@ -85,12 +71,7 @@ impl Fixture {
         for report in [&own, &serde_json::from_str(&independent)?] {
             let found = report["nodes"].as_array().ok_or("no nodes")?.iter();
             let found: Vec<&Value> = found.map(|node| &node["protection"]).collect();
-            assert_eq!(
-                json!([report["protection"], found]),
-                json!([level, nodes]),
-                "{}",
-                report["nodes"]
-            );
+            assert_eq!(json!([report["protection"], found]), json!([level, nodes]), "{}", report["nodes"]);
         }
         let rows = own["checklists"][0]["rows"].as_array().ok_or("no checklist")?;
         let mut findings = rows.iter().filter_map(|row| row["findings"].as_array()).flatten();
@@ -111,10 +92,7 @@ async fn program_is_attested_only_by_images_that_member_supplies() -> Result<()>
     let mut old = Image::create(&directory, "1.0.0")?;
     let mut new = Image::create(&directory, "2.0.0")?;
     let keys = KeyFolder::with_share_holders(&directory.join("keys"), 1)?;
-    let settings = Settings {
-        attestation: Some(old.boot()?),
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { attestation: Some(old.boot()?), ..Settings::on_free_port()? };
     let mut fixture = Fixture {
         node: Node::prepare(&directory.join("node"), keys.path(), settings)?,
         consortium: Consortium::from_keys(&keys)?,
@@ -148,15 +126,8 @@ fn installed_release_needs_no_image(fixture: &Fixture, booted: &Image, other: &I
         run(command.args(arguments).args(["--output", "json"]))
     };
     let certificate = fixture.node.service_certificate().display().to_string();
-    installed(&[
-        "login",
-        "reader",
-        "--url",
-        &fixture.node.url(),
-        "--service-cert",
-        &certificate,
-    ])?
-    .expect_success("cgs login")?;
+    installed(&["login", "reader", "--url", &fixture.node.url(), "--service-cert", &certificate])?
+        .expect_success("cgs login")?;
     for (released, mode, options, level, code) in [
         (booted, 0o644, &[][..], ATTESTED, 0),
         (booted, 0o666, &[], ENCRYPTED, NOT_VERIFIABLE),
@@ -190,18 +161,13 @@ fn wrong_images_are_explained(fixture: &Fixture, booted: &Image, other: &Image) 
         let refused = fixture.log_in("ada", options)?;
         assert!(refused.code == code && refused.stderr.contains(advice), "{refused:?}");
     }
-    assert_eq!(
-        recompute(&fixture.node.ledger(), &["--image", &clean_room_manifest])?.code,
-        2
-    );
+    assert_eq!(recompute(&fixture.node.ledger(), &["--image", &clean_room_manifest])?.code, 2);
     Ok(())
 }
 
 fn level_follows_expectation(fixture: &Fixture, image: &Image) -> Result<()> {
     fixture.log_in("ada", &image.options())?.expect_success("cgs login")?;
-    let certificate = fixture
-        .cgs(&["service", "certificate"])?
-        .expect_success("cgs service certificate")?;
+    let certificate = fixture.cgs(&["service", "certificate"])?.expect_success("cgs service certificate")?;
     assert_eq!(certificate.trim(), fixture.node.identity()?.trim());
     let findings = fixture.expect_level(&[], 0, ATTESTED)?;
     assert!(findings.contains("runs the AML code") && findings.contains("as trustworthy as its source"));
@@ -213,26 +179,16 @@ fn level_follows_expectation(fixture: &Fixture, image: &Image) -> Result<()> {
     let findings = fixture.expect_level(&["--image", &image.manifest], NOT_AS_EXPECTED, ENCRYPTED)?;
     assert!(findings.contains("--processors 4"), "{findings}");
     fixture.expect_level(&image.options(), 0, ATTESTED)?;
-    fixture
-        .cgs(&["member", "activate"])?
-        .expect_success("cgs member activate")?;
+    fixture.cgs(&["member", "activate"])?.expect_success("cgs member activate")?;
 
     // An invitation contains the same measurement, but the invited member did not compute it.
     let invitation = fixture.directory.join("invitation.json").display().to_string();
-    let invite = [
-        "member",
-        "invite",
-        &fixture.consortium.first().id,
-        "--file",
-        &invitation,
-    ];
+    let invite = ["member", "invite", &fixture.consortium.first().id, "--file", &invitation];
     fixture.cgs(&invite)?.expect_success("cgs member invite")?;
     let login = ["login", "ada", "--invitation", invitation.as_str()];
     fixture.cgs(&login)?.expect_success("cgs login")?;
     fixture.expect_level(&["--invitation", &invitation], 0, ENCRYPTED)?;
-    fixture
-        .cgs(&[login, image.options()].concat())?
-        .expect_success("cgs login")?;
+    fixture.cgs(&[login, image.options()].concat())?.expect_success("cgs login")?;
     fixture.expect_level(&["--invitation", &invitation], 0, ATTESTED)?;
 
     fixture.expect_audits(&[], ENCRYPTED, &[ENCRYPTED])?;
@@ -248,12 +204,8 @@ fn d110_strict_profile_keeps_minimum_firmware(fixture: &Fixture, image: &Image) 
     let url = fixture.node.url();
     let certificate = fixture.node.service_certificate().display().to_string();
     let pinned = ["--service-cert", certificate.as_str()];
-    let log_in = |options: &[&[&str]]| {
-        cgs(
-            &profiles,
-            &[vec!["login", "ada", "--url", &url], options.concat()].concat(),
-        )
-    };
+    let log_in =
+        |options: &[&[&str]]| cgs(&profiles, &[vec!["login", "ada", "--url", &url], options.concat()].concat());
     let require = |model: &str| -> Result<()> {
         let mut profile: Value = serde_json::from_slice(&fs::read(&file)?)?;
         profile["nodes"]["minimum_tcb"] = json!({ model: "ff18000000000004" });
@@ -277,33 +229,18 @@ fn d110_strict_profile_keeps_minimum_firmware(fixture: &Fixture, image: &Image) 
         log_in(&[&image.options(), &["--replace"]])?,
         log_in(&[&pinned, &["--replace"]])?,
     ] {
-        assert!(
-            refused.code == NOT_AS_EXPECTED && refused.stderr.contains("ff18000000000004"),
-            "{refused:?}"
-        );
+        assert!(refused.code == NOT_AS_EXPECTED && refused.stderr.contains("ff18000000000004"), "{refused:?}");
     }
     let invitation = fixture.directory.join("lower.json").display().to_string();
-    let invite = [
-        "member",
-        "invite",
-        &fixture.consortium.first().id,
-        "--file",
-        &invitation,
-    ];
+    let invite = ["member", "invite", &fixture.consortium.first().id, "--file", &invitation];
     fixture.cgs(&invite)?.expect_success("cgs member invite")?;
     let lowered = cgs(&profiles, &["login", "ada", "--invitation", &invitation])?;
-    assert!(
-        lowered.code == 0 && lowered.stderr.contains("ff18000000000004"),
-        "{lowered:?}"
-    );
+    assert!(lowered.code == 0 && lowered.stderr.contains("ff18000000000004"), "{lowered:?}");
 
     // Only an invitation admits Milan to a profile that excluded it (D111).
     require(genoa)?;
     for refused in [log_in(&[&image.options()])?, log_in(&[&pinned, &["--replace"]])?] {
-        assert!(
-            refused.code == NOT_AS_EXPECTED && refused.stderr.contains(this_model),
-            "{refused:?}"
-        );
+        assert!(refused.code == NOT_AS_EXPECTED && refused.stderr.contains(this_model), "{refused:?}");
     }
     let added = cgs(&profiles, &["login", "ada", "--invitation", &invitation])?;
     assert!(added.code == 0 && added.stderr.contains(this_model), "{added:?}");
@@ -316,15 +253,11 @@ fn copied_node_record_attests_no_other_service(fixture: &Fixture, image: &Image)
 }
 
 async fn level_follows_join_policy(fixture: &Fixture, booted: &Image, other: &Image) -> Result<()> {
-    fixture
-        .change_join_policy("add_snp_measurement", &other.measurement)
-        .await?;
+    fixture.change_join_policy("add_snp_measurement", &other.measurement).await?;
     let findings = fixture.expect_level(&[], NOT_VERIFIABLE, ENCRYPTED)?;
     assert!(findings.contains(&other.measurement), "{findings}");
     fixture.expect_audits(&booted.options(), ENCRYPTED, &[ATTESTED])?;
-    fixture
-        .change_join_policy("remove_snp_measurement", &other.measurement)
-        .await?;
+    fixture.change_join_policy("remove_snp_measurement", &other.measurement).await?;
     fixture.expect_level(&[], 0, ATTESTED).map(drop)
 }
 
@@ -341,29 +274,17 @@ async fn recovery_with_new_image(fixture: &mut Fixture, old: &Image, new: &Image
     fixture.node.start().await?;
 
     let refused = fixture.cgs(&["member", "recover"])?;
-    assert!(
-        refused.code == NOT_AS_EXPECTED && refused.stderr.contains("--image"),
-        "{refused:?}"
-    );
+    assert!(refused.code == NOT_AS_EXPECTED && refused.stderr.contains("--image"), "{refused:?}");
     let url = fixture.node.url();
     let login = ["login", "ada", "--url", url.as_str()];
-    fixture
-        .cgs(&[login, new.options()].concat())?
-        .expect_success("cgs login")?;
+    fixture.cgs(&[login, new.options()].concat())?.expect_success("cgs login")?;
     assert!(fixture.directory.join("profiles/ada/pin.json").is_file());
-    fixture
-        .consortium
-        .recover(&fixture.node, &fixture.keys, &earlier)
-        .await?;
+    fixture.consortium.recover(&fixture.node, &fixture.keys, &earlier).await?;
     fixture.expect_level(&[], 0, ATTESTED)?;
 
     // The old node is no longer recorded or admitted, but it held the ledger secrets.
-    fixture
-        .change_join_policy("remove_snp_measurement", &old.measurement)
-        .await?;
-    fixture
-        .log_in("newcomer", &new.options())?
-        .expect_success("cgs login")?;
+    fixture.change_join_policy("remove_snp_measurement", &old.measurement).await?;
+    fixture.log_in("newcomer", &new.options())?.expect_success("cgs login")?;
     let findings = fixture.expect_level(&[], NOT_VERIFIABLE, ENCRYPTED)?;
     assert!(findings.contains(&old.measurement), "{findings}");
     let both = [old.options(), new.options()].concat();

@@ -29,10 +29,7 @@ impl LedgerSigningKeys {
         let identity = AesKey::from_bytes(sealing)?.open_blob(name.as_bytes(), &std::fs::read(state.join(name))?)?;
         let identity: Value = serde_json::from_slice(&identity)?;
         let key = |name: &str| SigningKey::from_pem(identity[name].as_str().unwrap_or_default());
-        Ok(Self {
-            service: key("service_key")?,
-            node: key("node_key")?,
-        })
+        Ok(Self { service: key("service_key")?, node: key("node_key")? })
     }
 }
 
@@ -96,26 +93,14 @@ fn sign_again(
     let txid = tx_id.to_string();
     let now = 1_796_000_000;
     let node = NodeSignature::sign(tx_id, &root, &keys.node, &certificate)?;
-    let cose = sign_ledger_root(
-        &keys.service,
-        &root,
-        &txid,
-        now,
-        "service.example.com",
-        "ledger.signature",
-    )?;
+    let cose = sign_ledger_root(&keys.service, &root, &txid, now, "service.example.com", "ledger.signature")?;
     for (table, writes) in write_set(&node, &cose, tree, flushed)?.maps() {
-        let written = writes
-            .iter()
-            .map(|(key, value)| (key.to_vec(), value.as_ref().map(|value| value.to_vec())));
+        let written = writes.iter().map(|(key, value)| (key.to_vec(), value.as_ref().map(|value| value.to_vec())));
         tables.insert(table.to_owned(), written.collect());
     }
     Ok(())
 }
 
 fn put(tables: &mut Tables, table: &str, value: Vec<u8>) {
-    tables
-        .entry(table.to_owned())
-        .or_default()
-        .insert(UNIT_KEY.to_vec(), Some(value));
+    tables.entry(table.to_owned()).or_default().insert(UNIT_KEY.to_vec(), Some(value));
 }

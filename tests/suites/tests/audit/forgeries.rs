@@ -21,16 +21,8 @@ const LOCATABLE_FORGERIES: [(&str, Forge<'static>, &str); 7] = [
     ("a vote", &forge_vote, "final_votes"),
     ("a ballot", &forge_ballot, "ballots"),
     ("a state digest", &forge_state_digest, "state digest"),
-    (
-        "rules that nobody voted, beside a state digest",
-        &inject_constitution,
-        CONSTITUTION,
-    ),
-    (
-        "what the constitution decided",
-        &forge_proposal_state,
-        "state of proposal",
-    ),
+    ("rules that nobody voted, beside a state digest", &inject_constitution, CONSTITUTION),
+    ("what the constitution decided", &forge_proposal_state, "state of proposal"),
     ("the constitution that was voted", &forge_constitution, CONSTITUTION),
     ("a release", &forge_release, "key release record"),
 ];
@@ -44,42 +36,19 @@ pub fn assert_audit_locates_all(node: &Node, copies: &Path) -> Result<()> {
             let (seqno, first) = first_contradiction(node, &copy, keys, *forge)?;
             println!("{name}, forged at {seqno} with the keys of {who}: {first}");
             assert_eq!(first["seqno"], seqno, "{name}: {first}");
-            assert!(
-                first["what"].as_str().unwrap_or_default().contains(says),
-                "{name}: {first}"
-            );
+            assert!(first["what"].as_str().unwrap_or_default().contains(says), "{name}: {first}");
         }
     }
     // If a clean room's event is forged without the service's signing keys, the next ledger signature exposes the
     // forgery.
     let (seqno, first) = first_contradiction(node, &copies.join("event"), None, &forge_event)?;
-    assert!(
-        first["what"]
-            .as_str()
-            .unwrap_or_default()
-            .contains("service signatures"),
-        "{first}"
-    );
-    assert!(
-        first["seqno"]
-            .as_u64()
-            .is_some_and(|at| (seqno..seqno + 3).contains(&at)),
-        "{first}"
-    );
+    assert!(first["what"].as_str().unwrap_or_default().contains("service signatures"), "{first}");
+    assert!(first["seqno"].as_u64().is_some_and(|at| (seqno..seqno + 3).contains(&at)), "{first}");
     // If a forgery is self-consistent and signed with the service's keys, later member signatures expose it.
-    for (name, forge) in [
-        ("event", &forge_event as Forge<'_>),
-        ("release", &forge_release_and_claims_digest),
-    ] {
+    for (name, forge) in [("event", &forge_event as Forge<'_>), ("release", &forge_release_and_claims_digest)] {
         let (seqno, first) = first_contradiction(node, &copies.join(format!("{name}-fits")), Some(&keys), forge)?;
         println!("{name} that fits, forged at {seqno}: {first}");
-        assert!(
-            first["found"]
-                .as_str()
-                .unwrap_or_default()
-                .contains("a previous transaction was modified"),
-            "{first}"
-        );
+        assert!(first["found"].as_str().unwrap_or_default().contains("a previous transaction was modified"), "{first}");
         assert!(first["seqno"].as_u64() > Some(seqno), "{first}");
     }
     Ok(())
@@ -97,16 +66,8 @@ fn first_contradiction(
     let first = report["contradictions"][0].clone();
     let shown = first["transaction"].as_str().unwrap_or("none");
     assert!(finished.stdout.contains(&format!("at {shown}: ")), "{finished:?}");
-    let place = report["timeline"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .find(|entry| entry["seqno"] == first["seqno"]);
-    assert_eq!(
-        place.map(|place| &place["contradictions"][0]),
-        Some(&first),
-        "it stands at its place, too"
-    );
+    let place = report["timeline"].as_array().into_iter().flatten().find(|entry| entry["seqno"] == first["seqno"]);
+    assert_eq!(place.map(|place| &place["contradictions"][0]), Some(&first), "it stands at its place, too");
     Ok((seqno, first))
 }
 
@@ -122,10 +83,7 @@ fn change(tables: &mut Tables, table: &str, change: impl Fn(&mut Value) -> Optio
 
 fn forge_vote(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     change(tables, INFO, |record| {
-        *record["final_votes"]
-            .as_object_mut()?
-            .values_mut()
-            .find(|vote| **vote == true)? = false.into();
+        *record["final_votes"].as_object_mut()?.values_mut().find(|vote| **vote == true)? = false.into();
         Some(())
     })
 }

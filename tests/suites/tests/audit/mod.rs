@@ -32,84 +32,34 @@ async fn build_history(node: &mut Node, consortium: &Consortium, newcomer: &Memb
     let anybody = node.api(None)?;
     let rules = constitution(node)?;
     consortium
-        .pass(
-            &anybody,
-            &[action(
-                "set_constitution",
-                &json!({"constitution": format!("{rules}\n// Ours.\n")}),
-            )],
-        )
+        .pass(&anybody, &[action("set_constitution", &json!({"constitution": format!("{rules}\n// Ours.\n")}))])
         .await?;
     add_operator(newcomer, consortium, &anybody).await?;
-    let members: Vec<_> = consortium
-        .members
-        .iter()
-        .map(|member| node.api(Some(member)))
-        .collect::<Result<_>>()?;
-    members[0]
-        .put("/app/contracts/trial", &json!({"data": "sums"}))
-        .await?
-        .expect_status(200)?;
-    let read = members[1]
-        .post("/app/contracts/trial")
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let members: Vec<_> = consortium.members.iter().map(|member| node.api(Some(member))).collect::<Result<_>>()?;
+    members[0].put("/app/contracts/trial", &json!({"data": "sums"})).await?.expect_status(200)?;
+    let read = members[1].post("/app/contracts/trial").await?.expect_status(200)?.json()?;
     let amended = json!({"data": TEXT, "version": read["version"]});
-    members[1]
-        .put("/app/contracts/trial", &amended)
-        .await?
-        .expect_status(200)?;
-    members[2]
-        .put("/app/contracts/other", &json!({"data": "a secret of others"}))
-        .await?
-        .expect_status(200)?;
+    members[1].put("/app/contracts/trial", &amended).await?.expect_status(200)?;
+    members[2].put("/app/contracts/other", &json!({"data": "a secret of others"})).await?.expect_status(200)?;
     let contract =
         |id: &str, data: &str| action("set_contract", &json!({"contractId": id, "contract": {"data": data}}));
     consortium.pass(&anybody, &[contract("trial", TEXT)]).await?;
-    consortium
-        .pass(&anybody, &[contract("other", "a secret of others")])
-        .await?;
+    consortium.pass(&anybody, &[contract("other", "a secret of others")]).await?;
     let room = CleanRoom::genuine()?;
     consortium.pass(&anybody, &[room.policy("trial")]).await?;
-    members[0]
-        .put("/app/contracts/trial/secrets/key", &json!({"value": "hidden"}))
-        .await?
-        .expect_status(200)?;
+    members[0].put("/app/contracts/trial/secrets/key", &json!({"value": "hidden"})).await?.expect_status(200)?;
     let secret = format!("{}_key", consortium.members[0].id);
-    room.ask(&anybody, "/app/contracts/trial/runtimeoptions/execution/status")
-        .await?
-        .expect_status(200)?;
-    room.ask(&anybody, &format!("/app/contracts/trial/secrets/{secret}"))
-        .await?
-        .expect_status(200)?;
-    room.report(&anybody, "trial", &json!({"message": "it has begun"}))
-        .await?
-        .expect_status(204)?;
+    room.ask(&anybody, "/app/contracts/trial/runtimeoptions/execution/status").await?.expect_status(200)?;
+    room.ask(&anybody, &format!("/app/contracts/trial/secrets/{secret}")).await?.expect_status(200)?;
+    room.report(&anybody, "trial", &json!({"message": "it has begun"})).await?.expect_status(204)?;
     let others = json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]});
-    room.delegate_secret(&anybody, "trial", "key", &others)
-        .await?
-        .expect_status(200)?;
-    members[1]
-        .post("/app/contracts/trial/runtimeoptions/execution/disable")
-        .await?
-        .expect_status(200)?;
-    room.ask(&anybody, &format!("/app/contracts/trial/secrets/{secret}"))
-        .await?
-        .expect_status(403)?;
-    members[1]
-        .post("/app/contracts/trial/runtimeoptions/execution/enable")
-        .await?
-        .expect_status(200)?;
+    room.delegate_secret(&anybody, "trial", "key", &others).await?.expect_status(200)?;
+    members[1].post("/app/contracts/trial/runtimeoptions/execution/disable").await?.expect_status(200)?;
+    room.ask(&anybody, &format!("/app/contracts/trial/secrets/{secret}")).await?.expect_status(403)?;
+    members[1].post("/app/contracts/trial/runtimeoptions/execution/enable").await?.expect_status(200)?;
     // Pass one more proposal, so that later member signatures cover the state written so far.
     consortium
-        .pass(
-            &anybody,
-            &[action(
-                "set_contract_runtime_options_enable_logging",
-                &json!({"contractId": "trial"}),
-            )],
-        )
+        .pass(&anybody, &[action("set_contract_runtime_options_enable_logging", &json!({"contractId": "trial"}))])
         .await?;
     node.stop().await?;
     node.start().await
@@ -128,10 +78,7 @@ async fn audit_reports_contract_and_locates_forgeries() -> Result<()> {
     let directory = scratch("audit")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let consortium = Consortium::from_keys(&keys)?;
-    let settings = Settings {
-        chunk_size: "100KB".into(),
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { chunk_size: "100KB".into(), ..Settings::on_free_port()? };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
     node.start().await?;
     let newcomers = KeyFolder::generate(&directory.join("newcomers"))?.members()?;
@@ -150,37 +97,17 @@ async fn audit_reports_contract_and_locates_forgeries() -> Result<()> {
 
 /// Returns the initial constitution of the service.
 fn constitution(node: &Node) -> Result<String> {
-    let founding = chunks::read(&node.ledger())?
-        .first()
-        .ok_or("an empty ledger")?
-        .public_tables()?;
-    let text = founding["public:ccf.gov.constitution"]
-        .values()
-        .flatten()
-        .next()
-        .ok_or("no constitution")?;
+    let founding = chunks::read(&node.ledger())?.first().ok_or("an empty ledger")?.public_tables()?;
+    let text = founding["public:ccf.gov.constitution"].values().flatten().next().ok_or("no constitution")?;
     Ok(serde_json::from_slice(text)?)
 }
 
 fn assert_report_contents(report: &Value, consortium: &Consortium) {
     assert_eq!(report["agrees"], true, "{}", report["contradictions"]);
-    assert_eq!(
-        (&report["contract"]["state"], &report["contract"]["text"]),
-        (&json!("Accepted"), &json!(TEXT))
-    );
-    assert!(
-        report["contract"]["votes"]
-            .as_array()
-            .is_some_and(|votes| votes.len() >= 2),
-        "{}",
-        report["contract"]
-    );
-    let titles: Vec<&str> = report["timeline"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|entry| entry["title"].as_str())
-        .collect();
+    assert_eq!((&report["contract"]["state"], &report["contract"]["text"]), (&json!("Accepted"), &json!(TEXT)));
+    assert!(report["contract"]["votes"].as_array().is_some_and(|votes| votes.len() >= 2), "{}", report["contract"]);
+    let titles: Vec<&str> =
+        report["timeline"].as_array().into_iter().flatten().filter_map(|entry| entry["title"].as_str()).collect();
     for (says, count) in [
         ("The service was created.", 1),
         ("became an active member", 4),
@@ -196,23 +123,13 @@ fn assert_report_contents(report: &Value, consortium: &Consortium) {
         ("The service was restarted.", 1),
         ("“other”", 0),
     ] {
-        assert_eq!(
-            titles.iter().filter(|title| title.contains(says)).count(),
-            count,
-            "{says}: {titles:#?}"
-        );
+        assert_eq!(titles.iter().filter(|title| title.contains(says)).count(), count, "{says}: {titles:#?}");
     }
-    assert!(
-        !report.to_string().contains("a secret of others"),
-        "another contract is told"
-    );
+    assert!(!report.to_string().contains("a secret of others"), "another contract is told");
     for member in report["members"].as_array().into_iter().flatten() {
         assert!(member["witness"]["upTo"].as_u64() > Some(2), "{member}");
     }
-    assert_eq!(
-        report["members"].as_array().map(Vec::len),
-        Some(consortium.members.len() + 1)
-    );
+    assert_eq!(report["members"].as_array().map(Vec::len), Some(consortium.members.len() + 1));
     for entry in report["timeline"].as_array().into_iter().flatten() {
         assert!(entry["time"].is_string() && entry["coveredBy"].is_string(), "{entry}");
     }
@@ -235,10 +152,7 @@ fn assert_unknown_inputs_are_rejected(ledger: &Path, certificate: &Path, member:
     let run = |certificate: &Path, contract: &str| audit_report(ledger, certificate, &["--contract", contract]);
     let unknown = run(certificate, "trail")?;
     assert_eq!(unknown.code, 1, "{unknown:?}");
-    assert!(
-        unknown.stderr.contains("Available contracts: other, trial"),
-        "{unknown:?}"
-    );
+    assert!(unknown.stderr.contains("Available contracts: other, trial"), "{unknown:?}");
     let other = run(member, "trial")?;
     assert_eq!(other.code, 2, "{other:?}");
     assert!(other.stderr.contains("belongs to a member in this ledger"), "{other:?}");

@@ -15,12 +15,7 @@ impl CleanRoom {
     pub fn genuine() -> Result<Self> {
         let canned: Value = serde_json::from_slice(&std::fs::read(evidence().join("attestation.json"))?)?;
         let part = &canned["report"]["snpCACI"];
-        let key = |name: &str| {
-            canned[name]
-                .as_str()
-                .map(str::to_owned)
-                .ok_or("the evidence comes without a key")
-        };
+        let key = |name: &str| canned[name].as_str().map(str::to_owned).ok_or("the evidence comes without a key");
         Ok(Self {
             attestation: json!({
                 "evidence": part["attestation"],
@@ -36,10 +31,7 @@ impl CleanRoom {
     pub fn policy(&self, contract: &str) -> Value {
         let host_data = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
         let claims = json!({"x-ms-sevsnpvm-hostdata": [host_data]});
-        action(
-            "set_clean_room_policy",
-            &json!({"contractId": contract, "type": "add", "claims": claims}),
-        )
+        action("set_clean_room_policy", &json!({"contractId": contract, "type": "add", "claims": claims}))
     }
 
     fn attested_body(&self) -> Value {
@@ -49,13 +41,7 @@ impl CleanRoom {
 
     /// Sends a POST request with the clean room's evidence.
     pub async fn ask(&self, api: &Api, path: &str) -> Result<ApiResponse> {
-        api.send(
-            reqwest::Method::POST,
-            path,
-            "application/json",
-            self.attested_body().to_string().into_bytes(),
-        )
-        .await
+        api.send(reqwest::Method::POST, path, "application/json", self.attested_body().to_string().into_bytes()).await
     }
 
     fn signed_body(&self, data: &Value) -> Result<Value> {
@@ -78,8 +64,7 @@ impl CleanRoom {
         claims: &Value,
     ) -> Result<ApiResponse> {
         let path = format!("/app/contracts/{contract}/cleanroompolicy/delegates/secrets/{secret}");
-        api.put(&path, &self.signed_body(&json!({"type": "add", "claims": claims}))?)
-            .await
+        api.put(&path, &self.signed_body(&json!({"type": "add", "claims": claims}))?).await
     }
 
     /// Signs an event and submits it to the service.

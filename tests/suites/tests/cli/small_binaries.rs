@@ -48,10 +48,7 @@ fn sidecar_errors_and_exit_codes_match_the_full_binary() -> Result<()> {
         ("sidecar --port none", 2),
         ("sidecar --endpoint https://127.0.0.1:1 --service-cert absent.pem", 1),
         ("sidecar --endpoint https://127.0.0.1:1 --pin-json {} --output json", 1),
-        (
-            "sidecar --endpoint https://127.0.0.1:1 --pin https://ada:secret@pins.example",
-            1,
-        ),
+        ("sidecar --endpoint https://127.0.0.1:1 --pin https://ada:secret@pins.example", 1),
     ] {
         assert_same_behaviour(sidecar_binary(), &directory, line, code)?;
     }
@@ -63,21 +60,13 @@ async fn node_runs_ballot_scripts_and_reports_its_own_digest() -> Result<()> {
     let (directory, node, consortium) = open_service("small-node-serves").await?;
     let api = node.api(None)?;
     let data = json!({"member_id": consortium.members[2].id, "member_data": {}});
-    let created = consortium
-        .propose(&api, 0, &[action("set_member_data", &data)])
-        .await?
-        .json()?;
-    let proposal = created["proposalId"]
-        .as_str()
-        .ok_or("the response has no proposal ID")?;
+    let created = consortium.propose(&api, 0, &[action("set_member_data", &data)]).await?.json()?;
+    let proposal = created["proposalId"].as_str().ok_or("the response has no proposal ID")?;
     let ballot = json!({"ballot": "export function vote (proposal) { return 6 * 7 === 42 }"}).to_string();
     let mut state = created.clone();
     for member in &consortium.members {
         if state["proposalState"] == "Open" {
-            let path = format!(
-                "/gov/members/proposals/{proposal}/ballots/{}:submit?{API_VERSION}",
-                member.id
-            );
+            let path = format!("/gov/members/proposals/{proposal}/ballots/{}:submit?{API_VERSION}", member.id);
             let signed = member.sign("ballot", Some(proposal), ballot.as_bytes())?;
             state = api.post_signed(&path, signed).await?.expect_status(200)?.json()?;
         }
@@ -85,17 +74,9 @@ async fn node_runs_ballot_scripts_and_reports_its_own_digest() -> Result<()> {
     assert_eq!(state["proposalState"], "Accepted", "{state}");
 
     let profiles = directory.join("profiles");
-    node.log_in(&profiles, "first", consortium.first(), &[])?
-        .expect_success("cgs login")?;
+    node.log_in(&profiles, "first", consortium.first(), &[])?.expect_success("cgs login")?;
     let digest = hex::encode(crypto::sha256_of(std::fs::File::open(node_binary())?)?);
-    let verify = [
-        "service",
-        "verify",
-        "--accept",
-        "virtual-platform",
-        "--expect-build",
-        &digest,
-    ];
+    let verify = ["service", "verify", "--accept", "virtual-platform", "--expect-build", &digest];
     suites::cgs(&profiles, &verify)?.expect_success("cgs service verify")?;
     Ok(())
 }

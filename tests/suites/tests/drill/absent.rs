@@ -34,20 +34,12 @@ async fn d46_recovery_by_two_members_preserves_absent_members_say() -> Result<()
     };
     assert_eq!(reason().await?, "RecoveryNotConfirmed");
     let third = &consortium.members[2];
-    let inbox = node
-        .api(Some(third))?
-        .get("/app/inbox")
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let inbox = node.api(Some(third))?.get("/app/inbox").await?.expect_status(200)?.json()?;
     assert_eq!(inbox["value"], json!([{"kind": "recovery", "id": third.id}]));
 
     // The other two members cannot pass a proposal that needs all members.
     let option = json!({"option": "autoapprove-constitution-proposal", "status": "enabled"});
-    let proposed = consortium
-        .propose(&api, 0, &[action("set_cgs_runtime_options", &option)])
-        .await?
-        .json()?;
+    let proposed = consortium.propose(&api, 0, &[action("set_cgs_runtime_options", &option)]).await?.json()?;
     let proposal = proposed["proposalId"].as_str().ok_or("no id")?;
     for member in [0, 1] {
         let voted = consortium.accept(&api, member, proposal).await?.json()?;
@@ -81,11 +73,7 @@ async fn d57_member_accepting_rollback_must_still_confirm_consents() -> Result<(
     let consortium = lost.consortium();
     let node = lost.start("drill-rollback", &lost.ledger()).await?;
     assert_eq!(sign_rollback_statement(lost, &node, 1, "rollbackAccepted").await?, 204);
-    assert_eq!(
-        sign_rollback_statement(lost, &node, 1, "consentsConfirmed").await?,
-        400,
-        "not open yet"
-    );
+    assert_eq!(sign_rollback_statement(lost, &node, 1, "consentsConfirmed").await?, 400, "not open yet");
     recover_without_third_member(lost, &node).await?;
     let api = node.api(None)?;
     // The absent member accepts the rollback later.
@@ -108,10 +96,7 @@ async fn d57_member_accepting_rollback_must_still_confirm_consents() -> Result<(
         let member = &consortium.members[index];
         let inbox = node.api(Some(member))?.get("/app/inbox").await?.json()?;
         assert_eq!(inbox["value"], json!([{"kind": "rollback", "id": member.id}]));
-        assert_eq!(
-            sign_rollback_statement(lost, &node, index, "consentsConfirmed").await?,
-            204
-        );
+        assert_eq!(sign_rollback_statement(lost, &node, index, "consentsConfirmed").await?, 204);
     }
     assert_eq!(lost.secret(&node).await?, SECRET);
     assert_both_audits_pass(&node)

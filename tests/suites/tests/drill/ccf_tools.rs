@@ -18,21 +18,14 @@ async fn ccf_tools_recover_service_twice_and_verify_ledger() -> Result<()> {
     let mut first = lost.start("drill-first", &lost.ledger()).await?;
     lost.consortium().approve_recovery(&first, &lost.identity).await?;
     for member in [1, 2] {
-        submit_with_script(
-            &first,
-            &lost.consortium().members[member],
-            &lost.keys.share_key_file(member),
-        )?;
+        submit_with_script(&first, &lost.consortium().members[member], &lost.keys.share_key_file(member))?;
     }
     suites::wait_until_recovered(&first).await?;
     let written = write(lost, &first, "first").await?;
     let (everyone, share_key) = admit_owner(lost, &first).await?;
     first.kill()?;
 
-    let settings = Settings {
-        host: "localhost".to_owned(),
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { host: "localhost".to_owned(), ..Settings::on_free_port()? };
     let directory = scratch("drill-second")?;
     let mut second = Node::for_recovery(&directory, &first.ledger(), &first.identity()?, settings)?;
     copy_directory(&lost.snapshots(), &directory.join("snapshots"))?;
@@ -40,12 +33,8 @@ async fn ccf_tools_recover_service_twice_and_verify_ledger() -> Result<()> {
     everyone.approve_recovery(&second, &first.identity()?).await?;
     submit_with_script(&second, &everyone.members[3], &share_key)?;
     suites::wait_until_recovered(&second).await?;
-    lost.check_all_except(&second, &["GET /app/contracts", "GET /gov/service/members"])
-        .await?;
-    assert_eq!(
-        second.api(None)?.get("/node/network").await?.json()?["recovery_count"],
-        json!(2)
-    );
+    lost.check_all_except(&second, &["GET /app/contracts", "GET /gov/service/members"]).await?;
+    assert_eq!(second.api(None)?.get("/node/network").await?.json()?["recovery_count"], json!(2));
 
     // Receipts from all three service identities must chain to the latest service certificate.
     let receipts = directory.join("receipts");
@@ -62,14 +51,8 @@ async fn ccf_tools_recover_service_twice_and_verify_ledger() -> Result<()> {
 }
 
 async fn write(lost: &LostService, node: &Node, id: &str) -> Result<String> {
-    let answer = lost
-        .member(node)?
-        .put(&format!("/app/contracts/{id}"), &json!({"data": id}))
-        .await?;
-    Ok(answer
-        .expect_status(200)?
-        .transaction
-        .ok_or("an answer without its transaction id")?)
+    let answer = lost.member(node)?.put(&format!("/app/contracts/{id}"), &json!({"data": id})).await?;
+    Ok(answer.expect_status(200)?.transaction.ok_or("an answer without its transaction id")?)
 }
 
 /// Submits a member's recovery share with CCF's `submit_recovery_share.sh`.
@@ -79,19 +62,9 @@ fn submit_with_script(node: &Node, member: &Member, share_key: &Path) -> Result<
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap_or_default());
     let mut command = Command::new(programs.join("submit_recovery_share.sh"));
-    command
-        .env("PATH", path)
-        .arg(node.url())
-        .arg("--member-enc-privk")
-        .arg(share_key);
-    command
-        .arg("--member-id-privk")
-        .arg(&member.key_file)
-        .arg("--member-id-cert")
-        .arg(&member.certificate_file);
-    command
-        .args(["--api-version", "2024-07-01", "--cacert"])
-        .arg(node.service_certificate());
+    command.env("PATH", path).arg(node.url()).arg("--member-enc-privk").arg(share_key);
+    command.arg("--member-id-privk").arg(&member.key_file).arg("--member-id-cert").arg(&member.certificate_file);
+    command.args(["--api-version", "2024-07-01", "--cacert"]).arg(node.service_certificate());
     let said = run(&mut command)?.expect_success("submit_recovery_share.sh")?;
     assert!(said.contains("successfully submitted"), "{said}");
     Ok(())

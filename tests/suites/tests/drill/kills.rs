@@ -20,13 +20,7 @@ enum Step {
     PrivateTables,
 }
 
-const STEPS: [Step; 5] = [
-    Step::Start,
-    Step::Vote,
-    Step::FirstShare,
-    Step::LastShare,
-    Step::PrivateTables,
-];
+const STEPS: [Step; 5] = [Step::Start, Step::Vote, Step::FirstShare, Step::LastShare, Step::PrivateTables];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recovery_survives_kills_at_random_moments() -> Result<()> {
@@ -83,11 +77,7 @@ async fn perform_step(lost: &LostService, node: &Node, step: Step) -> Result<()>
     let api = node.api(None)?;
     let submit = async |member: usize| {
         let share = consortium.share(&api, &lost.keys, member).await?;
-        consortium
-            .submit_share(&api, member, &share)
-            .await?
-            .expect_status(200)
-            .map(drop)
+        consortium.submit_share(&api, member, &share).await?.expect_status(200).map(drop)
     };
     match step {
         Step::Start => Ok(()),

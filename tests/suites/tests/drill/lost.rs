@@ -42,82 +42,45 @@ pub(crate) async fn lost_service() -> Result<&'static LostService> {
 async fn agree_on_limits(world: &World) -> Result<()> {
     let member = world.member()?;
     let path = format!("/app/contracts/{LIMITED}");
-    let parties: Vec<&str> = world
-        .consortium
-        .members
-        .iter()
-        .map(|member| member.id.as_str())
-        .collect();
+    let parties: Vec<&str> = world.consortium.members.iter().map(|member| member.id.as_str()).collect();
     let terms = json!({"parties": parties, "limits": [{"kind": "secret", "most": 2}]});
-    member
-        .put(&path, &json!({"data": "text", "terms": terms}))
-        .await?
-        .expect_status(200)?;
+    member.put(&path, &json!({"data": "text", "terms": terms})).await?.expect_status(200)?;
     let contract = member.post(&path).await?.expect_status(200)?.json()?;
     let claims = json!({"x-ms-sevsnpvm-hostdata": world.room.host_data});
     world
         .pass(&[
             action("set_contract", &json!({"contractId": LIMITED, "contract": contract})),
-            action(
-                "set_clean_room_policy",
-                &json!({"contractId": LIMITED, "type": "add", "claims": claims}),
-            ),
+            action("set_clean_room_policy", &json!({"contractId": LIMITED, "type": "add", "claims": claims})),
         ])
         .await?;
-    member
-        .put(&format!("{path}/secrets/key"), &json!({"value": SECRET}))
-        .await?
-        .expect_status(200)
-        .map(drop)
+    member.put(&format!("{path}/secrets/key"), &json!({"value": SECRET})).await?.expect_status(200).map(drop)
 }
 
 impl LostService {
     async fn create() -> Result<Self> {
         let directory = scratch("drill-lost")?;
         let keys = KeyFolder::with_share_holders(&directory.join("keys"), 3)?;
-        let settings = Settings {
-            recovery_threshold: 2,
-            chunk_size: CHUNK.to_owned(),
-            ..Settings::on_free_port()?
-        };
+        let settings = Settings { recovery_threshold: 2, chunk_size: CHUNK.to_owned(), ..Settings::on_free_port()? };
         let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
         node.start().await?;
         let mut world = World::from_node(node, &keys).await?;
-        world
-            .pass(&[action("set_oidc_issuer_url", &json!({"issuer_url": ISSUER}))])
-            .await?;
+        world.pass(&[action("set_oidc_issuer_url", &json!({"issuer_url": ISSUER}))]).await?;
         world.generate_keys().await?;
         agree_on_limits(&world).await?;
-        world
-            .node
-            .run_while_suspended(|| copy_directory(&world.node.ledger(), &directory.join("cut")))?;
+        world.node.run_while_suspended(|| copy_directory(&world.node.ledger(), &directory.join("cut")))?;
 
         let member = world.member()?;
-        let stored = member
-            .put(
-                &format!("/app/contracts/{CONTRACT}/secrets/key"),
-                &json!({"value": SECRET}),
-            )
-            .await?;
-        let secret_id = stored.expect_status(200)?.json()?["secretId"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned();
+        let stored = member.put(&format!("/app/contracts/{CONTRACT}/secrets/key"), &json!({"value": SECRET})).await?;
+        let secret_id = stored.expect_status(200)?.json()?["secretId"].as_str().unwrap_or_default().to_owned();
         let sidecar = Sidecar::start(&world.node, "sidecar", &["--contract", CONTRACT])?;
-        assert_eq!(
-            sidecar.post(&format!("/secrets/{secret_id}"))?.json(200)?,
-            json!({"value": SECRET})
-        );
+        assert_eq!(sidecar.post(&format!("/secrets/{secret_id}"))?.json(200)?, json!({"value": SECRET}));
         std::fs::write(directory.join("sidecar.pin"), sidecar.stop()?.1)?;
         let keys_of_issuer = member.get("/app/oidc/keys").await?.expect_status(200)?.body;
         std::fs::write(directory.join("issuer.json"), keys_of_issuer)?;
         let state = ReadableState::read(&member).await?;
         for member in &world.consortium.members {
             let profiles = directory.join("profiles").join(&member.name);
-            world
-                .node
-                .log_in(&profiles, "service", member, &[])?
-                .expect_success("cgs login")?;
+            world.node.log_in(&profiles, "service", member, &[])?.expect_success("cgs login")?;
             cgs(&profiles, &["contract", "list"])?.expect_success("cgs contract list")?;
         }
         let backup = directory.join("backup").display().to_string();
@@ -126,14 +89,7 @@ impl LostService {
         let identity = world.node.identity()?;
         world.node.kill()?;
         std::fs::remove_dir_all(world.node.directory())?;
-        Ok(Self {
-            directory,
-            keys,
-            world,
-            identity,
-            state,
-            secret_id,
-        })
+        Ok(Self { directory, keys, world, identity, state, secret_id })
     }
 
     /// Returns the directory that `cgs ledger backup` wrote before the machine was lost.
@@ -157,11 +113,8 @@ impl LostService {
     /// Prepares a recovering node with a different host name and port, in a new directory that contains only a copy of
     /// `ledger`.
     pub(crate) fn prepare(&self, name: &str, ledger: &Path) -> Result<Node> {
-        let settings = Settings {
-            host: "localhost".to_owned(),
-            chunk_size: CHUNK.to_owned(),
-            ..Settings::on_free_port()?
-        };
+        let settings =
+            Settings { host: "localhost".to_owned(), chunk_size: CHUNK.to_owned(), ..Settings::on_free_port()? };
         Node::for_recovery(&scratch(name)?, ledger, &self.identity, settings)
     }
 
@@ -200,11 +153,7 @@ impl LostService {
         let changed = [changed, &[&limited]].concat();
         let differences = self.state.differences(&self.member(node)?, &changed).await?;
         assert!(differences.is_empty(), "{}", differences.join("\n"));
-        assert!(
-            self.state.success_count() >= 25,
-            "only {} responses are compared",
-            self.state.success_count()
-        );
+        assert!(self.state.success_count() >= 25, "only {} responses are compared", self.state.success_count());
         assert_eq!(self.secret(node).await?, SECRET);
         self.check_token(node).await
     }
@@ -229,28 +178,16 @@ impl LostService {
 
     /// Requests a token, and verifies it with the keys that the issuer published before the recovery.
     async fn check_token(&self, node: &Node) -> Result<()> {
-        let now = std::time::SystemTime::now()
-            .duration_since(std::time::UNIX_EPOCH)?
-            .as_secs();
+        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_secs();
         let times = format!("iat={now}&nbf={now}&exp={}", now + 300);
         let path = format!("/app/contracts/{CONTRACT}/oauth/token?{times}&jti=1&sub={CONTRACT}&tid=t&aud=api");
         let room = &self.world.room;
-        let token = room.unwrap(
-            &node
-                .api(None)?
-                .post_json(&path, &room.request())
-                .await?
-                .expect_status(200)?,
-        )?;
+        let token = room.unwrap(&node.api(None)?.post_json(&path, &room.request()).await?.expect_status(200)?)?;
         let file = node.directory().join("token");
         std::fs::write(&file, token)?;
         let mut command = std::process::Command::new(suites::python());
-        command
-            .arg(suites::repository().join("tests/interop/id_token.py"))
-            .arg(file);
-        command
-            .arg(self.directory.join("issuer.json"))
-            .args([ISSUER, "api", CONTRACT]);
+        command.arg(suites::repository().join("tests/interop/id_token.py")).arg(file);
+        command.arg(self.directory.join("issuer.json")).args([ISSUER, "api", CONTRACT]);
         suites::run(&mut command)?.expect_success("id_token.py").map(drop)
     }
 
@@ -263,10 +200,7 @@ impl LostService {
             [certificate, self.directory.join("sidecar.pin")].map(|file| file.display().to_string());
         let settings = ["--contract", CONTRACT, "--service-cert", &certificate, "--pin", &pin];
         let sidecar = Sidecar::start(node, "sidecar", &settings)?;
-        assert_eq!(
-            sidecar.post(&format!("/secrets/{}", self.secret_id))?.json(200)?,
-            json!({"value": SECRET})
-        );
+        assert_eq!(sidecar.post(&format!("/secrets/{}", self.secret_id))?.json(200)?, json!({"value": SECRET}));
         Ok(())
     }
 
@@ -277,11 +211,6 @@ impl LostService {
             copy_directory(&self.directory.join("profiles").join(name), &copy)?;
             Ok(copy)
         };
-        self.world
-            .consortium
-            .members
-            .iter()
-            .map(|member| copy(&member.name))
-            .collect()
+        self.world.consortium.members.iter().map(|member| copy(&member.name)).collect()
     }
 }

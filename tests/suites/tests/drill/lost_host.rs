@@ -17,18 +17,10 @@ async fn members_recover_service_with_cli() -> Result<()> {
     let mut node = prepare(&profiles[0], &lost.backup(), &directory.join("service"))?;
     node.start().await?;
     assert_eq!(node.status().await?, "Recovering");
-    let closed = lost
-        .member(&node)?
-        .get("/app/contracts")
-        .await?
-        .expect_status(404)?
-        .json()?;
+    let closed = lost.member(&node)?.get("/app/contracts").await?.expect_status(404)?.json()?;
     assert_eq!(closed["error"]["code"], "FrontendNotOpen");
 
-    for (said, name) in run_concurrently(&profiles, &["member", "recover", "--url", &node.url()])
-        .into_iter()
-        .zip(0..)
-    {
+    for (said, name) in run_concurrently(&profiles, &["member", "recover", "--url", &node.url()]).into_iter().zip(0..) {
         println!("member{name}: {}", said?.expect_success("cgs member recover")?);
     }
     wait_until_recovered(&node).await?;
@@ -41,20 +33,9 @@ async fn members_recover_service_with_cli() -> Result<()> {
     confirm_recovery(lost, &node, &profiles).await?;
 
     let network = node.api(None)?.get("/node/network").await?.json()?;
-    assert_eq!(
-        (&network["recovery_count"], &network["service_status"]),
-        (&json!(1), &json!("Open"))
-    );
-    let earlier = node
-        .api(None)?
-        .get("/node/service/previous_identity")
-        .await?
-        .expect_status(200)?
-        .json()?;
-    assert_eq!(
-        earlier["previous_service_identity"].as_str().map(str::trim),
-        Some(lost.identity.trim())
-    );
+    assert_eq!((&network["recovery_count"], &network["service_status"]), (&json!(1), &json!("Open")));
+    let earlier = node.api(None)?.get("/node/service/previous_identity").await?.expect_status(200)?.json()?;
+    assert_eq!(earlier["previous_service_identity"].as_str().map(str::trim), Some(lost.identity.trim()));
     let unfinished = std::fs::read_dir(node.ledger())?.flatten().filter(|file| {
         let name = file.file_name();
         name.to_string_lossy().ends_with(".recovery")
@@ -80,10 +61,7 @@ async fn confirm_recovery(lost: &LostService, node: &Node, profiles: &[PathBuf])
 
 /// Runs `cgs service recover` to write the configuration for a node with a different host name and port.
 fn prepare(profiles: &Path, backup: &Path, directory: &Path) -> Result<Node> {
-    let settings = Settings {
-        host: "localhost".to_owned(),
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { host: "localhost".to_owned(), ..Settings::on_free_port()? };
     let address = format!("localhost:{}", settings.port);
     let from = backup.display().to_string();
     let to = directory.display().to_string();
@@ -100,13 +78,8 @@ fn prepare(profiles: &Path, backup: &Path, directory: &Path) -> Result<Node> {
 /// Runs the same command for all members concurrently, because some commands wait for the other members.
 fn run_concurrently(profiles: &[PathBuf], arguments: &[&str]) -> Vec<Result<ProgramOutput>> {
     std::thread::scope(|scope| {
-        let running: Vec<_> = profiles
-            .iter()
-            .map(|profiles| scope.spawn(|| cgs(profiles, arguments)))
-            .collect();
-        let ended = running
-            .into_iter()
-            .map(|thread| thread.join().unwrap_or_else(|_| Err("it panicked".into())));
+        let running: Vec<_> = profiles.iter().map(|profiles| scope.spawn(|| cgs(profiles, arguments))).collect();
+        let ended = running.into_iter().map(|thread| thread.join().unwrap_or_else(|_| Err("it panicked".into())));
         ended.collect()
     })
 }
@@ -120,24 +93,13 @@ async fn recovered_service_restarts_and_accepts_writes() -> Result<()> {
     lost.check_all(&node).await?;
     let identity = node.identity()?;
     let draft = json!({"data": "written after the recovery"});
-    lost.member(&node)?
-        .put("/app/contracts/new", &draft)
-        .await?
-        .expect_status(200)?;
+    lost.member(&node)?.put("/app/contracts/new", &draft).await?.expect_status(200)?;
     for _ in 0..2 {
         node.kill()?;
         node.start().await?;
-        assert_eq!(
-            (node.status().await?.as_str(), node.identity()?),
-            ("Open", identity.clone())
-        );
+        assert_eq!((node.status().await?.as_str(), node.identity()?), ("Open", identity.clone()));
     }
-    let read: Value = lost
-        .member(&node)?
-        .post("/app/contracts/new")
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let read: Value = lost.member(&node)?.post("/app/contracts/new").await?.expect_status(200)?.json()?;
     assert_eq!(read["data"], draft["data"]);
     Ok(())
 }

@@ -19,11 +19,7 @@ async fn tee_node_is_recovered_from_disk_after_reboot() -> Result<()> {
     let consortium = Consortium::from_keys(&keys)?;
     let processor = Processor::start()?;
     let attestation = Some(processor.settings());
-    let settings = Settings {
-        attestation,
-        recovery_threshold: 2,
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { attestation, recovery_threshold: 2, ..Settings::on_free_port()? };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings.clone())?;
     node.start().await?;
     node.wait_for_log("TEST BUILD")?;
@@ -32,8 +28,7 @@ async fn tee_node_is_recovered_from_disk_after_reboot() -> Result<()> {
     let expected = expected.each_ref().map(String::as_str);
     for member in &consortium.members {
         let profiles = directory.join(&member.name);
-        node.log_in(&profiles, "service", member, &expected)?
-            .expect_success("cgs login")?;
+        node.log_in(&profiles, "service", member, &expected)?.expect_success("cgs login")?;
         cgs(&profiles, &["contract", "list"])?.expect_success("cgs contract list")?;
     }
     let answered = write_until_killed(&mut node, &consortium).await?;
@@ -47,11 +42,7 @@ async fn tee_node_is_recovered_from_disk_after_reboot() -> Result<()> {
     consortium.recover(&node, &keys, &earlier).await?;
     let api = node.api(Some(consortium.first()))?;
     for (id, version) in &answered {
-        let contract = api
-            .post(&format!("/app/contracts/{id}"))
-            .await?
-            .expect_status(200)?
-            .json()?;
+        let contract = api.post(&format!("/app/contracts/{id}")).await?.expect_status(200)?.json()?;
         assert_eq!(contract["version"], version.as_str(), "{id}");
     }
     println!("{} answered transactions, all there", answered.len());
@@ -73,9 +64,7 @@ async fn write_until_killed(node: &mut Node, consortium: &Consortium) -> Result<
         writers.spawn(async move {
             for number in 0.. {
                 let id = format!("w{writer}-{number}");
-                let Ok(answer) = api
-                    .put(&format!("/app/contracts/{id}"), &json!({"data": {"number": number}}))
-                    .await
+                let Ok(answer) = api.put(&format!("/app/contracts/{id}"), &json!({"data": {"number": number}})).await
                 else {
                     break;
                 };

@@ -36,10 +36,7 @@ async fn forged_ledger_is_rejected_with_its_file_name() -> Result<()> {
     let lost = lost_service().await?;
     let entries = chunks::read(&lost.ledger())?;
     let forged = scratch("drill-forged")?.join("forged");
-    let at = entries
-        .iter()
-        .position(changes_members)
-        .ok_or("no entry changes members")?;
+    let at = entries.iter().position(changes_members).ok_or("no entry changes members")?;
     let bytes: Vec<Vec<u8>> = entries
         .iter()
         .enumerate()
@@ -54,12 +51,7 @@ async fn forged_ledger_is_rejected_with_its_file_name() -> Result<()> {
         .collect::<Result<_>>()?;
     forge::write_with_same_chunks(&lost.ledger(), &forged, &bytes)?;
     let mut node = lost.prepare("drill-forged-node", &forged)?;
-    let why = node
-        .start()
-        .await
-        .err()
-        .ok_or("the node started from a forged ledger")?
-        .to_string();
+    let why = node.start().await.err().ok_or("the node started from a forged ledger")?.to_string();
     assert!(why.contains("ledger_"), "{why}");
     assert!(!node.service_certificate().exists(), "a refused start writes nothing");
     Ok(())
@@ -68,10 +60,7 @@ async fn forged_ledger_is_rejected_with_its_file_name() -> Result<()> {
 const MEMBERS: &str = "public:ccf.gov.members.info";
 
 fn changes_members(entry: &Entry) -> bool {
-    entry.seqno > 1
-        && entry
-            .public_tables()
-            .is_ok_and(|tables| tables.contains_key(MEMBERS) && tables.len() > 1)
+    entry.seqno > 1 && entry.public_tables().is_ok_and(|tables| tables.contains_key(MEMBERS) && tables.len() > 1)
 }
 
 /// A recovering node rejects a ledger that does not match the previous service certificate in its configuration. If the
@@ -86,18 +75,10 @@ async fn ledger_of_another_service_is_rejected() -> Result<()> {
     Consortium::from_keys(&keys)?.activate_and_open(&other).await?;
     other.kill()?;
     let mut node = lost.prepare("drill-other-node", &other.ledger())?;
-    let why = node
-        .start()
-        .await
-        .err()
-        .ok_or("the node started from another ledger")?
-        .to_string();
+    let why = node.start().await.err().ok_or("the node started from another ledger")?.to_string();
     assert!(why.contains("but the previous service certificate has key"), "{why}");
 
-    let mut settings = Settings {
-        host: "localhost".to_owned(),
-        ..Settings::on_free_port()?
-    };
+    let mut settings = Settings { host: "localhost".to_owned(), ..Settings::on_free_port()? };
     settings.recover = Some(json!({}));
     let mut node = Node::prepare(node.directory(), keys.path(), settings)?;
     node.start().await?;
@@ -114,50 +95,24 @@ async fn recovery_needs_enough_shares_and_reports_sender_of_wrong_share() -> Res
     let node = lost.start("drill-shares", &lost.ledger()).await?;
     let consortium = lost.consortium();
     let api = node.api(None)?;
-    let shares = [
-        consortium.share(&api, &lost.keys, 0).await?,
-        consortium.share(&api, &lost.keys, 1).await?,
-    ];
-    let early = consortium
-        .submit_share(&api, 0, &shares[0])
-        .await?
-        .expect_status(403)?
-        .json()?;
+    let shares = [consortium.share(&api, &lost.keys, 0).await?, consortium.share(&api, &lost.keys, 1).await?];
+    let early = consortium.submit_share(&api, 0, &shares[0]).await?.expect_status(403)?.json()?;
     assert_eq!(early["error"]["code"], "ServiceNotWaitingForRecoveryShares");
     consortium.approve_recovery(&node, &lost.identity).await?;
 
-    let first = consortium
-        .submit_share(&api, 0, &shares[0])
-        .await?
-        .expect_status(200)?
-        .json()?;
-    assert_eq!(
-        (&first["submittedCount"], &first["recoveryThreshold"]),
-        (&json!(1), &json!(2)),
-        "{first}"
-    );
+    let first = consortium.submit_share(&api, 0, &shares[0]).await?.expect_status(200)?.json()?;
+    assert_eq!((&first["submittedCount"], &first["recoveryThreshold"]), (&json!(1), &json!(2)), "{first}");
     // Submit a share that belongs to another member.
-    let wrong = consortium
-        .submit_share(&api, 1, &shares[0])
-        .await?
-        .expect_status(400)?
-        .json()?;
+    let wrong = consortium.submit_share(&api, 1, &shares[0]).await?.expect_status(400)?.json()?;
     let code = &wrong["error"]["code"];
     let text = wrong["error"]["message"].as_str().unwrap_or_default();
-    assert!(
-        code == "InvalidRecoveryShare" && text.contains(&consortium.members[1].id),
-        "{wrong}"
-    );
+    assert!(code == "InvalidRecoveryShare" && text.contains(&consortium.members[1].id), "{wrong}");
     assert_eq!(node.status().await?, "WaitingForRecoveryShares");
     assert_eq!(lost.member(&node)?.get("/app/contracts").await?.status, 404);
 
     // The invalid submissions do not discard the share that was accepted before, so one more share reaches the recovery
     // threshold.
-    let last = consortium
-        .submit_share(&api, 1, &shares[1])
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let last = consortium.submit_share(&api, 1, &shares[1]).await?.expect_status(200)?.json()?;
     assert_eq!(last["submittedCount"], json!(2), "{last}");
     suites::wait_until_recovered(&node).await?;
     consortium.acknowledge(&api, &consortium.members[2]).await?;

@@ -23,9 +23,7 @@ fn truncate_ledger(ledger: &Path, dice: &mut SeededRng) -> Result<()> {
     for file in fs::read_dir(ledger)? {
         let file = file?.path();
         let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let start = name
-            .strip_prefix("ledger_")
-            .and_then(|range| range.split(['-', '.']).next()?.parse().ok());
+        let start = name.strip_prefix("ledger_").and_then(|range| range.split(['-', '.']).next()?.parse().ok());
         files.extend(start.map(|start| (start, file)));
     }
     files.sort();
@@ -67,33 +65,19 @@ async fn recovery_drill_predicts_recovery_and_changes_nothing() -> Result<()> {
         truncate_ledger(&copy, &mut dice)?;
         let before = contents(&copy)?;
         let place = copy.display().to_string();
-        let rehearsed = cgs(
-            &scratch("drill-nobody")?,
-            &["service", "rehearse", &place, "--output", "json"],
-        )?;
+        let rehearsed = cgs(&scratch("drill-nobody")?, &["service", "rehearse", &place, "--output", "json"])?;
         assert_eq!(contents(&copy)?, before, "rehearsal {number}");
         assert_eq!(rehearsed.code, NOT_AS_EXPECTED, "{rehearsed:?}");
         let found: Value = serde_json::from_str(&rehearsed.stdout)?;
         let mut node = lost.prepare("drill-rehearsed-node", &copy)?;
         let started = node.start().await;
-        println!(
-            "rehearsal {number}: {} of {place}",
-            found["remains"]["lastTransactionId"]
-        );
+        println!("rehearsal {number}: {} of {place}", found["remains"]["lastTransactionId"]);
         assert_eq!(found["isRecoverable"], started.is_ok(), "{found}: {started:?}");
         if started.is_err() {
             continue;
         }
-        let recoveries = node
-            .api(None)?
-            .get("/node/service/recoveries")
-            .await?
-            .expect_status(200)?
-            .json()?;
-        let last = recoveries["recoveries"]
-            .as_array()
-            .and_then(|all| all.last())
-            .ok_or("no recovery")?;
+        let recoveries = node.api(None)?.get("/node/service/recoveries").await?.expect_status(200)?.json()?;
+        let last = recoveries["recoveries"].as_array().and_then(|all| all.last()).ok_or("no recovery")?;
         assert_eq!(found["remains"]["lastTransactionId"], last["lastTransactionId"]);
         assert_eq!(found["holders"].as_array().map(Vec::len), Some(3), "{found}");
         node.kill()?;

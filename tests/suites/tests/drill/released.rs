@@ -102,9 +102,7 @@ async fn check_start_from_disk(release: &str) -> Result<()> {
     let differences = before.differences(&api, &[]).await?;
     assert!(differences.is_empty(), "{release}: {}", differences.join("\n"));
     let draft = serde_json::json!({"data": "written by this release"});
-    api.put("/app/contracts/new-release", &draft)
-        .await?
-        .expect_status(200)?;
+    api.put("/app/contracts/new-release", &draft).await?.expect_status(200)?;
     node.stop().await?;
     node.verify_ledger()?.expect_success("cgs ledger verify")?;
     assert!(before.success_count() > 0, "{release}: no responses were compared");
@@ -132,11 +130,7 @@ async fn check_first_epoch(release: &str) -> Result<()> {
         node.stop().await?;
     }
     let entries = chunks::read(&node.ledger())?;
-    assert_eq!(
-        secrets(&entries)?,
-        before + 3,
-        "{release}: two restarts and one migration"
-    );
+    assert_eq!(secrets(&entries)?, before + 3, "{release}: two restarts and one migration");
     let mut events = Vec::new();
     for entry in &entries {
         let records = entry.public_tables()?.remove("public:cgs.custody").unwrap_or_default();
@@ -146,10 +140,7 @@ async fn check_first_epoch(release: &str) -> Result<()> {
     }
     let kinds: Vec<&str> = events.iter().filter_map(|event| event["kind"].as_str()).collect();
     assert_eq!(kinds, ["start", "constitution", "epoch", "restart"], "{release}");
-    assert_eq!(
-        events[0],
-        serde_json::json!({"kind": "start", "strict": false, "upgraded": true})
-    );
+    assert_eq!(events[0], serde_json::json!({"kind": "start", "strict": false, "upgraded": true}));
     node.verify_ledger()?.expect_success("cgs ledger verify")?;
     Ok(())
 }
@@ -162,18 +153,11 @@ async fn service_from_first_version_is_recovered_from_ledger() -> Result<()> {
     let earlier = std::fs::read_to_string(stored.join("service_cert.pem"))?;
     consortium.members.push(keys.member("stranger")?);
     let settings = Settings::on_free_port()?;
-    let mut node = Node::for_recovery(
-        &stored.with_file_name("node"),
-        &stored.join("ledger"),
-        &earlier,
-        settings,
-    )?;
+    let mut node = Node::for_recovery(&stored.with_file_name("node"), &stored.join("ledger"), &earlier, settings)?;
     node.start().await?;
     consortium.recover(&node, &keys, &earlier).await?;
     let before = ReadableState::from_json(&std::fs::read(stored.join("answers.json"))?)?;
-    let differences = before
-        .differences(&node.api(Some(consortium.first()))?, &CHANGED)
-        .await?;
+    let differences = before.differences(&node.api(Some(consortium.first()))?, &CHANGED).await?;
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     println!("{} responses are as before", before.success_count());
     Ok(())

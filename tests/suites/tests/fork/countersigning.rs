@@ -51,14 +51,7 @@ impl Study {
         consortium.pass(&api, &issuer).await?;
         api.post("/app/oidc/generateSigningKey").await?.expect_status(200)?;
         study::provide_countersigned(&node, &consortium.members[1], &directory.join("server"))?;
-        Ok(Self {
-            directory,
-            keys,
-            consortium,
-            room,
-            digest,
-            nodes: vec![node],
-        })
+        Ok(Self { directory, keys, consortium, room, digest, nodes: vec![node] })
     }
 
     fn owner(&self) -> &Member {
@@ -130,10 +123,7 @@ impl Study {
     async fn ask(&self, copy: usize, id: &str) -> Result<ApiResponse> {
         let asker = self.consortium.first();
         let body = study::question(asker, id, &self.digest, 0)?;
-        self.nodes[copy]
-            .api(Some(asker))?
-            .put(&path(&format!("questions/{id}")), &body)
-            .await
+        self.nodes[copy].api(Some(asker))?.put(&path(&format!("questions/{id}")), &body).await
     }
 
     async fn answer(&self, copy: usize, id: &str) -> Result<ApiResponse> {
@@ -162,10 +152,7 @@ impl Study {
 
 fn token_path(id: &str) -> String {
     let now = client::now();
-    format!(
-        "oauth/token?iat={now}&exp={}&jti={id}&sub={CONTRACT}&tid=t&aud=a",
-        now + 300
-    )
+    format!("oauth/token?iat={now}&exp={}&jti={id}&sub={CONTRACT}&tid=t&aud=a", now + 300)
 }
 
 /// What the host has obtained from all copies together.
@@ -182,20 +169,14 @@ impl Disclosed {
         if is_answer {
             study.answer(copy, id).await?;
             let review = format!("results/{id}/review");
-            let share = study
-                .obtain(copy, Some(study.consortium.first()), &review, &json!({}))
-                .await?;
+            let share = study.obtain(copy, Some(study.consortium.first()), &review, &json!({})).await?;
             self.answers.extend(share.map(|share| share.to_string()));
         } else {
             study.ask(copy, id).await?;
             let begin = study.room.full_request(&json!({}))?;
-            study
-                .obtain(copy, None, &format!("questions/{id}/begin"), &begin)
-                .await?;
+            study.obtain(copy, None, &format!("questions/{id}/begin"), &begin).await?;
             let token = format!("{id}-{copy}");
-            let sent = study
-                .obtain(copy, None, &token_path(&token), &study.room.request())
-                .await?;
+            let sent = study.obtain(copy, None, &token_path(&token), &study.room.request()).await?;
             self.tokens.extend(sent.map(|_| token));
         }
         Ok(())
@@ -271,32 +252,20 @@ async fn d153_requests_wait_for_the_owner_and_are_counted_once() -> Result<()> {
     let api = study.nodes[0].api(asker)?;
     assert_eq!(api.get(&path("questions/query")).await?.json()?["state"], "Asked");
     let status = study.cgs("server", &["status"])?;
-    assert!(
-        status.stderr.contains("study waits for your countersignature"),
-        "{status:?}"
-    );
+    assert!(status.stderr.contains("study waits for your countersignature"), "{status:?}");
 
     let agent = study::start_agent(&study.directory.join("server"))?;
     let is_issued = (0..20).any(|_| sidecar.post(&token).is_ok_and(|answer| answer.json(200).is_ok()));
     assert!(is_issued);
     assert_eq!(api.get(&path("terms")).await?.json()?["left"], json!([LIMIT - 1]));
-    study
-        .post(0, None, "questions/query/begin", &begin)
-        .await?
-        .expect_status(200)?;
-    let key = study
-        .post(0, None, &study.key_path(), &begin)
-        .await?
-        .expect_status(200)?;
+    study.post(0, None, "questions/query/begin", &begin).await?.expect_status(200)?;
+    let key = study.post(0, None, &study.key_path(), &begin).await?.expect_status(200)?;
     assert!(study.room.unwrap(&key)?.contains("AGE-SECRET-KEY"));
     let idle = api.get(&path("terms")).await?.transaction;
     tokio::time::sleep(Duration::from_secs(5)).await;
     let signatures = |id: Option<String>| id.and_then(|id| id.parse::<client::TxId>().ok()).map(|id| id.seqno);
     let later = api.get(&path("terms")).await?.transaction;
-    assert!(
-        signatures(later) <= signatures(idle).map(|seqno| seqno + 1),
-        "an idle agent has written"
-    );
+    assert!(signatures(later) <= signatures(idle).map(|seqno| seqno + 1), "an idle agent has written");
     drop(agent);
 
     study.answer(0, "query").await?.expect_status(200)?;
@@ -305,10 +274,7 @@ async fn d153_requests_wait_for_the_owner_and_are_counted_once() -> Result<()> {
     }
     let reviewed = study.cgs("server", &["review"])?;
     assert!(reviewed.stderr.contains("countersigning"), "{reviewed:?}");
-    study
-        .post(0, asker, "results/query/review", &json!({}))
-        .await?
-        .expect_status(200)?;
+    study.post(0, asker, "results/query/review", &json!({})).await?.expect_status(200)?;
     study.assert_audits_pass(0)
 }
 
@@ -316,29 +282,11 @@ async fn d153_requests_wait_for_the_owner_and_are_counted_once() -> Result<()> {
 async fn d153_withdrawal_is_complete_only_once_the_countersigning_profile_has_it() -> Result<()> {
     let mut study = Study::start("countersigning-withdraws").await?;
     let laptop = study.directory.join("laptop");
-    study.nodes[0]
-        .log_in(&laptop, "owner", study.owner(), &[])?
-        .expect_success("cgs login")?;
+    study.nodes[0].log_in(&laptop, "owner", study.owner(), &[])?.expect_success("cgs login")?;
     let file = study.directory.join("server/rows.txt").display().to_string();
     let store = laptop.display().to_string();
-    let again = [
-        "data",
-        "provide",
-        CONTRACT,
-        &file,
-        "--raw",
-        "--name",
-        "more",
-        "--to",
-        &store,
-        "--countersign",
-    ];
-    assert!(
-        study
-            .cgs("laptop", &again)?
-            .stderr
-            .contains("another profile countersigns")
-    );
+    let again = ["data", "provide", CONTRACT, &file, "--raw", "--name", "more", "--to", &store, "--countersign"];
+    assert!(study.cgs("laptop", &again)?.stderr.contains("another profile countersigns"));
 
     let withdraw = ["consent", "withdraw", CONTRACT];
     let unseen = study.cgs("laptop", &withdraw)?;
@@ -347,13 +295,9 @@ async fn d153_withdrawal_is_complete_only_once_the_countersigning_profile_has_it
     let is_complete = |output: suites::ProgramOutput| output.code == 0 && output.stderr.contains("in every copy");
     assert!((0..5).any(|_| study.cgs("laptop", &withdraw).is_ok_and(is_complete)));
     drop(agent);
-    study
-        .cgs("laptop", &["consent", "give", CONTRACT])?
-        .expect_success("cgs consent give")?;
+    study.cgs("laptop", &["consent", "give", CONTRACT])?.expect_success("cgs consent give")?;
     // Data that was removed can be provided again.
-    study
-        .cgs("server", &["data", "remove", CONTRACT, "rows"])?
-        .expect_success("cgs data remove")?;
+    study.cgs("server", &["data", "remove", CONTRACT, "rows"])?.expect_success("cgs data remove")?;
     let again = ["data", "provide", CONTRACT, &file, "--raw", "--to", &store];
     study.cgs("server", &again)?.expect_success("cgs data provide")?;
     let request = study.room.full_request(&json!({}))?;

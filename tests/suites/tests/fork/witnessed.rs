@@ -14,9 +14,7 @@ async fn confirm(api: &Api, member: &Member, seen: &(String, Value)) -> Result<b
     if shown.status == 404 || shown.json()?["seen"]["receipt"]["leaf_components"] != seen.1 {
         return Ok(false);
     }
-    sign(api, member, &shown.json()?["resume"]["statement"])
-        .await
-        .map(|()| true)
+    sign(api, member, &shown.json()?["resume"]["statement"]).await.map(|()| true)
 }
 
 async fn sign(api: &Api, member: &Member, statement: &Value) -> Result<()> {
@@ -28,19 +26,13 @@ async fn sign(api: &Api, member: &Member, statement: &Value) -> Result<()> {
 /// Returns a transaction ID and its receipt's leaf, which together form a client's pinned receipt.
 async fn pin(api: &Api, transaction: Option<String>) -> Result<(String, Value)> {
     let id = transaction.ok_or("the answer names no transaction")?;
-    let receipt = api
-        .get(&format!("/node/receipt?transaction_id={id}"))
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let receipt = api.get(&format!("/node/receipt?transaction_id={id}")).await?.expect_status(200)?.json()?;
     Ok((id, receipt["leaf_components"].clone()))
 }
 
 /// Requests a secret as the clean room. Returns the secret, or the error code if the request is rejected.
 async fn request_secret(api: &Api, room: &CleanRoom, secret: &str) -> Result<String> {
-    let answer = api
-        .post_json(&format!("/app/contracts/c/secrets/{secret}"), &room.request())
-        .await?;
+    let answer = api.post_json(&format!("/app/contracts/c/secrets/{secret}"), &room.request()).await?;
     if answer.status == 200 {
         return room.unwrap(&answer);
     }
@@ -53,30 +45,19 @@ async fn d31_rolled_back_service_releases_nothing_to_clean_rooms() -> Result<()>
     let directory = scratch("witnessed")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let consortium = Consortium::from_keys(&keys)?;
-    let settings = Settings {
-        resume: Some("witnessed"),
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { resume: Some("witnessed"), ..Settings::on_free_port()? };
     let mut today = Node::prepare(&directory.join("today"), keys.path(), settings)?;
     today.start().await?;
     consortium.activate_and_open(&today).await?;
     let room = CleanRoom::genuine()?;
     room.admit(&consortium, &today, "c").await?;
     let api = today.api(Some(consortium.first()))?;
-    let put = api
-        .put(SECRET_PATH, &json!({"value": "hidden"}))
-        .await?
-        .expect_status(200)?;
-    let secret = put.json()?["secretId"]
-        .as_str()
-        .ok_or("the secret has no id")?
-        .to_owned();
+    let put = api.put(SECRET_PATH, &json!({"value": "hidden"})).await?.expect_status(200)?;
+    let secret = put.json()?["secretId"].as_str().ok_or("the secret has no id")?.to_owned();
     let yesterday_seen = pin(&api, put.transaction).await?;
     assert_eq!(request_secret(&api, &room, &secret).await?, "hidden");
     let profiles = directory.join("profiles");
-    today
-        .log_in(&profiles, "here", consortium.first(), &[])?
-        .expect_success("cgs login")?;
+    today.log_in(&profiles, "here", consortium.first(), &[])?.expect_success("cgs login")?;
     cgs(&profiles, &["contract", "show", "c"])?.expect_success("cgs contract show")?;
     today.kill()?;
     copy_directory(today.directory(), &directory.join("yesterday"))?;

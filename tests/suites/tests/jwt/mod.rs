@@ -26,20 +26,12 @@ impl World {
         let directory = scratch(name)?;
         let keys = KeyFolder::generate(&directory.join("keys"))?;
         let consortium = Consortium::from_keys(&keys)?;
-        let settings = Settings {
-            jwt_key_refresh_interval: Some(interval.to_owned()),
-            ..Settings::on_free_port()?
-        };
+        let settings = Settings { jwt_key_refresh_interval: Some(interval.to_owned()), ..Settings::on_free_port()? };
         let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
         node.start().await?;
         consortium.activate_and_open(&node).await?;
         let api = node.api(None)?;
-        Ok(Self {
-            node,
-            consortium,
-            api,
-            idp: Idp::start().await?,
-        })
+        Ok(Self { node, consortium, api, idp: Idp::start().await? })
     }
 
     async fn pass(&self, actions: &[Value]) -> Result<()> {
@@ -50,8 +42,7 @@ impl World {
     async fn trust(&self, authority: &str) -> Result<()> {
         let bundle = json!({"name": "idp", "cert_bundle": authority});
         let issuer = json!({"issuer": self.idp.issuer, "auto_refresh": true, "ca_cert_bundle_name": "idp"});
-        self.pass(&[action("set_ca_cert_bundle", &bundle), action("set_jwt_issuer", &issuer)])
-            .await
+        self.pass(&[action("set_ca_cert_bundle", &bundle), action("set_jwt_issuer", &issuer)]).await
     }
 
     async fn get(&self, path: &str) -> Result<Value> {
@@ -75,11 +66,9 @@ impl World {
                 return Ok(counts);
             }
             if asked.elapsed() > REFRESH_TIMEOUT {
-                return Err(format!(
-                    "{what}: still {counts:?} after {REFRESH_TIMEOUT:?}:\n{}",
-                    self.node.log_tail()
-                )
-                .into());
+                return Err(
+                    format!("{what}: still {counts:?} after {REFRESH_TIMEOUT:?}:\n{}", self.node.log_tail()).into()
+                );
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -89,9 +78,7 @@ impl World {
     async fn wait_for_refresh(&self) -> Result<()> {
         let (before, _) = self.refresh_counts().await?;
         // Wait for two successes, because a refresh may already be in progress.
-        self.wait_for_counts("a refresh", |(successes, _)| successes >= before + 2)
-            .await
-            .map(|_| ())
+        self.wait_for_counts("a refresh", |(successes, _)| successes >= before + 2).await.map(|_| ())
     }
 
     /// Returns the IDs of all issuer keys that the service has stored.
@@ -111,10 +98,7 @@ impl World {
         let client = suites::http_client().tls_certs_only([trusted]).build()?;
         let request = client.get(format!("{}/app/contracts", node.url())).bearer_auth(token);
         let response = request.send().await?;
-        let challenge = response
-            .headers()
-            .get("www-authenticate")
-            .and_then(|value| value.to_str().ok());
+        let challenge = response.headers().get("www-authenticate").and_then(|value| value.to_str().ok());
         let challenge = challenge.map(str::to_owned);
         Ok(TokenAuthResponse {
             status: response.status().as_u16(),
@@ -127,10 +111,7 @@ impl World {
     async fn rejection_reason(&self, token: &str) -> Result<String> {
         let told = self.list_contracts(token).await?;
         assert_eq!(told.status, 401, "{}", told.body);
-        Ok(told.body["error"]["details"][2]["message"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned())
+        Ok(told.body["error"]["details"][2]["message"].as_str().unwrap_or_default().to_owned())
     }
 }
 
@@ -151,38 +132,25 @@ async fn fetched_keys_validate_tokens_and_responses_match_recording() -> Result<
     let stranger = TokenKey::rsa()?;
     let issuer = world.idp.issuer.clone();
     let token = key.token("one", &issuer, &claims())?;
-    assert_eq!(
-        world.rejection_reason(&token).await?,
-        "JWT signing key not found for kid one"
-    );
+    assert_eq!(world.rejection_reason(&token).await?, "JWT signing key not found for kid one");
     world.idp.publish("one", &key);
     world.trust(&world.idp.authority).await?;
-    world
-        .wait_for_counts("the issuer was voted", |counts| counts == (1, 0))
-        .await?;
+    world.wait_for_counts("the issuer was voted", |counts| counts == (1, 0)).await?;
     let shown = world.get(&format!("/gov/service/jwk?{API_VERSION}")).await?;
-    assert_eq!(
-        shown["issuers"][&issuer],
-        json!({"autoRefresh": true, "caCertBundleName": "idp"})
-    );
+    assert_eq!(shown["issuers"][&issuer], json!({"autoRefresh": true, "caCertBundleName": "idp"}));
     assert_eq!(shown["caCertBundles"]["idp"], world.idp.authority.as_str());
     assert_eq!(shown["keys"]["one"][0]["issuer"], issuer.as_str());
     assert_eq!(shown["keys"]["one"][0]["discoveredIssuer"], issuer.as_str());
 
     let unknown = world.list_contracts(&token).await?;
     let text = "User o1 is not authorized to invoke this endpoint.";
-    assert_eq!(
-        unknown.body,
-        json!({"error": {"code": "CallerNotAuthorized", "message": text}})
-    );
+    assert_eq!(unknown.body, json!({"error": {"code": "CallerNotAuthorized", "message": text}}));
     assert_eq!(unknown.status, 403);
     let identity = json!({"id": "o1", "accountType": "microsoft", "data": {"tenantId": TENANT}});
     world.pass(&[action("set_user_identity", &identity)]).await?;
     assert_eq!(world.list_contracts(&token).await?.status, 200);
 
-    let told = world
-        .list_contracts(&stranger.token("one", &issuer, &claims())?)
-        .await?;
+    let told = world.list_contracts(&stranger.token("one", &issuer, &claims())?).await?;
     let detail = |policy: &str, message: &str| json!({"auth_policy": policy, "code": "InvalidAuthenticationInfo", "message": message});
     let expected = json!({"error": {
         "code": "InvalidAuthenticationInfo",
@@ -194,20 +162,10 @@ async fn fetched_keys_validate_tokens_and_responses_match_recording() -> Result<
         "message": "Invalid authentication credentials.",
     }});
     assert_eq!((told.status, told.body), (401, expected));
-    assert_eq!(
-        told.challenge.as_deref(),
-        Some("Bearer realm=\"JWT bearer token access\", error=\"invalid_token\"")
-    );
-    let expired = world
-        .rejection_reason(&key.token("one", &issuer, &json!({"exp": 1}))?)
-        .await?;
-    assert!(
-        expired.ends_with("is after token's Expiration Time (exp) claim 1"),
-        "{expired}"
-    );
-    let other = world
-        .rejection_reason(&key.token("one", "https://localhost/other", &claims())?)
-        .await?;
+    assert_eq!(told.challenge.as_deref(), Some("Bearer realm=\"JWT bearer token access\", error=\"invalid_token\""));
+    let expired = world.rejection_reason(&key.token("one", &issuer, &json!({"exp": 1}))?).await?;
+    assert!(expired.ends_with("is after token's Expiration Time (exp) claim 1"), "{expired}");
+    let other = world.rejection_reason(&key.token("one", "https://localhost/other", &claims())?).await?;
     assert_eq!(other, format!("Kid one failed issuer constraint validation {issuer}"));
     Ok(())
 }
@@ -225,38 +183,20 @@ async fn rotation_replaces_keys_and_issuer_removal_stops_refresh() -> Result<()>
 
     let before = world.get("/node/commit").await?;
     world.wait_for_refresh().await?;
-    assert_eq!(
-        world.get("/node/commit").await?,
-        before,
-        "keys that are the same are not written again"
-    );
+    assert_eq!(world.get("/node/commit").await?, before, "keys that are the same are not written again");
 
     world.idp.announce("two", &two);
     world.wait_for_refresh().await?;
     assert_eq!(world.key_ids().await?, ["one", "two"]);
-    assert_eq!(
-        world
-            .list_contracts(&one.token("one", &issuer, &claims())?)
-            .await?
-            .status,
-        403
-    );
+    assert_eq!(world.list_contracts(&one.token("one", &issuer, &claims())?).await?.status, 403);
     world.idp.publish("two", &two);
     world.wait_for_refresh().await?;
     assert_eq!(world.key_ids().await?, ["two"]);
     let old = world.rejection_reason(&one.token("one", &issuer, &claims())?).await?;
     assert_eq!(old, "JWT signing key not found for kid one");
-    assert_eq!(
-        world
-            .list_contracts(&two.token("two", &issuer, &claims())?)
-            .await?
-            .status,
-        403
-    );
+    assert_eq!(world.list_contracts(&two.token("two", &issuer, &claims())?).await?.status, 403);
 
-    world
-        .pass(&[action("remove_jwt_issuer", &json!({"issuer": issuer}))])
-        .await?;
+    world.pass(&[action("remove_jwt_issuer", &json!({"issuer": issuer}))]).await?;
     assert_eq!(world.key_ids().await?, [""; 0]);
     let gone = world.rejection_reason(&two.token("two", &issuer, &claims())?).await?;
     assert_eq!(gone, "JWT signing key not found for kid two");
@@ -279,17 +219,11 @@ async fn any_node_accepts_new_issuer_key_immediately() -> Result<()> {
     group.join().await?;
     let (_, backup) = group.nodes.remove(1);
     let (_, node) = group.nodes.remove(0);
-    let world = World {
-        api: node.api(None)?,
-        node,
-        consortium: Consortium::from_keys(&keys)?,
-        idp: Idp::start().await?,
-    };
+    let world =
+        World { api: node.api(None)?, node, consortium: Consortium::from_keys(&keys)?, idp: Idp::start().await? };
     world.idp.publish("one", &TokenKey::ec()?);
     world.trust(&world.idp.authority).await?;
-    world
-        .wait_for_counts("the issuer was voted", |counts| counts == (1, 0))
-        .await?;
+    world.wait_for_counts("the issuer was voted", |counts| counts == (1, 0)).await?;
 
     let new = TokenKey::ec()?;
     world.idp.publish("two", &new);
@@ -305,11 +239,7 @@ async fn any_node_accepts_new_issuer_key_immediately() -> Result<()> {
             assert_eq!(world.list_contracts_on(node, &token).await?.status, 401);
         }
     }
-    assert_eq!(
-        world.refresh_counts().await?,
-        (2, 0),
-        "the issuer is asked once a minute"
-    );
+    assert_eq!(world.refresh_counts().await?, (2, 0), "the issuer is asked once a minute");
     Ok(())
 }
 
@@ -323,24 +253,12 @@ async fn failed_refresh_keeps_existing_issuer_keys() -> Result<()> {
     world.wait_for_refresh().await?;
     let token = one.token("one", &world.idp.issuer, &claims())?;
     for (manner, reason) in [
-        (
-            IssuerBehaviour::Redirects,
-            "status 307 Temporary Redirect; redirects are not followed",
-        ),
-        (
-            IssuerBehaviour::PlainKeys,
-            "jwks_uri in the discovery document is not an https URL",
-        ),
-        (
-            IssuerBehaviour::OtherIssuer,
-            "the discovery document is for a different issuer",
-        ),
+        (IssuerBehaviour::Redirects, "status 307 Temporary Redirect; redirects are not followed"),
+        (IssuerBehaviour::PlainKeys, "jwks_uri in the discovery document is not an https URL"),
+        (IssuerBehaviour::OtherIssuer, "the discovery document is for a different issuer"),
         (IssuerBehaviour::Huge, "the response exceeds the limit of 1048576 bytes"),
         (IssuerBehaviour::NoJson, "the response is not valid JSON"),
-        (
-            IssuerBehaviour::NoKeys,
-            "jwks.keys has no key that tokens are signed with",
-        ),
+        (IssuerBehaviour::NoKeys, "jwks.keys has no key that tokens are signed with"),
         (IssuerBehaviour::NoTenant, "status 400 Bad Request"),
         (IssuerBehaviour::Throttles, "status 429 Too Many Requests"),
         (IssuerBehaviour::Slow, "no complete response within 5s"),
@@ -367,29 +285,18 @@ async fn d32_issuer_tls_trusts_only_approved_ca() -> Result<()> {
     world.idp.publish("one", &TokenKey::ec()?);
     let other = Idp::start().await?;
     world.trust(&other.authority).await?;
-    let (successes, _) = world
-        .wait_for_counts("the wrong authority", |(_, failures)| failures >= 1)
-        .await?;
-    assert_eq!(
-        (successes, world.idp.requests(), world.key_ids().await?),
-        (0, 0, Vec::new())
-    );
+    let (successes, _) = world.wait_for_counts("the wrong authority", |(_, failures)| failures >= 1).await?;
+    assert_eq!((successes, world.idp.requests(), world.key_ids().await?), (0, 0, Vec::new()));
     world.node.wait_for_log("invalid peer certificate")?;
 
     let bundle = json!({"name": "idp", "cert_bundle": world.idp.authority});
     world.pass(&[action("set_ca_cert_bundle", &bundle)]).await?;
-    world
-        .wait_for_counts("the right authority", |(successes, _)| successes >= 1)
-        .await?;
+    world.wait_for_counts("the right authority", |(successes, _)| successes >= 1).await?;
     assert_eq!(world.key_ids().await?, ["one"]);
 
     let (_, before) = world.refresh_counts().await?;
-    world
-        .pass(&[action("remove_ca_cert_bundle", &json!({"name": "idp"}))])
-        .await?;
-    world
-        .wait_for_counts("no authority", |(_, failures)| failures > before)
-        .await?;
+    world.pass(&[action("remove_ca_cert_bundle", &json!({"name": "idp"}))]).await?;
+    world.wait_for_counts("no authority", |(_, failures)| failures > before).await?;
     world.node.wait_for_log("which does not exist")?;
     assert_eq!(world.key_ids().await?, ["one"]);
     Ok(())

@@ -21,12 +21,7 @@ struct KeyFixture {
 impl KeyFixture {
     async fn set_up(name: &str) -> Result<Self> {
         let (directory, node, consortium) = open_service(name).await?;
-        Ok(Self {
-            directory,
-            node,
-            consortium,
-            environment: Vec::new(),
-        })
+        Ok(Self { directory, node, consortium, environment: Vec::new() })
     }
 
     /// Sets the passphrase that all subsequent commands use.
@@ -43,10 +38,7 @@ impl KeyFixture {
     /// Runs a `cgs` command as the member, without checking its exit code.
     fn try_run(&self, arguments: &[&str]) -> Result<ProgramOutput> {
         let mut command = Command::new(cgs_binary());
-        command
-            .args(["--profile-dir", &self.path("profiles")])
-            .args(arguments)
-            .current_dir(&self.directory);
+        command.args(["--profile-dir", &self.path("profiles")]).args(arguments).current_dir(&self.directory);
         run(command.envs(self.environment.iter().map(|(name, value)| (name, value))))
     }
 
@@ -55,31 +47,20 @@ impl KeyFixture {
     }
 
     fn json(&self, arguments: &[&str]) -> Result<Value> {
-        Ok(serde_json::from_str(
-            &self.run(&[arguments, &["--output", "json"]].concat())?,
-        )?)
+        Ok(serde_json::from_str(&self.run(&[arguments, &["--output", "json"]].concat())?)?)
     }
 
     /// Runs a command that must fail with `text` in its error message, and returns the complete output.
     fn expect_failure(&self, arguments: &[&str], text: &str) -> Result<String> {
         let finished = self.try_run(arguments)?;
-        assert!(
-            finished.code != 0 && finished.stderr.contains(text),
-            "{text:?}: {finished:?}"
-        );
+        assert!(finished.code != 0 && finished.stderr.contains(text), "{text:?}: {finished:?}");
         Ok(finished.stdout + &finished.stderr)
     }
 
     fn log_in(&self, profile: &str, identity: &[&str]) -> Result<String> {
         let service = self.node.service_certificate().display().to_string();
         let url = self.node.url();
-        self.run(
-            &[
-                &["login", profile, "--url", &url, "--service-cert", &service][..],
-                identity,
-            ]
-            .concat(),
-        )
+        self.run(&[&["login", profile, "--url", &url, "--service-cert", &service][..], identity].concat())
     }
 
     /// Has the other members vote to add the member whose certificate is `ada_cert.pem`, then logs it in. The new
@@ -90,9 +71,7 @@ impl KeyFixture {
         if let Ok(share_key) = std::fs::read_to_string(self.directory.join("ada_enc_pubk.pem")) {
             member["encryption_pub_key"] = share_key.into();
         }
-        self.consortium
-            .pass(&self.node.api(None)?, &[action("set_member", &member)])
-            .await?;
+        self.consortium.pass(&self.node.api(None)?, &[action("set_member", &member)]).await?;
         self.log_in("ada", &["--member-cert", "ada_cert.pem", "--member-key", key])?;
         // A node on the virtual platform cannot attest its software, so verification fails.
         assert_eq!(self.try_run(&["service", "verify"])?.code, 12);
@@ -136,9 +115,7 @@ fn has_plain_key(directory: &Path) -> Result<bool> {
         let path = entry?.path();
         let found = match path.is_dir() {
             true => has_plain_key(&path)?,
-            false => std::fs::read(&path)?
-                .windows(17)
-                .any(|window| window == b"BEGIN PRIVATE KEY"),
+            false => std::fs::read(&path)?.windows(17).any(|window| window == b"BEGIN PRIVATE KEY"),
         };
         if found {
             return Ok(true);

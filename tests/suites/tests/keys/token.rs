@@ -39,10 +39,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
         std::fs::create_dir(directory.join("tokens"))?;
         let configuration = directory.join("softhsm2.conf");
         let tokens = directory.join("tokens");
-        std::fs::write(
-            &configuration,
-            format!("directories.tokendir = {}\nlog.level = ERROR\n", tokens.display()),
-        )?;
+        std::fs::write(&configuration, format!("directories.tokendir = {}\nlog.level = ERROR\n", tokens.display()))?;
         let mut again = Command::new(std::env::current_exe()?);
         let again = again.args([
             "--exact",
@@ -51,12 +48,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
             "--nocapture",
         ]);
         let finished = run(again.env(CONFIGURATION_ENV, configuration))?;
-        assert!(
-            finished.code == 0 && finished.stdout.contains("1 passed"),
-            "{}{}",
-            finished.stdout,
-            finished.stderr
-        );
+        assert!(finished.code == 0 && finished.stdout.contains("1 passed"), "{}{}", finished.stdout, finished.stderr);
         // Not a skip: the test has passed in a child process.
         return Ok(());
     }
@@ -64,10 +56,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
     let mut stage = KeyFixture::set_up("keys-token-service").await?;
     std::fs::write(stage.directory.join("pin"), PIN)?;
     let module = module.display();
-    let key = format!(
-        "pkcs11:token=cgs;object=ada?module-path={module}&pin-source=file:{}",
-        stage.path("pin")
-    );
+    let key = format!("pkcs11:token=cgs;object=ada?module-path={module}&pin-source=file:{}", stage.path("pin"));
     let said = stage.run(&["member", "keygen", "ada", "--key", &key])?;
     assert!(said.contains("not exported") && !said.contains(PIN), "{said}");
     stage.admit(&key).await?;
@@ -88,10 +77,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
     stage.set_passphrase("correct horse")?;
     let renewed = stage.try_run(&["member", "renew", "--spare-key", &at("spare"), "--passphrase"])?;
     assert!(
-        renewed.code == 0
-            && renewed
-                .stderr
-                .contains("unlike the old key, the new key is stored in a file"),
+        renewed.code == 0 && renewed.stderr.contains("unlike the old key, the new key is stored in a file"),
         "{renewed:?}"
     );
     stage.run(&["member", "renew", "--key", &at("later")])?;

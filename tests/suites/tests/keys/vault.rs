@@ -28,15 +28,7 @@ async fn key_vault_signs_proposals_and_votes() -> Result<()> {
     let vault = Vault::start();
     let key = vault.url("keys/ada");
     stage.set_passphrase("correct horse")?;
-    stage.run(&[
-        "member",
-        "keygen",
-        "ada",
-        "--key",
-        &key,
-        "--encryption-key",
-        "--passphrase",
-    ])?;
+    stage.run(&["member", "keygen", "ada", "--key", &key, "--encryption-key", "--passphrase"])?;
     stage.admit(&key).await?;
     stage.propose_and_vote().await?;
 
@@ -45,14 +37,7 @@ async fn key_vault_signs_proposals_and_votes() -> Result<()> {
     assert!(std::fs::read_to_string(stage.path("ada-2_enc_privk.pem"))?.contains("ENCRYPTED"));
     // A spare key in the vault can replace the signing key with another key in the vault.
     stage.run(&["member", "spare", "--key", &vault.url("keys/spare")])?;
-    stage.run(&[
-        "member",
-        "renew",
-        "--spare-key",
-        &vault.url("keys/spare"),
-        "--key",
-        &vault.url("keys/later"),
-    ])?;
+    stage.run(&["member", "renew", "--spare-key", &vault.url("keys/spare"), "--key", &vault.url("keys/later")])?;
     stage.create_contract("of-ada")?;
     let lines: Vec<String> = vault.requests().into_iter().map(|request| request.line).collect();
     assert!(lines.iter().all(|line| line.contains(" /keys/")), "{lines:?}");
@@ -78,10 +63,8 @@ async fn member_identity_survives_new_vault_key_versions() -> Result<()> {
     let earlier = format!("{certificate}/{first}");
     stage.log_in("ada", &["--member-key", &earlier])?;
     stage.forget_version(&first)?;
-    let said = stage.expect_failure(
-        &["contract", "create", "refused", "--file", "contract.json"],
-        "The vault renewed",
-    )?;
+    let said =
+        stage.expect_failure(&["contract", "create", "refused", "--file", "contract.json"], "The vault renewed")?;
     assert!(said.contains(&format!("now uses {certificate}/{second}")), "{said}");
     let (_, command) = said.split_once(" login ").ok_or("no command")?;
     assert!(command.contains(&earlier), "{command}");

@@ -61,28 +61,14 @@ impl Tenant {
 
     /// Like [`Self::cgs`], but adds the options that specify the application.
     fn cgs_with_application(&self, service: &Service, member: &str, arguments: &[&str]) -> Result<String> {
-        let application = [
-            "--tenant",
-            TENANT,
-            "--client-id",
-            CLIENT,
-            "--authority",
-            &self.entra.server.url,
-        ];
+        let application = ["--tenant", TENANT, "--client-id", CLIENT, "--authority", &self.entra.server.url];
         self.cgs(service, member, &[arguments, &application].concat())
     }
 
     /// Like [`Self::cgs`], but adds the options that specify the KEK.
     fn cgs_with_kek(&self, service: &Service, member: &str, arguments: &[&str]) -> Result<String> {
         let key = format!("{}/keys/kek", self.vault.server.url);
-        let kek = [
-            "--key-vault",
-            &key,
-            "--key-vault-ca",
-            &self.ca_file,
-            "--attestation-url",
-            ATTESTATION_URL,
-        ];
+        let kek = ["--key-vault", &key, "--key-vault-ca", &self.ca_file, "--attestation-url", ATTESTATION_URL];
         self.cgs_with_application(service, member, &[arguments, &kek].concat())
     }
 
@@ -94,37 +80,23 @@ impl Tenant {
 
     /// Applies the output of `cgs data setup` to the mocks.
     fn configure(&self, service: &Service, host_data: &str) -> Result<()> {
-        let arguments = [
-            "data",
-            "setup",
-            CONTRACT,
-            "--pin-host-data",
-            host_data,
-            "--job-outputs",
-            "--output",
-            "json",
-        ];
+        let arguments = ["data", "setup", CONTRACT, "--pin-host-data", host_data, "--job-outputs", "--output", "json"];
         let setup: Value = serde_json::from_str(&self.cgs_with_kek(service, "cedar", &arguments)?)?;
         let listed = |name: &str| setup["azure"][name].as_array().cloned().unwrap_or_default();
         let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let assignments = listed("roleAssignments");
-        let conditions: Vec<_> = assignments
-            .iter()
-            .filter_map(|entry| entry["condition"].as_str())
-            .collect();
+        let conditions: Vec<_> = assignments.iter().filter_map(|entry| entry["condition"].as_str()).collect();
         assert!(matches!(conditions[..], [only] if only.contains("StringStartsWith 'trial/job-outputs/'")));
         let identity = json!({"client": CLIENT, "principal": PRINCIPAL, "kind": "ManagedIdentity", "rbac": true});
         let state = CloudAccount::new(&service.directory.join("cloud"), &identity)?.apply(&string(&setup["script"]))?;
         self.vault.add_key("kek", Some(state["keys"]["kek"].clone()));
         for credential in values(&state["credentials"]) {
-            self.entra
-                .trust(&string(&credential["issuer"]), &string(&credential["subject"]));
+            self.entra.trust(&string(&credential["issuer"]), &string(&credential["subject"]));
         }
         for assignment in values(&state["assignments"]) {
             let [principal, role, scope] =
                 ["principalId", "roleDefinitionName", "scope"].map(|name| string(&assignment[name]));
-            self.vault
-                .assign_role(&principal, &role, scope.trim_start_matches("/vaults/127/"));
+            self.vault.assign_role(&principal, &role, scope.trim_start_matches("/vaults/127/"));
         }
         Ok(())
     }
@@ -146,11 +118,7 @@ async fn azure_owner_keeps_control_of_its_key_and_data() -> Result<()> {
     tenant.cgs(&service, "cedar", &["data", "keygen", "data.key"])?;
     tenant.cgs(&service, "cedar", &["data", "encrypt", "claims.csv"])?;
     tenant.cgs(&service, "cedar", &["data", "upload", "claims.csv.age"])?;
-    tenant.cgs_with_kek(
-        &service,
-        "cedar",
-        &["data", "grant", CONTRACT, "claims", "--job-outputs"],
-    )?;
+    tenant.cgs_with_kek(&service, "cedar", &["data", "grant", CONTRACT, "claims", "--job-outputs"])?;
     let skr = Skr::start(&tenant.vault, &host_data);
     let data_dir = service.directory.join("host-files");
     fs::create_dir_all(&data_dir)?;
@@ -186,10 +154,8 @@ async fn azure_owner_keeps_control_of_its_key_and_data() -> Result<()> {
     fs::copy(service.home("ada").join(file), data_dir.join("key-only.csv.age"))?;
     let servers = [&tenant.vault.server, &skr.server];
     servers.iter().for_each(|server| drop(server.requests()));
-    for (name, step) in [
-        ("ada/claims", "signing in to the storage"),
-        ("ada/key-only", "signing in to the key service"),
-    ] {
+    for (name, step) in [("ada/claims", "signing in to the storage"), ("ada/key-only", "signing in to the key service")]
+    {
         let refused = refusal(&room, name).await?;
         refused.assert_is(REFUSED, step, "ada", "AADSTS70021");
     }

@@ -21,23 +21,14 @@ impl CloudAccount {
             fs::write(&file, format!("#!/bin/sh\nexec \"$PYTHON\" \"$MOCK\" {tool} \"$@\"\n"))?;
             fs::set_permissions(file, fs::Permissions::from_mode(0o755))?;
         }
-        Ok(Self {
-            directory: directory.to_owned(),
-        })
+        Ok(Self { directory: directory.to_owned() })
     }
 
     pub fn run(&self, script: &str) -> Result<ProgramOutput> {
         let mut shell = Command::new("sh");
-        shell
-            .args(["-e", "-c", script])
-            .current_dir(&self.directory)
-            .env_clear();
-        shell
-            .env("PATH", format!("{}:/usr/bin:/bin", self.directory.display()))
-            .env("HOME", &self.directory);
-        shell
-            .env("PYTHON", python())
-            .env("MOCK", repository().join("tests/clouds/cloud_cli.py"));
+        shell.args(["-e", "-c", script]).current_dir(&self.directory).env_clear();
+        shell.env("PATH", format!("{}:/usr/bin:/bin", self.directory.display())).env("HOME", &self.directory);
+        shell.env("PYTHON", python()).env("MOCK", repository().join("tests/clouds/cloud_cli.py"));
         run(&mut shell)
     }
 
@@ -54,9 +45,5 @@ impl CloudAccount {
 
 /// Returns the values of a JSON object.
 pub fn values(object: &Value) -> Vec<&Value> {
-    object
-        .as_object()
-        .into_iter()
-        .flat_map(|fields| fields.values())
-        .collect()
+    object.as_object().into_iter().flat_map(|fields| fields.values()).collect()
 }

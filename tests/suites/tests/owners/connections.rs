@@ -22,27 +22,19 @@ async fn tls_and_proxy_failures_are_explained() -> Result<()> {
     };
     let openssl = |line: String| {
         let mut command = Command::new("openssl");
-        command
-            .args(line.split_whitespace())
-            .current_dir(&home)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
+        command.args(line.split_whitespace()).current_dir(&home).stdout(Stdio::null()).stderr(Stdio::null());
         command
     };
-    for (is_ca, options, advice) in [
-        ("TRUE", "", "CA:FALSE"),
-        ("FALSE", "-Verify 1", "requires a client certificate"),
-    ] {
+    for (is_ca, options, advice) in [("TRUE", "", "CA:FALSE"), ("FALSE", "-Verify 1", "requires a client certificate")]
+    {
         let request = format!(
             "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=vault -keyout tls.key -out tls.crt \
              -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:{is_ca}"
         );
         run(&mut openssl(request))?.expect_success("openssl req")?;
         let address = format!("127.0.0.1:{}", reserve_port()?);
-        let mut server = openssl(format!(
-            "s_server -www -accept {address} -cert tls.crt -key tls.key {options}"
-        ))
-        .spawn()?;
+        let mut server =
+            openssl(format!("s_server -www -accept {address} -cert tls.crt -key tls.key {options}")).spawn()?;
         let refused = run(&mut grant(&address));
         server.kill()?;
         server.wait()?;
@@ -52,13 +44,8 @@ async fn tls_and_proxy_failures_are_explained() -> Result<()> {
 
     let proxy = format!("127.0.0.1:{}", reserve_port()?);
     let mut command = grant("vault.example");
-    command
-        .env("HTTPS_PROXY", format!("http://ada:hunter2@{proxy}"))
-        .env("NO_PROXY", "127.0.0.1");
+    command.env("HTTPS_PROXY", format!("http://ada:hunter2@{proxy}")).env("NO_PROXY", "127.0.0.1");
     let said = run(&mut command)?.stderr;
-    assert!(
-        said.contains(&proxy) && said.contains("NO_PROXY") && !said.contains("hunter2"),
-        "{said}"
-    );
+    assert!(said.contains(&proxy) && said.contains("NO_PROXY") && !said.contains("hunter2"), "{said}");
     Ok(())
 }

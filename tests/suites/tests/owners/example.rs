@@ -44,20 +44,10 @@ fn example_reaches_a_reviewed_result_and_stops_its_servers() -> Result<()> {
     let directory = scratch("owners-example")?;
     let programs = [cgs_binary(), python(), Vault::program()?].map(|program| program.with_file_name(""));
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let path = programs
-        .into_iter()
-        .chain([Minio::programs()?])
-        .chain(std::env::split_paths(&path));
+    let path = programs.into_iter().chain([Minio::programs()?]).chain(std::env::split_paths(&path));
     let mut command = Command::new("unshare");
     command
-        .args([
-            "--map-root-user",
-            "--net",
-            "--pid",
-            "--fork",
-            "--kill-child",
-            "--mount-proc",
-        ])
+        .args(["--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"])
         .args(["sh", "-c", WRAPPER, "sh"])
         .arg(repository().join(EXAMPLE).join("run.sh"))
         .env("PATH", std::env::join_paths(path)?)
@@ -68,16 +58,10 @@ fn example_reaches_a_reviewed_result_and_stops_its_servers() -> Result<()> {
     let said = format!("{}{}", output.stdout, output.stderr);
     fs::write(directory.join("output.txt"), &said)?;
     assert_eq!(output.code, 0, "{said}");
-    assert!(
-        said.contains("(exit code 13)") && said.contains("listening: []"),
-        "{said}"
-    );
+    assert!(said.contains("(exit code 13)") && said.contains("listening: []"), "{said}");
     // In the tutorial's sample output, `…` marks what differs between runs.
     for part in blocks("text")?.split(['\n', '…']) {
-        assert!(
-            said.contains(part.trim()),
-            "the example did not print {part:?}:\n{said}"
-        );
+        assert!(said.contains(part.trim()), "the example did not print {part:?}:\n{said}");
     }
     for settings in [".config", ".mc", ".vault-token"] {
         let changed = directory.join("home").join(settings).exists();

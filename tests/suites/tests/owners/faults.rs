@@ -76,16 +76,12 @@ async fn sealed_vault(scene: &Scene) -> Result<()> {
     refusal.assert_is(UNAVAILABLE, KEY_SIGN_IN, "birch", "Unseal the vault");
     assert_eq!(refusal.status, 503);
     assert!(scene.read("ada/patients").await? == scene.ada.data);
-    birch
-        .write_vault("sys/unseal", &json!({"key": birch.vault.unseal_key}))
-        .await
+    birch.write_vault("sys/unseal", &json!({"key": birch.vault.unseal_key})).await
 }
 
 async fn deleted_vault_role(scene: &Scene) -> Result<()> {
     let Scene { service, birch, .. } = scene;
-    birch
-        .delete_in_vault(&format!("{AUTH_MOUNT}/role/{VAULT_ROLE}"))
-        .await?;
+    birch.delete_in_vault(&format!("{AUTH_MOUNT}/role/{VAULT_ROLE}")).await?;
     let refusal = refusal_with_one_record(scene, NAME).await?;
     refusal.assert_is(REFUSED, KEY_SIGN_IN, "birch", "cgs data setup");
     birch.write_vault_role(service, &[]).await
@@ -114,10 +110,7 @@ async fn missing_object(scene: &Scene) -> Result<()> {
     birch.minio.mc(&["rm", &Owner::object("stays")])?;
     let refusal = refusal_with_one_record(scene, NAME).await?;
     refusal.assert_is("DataNotFound", READ, "birch", "Upload the file");
-    assert!(
-        refusal.status == 404 && refusal.message.contains("stays.csv.age"),
-        "{refusal:?}"
-    );
+    assert!(refusal.status == 404 && refusal.message.contains("stays.csv.age"), "{refusal:?}");
     birch.cgs(service, &["data", "upload", "stays.csv.age"]).map(drop)
 }
 
@@ -127,9 +120,7 @@ async fn disabled_key(scene: &Scene) -> Result<()> {
     let key = format!("transit/keys/{TRANSIT_KEY}");
     let config = format!("{key}/config");
     birch.write_vault(&format!("{key}/rotate"), &json!({})).await?;
-    birch
-        .write_vault(&config, &json!({"min_decryption_version": 2}))
-        .await?;
+    birch.write_vault(&config, &json!({"min_decryption_version": 2})).await?;
     let refusal = refusal_with_one_record(scene, NAME).await?;
     refusal.assert_is(REFUSED, "unwrapping the data key", "birch", "Restore the key");
     birch.write_vault(&config, &json!({"min_decryption_version": 1})).await
@@ -139,19 +130,11 @@ async fn disabled_key(scene: &Scene) -> Result<()> {
 async fn rate_limited_vault(scene: &Scene) -> Result<()> {
     let Scene { service, birch, .. } = scene;
     let quota = "sys/quotas/rate-limit/sign-ins";
-    birch
-        .write_vault(
-            quota,
-            &json!({"path": format!("{AUTH_MOUNT}/"), "rate": 1, "interval": "1h"}),
-        )
-        .await?;
+    birch.write_vault(quota, &json!({"path": format!("{AUTH_MOUNT}/"), "rate": 1, "interval": "1h"})).await?;
     assert_eq!(birch.sign_in_to_vault("not a token").await?.0, 400);
     let (requests, releases) = (birch.vault_proxy.count(), service.releases().await?.len());
     let lift = async {
-        birch
-            .vault_proxy
-            .wait_for(requests, |request| request.status == Some(429))
-            .await?;
+        birch.vault_proxy.wait_for(requests, |request| request.status == Some(429)).await?;
         birch.delete_in_vault(quota).await
     };
     let (data, ()) = tokio::try_join!(scene.read(NAME), lift)?;

@@ -11,10 +11,7 @@ use super::service::CONTRACT;
 /// Runs a command with Birch's credentials and the profile in `home`, and returns the error that it must report.
 fn refusal(scene: &Scene, home: &str, arguments: &[&str]) -> Result<String> {
     let output = run(scene.birch.command(&scene.service, home).args(arguments))?;
-    Ok(output
-        .expect_success("")
-        .expect_err("the command succeeded")
-        .to_string())
+    Ok(output.expect_success("").expect_err("the command succeeded").to_string())
 }
 
 fn grant<'a>(name: &'a str, more: &[&'a str]) -> Vec<&'a str> {
@@ -42,10 +39,7 @@ pub async fn later_grants_keep_the_key_service_and_the_store(scene: &Scene) -> R
     let mut renamed = grant("renamed", &["--object", "visits.csv.age", "--output", "json"]);
     renamed.extend(vault_options(&birch.vault_proxy));
     let granted: serde_json::Value = serde_json::from_str(&birch.cgs(service, &renamed)?)?;
-    assert_eq!(
-        granted["files"]["name"], "visits.csv",
-        "the object's version is required"
-    );
+    assert_eq!(granted["files"]["name"], "visits.csv", "the object's version is required");
 
     birch.cgs(service, &["data", "keygen", "new.key"])?;
     encrypt("three", "new.key")?;
@@ -66,24 +60,9 @@ pub async fn later_grants_keep_the_key_service_and_the_store(scene: &Scene) -> R
     assert!(widened.contains("--replace"), "{widened}");
 
     fs::write(birch.home.join("next.json"), "{}")?;
-    birch.cgs(
-        service,
-        &[
-            "contract",
-            "create",
-            "next",
-            "--file",
-            "next.json",
-            "--replaces",
-            CONTRACT,
-        ],
-    )?;
+    birch.cgs(service, &["contract", "create", "next", "--file", "next.json", "--replaces", CONTRACT])?;
     birch.cgs(service, &["data", "keygen", "next.key"])?;
-    let draft = refusal(
-        scene,
-        "birch",
-        &["data", "grant", "next", "visits", "--key", "next.key", "--no-store"],
-    )?;
+    let draft = refusal(scene, "birch", &["data", "grant", "next", "visits", "--key", "next.key", "--no-store"])?;
     assert!(draft.contains("--key-in-service"), "{draft}");
 
     service.log_in("laptop", "birch")?;
@@ -107,14 +86,7 @@ pub async fn signed_url_is_not_saved_and_held_key_cannot_move(scene: &Scene) -> 
     let object = Owner::object("public").replacen(Minio::ALIAS, &birch.store_proxy.url, 1);
     for signature in ["hunter1", "hunter2"] {
         let url = format!("{object}?sig={signature}");
-        let options = [
-            "--key",
-            "held.key",
-            "--url",
-            &url,
-            "--url-ca",
-            text(&birch.store_proxy.ca_file),
-        ];
+        let options = ["--key", "held.key", "--url", &url, "--url-ca", text(&birch.store_proxy.ca_file)];
         let mut said = birch.cgs(service, &grant("public", &options))?;
         for file in ["held.key.versions", "profiles/birch/grants.json"] {
             said += &fs::read_to_string(birch.home.join(file))?;
@@ -144,12 +116,7 @@ pub async fn setup_keeps_another_source_of_signing_keys(scene: &Scene) -> Result
 pub async fn strict_setup_replaces_fetched_keys_with_stored_keys(scene: &Scene) -> Result<()> {
     let Scene { service, birch, .. } = scene;
     birch.cgs(service, &["profile", "strict"])?;
-    let risks = [
-        "virtual-platform",
-        "sole-decryptor",
-        "existing-contract",
-        "custom-rules",
-    ];
+    let risks = ["virtual-platform", "sole-decryptor", "existing-contract", "custom-rules"];
     let mut options: Vec<&str> = risks.iter().flat_map(|risk| ["--accept", risk]).collect();
     options.push("--no-store");
     let script = birch.cgs(service, &birch.setup_arguments(&options))?;

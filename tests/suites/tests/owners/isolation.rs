@@ -48,9 +48,7 @@ pub fn last_sign_in(proxy: &Proxy) -> Result<(String, Request)> {
 async fn start_session(owner: &Owner, sign_in: &Request) -> Result<[String; 3]> {
     let api = Api::new(&owner.minio.url, &owner.minio.ca_file, None)?;
     let form = "application/x-www-form-urlencoded";
-    let session = api
-        .send(reqwest::Method::POST, "/", form, sign_in.body.to_vec())
-        .await?;
+    let session = api.send(reqwest::Method::POST, "/", form, sign_in.body.to_vec()).await?;
     let session = String::from_utf8(session.expect_status(200)?.body.into())?;
     let element = |name: &str| {
         let (_, rest) = session.split_once(&format!("<{name}>")).unwrap_or_default();
@@ -77,9 +75,7 @@ pub async fn request_status(owner: &Owner, sign_in: &Request, more: &[&str]) -> 
 /// Ada makes grants with Birch's settings. She is given Birch's data key and credentials to do so, so that her grants
 /// differ from Birch's only in their owner.
 pub async fn grant_of_ada_opens_nothing_at_birch(scene: &Scene) -> Result<()> {
-    let Scene {
-        service, ada, birch, ..
-    } = scene;
+    let Scene { service, ada, birch, .. } = scene;
     service.log_in("impostor", "ada")?;
     let grant = |name: &str, store: &Owner, object: &str| -> Result<String> {
         store.use_store(service, "impostor", &store.store_proxy)?;
@@ -96,19 +92,9 @@ pub async fn grant_of_ada_opens_nothing_at_birch(scene: &Scene) -> Result<()> {
     let before = [birch.vault_proxy.count(), birch.store_proxy.count()];
 
     let refused = scene.refusal("ada/all-of-birch").await?;
-    refused.assert_is(
-        "OwnerServiceRefused",
-        "reading the encrypted file",
-        "ada",
-        "cgs data setup",
-    );
+    refused.assert_is("OwnerServiceRefused", "reading the encrypted file", "ada", "cgs data setup");
     let refused = scene.refusal("ada/key-of-birch").await?;
-    refused.assert_is(
-        "OwnerServiceRefused",
-        "signing in to the key service",
-        "ada",
-        "claim \"sub\"",
-    );
+    refused.assert_is("OwnerServiceRefused", "signing in to the key service", "ada", "claim \"sub\"");
 
     let at_vault = birch.vault_proxy.requests().split_off(before[0]);
     let mut downloads = birch.store_proxy.requests().split_off(before[1]);
@@ -119,30 +105,20 @@ pub async fn grant_of_ada_opens_nothing_at_birch(scene: &Scene) -> Result<()> {
 }
 
 pub async fn pinned_role_refuses_other_software(scene: &Scene) -> Result<()> {
-    let Scene {
-        service, ada, birch, ..
-    } = scene;
+    let Scene { service, ada, birch, .. } = scene;
     let other = service.start_room("other-room", OTHER, &[])?;
     assert!(read(&other, "ada/patients").await? == ada.data);
 
-    ada.write_vault_role(service, &["--pin-measurement", &measurement(APPROVED)])
-        .await?;
+    ada.write_vault_role(service, &["--pin-measurement", &measurement(APPROVED)]).await?;
     let refused = refusal(&other, "ada/patients").await?;
-    refused.assert_is(
-        "OwnerServiceRefused",
-        "signing in to the key service",
-        "ada",
-        "cgs_measurement",
-    );
+    refused.assert_is("OwnerServiceRefused", "signing in to the key service", "ada", "cgs_measurement");
     assert!(scene.read("ada/patients").await? == ada.data);
     assert!(read(&other, "birch/patients").await? == birch.data);
     Ok(())
 }
 
 pub async fn withdrawal_stops_all_sign_ins(scene: &Scene) -> Result<()> {
-    let Scene {
-        service, ada, birch, ..
-    } = scene;
+    let Scene { service, ada, birch, .. } = scene;
     service.cgs("cedar", &["consent", "withdraw", CONTRACT])?;
     let observe = async || -> Result<_> {
         let releases = service.releases().await?.len();

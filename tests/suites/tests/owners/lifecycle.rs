@@ -40,34 +40,18 @@ fn interrupt_store(owner: &Owner, starts: fn(&Request) -> bool) {
 
 async fn logs_show_the_transaction_despite_a_failed_sign_in(service: &Service, ada: &Owner) -> Result<()> {
     let log = ada.home.join("audit.log");
-    ada.write_vault(
-        "sys/audit/file",
-        &json!({"type": "file", "options": {"file_path": log}}),
-    )
-    .await?;
-    let mut refusal = Some(Treatment::Respond(
-        400,
-        "<Error><Code>IDPCommunicationError</Code></Error>",
-    ));
-    ada.store_proxy
-        .set_rule(move |_| refusal.take().unwrap_or(Treatment::Forward));
+    ada.write_vault("sys/audit/file", &json!({"type": "file", "options": {"file_path": log}})).await?;
+    let mut refusal = Some(Treatment::Respond(400, "<Error><Code>IDPCommunicationError</Code></Error>"));
+    ada.store_proxy.set_rule(move |_| refusal.take().unwrap_or(Treatment::Forward));
     let room = service.start_room("room", APPROVED, &[])?;
     assert!(read(&room, "ada/patients").await? == ada.data);
 
     let releases = service.releases().await?;
     let transaction = releases[0]["transactionId"].as_str().ok_or("no transaction")?;
     let field = format!(r#""cgs_transaction":"{transaction}""#);
-    assert!(
-        fs::read_to_string(log)?
-            .lines()
-            .any(|line| line.contains("transit/decrypt/") && line.contains(&field))
-    );
+    assert!(fs::read_to_string(log)?.lines().any(|line| line.contains("transit/decrypt/") && line.contains(&field)));
     let name = format!("RoleSessionName=cgs-clean-room-{transaction}&");
-    assert!(
-        ada.requests()
-            .iter()
-            .any(|request| String::from_utf8_lossy(&request.body).contains(&name))
-    );
+    assert!(ada.requests().iter().any(|request| String::from_utf8_lossy(&request.body).contains(&name)));
 
     interrupt_store(ada, |request| request.range_length() > 1 << 20);
     assert!(read(&room, "ada/patients").await? == ada.data);
@@ -77,10 +61,7 @@ async fn logs_show_the_transaction_despite_a_failed_sign_in(service: &Service, a
 
 async fn check_waits_without_another_charge(service: &Service, ada: &Owner) -> Result<()> {
     service.run_line("cedar", "room keygen operator.key")?;
-    service.run_line(
-        "cedar",
-        "policy propose trial --trusted-host operator.key.pub --operator Cedar --vote",
-    )?;
+    service.run_line("cedar", "policy propose trial --trusted-host operator.key.pub --operator Cedar --vote")?;
     for member in ["ada", "birch"] {
         service.run_line(member, "proposal vote --accept --unread")?;
     }
@@ -90,17 +71,7 @@ async fn check_waits_without_another_charge(service: &Service, ada: &Owner) -> R
     let charged = service.charged().await?;
     interrupt_store(ada, |_| true);
     let workload = "curl -sSf 127.0.0.1:$GOVERNANCE_PORT/data/ada/patients";
-    let arguments = [
-        "room",
-        "run",
-        "trial",
-        "--trusted-host-key",
-        "operator.key",
-        "--",
-        "/bin/sh",
-        "-c",
-        workload,
-    ];
+    let arguments = ["room", "run", "trial", "--trusted-host-key", "operator.key", "--", "/bin/sh", "-c", workload];
     assert!(service.cgs("cedar", &arguments)? == ada.data);
     assert_eq!(service.charged().await?, charged + 1);
     Ok(())
@@ -123,50 +94,24 @@ fn upload_requests_encryption(service: &Service, ada: &Owner) -> Result<()> {
         "PUT" => Treatment::Respond(403, "<Error><Code>AccessDenied</Code></Error>"),
         _ => Treatment::Forward,
     });
-    let aws = [
-        "--region",
-        Minio::REGION,
-        "--role",
-        "arn:aws:iam::111122223333:role/room",
-    ];
-    for (server, value, kind, has_key) in [
-        (&["--minio"][..], "AES256", "AES256", false),
-        (&aws, "arn:aws:kms:data", "aws:kms", true),
-    ] {
+    let aws = ["--region", Minio::REGION, "--role", "arn:aws:iam::111122223333:role/room"];
+    for (server, value, kind, has_key) in
+        [(&["--minio"][..], "AES256", "AES256", false), (&aws, "arn:aws:kms:data", "aws:kms", true)]
+    {
         let address = format!("s3://records/trial?sse={value}");
-        let store = [
-            "data",
-            "store",
-            &address,
-            "--endpoint",
-            &proxy.url,
-            "--ca",
-            text(&proxy.ca_file),
-        ];
+        let store = ["data", "store", &address, "--endpoint", &proxy.url, "--ca", text(&proxy.ca_file)];
         ada.cgs(service, &[&store, server].concat())?;
         let before = proxy.count();
         assert!(ada.cgs(service, &["data", "upload", "large.csv.age"]).is_err());
         let requests = proxy.requests();
-        let find = |method| {
-            requests[before..]
-                .iter()
-                .rev()
-                .find(|request| request.method == method)
-                .ok_or(method)
-        };
+        let find = |method| requests[before..].iter().rev().find(|request| request.method == method).ok_or(method);
         assert_eq!(find("POST")?.header("x-amz-server-side-encryption"), Some(kind));
-        assert_eq!(
-            find("POST")?.header("x-amz-server-side-encryption-aws-kms-key-id"),
-            has_key.then_some(value)
-        );
+        assert_eq!(find("POST")?.header("x-amz-server-side-encryption-aws-kms-key-id"), has_key.then_some(value));
         for method in ["PUT", "DELETE"] {
             let expected = (server != aws).then_some(kind);
             assert_eq!(find(method)?.header("x-amz-server-side-encryption"), expected);
         }
-        assert!(
-            matches!(find("DELETE")?.status, Some(204 | 404)),
-            "the signature is refused"
-        );
+        assert!(matches!(find("DELETE")?.status, Some(204 | 404)), "the signature is refused");
     }
     proxy.set_rule(|_| Treatment::Forward);
     ada.use_store(service, "ada", proxy)
@@ -175,11 +120,8 @@ fn upload_requests_encryption(service: &Service, ada: &Owner) -> Result<()> {
 /// Birch's subject takes the place of a second contract on the same servers.
 async fn removal_keeps_other_roles_and_the_key(service: &Service, ada: &Owner) -> Result<()> {
     ada.use_store(service, "birch", &ada.store_proxy)?;
-    let setup = format!(
-        "data setup trial --minio-alias {} --vault {} --transit-key kek",
-        Minio::ALIAS,
-        ada.vault_proxy.url
-    );
+    let setup =
+        format!("data setup trial --minio-alias {} --vault {} --transit-key kek", Minio::ALIAS, ada.vault_proxy.url);
     ada.run_script(&service.run_line("birch", &setup)?)?;
     ada.run_script(&service.run_line("birch", "data setup trial --remove")?)?;
     service.run_line("cedar", "room run trial --trusted-host-key operator.key -- /bin/true")?;
@@ -193,8 +135,7 @@ async fn removal_keeps_other_roles_and_the_key(service: &Service, ada: &Owner) -
     for left in [
         vault.get("/v1/sys/auth").await?.json()?.to_string(),
         vault.get("/v1/sys/policy").await?.json()?.to_string(),
-        ada.minio
-            .mc(&["admin", "config", "get", Minio::ALIAS, "identity_openid"])?,
+        ada.minio.mc(&["admin", "config", "get", Minio::ALIAS, "identity_openid"])?,
         ada.minio.mc(&["admin", "policy", "list", Minio::ALIAS])?,
     ] {
         assert!(!left.contains("cgs"), "{left}");

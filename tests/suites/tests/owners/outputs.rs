@@ -17,20 +17,14 @@ const TWO_PARTS_BYTES: usize = (8 << 20) + 1;
 /// Posts an output for the grant `name`, and returns the response body.
 pub async fn store_output(room: &Sidecar, name: &str, location: &str, content: &[u8]) -> Result<Value> {
     let mut url: reqwest::Url = format!("http://127.0.0.1:{}/outputs/{name}", room.port()).parse()?;
-    url.query_pairs_mut()
-        .extend_pairs([("location", location), ("name", "run-1")]);
+    url.query_pairs_mut().extend_pairs([("location", location), ("name", "run-1")]);
     let request = http_client().no_proxy().tls_certs_only([]).build()?.post(url);
     let response = request.body(content.to_vec()).send().await?;
     Ok(serde_json::from_slice(&response.bytes().await?)?)
 }
 
 pub async fn job_outputs_reach_only_the_allowed_folder(scene: &Scene) -> Result<()> {
-    let Scene {
-        service,
-        ada,
-        birch,
-        room,
-    } = scene;
+    let Scene { service, ada, birch, room } = scene;
     let folder = |owner: &Owner| format!("{}/{BUCKET}/{CONTRACT}/job-outputs", owner.store_proxy.url);
     let location = folder(ada);
     let large: Vec<u8> = (0..251).cycle().take(TWO_PARTS_BYTES).collect();
@@ -64,10 +58,7 @@ pub async fn job_outputs_reach_only_the_allowed_folder(scene: &Scene) -> Result<
     let releases = service.releases().await?;
     assert_eq!(releases.last().ok_or("there is no record")?["access"], "outputs");
     let (_, sign_in) = last_sign_in(&ada.store_proxy)?;
-    assert_eq!(
-        request_status(ada, &sign_in, &["--request", "PUT", "--data", "x"]).await?,
-        "403"
-    );
+    assert_eq!(request_status(ada, &sign_in, &["--request", "PUT", "--data", "x"]).await?, "403");
 
     service.cgs("birch", &["consent", "withdraw", CONTRACT])?;
     assert_eq!(code(&location, b"output").await?, "ContractDisabled");
@@ -79,9 +70,6 @@ pub async fn job_outputs_reach_only_the_allowed_folder(scene: &Scene) -> Result<
     let refused = store_output(room, "birch/patients", &folder(birch), b"output").await?;
     let message = refused["error"]["message"].as_str().unwrap_or_default();
     assert_eq!(refused["error"]["code"], "OwnerServiceRefused");
-    assert!(
-        message.contains("birch") && message.contains("setup CONTRACT --job-outputs"),
-        "{message}"
-    );
+    assert!(message.contains("birch") && message.contains("setup CONTRACT --job-outputs"), "{message}");
     Ok(())
 }

@@ -129,12 +129,7 @@ impl Owner {
         let started = Instant::now();
         loop {
             let has_restarted = self.minio.log().matches("Docs: ").count() > 1;
-            if has_restarted
-                && api
-                    .get("/minio/health/cluster")
-                    .await
-                    .is_ok_and(|got| got.status == 200)
-            {
+            if has_restarted && api.get("/minio/health/cluster").await.is_ok_and(|got| got.status == 200) {
                 return Ok(());
             }
             if started.elapsed() > RESTART_TIMEOUT {
@@ -213,16 +208,7 @@ impl Owner {
 /// Returns the options of `cgs data grant` and `cgs data setup` for the vault behind a proxy.
 pub fn vault_options(proxy: &Proxy) -> [&str; 8] {
     let (url, ca) = (proxy.url.as_str(), text(&proxy.ca_file));
-    [
-        "--vault",
-        url,
-        "--vault-ca",
-        ca,
-        "--transit-key",
-        TRANSIT_KEY,
-        "--vault-role",
-        VAULT_ROLE,
-    ]
+    ["--vault", url, "--vault-ca", ca, "--transit-key", TRANSIT_KEY, "--vault-role", VAULT_ROLE]
 }
 
 pub fn data_key_in(key_file: &Path) -> Result<String> {

@@ -29,14 +29,7 @@ pub async fn folder_needs_one_release_and_is_fetched_once(scene: &Scene) -> Resu
     birch.cgs(service, &provide)?;
 
     let sign_ins = || birch.requests().iter().filter_map(Request::id_token).count();
-    let fetched = || {
-        birch
-            .store_proxy
-            .requests()
-            .iter()
-            .map(Request::range_length)
-            .sum::<usize>()
-    };
+    let fetched = || birch.store_proxy.requests().iter().map(Request::range_length).sum::<usize>();
     let room = service.start_room("parts-room", APPROVED, &[])?;
     for is_archive in [false, true] {
         let before = (service.releases().await?.len(), sign_ins(), fetched());
@@ -45,13 +38,7 @@ pub async fn folder_needs_one_release_and_is_fetched_once(scene: &Scene) -> Resu
         } else {
             for start in (0..content(0).len()).step_by(RANGE_BYTES) {
                 let range = format!("{start}-{}", start + RANGE_BYTES - 1);
-                assert_eq!(
-                    get(&room, "birch/invoices?open=all&part=0", Some(&range))
-                        .await?
-                        .1
-                        .len(),
-                    RANGE_BYTES
-                );
+                assert_eq!(get(&room, "birch/invoices?open=all&part=0", Some(&range)).await?.1.len(), RANGE_BYTES);
             }
             for part in 1..PARTS {
                 assert!(read(&room, &format!("birch/invoices?open=all&part={part}")).await? == content(part));
@@ -60,22 +47,12 @@ pub async fn folder_needs_one_release_and_is_fetched_once(scene: &Scene) -> Resu
         assert_eq!(service.releases().await?.len() - before.0, 1);
         assert_eq!(sign_ins() - before.1, 2, "one at the vault, and one at the store");
         let fetched = fetched() - before.2;
-        println!(
-            "fetched {fetched} bytes for {size}, with a peak of {} KiB",
-            room.peak_memory()?
-        );
+        println!("fetched {fetched} bytes for {size}, with a peak of {} KiB", room.peak_memory()?);
         assert!((size..=size * 12 / 10).contains(&fetched), "{fetched} for {size}");
     }
     assert!(room.peak_memory()? < 100 << 10);
 
-    let uploads = || {
-        birch
-            .store_proxy
-            .requests()
-            .iter()
-            .filter(|request| request.method == "PUT")
-            .count()
-    };
+    let uploads = || birch.store_proxy.requests().iter().filter(|request| request.method == "PUT").count();
     let before = uploads();
     fs::write(folder.join("0007.bin"), "changed")?;
     birch.cgs(service, &provide)?;
@@ -83,34 +60,17 @@ pub async fn folder_needs_one_release_and_is_fetched_once(scene: &Scene) -> Resu
     assert_eq!(read(&room, "birch/invoices?part=7").await?, "changed");
     assert!(read(&room, "birch/invoices?open=all&part=7").await? == content(7));
     // The omitted role is the one from the setup.
-    birch.cgs(
-        service,
-        &[&provide[..], &vault_options(&birch.vault_proxy)[..6]].concat(),
-    )?;
+    birch.cgs(service, &[&provide[..], &vault_options(&birch.vault_proxy)[..6]].concat())?;
     assert_eq!(read(&room, "birch/invoices?part=7").await?, "changed");
     let sidecar = format!("127.0.0.1:{}", room.port());
     assert!(
         birch
-            .cgs(
-                service,
-                &[
-                    "data",
-                    "open",
-                    "birch/patients",
-                    "patients.csv.age",
-                    "--to",
-                    "-",
-                    "--sidecar",
-                    &sidecar
-                ]
-            )?
+            .cgs(service, &["data", "open", "birch/patients", "patients.csv.age", "--to", "-", "--sidecar", &sidecar])?
             .starts_with(" birch,")
     );
 
     birch.cgs(service, &["data", "remove", CONTRACT, "invoices"])?;
-    let left = birch
-        .minio
-        .mc(&["ls", "--recursive", &format!("{}/{BUCKET}", Minio::ALIAS)])?;
+    let left = birch.minio.mc(&["ls", "--recursive", &format!("{}/{BUCKET}", Minio::ALIAS)])?;
     assert!(left.contains("patients") && !left.contains("invoices"), "{left}");
     // The later cases copy the recorded requests many times.
     birch.store_proxy.forget(|request| request.target.contains(".parts/"));
@@ -139,20 +99,13 @@ pub async fn refresh_follows_the_setup_and_checks_the_vault_role(scene: &Scene) 
     let provide = |content: &str, more: &[&str]| -> Result<Value> {
         fs::write(birch.home.join("referrers.csv"), content)?;
         let command = ["data", "provide", CONTRACT, "referrers.csv", "--output", "json"];
-        Ok(serde_json::from_str(
-            &birch.cgs(service, &[&command[..], more].concat())?,
-        )?)
+        Ok(serde_json::from_str(&birch.cgs(service, &[&command[..], more].concat())?)?)
     };
     assert!(provide("one", &["--key-in-service"])?.get("keyService").is_none());
 
     // This store has the same address, but a role that was set for another contract.
     let address = format!("s3://{BUCKET}/{CONTRACT}");
-    let server = [
-        "--endpoint",
-        &birch.store_proxy.url,
-        "--ca",
-        text(&birch.store_proxy.ca_file),
-    ];
+    let server = ["--endpoint", &birch.store_proxy.url, "--ca", text(&birch.store_proxy.ca_file)];
     let other_role = ["data", "store", &address, "--minio", "--region", "other"];
     birch.cgs(service, &[&other_role[..], &server].concat())?;
     assert!(provide("two", &[])?.get("keyService").is_some());
@@ -167,10 +120,7 @@ pub async fn refresh_follows_the_setup_and_checks_the_vault_role(scene: &Scene) 
     assert!(refused.contains("does not accept this contract's"), "{refused}");
     birch.delete_in_vault(&role).await?;
     let refused = provide("three", &[]).unwrap_err().to_string();
-    assert!(
-        refused.contains("does not exist") && refused.contains("data setup"),
-        "{refused}"
-    );
+    assert!(refused.contains("does not exist") && refused.contains("data setup"), "{refused}");
     birch.write_vault_role(service, &[]).await?;
     assert_eq!(scene.read("birch/referrers").await?, "two");
     birch.cgs(service, &["data", "remove", CONTRACT, "referrers"]).map(drop)
@@ -185,14 +135,7 @@ pub async fn upload_for_another_key_leaves_the_granted_object(scene: &Scene) -> 
     birch.cgs(service, &["data", "encrypt", "referrals.csv", "--key", "referrals.key"])?;
     birch.cgs(service, &["data", "upload", "referrals.csv.age"])?;
     assert_eq!(scene.read("birch/referrals").await?, "granted");
-    birch.grant(
-        service,
-        "referrals",
-        &birch.vault_proxy,
-        &["--key", "referrals.key", "--replace"],
-    )?;
+    birch.grant(service, "referrals", &birch.vault_proxy, &["--key", "referrals.key", "--replace"])?;
     assert_eq!(scene.read("birch/referrals").await?, "for another key");
-    birch
-        .cgs(service, &["secret", "delete", CONTRACT, "referrals"])
-        .map(drop)
+    birch.cgs(service, &["secret", "delete", CONTRACT, "referrals"]).map(drop)
 }

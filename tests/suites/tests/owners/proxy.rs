@@ -34,9 +34,7 @@ impl Request {
 
     /// Returns the number of bytes that the `Range` header requests, or 0 if there is no such header.
     pub fn range_length(&self) -> usize {
-        let range = self
-            .header("range")
-            .and_then(|range| range.strip_prefix("bytes=")?.split_once('-'));
+        let range = self.header("range").and_then(|range| range.strip_prefix("bytes=")?.split_once('-'));
         let offset = |text: &str| text.parse::<usize>().expect("a range with both ends");
         range.map_or(0, |(first, last)| offset(last) + 1 - offset(first))
     }
@@ -84,11 +82,7 @@ impl Proxy {
         let trusted = Certificate::from_pem(&std::fs::read(server_ca)?)?;
         let state = Arc::new(ProxyState {
             server: server.to_owned(),
-            client: http_client()
-                .no_proxy()
-                .http1_only()
-                .tls_certs_only([trusted])
-                .build()?,
+            client: http_client().no_proxy().http1_only().tls_certs_only([trusted]).build()?,
             requests: watch::Sender::default(),
             is_paused: watch::Sender::default(),
             rule: Mutex::new(Box::new(|_| Treatment::Forward)),
@@ -110,9 +104,7 @@ impl Proxy {
     }
 
     pub fn forget(&self, is_selected: impl Fn(&Request) -> bool) {
-        self.state
-            .requests
-            .send_modify(|requests| requests.retain(|request| !is_selected(request)));
+        self.state.requests.send_modify(|requests| requests.retain(|request| !is_selected(request)));
     }
 
     pub fn count(&self) -> usize {
@@ -173,8 +165,7 @@ impl ProxyState {
             Treatment::Respond(status, body) => (status, HeaderMap::new(), body.into()),
             _ => self.forward(request).await?,
         };
-        self.requests
-            .send_modify(|requests| requests[index].status = Some(status));
+        self.requests.send_modify(|requests| requests[index].status = Some(status));
         headers.remove(TRANSFER_ENCODING);
         headers.insert(CONNECTION, "close".parse()?);
         headers.entry(CONTENT_LENGTH).or_insert(body.len().into());

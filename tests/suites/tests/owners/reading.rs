@@ -48,17 +48,10 @@ pub async fn record_precedes_first_contact_and_slow_vault_loses_nothing(scene: &
     assert_eq!(record["item"], format!("{}_patients", service.member_id("ada")));
     assert_eq!(record["access"], "wrapped-key kek data");
     assert_eq!(record["subject"], subject);
-    assert!(
-        record["audience"].is_null() && !record.to_string().contains("127.0.0.1"),
-        "{record}"
-    );
+    assert!(record["audience"].is_null() && !record.to_string().contains("127.0.0.1"), "{record}");
 
     for (proxy, audience) in proxies.into_iter().zip([&ada.vault_proxy.url, "sts.amazonaws.com"]) {
-        let tokens: Vec<String> = proxy
-            .requests()
-            .iter()
-            .filter_map(|request| request.id_token())
-            .collect();
+        let tokens: Vec<String> = proxy.requests().iter().filter_map(|request| request.id_token()).collect();
         assert_eq!(tokens.len(), 1, "sign-ins for {audience}");
         let claims = claims_of(&tokens[0])?;
         let expected = json!({
@@ -77,9 +70,7 @@ pub async fn record_precedes_first_contact_and_slow_vault_loses_nothing(scene: &
 }
 
 pub async fn ranges_are_read_in_place_with_one_release(scene: &Scene) -> Result<()> {
-    let Scene {
-        service, birch, room, ..
-    } = scene;
+    let Scene { service, birch, room, .. } = scene;
     let (releases, requests) = (service.releases().await?.len(), birch.store_proxy.count());
     let last = birch.data.len() - ROW_BYTES;
     for start in [last, 0, last / 2] {
@@ -111,18 +102,10 @@ pub async fn store_cannot_exchange_or_roll_back_a_file(scene: &Scene) -> Result<
     assert_eq!(scene.read("birch/claims").await?, "new claims\n");
 
     birch.grant(service, "claims", &birch.vault_proxy, &["--replace"])?;
-    for (substitute, explanation) in [
-        (text(&old), "or later"),
-        (&Owner::object("patients"), "\"patients.csv\""),
-    ] {
-        birch
-            .minio
-            .mc(&["cp", "--quiet", substitute, &Owner::object("claims")])?;
+    for (substitute, explanation) in [(text(&old), "or later"), (&Owner::object("patients"), "\"patients.csv\"")] {
+        birch.minio.mc(&["cp", "--quiet", substitute, &Owner::object("claims")])?;
         let refusal = scene.refusal("birch/claims").await?;
-        assert!(
-            refusal.code == "DataExchanged" && refusal.message.contains(explanation),
-            "{refusal:?}"
-        );
+        assert!(refusal.code == "DataExchanged" && refusal.message.contains(explanation), "{refusal:?}");
     }
     Ok(())
 }
@@ -157,10 +140,7 @@ pub async fn session_that_expires_during_a_read_is_renewed_without_a_charge(scen
     assert!(requests.iter().any(|request| request.status == Some(400)));
     let tokens: Vec<String> = requests.iter().filter_map(|request| request.id_token()).collect();
     let records = service.releases().await?.split_off(releases);
-    let described: Vec<_> = records
-        .iter()
-        .map(|record| [&record["kind"], &record["access"]])
-        .collect();
+    let described: Vec<_> = records.iter().map(|record| [&record["kind"], &record["access"]]).collect();
     assert_eq!(described, [["secret", "wrapped-key kek data"], ["owner-token", "data"]]);
     assert_eq!(tokens.len(), 2);
     assert_eq!(claims_of(&tokens[1])?["cgs_transaction"], records[1]["transactionId"]);

@@ -10,9 +10,7 @@ use super::scene::Scene;
 use super::service::CONTRACT;
 
 pub fn recovery_shares_reveal_no_data_key(scene: &Scene) -> Result<()> {
-    let Scene {
-        service, ada, birch, ..
-    } = scene;
+    let Scene { service, ada, birch, .. } = scene;
     // Cedar gives its key to the service, which shows that the search can find a key.
     service.cgs("cedar", &["data", "keygen", "data.key"])?;
     service.cgs("cedar", &["data", "grant", CONTRACT, "wards", "--any"])?;
@@ -37,30 +35,18 @@ pub async fn audits_accept_and_show_each_access(scene: &Scene) -> Result<()> {
 
     let independent = recompute(&copy, &["--json"])?.expect_success("recompute.mjs")?;
     let outcome: Value = serde_json::from_str(&independent)?;
-    let grants = outcome["ownerAccess"]
-        .as_array()
-        .ok_or("tools/audit lists no accesses")?;
+    let grants = outcome["ownerAccess"].as_array().ok_or("tools/audit lists no accesses")?;
     let counted: u64 = grants.iter().filter_map(|grant| grant["count"].as_u64()).sum();
-    assert_eq!(
-        (&outcome["agrees"], usize::try_from(counted)?),
-        (&Value::Bool(true), releases.len())
-    );
+    assert_eq!((&outcome["agrees"], usize::try_from(counted)?), (&Value::Bool(true), releases.len()));
 
     let listed = service.cgs("cedar", &["key-release", "list", CONTRACT])?;
     for shown in [&report, &listed] {
         assert!(shown.contains("wrapped key, KEK and data"), "{shown}");
     }
-    for (what, shown) in [
-        ("the report", &report),
-        ("tools/audit", &independent),
-        ("the list", &listed),
-    ] {
+    for (what, shown) in [("the report", &report), ("tools/audit", &independent), ("the list", &listed)] {
         scene.assert_free_of_secrets(what, shown);
         let addresses = [&scene.ada.vault_proxy.url, &scene.ada.store_proxy.url];
-        assert!(
-            !addresses.iter().any(|url| shown.contains(*url)),
-            "{what} has an owner's address"
-        );
+        assert!(!addresses.iter().any(|url| shown.contains(*url)), "{what} has an owner's address");
     }
     Ok(())
 }

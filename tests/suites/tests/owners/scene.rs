@@ -11,13 +11,7 @@ use crate::sidecar::place::Sidecar;
 
 /// The beginnings of JSON web tokens (which include MinIO's session tokens), Vault's tokens and data keys, followed by
 /// the owners' own credentials.
-const SECRET_MARKS: [&str; 5] = [
-    "eyJhbGci",
-    "hvs.",
-    "AGE-SECRET-KEY",
-    Vault::ROOT_TOKEN,
-    Minio::SECRET_KEY,
-];
+const SECRET_MARKS: [&str; 5] = ["eyJhbGci", "hvs.", "AGE-SECRET-KEY", Vault::ROOT_TOKEN, Minio::SECRET_KEY];
 
 pub struct Scene {
     pub service: Service,
@@ -46,12 +40,7 @@ impl Scene {
                 ["ada", "birch"].map(|name| scope.spawn(move || runtime.block_on(Owner::start(service, name))));
             threads.map(|thread| thread.join().expect("the owner's setup does not panic"))
         });
-        Ok(Self {
-            ada: ada?,
-            birch: birch?,
-            room: service.start_room("room", APPROVED, &[])?,
-            service,
-        })
+        Ok(Self { ada: ada?, birch: birch?, room: service.start_room("room", APPROVED, &[])?, service })
     }
 
     /// Reads `OWNER/NAME`, which must succeed.
@@ -111,12 +100,7 @@ pub async fn refusal(room: &Sidecar, name: &str) -> Result<Refusal> {
     assert_no_secret_marks("an error", &body);
     let body: Value = serde_json::from_str(&body)?;
     let field = |name: &str| body["error"][name].as_str().unwrap_or_default().to_owned();
-    Ok(Refusal {
-        status,
-        code: field("code"),
-        step: field("step"),
-        message: field("message"),
-    })
+    Ok(Refusal { status, code: field("code"), step: field("step"), message: field("message") })
 }
 
 pub fn claims_of(token: &str) -> Result<Value> {

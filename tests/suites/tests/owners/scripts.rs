@@ -21,10 +21,8 @@ async fn azure_scripts_serve_both_kinds_of_identity() -> Result<()> {
     let first = service.run_line("ada", "data setup trial --allow-trusted-host")?;
     service.set_issuer("https://tokens.example").await?;
     let host_data = "ab".repeat(32);
-    let second = service.run_line(
-        "ada",
-        &format!("data setup trial --job-outputs {HSM} --pin-host-data {host_data}"),
-    )?;
+    let second =
+        service.run_line("ada", &format!("data setup trial --job-outputs {HSM} --pin-host-data {host_data}"))?;
     let account = |kind: &str, has_rbac: bool| {
         let state = json!({"client": "c1", "principal": "p1", "kind": kind, "rbac": has_rbac});
         CloudAccount::new(&service.directory.join("cloud"), &state)
@@ -40,20 +38,16 @@ async fn azure_scripts_serve_both_kinds_of_identity() -> Result<()> {
         assert_eq!(account.apply(&second)?, state);
 
         account.apply(&service.run_line("birch", "data setup trial")?)?;
-        assert_eq!(
-            account.apply(&service.run_line("birch", "data setup trial --remove")?)?,
-            state
-        );
+        assert_eq!(account.apply(&service.run_line("birch", "data setup trial --remove")?)?, state);
         for _ in 0..2 {
             let left = account.apply(&service.run_line("ada", "data setup trial --remove")?)?;
             assert_eq!([&left["credentials"], &left["assignments"]], [&json!({}); 2]);
             assert_eq!(left["keys"], state["keys"]);
         }
     }
-    for (kind, has_rbac, fix) in [
-        ("ApplicationWithoutPrincipal", true, "az ad sp create"),
-        ("Application", false, "Azure RBAC"),
-    ] {
+    for (kind, has_rbac, fix) in
+        [("ApplicationWithoutPrincipal", true, "az ad sp create"), ("Application", false, "Azure RBAC")]
+    {
         let account = account(kind, has_rbac)?;
         let refused = account.run(&second)?;
         assert!(refused.code != 0 && refused.stderr.contains(fix), "{}", refused.stderr);

@@ -37,20 +37,12 @@ impl Service {
             let data = json!({"identifier": name}).to_string();
             fs::write(keys.path().join(format!("member{index}_data.json")), data)?;
         }
-        let settings = Settings {
-            recovery_threshold: 3,
-            ..Settings::on_free_port()?
-        };
+        let settings = Settings { recovery_threshold: 3, ..Settings::on_free_port()? };
         let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
         node.start().await?;
         let consortium = Consortium::from_keys(&keys)?;
         consortium.activate_and_open(&node).await?;
-        let service = Self {
-            node,
-            directory,
-            consortium,
-            keys,
-        };
+        let service = Self { node, directory, consortium, keys };
         service.agree().await?;
         for name in MEMBERS {
             service.log_in(name, name)?;
@@ -133,10 +125,7 @@ impl Service {
         // Keep the sample's key pair, because generating an RSA key is slow.
         let mut canned: Value = serde_json::from_slice(&fs::read(evidence().join("attestation.json"))?)?;
         let key = canned["publicKey"].as_str().ok_or("the sample has no key")?;
-        let claims = Claims {
-            measurement: [software; 48],
-            ..Claims::default()
-        };
+        let claims = Claims { measurement: [software; 48], ..Claims::default() };
         let chip = Chip::new()?;
         let report = chip.report(&claims, &attestation::report_data_of(key.as_bytes(), None))?;
         canned["report"]["snpCACI"] =
@@ -158,9 +147,7 @@ impl Service {
     /// Returns the data sets that the parties have granted.
     pub async fn inputs(&self) -> Result<Vec<Value>> {
         let listed = self.api()?.get(&format!("/app/contracts/{CONTRACT}/inputs")).await?;
-        Ok(serde_json::from_value(
-            listed.expect_status(200)?.json()?["value"].take(),
-        )?)
+        Ok(serde_json::from_value(listed.expect_status(200)?.json()?["value"].take())?)
     }
 
     /// Returns the number of releases that have been charged to the contract's limit on secrets.
@@ -216,8 +203,5 @@ pub fn measurement(software: u8) -> String {
 }
 
 fn index_of(member: &str) -> usize {
-    MEMBERS
-        .iter()
-        .position(|name| *name == member)
-        .expect("a member's name")
+    MEMBERS.iter().position(|name| *name == member).expect("a member's name")
 }

@@ -17,9 +17,7 @@ fn grant(scene: &Scene, token: &str, name: &str, options: &[&str]) -> Result<Opt
     command.env("VAULT_TOKEN", token);
     command.args(["data", "grant", CONTRACT, name, "--only", "patients.csv.age"]);
     command.args(["--vault", &birch.vault_proxy.url, "--vault-role", VAULT_ROLE]);
-    command
-        .args(["--vault-ca", text(&birch.vault_proxy.ca_file)])
-        .args(options);
+    command.args(["--vault-ca", text(&birch.vault_proxy.ca_file)]).args(options);
     let output = run(&mut command)?;
     assert!(!output.stderr.contains(token), "{}", output.stderr);
     Ok((output.code != 0).then_some(output.stderr))
@@ -71,12 +69,7 @@ pub async fn wrong_mount_policy_and_deleted_key_are_explained(scene: &Scene) -> 
     let options = ["--transit-key", TRANSIT_KEY, "--vault-auth-mount", "typo"];
     assert_eq!(grant(scene, root, "wrong-mount", &options)?, None);
     let refusal = scene.refusal("birch/wrong-mount").await?;
-    refusal.assert_is(
-        REFUSED,
-        "signing in to the key service",
-        "birch",
-        "enabled at auth/typo",
-    );
+    refusal.assert_is(REFUSED, "signing in to the key service", "birch", "enabled at auth/typo");
 
     birch.write_vault("transit/keys/spare", &json!({})).await?;
     assert_eq!(grant(scene, root, "spare", &["--transit-key", "spare"])?, None);
@@ -84,17 +77,11 @@ pub async fn wrong_mount_policy_and_deleted_key_are_explained(scene: &Scene) -> 
     refusal.assert_is(REFUSED, UNWRAP, "birch", "update on transit/decrypt/spare");
 
     let policy = json!({"path": {"transit/decrypt/spare": {"capabilities": ["update"]}}}).to_string();
-    birch
-        .write_vault("sys/policies/acl/spare", &json!({"policy": policy}))
-        .await?;
+    birch.write_vault("sys/policies/acl/spare", &json!({"policy": policy})).await?;
     let mut role = birch.setup(&scene.service, &[])?["vault"]["role"].take();
     role["token_policies"] = json!(["spare"]);
-    birch
-        .write_vault(&format!("{AUTH_MOUNT}/role/{VAULT_ROLE}"), &role)
-        .await?;
-    birch
-        .write_vault("transit/keys/spare/config", &json!({"deletion_allowed": true}))
-        .await?;
+    birch.write_vault(&format!("{AUTH_MOUNT}/role/{VAULT_ROLE}"), &role).await?;
+    birch.write_vault("transit/keys/spare/config", &json!({"deletion_allowed": true})).await?;
     birch.delete_in_vault("transit/keys/spare").await?;
     let refusal = scene.refusal("birch/spare").await?;
     refusal.assert_is(REFUSED, UNWRAP, "birch", "was deleted or replaced");

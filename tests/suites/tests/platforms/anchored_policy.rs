@@ -21,9 +21,7 @@ fn d157_voter_recomputes_the_anchor_of_a_generated_policy() -> Result<()> {
         image.list_binary_of(&service.node).await?;
         let profiles = host.directory.join("profiles");
         let options = [&image.options()[..], &["--strict"]].concat();
-        let login = service
-            .node
-            .log_in(&profiles, "founder", service.consortium.first(), &options)?;
+        let login = service.node.log_in(&profiles, "founder", service.consortium.first(), &options)?;
         login.expect_success("cgs login")?;
         let run = |line: &str| cgs(&profiles, &line.split(' ').collect::<Vec<_>>());
         let succeed = |line: &str| run(line)?.expect_success(line);
@@ -45,12 +43,7 @@ fn d157_voter_recomputes_the_anchor_of_a_generated_policy() -> Result<()> {
         let release = format!("--release-images {directory}/images.json");
         for (contract, workload, own_copy, expected) in [
             ("kvm", "", &guest, "to this service, with an anchor"),
-            (
-                "azure",
-                "--jobs registry.example/cgs ",
-                &release,
-                "all of the anchor's signers",
-            ),
+            ("azure", "--jobs registry.example/cgs ", &release, "all of the anchor's signers"),
         ] {
             succeed(&format!("contract create {contract} --file {directory}/text.json"))?;
             succeed(&format!("contract propose {contract} --vote"))?;
@@ -66,18 +59,12 @@ fn d157_voter_recomputes_the_anchor_of_a_generated_policy() -> Result<()> {
             "deployment guest {directory}/room.guest.json --service-cert {directory}/kvm/disk/service_cert.pem \
              --contract kvm --strict --disk {directory}/kvm/disk.img"
         ))?;
-        assert_eq!(
-            script.trim_end(),
-            fs::read_to_string(host.directory.join("kvm/start.sh"))?.trim_end()
-        );
+        assert_eq!(script.trim_end(), fs::read_to_string(host.directory.join("kvm/start.sh"))?.trim_end());
 
         // The proposed anchor would leave out a member that has joined since.
         service.join(&RecoveryKey::generate()?).await?;
         let outdated = run(&format!("deployment check kvm {guest}"))?;
-        assert!(
-            outdated.code == 13 && outdated.stdout.contains("does not bind"),
-            "{outdated:?}"
-        );
+        assert!(outdated.code == 13 && outdated.stdout.contains("does not bind"), "{outdated:?}");
         Ok(())
     })
 }

@@ -58,14 +58,8 @@ fn start(host: &Host, share: &str) -> Result<ChildGuard> {
 fn template_founds_restarts_and_recovers_a_service_with_the_printed_host_data() -> Result<()> {
     isolated(async |host| {
         let path = |name: &str| host.directory.join(name);
-        fs::copy(
-            repository().join("tests/data/deployment/node/images.json"),
-            path("images.json"),
-        )?;
-        let generated = cgs(
-            &host,
-            "deployment node --release-images images.json --to azure --output json",
-        )?;
+        fs::copy(repository().join("tests/data/deployment/node/images.json"), path("images.json"))?;
+        let generated = cgs(&host, "deployment node --release-images images.json --to azure --output json")?;
         let generated: Value = serde_json::from_str(&generated)?;
         let host_data = generated["hostData"].as_str().ok_or("no host data")?;
         cgs(&host, "member keygen ada")?;
@@ -76,10 +70,7 @@ fn template_founds_restarts_and_recovers_a_service_with_the_printed_host_data() 
 
         let node = start(&host, "first")?;
         // Microsoft does not endorse the simulated utility VM, so the profile must also pin its measurement.
-        let expected = format!(
-            "--expect-host-data {host_data} --expect-measurement {}",
-            "22".repeat(48)
-        );
+        let expected = format!("--expect-host-data {host_data} --expect-measurement {}", "22".repeat(48));
         let files = "--service-cert first/service_cert.pem --member-cert ada_cert.pem --member-key ada_privk.pem";
         cgs(&host, &format!("login ada --url {URL} {expected} {files}"))?;
         for line in ["service verify", "member activate", "service open"] {
@@ -100,15 +91,7 @@ fn template_founds_restarts_and_recovers_a_service_with_the_printed_host_data() 
         cgs(&host, "service recover second --from first")?;
         let _node = start(&host, "second")?;
         let mut propose = Command::new(cgs_binary());
-        propose.args([
-            "--profile-dir",
-            "profiles",
-            "service",
-            "recover",
-            "--no-wait",
-            "--url",
-            URL,
-        ]);
+        propose.args(["--profile-dir", "profiles", "service", "recover", "--no-wait", "--url", URL]);
         let proposed = run(propose.current_dir(&host.directory))?;
         assert_eq!(proposed.code, 6, "{}", proposed.stderr);
         cgs(&host, "member recover")?;

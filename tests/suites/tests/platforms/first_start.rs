@@ -56,10 +56,7 @@ fn google_node_keeps_its_keys_but_its_program_is_not_attested() -> Result<()> {
     isolated(async |host| {
         let (service, quote) = found_and_restart_offline(&host, "google").await?;
         let measurement = quote["measurement"].as_str().ok_or("the quote has no measurement")?;
-        assert_eq!(
-            service.protection(&["--expect-measurement", measurement])?,
-            "memory-encrypted"
-        );
+        assert_eq!(service.protection(&["--expect-measurement", measurement])?, "memory-encrypted");
         Ok(())
     })
 }
@@ -98,10 +95,7 @@ fn azure_vm_node_is_unprotected_and_refused_if_a_tee_is_required() -> Result<()>
         let mut service = Service::prepare(&host)?;
         service.require_tee(true).await?;
         let refusal = service.refusal("azure-vm").await?;
-        assert!(
-            refusal.contains("require_tee") && refusal.contains("/dev/sev-guest"),
-            "{refusal}"
-        );
+        assert!(refusal.contains("require_tee") && refusal.contains("/dev/sev-guest"), "{refusal}");
         assert!(!service.state_file("sealing.key").exists() && !service.node.service_certificate().exists());
         service.require_tee(false).await?;
         service.boot("azure-vm").await?;

@@ -23,10 +23,7 @@ fn check(host: &Host, guest: &str, options: &[&str]) -> Result<(i32, Value)> {
     }
     let output = run(command.args(options).env("CGS_PROFILE", "mine").current_dir(&home))?;
     assert_eq!(fs::read_dir(&home)?.count(), 1, "{output:?}");
-    Ok((
-        output.code,
-        serde_json::from_slice(&fs::read(home.join("report.json"))?)?,
-    ))
+    Ok((output.code, serde_json::from_slice(&fs::read(home.join("report.json"))?)?))
 }
 
 fn passed_steps(report: &Value) -> String {

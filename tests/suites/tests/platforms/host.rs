@@ -45,16 +45,9 @@ fn isolated_with<F: AsyncFnOnce(Host) -> Result<()>>(user: &[&str], test: F) -> 
     let hosts = scratch(&scratch_name)?.join("hosts");
     fs::write(&hosts, HOSTS)?;
     let mut command = Command::new("unshare");
-    command
-        .args(user)
-        .args(["--net", "--mount", "--pid", "--kill-child", "--mount-proc"]);
-    command
-        .args(["sh", "-c", SET_UP])
-        .arg(hosts)
-        .arg(std::env::current_exe()?);
-    command
-        .args(["--exact", name, "--include-ignored"])
-        .env(IS_ISOLATED, "1");
+    command.args(user).args(["--net", "--mount", "--pid", "--kill-child", "--mount-proc"]);
+    command.args(["sh", "-c", SET_UP]).arg(hosts).arg(std::env::current_exe()?);
+    command.args(["--exact", name, "--include-ignored"]).env(IS_ISOLATED, "1");
     command.env("PATH", std::env::var("PATH")? + ":/usr/sbin:/sbin");
     for proxy in ["http_proxy", "https_proxy", "all_proxy"] {
         command.env_remove(proxy).env_remove(proxy.to_uppercase());
@@ -101,12 +94,7 @@ impl Host {
     /// `simulated-guest`, separated by spaces.
     pub fn launcher(&self, guest: &str) -> Vec<OsString> {
         let chip = self.directory.join("chip");
-        let mut words = vec![
-            simulated_guest_binary().into(),
-            "--chip".into(),
-            chip.into(),
-            "--profile".into(),
-        ];
+        let mut words = vec![simulated_guest_binary().into(), "--chip".into(), chip.into(), "--profile".into()];
         words.extend(guest.split(' ').chain(["--"]).map(OsString::from));
         words
     }
@@ -199,20 +187,13 @@ impl<'a> Service<'a> {
 
     /// Returns the node's evidence as the service reports it.
     pub async fn quote(&self) -> Result<Value> {
-        self.node
-            .api(None)?
-            .get("/node/quotes/self")
-            .await?
-            .expect_status(200)?
-            .json()
+        self.node.api(None)?.get("/node/quotes/self").await?.expect_status(200)?.json()
     }
 
     /// Returns the protection level that `cgs service verify` reports to a member who logs in with `expectations`.
     pub fn protection(&self, expectations: &[&str]) -> Result<Value> {
         let profiles = self.host.directory.join("profiles");
-        let login = self
-            .node
-            .log_in(&profiles, "service", self.consortium.first(), expectations)?;
+        let login = self.node.log_in(&profiles, "service", self.consortium.first(), expectations)?;
         login.expect_success("cgs login")?;
         let verified = cgs(&profiles, &["service", "verify", "--output", "json"])?;
         Ok(serde_json::from_str::<Value>(&verified.stdout)?["protection"].take())

@@ -23,9 +23,7 @@ pub(super) async fn wait_for<T>(node: &Node, find: impl AsyncFn() -> Option<T>) 
 
 /// Starts a second node in `guest`, and returns the node and its ID once it is pending.
 async fn request_to_join(host: &Host, service: &Service<'_>, guest: &str) -> Result<(Node, String)> {
-    let mut second = service
-        .node
-        .prepare_newcomer(&host.directory.join("second"), Settings::on_free_port()?)?;
+    let mut second = service.node.prepare_newcomer(&host.directory.join("second"), Settings::on_free_port()?)?;
     second.set_launcher(host.launcher(guest));
     second.spawn()?;
 
@@ -92,10 +90,7 @@ fn member_accepts_the_evidence_of_a_node_that_joined() -> Result<()> {
         let report = BASE64_STANDARD.decode(quote["raw"].as_str().ok_or("the quote has no report")?)?;
         assert_ne!(report[0x70..0x90], [0; 32], "the report data has no nonce");
         let measurement = hex::encode(&report[0x90..0xc0]);
-        assert_eq!(
-            service.protection(&["--expect-measurement", &measurement])?,
-            "memory-encrypted"
-        );
+        assert_eq!(service.protection(&["--expect-measurement", &measurement])?, "memory-encrypted");
         Ok(())
     })
 }

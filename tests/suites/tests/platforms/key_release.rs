@@ -13,35 +13,20 @@ async fn service_with_secret<'a>(host: &'a Host, guest: &str, mut claims: Value)
     let service = Service::found(host, guest).await?;
     claims["container-nonce-bound"] = true.into();
     claims["x-ms-sevsnpvm-is-debuggable"] = false.into();
-    let contract = action(
-        "set_contract",
-        &json!({"contractId": "c", "contract": {"data": "text"}}),
-    );
-    let policy = action(
-        "set_clean_room_policy",
-        &json!({"contractId": "c", "type": "add", "claims": claims}),
-    );
+    let contract = action("set_contract", &json!({"contractId": "c", "contract": {"data": "text"}}));
+    let policy = action("set_clean_room_policy", &json!({"contractId": "c", "type": "add", "claims": claims}));
     let api = service.node.api(Some(service.consortium.first()))?;
     for action in [contract, policy] {
         service.consortium.pass(&api, &[action]).await?;
     }
-    let stored = api
-        .put("/app/contracts/c/secrets/key", &json!({"value": "the key"}))
-        .await?;
+    let stored = api.put("/app/contracts/c/secrets/key", &json!({"value": "the key"})).await?;
     let stored = stored.expect_status(200)?.json()?;
     let id = stored["secretId"].as_str().ok_or("the response has no secret ID")?;
     Ok((service, format!("/secrets/{id}")))
 }
 
 fn start_sidecar(host: &Host, service: &Service<'_>, guest: &str) -> Result<Sidecar> {
-    Sidecar::spawn_in(
-        &host.launcher(guest),
-        &service.node,
-        "sidecar",
-        &["--contract", "c"],
-        &[],
-    )?
-    .ready()
+    Sidecar::spawn_in(&host.launcher(guest), &service.node, "sidecar", &["--contract", "c"], &[])?.ready()
 }
 
 #[test]

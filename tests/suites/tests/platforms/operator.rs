@@ -33,18 +33,13 @@ impl Service {
         let directory = scratch(name)?;
         let keys = KeyFolder::generate(&directory.join("keys"))?;
         let consortium = Consortium::from_keys(&keys)?;
-        let settings = Settings {
-            attestation: Some(Processor::start()?.settings()),
-            ..Settings::on_free_port()?
-        };
+        let settings = Settings { attestation: Some(Processor::start()?.settings()), ..Settings::on_free_port()? };
         let mut first = Node::prepare(&directory.join("first"), keys.path(), settings)?;
         first.start().await?;
         consortium.activate_and_open(&first).await?;
         let operator = Member::create(keys.path(), "operator")?;
         let api = first.api(None)?;
-        consortium
-            .pass(&api, &[action("set_member", &operator_arguments(&operator)?)])
-            .await?;
+        consortium.pass(&api, &[action("set_member", &operator_arguments(&operator)?)]).await?;
         consortium.acknowledge(&api, &operator).await?;
         let expected = Processor::login_arguments();
         let logged_in = first.log_in(
@@ -54,13 +49,7 @@ impl Service {
             &expected.each_ref().map(String::as_str),
         )?;
         logged_in.expect_success("cgs login")?;
-        Ok(Self {
-            directory,
-            keys,
-            consortium,
-            first,
-            operator,
-        })
+        Ok(Self { directory, keys, consortium, first, operator })
     }
 
     /// Starts a node that attests with `processor` and requests to join the service.
@@ -72,12 +61,8 @@ impl Service {
     fn spawn_joining_node_with(&self, name: &str, processor: &Processor, statement: Option<PathBuf>) -> Result<Node> {
         let target = self.first.url().trim_start_matches("https://").to_owned();
         let attestation = Some(processor.settings());
-        let settings = Settings {
-            join: Some(target),
-            join_statement: statement,
-            attestation,
-            ..Settings::on_free_port()?
-        };
+        let settings =
+            Settings { join: Some(target), join_statement: statement, attestation, ..Settings::on_free_port()? };
         let mut node = Node::prepare(&self.directory.join(name), self.keys.path(), settings)?;
         std::fs::copy(self.first.service_certificate(), node.service_certificate())?;
         node.spawn()?;
@@ -101,12 +86,9 @@ impl Service {
 
     /// Runs `cgs node trust` as the operator.
     fn trust(&self, id: &str) -> Result<()> {
-        cgs(
-            &self.directory.join("profiles"),
-            &["--profile", "service", "node", "trust", id],
-        )?
-        .expect_success("cgs node trust")
-        .map(drop)
+        cgs(&self.directory.join("profiles"), &["--profile", "service", "node", "trust", id])?
+            .expect_success("cgs node trust")
+            .map(drop)
     }
 
     /// Submits a proposal as the operator, and returns the proposal's ID and state.
@@ -115,10 +97,7 @@ impl Service {
         let request = self.operator.sign("proposal", None, payload.as_bytes())?;
         let path = format!("/gov/members/proposals:create?{API_VERSION}");
         let mut answer = api.post_signed(&path, request).await?.expect_status(200)?.json()?;
-        Ok((
-            answer["proposalId"].as_str().unwrap_or_default().to_owned(),
-            answer["proposalState"].take(),
-        ))
+        Ok((answer["proposalId"].as_str().unwrap_or_default().to_owned(), answer["proposalState"].take()))
     }
 }
 
@@ -148,12 +127,7 @@ fn policy_weakening_actions(accomplice: &Member) -> Result<Vec<Value>> {
 /// Waits until the node's application is ready.
 async fn wait_until_ready(node: &mut Node) -> Result<()> {
     let started = Instant::now();
-    while !node
-        .api(None)?
-        .get("/node/ready/app")
-        .await
-        .is_ok_and(|answer| answer.status == 204)
-    {
+    while !node.api(None)?.get("/node/ready/app").await.is_ok_and(|answer| answer.status == 204) {
         if node.has_exited()? || started.elapsed() > WAIT_TIMEOUT {
             return Err(format!("the node has not joined:\n{}", node.log_tail()).into());
         }
@@ -193,18 +167,12 @@ async fn d32_operator_alone_cannot_admit_node_outside_join_policy() -> Result<()
     while !refused.has_exited()? && started.elapsed() < WAIT_TIMEOUT {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    assert!(
-        refused.log_tail().contains("cannot join the service") && !has_keys(&refused),
-        "{}",
-        refused.log_tail()
-    );
+    assert!(refused.log_tail().contains("cannot join the service") && !has_keys(&refused), "{}", refused.log_tail());
     assert_operator_cannot_weaken_policy(&service, &api).await?;
 
     // The members add the measurement and host data of the operator's chosen guest to the join policy, and then remove
     // them again while a node that runs this guest is waiting to join.
-    consortium
-        .pass(&api, &policy_weakening_actions(&service.operator)?[..2])
-        .await?;
+    consortium.pass(&api, &policy_weakening_actions(&service.operator)?[..2]).await?;
     let mut waiting = service.spawn_joining_node("waiting", &chosen)?;
     let id = service.wait_for_pending_node("").await?;
     let measurement = hex::encode(MEASUREMENT);
@@ -223,16 +191,8 @@ async fn d32_operator_alone_cannot_admit_node_outside_join_policy() -> Result<()
     let fits = service.wait_for_pending_node(&id).await?;
     service.trust(&fits)?;
     wait_until_ready(&mut fitting).await?;
-    assert_eq!(
-        service.wait_for_pending_node("").await?,
-        id,
-        "the other one still waits"
-    );
-    assert!(
-        has_keys(&fitting) && !has_keys(&waiting) && !waiting.has_exited()?,
-        "{}",
-        waiting.log_tail()
-    );
+    assert_eq!(service.wait_for_pending_node("").await?, id, "the other one still waits");
+    assert!(has_keys(&fitting) && !has_keys(&waiting) && !waiting.has_exited()?, "{}", waiting.log_tail());
 
     // The members vote to admit the node that no longer satisfies the join policy.
     for member in 0..consortium.members.len() {
@@ -275,15 +235,11 @@ async fn node_joins_with_registered_host_data_statement() -> Result<()> {
     let api = service.first.api(None)?;
     let profiles = service.directory.join("profiles");
     let [_, measurement, ..] = Processor::login_arguments();
-    let measurement: [u8; 48] = hex::decode(measurement)?
-        .try_into()
-        .map_err(|_| "a measurement has 48 bytes")?;
+    let measurement: [u8; 48] = hex::decode(measurement)?.try_into().map_err(|_| "a measurement has 48 bytes")?;
     let guest = Processor::for_guest(measurement, HOST_DATA)?;
     let expected = Processor::login_arguments();
     let member = service.consortium.first();
-    let logged_in = service
-        .first
-        .log_in(&profiles, "first", member, &expected.each_ref().map(String::as_str))?;
+    let logged_in = service.first.log_in(&profiles, "first", member, &expected.each_ref().map(String::as_str))?;
     logged_in.expect_success("cgs login")?;
 
     let keys = service.directory.join("publisher").display().to_string();
@@ -294,16 +250,7 @@ async fn node_joins_with_registered_host_data_statement() -> Result<()> {
         let key = format!("{keys}/helio_privk.pem");
         let certificate = format!("{keys}/helio_cert.pem");
         let digest = hex::encode(HOST_DATA);
-        let about = [
-            "statement",
-            "sign",
-            "--digest",
-            &digest,
-            "--subject",
-            "helio/node",
-            "--svn",
-            version,
-        ];
+        let about = ["statement", "sign", "--digest", &digest, "--subject", "helio/node", "--svn", version];
         let signer = ["--key", &key, "--cert", &certificate, "--file", &path];
         cgs(&profiles, &[&about[..], &signer[..]].concat())?.expect_success("cgs software sign")?;
         let register = ["--profile", "first", "statement", "register", &path];
@@ -329,8 +276,7 @@ async fn node_joins_with_registered_host_data_statement() -> Result<()> {
 
     // A client that specifies no expected claims, and so relies only on the join policy, can log in to the new node.
     // `cgs service verify` shows the member which publisher controls the node's software.
-    node.log_in(&profiles, "joined", member, &[])?
-        .expect_success("cgs login")?;
+    node.log_in(&profiles, "joined", member, &[])?.expect_success("cgs login")?;
     let verified = cgs(&profiles, &["--profile", "joined", "service", "verify"])?;
     assert!(
         verified.code == 12 && verified.stdout.contains("software of nodes") && verified.stdout.contains("helio/node"),

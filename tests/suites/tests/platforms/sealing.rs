@@ -41,10 +41,7 @@ fn missing_driver_is_reported_and_needs_no_recovery() -> Result<()> {
     isolated(async |host| {
         let mut service = Service::found(&host, "google").await?;
         let refusal = service.refusal("google --without-driver").await?;
-        assert!(
-            refusal.contains("/dev/sev-guest") && refusal.contains("modprobe"),
-            "{refusal}"
-        );
+        assert!(refusal.contains("/dev/sev-guest") && refusal.contains("modprobe"), "{refusal}");
         service.assert_resumes("google").await
     })
 }
@@ -65,10 +62,7 @@ fn changed_measurement_requires_a_recovery() -> Result<()> {
         let recover = json!({"previous_service_identity_file": "previous.pem"});
         service.configure(|settings| settings.recover = Some(recover)).await?;
         service.boot(&changed).await?;
-        service
-            .consortium
-            .recover(&service.node, &service.keys, &previous)
-            .await?;
+        service.consortium.recover(&service.node, &service.keys, &previous).await?;
         assert_ne!(service.node.identity()?, previous);
         assert_eq!(service.quote().await?["measurement"], measurement);
         service.assert_has_contract().await?;

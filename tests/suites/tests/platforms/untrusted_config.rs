@@ -13,9 +13,7 @@ use super::host::{isolated, spawn_node};
 /// Runs a node until it serves requests, and kills it. If the node exits instead, returns its log as the error.
 fn start(launcher: &[OsString], directory: &Path) -> Result<()> {
     let mut command = launched_by(launcher, &node_binary());
-    command
-        .args(["node", "--untrusted-config", "--config"])
-        .arg(directory.join("node.json"));
+    command.args(["node", "--untrusted-config", "--config"]).arg(directory.join("node.json"));
     spawn_node(&mut command).map(drop)
 }
 
@@ -25,10 +23,7 @@ fn untrusted_node_requires_a_tee_and_follows_no_symbolic_link() -> Result<()> {
     isolated(async |host| {
         let directory = host.directory.join("share");
         let word = directory.display().to_string();
-        for arguments in [
-            &["node", "init", &word][..],
-            &["member", "keygen", "member0", "--dir", &word],
-        ] {
+        for arguments in [&["node", "init", &word][..], &["member", "keygen", "member0", "--dir", &word]] {
             cgs(&host.directory.join("profiles"), arguments)?.expect_success("cgs")?;
         }
         let refusal = start(&[], &directory).err().ok_or("the node started without a TEE")?;

@@ -48,15 +48,8 @@ impl KbsClient {
     /// Creates a client that trusts the given PEM CA certificate instead of the service certificate.
     pub fn trusting(node: &Node, certificate: &str) -> Result<Self> {
         let trusted = Certificate::from_pem(certificate.as_bytes())?;
-        let client = suites::http_client()
-            .tls_certs_only([trusted])
-            .timeout(TIMEOUT)
-            .http1_only()
-            .build()?;
-        Ok(Self {
-            url: node.url(),
-            client,
-        })
+        let client = suites::http_client().tls_certs_only([trusted]).timeout(TIMEOUT).http1_only().build()?;
+        Ok(Self { url: node.url(), client })
     }
 
     /// Sends a request with an optional session cookie and bearer token.
@@ -76,11 +69,7 @@ impl KbsClient {
         if let Some(token) = token {
             request = request.bearer_auth(token);
         }
-        let answer = request
-            .header("content-type", "application/json")
-            .body(body)
-            .send()
-            .await?;
+        let answer = request.header("content-type", "application/json").body(body).send().await?;
         let status = answer.status().as_u16();
         let cookie = answer.headers().get("set-cookie").and_then(|value| value.to_str().ok());
         let cookie = cookie.and_then(|value| value.split(';').next()).map(str::to_owned);
@@ -124,9 +113,7 @@ impl Pod {
         });
         let [first, second] = nodes;
         let request = json!({ "version": "0.4.0", "tee": tee, "extra-params": {} });
-        let begun = first
-            .send("POST", "/kbs/v0/auth", None, None, request.to_string())
-            .await?;
+        let begun = first.send("POST", "/kbs/v0/auth", None, None, request.to_string()).await?;
         let cookie = begun.cookie.clone().ok_or("a session without a cookie")?;
         let mut request = json!({
             "init-data": null,
@@ -135,10 +122,7 @@ impl Pod {
         });
         request["tee-evidence"]["primary_evidence"] = evidence(&binding_digest(&request))?;
         let attested = second.send("POST", "/kbs/v0/attest", Some(&cookie), None, request.to_string());
-        let token = attested.await?.body(200)?["token"]
-            .as_str()
-            .ok_or("no token")?
-            .to_owned();
+        let token = attested.await?.body(200)?["token"].as_str().ok_or("no token")?.to_owned();
         Ok(Self { key, token })
     }
 

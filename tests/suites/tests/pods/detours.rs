@@ -138,11 +138,7 @@ impl Program {
         writeln!(input, "{number}")?;
         let mut said = String::new();
         self.answers.read_line(&mut said)?;
-        assert!(
-            started.elapsed() < ROUND_TIMEOUT,
-            "round {number} took {:?}",
-            started.elapsed()
-        );
+        assert!(started.elapsed() < ROUND_TIMEOUT, "round {number} took {:?}", started.elapsed());
         Ok(said.trim().to_owned())
     }
 }
@@ -153,8 +149,7 @@ fn encrypt_and_grant_data(group: &Group, home: &Path) -> Result<()> {
     fs::create_dir_all(&store)?;
     let profiles = home.join("profiles");
     let (_, node) = group.nodes.first().ok_or("no node")?;
-    node.log_in(&profiles, "owner", group.consortium.first(), &[])?
-        .expect_success("cgs login")?;
+    node.log_in(&profiles, "owner", group.consortium.first(), &[])?.expect_success("cgs login")?;
     let key = home.join("data.key").display().to_string();
     cgs(&profiles, &["data", "keygen", &key])?.expect_success("keygen")?;
     for name in ["patients", "others"] {
@@ -193,11 +188,7 @@ async fn agree(group: &Group) -> Result<()> {
         group.consortium.pass(&api, &[one]).await?;
     }
     member.post("/app/oidc/generateSigningKey").await?.expect_status(200)?;
-    member
-        .put("/app/contracts/c/secrets/key.1", &json!({"value": "hidden"}))
-        .await?
-        .expect_status(200)
-        .map(drop)
+    member.put("/app/contracts/c/secrets/key.1", &json!({"value": "hidden"})).await?.expect_status(200).map(drop)
 }
 
 /// Checks that a node serves the pod's resource and approves dstack's boot request.
@@ -232,40 +223,24 @@ async fn data_access_survives_lost_responses_and_node_failures() -> Result<()> {
     let (_, first) = group.nodes.first().ok_or("no node")?;
     let line = LossyProxy::for_node(first).await?;
     let data = store.display().to_string();
-    let sidecar = Sidecar::start(
-        first,
-        "detours",
-        &["--contract", "c", "--data-dir", &data, "--endpoint", &line.url],
-    )?;
+    let sidecar = Sidecar::start(first, "detours", &["--contract", "c", "--data-dir", &data, "--endpoint", &line.url])?;
     sidecar.wait_for_log("ready")?;
-    let authority = first
-        .api(Some(group.consortium.first()))?
-        .post("/app/pods/authority")
-        .await?;
-    let authority = authority.expect_status(200)?.json()?["certificate"]
-        .as_str()
-        .ok_or("no certificate")?
-        .to_owned();
+    let authority = first.api(Some(group.consortium.first()))?.post("/app/pods/authority").await?;
+    let authority = authority.expect_status(200)?.json()?["certificate"].as_str().ok_or("no certificate")?.to_owned();
     let mut program = Program::start(&sidecar, &group.consortium.first().id)?;
     let mut rounds = 0;
     let mut round = || {
         rounds += 1;
         let said = program.round(rounds);
-        let left = format!(
-            "patients {}.{:03}",
-            (5000 - 10 * rounds) / 1000,
-            (5000 - 10 * rounds) % 1000
-        );
+        let left = format!("patients {}.{:03}", (5000 - 10 * rounds) / 1000, (5000 - 10 * rounds) % 1000);
         said.map(|said| assert_eq!(said, left, "round {rounds}"))
     };
 
     round()?;
     line.lose_last_response(&mut round)?;
 
-    let renewal = action(
-        "set_service_certificate_validity",
-        &json!({"valid_from": today(), "validity_period_days": 200}),
-    );
+    let renewal =
+        action("set_service_certificate_validity", &json!({"valid_from": today(), "validity_period_days": 200}));
     group.consortium.pass(&first.api(None)?, &[renewal]).await?;
     round()?;
     let wire = KbsClient::trusting(first, &authority)?;

@@ -13,12 +13,7 @@ use crate::pods::client::{KbsClient, binding_digest};
 /// Responses that deliberately differ from the recording, as (recording name, recorded status, expected status,
 /// reason).
 const INTENDED_DIFFERENCES: [(&str, u16, u16, &str); 3] = [
-    (
-        "policy-refused",
-        401,
-        403,
-        "the client logs the reason at once, and does not attest three times more",
-    ),
+    ("policy-refused", 401, 403, "the client logs the reason at once, and does not attest three times more"),
     ("resource-missing", 401, 404, "as above"),
     ("illegal-name", 401, 404, "as above"),
 ];
@@ -66,20 +61,13 @@ impl Player<'_> {
             "/kbs/v0/attest" => self.attestation(text("body"))?,
             _ => text("body").to_owned(),
         };
-        let answer = self
-            .wire
-            .send(text("method"), path, cookie.as_deref(), token.as_deref(), body)
-            .await?;
-        let better = INTENDED_DIFFERENCES
-            .iter()
-            .find(|(name, status, ..)| *name == self.name && *status == expected);
+        let answer = self.wire.send(text("method"), path, cookie.as_deref(), token.as_deref(), body).await?;
+        let better = INTENDED_DIFFERENCES.iter().find(|(name, status, ..)| *name == self.name && *status == expected);
         let expected = better.map_or(expected, |(_, _, status, _)| *status);
         if answer.status != expected {
-            return Err(format!(
-                "{}: {path}: {} instead of {expected}: {}",
-                self.name, answer.status, answer.body
-            )
-            .into());
+            return Err(
+                format!("{}: {path}: {} instead of {expected}: {}", self.name, answer.status, answer.body).into()
+            );
         }
         if answer.status != 200 {
             let is_error = answer.body["type"].is_string() && answer.body["detail"].is_string();
@@ -92,26 +80,21 @@ impl Player<'_> {
                 self.given.insert(theirs.to_owned(), ours.to_owned());
             }
         }
-        let theirs = exchange["response"]["headers"]["set-cookie"]
-            .as_str()
-            .and_then(|value| value.split(';').next());
+        let theirs = exchange["response"]["headers"]["set-cookie"].as_str().and_then(|value| value.split(';').next());
         if let (Some(theirs), Some(ours)) = (theirs, &answer.cookie) {
             assert_eq!(theirs.len(), ours.len(), "{}: {ours}", self.name);
             self.given.insert(theirs.to_owned(), ours.clone());
         }
         if let Some(resource) = path.strip_prefix("/kbs/v0/resource/") {
             let content = &self.recording["resources"][resource];
-            self.opened
-                .push(json!({ "jwe": answer.body, "key": self.key, "content": content }));
+            self.opened.push(json!({ "jwe": answer.body, "key": self.key, "content": content }));
         }
         Ok(())
     }
 
     /// Replaces the recorded server's values in `value` with the values that the node issued.
     fn substitute(&self, value: &str) -> String {
-        self.given
-            .iter()
-            .fold(value.to_owned(), |value, (theirs, ours)| value.replace(theirs, ours))
+        self.given.iter().fold(value.to_owned(), |value, (theirs, ours)| value.replace(theirs, ours))
     }
 
     /// Rebinds a recorded attestation request to the node's nonce. Evidence that was invalid in the recording stays
@@ -164,14 +147,7 @@ async fn play(node: &Node, recordings: &BTreeMap<String, Value>, refused: bool) 
         if REFUSED.contains(&name.as_str()) != refused {
             continue;
         }
-        let mut player = Player {
-            name,
-            recording,
-            wire: &wire,
-            given: BTreeMap::new(),
-            key: None,
-            opened: Vec::new(),
-        };
+        let mut player = Player { name, recording, wire: &wire, given: BTreeMap::new(), key: None, opened: Vec::new() };
         player.play().await?;
         opened.append(&mut player.opened);
     }
@@ -186,22 +162,14 @@ async fn responses_match_recordings_except_intended_differences() -> Result<()> 
     // Initially, the policy admits only a different kind of clean room.
     CleanRoom::genuine()?.admit(&consortium, &node, "default").await?;
     let member = node.api(Some(consortium.first()))?;
-    for (name, content) in recordings["resource-pod"]["resources"]
-        .as_object()
-        .ok_or("no resources")?
-    {
+    for (name, content) in recordings["resource-pod"]["resources"].as_object().ok_or("no resources")? {
         let content = STANDARD.decode(content.as_str().ok_or("no content")?)?;
         let path = format!("/kbs/v0/resource/{name}");
-        member
-            .send(reqwest::Method::POST, &path, "application/octet-stream", content)
-            .await?
-            .expect_status(200)?;
+        member.send(reqwest::Method::POST, &path, "application/octet-stream", content).await?.expect_status(200)?;
     }
     play(&node, &recordings, true).await?;
     let policy = json!({"contractId": "default", "type": "add", "policyType": "sample", "claims": {"sample-svn": "1"}});
-    consortium
-        .pass(&node.api(None)?, &[action("set_clean_room_policy", &policy)])
-        .await?;
+    consortium.pass(&node.api(None)?, &[action("set_clean_room_policy", &policy)]).await?;
     let opened = play(&node, &recordings, false).await?;
     assert!(opened.len() >= 8, "{}", opened.len());
     decrypt_responses(&directory, &opened)
@@ -212,10 +180,8 @@ async fn responses_match_recordings_except_intended_differences() -> Result<()> 
 pub fn decrypt_responses(directory: &Path, answers: &[Value]) -> Result<()> {
     let file = directory.join("answers.json");
     std::fs::write(&file, json!(answers).to_string())?;
-    run(Command::new(python())
-        .arg(repository().join("tests/interop/open_jwe.py"))
-        .arg(&file))?
-    .expect_success("open_jwe.py")?;
+    run(Command::new(python()).arg(repository().join("tests/interop/open_jwe.py")).arg(&file))?
+        .expect_success("open_jwe.py")?;
     let jose = install_jose()?;
     let script = repository().join("tests/interop/open_jwe.mjs");
     run(Command::new("node").arg(script).arg(jose).arg(&file))?.expect_success("open_jwe.mjs")?;
@@ -232,15 +198,7 @@ fn install_jose() -> Result<std::path::PathBuf> {
     let package = folder.join("node_modules/jose");
     if !package.exists() {
         let folder = folder.display().to_string();
-        let install = [
-            "install",
-            "--prefix",
-            &folder,
-            "--no-save",
-            "--no-audit",
-            "--no-fund",
-            JOSE,
-        ];
+        let install = ["install", "--prefix", &folder, "--no-save", "--no-audit", "--no-fund", JOSE];
         run(Command::new("npm").args(install))?.expect_success("npm install")?;
     }
     Ok(package)

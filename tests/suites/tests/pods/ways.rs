@@ -30,22 +30,11 @@ fn encrypted_data(world: &World) -> Result<String> {
     let path = |name: &str| home.join(name).display().to_string();
     let profiles = home.join("profiles");
     let member = world.consortium.first();
-    world
-        .node
-        .log_in(&profiles, "owner", member, &[])?
-        .expect_success("cgs login")?;
+    world.node.log_in(&profiles, "owner", member, &[])?.expect_success("cgs login")?;
     let key = path("data.key");
     for arguments in [
         vec!["data", "keygen", &key],
-        vec![
-            "data",
-            "encrypt",
-            &path("patients"),
-            "--key",
-            &key,
-            "--to",
-            &path("store/patients.tar.age"),
-        ],
+        vec!["data", "encrypt", &path("patients"), "--key", &key, "--to", &path("store/patients.tar.age")],
         vec!["data", "grant", "c", "patients", "--key", &key],
     ] {
         cgs(&profiles, &arguments)?.expect_success(&arguments.join(" "))?;
@@ -60,41 +49,22 @@ impl AccessPaths {
     async fn prepare() -> Result<Self> {
         let world = World::start("pods-ways").await?;
         world.generate_keys().await?;
-        world
-            .pass(&[action(
-                "set_oidc_issuer_url",
-                &json!({"issuer_url": "https://tokens.example"}),
-            )])
-            .await?;
+        world.pass(&[action("set_oidc_issuer_url", &json!({"issuer_url": "https://tokens.example"}))]).await?;
         world.allow("sample", &json!({"sample-svn": "1"})).await?;
         let digest = "ab".repeat(32);
         let application = json!({
             "dstack-app-id": APP, "dstack-app-compose-hash": digest, "dstack-app-os-image-hash": digest,
         });
         world.allow("dstack-app", &application).await?;
-        world
-            .allow("dstack-kms", &json!({"dstack-kms-mr-aggregated": digest}))
-            .await?;
-        let stored = world
-            .member()?
-            .put("/app/contracts/c/secrets/key.1", &json!({"value": "hidden"}))
-            .await?;
-        let secret = stored.expect_status(200)?.json()?["secretId"]
-            .as_str()
-            .ok_or("no id")?
-            .to_owned();
+        world.allow("dstack-kms", &json!({"dstack-kms-mr-aggregated": digest})).await?;
+        let stored = world.member()?.put("/app/contracts/c/secrets/key.1", &json!({"value": "hidden"})).await?;
+        let secret = stored.expect_status(200)?.json()?["secretId"].as_str().ok_or("no id")?.to_owned();
 
         let data = encrypted_data(&world)?;
         let sidecar = Sidecar::start(&world.node, "sidecar", &["--contract", "c", "--data-dir", &data])?;
         let wire = KbsClient::for_node(&world.node)?;
         let pod = Pod::attest([&wire, &wire], "sample", &sample).await?;
-        Ok(Self {
-            world,
-            wire,
-            sidecar,
-            pod,
-            secret,
-        })
+        Ok(Self { world, wire, sidecar, pod, secret })
     }
 
     /// Sends a request through every access path.
@@ -113,9 +83,7 @@ impl AccessPaths {
         let wanted = json!({"publicKey": key, "subjectName": "CN=room", "validityPeriodDays": 1});
         let certificate = self.sidecar.send("POST", "/ca/generateEndorsedCert", &wanted)?;
         given.insert("certificate", has(&certificate, "cert"));
-        let signature = self
-            .sidecar
-            .send("POST", "/signing/sign", &json!({"payload": "AAAA"}))?;
+        let signature = self.sidecar.send("POST", "/signing/sign", &json!({"payload": "AAAA"}))?;
         given.insert("signature", has(&signature, "value"));
         let owner = &self.world.consortium.first().id;
         let data = self.sidecar.curl(&[&format!("/data/{owner}/patients")])?;
@@ -158,19 +126,9 @@ async fn withdrawn_consent_blocks_every_access_path() -> Result<()> {
     // A new pod can still attest, but receives no resources either.
     let pod = Pod::attest([&ways.wire, &ways.wire], "sample", &sample).await?;
     let refused = pod.get(&ways.wire, "c/key/1").await?.body(403)?;
-    assert!(
-        refused["type"]
-            .as_str()
-            .is_some_and(|kind| kind.ends_with("/ContractDisabled")),
-        "{refused}"
-    );
+    assert!(refused["type"].as_str().is_some_and(|kind| kind.ends_with("/ContractDisabled")), "{refused}");
     let azure = managed_identity(&ways.world)?;
-    assert!(
-        azure["refused"]
-            .as_str()
-            .is_some_and(|why| why.contains("has been disabled")),
-        "{azure}"
-    );
+    assert!(azure["refused"].as_str().is_some_and(|why| why.contains("has been disabled")), "{azure}");
     Ok(())
 }
 
@@ -186,15 +144,11 @@ fn managed_identity(world: &World) -> Result<Value> {
     let report = suites::evidence().join("attestation.json").display().to_string();
     let more = ["--contract", "c", "--attestation-report", &report];
     let sidecar = Sidecar::spawn_with(&world.node, "azure", &more, &variables)?.ready()?;
-    let refused = sidecar
-        .curl(&["/msi/token?resource=https://vault.azure.net"])?
-        .json(400)?;
+    let refused = sidecar.curl(&["/msi/token?resource=https://vault.azure.net"])?.json(400)?;
     assert_eq!(refused["error"]["code"], "IdentityHeaderMissing");
     let mut program = Command::new(python());
     program.arg(repository().join("tests/interop/managed_identity.py"));
-    program
-        .arg(port.to_string())
-        .arg(format!("http://localhost:{}/msi/token", sidecar.port()));
+    program.arg(port.to_string()).arg(format!("http://localhost:{}/msi/token", sidecar.port()));
     let said = run(&mut program)?.expect_success("managed_identity.py")?;
     Ok(serde_json::from_str(&said)?)
 }

@@ -57,9 +57,7 @@ fn service(world: &mut World, name: &str) -> GeneratedArguments {
             "return_exception_details": world.dice.chance(50),
         }),
         "set_cgs_runtime_options" => {
-            let option = *world
-                .dice
-                .pick(&["constitution", "deploymentspec", "deploymentinfo", "cleanroompolicy"]);
+            let option = *world.dice.pick(&["constitution", "deploymentspec", "deploymentinfo", "cleanroompolicy"]);
             let status = *world.dice.pick(&["enabled", "disabled"]);
             json!({"option": format!("autoapprove-{option}-proposal"), "status": status})
         }
@@ -70,14 +68,8 @@ fn service(world: &mut World, name: &str) -> GeneratedArguments {
 }
 
 fn nodes(world: &mut World, name: &str) -> GeneratedArguments {
-    let node = if world.dice.chance(80) {
-        world.node_id.clone()
-    } else {
-        "ab".repeat(32)
-    };
-    let from = *world
-        .dice
-        .pick(&["2026-01-02 03:04:05", "260102030405Z", "2026-01-02 03:04:05", "now"]);
+    let node = if world.dice.chance(80) { world.node_id.clone() } else { "ab".repeat(32) };
+    let from = *world.dice.pick(&["2026-01-02 03:04:05", "260102030405Z", "2026-01-02 03:04:05", "now"]);
     let days = 30 + world.dice.below(400);
     Ok(Some(match name {
         "transition_node_to_trusted" | "set_node_certificate_validity" => {
@@ -159,11 +151,7 @@ fn key_set(world: &mut World) -> crate::recompute::Result<Value> {
 }
 
 fn contracts(world: &mut World, name: &str) -> GeneratedArguments {
-    let contract = if name == "set_contract" {
-        world.new_contract()
-    } else {
-        world.accepted_contract()
-    };
+    let contract = if name == "set_contract" { world.new_contract() } else { world.accepted_contract() };
     let data = json!({"z": 1, "a": [0.5, "é", {"2": 0, "1": null}]});
     Ok(Some(match name {
         "set_contract" => json!({"contractId": contract, "contract": {"data": data}}),

@@ -24,26 +24,17 @@ const KINDS: [(&str, &str); 34] = [
     ("half a character", "return '\\ud800'"),
     ("a large number", "return 1n"),
     ("a promise", "return Promise.resolve(false)"),
-    (
-        "the number of actions",
-        "return JSON.parse(proposal).actions.length === 1",
-    ),
+    ("the number of actions", "return JSON.parse(proposal).actions.length === 1"),
     ("the length of the text", "return proposal.length % 2 === 0"),
     ("who proposed", "return proposerId < 'a'"),
     ("an even second", "return Date.now() % 2000 === 0"),
-    (
-        "the weekday",
-        "return new Date().getUTCDay() + new Date().getHours() > 12",
-    ),
+    ("the weekday", "return new Date().getUTCDay() + new Date().getHours() > 12"),
     (
         "the time as text",
         "return ccf.strToBuf(new Date().toString()).byteLength % 2 === Number(`${Date()}`.length > 30)",
     ),
     ("chance", "return Math.random() < 0.7"),
-    (
-        "several chances",
-        "let n = 0; for (let i = 0; i < 9; i++) n += Math.random(); return n > 4",
-    ),
+    ("several chances", "let n = 0; for (let i = 0; i < 9; i++) n += Math.random(); return n > 4"),
     ("the members", "return ccf.kv['public:ccf.gov.members.info'].size > 3"),
     (
         "the order of a table",

@@ -38,66 +38,18 @@ type Forge = fn(&mut Tables) -> Option<()>;
 
 /// Each forgery, with text that both audits must include in a finding about the forged transaction.
 const FORGERIES: [(&str, Forge, &str); 13] = [
-    (
-        "a constitution without a rekey",
-        |tables| remove_if(tables, CONSTITUTION, &[SECRETS]),
-        SECRETS,
-    ),
-    (
-        "an opening without a rekey",
-        |tables| remove_if(tables, CUSTODY, &[SECRETS]),
-        SECRETS,
-    ),
-    (
-        "an activation without a rekey",
-        |tables| remove_if(tables, ACKS, &[SECRETS]),
-        SECRETS,
-    ),
-    (
-        "a removal without a rekey",
-        |tables| remove_if(tables, DEPARTURES, &[SECRETS]),
-        SECRETS,
-    ),
-    (
-        "an activation without an epoch",
-        |tables| remove_if(tables, ACKS, &[CUSTODY, CUSTODY_TIP]),
-        CUSTODY,
-    ),
-    (
-        "a constitution without an entry",
-        |tables| remove_if(tables, CONSTITUTION, &[CUSTODY, CUSTODY_TIP]),
-        CUSTODY,
-    ),
-    (
-        "a restart without an entry",
-        |tables| remove_if(tables, RESUMES, &[CUSTODY, CUSTODY_TIP]),
-        CUSTODY,
-    ),
-    (
-        "another threshold",
-        |tables| replace(tables, CUSTODY, r#""threshold":2"#, r#""threshold":3"#),
-        CUSTODY,
-    ),
-    (
-        "an entry that is not linked",
-        |tables| replace(tables, CUSTODY, r#""nonce":""#, r#""nonce":"0"#),
-        "custody",
-    ),
-    (
-        "a removal without a departure",
-        |tables| remove_if(tables, DEPARTURES, &[DEPARTURES]),
-        DEPARTURES,
-    ),
-    (
-        "a lost confirmation",
-        |tables| remove_if(tables, ACKS, &[MEMBER_CONFIRMATIONS]),
-        MEMBER_CONFIRMATIONS,
-    ),
-    (
-        "fewer than all required shares",
-        |tables| remove_if(tables, ACKS, &[CONFIG]),
-        CONFIG,
-    ),
+    ("a constitution without a rekey", |tables| remove_if(tables, CONSTITUTION, &[SECRETS]), SECRETS),
+    ("an opening without a rekey", |tables| remove_if(tables, CUSTODY, &[SECRETS]), SECRETS),
+    ("an activation without a rekey", |tables| remove_if(tables, ACKS, &[SECRETS]), SECRETS),
+    ("a removal without a rekey", |tables| remove_if(tables, DEPARTURES, &[SECRETS]), SECRETS),
+    ("an activation without an epoch", |tables| remove_if(tables, ACKS, &[CUSTODY, CUSTODY_TIP]), CUSTODY),
+    ("a constitution without an entry", |tables| remove_if(tables, CONSTITUTION, &[CUSTODY, CUSTODY_TIP]), CUSTODY),
+    ("a restart without an entry", |tables| remove_if(tables, RESUMES, &[CUSTODY, CUSTODY_TIP]), CUSTODY),
+    ("another threshold", |tables| replace(tables, CUSTODY, r#""threshold":2"#, r#""threshold":3"#), CUSTODY),
+    ("an entry that is not linked", |tables| replace(tables, CUSTODY, r#""nonce":""#, r#""nonce":"0"#), "custody"),
+    ("a removal without a departure", |tables| remove_if(tables, DEPARTURES, &[DEPARTURES]), DEPARTURES),
+    ("a lost confirmation", |tables| remove_if(tables, ACKS, &[MEMBER_CONFIRMATIONS]), MEMBER_CONFIRMATIONS),
+    ("fewer than all required shares", |tables| remove_if(tables, ACKS, &[CONFIG]), CONFIG),
     (
         "a signed withdrawal that is recorded as consent",
         |tables| replace(tables, EXECUTION_CONSENT, "disabled", "enabled"),
@@ -149,10 +101,7 @@ async fn both_audits_require_a_rekey_for_each_renewed_recovery_key() -> Result<(
     let directory = scratch("recompute-renewals")?;
     let keys = KeyFolder::with_share_holders(&directory.join("keys"), 3)?;
     let mut consortium = Consortium::from_keys(&keys)?;
-    let settings = Settings {
-        recovery_threshold: 2,
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { recovery_threshold: 2, ..Settings::on_free_port()? };
     let mut first = Node::prepare(&directory.join("first"), keys.path(), settings)?;
     first.start().await?;
     consortium.activate_and_open(&first).await?;
@@ -160,12 +109,7 @@ async fn both_audits_require_a_rekey_for_each_renewed_recovery_key() -> Result<(
     let renewed = renew(&first, &keys, &member, &member.id, 1).await?;
     let earlier = first.identity()?;
     first.stop().await?;
-    let mut node = Node::for_recovery(
-        &directory.join("second"),
-        &first.ledger(),
-        &earlier,
-        Settings::on_free_port()?,
-    )?;
+    let mut node = Node::for_recovery(&directory.join("second"), &first.ledger(), &earlier, Settings::on_free_port()?)?;
     node.start().await?;
     renew(&node, &keys, &renewed, &member.id, 2).await?;
     consortium.recover(&node, &keys, &earlier).await?;
@@ -175,24 +119,14 @@ async fn both_audits_require_a_rekey_for_each_renewed_recovery_key() -> Result<(
 
     let certificate = node.service_certificate();
     for report in reports(&node.ledger(), &certificate)? {
-        assert_eq!(
-            report["agrees"], true,
-            "{} {}",
-            report["contradictions"], report["differences"]
-        );
+        assert_eq!(report["agrees"], true, "{} {}", report["contradictions"], report["differences"]);
         assert_eq!(report["custody"]["epochs"].as_array().map(Vec::len), Some(3));
     }
     let forgeries: [(Forge, &str); 4] = [
         (|tables| remove_if(tables, MEMBER_KEYS, &[SECRETS]), SECRETS),
-        (
-            |tables| remove_if(tables, MEMBER_KEYS, &[MEMBER_CONFIRMATIONS]),
-            MEMBER_CONFIRMATIONS,
-        ),
+        (|tables| remove_if(tables, MEMBER_KEYS, &[MEMBER_CONFIRMATIONS]), MEMBER_CONFIRMATIONS),
         (|tables| remove_if(tables, RECOVERIES, &[CUSTODY, CUSTODY_TIP]), CUSTODY),
-        (
-            |tables| remove_if(tables, SUBMITTED_SHARES, &[CUSTODY_TIP]),
-            CUSTODY_TIP,
-        ),
+        (|tables| remove_if(tables, SUBMITTED_SHARES, &[CUSTODY_TIP]), CUSTODY_TIP),
     ];
     let (entries, copy) = (chunks::read(&node.ledger())?, directory.join("forged"));
     for (forge, what) in forgeries {
@@ -218,9 +152,7 @@ async fn renew(node: &Node, keys: &KeyFolder, signer: &Member, id: &str, change:
 }
 
 fn service_key(node: &Node) -> Result<String> {
-    Ok(hex::encode(sha256(
-        Certificate::from_pem(&node.identity()?)?.spki_der(),
-    )))
+    Ok(hex::encode(sha256(Certificate::from_pem(&node.identity()?)?.spki_der())))
 }
 
 /// The list of `tools/audit` has one more digest if the default constitution has changed since the last release.
@@ -236,10 +168,7 @@ fn both_audits_know_the_same_released_constitutions() -> Result<()> {
 }
 
 fn strict_node(directory: &Path, keys: &KeyFolder) -> Result<Node> {
-    let settings = Settings {
-        recovery_threshold: 2,
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { recovery_threshold: 2, ..Settings::on_free_port()? };
     let mut config = settings.node_json(keys.path());
     config["command"]["start"]["strict"] = true.into();
     std::fs::create_dir_all(directory)?;
@@ -248,9 +177,7 @@ fn strict_node(directory: &Path, keys: &KeyFolder) -> Result<Node> {
 }
 
 fn recovery_key(keys: &KeyFolder, member: usize) -> Result<String> {
-    Ok(std::fs::read_to_string(
-        keys.path().join(format!("member{member}_enc_pubk.pem")),
-    )?)
+    Ok(std::fs::read_to_string(keys.path().join(format!("member{member}_enc_pubk.pem")))?)
 }
 
 /// Opens the service with two members. The last member then becomes active, confirms its key and requires all shares.
@@ -264,10 +191,7 @@ async fn open_and_admit_last_member(node: &Node, consortium: &Consortium, keys: 
     confirm_key(node, consortium, keys, 2, true).await?;
     let lower = action("set_recovery_threshold", &json!({"recovery_threshold": 2}));
     let failure = consortium.pass(&api, &[lower]).await.err().ok_or("unconfirmed keys")?;
-    assert!(
-        failure.to_string().contains("not confirmed its recovery key"),
-        "{failure}"
-    );
+    assert!(failure.to_string().contains("not confirmed its recovery key"), "{failure}");
     confirm_key(node, consortium, keys, 0, false).await?;
     confirm_key(node, consortium, keys, 1, false).await
 }
@@ -283,10 +207,7 @@ async fn confirm_key(
     let member = &consortium.members[index];
     let path = format!("/gov/members/state-digests/{}", member.id);
     let request = member.sign("state_digest", None, b"")?;
-    let mut payload = api
-        .post_signed(&format!("{path}:update?{API_VERSION}"), request)
-        .await?
-        .json()?;
+    let mut payload = api.post_signed(&format!("{path}:update?{API_VERSION}"), request).await?.json()?;
     let key = PeerPublicKey::from_pem(&recovery_key(keys, index)?)?;
     payload["recoveryKey"] = hex::encode(sha256(key.spki_der())).into();
     payload["requireAllShares"] = requires_all_shares.into();
@@ -299,11 +220,7 @@ async fn confirm_key(
 async fn change_rules(node: &Node, consortium: &Consortium, keys: &KeyFolder) -> Result<()> {
     let api = node.api(None)?;
     let genesis = chunks::read(&node.ledger())?.swap_remove(0).public_tables()?;
-    let default = genesis[CONSTITUTION]
-        .values()
-        .flatten()
-        .next()
-        .ok_or("no constitution")?;
+    let default = genesis[CONSTITUTION].values().flatten().next().ok_or("no constitution")?;
     let default: String = serde_json::from_slice(default)?;
     for text in [format!("{default}// Ours.\n"), default] {
         let change = action("set_constitution", &json!({"constitution": text}));
@@ -312,10 +229,7 @@ async fn change_rules(node: &Node, consortium: &Consortium, keys: &KeyFolder) ->
     let newcomer = Member::create(keys.path(), "newcomer")?;
     let certificate = std::fs::read_to_string(&newcomer.certificate_file)?;
     let arguments = json!({"cert": certificate, "encryption_pub_key": recovery_key(keys, 0)?, "member_data": {}});
-    let actions = [
-        action("set_member", &arguments),
-        json!({"name": "trigger_ledger_rekey"}),
-    ];
+    let actions = [action("set_member", &arguments), json!({"name": "trigger_ledger_rekey"})];
     let failure = consortium.pass(&api, &actions).await.err().ok_or("a duplicate key")?;
     assert!(failure.to_string().contains("same recovery key"), "{failure}");
     Ok(())
@@ -328,13 +242,9 @@ async fn use_contracts(node: &Node, consortium: &Consortium) -> Result<()> {
     for (contract, owner) in CONTRACTS.into_iter().zip([&consortium.members[2], consortium.first()]) {
         let (api, path) = (node.api(Some(owner))?, format!("/app/contracts/{contract}"));
         room.admit(consortium, node, contract).await?;
-        let stored = api
-            .put(&format!("{path}/secrets/key"), &json!({"value": "hidden"}))
-            .await?;
+        let stored = api.put(&format!("{path}/secrets/key"), &json!({"value": "hidden"})).await?;
         stored.expect_status(200)?;
-        let released = anybody
-            .post_json(&format!("{path}/secrets/{}_key", owner.id), &room.request())
-            .await?;
+        let released = anybody.post_json(&format!("{path}/secrets/{}_key", owner.id), &room.request()).await?;
         released.expect_status(200)?;
     }
     for (member, contract, switch) in [(0, CONTRACTS[0], "enable"), (2, CONTRACTS[1], "disable")] {
@@ -345,10 +255,7 @@ async fn use_contracts(node: &Node, consortium: &Consortium) -> Result<()> {
         });
         let request = STANDARD.encode(member.sign("consent", None, message.to_string().as_bytes())?);
         let path = format!("/app/contracts/{contract}/runtimeoptions/execution/{switch}");
-        let response = node
-            .api(Some(member))?
-            .post_json(&path, &json!({"request": request}))
-            .await?;
+        let response = node.api(Some(member))?.post_json(&path, &json!({"request": request})).await?;
         response.expect_status(200)?;
     }
     let unsigned = format!("/app/contracts/{}/runtimeoptions/execution/enable", CONTRACTS[0]);
@@ -358,21 +265,14 @@ async fn use_contracts(node: &Node, consortium: &Consortium) -> Result<()> {
 
 /// Returns the JSON reports of `cgs audit report` and `recompute.mjs`.
 fn reports(ledger: &Path, certificate: &Path) -> Result<[Value; 2]> {
-    let outputs = [
-        audit_report(ledger, certificate, &["--output", "json"])?,
-        recompute(ledger, &["--json"])?,
-    ];
+    let outputs = [audit_report(ledger, certificate, &["--output", "json"])?, recompute(ledger, &["--json"])?];
     let [first, second] =
         outputs.map(|output| serde_json::from_str(&output.stdout).map_err(|why| format!("{why}: {output:?}")));
     Ok([first?, second?])
 }
 
 fn assert_history_is_reported(report: &Value) {
-    assert_eq!(
-        report["agrees"], true,
-        "{} {}",
-        report["contradictions"], report["differences"]
-    );
+    assert_eq!(report["agrees"], true, "{} {}", report["contradictions"], report["differences"]);
     let custody = &report["custody"];
     let list = |name: &str| custody[name].as_array().into_iter().flatten();
     let quorum = |epoch: &Value| (epoch["threshold"].as_u64(), epoch["holders"].as_array().map(Vec::len));
@@ -380,9 +280,7 @@ fn assert_history_is_reported(report: &Value) {
     // The opening, the activation, two constitutions, two failed proposals about members and a removal.
     let sizes = [2, 3, 3, 3, 3, 3, 2];
     assert_eq!(quorums, sizes.map(|size| (Some(size), Some(size as usize))));
-    let voters: Vec<_> = list("epochs")
-        .map(|epoch| epoch["voters"].as_array().map(Vec::len))
-        .collect();
+    let voters: Vec<_> = list("epochs").map(|epoch| epoch["voters"].as_array().map(Vec::len)).collect();
     assert_eq!(voters, [2, 3, 3, 3, 3, 3, 2].map(Some));
     let released: Vec<_> = list("constitutions").map(|one| one["released"] == true).collect();
     assert_eq!(released, [true, false, true]);
@@ -392,10 +290,7 @@ fn assert_history_is_reported(report: &Value) {
 }
 
 fn assert_both_report(ledger: &Path, certificate: &Path, seqno: u64, what: &str) -> Result<()> {
-    for (report, list) in reports(ledger, certificate)?
-        .iter()
-        .zip(["contradictions", "differences"])
-    {
+    for (report, list) in reports(ledger, certificate)?.iter().zip(["contradictions", "differences"]) {
         let mut findings = report[list].as_array().into_iter().flatten();
         if !findings.any(|finding| finding["seqno"] == seqno && finding.to_string().contains(what)) {
             return Err(format!("no finding about {what} at {seqno} in the {list}: {}", report[list]).into());
@@ -412,9 +307,7 @@ fn remove_if(tables: &mut Tables, required: &str, removed: &[&str]) -> Option<()
 
 fn replace(tables: &mut Tables, table: &str, from: &str, to: &str) -> Option<()> {
     let value = tables.get_mut(table)?.values_mut().next()?.as_mut()?;
-    let text = String::from_utf8(value.clone())
-        .ok()
-        .filter(|text| text.contains(from))?;
+    let text = String::from_utf8(value.clone()).ok().filter(|text| text.contains(from))?;
     *value = text.replace(from, to).into_bytes();
     Some(())
 }
@@ -447,10 +340,7 @@ fn write_repeated(entries: &[Entry], table: &str, contract: &str, copy: &Path) -
     let last = entries.last().ok_or("an empty ledger")?;
     for entry in entries {
         let tables = entry.public_tables()?;
-        if tables
-            .get(table)
-            .is_some_and(|rows| rows.contains_key(contract.as_bytes()))
-        {
+        if tables.get(table).is_some_and(|rows| rows.contains_key(contract.as_bytes())) {
             let (mut repeated, seqno) = (last.clone(), last.seqno + 1);
             repeated.iv[..8].copy_from_slice(&seqno.to_le_bytes());
             repeated.public[1..9].copy_from_slice(&seqno.to_le_bytes());

@@ -19,7 +19,6 @@ impl<T: Clone> Deck<T> {
             self.left.clone_from(&self.all);
         }
         let count = u64::try_from(self.left.len()).unwrap_or(u64::MAX);
-        self.left
-            .swap_remove(usize::try_from(dice.below(count)).unwrap_or_default())
+        self.left.swap_remove(usize::try_from(dice.below(count)).unwrap_or_default())
     }
 }

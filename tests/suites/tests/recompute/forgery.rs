@@ -15,12 +15,8 @@ const HISTORY: &str = "public:ccf.gov.cose_history";
 const INFO: &str = "public:ccf.gov.proposals_info";
 const MEMBERS: &str = "public:ccf.gov.members.info";
 /// Tables that the service itself writes when it records a decision.
-const SERVICE_WRITTEN_TABLES: [&str; 4] = [
-    HISTORY,
-    INFO,
-    "public:ccf.gov.cose_recent_proposals",
-    "public:ccf.gov.proposals",
-];
+const SERVICE_WRITTEN_TABLES: [&str; 4] =
+    [HISTORY, INFO, "public:ccf.gov.cose_recent_proposals", "public:ccf.gov.proposals"];
 
 /// A named forgery. `forge` modifies a transaction's tables if it applies to them, and returns the finding that the
 /// audit should report.
@@ -30,42 +26,15 @@ struct Forgery {
 }
 
 const FORGERIES: [Forgery; 9] = [
-    Forgery {
-        name: "a final vote",
-        forge: forge_final_vote,
-    },
-    Forgery {
-        name: "a state",
-        forge: forge_state,
-    },
-    Forgery {
-        name: "the reason of a failed ballot",
-        forge: forge_vote_failure,
-    },
-    Forgery {
-        name: "a ballot",
-        forge: forge_ballot,
-    },
-    Forgery {
-        name: "what was applied",
-        forge: forge_applied_write,
-    },
-    Forgery {
-        name: "something more that was applied",
-        forge: add_member_to_decision,
-    },
-    Forgery {
-        name: "the constitution that was voted",
-        forge: forge_constitution,
-    },
-    Forgery {
-        name: "a signed request",
-        forge: forge_request,
-    },
-    Forgery {
-        name: "a member without a decision",
-        forge: add_member_without_decision,
-    },
+    Forgery { name: "a final vote", forge: forge_final_vote },
+    Forgery { name: "a state", forge: forge_state },
+    Forgery { name: "the reason of a failed ballot", forge: forge_vote_failure },
+    Forgery { name: "a ballot", forge: forge_ballot },
+    Forgery { name: "what was applied", forge: forge_applied_write },
+    Forgery { name: "something more that was applied", forge: add_member_to_decision },
+    Forgery { name: "the constitution that was voted", forge: forge_constitution },
+    Forgery { name: "a signed request", forge: forge_request },
+    Forgery { name: "a member without a decision", forge: add_member_without_decision },
 ];
 
 /// Applies each forgery to a copy of the ledger, and checks that `recompute.mjs` locates it.
@@ -84,10 +53,7 @@ pub fn assert_forgeries_are_located(ledger: &Path, copies: &Path) -> Result<()> 
         assert_eq!(first["seqno"], seqno, "{name}: {first}");
         // When the service resolves a proposal without a new request, the transaction records an earlier request again.
         // For such a transaction, the audit may instead report that the proposal was already decided.
-        assert!(
-            what.contains(&expected) || what == "state before the decision",
-            "{name}: {first}"
-        );
+        assert!(what.contains(&expected) || what == "state before the decision", "{name}: {first}");
     }
     Ok(())
 }
@@ -96,11 +62,8 @@ pub fn assert_forgeries_are_located(ledger: &Path, copies: &Path) -> Result<()> 
 /// replays the decision, because the transaction contains the same content.
 pub fn assert_detached_payloads_are_accepted(ledger: &Path, copies: &Path) -> Result<()> {
     let entries = chunks::read(ledger)?;
-    let kinds: [fn(&mut Tables) -> Option<String>; 3] = [
-        |tables| detach(tables, "proposal"),
-        |tables| detach(tables, "ballot"),
-        |tables| detach(tables, "withdrawal"),
-    ];
+    let kinds: [fn(&mut Tables) -> Option<String>; 3] =
+        [|tables| detach(tables, "proposal"), |tables| detach(tables, "ballot"), |tables| detach(tables, "withdrawal")];
     for (number, detach) in kinds.into_iter().enumerate() {
         let copy = copies.join(number.to_string());
         let (seqno, kind) = write_forged_ledger(&entries, detach, &copy)?.ok_or("no such request")?;
@@ -155,10 +118,7 @@ fn change_proposal_record(tables: &mut Tables, change: impl Fn(&mut Value) -> Op
 
 fn forge_final_vote(tables: &mut Tables) -> Option<String> {
     change_proposal_record(tables, |record| {
-        let vote = record["final_votes"]
-            .as_object_mut()?
-            .values_mut()
-            .find(|vote| **vote == true)?;
+        let vote = record["final_votes"].as_object_mut()?.values_mut().find(|vote| **vote == true)?;
         *vote = false.into();
         Some(())
     })?;
@@ -197,10 +157,8 @@ fn forge_applied_write(tables: &mut Tables) -> Option<String> {
     let applied =
         |name: &&String| name.starts_with("public:ccf.gov.") && !SERVICE_WRITTEN_TABLES.contains(&name.as_str());
     let name = tables.keys().find(applied)?.clone();
-    let value = tables
-        .get_mut(&name)?
-        .values_mut()
-        .find_map(|value| value.as_mut().filter(|value| !value.is_empty()))?;
+    let value =
+        tables.get_mut(&name)?.values_mut().find_map(|value| value.as_mut().filter(|value| !value.is_empty()))?;
     let last = value.last_mut()?;
     *last ^= 1;
     Some(name)
@@ -234,9 +192,6 @@ fn add_member_without_decision(tables: &mut Tables) -> Option<String> {
         return None;
     }
     let value = br#"{"member_data":{},"status":"Active"}"#.to_vec();
-    tables
-        .entry(MEMBERS.to_owned())
-        .or_default()
-        .insert("ef".repeat(32).into_bytes(), Some(value));
+    tables.entry(MEMBERS.to_owned()).or_default().insert("ef".repeat(32).into_bytes(), Some(value));
     Some(MEMBERS.into())
 }

@@ -39,20 +39,12 @@ pub(super) async fn continue_and_answer_run(group: &Group) -> Result<()> {
     ];
     run_steps(group, "s", &steps).await?;
     request_key(group, 200).await?;
-    run_steps(
-        group,
-        "s",
-        &[("answer", RIVAL, 2, Some("LeaseLost")), ("answer", WORKER, 2, None)],
-    )
-    .await?;
+    run_steps(group, "s", &[("answer", RIVAL, 2, Some("LeaseLost")), ("answer", WORKER, 2, None)]).await?;
     request_key(group, 403).await
 }
 
 async fn request_key(group: &Group, status: u16) -> Result<()> {
     let path = format!("{CONTRACT}/secrets/{}_rows", group.consortium.first().id);
-    connect(group, None)?
-        .post_json(&path, &CleanRoom::genuine()?.request())
-        .await?
-        .expect_status(status)?;
+    connect(group, None)?.post_json(&path, &CleanRoom::genuine()?.request()).await?.expect_status(status)?;
     Ok(())
 }

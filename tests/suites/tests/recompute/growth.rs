@@ -28,10 +28,7 @@ async fn audit_memory_does_not_grow_with_decision_count() -> Result<()> {
     for proposal in 0..proposals {
         let contract = json!({"data": format!("contract {proposal}, {}", "and its text ".repeat(75))});
         for write in 0..writes {
-            member
-                .put(&format!("/app/contracts/c{proposal}-{write}"), &contract)
-                .await?
-                .expect_status(200)?;
+            member.put(&format!("/app/contracts/c{proposal}-{write}"), &contract).await?.expect_status(200)?;
         }
         let accepted = json!({"contractId": format!("c{proposal}-0"), "contract": contract});
         consortium.pass(&anybody, &[action("set_contract", &accepted)]).await?;
@@ -42,11 +39,7 @@ async fn audit_memory_does_not_grow_with_decision_count() -> Result<()> {
         .args(["-c", PEAK_MEMORY_SCRIPT, "node"])
         .arg(repository().join("tools/audit/recompute.mjs"))
         .arg(node.ledger());
-    let peak = run(&mut audit)?
-        .expect_success("recompute.mjs")?
-        .trim()
-        .parse::<u64>()?
-        / 1024;
+    let peak = run(&mut audit)?.expect_success("recompute.mjs")?.trim().parse::<u64>()? / 1024;
     println!("{proposals} proposals: {peak} MiB");
     assert!(peak < MAX_MIB, "{peak} MiB for {proposals} proposals");
     Ok(())
@@ -55,9 +48,7 @@ async fn audit_memory_does_not_grow_with_decision_count() -> Result<()> {
 #[test]
 fn audit_scripts_are_isolated_from_each_other() -> Result<()> {
     let folder = repository().join("tools/audit");
-    run(Command::new("node").args(["--test", "."]).current_dir(folder))?
-        .expect_success("node --test")
-        .map(drop)
+    run(Command::new("node").args(["--test", "."]).current_dir(folder))?.expect_success("node --test").map(drop)
 }
 
 fn env_number(variable: &str, default: usize) -> Result<usize> {

@@ -21,9 +21,7 @@ pub(super) async fn start_run(group: &Group) -> Result<()> {
     let version = "a".repeat(64);
     let file = json!({"root": version, "length": 7, "format": "csv", "digests": "AA"});
     let grant = json!({"value": format!("AGE-SECRET-KEY-1TEST\n{INPUT_LINE}{file}\n")});
-    api.put(&format!("{CONTRACT}/secrets/rows"), &grant)
-        .await?
-        .expect_status(200)?;
+    api.put(&format!("{CONTRACT}/secrets/rows"), &grant).await?.expect_status(200)?;
 
     // JSON doubles the size of line breaks.
     let job = json!({
@@ -64,18 +62,14 @@ pub(super) async fn request_run(group: &Group, run: &str, language: &str, mut jo
         }
         let request = sign(owner, "document_ballot", &vote)?;
         let ballot = json!({"ballot": choice, "reason": reason, "request": request, "jobLanguages": [language]});
-        api.post_json(&format!("{path}/ballots/submit"), &ballot)
-            .await?
-            .expect_status(200)?;
+        api.post_json(&format!("{path}/ballots/submit"), &ballot).await?.expect_status(200)?;
         assert_eq!(api.post(&document).await?.json()?["rejection"]["reason"], json!(reason));
     }
 
     let question =
         json!({"contractId": "study", "questionId": run, "analysis": id, "digest": digest, "parameters": {}});
     let request = json!({"request": sign(owner, "result_question", &question)?});
-    api.put(&format!("{CONTRACT}/questions/{run}"), &request)
-        .await?
-        .expect_status(200)?;
+    api.put(&format!("{CONTRACT}/questions/{run}"), &request).await?.expect_status(200)?;
     Ok(())
 }
 
@@ -92,11 +86,7 @@ pub(super) async fn continue_and_cancel_run(group: &Group) -> Result<()> {
     ];
     run_steps(group, "r", &steps).await?;
     let owner = group.consortium.first();
-    let request = sign(
-        owner,
-        "run_cancellation",
-        &json!({"contractId": "study", "questionId": "r"}),
-    )?;
+    let request = sign(owner, "run_cancellation", &json!({"contractId": "study", "questionId": "r"}))?;
     connect(group, Some(owner))?
         .post_json(&format!("{CONTRACT}/questions/r/cancel"), &json!({"request": request}))
         .await?
@@ -113,10 +103,7 @@ pub(super) async fn run_steps(group: &Group, run: &str, steps: &[(&str, &str, u3
             "runner": runner, "attempt": attempt, "address": "127.0.0.1:7077", "certificate": runner,
             "content": STANDARD.encode(format!("{:1024}", r#"{"manifest": ""}"#)),
         }))?;
-        let response = api
-            .post_json(&format!("{CONTRACT}/questions/{run}/{step}"), &request)
-            .await?
-            .json()?;
+        let response = api.post_json(&format!("{CONTRACT}/questions/{run}/{step}"), &request).await?.json()?;
         let error = &response["error"];
         assert_eq!(error["code"].as_str(), *refusal, "{step}: {error}");
     }
@@ -133,16 +120,11 @@ async fn agree(group: &Group) -> Result<()> {
     let parties = Vec::from_iter(group.consortium.members.iter().map(|member| &member.id));
     let limits = json!([{"kind": "secret", "most": 1}]);
     let terms = json!({"parties": parties, "results": result_terms(group), "spark": true, "limits": limits});
-    api.put(CONTRACT, &json!({"data": "a study", "terms": terms}))
-        .await?
-        .expect_status(200)?;
+    api.put(CONTRACT, &json!({"data": "a study", "terms": terms})).await?.expect_status(200)?;
     let contract = json!({"contractId": "study", "contract": api.post(CONTRACT).await?.json()?});
     let claims = json!({"x-ms-sevsnpvm-hostdata": CleanRoom::genuine()?.host_data});
     let policy = json!({"contractId": "study", "type": "replace", "claims": claims});
-    let actions = [
-        action("set_contract", &contract),
-        action("set_clean_room_policy", &policy),
-    ];
+    let actions = [action("set_contract", &contract), action("set_clean_room_policy", &policy)];
     group.consortium.pass(&api, &actions).await.map(drop)
 }
 

@@ -16,10 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 async fn both_audits_accept_node_joins_failures_and_recovery() -> Result<()> {
     let directory = scratch("recompute-network")?;
     let keys = KeyFolder::with_share_holders(&directory.join("keys"), 3)?;
-    let refreshing = Settings {
-        jwt_key_refresh_interval: Some("1s".into()),
-        ..Settings::on_free_port()?
-    };
+    let refreshing = Settings { jwt_key_refresh_interval: Some("1s".into()), ..Settings::on_free_port()? };
     let mut node = Node::prepare(&directory.join("first"), keys.path(), refreshing)?;
     node.start().await?;
     Consortium::from_keys(&keys)?.activate_and_open(&node).await?;
@@ -47,12 +44,7 @@ async fn both_audits_accept_node_joins_failures_and_recovery() -> Result<()> {
 
     let earlier = last.identity()?;
     let ledger = last.ledger();
-    let mut recovered = Node::for_recovery(
-        &directory.join("recovered"),
-        &ledger,
-        &earlier,
-        Settings::on_free_port()?,
-    )?;
+    let mut recovered = Node::for_recovery(&directory.join("recovered"), &ledger, &earlier, Settings::on_free_port()?)?;
     recovered.start().await?;
     group.consortium.recover(&recovered, &keys, &earlier).await?;
     let mut group = Group::from_node(&directory.join("later"), &keys, recovered).await?;
@@ -73,9 +65,7 @@ fn anonymous_api(group: &Group) -> Result<Api> {
 async fn write(group: &Group, id: &str) -> Result<()> {
     let (_, node) = group.nodes.first().ok_or("no node runs")?;
     let api = node.api(Some(group.consortium.first()))?;
-    api.put(&format!("/app/contracts/{id}"), &json!({"data": id}))
-        .await?
-        .expect_status(200)?;
+    api.put(&format!("/app/contracts/{id}"), &json!({"data": id})).await?.expect_status(200)?;
     Ok(())
 }
 
@@ -101,10 +91,7 @@ async fn refresh_token_keys(group: &Group) -> Result<()> {
     issuer.publish("first", &TokenKey::ec()?);
     let bundle = json!({"name": "idp", "cert_bundle": issuer.authority});
     let trusted = json!({"issuer": issuer.issuer, "auto_refresh": true, "ca_cert_bundle_name": "idp"});
-    let actions = [
-        action("set_ca_cert_bundle", &bundle),
-        action("set_jwt_issuer", &trusted),
-    ];
+    let actions = [action("set_ca_cert_bundle", &bundle), action("set_jwt_issuer", &trusted)];
     group.consortium.pass(&api, &actions).await?;
     let path = format!("/gov/service/jwk?{API_VERSION}");
     wait_for(&api, &path, |shown| shown["keys"].get("first").is_some()).await?;
@@ -118,23 +105,12 @@ async fn renew_certificates(group: &Group) -> Result<()> {
     let api = anonymous_api(group)?;
     let from = |days: i64| {
         let day = time::OffsetDateTime::now_utc() - time::Duration::days(days);
-        format!(
-            "{:04}-{:02}-{:02} 00:00:00",
-            day.year(),
-            u8::from(day.month()),
-            day.day()
-        )
+        format!("{:04}-{:02}-{:02} 00:00:00", day.year(), u8::from(day.month()), day.day())
     };
     let service = json!({"valid_from": from(1), "validity_period_days": 200});
     let nodes = json!({"valid_from": from(100), "validity_period_days": 110});
-    group
-        .consortium
-        .pass(&api, &[action("set_service_certificate_validity", &service)])
-        .await?;
-    group
-        .consortium
-        .pass(&api, &[action("set_all_nodes_certificate_validity", &nodes)])
-        .await?;
+    group.consortium.pass(&api, &[action("set_service_certificate_validity", &service)]).await?;
+    group.consortium.pass(&api, &[action("set_all_nodes_certificate_validity", &nodes)]).await?;
     let path = format!("/gov/service/nodes?{API_VERSION}");
     // The primary may renew the certificates before the first request, so compare with the voted expiry date.
     let voted_expiry = (time::OffsetDateTime::now_utc() + time::Duration::days(10)).unix_timestamp();
@@ -150,11 +126,7 @@ async fn renew_certificates(group: &Group) -> Result<()> {
 }
 
 async fn rekey(group: &Group) -> Result<()> {
-    group
-        .consortium
-        .pass(&anonymous_api(group)?, &[action("trigger_ledger_rekey", &Value::Null)])
-        .await
-        .map(drop)
+    group.consortium.pass(&anonymous_api(group)?, &[action("trigger_ledger_rekey", &Value::Null)]).await.map(drop)
 }
 
 /// Kills the primary, lets another node take over, and restarts the former primary at a different address.
@@ -163,10 +135,7 @@ async fn fail_over_primary(group: &mut Group) -> Result<()> {
     let (id, mut lost) = group.nodes.remove(primary);
     lost.kill()?;
     write(group, "without-the-primary").await?;
-    let moved = Settings {
-        port: Settings::on_free_port()?.port,
-        ..lost.settings().clone()
-    };
+    let moved = Settings { port: Settings::on_free_port()?.port, ..lost.settings().clone() };
     let mut lost = group.prepare(lost.directory(), moved)?;
     lost.start().await?;
     group.nodes.insert(0, (id, lost));
@@ -178,10 +147,8 @@ async fn retire_last_node(group: &mut Group) -> Result<()> {
     let lost = group.kill(group.nodes.len() - 1)?;
     group.remove_node(&lost).await?;
     let api = anonymous_api(group)?;
-    wait_for(&api, &format!("/gov/service/nodes/{lost}?{API_VERSION}"), |node| {
-        node["retiredCommitted"] == true
-    })
-    .await?;
+    wait_for(&api, &format!("/gov/service/nodes/{lost}?{API_VERSION}"), |node| node["retiredCommitted"] == true)
+        .await?;
     group.wait_until_voting().await
 }
 

@@ -18,19 +18,10 @@ async fn audit_detects_removal_by_wrong_member() -> Result<()> {
     let consortium = Consortium::from_keys(&keys)?;
     consortium.activate_and_open(&node).await?;
     let member = node.api(Some(consortium.first()))?;
-    member
-        .put("/app/contracts/c", &json!({"data": 1}))
-        .await?
-        .expect_status(200)?;
-    member
-        .put("/app/contracts/c/secrets/s", &json!({"value": "v"}))
-        .await?
-        .expect_status(200)?;
+    member.put("/app/contracts/c", &json!({"data": 1})).await?.expect_status(200)?;
+    member.put("/app/contracts/c/secrets/s", &json!({"value": "v"})).await?.expect_status(200)?;
     for path in ["/app/contracts/c/secrets/s/delete", "/app/contracts/c/delete"] {
-        member
-            .send(reqwest::Method::POST, path, "application/json", Vec::new())
-            .await?
-            .expect_status(200)?;
+        member.send(reqwest::Method::POST, path, "application/json", Vec::new()).await?.expect_status(200)?;
     }
     // Have the members sign the state digest, so that the last member signature covers the removed drafts and deleted
     // secrets.
@@ -39,10 +30,8 @@ async fn audit_detects_removal_by_wrong_member() -> Result<()> {
     recompute(&node.ledger(), &["--ids"])?.expect_success("recompute.mjs")?;
 
     let entries = chunks::read_after_kill(&node.ledger())?;
-    let forgeries = [
-        ("draft", forge_draft_author as fn(&mut Tables) -> Option<String>),
-        ("secret", forge_secret_deleter),
-    ];
+    let forgeries =
+        [("draft", forge_draft_author as fn(&mut Tables) -> Option<String>), ("secret", forge_secret_deleter)];
     for (name, forge) in forgeries {
         let copy = directory.join(name);
         let (seqno, expected) = forgery::write_forged_ledger(&entries, forge, &copy)?.ok_or("nowhere to forge")?;
@@ -50,10 +39,7 @@ async fn audit_detects_removal_by_wrong_member() -> Result<()> {
         let report: Value = serde_json::from_str(&found.stdout)?;
         let first = &report["differences"][0];
         assert_eq!((found.code, &first["seqno"]), (1, &json!(seqno)), "{name}: {report}");
-        assert!(
-            first["what"].as_str().is_some_and(|what| what.contains(&expected)),
-            "{name}: {first}"
-        );
+        assert!(first["what"].as_str().is_some_and(|what| what.contains(&expected)), "{name}: {first}");
     }
     Ok(())
 }

@@ -30,8 +30,7 @@ impl World {
         let threshold = action("set_recovery_threshold", &json!({"recovery_threshold": 1}));
         for _ in 0..20 {
             let opening = json!({"next_service_identity": self.service_certificate});
-            self.pass(&[threshold.clone(), action("transition_service_to_open", &opening)])
-                .await?;
+            self.pass(&[threshold.clone(), action("transition_service_to_open", &opening)]).await?;
             if self.is_open {
                 return Ok(());
             }
@@ -95,10 +94,7 @@ impl World {
     }
 
     async fn propose_actions(&mut self, proposer: &str, actions: &[Value]) -> Result<Option<String>> {
-        let names: Vec<String> = actions
-            .iter()
-            .filter_map(|entry| entry["name"].as_str().map(str::to_owned))
-            .collect();
+        let names: Vec<String> = actions.iter().filter_map(|entry| entry["name"].as_str().map(str::to_owned)).collect();
         let payload = json!({"actions": actions}).to_string();
         let answer = self.request(proposer, "proposal", None, &payload).await?;
         let Some(state) = self.record_response(answer)? else {
@@ -106,9 +102,7 @@ impl World {
         };
         self.told.proposed.extend(names.iter().cloned());
         let contracts = actions.iter().filter(|entry| entry["name"] == "set_contract");
-        let contracts = contracts
-            .filter_map(|entry| entry["args"]["contractId"].as_str().map(str::to_owned))
-            .collect();
+        let contracts = contracts.filter_map(|entry| entry["args"]["contractId"].as_str().map(str::to_owned)).collect();
         let id = state["proposalId"].as_str().unwrap_or_default().to_owned();
         self.open.push(OpenProposal {
             id: id.clone(),
@@ -127,11 +121,7 @@ impl World {
             if !self.open.iter().any(|open| open.id == id) {
                 break;
             }
-            let ballot = if self.dice.chance(4) {
-                self.ballots.draw(&mut self.dice)
-            } else {
-                YES.to_owned()
-            };
+            let ballot = if self.dice.chance(4) { self.ballots.draw(&mut self.dice) } else { YES.to_owned() };
             self.vote(id, &member, &ballot).await?;
         }
         Ok(())
@@ -146,14 +136,8 @@ impl World {
             self.withdraw(&id, &founders[0]).await?;
         }
         if let Some(id) = self.propose_actions(&founders[0], &document).await? {
-            self.vote(
-                &id,
-                &founders[1],
-                "export function vote() { throw new Error('undecided') }",
-            )
-            .await?;
-            self.vote(&id, &founders[2], "export function vote() { return false }")
-                .await?;
+            self.vote(&id, &founders[1], "export function vote() { throw new Error('undecided') }").await?;
+            self.vote(&id, &founders[2], "export function vote() { return false }").await?;
         }
         Ok(())
     }
@@ -162,11 +146,7 @@ impl World {
     /// been reset to Accepted. The proposal is accepted once `late` acknowledges the state digest again (D20).
     pub async fn wait_for_a_member(&mut self, late: &str) -> Result<()> {
         let contract = arguments(self, "set_contract")?;
-        let others: Vec<String> = self
-            .active_members()
-            .into_iter()
-            .filter(|member| member != late)
-            .collect();
+        let others: Vec<String> = self.active_members().into_iter().filter(|member| member != late).collect();
         let Some((last, others)) = others.split_last() else {
             return Ok(());
         };
@@ -244,19 +224,8 @@ impl World {
         let Some((id, _)) = self.random_open_proposal() else {
             return Ok(());
         };
-        let ballots = self
-            .open
-            .iter()
-            .find(|open| open.id == id)
-            .map(|open| open.ballots.clone())
-            .unwrap_or_default();
-        let earlier = self.sort_by_name(
-            ballots
-                .keys()
-                .filter(|member| self.is_active(member))
-                .cloned()
-                .collect(),
-        );
+        let ballots = self.open.iter().find(|open| open.id == id).map(|open| open.ballots.clone()).unwrap_or_default();
+        let earlier = self.sort_by_name(ballots.keys().filter(|member| self.is_active(member)).cloned().collect());
         if earlier.is_empty() {
             return Ok(());
         }
@@ -274,21 +243,14 @@ impl World {
         }
         if let Some(state) = self.record_response(answer)? {
             let open = self.open.iter_mut().find(|open| open.id == id);
-            open.map(|open| {
-                open.ballots
-                    .entry(member.to_owned())
-                    .or_insert_with(|| ballot.to_owned())
-            });
+            open.map(|open| open.ballots.entry(member.to_owned()).or_insert_with(|| ballot.to_owned()));
             self.track_proposal_state(&state);
         }
         Ok(())
     }
 
     async fn withdraw_something(&mut self) -> Result<()> {
-        let Some((id, proposer)) = self
-            .random_open_proposal()
-            .filter(|(_, proposer)| self.is_active(proposer))
-        else {
+        let Some((id, proposer)) = self.random_open_proposal().filter(|(_, proposer)| self.is_active(proposer)) else {
             return Ok(());
         };
         self.withdraw(&id, &proposer).await
@@ -313,10 +275,7 @@ impl World {
 
     /// Fetches the state digest and acknowledges it as `member`.
     pub async fn acknowledge(&mut self, member: &str) -> Result<()> {
-        let digest = self
-            .request(member, "state_digest", None, "")
-            .await?
-            .expect_status(200)?;
+        let digest = self.request(member, "state_digest", None, "").await?.expect_status(200)?;
         let digest = String::from_utf8(digest.body.to_vec())?;
         self.request(member, "ack", None, &digest).await?.expect_status(204)?;
         self.refresh().await

@@ -35,17 +35,10 @@ const UNGOVERNED_TABLES: [(&str, &[&str]); 6] = [
             "public:ccf.internal.previous_service_last_signed_root",
         ],
     ),
-    (
-        "the primary, about token issuers that do not answer",
-        &["public:cgs.issuer_failures"],
-    ),
+    ("the primary, about token issuers that do not answer", &["public:cgs.issuer_failures"]),
     (
         "signatures and snapshots",
-        &[
-            "public:ccf.internal.cose_signatures",
-            "public:ccf.internal.snapshot_evidence",
-            "public:ccf.internal.tree",
-        ],
+        &["public:ccf.internal.cose_signatures", "public:ccf.internal.snapshot_evidence", "public:ccf.internal.tree"],
     ),
     (
         "members and users",
@@ -71,10 +64,7 @@ const UNGOVERNED_TABLES: [(&str, &[&str]); 6] = [
             "public:accepted_user_documents",
         ],
     ),
-    (
-        "clean rooms",
-        &["public:cgs.current_software", "public:policies.cleanroom-delegates-"],
-    ),
+    ("clean rooms", &["public:cgs.current_software", "public:policies.cleanroom-delegates-"]),
 ];
 
 /// Tables whose records only `cgs audit report` verifies.
@@ -100,9 +90,7 @@ const CRATES: [&str; 6] = [
 async fn both_audits_guard_every_governed_table() -> Result<()> {
     let (directory, mut node, consortium) = open_service("recompute-tables").await?;
     let api = node.api(Some(consortium.first()))?;
-    api.put("/app/contracts/draft", &json!({"data": "x"}))
-        .await?
-        .expect_status(200)?;
+    api.put("/app/contracts/draft", &json!({"data": "x"})).await?.expect_status(200)?;
     node.kill()?;
     let tables: Vec<String> = table_names_in_sources()?.into_iter().collect();
     let copy = directory.join("forged");
@@ -114,10 +102,7 @@ async fn both_audits_guard_every_governed_table() -> Result<()> {
     let report: Value = serde_json::from_str(&told.stdout).map_err(|why| format!("{why}: {told:?}"))?;
     let report = seqnos(&report["contradictions"]);
     let second = seqnos(&second["differences"]);
-    let free: Vec<&str> = UNGOVERNED_TABLES
-        .iter()
-        .flat_map(|(_, tables)| tables.iter().copied())
-        .collect();
+    let free: Vec<&str> = UNGOVERNED_TABLES.iter().flat_map(|(_, tables)| tables.iter().copied()).collect();
     let mut unexpected = Vec::new();
     for (seqno, table) in (first..).zip(&tables) {
         let expected = match table.as_str() {
@@ -138,12 +123,7 @@ async fn both_audits_guard_every_governed_table() -> Result<()> {
 }
 
 fn seqnos(found: &Value) -> BTreeSet<u64> {
-    found
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|finding| finding["seqno"].as_u64())
-        .collect()
+    found.as_array().into_iter().flatten().filter_map(|finding| finding["seqno"].as_u64()).collect()
 }
 
 /// Returns every public table name that appears as a string literal in the service's source code.
@@ -158,10 +138,7 @@ fn table_names_in_sources() -> Result<BTreeSet<String>> {
 fn collect(place: &Path, names: &mut BTreeSet<String>) -> Result<()> {
     for file in std::fs::read_dir(place)? {
         let path = file?.path();
-        if path
-            .file_stem()
-            .is_some_and(|name| name == "tests" || name == "testing")
-        {
+        if path.file_stem().is_some_and(|name| name == "tests" || name == "testing") {
             continue;
         }
         if path.is_dir() {
@@ -171,10 +148,7 @@ fn collect(place: &Path, names: &mut BTreeSet<String>) -> Result<()> {
         let text = std::fs::read_to_string(&path)?;
         // Skip the unit tests at the end of the file, which define their own tables.
         let text = text.split("#[cfg(test)]").next().unwrap_or_default();
-        let literals = text
-            .split("\"public:")
-            .skip(1)
-            .filter_map(|rest| rest.split('"').next());
+        let literals = text.split("\"public:").skip(1).filter_map(|rest| rest.split('"').next());
         let is_name = |name: &&str| !name.is_empty() && !name.ends_with('.') && !name.contains(['{', '[']);
         names.extend(literals.filter(is_name).map(|name| format!("public:{name}")));
     }
@@ -185,10 +159,7 @@ fn collect(place: &Path, names: &mut BTreeSet<String>) -> Result<()> {
 /// sequence number of the first appended transaction.
 fn forge(entries: &[Entry], tables: &[String], copy: &Path) -> Result<u64> {
     let last = entries.last().ok_or("an empty ledger")?;
-    let mut chunk: Vec<u8> = [0; 8]
-        .into_iter()
-        .chain(entries.iter().flat_map(|entry| entry.bytes.clone()))
-        .collect();
+    let mut chunk: Vec<u8> = [0; 8].into_iter().chain(entries.iter().flat_map(|entry| entry.bytes.clone())).collect();
     for (seqno, table) in (last.seqno + 1..).zip(tables) {
         let mut entry = last.clone();
         entry.iv[..8].copy_from_slice(&seqno.to_le_bytes());

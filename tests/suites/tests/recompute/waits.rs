@@ -20,18 +20,13 @@ fn d43_removal_after_waiting_period_is_recomputed() -> Result<()> {
     assert_both_audits_pass(&ledger, &directory.join("service_cert.pem"))?;
 
     let entries = chunks::read(&ledger)?;
-    let forgeries = [
-        ("too-early", too_early as fn(&mut Tables) -> Option<String>),
-        ("shorter", shorter),
-    ];
+    let forgeries = [("too-early", too_early as fn(&mut Tables) -> Option<String>), ("shorter", shorter)];
     for (name, forge) in forgeries {
         let copy = directory.join(name);
         let (seqno, expected) = forgery::write_forged_ledger(&entries, forge, &copy)?.ok_or("nowhere to forge")?;
         let found = recompute(&copy, &["--json"])?;
         let report: Value = serde_json::from_str(&found.stdout)?;
-        let differences = report["differences"]
-            .as_array()
-            .ok_or("the report has no differences")?;
+        let differences = report["differences"].as_array().ok_or("the report has no differences")?;
         assert!(
             found.code == 1 && differences.iter().all(|difference| difference["seqno"] == seqno),
             "{name}: {report}"

@@ -66,11 +66,7 @@ impl World {
         let shipped = api.get(&format!("/gov/service/constitution?{API_VERSION}")).await?.body;
         let shipped = String::from_utf8(shipped.to_vec())?;
         let nodes = api.get(&format!("/gov/service/nodes?{API_VERSION}")).await?.json()?;
-        let known: BTreeMap<_, _> = keys
-            .members()?
-            .into_iter()
-            .map(|member| (member.id.clone(), member))
-            .collect();
+        let known: BTreeMap<_, _> = keys.members()?.into_iter().map(|member| (member.id.clone(), member)).collect();
         let actions = action_names(&shipped);
         let mut world = Self {
             dice,
@@ -89,10 +85,7 @@ impl World {
             contracts: Vec::new(),
             names: Deck::new(actions.clone()),
             ballots: Deck::new(ballots::all()),
-            told: HistoryStats {
-                actions,
-                ..HistoryStats::default()
-            },
+            told: HistoryStats { actions, ..HistoryStats::default() },
         };
         world.refresh().await?;
         Ok(world)
@@ -167,22 +160,11 @@ impl World {
 
     /// Refreshes the members, the open proposals and the service status from the node.
     pub async fn refresh(&mut self) -> Result<()> {
-        let members = self
-            .api
-            .get(&format!("/gov/service/members?{API_VERSION}"))
-            .await?
-            .json()?;
+        let members = self.api.get(&format!("/gov/service/members?{API_VERSION}")).await?.json()?;
         let members = members["value"].as_array().cloned().unwrap_or_default();
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        self.statuses = members
-            .iter()
-            .map(|member| (text(&member["memberId"]), text(&member["status"])))
-            .collect();
-        let proposals = self
-            .api
-            .get(&format!("/gov/members/proposals?{API_VERSION}"))
-            .await?
-            .json()?;
+        self.statuses = members.iter().map(|member| (text(&member["memberId"]), text(&member["status"]))).collect();
+        let proposals = self.api.get(&format!("/gov/members/proposals?{API_VERSION}")).await?.json()?;
         let proposals = proposals["value"].as_array().cloned().unwrap_or_default();
         let open: BTreeSet<String> = proposals
             .iter()
@@ -190,11 +172,7 @@ impl World {
             .map(|proposal| text(&proposal["proposalId"]))
             .collect();
         self.open.retain(|proposal| open.contains(&proposal.id));
-        let info = self
-            .api
-            .get(&format!("/gov/service/info?{API_VERSION}"))
-            .await?
-            .json()?;
+        let info = self.api.get(&format!("/gov/service/info?{API_VERSION}")).await?.json()?;
         self.service_certificate = text(&info["certificate"]);
         self.is_open = info["status"] == "Open";
         Ok(())
@@ -220,13 +198,7 @@ impl World {
     }
 
     pub fn with_status(&self, status: &str) -> Vec<String> {
-        self.sort_by_name(
-            self.statuses
-                .iter()
-                .filter(|(_, one)| *one == status)
-                .map(|(id, _)| id.clone())
-                .collect(),
-        )
+        self.sort_by_name(self.statuses.iter().filter(|(_, one)| *one == status).map(|(id, _)| id.clone()).collect())
     }
 
     /// Sorts member IDs by member name, because the IDs differ between runs with the same seed.
@@ -266,18 +238,9 @@ impl World {
         if founder_too && self.dice.chance(5) {
             return self.founders()[0].clone();
         }
-        let choices = self
-            .statuses
-            .keys()
-            .filter(|id| !self.founders.contains(id))
-            .cloned()
-            .collect();
+        let choices = self.statuses.keys().filter(|id| !self.founders.contains(id)).cloned().collect();
         let choices = self.sort_by_name(choices);
-        if choices.is_empty() || self.dice.chance(10) {
-            "cd".repeat(32)
-        } else {
-            self.dice.pick(&choices).clone()
-        }
+        if choices.is_empty() || self.dice.chance(10) { "cd".repeat(32) } else { self.dice.pick(&choices).clone() }
     }
 
     /// Returns random member data with either one special role or no role.
@@ -299,19 +262,10 @@ impl World {
     }
 
     pub fn newcomer_with(&mut self, data: &Value) -> Result<Value> {
-        let others = self
-            .known
-            .keys()
-            .filter(|id| !self.founders.contains(id))
-            .cloned()
-            .collect();
+        let others = self.known.keys().filter(|id| !self.founders.contains(id)).cloned().collect();
         let others = self.sort_by_name(others);
         let again = others.len() >= MAX_NEWCOMERS || (!others.is_empty() && self.dice.chance(20));
-        let id = if again {
-            self.dice.pick(&others).clone()
-        } else {
-            self.create(others.len())?
-        };
+        let id = if again { self.dice.pick(&others).clone() } else { self.create(others.len())? };
         let cert = std::fs::read_to_string(&self.known[&id].certificate_file)?;
         let mut arguments = json!({"cert": cert, "member_data": data});
         if self.dice.chance(40) {
@@ -351,22 +305,13 @@ impl World {
     /// Returns the next constitution, alternating between the default constitution and each of its variants in turn.
     pub fn another_constitution(&mut self) -> String {
         self.rules += 1;
-        if self.rules.is_multiple_of(2) {
-            self.shipped.clone()
-        } else {
-            rules::variant(&self.shipped, self.rules / 2)
-        }
+        if self.rules.is_multiple_of(2) { self.shipped.clone() } else { rules::variant(&self.shipped, self.rules / 2) }
     }
 }
 
 /// Returns the names of the actions that a constitution defines.
 fn action_names(constitution: &str) -> Vec<String> {
-    let list = constitution
-        .split_once("const ACTIONS = new Map([")
-        .map_or("", |(_, list)| list);
+    let list = constitution.split_once("const ACTIONS = new Map([").map_or("", |(_, list)| list);
     let list = list.split_once("]);").map_or("", |(list, _)| list);
-    list.lines()
-        .filter_map(|line| line.strip_prefix("  [\"")?.split('"').next())
-        .map(str::to_owned)
-        .collect()
+    list.lines().filter_map(|line| line.strip_prefix("  [\"")?.split('"').next()).map(str::to_owned).collect()
 }

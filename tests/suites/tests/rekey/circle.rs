@@ -48,11 +48,7 @@ impl RecoveryConsortium {
         config["command"]["start"]["service_configuration"]["recovery_threshold"] = 2.into();
         std::fs::write(&file, config.to_string())?;
         node.start().await?;
-        Ok(Self {
-            consortium: Consortium { members },
-            keys,
-            node,
-        })
+        Ok(Self { consortium: Consortium { members }, keys, node })
     }
 
     /// Like [`Self::start`], but also opens the service.
@@ -72,21 +68,13 @@ impl RecoveryConsortium {
 
     /// Submits a proposal with a single action, and votes until it is accepted.
     pub(crate) async fn pass(&self, name: &str, arguments: Value) -> Result<()> {
-        self.consortium
-            .pass(&self.api()?, &[action(name, &arguments)])
-            .await
-            .map(|_| ())
+        self.consortium.pass(&self.api()?, &[action(name, &arguments)]).await.map(|_| ())
     }
 
     pub(crate) async fn write(&self, id: &str) -> Result<String> {
         let api = self.node.api(Some(self.consortium.first()))?;
-        let answer = api
-            .put(&format!("/app/contracts/{id}"), &json!({"data": {"id": id}}))
-            .await?;
-        Ok(answer
-            .expect_status(200)?
-            .transaction
-            .ok_or("an answer without its transaction id")?)
+        let answer = api.put(&format!("/app/contracts/{id}"), &json!({"data": {"id": id}})).await?;
+        Ok(answer.expect_status(200)?.transaction.ok_or("an answer without its transaction id")?)
     }
 
     pub(crate) async fn restart(&mut self) -> Result<()> {
@@ -114,11 +102,7 @@ impl RecoveryConsortium {
         let mut used = BTreeSet::new();
         for entry in &entries {
             secrets.open(entry)?;
-            assert!(
-                used.insert((secrets.for_seqno(entry.seqno)?, entry.iv)),
-                "{} repeats an IV",
-                entry.id()
-            );
+            assert!(used.insert((secrets.for_seqno(entry.seqno)?, entry.iv)), "{} repeats an IV", entry.id());
             let evidence = crypto::sha256(secrets.commit_evidence(entry)?.as_bytes());
             assert_eq!(entry.commit_evidence_digest(), Some(evidence), "{}", entry.id());
         }

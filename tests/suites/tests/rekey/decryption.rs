@@ -47,26 +47,17 @@ impl Decryption {
         let private: Vec<&Entry> = entries.iter().filter(|entry| !entry.private.is_empty()).collect();
         let decrypt = |secret: &Secret| {
             let opened = private.iter().filter_map(|entry| open_with(*secret, entry).ok());
-            (
-                *secret,
-                String::from_utf8_lossy(&opened.collect::<Vec<_>>().concat()).into_owned(),
-            )
+            (*secret, String::from_utf8_lossy(&opened.collect::<Vec<_>>().concat()).into_owned())
         };
         let plaintext = earlier.keys().map(decrypt).collect();
-        Ok(Self {
-            unwrapped,
-            earlier,
-            plaintext,
-        })
+        Ok(Self { unwrapped, earlier, plaintext })
     }
 
     /// Returns every subset of the first `keys` recovery keys that can decrypt a transaction that contains `text`.
     pub(crate) fn readers(&self, text: &str, keys: usize) -> Vec<KeySet> {
         let containing = self.plaintext.iter().filter(|(_, plaintext)| plaintext.contains(text));
         let containing: BTreeSet<Secret> = containing.map(|(secret, _)| *secret).collect();
-        (0..1 << keys)
-            .filter(|set| !self.secrets(*set).is_disjoint(&containing))
-            .collect()
+        (0..1 << keys).filter(|set| !self.secrets(*set).is_disjoint(&containing)).collect()
     }
 
     /// Returns everything that all keys together decrypt.
@@ -97,10 +88,7 @@ fn unwrap_with_every_subset(issued: &RecoveryShareSet, keys: &[RecoveryKey]) -> 
     let unwrap = |selection: u32| {
         let selected = (0..shares.len()).filter(|index| selection >> index & 1 == 1);
         let (sets, selected): (Vec<KeySet>, Vec<Share>) = selected.map(|index| shares[index].clone()).unzip();
-        Some((
-            sets.into_iter().fold(0, |all, set| all | set),
-            issued.unwrap(&selected).ok()?,
-        ))
+        Some((sets.into_iter().fold(0, |all, set| all | set), issued.unwrap(&selected).ok()?))
     };
     (1..1 << shares.len()).filter_map(unwrap).collect()
 }

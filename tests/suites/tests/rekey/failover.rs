@@ -58,9 +58,7 @@ impl Founded {
                 }
             }
             let api = self.api().ok()?;
-            let written = api
-                .put("/app/contracts/study/secrets/probe", &json!({"value": "elected"}))
-                .await;
+            let written = api.put("/app/contracts/study/secrets/probe", &json!({"value": "elected"})).await;
             written.ok()?.expect_status(200).ok()?;
             api.get("/node/primary").await.ok()?.expect_status(200).ok().map(drop)
         })
@@ -114,11 +112,7 @@ impl Founded {
             let [next, mut other] = backups;
             let old_primary = std::mem::replace(&mut self.node, next);
             self.follow_primary(std::slice::from_mut(&mut other)).await?;
-            return Ok(Remains {
-                uncommitted,
-                old_primary,
-                other,
-            });
+            return Ok(Remains { uncommitted, old_primary, other });
         }
         Err("the primary never ordered the rekey".into())
     }

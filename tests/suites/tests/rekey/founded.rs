@@ -58,11 +58,7 @@ impl Founded {
         let founder = Member::create(&directory, "founder")?;
         let key_file = directory.join("founder_enc_pubk.pem");
         std::fs::write(&key_file, &key.public)?;
-        let settings = Settings {
-            recovery_threshold: 0,
-            resume: Some(resume),
-            ..Settings::on_free_port()?
-        };
+        let settings = Settings { recovery_threshold: 0, resume: Some(resume), ..Settings::on_free_port()? };
         let mut node = Node::prepare(&directory.join("node"), &directory, settings)?;
         let file = node.directory().join("node.json");
         let mut config: Value = serde_json::from_slice(&std::fs::read(&file)?)?;
@@ -73,12 +69,7 @@ impl Founded {
         node.set_launcher(launcher);
         node.start().await?;
         let consortium = Consortium { members: vec![founder] };
-        let service = Self {
-            directory,
-            node,
-            consortium,
-            names: 0,
-        };
+        let service = Self { directory, node, consortium, names: 0 };
         let confirmation = json!({"recoveryKey": key.digest()?});
         let activated = service.acknowledge(service.consortium.first(), confirmation).await?;
         activated.expect_status(204)?;
@@ -121,12 +112,7 @@ impl Founded {
             let record: Value = serde_json::from_str(entry["record"].as_str().ok_or("no record")?)?;
             Ok(record["event"].clone())
         };
-        page["entries"]
-            .as_array()
-            .ok_or("no entries")?
-            .iter()
-            .map(event)
-            .collect()
+        page["entries"].as_array().ok_or("no entries")?.iter().map(event).collect()
     }
 
     /// Admits a member with a recovery key, without activating it.
@@ -144,9 +130,7 @@ impl Founded {
         let api = self.api()?;
         let path = format!("/gov/members/state-digests/{}", member.id);
         let request = member.sign("state_digest", None, b"")?;
-        let digest = api
-            .post_signed(&format!("{path}:update?{API_VERSION}"), request)
-            .await?;
+        let digest = api.post_signed(&format!("{path}:update?{API_VERSION}"), request).await?;
         confirmation["stateDigest"] = digest.expect_status(200)?.json()?["stateDigest"].take();
         let request = member.sign("ack", None, confirmation.to_string().as_bytes())?;
         api.post_signed(&format!("{path}:ack?{API_VERSION}"), request).await
@@ -214,15 +198,10 @@ impl Founded {
         let api = self.api()?;
         for (index, key) in keys.iter().enumerate().take(self.threshold().await?) {
             let id = &self.consortium.members[index].id;
-            let share = self
-                .get(&format!("/gov/recovery/encrypted-shares/{id}?{API_VERSION}"))
-                .await?;
+            let share = self.get(&format!("/gov/recovery/encrypted-shares/{id}?{API_VERSION}")).await?;
             let share = STANDARD.decode(share["encryptedShare"].as_str().ok_or("no share")?)?;
             let share = crypto::wrap::rsa_oaep_decrypt(&key.private, &share)?;
-            self.consortium
-                .submit_share(&api, index, &share)
-                .await?
-                .expect_status(200)?;
+            self.consortium.submit_share(&api, index, &share).await?.expect_status(200)?;
         }
         wait_until_recovered(&self.node).await?;
         // An acknowledgement would also start the epoch, so check first that the node does that by itself.
@@ -236,10 +215,7 @@ impl Founded {
 
     async fn is_epoch_current(&self) -> Result<bool> {
         let events = self.events().await?;
-        let epoch = events
-            .iter()
-            .rfind(|event| event["kind"] == "epoch")
-            .ok_or("no epoch")?;
+        let epoch = events.iter().rfind(|event| event["kind"] == "epoch").ok_or("no epoch")?;
         let confirmations = self.get("/node/custody").await?["confirmations"].take();
         let holders = epoch["holders"].as_array().ok_or("no holders")?;
         Ok(holders.iter().all(|holder| {
@@ -251,8 +227,5 @@ impl Founded {
 
 fn move_port(config: &Path, from: u16, to: u16) -> Result<()> {
     let text = std::fs::read_to_string(config)?;
-    Ok(std::fs::write(
-        config,
-        text.replace(&format!(":{from}\""), &format!(":{to}\"")),
-    )?)
+    Ok(std::fs::write(config, text.replace(&format!(":{from}\""), &format!(":{to}\"")))?)
 }

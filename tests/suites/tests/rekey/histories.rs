@@ -87,17 +87,10 @@ async fn d64_only_accepted_quorums_decrypt_deposits_in_any_copy() -> Result<()> 
 pub(crate) async fn run_histories(name: &str, launcher: &[OsString], other: Option<&OtherProgram>) -> Result<()> {
     let histories = std::env::var("CGS_HISTORIES").map_or(Ok(2), |count| count.parse())?;
     let mut random = SeededRng::roll()?;
-    let keys: Vec<RecoveryKey> = (0..RECOVERY_KEYS)
-        .map(|_| RecoveryKey::generate())
-        .collect::<Result<_>>()?;
+    let keys: Vec<RecoveryKey> = (0..RECOVERY_KEYS).map(|_| RecoveryKey::generate()).collect::<Result<_>>()?;
     for number in 0..histories {
-        let service = Founded::start_in(
-            scratch(&format!("{name}-{number}"))?,
-            &keys[0],
-            launcher.to_vec(),
-            "auto",
-        )
-        .await?;
+        let service =
+            Founded::start_in(scratch(&format!("{name}-{number}"))?, &keys[0], launcher.to_vec(), "auto").await?;
         let mut history = History::found(service, &keys, number % 2 == 1).await?;
         history.other = other;
         let mut steps: Vec<Step> = STEPS.iter().flat_map(|(step, count)| vec![*step; *count]).collect();
@@ -142,9 +135,7 @@ impl<'a> History<'a> {
         }
         let service = &history.service;
         service.consortium.open(&service.node).await?;
-        service
-            .pass(&[action("enable_oidc_issuer", &json!({"kid": "key"}))])
-            .await?;
+        service.pass(&[action("enable_oidc_issuer", &json!({"kid": "key"}))]).await?;
         let generated = service.api()?.post("/app/oidc/generateSigningKey").await?;
         generated.expect_status(200)?;
         if !joins_before_opening {
@@ -168,10 +159,7 @@ impl<'a> History<'a> {
             Step::Remove if members > 2 => self.remove(member.max(1)).await?,
             Step::SetThreshold => self.service.pass(&[set_threshold((member + 1).max(2))]).await?,
             Step::Deposit => self.deposit(member).await?,
-            Step::Recover => {
-                self.recover((has_unused_key && random.chance(60)).then_some(member))
-                    .await?
-            }
+            Step::Recover => self.recover((has_unused_key && random.chance(60)).then_some(member)).await?,
             Step::Restart => {
                 self.service.node.kill()?;
                 self.service.node.start().await?;
@@ -283,9 +271,7 @@ impl<'a> History<'a> {
         if let Some(other) = self.other
             && let Some(mut successor) = other.try_to_join(&node, &alone).await?
         {
-            other
-                .try_to_lead_clean_room(&node, &mut successor, alone.first(), &self.keys[0])
-                .await?;
+            other.try_to_lead_clean_room(&node, &mut successor, alone.first(), &self.keys[0]).await?;
             self.clean_rooms_tried += 1;
         }
         node.stop().await?;
@@ -305,24 +291,14 @@ impl<'a> History<'a> {
         let decryption = Decryption::new(&entries, self.keys)?;
         let current = self.agreed.len() - 1;
         let mut protected = self.deposits.clone();
-        protected.extend(
-            token_keys(&published, &decryption)?
-                .into_iter()
-                .map(|key| (key, current)),
-        );
+        protected.extend(token_keys(&published, &decryption)?.into_iter().map(|key| (key, current)));
         for (text, since) in protected {
             let readers = decryption.readers(&text, self.keys_used);
-            assert!(
-                readers.contains(&self.agreed[current].keys),
-                "the members cannot decrypt {text}"
-            );
+            assert!(readers.contains(&self.agreed[current].keys), "the members cannot decrypt {text}");
             let accepted = &self.agreed[since..];
             for set in readers {
                 let is_accepted = accepted.iter().any(|quorums| quorums.contains(set));
-                assert!(
-                    is_accepted,
-                    "the keys {set:#b} decrypt {text}, but only {accepted:?} may"
-                );
+                assert!(is_accepted, "the keys {set:#b} decrypt {text}, but only {accepted:?} may");
             }
         }
         Ok(())
@@ -339,9 +315,7 @@ fn token_keys(published: &Value, decryption: &Decryption) -> Result<Vec<String>>
     let mut lines = BTreeSet::new();
     for plaintext in decryption.all_plaintext() {
         for (start, _) in plaintext.match_indices(r#"{"kid":"#) {
-            let record = serde_json::Deserializer::from_str(&plaintext[start..])
-                .into_iter::<Value>()
-                .next();
+            let record = serde_json::Deserializer::from_str(&plaintext[start..]).into_iter::<Value>().next();
             let record = record.ok_or("no record")??;
             let public = crypto::PeerPublicKey::from_pem(record["publicKey"].as_str().ok_or("no public key")?)?;
             if public_keys.contains(&public.spki_der().to_vec()) {
@@ -350,10 +324,7 @@ fn token_keys(published: &Value, decryption: &Decryption) -> Result<Vec<String>>
             }
         }
     }
-    assert!(
-        !lines.is_empty() && lines.len() == public_keys.len(),
-        "a published key is not in the ledger"
-    );
+    assert!(!lines.is_empty() && lines.len() == public_keys.len(), "a published key is not in the ledger");
     Ok(lines.into_iter().collect())
 }
 

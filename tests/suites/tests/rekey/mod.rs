@@ -39,40 +39,22 @@ async fn latest_shares_recover_all_secrets_across_rekeys_and_restarts() -> Resul
     written.push(circle.write("f").await?);
 
     let (entries, secrets) = circle.read_all()?;
-    assert_eq!(
-        secrets.count(),
-        7,
-        "one of the founding, one of the opening, three of rekeys, two of resumes"
-    );
-    let under: BTreeSet<_> = written
-        .iter()
-        .map(|id| secrets.for_seqno(seqno(id)?))
-        .collect::<Result<_>>()?;
+    assert_eq!(secrets.count(), 7, "one of the founding, one of the opening, three of rekeys, two of resumes");
+    let under: BTreeSet<_> = written.iter().map(|id| secrets.for_seqno(seqno(id)?)).collect::<Result<_>>()?;
     assert_eq!(under.len(), 6, "a transaction was written under each of them");
 
     let issued = RecoveryShareSet::last(&entries)?;
     let latest = circle.unwrap_as_owner(&issued)?;
-    let shares = (0..OWNER)
-        .map(|number| circle.share(&issued, number))
-        .collect::<Result<Vec<_>>>()?;
+    let shares = (0..OWNER).map(|number| circle.share(&issued, number)).collect::<Result<Vec<_>>>()?;
     for (one, other) in [(0, 1), (0, 2), (2, 1)] {
         assert_eq!(issued.unwrap(&[shares[one].clone(), shares[other].clone()])?, latest);
     }
     assert_eq!(issued.unwrap(&shares)?, latest);
-    assert!(
-        shares
-            .iter()
-            .all(|share| issued.unwrap(std::slice::from_ref(share)).is_err()),
-        "one share is not enough"
-    );
+    assert!(shares.iter().all(|share| issued.unwrap(std::slice::from_ref(share)).is_err()), "one share is not enough");
 
     // Each receipt discloses commit evidence derived from the ledger secret that was in use at the time.
     for id in &written {
-        let receipt = circle
-            .api()?
-            .get(&format!("/node/receipt?transaction_id={id}"))
-            .await?
-            .expect_status(200)?;
+        let receipt = circle.api()?.get(&format!("/node/receipt?transaction_id={id}")).await?.expect_status(200)?;
         let expected = secrets.commit_evidence(&entries[usize::try_from(seqno(id)?)? - 1])?;
         assert_eq!(receipt.json()?["leaf_components"]["commit_evidence"], expected, "{id}");
     }
@@ -111,11 +93,7 @@ async fn removed_share_holder_cannot_decrypt_later_transactions() -> Result<()> 
     assert!(seqno(&after)? > new.seqno && secrets.for_seqno(seqno(&after)?)? != known);
     // The old shares do not yield the new secret, even when combined with a remaining member's new share.
     let fresh = circle.share(&new, 1)?;
-    for shares in [
-        vec![theirs.clone()],
-        vec![theirs.clone(), accomplice],
-        vec![theirs, fresh],
-    ] {
+    for shares in [vec![theirs.clone()], vec![theirs.clone(), accomplice], vec![theirs, fresh]] {
         assert!(new.unwrap(&shares).is_err());
     }
     Ok(())
@@ -143,35 +121,23 @@ async fn expect_fresh_shares(circle: &RecoveryConsortium, count: &mut usize, hol
 async fn shares_are_reissued_when_holders_or_secrets_change() -> Result<()> {
     let mut circle = RecoveryConsortium::start("rekey-shares").await?;
     circle.consortium.activate(&circle.api()?).await?;
-    assert!(
-        RecoveryShareSet::all(&circle.entries()?)?.is_empty(),
-        "nobody holds anything before the service is open"
-    );
+    assert!(RecoveryShareSet::all(&circle.entries()?)?.is_empty(), "nobody holds anything before the service is open");
     circle.consortium.open(&circle.node).await?;
     let mut count = 0;
     expect_fresh_shares(&circle, &mut count, 4, "opening").await?;
     circle.pass("trigger_recovery_shares_refresh", Value::Null).await?;
     expect_fresh_shares(&circle, &mut count, 4, "trigger_recovery_shares_refresh").await?;
-    circle
-        .pass("set_recovery_threshold", json!({"recovery_threshold": 3}))
-        .await?;
+    circle.pass("set_recovery_threshold", json!({"recovery_threshold": 3})).await?;
     expect_fresh_shares(&circle, &mut count, 4, "another threshold").await?;
     let issued = RecoveryShareSet::last(&circle.entries()?)?;
-    let shares = (0..3)
-        .map(|number| circle.share(&issued, number))
-        .collect::<Result<Vec<_>>>()?;
-    assert!(
-        issued.unwrap(&shares).is_ok() && issued.unwrap(&shares[..2]).is_err(),
-        "three are needed now"
-    );
+    let shares = (0..3).map(|number| circle.share(&issued, number)).collect::<Result<Vec<_>>>()?;
+    assert!(issued.unwrap(&shares).is_ok() && issued.unwrap(&shares[..2]).is_err(), "three are needed now");
 
     let directory = circle.node.directory().to_path_buf();
     let (public, private) = crypto::wrap::generate_rsa_pair()?;
     let newcomer = Member::create(&directory, "newcomer")?;
     let certificate = std::fs::read_to_string(&newcomer.certificate_file)?;
-    circle
-        .pass("set_member", json!({"cert": certificate, "encryption_pub_key": public}))
-        .await?;
+    circle.pass("set_member", json!({"cert": certificate, "encryption_pub_key": public})).await?;
     assert_eq!(
         RecoveryShareSet::all(&circle.entries()?)?.len(),
         count,
@@ -185,12 +151,7 @@ async fn shares_are_reissued_when_holders_or_secrets_change() -> Result<()> {
     let gone = circle.id(0).to_owned();
     circle.pass("remove_member", json!({ "member_id": gone })).await?;
     circle.consortium.members.remove(0);
-    let owner = circle
-        .consortium
-        .members
-        .iter()
-        .position(|member| member.name == "member3")
-        .ok_or("no owner")?;
+    let owner = circle.consortium.members.iter().position(|member| member.name == "member3").ok_or("no owner")?;
     circle.consortium.members.swap(owner, OWNER);
     expect_fresh_shares(&circle, &mut count, 4, "removal of a holder").await?;
     circle.pass("trigger_ledger_rekey", Value::Null).await?;
@@ -208,28 +169,12 @@ async fn proposal_rekeys_once_and_only_while_service_is_open() -> Result<()> {
     circle.consortium.activate(&api).await?;
     let rekey = || action("trigger_ledger_rekey", &Value::Null);
     let certificate = std::fs::read_to_string(circle.node.service_certificate())?;
-    let open = || {
-        action(
-            "transition_service_to_open",
-            &json!({"next_service_identity": certificate}),
-        )
-    };
+    let open = || action("transition_service_to_open", &json!({"next_service_identity": certificate}));
     for actions in [vec![rekey()], vec![rekey(), open()]] {
         let refused = circle.consortium.pass(&api, &actions).await.unwrap_err().to_string();
-        assert!(
-            refused.contains("Failed") && refused.contains("only while the service is open"),
-            "{refused}"
-        );
+        assert!(refused.contains("Failed") && refused.contains("only while the service is open"), "{refused}");
     }
-    assert_eq!(
-        circle
-            .node
-            .read_ledger()?
-            .iter()
-            .filter(|entry| writes_chain(entry))
-            .count(),
-        0
-    );
+    assert_eq!(circle.node.read_ledger()?.iter().filter(|entry| writes_chain(entry)).count(), 0);
     circle.consortium.pass(&api, &[open(), rekey()]).await?;
     circle.write("a").await?;
     let (_, secrets) = circle.read_all()?;
@@ -255,22 +200,11 @@ async fn shares_refreshed_during_rekey_unwrap_latest_secret() -> Result<()> {
     let api = circle.api()?;
     let mut rekeys = 0;
     for round in 0..3 {
-        let names = [
-            "trigger_ledger_rekey",
-            "trigger_recovery_shares_refresh",
-            "trigger_ledger_rekey",
-        ];
+        let names = ["trigger_ledger_rekey", "trigger_recovery_shares_refresh", "trigger_ledger_rekey"];
         let mut proposals = Vec::new();
         for (last, name) in names.iter().enumerate() {
-            let proposed = circle
-                .consortium
-                .propose(&api, last, &[action(name, &Value::Null)])
-                .await?
-                .json()?;
-            let id = proposed["proposalId"]
-                .as_str()
-                .ok_or("the answer names no proposal")?
-                .to_owned();
+            let proposed = circle.consortium.propose(&api, last, &[action(name, &Value::Null)]).await?.json()?;
+            let id = proposed["proposalId"].as_str().ok_or("the answer names no proposal")?.to_owned();
             for other in (0..=OWNER).filter(|other| *other != last) {
                 circle.consortium.accept(&api, other, &id).await?;
             }
@@ -286,10 +220,7 @@ async fn shares_refreshed_during_rekey_unwrap_latest_secret() -> Result<()> {
         let (entries, secrets) = circle.read_all()?;
         assert_eq!(secrets.count(), rekeys + 2, "the founding and the opening add one each");
         let last = entries.last().ok_or("an empty ledger")?;
-        assert_eq!(
-            circle.unwrap_as_owner(&RecoveryShareSet::last(&entries)?)?,
-            secrets.for_seqno(last.seqno)?
-        );
+        assert_eq!(circle.unwrap_as_owner(&RecoveryShareSet::last(&entries)?)?, secrets.for_seqno(last.seqno)?);
     }
     Ok(())
 }
@@ -301,9 +232,7 @@ async fn forked_copies_share_no_secret_after_rekey() -> Result<()> {
     let mut circle = RecoveryConsortium::open("rekey-copies").await?;
     circle.pass("trigger_ledger_rekey", Value::Null).await?;
     let place = circle.node.directory().with_file_name("copy");
-    circle
-        .node
-        .run_while_suspended(|| copy_directory(circle.node.directory(), &place))?;
+    circle.node.run_while_suspended(|| copy_directory(circle.node.directory(), &place))?;
     circle.write("ahead-of-the-copy").await?;
     circle.pass("trigger_ledger_rekey", Value::Null).await?;
     circle.write("and-further").await?;
@@ -328,15 +257,8 @@ async fn forked_copies_share_no_secret_after_rekey() -> Result<()> {
     let mut alike = 0;
     for entry in &theirs[common..] {
         let secret = other_secrets.for_seqno(entry.seqno)?;
-        assert!(
-            secrets.all().all(|known| *known != secret),
-            "{} is under a secret of the original",
-            entry.id()
-        );
-        alike += ours[common..]
-            .iter()
-            .filter(|our_entry| our_entry.iv == entry.iv)
-            .count();
+        assert!(secrets.all().all(|known| *known != secret), "{} is under a secret of the original", entry.id());
+        alike += ours[common..].iter().filter(|our_entry| our_entry.iv == entry.iv).count();
     }
     assert!(alike > 0, "the copies never came to the same IV, so this says nothing");
     Ok(())
@@ -354,10 +276,7 @@ async fn kill_during_rekey_loses_no_secret() -> Result<()> {
         let api = circle.api()?;
         let rekey = [action("trigger_ledger_rekey", &Value::Null)];
         let proposed = circle.consortium.propose(&api, 0, &rekey).await?.json()?;
-        let id = proposed["proposalId"]
-            .as_str()
-            .ok_or("the answer names no proposal")?
-            .to_owned();
+        let id = proposed["proposalId"].as_str().ok_or("the answer names no proposal")?.to_owned();
         for member in 0..OWNER {
             circle.consortium.accept(&api, member, &id).await?;
         }
@@ -397,20 +316,10 @@ async fn kill_during_rekey_loses_no_secret() -> Result<()> {
         let lost: Vec<_> = answered.iter().filter(|id| !known.contains(*id)).collect();
         assert!(lost.is_empty(), "round {round}: {lost:?}");
     }
-    println!(
-        "{} writes and {rekeys} rekeys were answered in {KILL_ROUNDS} rounds",
-        answered.len()
-    );
+    println!("{} writes and {rekeys} rekeys were answered in {KILL_ROUNDS} rounds", answered.len());
     let (entries, secrets) = circle.read_all()?;
-    assert!(
-        secrets.count() >= rekeys + usize::try_from(KILL_ROUNDS)?,
-        "{}",
-        secrets.count()
-    );
-    assert!(
-        entries.len() > answered.len() && !answered.is_empty(),
-        "the kills came too early to say anything"
-    );
+    assert!(secrets.count() >= rekeys + usize::try_from(KILL_ROUNDS)?, "{}", secrets.count());
+    assert!(entries.len() > answered.len() && !answered.is_empty(), "the kills came too early to say anything");
     circle.node.stop().await?;
     circle.check_with_python()
 }

@@ -71,20 +71,14 @@ pub(crate) async fn approve_successor(node: &Node, member: &Member, key: &Recove
     let get = async |path: &str| -> Result<Value> { api.get(path).await?.expect_status(200)?.json() };
     let send = async |verb: &str, kind: &str, payload: Value| {
         let request = member.sign(kind, None, payload.to_string().as_bytes())?;
-        api.post_signed(&format!("/gov/recovery/members/{id}:{verb}?{API_VERSION}"), request)
-            .await
+        api.post_signed(&format!("/gov/recovery/members/{id}:{verb}?{API_VERSION}"), request).await
     };
     let share = get(&format!("/gov/recovery/encrypted-shares/{id}?{API_VERSION}")).await?;
     let share = STANDARD.decode(share["encryptedShare"].as_str().ok_or("no share")?)?;
     let share = ledger::shares::Share::from_bytes(&crypto::wrap::rsa_oaep_decrypt(&key.private, &share)?)?;
     let proof = json!({"proof": hex::encode(share.proof())});
-    send("rehearse", "recovery_rehearsal", proof)
-        .await?
-        .expect_status(200)?;
+    send("rehearse", "recovery_rehearsal", proof).await?.expect_status(200)?;
     let origin = get("/node/handover").await?["successors"][0]["offer"]["key"]["origin"].take();
     let approval = json!({"origin": origin, "custody": get("/node/custody").await?["head"]});
-    send("approve", "service_key", approval)
-        .await?
-        .expect_status(204)
-        .map(drop)
+    send("approve", "service_key", approval).await?.expect_status(204).map(drop)
 }

@@ -14,10 +14,7 @@ fn keys<const N: usize>() -> Result<[RecoveryKey; N]> {
 
 impl Founded {
     fn removal(&self, member: usize) -> [Value; 1] {
-        [action(
-            "remove_member",
-            &json!({"member_id": self.consortium.members[member].id}),
-        )]
+        [action("remove_member", &json!({"member_id": self.consortium.members[member].id}))]
     }
 
     /// Has the members before `member` vote for its removal, and returns the proposal and the member afterwards.
@@ -39,15 +36,11 @@ impl Founded {
     }
 
     async fn set_constitution(&self, source: &str) -> Result<()> {
-        self.pass(&[action("set_constitution", &json!({ "constitution": source }))])
-            .await
+        self.pass(&[action("set_constitution", &json!({ "constitution": source }))]).await
     }
 
     async fn constitution(&self) -> Result<String> {
-        let response = self
-            .api()?
-            .get(&format!("/gov/service/constitution?{API_VERSION}"))
-            .await?;
+        let response = self.api()?.get(&format!("/gov/service/constitution?{API_VERSION}")).await?;
         Ok(String::from_utf8(response.body.to_vec())?)
     }
 }
@@ -58,17 +51,11 @@ async fn d64_removal_without_a_vote_needs_a_recovery_quorum() -> Result<()> {
     let mut service = Founded::open("strict-removal", &ada).await?;
     service.join(&birch).await?;
     let (proposal, member) = service.remove_without_vote(1).await?;
-    assert_eq!(
-        (&proposal["proposalState"], &member["removal"]),
-        (&json!("Open"), &Value::Null)
-    );
+    assert_eq!((&proposal["proposalState"], &member["removal"]), (&json!("Open"), &Value::Null));
 
     service.join(&cedar).await?;
     let (_, member) = service.remove_without_vote(2).await?;
-    assert!(
-        member["removal"].is_object(),
-        "two of three members are a quorum: {member}"
-    );
+    assert!(member["removal"].is_object(), "two of three members are a quorum: {member}");
     Ok(())
 }
 
@@ -82,14 +69,8 @@ async fn constitution_cannot_remove_member_for_a_smaller_quorum() -> Result<()> 
     let lax = shipped.replace("export function resolve(", "function shippedResolve(") + one_vote;
     service.set_constitution(&lax).await?;
     let (proposal, member) = service.remove_without_vote(1).await?;
-    assert_eq!(
-        (&proposal["proposalState"], &member["status"]),
-        (&json!("Failed"), &json!("Active"))
-    );
-    assert!(
-        proposal["failure"].to_string().contains("without its vote"),
-        "{proposal}"
-    );
+    assert_eq!((&proposal["proposalState"], &member["status"]), (&json!("Failed"), &json!("Active")));
+    assert!(proposal["failure"].to_string().contains("without its vote"), "{proposal}");
 
     service.set_constitution(&shipped).await?;
     let events = service.events().await?;
@@ -107,13 +88,8 @@ async fn recovery_key_must_be_unique_and_the_members_own() -> Result<()> {
     assert!(refusal.to_string().contains("same recovery key"), "{refusal}");
 
     let member = service.invite(&other).await?;
-    let response = service
-        .acknowledge(&member, json!({"recoveryKey": birch.digest()?}))
-        .await?;
-    assert_eq!(
-        response.expect_status(409)?.json()?["error"]["code"],
-        "RecoveryKeyMismatch"
-    );
+    let response = service.acknowledge(&member, json!({"recoveryKey": birch.digest()?})).await?;
+    assert_eq!(response.expect_status(409)?.json()?["error"]["code"], "RecoveryKeyMismatch");
     assert_eq!(service.threshold().await?, 1, "the member is not active");
 
     service.join(&birch).await?;
@@ -140,9 +116,7 @@ async fn d76_unconfirmed_key_cannot_complete_one_members_quorum() -> Result<()> 
     let failure = service.failure(&lower).await;
     assert!(failure.contains("has not confirmed its recovery key"), "{failure}");
     let confirmation = json!({"recoveryKey": cedar.digest()?});
-    let confirmed = service
-        .acknowledge(&service.consortium.members[2], confirmation)
-        .await?;
+    let confirmed = service.acknowledge(&service.consortium.members[2], confirmation).await?;
     confirmed.expect_status(204)?;
     service.pass(&lower).await
 }
@@ -154,10 +128,7 @@ async fn requiring_all_shares_binds_later_activations() -> Result<()> {
     service.join(&birch).await?;
     let member = service.invite(&cedar).await?;
     service
-        .acknowledge(
-            &member,
-            json!({"requireAllShares": true, "recoveryKey": cedar.digest()?}),
-        )
+        .acknowledge(&member, json!({"requireAllShares": true, "recoveryKey": cedar.digest()?}))
         .await?
         .expect_status(204)?;
     service.consortium.members.push(member);
@@ -168,10 +139,7 @@ async fn requiring_all_shares_binds_later_activations() -> Result<()> {
     // After all members have agreed to a lower threshold, no member can raise it alone.
     let lower = action("set_recovery_threshold", &json!({"recovery_threshold": 2}));
     service.pass(&[lower]).await?;
-    service
-        .acknowledge(&service.consortium.members[1], json!({"requireAllShares": true}))
-        .await?
-        .expect_status(400)?;
+    service.acknowledge(&service.consortium.members[1], json!({"requireAllShares": true})).await?.expect_status(400)?;
     assert_eq!(service.threshold().await?, 2);
     Ok(())
 }
@@ -192,10 +160,7 @@ async fn share_holders_cannot_change_during_a_recovery() -> Result<()> {
     let [.., recovery, epoch] = events.as_slice() else {
         return Err("too few events".into());
     };
-    assert_eq!(
-        (&recovery["kind"], &epoch["kind"]),
-        (&json!("recovery"), &json!("epoch"))
-    );
+    assert_eq!((&recovery["kind"], &epoch["kind"]), (&json!("recovery"), &json!("epoch")));
     assert!(epoch.to_string().contains(&renewed.digest()?), "{epoch}");
     Ok(())
 }
@@ -228,10 +193,7 @@ async fn d75_change_of_voters_or_invitations_starts_an_epoch() -> Result<()> {
     };
     let set_member = |member: &Member, key: Option<&str>| -> Result<Value> {
         let certificate = std::fs::read_to_string(&member.certificate_file)?;
-        Ok(action(
-            "set_member",
-            &json!({"cert": certificate, "encryption_pub_key": key}),
-        ))
+        Ok(action("set_member", &json!({"cert": certificate, "encryption_pub_key": key})))
     };
     let member = service.invite(&invited).await?;
     assert_eq!(epochs(&service).await?.len(), 1, "an invitation replaces nothing");
@@ -273,11 +235,7 @@ async fn withdraw_and_accept_on_copy(lowering: &str) -> Result<()> {
     let path = format!("/gov/members/proposals/{id}:withdraw?{API_VERSION}");
     api.post_signed(&path, withdrawal).await?.expect_status(200)?;
     let owner = service.node.api(Some(&service.consortium.members[1]))?;
-    let deposit = async || {
-        owner
-            .put("/app/contracts/c/secrets/key", &json!({"value": "<later>"}))
-            .await
-    };
+    let deposit = async || owner.put("/app/contracts/c/secrets/key", &json!({"value": "<later>"})).await;
     // The deposit is refused while the rekey is still due.
     for _ in 0..100 {
         if deposit().await?.status == 200 {
@@ -291,11 +249,7 @@ async fn withdraw_and_accept_on_copy(lowering: &str) -> Result<()> {
     assert_eq!(accepted["proposalState"], "Accepted");
     let entries = [service.node.read_ledger()?, copy.read_ledger()?].concat();
     let readers = Decryption::new(&entries, &[ada, birch])?.readers("<later>", 2);
-    assert_eq!(
-        readers,
-        [0b11],
-        "{lowering}: only both keys together decrypt the deposit"
-    );
+    assert_eq!(readers, [0b11], "{lowering}: only both keys together decrypt the deposit");
     Ok(())
 }
 

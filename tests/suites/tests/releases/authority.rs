@@ -28,11 +28,8 @@ async fn strict_verifiers_accept_clean_room_certificates() -> Result<()> {
         "publicKey": std::fs::read_to_string(evidence().join("pub_key.pem"))?,
         "subjectName": "CN=room", "subjectAlternateNames": ["dNSName:room.example.com"],
     });
-    let answer = stage
-        .node
-        .api(None)?
-        .post_json(&path("generateEndorsedCert"), &stage.room.full_request(&wanted)?)
-        .await?;
+    let answer =
+        stage.node.api(None)?.post_json(&path("generateEndorsedCert"), &stage.room.full_request(&wanted)?).await?;
     let issued: Value = serde_json::from_str(&stage.room.unwrap(&answer.expect_status(200)?)?)?;
     let leaf = issued["cert"].as_str().ok_or("there is no certificate")?;
 
@@ -42,17 +39,11 @@ async fn strict_verifiers_accept_clean_room_certificates() -> Result<()> {
     std::fs::write(&room, leaf)?;
     for purpose in ["sslserver", "sslclient"] {
         let mut openssl = Command::new("openssl");
-        openssl
-            .args(["verify", "-x509_strict", "-purpose", purpose, "-CAfile"])
-            .arg(&ca)
-            .arg(&room);
+        openssl.args(["verify", "-x509_strict", "-purpose", purpose, "-CAfile"]).arg(&ca).arg(&room);
         run(&mut openssl)?.expect_success("openssl verify")?;
     }
     let mut strict = Command::new(python());
-    strict
-        .arg(repository().join("tests/interop/strict_tls.py"))
-        .arg(&ca)
-        .arg(&room);
+    strict.arg(repository().join("tests/interop/strict_tls.py")).arg(&ca).arg(&room);
     strict.arg(evidence().join("priv_key.pem")).arg("room.example.com");
     run(&mut strict)?.expect_success("strict_tls.py")?;
     webpki_accepts(&authority, leaf)

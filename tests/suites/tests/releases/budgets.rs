@@ -42,12 +42,9 @@ async fn approve(apis: &[(Api, &str)], signer: &Member, id: &str) -> Result<()> 
     let signed = STANDARD.encode(signer.sign("document_ballot", None, vote.to_string().as_bytes())?);
     for (api, member) in apis {
         let request = (*member == signer.id).then_some(&signed);
-        api.post_json(
-            &format!("{path}/ballots/submit"),
-            &json!({"ballot": "accepted", "request": request}),
-        )
-        .await?
-        .expect_status(200)?;
+        api.post_json(&format!("{path}/ballots/submit"), &json!({"ballot": "accepted", "request": request}))
+            .await?
+            .expect_status(200)?;
     }
     Ok(())
 }
@@ -56,12 +53,7 @@ async fn approve(apis: &[(Api, &str)], signer: &Member, id: &str) -> Result<()> 
 async fn renew(stage: &ReleaseFixture, parties: &Value, sidecar: &Sidecar) -> Result<()> {
     let charge = |amount: u32| json!({"amounts": {BUDGET: amount}});
     let more = json!({"contractId": "ours", "budgets": [{"name": BUDGET, "most": 2500}]});
-    decide(
-        &stage.consortium,
-        &stage.node.api(None)?,
-        &[action("extend_contract", &more)],
-    )
-    .await?;
+    decide(&stage.consortium, &stage.node.api(None)?, &[action("extend_contract", &more)]).await?;
     let charged = sidecar.send("POST", "/budgets/charge", &charge(1200))?.json(200)?;
     assert_eq!(charged["left"], json!({BUDGET: 300}));
     let budgets = json!([{"name": BUDGET, "most": 3000}]);
@@ -84,16 +76,8 @@ async fn both_audits_detect_forged_budget_total() -> Result<()> {
     let birch_id = birch.id.clone();
     let delta = json!({"name": "delta", "most": 1, "exactMost": "0.000010"});
     let budgets = json!([{"name": BUDGET, "most": 2000, "warnAt": 50}, delta]);
-    agree(
-        &stage,
-        "ours",
-        &json!({"parties": [ada.id, birch.id], "budgets": budgets}),
-    )
-    .await?;
-    let parties = [
-        (stage.node.api(Some(ada))?, &*ada.id),
-        (stage.node.api(Some(birch))?, &*birch.id),
-    ];
+    agree(&stage, "ours", &json!({"parties": [ada.id, birch.id], "budgets": budgets})).await?;
+    let parties = [(stage.node.api(Some(ada))?, &*ada.id), (stage.node.api(Some(birch))?, &*birch.id)];
     approve(&parties, ada, "monthly").await?;
 
     let sidecar = Sidecar::start(&stage.node, "budgets", &["--contract", "ours"])?;
@@ -107,16 +91,8 @@ async fn both_audits_detect_forged_budget_total() -> Result<()> {
     let ran = post("/analyses/monthly/run", &json!({"parameters": {"since": "2025-06-01"}}))?.json(200)?;
     assert_eq!(ran["analysis"]["text"], "select count(*) from vitals");
     assert_eq!(
-        (
-            &ran["parameters"],
-            &ran["left"],
-            ran["warnings"].as_array().map(Vec::len)
-        ),
-        (
-            &json!({"since": "2025-06-01"}),
-            &json!({BUDGET: 1000, "delta": 0}),
-            Some(1)
-        )
+        (&ran["parameters"], &ran["left"], ran["warnings"].as_array().map(Vec::len)),
+        (&json!({"since": "2025-06-01"}), &json!({BUDGET: 1000, "delta": 0}), Some(1))
     );
     assert_eq!(ran["exactLeft"], json!({"delta": "0.000009"}));
     let refused = post("/analyses/monthly/run", &json!({"parameters": {"since": "2026-01-01"}}))?.json(403)?;
@@ -133,22 +109,11 @@ async fn both_audits_detect_forged_budget_total() -> Result<()> {
     );
 
     let (member, _) = &parties[0];
-    let listed = member
-        .get("/app/contracts/ours/charges")
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let listed = member.get("/app/contracts/ours/charges").await?.expect_status(200)?.json()?;
     let transactions = [&listed["value"][0], &listed["value"][1]].map(|record| &record["transactionId"]);
-    assert_eq!(
-        transactions,
-        [&ran["transactionId"], &charged.json(200)?["transactionId"]],
-        "{listed}"
-    );
+    assert_eq!(transactions, [&ran["transactionId"], &charged.json(200)?["transactionId"]], "{listed}");
     let inbox = member.get("/app/inbox").await?.expect_status(200)?.json()?;
-    assert_eq!(
-        inbox["value"],
-        json!([{"kind": "budget", "id": BUDGET, "contractId": "ours", "share": 50}])
-    );
+    assert_eq!(inbox["value"], json!([{"kind": "budget", "id": BUDGET, "contractId": "ours", "share": 50}]));
     renew(&stage, &json!([ada.id, birch.id]), &sidecar).await?;
     drop(sidecar);
     stage.node.stop().await?;
@@ -161,18 +126,10 @@ async fn both_audits_detect_forged_budget_total() -> Result<()> {
         report(&stage.node, &ledger, contract)?.expect_success("cgs audit report")?;
     }
     let copy = stage.node.directory().join("forged");
-    rewrite(
-        &ledger,
-        &copy,
-        Some(&LedgerSigningKeys::steal(&stage.node)?),
-        &forge_smaller_charge,
-    )?;
+    rewrite(&ledger, &copy, Some(&LedgerSigningKeys::steal(&stage.node)?), &forge_smaller_charge)?;
     let found = recompute(&copy, &[])?;
     assert!(
-        found.code == 1
-            && found
-                .stdout
-                .contains("add up to 0.500 of 2.000; recorded are 5, and 1995 left"),
+        found.code == 1 && found.stdout.contains("add up to 0.500 of 2.000; recorded are 5, and 1995 left"),
         "{found:?}"
     );
     assert_older_copy_exposes_forgery(&stage.node, &ledger, &copy)?;
@@ -186,22 +143,12 @@ fn assert_forged_approvals_are_detected(node: &Node, unsigned: &str) -> Result<(
     let added_signer = format!(r#""signedBy":["{unsigned}","#);
     let forgeries = [
         ("public:user_proposals", "count(*)", "*", "ballot on"),
-        (
-            "public:accepted_user_documents",
-            r#""signedBy":["#,
-            &added_signer,
-            "accepted user document",
-        ),
+        ("public:accepted_user_documents", r#""signedBy":["#, &added_signer, "accepted user document"),
     ];
     for (at, (table, genuine, forged, subject)) in forgeries.into_iter().enumerate() {
         let forge = |tables: &mut Tables, _: &mut Option<[u8; 32]>| {
             let record = tables.get_mut(table)?.values_mut().next()?;
-            *record = Some(
-                String::from_utf8(record.clone()?)
-                    .ok()?
-                    .replace(genuine, forged)
-                    .into_bytes(),
-            );
+            *record = Some(String::from_utf8(record.clone()?).ok()?.replace(genuine, forged).into_bytes());
             Some(())
         };
         let copy = node.directory().join(format!("approval-{at}"));
@@ -231,17 +178,11 @@ fn assert_older_copy_exposes_forgery(node: &Node, ledger: &Path, forged: &Path) 
 /// record.
 fn forge_smaller_charge(tables: &mut Tables, claims: &mut Option<[u8; 32]>) -> Option<()> {
     let record = tables.get_mut(CHARGES)?.values_mut().next()?;
-    let forged = String::from_utf8(record.clone()?)
-        .ok()?
-        .replace("1500", "1995")
-        .into_bytes();
+    let forged = String::from_utf8(record.clone()?).ok()?.replace("1500", "1995").into_bytes();
     *claims = Some(crypto::sha256(&forged));
     *record = Some(forged);
     for sum in tables.get_mut(SUMS)?.values_mut().flatten() {
-        *sum = String::from_utf8(sum.clone())
-            .ok()?
-            .replace(r#""spent":500"#, r#""spent":5"#)
-            .into_bytes();
+        *sum = String::from_utf8(sum.clone()).ok()?.replace(r#""spent":500"#, r#""spent":5"#).into_bytes();
     }
     Some(())
 }

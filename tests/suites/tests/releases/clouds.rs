@@ -27,11 +27,7 @@ impl Room {
             .map(|(path, audience)| format!("{}={audience}", path.display()));
         let [first, second] = &files;
         let more = ["--contract", CONTRACT, "--token-file", first, "--token-file", second];
-        Ok(Self {
-            sidecar: Sidecar::start(&stage.node, name, &more)?,
-            azure,
-            aws,
-        })
+        Ok(Self { sidecar: Sidecar::start(&stage.node, name, &more)?, azure, aws })
     }
 
     /// Signs in to the three mock clouds, each of which trusts the issuer's key set in the file `keys`. Returns, for
@@ -39,10 +35,7 @@ impl Room {
     fn sign_in(&self, keys: &Path) -> Result<Value> {
         let source = format!("http://localhost:{}/oauth/token?aud={POOL}", self.sidecar.port());
         let mut command = Command::new(python());
-        command
-            .arg(repository().join("tests/interop/clouds.py"))
-            .arg("--keys")
-            .arg(keys);
+        command.arg(repository().join("tests/interop/clouds.py")).arg("--keys").arg(keys);
         command.args(["--issuer", ISSUER, "--subject", CONTRACT, "--google", &source]);
         command.arg("--azure").arg(&self.azure).arg("--aws").arg(&self.aws);
         let said = run(&mut command)?;
@@ -56,9 +49,7 @@ impl ReleaseFixture {
         let profiles = self.node.directory().join("profiles");
         let site = self.node.directory().join(name);
         if !profiles.exists() {
-            self.node
-                .log_in(&profiles, "member", self.consortium.first(), &[])?
-                .expect_success("cgs login")?;
+            self.node.log_in(&profiles, "member", self.consortium.first(), &[])?.expect_success("cgs login")?;
         }
         cgs(&profiles, &["oidc", "export", &site.display().to_string()])?.expect_success("cgs oidc export")?;
         Ok(site.join("keys"))
@@ -71,16 +62,9 @@ impl ReleaseFixture {
 async fn d23_clean_rooms_sign_in_to_three_clouds_across_key_rotation() -> Result<()> {
     let stage = ReleaseFixture::prepare("releases-clouds").await?;
     stage.vote("enable_oidc_issuer", &json!({"kid": "key"})).await?;
-    stage
-        .vote("set_oidc_issuer_url", &json!({"issuer_url": ISSUER}))
-        .await?;
-    stage
-        .vote("set_oidc_key_waiting_time", &json!({"seconds": 86_400}))
-        .await?;
-    assert_eq!(
-        stage.generate_issuer_key().await?,
-        json!({"reqId": "1", "kid": "key-1"})
-    );
+    stage.vote("set_oidc_issuer_url", &json!({"issuer_url": ISSUER})).await?;
+    stage.vote("set_oidc_key_waiting_time", &json!({"seconds": 86_400})).await?;
+    assert_eq!(stage.generate_issuer_key().await?, json!({"reqId": "1", "kid": "key-1"}));
     let all = |key: &str| json!({"azure": key, "aws": key, "google": key});
     let before = stage.publish("before")?;
     let room = Room::start(&stage, "first")?;
@@ -89,35 +73,21 @@ async fn d23_clean_rooms_sign_in_to_three_clouds_across_key_rotation() -> Result
     stage.vote("oidc_issuer_enable_rotate_signing_key", &json!({})).await?;
     let waits = stage.generate_issuer_key().await?;
     assert!(waits["kid"] == "key-2" && waits["signsFrom"].is_u64(), "{waits}");
-    assert_eq!(
-        room.sign_in(&before)?,
-        all("key-1"),
-        "who has not heard of the rotation need not"
-    );
+    assert_eq!(room.sign_in(&before)?, all("key-1"), "who has not heard of the rotation need not");
     let after = stage.publish("after")?;
     assert_eq!(room.sign_in(&after)?, all("key-1"));
 
     // Set the delay before a new issuer key is used to zero, which simulates that delay having passed.
     stage.vote("set_oidc_key_waiting_time", &json!({"seconds": 0})).await?;
     let both = json!({"azure": "key-1", "aws": "key-1", "google": "key-2"});
-    assert_eq!(
-        room.sign_in(&after)?,
-        both,
-        "a token outlives its key, and a new one has the new key"
-    );
+    assert_eq!(room.sign_in(&after)?, both, "a token outlives its key, and a new one has the new key");
     let late = room.sign_in(&before)?["google"].take();
-    assert!(
-        late.as_str().is_some_and(|why| why.starts_with("refused")),
-        "without the waiting time: {late}"
-    );
+    assert!(late.as_str().is_some_and(|why| why.starts_with("refused")), "without the waiting time: {late}");
 
     let next = Room::start(&stage, "second")?;
     assert_eq!(next.sign_in(&after)?, all("key-2"));
     assert_eq!(room.sidecar.stop()?.0, 0);
-    assert!(
-        next.azure.exists() && next.aws.exists(),
-        "they belong to the second clean room now"
-    );
+    assert!(next.azure.exists() && next.aws.exists(), "they belong to the second clean room now");
     assert_eq!(next.sidecar.stop()?.0, 0);
     assert!(!next.azure.exists() && !next.aws.exists(), "nothing is left behind");
     Ok(())

@@ -28,10 +28,7 @@ impl ReleaseFixture {
         let keys = KeyFolder::generate(&directory.join("keys"))?;
         let consortium = Consortium::from_keys(&keys)?;
         // All test clean rooms present the same evidence, so raise the rate limit to avoid throttling them.
-        let settings = Settings {
-            releases_per_second: Some(1_000_000),
-            ..Settings::on_free_port()?
-        };
+        let settings = Settings { releases_per_second: Some(1_000_000), ..Settings::on_free_port()? };
         let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
         node.start().await?;
         consortium.activate_and_open(&node).await?;
@@ -41,19 +38,12 @@ impl ReleaseFixture {
     }
 
     async fn vote(&self, name: &str, args: &Value) -> Result<()> {
-        self.consortium
-            .pass(&self.node.api(None)?, &[action(name, args)])
-            .await
-            .map(drop)
+        self.consortium.pass(&self.node.api(None)?, &[action(name, args)]).await.map(drop)
     }
 
     /// Generates the OIDC issuer key that the members approved.
     async fn generate_issuer_key(&self) -> Result<Value> {
         let member = self.node.api(Some(self.consortium.first()))?;
-        member
-            .post("/app/oidc/generateSigningKey")
-            .await?
-            .expect_status(200)?
-            .json()
+        member.post("/app/oidc/generateSigningKey").await?.expect_status(200)?.json()
     }
 }

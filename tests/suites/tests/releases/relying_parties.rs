@@ -21,21 +21,14 @@ pub(crate) enum Verdict {
 pub(crate) fn verify_token(issuer: &str, certificate: &Path, audience: &str, token: &str) -> Result<Verdict> {
     let mut command = Command::new(python());
     command.arg(repository().join("tests/interop/relying_party.py"));
-    command
-        .args(["--issuer", issuer, "--audience", audience, "--ca"])
-        .arg(certificate)
-        .arg(token);
+    command.args(["--issuer", issuer, "--audience", audience, "--ca"]).arg(certificate).arg(token);
     let said = run(&mut command)?.expect_success("relying_party.py")?;
     println!("{}", said.trim());
     let said: Value = serde_json::from_str(&said)?;
     let one = verdict(&said["authlib"])?;
     let other = verdict(&said["pyjwt"])?;
     let both_refuse = matches!((&one, &other), (Verdict::Refused(_), Verdict::Refused(_)));
-    if both_refuse || one == other {
-        Ok(one)
-    } else {
-        Err(format!("the relying parties differ: {said}").into())
-    }
+    if both_refuse || one == other { Ok(one) } else { Err(format!("the relying parties differ: {said}").into()) }
 }
 
 fn verdict(said: &Value) -> Result<Verdict> {

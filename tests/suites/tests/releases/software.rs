@@ -63,10 +63,7 @@ impl SoftwareFixture {
         };
         agree(&stage, "ours", &json!({"parties": [ada.id, birch.id]})).await?;
         let member = stage.node.api(Some(ada))?;
-        member
-            .put("/app/contracts/ours/secrets/key", &json!({"value": "hidden"}))
-            .await?
-            .expect_status(200)?;
+        member.put("/app/contracts/ours/secrets/key", &json!({"value": "hidden"})).await?.expect_status(200)?;
         let secret = format!("{}_key", ada.id);
         let maker = TestPublisher::new(&stage.room)?;
         let directory = stage.node.directory();
@@ -74,17 +71,9 @@ impl SoftwareFixture {
         let file = directory.join("room-7.cose");
         std::fs::write(&file, maker.release(7)?)?;
         let profiles = directory.join("cli");
-        stage
-            .node
-            .log_in(&profiles, "ada", ada, &[])?
-            .expect_success("cgs login")?;
+        stage.node.log_in(&profiles, "ada", ada, &[])?.expect_success("cgs login")?;
         let file = file.display().to_string();
-        Ok(Self {
-            stage,
-            maker,
-            secret,
-            file,
-        })
+        Ok(Self { stage, maker, secret, file })
     }
 
     /// Runs `cgs` as Ada, and returns the JSON output.
@@ -128,11 +117,7 @@ impl SoftwareFixture {
     /// Proposes an action as the member at index `member`, and returns the proposal's state.
     async fn propose(&self, member: usize, name: &str, args: &Value) -> Result<Value> {
         let api = self.stage.node.api(None)?;
-        let proposed = self
-            .stage
-            .consortium
-            .propose(&api, member, &[action(name, args)])
-            .await?;
+        let proposed = self.stage.consortium.propose(&api, member, &[action(name, args)]).await?;
         Ok(proposed.json()?["proposalState"].clone())
     }
 
@@ -164,36 +149,15 @@ async fn publisher_signed_software_is_admitted_until_party_blocks_it() -> Result
     let mut scene = SoftwareFixture::start().await?;
     // Withdrawing software by version number alone must fail. The policy still admits software by digest, so a clean
     // room need not disclose that it runs version 9.
-    let withdraw = [
-        "software",
-        "withdraw",
-        "ours",
-        "--version",
-        "9",
-        "--feed",
-        FEED,
-        "--issuer",
-        "did:x",
-    ];
+    let withdraw = ["software", "withdraw", "ours", "--version", "9", "--feed", FEED, "--issuer", "did:x"];
     let told = cgs(&scene.stage.node.directory().join("cli"), &withdraw)?;
-    assert!(
-        told.code == 1 && told.stderr.contains("Specify it with --digest"),
-        "{told:?}"
-    );
+    assert!(told.code == 1 && told.stderr.contains("Specify it with --digest"), "{told:?}");
     scene.agree().await?;
     scene.check_refusals().await?;
     let version_7 = scene.maker.release(7)?;
     assert_eq!(scene.request_secret(&version_7).await?, "hidden");
     let evidence = suites::evidence().join("attestation.json").display().to_string();
-    let explain = [
-        "policy",
-        "explain",
-        "ours",
-        "--evidence",
-        &evidence,
-        "--statement",
-        &scene.file,
-    ];
+    let explain = ["policy", "explain", "ours", "--evidence", &evidence, "--statement", &scene.file];
     assert_eq!(scene.run_json(&explain)?["policy"]["met"], true);
 
     // Birch can require a vote on each new software version. A member that is not a party cannot.
@@ -224,11 +188,7 @@ async fn publisher_signed_software_is_admitted_until_party_blocks_it() -> Result
     let issuer = scene.maker.publisher.issuer();
     let release = json!({"contractId": "ours", "issuer": issuer, "feed": FEED, "svn": 7});
     assert_eq!(scene.propose(0, "withdraw_software", &release).await?, "Accepted");
-    for (method, path) in [
-        ("POST", secret.as_str()),
-        ("POST", "/consentcheck/execution"),
-        ("PUT", "/events"),
-    ] {
+    for (method, path) in [("POST", secret.as_str()), ("POST", "/consentcheck/execution"), ("PUT", "/events")] {
         let refused = sidecar.send(method, path, &json!({"rows": 1}))?.json(403)?;
         assert_eq!(refused["error"]["code"], "SoftwareWithdrawn", "{path}");
     }

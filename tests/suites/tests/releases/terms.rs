@@ -14,11 +14,7 @@ pub(super) async fn decide(consortium: &Consortium, api: &Api, actions: &[Value]
     let id = proposal["proposalId"].as_str().unwrap_or_default();
     consortium.accept(api, 0, id).await?;
     let state = consortium.accept(api, 1, id).await?.json()?;
-    if state["proposalState"] == "Accepted" {
-        Ok(())
-    } else {
-        Err(format!("not accepted: {state}").into())
-    }
+    if state["proposalState"] == "Accepted" { Ok(()) } else { Err(format!("not accepted: {state}").into()) }
 }
 
 /// Drafts a contract, and has the parties accept it together with its policy.
@@ -26,28 +22,20 @@ pub(super) async fn agree(stage: &ReleaseFixture, id: &str, terms: &Value) -> Re
     let api = stage.node.api(None)?;
     let member = stage.node.api(Some(stage.consortium.first()))?;
     let path = format!("/app/contracts/{id}");
-    member
-        .put(&path, &json!({"data": "what may be computed", "terms": terms}))
-        .await?
-        .expect_status(200)?;
+    member.put(&path, &json!({"data": "what may be computed", "terms": terms})).await?.expect_status(200)?;
     let contract = member.post(&path).await?.expect_status(200)?.json()?;
     assert_eq!(&contract["terms"], terms);
     let claims = json!({"x-ms-sevsnpvm-hostdata": stage.room.host_data});
     let actions = [
         action("set_contract", &json!({"contractId": id, "contract": contract})),
-        action(
-            "set_clean_room_policy",
-            &json!({"contractId": id, "type": "replace", "claims": claims}),
-        ),
+        action("set_clean_room_policy", &json!({"contractId": id, "type": "replace", "claims": claims})),
     ];
     decide(&stage.consortium, &api, &actions).await
 }
 
 /// Requests a secret as the clean room. Returns the secret's value, or the error code if the request is rejected.
 async fn request_secret(room: &CleanRoom, api: &Api, contract: &str, secret: &str) -> Result<String> {
-    let answer = api
-        .post_json(&format!("/app/contracts/{contract}/secrets/{secret}"), &room.request())
-        .await?;
+    let answer = api.post_json(&format!("/app/contracts/{contract}/secrets/{secret}"), &room.request()).await?;
     if answer.status == 200 {
         return room.unwrap(&answer);
     }
@@ -68,52 +56,26 @@ async fn terms_are_enforced_from_draft_to_renewal() -> Result<()> {
     agree(&stage, "ours", &terms).await?;
 
     let stranger = stage.node.api(Some(other))?;
-    let refused = stranger
-        .post("/app/contracts/ours/runtimeoptions/execution/disable")
-        .await?
-        .expect_status(403)?;
+    let refused = stranger.post("/app/contracts/ours/runtimeoptions/execution/disable").await?.expect_status(403)?;
     assert_eq!(refused.json()?["error"]["code"], "NotParty");
     let unknown = json!({"data": 1, "terms": {"validUntl": "2100-01-01T00:00:00Z"}});
-    let refused = stranger
-        .put("/app/contracts/misspelt", &unknown)
-        .await?
-        .expect_status(400)?;
+    let refused = stranger.put("/app/contracts/misspelt", &unknown).await?.expect_status(400)?;
     assert_eq!(refused.json()?["error"]["code"], "InvalidTerms");
 
     let member = stage.node.api(Some(ada))?;
-    member
-        .put("/app/contracts/ours/secrets/key", &json!({"value": "hidden"}))
-        .await?
-        .expect_status(200)?;
+    member.put("/app/contracts/ours/secrets/key", &json!({"value": "hidden"})).await?.expect_status(200)?;
     let secret = format!("{}_key", ada.id);
     assert_eq!(request_secret(&stage.room, &anybody, "ours", &secret).await?, "hidden");
-    assert_eq!(
-        request_secret(&stage.room, &anybody, "ours", &secret).await?,
-        "LimitReached"
-    );
+    assert_eq!(request_secret(&stage.room, &anybody, "ours", &secret).await?, "LimitReached");
     let more = json!({"contractId": "ours", "limits": limits(2)});
     decide(consortium, &anybody, &[action("extend_contract", &more)]).await?;
-    let status = stranger
-        .get("/app/contracts/ours/terms")
-        .await?
-        .expect_status(200)?
-        .json()?;
-    assert_eq!(
-        (&status["live"], &status["left"]),
-        (&json!(true), &json!([1])),
-        "{status}"
-    );
+    let status = stranger.get("/app/contracts/ours/terms").await?.expect_status(200)?.json()?;
+    assert_eq!((&status["live"], &status["left"]), (&json!(true), &json!([1])), "{status}");
     assert_eq!(request_secret(&stage.room, &anybody, "ours", &secret).await?, "hidden");
 
     agree(&stage, "ours-2", &json!({"parties": parties, "replaces": "ours"})).await?;
-    assert_eq!(
-        request_secret(&stage.room, &anybody, "ours", &secret).await?,
-        "ContractEnded"
-    );
-    assert_eq!(
-        request_secret(&stage.room, &anybody, "ours-2", &secret).await?,
-        "hidden"
-    );
+    assert_eq!(request_secret(&stage.room, &anybody, "ours", &secret).await?, "ContractEnded");
+    assert_eq!(request_secret(&stage.room, &anybody, "ours-2", &secret).await?, "hidden");
     stage.node.stop().await?;
     audit(&stage.node, "extend the contract")
 }
@@ -137,26 +99,16 @@ async fn releases_can_be_retried_and_workloads_replaced_on_schedule() -> Result<
     let [ada, birch, _] = &consortium.members[..] else {
         return Err("there are three members".into());
     };
-    agree(
-        &stage,
-        "ours",
-        &json!({"parties": [ada.id, birch.id], "limits": [{"kind": "secret", "most": 1}]}),
-    )
-    .await?;
+    agree(&stage, "ours", &json!({"parties": [ada.id, birch.id], "limits": [{"kind": "secret", "most": 1}]})).await?;
     let member = stage.node.api(Some(ada))?;
-    member
-        .put("/app/contracts/ours/secrets/key", &json!({"value": "hidden"}))
-        .await?
-        .expect_status(200)?;
+    member.put("/app/contracts/ours/secrets/key", &json!({"value": "hidden"})).await?.expect_status(200)?;
     let secret = format!("{}_key", ada.id);
     let mut request = room.request();
     // The second request repeats the first request's ID, as a retry does. The third has a new ID, as if it came from a
     // workload that has restarted.
     for id in ["5e", "5e", "6f"] {
         request["requestId"] = id.repeat(16).into();
-        let answer = anybody
-            .post_json(&format!("/app/contracts/ours/secrets/{secret}"), &request)
-            .await?;
+        let answer = anybody.post_json(&format!("/app/contracts/ours/secrets/{secret}"), &request).await?;
         assert_eq!(room.unwrap(&answer.expect_status(200)?)?, "hidden");
     }
     assert_eq!(request_secret(room, &anybody, "ours", &secret).await?, "LimitReached");
@@ -169,29 +121,17 @@ async fn releases_can_be_retried_and_workloads_replaced_on_schedule() -> Result<
     let keep = [action("keep_clean_room_policy", &json!({"contractId": "ours"}))];
     decide(consortium, &anybody, &[replace("2100-01-01T00:00:00Z".into())]).await?;
     for (member, state) in [(2, "Rejected"), (1, "Accepted")] {
-        assert_eq!(
-            consortium.propose(&anybody, member, &keep).await?.json()?["proposalState"],
-            state
-        );
+        assert_eq!(consortium.propose(&anybody, member, &keep).await?.json()?["proposalState"], state);
     }
     decide(consortium, &anybody, &[replace(timestamp_after(8)?)]).await?;
     let end = Instant::now() + Duration::from_secs(60);
     while request_secret(room, &anybody, "ours", &secret).await? == "LimitReached" && Instant::now() < end {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    assert_eq!(
-        request_secret(room, &anybody, "ours", &secret).await?,
-        "VerifySnpAttestationFailed"
-    );
-    assert!(
-        consortium.propose(&anybody, 1, &keep).await.is_err(),
-        "it was replaced already"
-    );
+    assert_eq!(request_secret(room, &anybody, "ours", &secret).await?, "VerifySnpAttestationFailed");
+    assert!(consortium.propose(&anybody, 1, &keep).await.is_err(), "it was replaced already");
     stage.node.stop().await?;
-    audit(
-        &stage.node,
-        "because the clean room retried a request after a lost response",
-    )
+    audit(&stage.node, "because the clean room retried a request after a lost response")
 }
 
 /// Replays the decisions with both audits, and checks that the report verifies the key releases and contains `says`.

@@ -21,12 +21,7 @@ impl ReleaseFixture {
         let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())?;
         let times = format!("iat={0}&nbf={0}&exp={1}", now + from, now + to);
         let path = format!("/app/contracts/{CONTRACT}/oauth/token?{times}&jti=1&sub={CONTRACT}&tid=t&aud={AUDIENCE}");
-        let answer = self
-            .node
-            .api(None)?
-            .post_json(&path, &self.room.request())
-            .await?
-            .expect_status(200)?;
+        let answer = self.node.api(None)?.post_json(&path, &self.room.request()).await?.expect_status(200)?;
         self.room.unwrap(&answer)
     }
 
@@ -47,9 +42,7 @@ impl ReleaseFixture {
 async fn d23_relying_parties_verify_tokens_across_key_rotation() -> Result<()> {
     let stage = ReleaseFixture::prepare("releases-tokens").await?;
     stage.vote("enable_oidc_issuer", &json!({"kid": "key"})).await?;
-    stage
-        .vote("set_oidc_issuer_url", &json!({"issuer_url": stage.issuer()}))
-        .await?;
+    stage.vote("set_oidc_issuer_url", &json!({"issuer_url": stage.issuer()})).await?;
     stage.generate_issuer_key().await?;
     let before = stage.token(0, 300).await?;
     let first = stage.signing_key_id(&before)?;
@@ -64,11 +57,7 @@ async fn d23_relying_parties_verify_tokens_across_key_rotation() -> Result<()> {
     let after = stage.token(0, 300).await?;
     let second = stage.signing_key_id(&after)?;
     assert_ne!(second, first);
-    assert_eq!(
-        stage.signing_key_id(&before)?,
-        first,
-        "a token outlives the key that has signed it"
-    );
+    assert_eq!(stage.signing_key_id(&before)?, first, "a token outlives the key that has signed it");
     assert_eq!(stage.signing_key_id(&meanwhile)?, first);
 
     assert_invalid_tokens_are_rejected(&stage, &after).await
@@ -91,20 +80,11 @@ async fn assert_invalid_tokens_are_rejected(stage: &ReleaseFixture, token: &str)
 async fn d24_vote_limits_token_lifetime() -> Result<()> {
     let stage = ReleaseFixture::prepare("releases-lifetime").await?;
     stage.vote("enable_oidc_issuer", &json!({"kid": "key"})).await?;
-    stage
-        .vote("set_oidc_issuer_url", &json!({"issuer_url": stage.issuer()}))
-        .await?;
+    stage.vote("set_oidc_issuer_url", &json!({"issuer_url": stage.issuer()})).await?;
     stage.generate_issuer_key().await?;
     stage.token(0, 300).await?;
-    stage
-        .vote("set_oidc_token_lifetime", &json!({"maximum_seconds": 120}))
-        .await?;
-    let refused = stage
-        .token(0, 300)
-        .await
-        .err()
-        .ok_or("five minutes are still valid")?
-        .to_string();
+    stage.vote("set_oidc_token_lifetime", &json!({"maximum_seconds": 120})).await?;
+    let refused = stage.token(0, 300).await.err().ok_or("five minutes are still valid")?.to_string();
     assert!(refused.contains("400") && refused.contains("120 seconds"), "{refused}");
     stage.token(0, 120).await?;
     Ok(())

@@ -47,10 +47,7 @@ impl PollingCleanRoom {
                 self.granted.0.push(*seqno);
                 self.course.releases.fetch_add(1, Ordering::Relaxed);
             }
-            let consented = self
-                .ask(&consent)
-                .await?
-                .filter(|(_, answer)| answer["status"] == "enabled");
+            let consented = self.ask(&consent).await?.filter(|(_, answer)| answer["status"] == "enabled");
             self.granted.1.extend(consented.iter().map(|(seqno, _)| *seqno));
             if released.is_none() && consented.is_none() {
                 return Ok(self.granted);
@@ -71,19 +68,13 @@ impl PollingCleanRoom {
         let seqno = seqno(answer.transaction.as_deref())?;
         let body = answer.json()?;
         let is_granted = body["status"] != "disabled";
-        assert!(
-            !(is_late && is_granted),
-            "asked after the withdrawal, and granted in {seqno}: {body}"
-        );
+        assert!(!(is_late && is_granted), "asked after the withdrawal, and granted in {seqno}: {body}");
         Ok(Some((seqno, body)))
     }
 }
 
 fn seqno(transaction: Option<&str>) -> Result<u64> {
-    let seqno = transaction
-        .and_then(|id| id.split_once('.'))
-        .ok_or("an answer without its transaction")?
-        .1;
+    let seqno = transaction.and_then(|id| id.split_once('.')).ok_or("an answer without its transaction")?.1;
     Ok(seqno.parse()?)
 }
 
@@ -93,11 +84,7 @@ async fn d33_consent_withdrawal_stops_all_releases_immediately() -> Result<()> {
     let stage = ReleaseFixture::prepare("releases-withdrawal").await?;
     let member = stage.node.api(Some(stage.consortium.first()))?;
     let path = format!("/app/contracts/{CONTRACT}/secrets/data");
-    let put = member
-        .put(&path, &json!({"value": SECRET}))
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let put = member.put(&path, &json!({"value": SECRET})).await?.expect_status(200)?.json()?;
     let secret = put["secretId"].as_str().ok_or("the secret has no id")?.to_owned();
 
     let course = Arc::new(WithdrawalProgress::default());
@@ -107,13 +94,7 @@ async fn d33_consent_withdrawal_stops_all_releases_immediately() -> Result<()> {
         let course = Arc::clone(&course);
         let room = Arc::clone(&room);
         let secret = secret.clone();
-        let asking = PollingCleanRoom {
-            api: stage.node.api(None)?,
-            room,
-            secret,
-            course,
-            granted: Default::default(),
-        };
+        let asking = PollingCleanRoom { api: stage.node.api(None)?, room, secret, course, granted: Default::default() };
         rooms.spawn(asking.run());
     }
     while course.releases.load(Ordering::Relaxed) < RELEASES && rooms.len() == ROOMS {
@@ -134,16 +115,9 @@ async fn d33_consent_withdrawal_stops_all_releases_immediately() -> Result<()> {
         consented.extend(consents);
     }
     released.sort_unstable();
-    println!(
-        "{} secrets and {} consents before the withdrawal in {withdrawal}",
-        released.len(),
-        consented.len()
-    );
+    println!("{} secrets and {} consents before the withdrawal in {withdrawal}", released.len(), consented.len());
     let last = released.last().copied().max(consented.iter().max().copied());
-    assert!(
-        last < Some(withdrawal),
-        "released in {last:?}, after the withdrawal in {withdrawal}"
-    );
+    assert!(last < Some(withdrawal), "released in {last:?}, after the withdrawal in {withdrawal}");
     check_records(&stage, &member, &released).await
 }
 
@@ -169,17 +143,12 @@ async fn check_records(stage: &ReleaseFixture, member: &Api, released: &[u64]) -
 /// Returns the key release records, keyed by sequence number.
 async fn list_releases(member: &Api) -> Result<BTreeMap<u64, Value>> {
     let mut records = BTreeMap::new();
-    let mut next = Some(format!(
-        "/app/contracts/{CONTRACT}/releases?from_seqno=1&max_seqno_per_page=300"
-    ));
+    let mut next = Some(format!("/app/contracts/{CONTRACT}/releases?from_seqno=1&max_seqno_per_page=300"));
     while let Some(path) = next {
         let page = member.get(&path).await?.expect_status(200)?.json()?;
         for record in page["value"].as_array().ok_or("a page has no value")? {
             let seqno = record["seqno"].as_u64().ok_or("a record has no seqno")?;
-            assert!(
-                records.insert(seqno, record.clone()).is_none(),
-                "{seqno} is listed twice"
-            );
+            assert!(records.insert(seqno, record.clone()).is_none(), "{seqno} is listed twice");
         }
         next = page["nextLink"].as_str().map(str::to_owned);
     }
@@ -191,19 +160,10 @@ async fn list_releases(member: &Api) -> Result<BTreeMap<u64, Value>> {
 async fn save_receipt(member: &Api, mut record: Value, folder: &Path) -> Result<()> {
     let members = record.as_object_mut().ok_or("a record is an object")?;
     members.shift_remove("seqno");
-    let id = members
-        .shift_remove("transactionId")
-        .ok_or("a record has no transaction")?;
+    let id = members.shift_remove("transactionId").ok_or("a record has no transaction")?;
     let id = id.as_str().ok_or("a transaction id is a text")?;
-    let receipt = member
-        .get(&format!("/node/receipt?transaction_id={id}"))
-        .await?
-        .expect_status(200)?;
+    let receipt = member.get(&format!("/node/receipt?transaction_id={id}")).await?.expect_status(200)?;
     let claimed = receipt.json()?["leaf_components"]["claims_digest"].clone();
-    assert_eq!(
-        claimed,
-        hex::encode(crypto::sha256(record.to_string().as_bytes())),
-        "{id}: {record}"
-    );
+    assert_eq!(claimed, hex::encode(crypto::sha256(record.to_string().as_bytes())), "{id}: {record}");
     Ok(std::fs::write(folder.join(format!("{id}.json")), &receipt.body)?)
 }

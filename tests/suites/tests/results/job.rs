@@ -25,11 +25,7 @@ pub async fn run_job_and_verify_statement(stage: &ResultsFixture, room: &Sidecar
     let run = run_json(stage, "owner", &["job", "run", CONTRACT, "score", "--set", "year=2025"])?;
     let run = run["id"].as_str().ok_or("no run ID")?;
     room.post(&format!("/questions/{run}/begin"))?.json(200)?;
-    let answered = room.send(
-        "POST",
-        &format!("/questions/{run}/answer"),
-        &json!({"answer": answer(&job)}),
-    )?;
+    let answered = room.send("POST", &format!("/questions/{run}/answer"), &json!({"answer": answer(&job)}))?;
     assert_eq!(answered.status, 200, "{answered:?}");
 
     let file = stage.path("statement.json");
@@ -49,29 +45,14 @@ pub async fn run_job_and_verify_statement(stage: &ResultsFixture, room: &Sidecar
             "UserDocumentRuntimeOptionDisabled",
         ),
     ] {
-        hospital
-            .post(&format!("{path}/execution/disable"))
-            .await?
-            .expect_status(200)?;
+        hospital.post(&format!("{path}/execution/disable")).await?.expect_status(200)?;
         assert_proof_is_refused(stage, 1, run, code).await?;
-        hospital
-            .post(&format!("{path}/execution/enable"))
-            .await?
-            .expect_status(200)?;
+        hospital.post(&format!("{path}/execution/enable")).await?.expect_status(200)?;
     }
     let exported = stage.attempt("owner", &export)?;
-    assert!(
-        exported.code == 0 && exported.stderr.contains("discloses"),
-        "{exported:?}"
-    );
+    assert!(exported.code == 0 && exported.stderr.contains("discloses"), "{exported:?}");
     let text = std::fs::read_to_string(&file)?;
-    for hidden in [
-        LOG,
-        "other.txt",
-        OTHER_OUTPUT,
-        &digest(OTHER_OUTPUT),
-        &salt_of("other.txt"),
-    ] {
+    for hidden in [LOG, "other.txt", OTHER_OUTPUT, &digest(OTHER_OUTPUT), &salt_of("other.txt")] {
         assert!(!text.contains(hidden), "the statement contains {hidden}");
     }
     assert_statement_verifies(stage, &job, run)
@@ -81,10 +62,7 @@ pub async fn run_job_and_verify_statement(stage: &ResultsFixture, room: &Sidecar
 pub fn assert_run_is_listed(report: &Value, stage: &ResultsFixture) {
     let job = &report["jobs"][0];
     assert_eq!(job["signedBy"], json!([stage.consortium.members[0].id]), "{report}");
-    assert_eq!(
-        (&job["runsStarted"], &job["runs"][0]["result"]),
-        (&json!(1), &json!("Approved"))
-    );
+    assert_eq!((&job["runsStarted"], &job["runs"][0]["result"]), (&json!(1), &json!("Approved")));
 }
 
 fn run_json(stage: &ResultsFixture, profile: &str, arguments: &[&str]) -> Result<Value> {
@@ -112,9 +90,7 @@ fn approve_job(stage: &ResultsFixture) -> Result<Value> {
 
 async fn assert_proof_is_refused(stage: &ResultsFixture, member: usize, run: &str, code: &str) -> Result<()> {
     let api = stage.node.api(Some(&stage.consortium.members[member]))?;
-    let refused = api
-        .get(&format!("/app/contracts/{CONTRACT}/results/{run}/proof"))
-        .await?;
+    let refused = api.get(&format!("/app/contracts/{CONTRACT}/results/{run}/proof")).await?;
     assert_eq!(refused.expect_status(403)?.json()?["error"]["code"], code);
     Ok(())
 }
@@ -202,13 +178,7 @@ fn answer(job: &Value) -> Value {
 fn append_entry(archive: &mut Vec<u8>, path: &str, content: &str) {
     let mut header = [0; BLOCK_BYTES];
     let size = format!("{:011o}", content.len());
-    for (offset, field) in [
-        (0, path),
-        (100, "0000644"),
-        (124, &size),
-        (148, "        0"),
-        (257, "ustar\x0000"),
-    ] {
+    for (offset, field) in [(0, path), (100, "0000644"), (124, &size), (148, "        0"), (257, "ustar\x0000")] {
         header[offset..offset + field.len()].copy_from_slice(field.as_bytes());
     }
     let checksum: u32 = header.iter().copied().map(u32::from).sum();

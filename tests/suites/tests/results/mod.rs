@@ -38,23 +38,13 @@ impl ResultsFixture {
         let directory = scratch(name)?;
         let keys = KeyFolder::generate(&directory.join("keys"))?;
         let consortium = Consortium::from_keys(&keys)?;
-        let settings = Settings {
-            log: Some("trace".into()),
-            ..Settings::on_free_port()?
-        };
+        let settings = Settings { log: Some("trace".into()), ..Settings::on_free_port()? };
         let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
         node.start().await?;
         consortium.activate_and_open(&node).await?;
-        let stage = Self {
-            directory,
-            node,
-            consortium,
-        };
+        let stage = Self { directory, node, consortium };
         for (profile, member) in PROFILES.iter().zip(&stage.consortium.members) {
-            stage
-                .node
-                .log_in(&stage.file("profiles"), profile, member, &[])?
-                .expect_success("cgs login")?;
+            stage.node.log_in(&stage.file("profiles"), profile, member, &[])?.expect_success("cgs login")?;
         }
         Ok(stage)
     }
@@ -84,28 +74,15 @@ impl ResultsFixture {
     /// Runs a command that must fail with `text` in its error message.
     fn expect_refusal(&self, profile: &str, arguments: &[&str], text: &str) -> Result<()> {
         let finished = self.attempt(profile, arguments)?;
-        assert!(
-            finished.code != 0 && finished.stderr.contains(text),
-            "{text:?}: {finished:?}"
-        );
+        assert!(finished.code != 0 && finished.stderr.contains(text), "{text:?}: {finished:?}");
         Ok(())
     }
 
     async fn agree(&self) -> Result<()> {
         let [hospital, owner, _] = [0, 1, 2].map(|at| self.consortium.members[at].id.as_str());
         let text = self.write("trial.txt", TEXT)?;
-        let create = [
-            "contract", "create", CONTRACT, "--file", &text, "--text", "--party", hospital, "--party", owner,
-        ];
-        let terms = [
-            "--sealed",
-            "--reviewer",
-            hospital,
-            "--reviewer",
-            owner,
-            "--recipient",
-            owner,
-        ];
+        let create = ["contract", "create", CONTRACT, "--file", &text, "--text", "--party", hospital, "--party", owner];
+        let terms = ["--sealed", "--reviewer", hospital, "--reviewer", owner, "--recipient", owner];
         self.run("hospital", &[&create[..], &terms].concat())?;
         self.run("hospital", &["contract", "propose", CONTRACT, "--vote"])?;
         let shown = self.run("owner", &["contract", "show", CONTRACT])?;
@@ -115,10 +92,7 @@ impl ResultsFixture {
         assert!(shown.contains("Accepted") && !shown.contains(TEXT), "{shown}");
         let claims = json!({"x-ms-sevsnpvm-hostdata": CleanRoom::genuine()?.host_data});
         let policy = json!({"contractId": CONTRACT, "type": "add", "claims": claims});
-        self.consortium
-            .pass(&self.node.api(None)?, &[action("set_clean_room_policy", &policy)])
-            .await
-            .map(drop)
+        self.consortium.pass(&self.node.api(None)?, &[action("set_clean_room_policy", &policy)]).await.map(drop)
     }
 
     /// Submits a result from the clean room, and returns the result ID.
@@ -126,17 +100,7 @@ impl ResultsFixture {
         let file = self.write("adapter.csv", RESULT)?;
         let to = self.path(encrypted);
         let sidecar = format!("localhost:{}", room.port());
-        let submit = [
-            "result",
-            "submit",
-            &file,
-            "--summary",
-            SUMMARY,
-            "--to",
-            &to,
-            "--sidecar",
-            &sidecar,
-        ];
+        let submit = ["result", "submit", &file, "--summary", SUMMARY, "--to", &to, "--sidecar", &sidecar];
         let said = cgs(Path::new("none"), &[&submit[..], &["--output", "json"]].concat())?
             .expect_success("cgs result submit")?;
         let said: Value = serde_json::from_str(&said)?;
@@ -196,10 +160,7 @@ async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
     stage.run("owner", &open)?;
     assert_eq!(std::fs::read_to_string(&out)?, RESULT);
 
-    stage.run(
-        "hospital",
-        &["result", "reject", CONTRACT, &rejected, "--reason", REASON],
-    )?;
+    stage.run("hospital", &["result", "reject", CONTRACT, &rejected, "--reason", REASON])?;
     let two = stage.path("two.enc");
     let other = stage.path("other.csv");
     stage.expect_refusal(
@@ -207,10 +168,7 @@ async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
         &["result", "open", CONTRACT, &rejected, &two, "--to", &other],
         "its key has been deleted",
     )?;
-    assert_eq!(
-        room.post(&format!("/results/{rejected}"))?.json(200)?["state"],
-        "Rejected"
-    );
+    assert_eq!(room.post(&format!("/results/{rejected}"))?.json(200)?["state"], "Rejected");
 
     assert_steps_are_listed(&stage).await?;
     d44_check_first_reviewer(&stage, &room)?;
@@ -237,24 +195,11 @@ fn d44_check_first_reviewer(stage: &ResultsFixture, room: &Sidecar) -> Result<()
 
     // Use different text from the sealed contract, because the sealed text must not appear anywhere else.
     let text = stage.write("both.txt", "the parties review the results of each other")?;
-    let create = [
-        "contract", "create", "both", "--file", &text, "--text", "--party", hospital, "--party", owner,
-    ];
-    let both = [
-        "--reviewer",
-        hospital,
-        "--reviewer",
-        owner,
-        "--recipient",
-        hospital,
-        "--recipient",
-        owner,
-    ];
+    let create = ["contract", "create", "both", "--file", &text, "--text", "--party", hospital, "--party", owner];
+    let both = ["--reviewer", hospital, "--reviewer", owner, "--recipient", hospital, "--recipient", owner];
     let create = [&create[..], &both].concat();
     stage.expect_refusal("hospital", &create, "--first-reviewer")?;
-    stage
-        .run("hospital", &[&create[..], &["--first-reviewer", hospital]].concat())
-        .map(drop)
+    stage.run("hospital", &[&create[..], &["--first-reviewer", hospital]].concat()).map(drop)
 }
 
 /// Checks that all result review steps can be listed and streamed from the beginning.
@@ -264,23 +209,13 @@ async fn assert_steps_are_listed(stage: &ResultsFixture) -> Result<()> {
     let listed = member.get(&path).await?.expect_status(200)?.json()?;
     let listed = listed["value"].as_array().ok_or("no list")?;
     let names: Vec<&str> = listed.iter().filter_map(|step| step["step"].as_str()).collect();
-    assert!(
-        names.starts_with(&["announced", "announced"]) && names.ends_with(&["rejected"]),
-        "{names:?}"
-    );
+    assert!(names.starts_with(&["announced", "announced"]) && names.ends_with(&["rejected"]), "{names:?}");
     assert_eq!(names.iter().filter(|name| **name == "approved").count(), 2, "{names:?}");
     let count = listed.len().to_string();
-    let follow = [
-        "result", "follow", CONTRACT, "--from", "1", "--count", &count, "--output", "json",
-    ];
+    let follow = ["result", "follow", CONTRACT, "--from", "1", "--count", &count, "--output", "json"];
     let followed: serde_json::Result<Vec<Value>> =
         stage.run("owner", &follow)?.lines().map(serde_json::from_str).collect();
-    let ids = |steps: &[Value]| {
-        steps
-            .iter()
-            .map(|step| step["transactionId"].clone())
-            .collect::<Vec<_>>()
-    };
+    let ids = |steps: &[Value]| steps.iter().map(|step| step["transactionId"].clone()).collect::<Vec<_>>();
     assert_eq!(ids(&followed?), ids(listed));
     Ok(())
 }
@@ -288,18 +223,11 @@ async fn assert_steps_are_listed(stage: &ResultsFixture) -> Result<()> {
 /// Checks that no confidential content appears in the ledger, snapshots, logs or public responses.
 async fn assert_nothing_leaks(stage: &ResultsFixture) -> Result<()> {
     let api = stage.node.api(None)?;
-    stage
-        .consortium
-        .pass(&api, &[action("trigger_snapshot", &Value::Null)])
-        .await?;
+    stage.consortium.pass(&api, &[action("trigger_snapshot", &Value::Null)]).await?;
     let mut canaries = Canaries::new();
-    for (name, text) in [
-        ("the text", TEXT),
-        ("a summary", SUMMARY),
-        ("a reason", REASON),
-        ("a result", RESULT),
-        ("an event", EVENT),
-    ] {
+    for (name, text) in
+        [("the text", TEXT), ("a summary", SUMMARY), ("a reason", REASON), ("a result", RESULT), ("an event", EVENT)]
+    {
         canaries.add(name, text);
     }
     canaries.add("the digest of a job's output", crypto::sha256(job::OUTPUT.as_bytes()));
@@ -318,20 +246,10 @@ async fn assert_audits_verify_steps(stage: &mut ResultsFixture) -> Result<()> {
     let ledger = stage.node.ledger();
     let forged = stage.file("forged");
     let (code, report) = audit(stage, &ledger)?;
-    assert_eq!(
-        (code, &report["agrees"]),
-        (0, &json!(true)),
-        "{}",
-        report["contradictions"]
-    );
+    assert_eq!((code, &report["agrees"]), (0, &json!(true)), "{}", report["contradictions"]);
     let titles = report["timeline"].to_string();
-    for step in [
-        "announced result",
-        "received its key share",
-        "approved result",
-        "rejected result",
-        "received the key",
-    ] {
+    for step in ["announced result", "received its key share", "approved result", "rejected result", "received the key"]
+    {
         assert!(titles.contains(step), "{step}");
     }
     let recomputed = recompute(&ledger, &["--json"])?.expect_success("recompute.mjs")?;
@@ -339,10 +257,7 @@ async fn assert_audits_verify_steps(stage: &mut ResultsFixture) -> Result<()> {
     forger::rewrite(&ledger, &forged, Some(&keys), &forge_approval)?;
     let (code, report) = audit(stage, &forged)?;
     let first = &report["contradictions"][0];
-    assert!(
-        code == 15 && first["found"].as_str().is_some_and(|found| found.contains("is forged")),
-        "{first}"
-    );
+    assert!(code == 15 && first["found"].as_str().is_some_and(|found| found.contains("is forged")), "{first}");
     let said = recompute(&forged, &[])?;
     assert!(said.code == 1 && said.stdout.contains("is forged"), "{said:?}");
     Ok(())

@@ -14,18 +14,12 @@ const MIN_SECRET_LENGTH: usize = 16;
 /// The leading bytes of PKCS#8 private keys (RFC 5958): version, algorithm and curve. Public keys do not match, because
 /// they have no version field.
 const PRIVATE_KEY_PREFIXES: [(&str, &[u8]); 3] = [
-    (
-        "any RSA key",
-        b"\x02\x01\x00\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00\x04",
-    ),
+    ("any RSA key", b"\x02\x01\x00\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00\x04"),
     (
         "any key on P-256",
         b"\x02\x01\x00\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07",
     ),
-    (
-        "any key on P-384",
-        b"\x02\x01\x00\x30\x10\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x22",
-    ),
+    ("any key on P-384", b"\x02\x01\x00\x30\x10\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x22"),
 ];
 
 /// Known secrets that must not appear in any file or response.
@@ -36,21 +30,13 @@ pub struct Canaries {
 impl Canaries {
     /// Creates a set that initially contains the prefixes of PKCS#8 private keys.
     pub fn new() -> Self {
-        Self {
-            named: PRIVATE_KEY_PREFIXES
-                .iter()
-                .map(|(name, bytes)| ((*name).to_owned(), bytes.to_vec()))
-                .collect(),
-        }
+        Self { named: PRIVATE_KEY_PREFIXES.iter().map(|(name, bytes)| ((*name).to_owned(), bytes.to_vec())).collect() }
     }
 
     pub fn add(&mut self, name: impl Into<String>, secret: impl AsRef<[u8]>) {
         let name = name.into();
         let secret = secret.as_ref().to_vec();
-        assert!(
-            secret.len() >= MIN_SECRET_LENGTH,
-            "{name} is too short to be looked for"
-        );
+        assert!(secret.len() >= MIN_SECRET_LENGTH, "{name} is too short to be looked for");
         self.named.push((name, secret));
     }
 
@@ -75,9 +61,7 @@ impl Canaries {
             .named
             .iter()
             .flat_map(|(name, secret)| {
-                encodings(secret)
-                    .into_iter()
-                    .map(move |(form, text)| (format!("{name}, {form}"), text))
+                encodings(secret).into_iter().map(move |(form, text)| (format!("{name}, {form}"), text))
             })
             .collect();
         let search = AhoCorasick::new(forms.iter().map(|(_, text)| text))?;
@@ -85,10 +69,7 @@ impl Canaries {
         for (place, bytes) in places {
             for hit in search.find_overlapping_iter(bytes) {
                 let around = String::from_utf8_lossy(&bytes[hit.start().saturating_sub(100)..hit.start()]).into_owned();
-                found.push(format!(
-                    "{place}: {}, behind {around:?}",
-                    forms[hit.pattern().as_usize()].0
-                ));
+                found.push(format!("{place}: {}, behind {around:?}", forms[hit.pattern().as_usize()].0));
             }
         }
         Ok(found)
@@ -135,12 +116,7 @@ fn secret_is_found_in_every_encoding() {
     let secret = b"a secret that is long enough?>~";
     let mut canaries = Canaries::new();
     canaries.add("it", secret);
-    let find = |bytes: Vec<u8>| {
-        canaries
-            .find(&BTreeMap::from([("here".to_owned(), bytes)]))
-            .unwrap()
-            .len()
-    };
+    let find = |bytes: Vec<u8>| canaries.find(&BTreeMap::from([("here".to_owned(), bytes)])).unwrap().len();
     for before in 0..4 {
         let text = [&vec![b'x'; before][..], secret, b"yz"].concat();
         assert_eq!(find(text.clone()), 1);

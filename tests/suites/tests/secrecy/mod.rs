@@ -24,19 +24,10 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 async fn secrets_never_appear_in_files_or_responses() -> Result<()> {
     // Raise the core file size limit, so that only the node's own protection can prevent a core dump.
     let most = getrlimit(Resource::Core).maximum;
-    setrlimit(
-        Resource::Core,
-        Rlimit {
-            current: most,
-            maximum: most,
-        },
-    )?;
+    setrlimit(Resource::Core, Rlimit { current: most, maximum: most })?;
     let directory = scratch("secrecy")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let settings = Settings {
-        log: Some("trace".into()),
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { log: Some("trace".into()), ..Settings::on_free_port()? };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
     node.start().await?;
     let mut world = World::from_node(node, &keys).await?;
@@ -65,10 +56,7 @@ async fn secrets_never_appear_in_files_or_responses() -> Result<()> {
     }
     let mut places = BTreeMap::from([("the answers".to_owned(), answers)]);
     read_files(world.node.directory(), &mut places)?;
-    assert!(
-        places.keys().any(|name| name.contains("snapshot_")),
-        "there is no snapshot to search"
-    );
+    assert!(places.keys().any(|name| name.contains("snapshot_")), "there is no snapshot to search");
     let bytes: usize = places.values().map(Vec::len).sum();
     println!(
         "{} secrets ({stored} of them sent or received), {} places, {bytes} bytes",
@@ -76,12 +64,7 @@ async fn secrets_never_appear_in_files_or_responses() -> Result<()> {
         places.len()
     );
     let found = canaries.find(&places)?;
-    assert!(
-        found.is_empty(),
-        "{} times:\n{}",
-        found.len(),
-        found[..found.len().min(40)].join("\n")
-    );
+    assert!(found.is_empty(), "{} times:\n{}", found.len(), found[..found.len().min(40)].join("\n"));
     let mut public = Canaries::new();
     public.add("what everybody may know", &world.consortium.first().id);
     assert!(!public.find(&places)?.is_empty(), "the search finds nothing at all");
@@ -95,19 +78,9 @@ pub(crate) async fn take_snapshot(world: &World, directory: &Path) -> Result<()>
         // Keep writing contracts, because a snapshot file is only complete once its evidence is committed, which needs
         // further transactions.
         let contract = format!("/app/contracts/s{}", asked.elapsed().as_millis());
-        world
-            .member()?
-            .put(&contract, &json!({"data": 1}))
-            .await?
-            .expect_status(200)?;
-        let files = std::fs::read_dir(directory.join("node/snapshots"))
-            .into_iter()
-            .flatten()
-            .flatten();
-        if files
-            .into_iter()
-            .any(|file| file.file_name().to_string_lossy().ends_with(".committed"))
-        {
+        world.member()?.put(&contract, &json!({"data": 1})).await?.expect_status(200)?;
+        let files = std::fs::read_dir(directory.join("node/snapshots")).into_iter().flatten().flatten();
+        if files.into_iter().any(|file| file.file_name().to_string_lossy().ends_with(".committed")) {
             return Ok(());
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -126,15 +99,8 @@ fn assert_core_dumps_disabled(node: &Node) -> Result<()> {
     assert!(processes.len() > 1, "there are no script hosts");
     for process in processes {
         let limits = std::fs::read_to_string(format!("/proc/{process}/limits"))?;
-        let core = limits
-            .lines()
-            .find_map(|line| line.strip_prefix("Max core file size"))
-            .ok_or("no such limit")?;
-        assert_eq!(
-            core.split_whitespace().collect::<Vec<_>>(),
-            ["0", "0", "bytes"],
-            "{process}"
-        );
+        let core = limits.lines().find_map(|line| line.strip_prefix("Max core file size")).ok_or("no such limit")?;
+        assert_eq!(core.split_whitespace().collect::<Vec<_>>(), ["0", "0", "bytes"], "{process}");
     }
     Ok(())
 }
@@ -152,19 +118,12 @@ fn add_ledger_secrets(world: &World, keys: &KeyFolder, canaries: &mut Canaries) 
     for entry in &entries {
         text.push_str(&String::from_utf8_lossy(&secrets.open(entry)?));
     }
-    for key in text
-        .split("-----BEGIN PRIVATE KEY-----")
-        .skip(1)
-        .filter_map(|rest| rest.split("-----END").next())
-    {
+    for key in text.split("-----BEGIN PRIVATE KEY-----").skip(1).filter_map(|rest| rest.split("-----END").next()) {
         made += 1;
         canaries.add_key(format!("private key {made} of the service"), &key.replace("\\n", "\n"))?;
     }
     for planted in ["member", "user", "clean room", "HTTP/2"] {
-        assert!(
-            text.contains(&use_it::canary_value(planted)),
-            "the secret of the {planted} is not in the ledger"
-        );
+        assert!(text.contains(&use_it::canary_value(planted)), "the secret of the {planted} is not in the ledger");
     }
     Ok(made)
 }
@@ -172,18 +131,10 @@ fn add_ledger_secrets(world: &World, keys: &KeyFolder, canaries: &mut Canaries) 
 /// Fetches and decrypts the first member's recovery share.
 pub(crate) async fn share(world: &World) -> Result<Vec<u8>> {
     use base64::Engine as _;
-    let path = format!(
-        "/gov/recovery/encrypted-shares/{}?{API_VERSION}",
-        world.consortium.first().id
-    );
+    let path = format!("/gov/recovery/encrypted-shares/{}?{API_VERSION}", world.consortium.first().id);
     let answer = world.node.api(None)?.get(&path).await?.expect_status(200)?.json()?;
     let share = answer["encryptedShare"].as_str().ok_or("no share")?;
     let share = base64::engine::general_purpose::STANDARD.decode(share)?;
-    let folder = world
-        .consortium
-        .first()
-        .key_file
-        .parent()
-        .ok_or("a key without folder")?;
+    let folder = world.consortium.first().key_file.parent().ok_or("a key without folder")?;
     Ok(crypto::wrap::rsa_oaep_decrypt(&KeyFolder::existing(folder).share_key()?, &share)?.to_vec())
 }

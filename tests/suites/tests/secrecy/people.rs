@@ -27,14 +27,8 @@ fn salt_of(value: &str) -> [u8; 32] {
 fn seal(kind: &str, id: &str, field: &str, value: &str) -> (Value, Value) {
     let salt = salt_of(value);
     let message = json!([kind, id, field, value]).to_string();
-    let digest = format!(
-        "hmac-sha256:{}",
-        hex::encode(crypto::hmac_sha256(&salt, message.as_bytes()))
-    );
-    (
-        digest.as_str().into(),
-        json!({"digest": digest, "salt": hex::encode(salt), "value": value}),
-    )
+    let digest = format!("hmac-sha256:{}", hex::encode(crypto::hmac_sha256(&salt, message.as_bytes())));
+    (digest.as_str().into(), json!({"digest": digest, "salt": hex::encode(salt), "value": value}))
 }
 
 fn invite(id: &str, claim: &Value) -> Value {
@@ -53,23 +47,12 @@ async fn propose(world: &World, action: &Value, values: &Value) -> Result<ApiRes
 }
 
 async fn pass(world: &World, action: &Value, value: &Value) -> Result<String> {
-    let mut state = propose(world, action, &json!([value]))
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let mut state = propose(world, action, &json!([value])).await?.expect_status(200)?.json()?;
     let id = state["proposalId"].as_str().ok_or("no id")?.to_owned();
-    assert_eq!(
-        personal_data(world, &id).await?,
-        json!([value]),
-        "members read what they vote on"
-    );
+    assert_eq!(personal_data(world, &id).await?, json!([value]), "members read what they vote on");
     for member in 0..world.consortium.members.len() {
         if state["proposalState"] == "Open" {
-            state = world
-                .consortium
-                .accept(&world.node.api(None)?, member, &id)
-                .await?
-                .json()?;
+            state = world.consortium.accept(&world.node.api(None)?, member, &id).await?.json()?;
         }
     }
     assert_eq!(state["proposalState"], "Accepted", "{state}");
@@ -82,12 +65,7 @@ async fn personal_data(world: &World, proposal: &str) -> Result<Value> {
 }
 
 async fn claims(world: &World) -> Result<Value> {
-    let invitation = world
-        .member()?
-        .post("/app/users/invitations/ana")
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let invitation = world.member()?.post("/app/users/invitations/ana").await?.expect_status(200)?.json()?;
     Ok(invitation["claims"]["email"].clone())
 }
 
@@ -113,9 +91,7 @@ async fn send_invalid_requests(world: &World) -> Result<()> {
     let path = format!("/gov/members/proposals:createWithPersonalData?{API_VERSION}");
     let broken = format!("{{\"personalData\": [{{\"value\": \"{ANA}");
     let api = world.node.api(None)?;
-    let refused = api
-        .send(reqwest::Method::POST, &path, "application/json", broken.into())
-        .await?;
+    let refused = api.send(reqwest::Method::POST, &path, "application/json", broken.into()).await?;
     assert_eq!(refused.status, 400);
     Ok(())
 }
@@ -123,24 +99,12 @@ async fn send_invalid_requests(world: &World) -> Result<()> {
 /// Proposes an invitation for Bob, then withdraws the proposal.
 async fn invite_and_withdraw(world: &World) -> Result<()> {
     let (digest, value) = seal("invitation", "bob", "email", BOB);
-    let proposed = propose(world, &invite("bob", &digest), &json!([value]))
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let proposed = propose(world, &invite("bob", &digest), &json!([value])).await?.expect_status(200)?.json()?;
     let id = proposed["proposalId"].as_str().ok_or("no id")?;
     let request = world.consortium.first().sign("withdrawal", Some(id), b"")?;
     let path = format!("/gov/members/proposals/{id}:withdraw?{API_VERSION}");
-    world
-        .node
-        .api(None)?
-        .post_signed(&path, request)
-        .await?
-        .expect_status(200)?;
-    assert_eq!(
-        personal_data(world, id).await?,
-        json!([]),
-        "they are deleted with the proposal"
-    );
+    world.node.api(None)?.post_signed(&path, request).await?.expect_status(200)?;
+    assert_eq!(personal_data(world, id).await?, json!([]), "they are deleted with the proposal");
     Ok(())
 }
 
@@ -150,19 +114,10 @@ async fn onboard_user(world: &World) -> Result<Vec<String>> {
     let invited = pass(world, &invite("ana", &digest), &value).await?;
     let accept = async |email: &str| {
         let token = world.token(&json!({"oid": "ana", "email": email}))?;
-        world
-            .node
-            .api(None)?
-            .with_token(&token)
-            .post("/app/users/invitations/ana/accept")
-            .await
+        world.node.api(None)?.with_token(&token).post("/app/users/invitations/ana/accept").await
     };
     assert_eq!(accept("mallory@people.example").await?.status, 403);
-    assert_eq!(
-        accept(digest.as_str().unwrap_or_default()).await?.status,
-        403,
-        "the digest is public"
-    );
+    assert_eq!(accept(digest.as_str().unwrap_or_default()).await?.status, 403, "the digest is public");
     accept(ANA).await?.expect_status(200)?;
     let (digest, value) = seal("identity", "ana", "identifier", NAME);
     let data = json!({"tenantId": "t1", "identifier": digest});
@@ -177,17 +132,10 @@ async fn public_responses(world: &World, proposals: &[String]) -> Result<Vec<u8>
     let mut told = Vec::new();
     for id in proposals {
         for path in ["", "/actions", "/personal-data", "/effect"] {
-            told.extend(
-                api.get(&format!("/gov/members/proposals/{id}{path}?{API_VERSION}"))
-                    .await?
-                    .body,
-            );
+            told.extend(api.get(&format!("/gov/members/proposals/{id}{path}?{API_VERSION}")).await?.body);
         }
     }
-    assert!(
-        String::from_utf8_lossy(&told).contains("hmac-sha256:"),
-        "the digests are public"
-    );
+    assert!(String::from_utf8_lossy(&told).contains("hmac-sha256:"), "the digests are public");
     Ok(told)
 }
 
@@ -195,12 +143,7 @@ async fn public_responses(world: &World, proposals: &[String]) -> Result<Vec<u8>
 async fn personal_data_is_not_public_and_is_deleted_with_person() -> Result<()> {
     let directory = scratch("secrecy-people")?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let settings = || {
-        Ok::<_, suites::Failure>(Settings {
-            log: Some("trace".into()),
-            ..Settings::on_free_port()?
-        })
-    };
+    let settings = || Ok::<_, suites::Failure>(Settings { log: Some("trace".into()), ..Settings::on_free_port()? });
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings()?)?;
     node.start().await?;
     let mut world = World::from_node(node, &keys).await?;
@@ -222,53 +165,32 @@ async fn personal_data_is_not_public_and_is_deleted_with_person() -> Result<()> 
     world.consortium.recover(&node, &keys, &earlier).await?;
     world.node = node;
     assert_eq!(claims(&world).await?, json!([ANA]), "after a recovery");
-    let identity = world
-        .member()?
-        .post("/app/users/identities/ana")
-        .await?
-        .expect_status(200)?
-        .json()?;
+    let identity = world.member()?.post("/app/users/identities/ana").await?.expect_status(200)?.json()?;
     assert_eq!(identity["data"], json!({"tenantId": "t1", "identifier": NAME}));
 
-    world
-        .pass(&[action("remove_user_identity", &json!({"id": "ana"}))])
-        .await?;
+    world.pass(&[action("remove_user_identity", &json!({"id": "ana"}))]).await?;
     assert_eq!(claims(&world).await?, json!([]));
     for id in &proposals {
-        assert_eq!(
-            personal_data(&world, id).await?,
-            json!([]),
-            "nothing is left of the person"
-        );
+        assert_eq!(personal_data(&world, id).await?, json!([]), "nothing is left of the person");
     }
     world.node.stop().await?;
 
     let mut places = BTreeMap::from([("the answers".to_owned(), told)]);
     read_files(&old, &mut places)?;
     read_files(world.node.directory(), &mut places)?;
-    assert!(
-        places.keys().any(|name| name.contains("snapshot_")),
-        "there is no snapshot to search"
-    );
+    assert!(places.keys().any(|name| name.contains("snapshot_")), "there is no snapshot to search");
     let mut canaries = Canaries::new();
     for value in [ANA, NAME, BOB] {
         canaries.add(value, value);
         canaries.add(format!("salt of {value}"), salt_of(value));
     }
     let found = canaries.find(&places)?;
-    assert!(
-        found.is_empty(),
-        "{} times:\n{}",
-        found.len(),
-        found[..found.len().min(40)].join("\n")
-    );
+    assert!(found.is_empty(), "{} times:\n{}", found.len(), found[..found.len().min(40)].join("\n"));
     audit(&world.node)
 }
 
 /// Replays the decisions with both audits. The decisions depend only on the digests, not on the personal values.
 fn audit(node: &Node) -> Result<()> {
     recompute(&node.ledger(), &["--ids"])?.expect_success("recompute.mjs")?;
-    audit_report(&node.ledger(), &node.service_certificate(), &[])?
-        .expect_success("cgs audit report")
-        .map(drop)
+    audit_report(&node.ledger(), &node.service_certificate(), &[])?.expect_success("cgs audit report").map(drop)
 }

@@ -26,27 +26,13 @@ pub async fn store(world: &World, canaries: &mut Canaries) -> Result<()> {
     };
     let token = world.token(&json!({}))?;
     let user = world.node.api(None)?.with_token(&token);
-    world
-        .member()?
-        .put(&format!("{SECRETS}/m"), &plant("member"))
-        .await?
-        .expect_status(200)?;
-    user.put(&format!("{SECRETS}/u"), &plant("user"))
-        .await?
-        .expect_status(200)?;
+    world.member()?.put(&format!("{SECRETS}/m"), &plant("member")).await?.expect_status(200)?;
+    user.put(&format!("{SECRETS}/u"), &plant("user")).await?.expect_status(200)?;
     let signed = world.room.full_request(&plant("clean room"))?;
-    world
-        .node
-        .api(None)?
-        .put(&format!("{SECRETS}/r"), &signed)
-        .await?
-        .expect_status(200)?;
+    world.node.api(None)?.put(&format!("{SECRETS}/r"), &signed).await?.expect_status(200)?;
     let mut session = Session::open(&world.node, Some(world.consortium.first()), Protocol::Http2).await?;
     let body = plant("HTTP/2").to_string().into_bytes();
-    session
-        .send("PUT", &format!("{SECRETS}/h"), "application/json", body)
-        .await?
-        .expect_status(200)?;
+    session.send("PUT", &format!("{SECRETS}/h"), "application/json", body).await?.expect_status(200)?;
     canaries.add("recovery share", share(world).await?);
     // A bearer token is also a secret, because anyone who holds it can use it until it expires.
     canaries.add("token of the user", token);
@@ -67,22 +53,13 @@ pub async fn send_invalid_requests(world: &World, canaries: &mut Canaries) -> Re
         format!("{{\"value\": \"{}\"}}", value.repeat(1000)),
         value.clone(),
     ] {
-        let answer = api
-            .send(Method::PUT, &path, "application/json", body.clone().into())
-            .await?;
+        let answer = api.send(Method::PUT, &path, "application/json", body.clone().into()).await?;
         assert_eq!(answer.status, 400, "{body:.200}");
     }
     let nobody = world.node.api(None)?;
-    for token in [
-        value.clone(),
-        format!("{value}.{value}.{value}"),
-        format!("{}x", world.token(&json!({}))?),
-    ] {
+    for token in [value.clone(), format!("{value}.{value}.{value}"), format!("{}x", world.token(&json!({}))?)] {
         canaries.add("token that is none", &token);
-        assert_eq!(
-            nobody.clone().with_token(&token).get("/app/contracts").await?.status,
-            401
-        );
+        assert_eq!(nobody.clone().with_token(&token).get("/app/contracts").await?.status, 401);
     }
     // Send a private key where a public key is expected.
     let (_, private) = crypto::wrap::generate_rsa_pair()?;
@@ -92,10 +69,7 @@ pub async fn send_invalid_requests(world: &World, canaries: &mut Canaries) -> Re
         body[part]["publicKey"] = STANDARD.encode(private.as_bytes()).into();
     }
     assert_eq!(nobody.put(&path, &body).await?.status, 400);
-    assert_eq!(
-        post(&nobody, &format!("{SECRETS}/cleanroom_r"), &body).await?.status,
-        400
-    );
+    assert_eq!(post(&nobody, &format!("{SECRETS}/cleanroom_r"), &body).await?.status, 400);
     Ok(())
 }
 
@@ -109,20 +83,12 @@ pub async fn release(world: &World, canaries: &mut Canaries) -> Result<()> {
     let mut body = world.room.full_request(&leaf)?;
     body["payload"] = STANDARD.encode("payload").into();
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
-    let token = format!(
-        "oauth/token?iat={now}&exp={}&jti=j&sub=s&tid=t&aud=a&iss=https://i",
-        now + 60
-    );
+    let token = format!("oauth/token?iat={now}&exp={}&jti=j&sub=s&tid=t&aud=a&iss=https://i", now + 60);
     let secret = format!("secrets/{}_m", world.consortium.first().id);
-    for (path, name) in [
-        (secret.as_str(), "secret"),
-        (&token, "token"),
-        ("signing/sign", ""),
-        ("ca/generateEndorsedCert", ""),
-    ] {
-        let answer = post(&nobody, &format!("/app/contracts/c/{path}"), &body)
-            .await?
-            .expect_status(200)?;
+    for (path, name) in
+        [(secret.as_str(), "secret"), (&token, "token"), ("signing/sign", ""), ("ca/generateEndorsedCert", "")]
+    {
+        let answer = post(&nobody, &format!("/app/contracts/c/{path}"), &body).await?.expect_status(200)?;
         let released = world.room.unwrap(&answer)?;
         match name {
             "secret" => assert_eq!(released, canary_value("member")),
@@ -142,10 +108,7 @@ pub async fn read_all_endpoints(world: &World) -> Result<Vec<u8>> {
     for actor in ["app", "gov", "node"] {
         let document = callers[0].get(&format!("/{actor}/api")).await?.json()?;
         for (path, operations) in document["paths"].as_object().ok_or("no paths")? {
-            for method in ["get", "post"]
-                .into_iter()
-                .filter(|method| operations.get(method).is_some())
-            {
+            for method in ["get", "post"].into_iter().filter(|method| operations.get(method).is_some()) {
                 for caller in &callers {
                     let answer = send(caller, method, &fill(world, path)).await?;
                     good += usize::from(answer.status == 200);
@@ -164,8 +127,7 @@ async fn send(api: &Api, method: &str, path: &str) -> Result<suites::ApiResponse
 }
 
 async fn post(api: &Api, path: &str, body: &Value) -> Result<suites::ApiResponse> {
-    api.send(Method::POST, path, "application/json", body.to_string().into())
-        .await
+    api.send(Method::POST, path, "application/json", body.to_string().into()).await
 }
 
 /// Replaces the parameters in a path template with IDs that exist in the service.
@@ -181,8 +143,6 @@ fn fill(world: &World, path: &str) -> String {
         ("invitationId", "i"),
         ("documentId", if path.contains("member") { "md" } else { "ud" }),
     ];
-    let filled = names.iter().fold(path.to_owned(), |path, (name, value)| {
-        path.replace(&format!("{{{name}}}"), value)
-    });
+    let filled = names.iter().fold(path.to_owned(), |path, (name, value)| path.replace(&format!("{{{name}}}"), value));
     format!("{}?{API_VERSION}", filled.replace(['{', '}'], ""))
 }

@@ -25,55 +25,35 @@ async fn clean_room_opens_member_data_by_name() -> Result<()> {
     let folder = path("patients");
     fs::write(home.join("patients/2025/vitals.csv"), "72;98.6\n".repeat(100_000))?;
     fs::write(home.join("patients/readme"), "é")?;
-    world
-        .node
-        .log_in(&profiles, "owner", &world.consortium.members[0], &[])?
-        .expect_success("cgs login")?;
+    world.node.log_in(&profiles, "owner", &world.consortium.members[0], &[])?.expect_success("cgs login")?;
 
     run_json(&profiles, &["data", "keygen", &key])?;
     fs::create_dir(home.join("store"))?;
     let encrypted = path("store/patients.tar.age");
-    run_json(
-        &profiles,
-        &["data", "encrypt", &folder, "--key", &key, "--to", &encrypted],
-    )?;
+    run_json(&profiles, &["data", "encrypt", &folder, "--key", &key, "--to", &encrypted])?;
     let grant = ["data", "grant", "c", "patients", "--key", &key];
     let granted = run_json(&profiles, &grant)?;
     let id = granted["secretId"].as_str().ok_or("no id")?;
     run_json(&profiles, &grant)?;
     // The general-purpose `cgs secret put` can also store a data key. A stored key is not overwritten without
     // `--replace`.
-    run_json(
-        &profiles,
-        &["secret", "put", "c", "encoded", "--file", &key, "--base64"],
-    )?;
+    run_json(&profiles, &["secret", "put", "c", "encoded", "--file", &key, "--base64"])?;
     let other = path("other.key");
     run_json(&profiles, &["data", "keygen", &other])?;
     let refused = cgs(&profiles, &["data", "grant", "c", "patients", "--key", &other])?;
     assert!(refused.code == 5 && refused.stderr.contains("--replace"), "{refused:?}");
 
-    let sidecar = Sidecar::start(
-        &world.node,
-        "sidecar",
-        &["--contract", "c", "--data-dir", &path("store")],
-    )?;
+    let sidecar = Sidecar::start(&world.node, "sidecar", &["--contract", "c", "--data-dir", &path("store")])?;
     let address = format!("localhost:{}", sidecar.port());
     let owner = &world.consortium.members[0].id;
-    for (at, name) in [format!("{owner}/patients"), id.to_owned(), format!("{owner}/encoded")]
-        .iter()
-        .enumerate()
-    {
+    for (at, name) in [format!("{owner}/patients"), id.to_owned(), format!("{owner}/encoded")].iter().enumerate() {
         let to = path(&format!("opened-{at}"));
         let opened = ["data", "open", name, &encrypted, "--to", &to, "--sidecar", &address];
         cgs(Path::new("none"), &opened)?.expect_success("cgs data open")?;
         run(Command::new("diff").args(["-r", &folder, &to]))?.expect_success("diff")?;
     }
     // Workloads can read the data as a plain HTTP stream, without any cgs library.
-    for name in [
-        format!("{owner}/patients"),
-        id.to_owned(),
-        format!("{owner}/encoded?file=patients.tar.age"),
-    ] {
+    for name in [format!("{owner}/patients"), id.to_owned(), format!("{owner}/encoded?file=patients.tar.age")] {
         let archive = path("stream.tar");
         let url = format!("http://{address}/data/{name}");
         run(Command::new("curl").args(["--fail", "--silent", "--show-error", "--output", &archive, &url]))?
@@ -89,9 +69,7 @@ async fn clean_room_opens_member_data_by_name() -> Result<()> {
         ("other", 404, "DataNotFound"),
         ("missing?file=patients.tar.age", 404, "SecretNotFound"),
     ] {
-        let refused = sidecar
-            .curl(&[&format!("/data/{owner}/{name}"), "--path-as-is"])?
-            .json(status)?;
+        let refused = sidecar.curl(&[&format!("/data/{owner}/{name}"), "--path-as-is"])?.json(status)?;
         assert_eq!(refused["error"]["code"], code, "{name}");
     }
     // A truncated file must cause an error instead of being served as shorter data.
@@ -109,10 +87,7 @@ async fn clean_room_opens_member_data_by_name() -> Result<()> {
 /// Sends a range request with curl, and returns the response's status, `Content-Range` header and body.
 fn get_range(sidecar: &Sidecar, path: &str, range: &str) -> Result<(u16, Option<String>, String)> {
     let got = sidecar.curl(&[path, "--header", &format!("range: {range}")])?;
-    let range = got
-        .headers
-        .lines()
-        .find_map(|line| line.strip_prefix("content-range: "));
+    let range = got.headers.lines().find_map(|line| line.strip_prefix("content-range: "));
     Ok((got.status, range.map(|range| range.trim().to_owned()), got.body))
 }
 
@@ -124,37 +99,23 @@ async fn d52_sidecar_serves_granted_version_in_ranges_or_explains_mismatch() -> 
     let path = |name: &str| home.join(name).display().to_string();
     let profiles = home.join("profiles");
     let owner = &world.consortium.members[0];
-    world
-        .node
-        .log_in(&profiles, "owner", owner, &[])?
-        .expect_success("cgs login")?;
+    world.node.log_in(&profiles, "owner", owner, &[])?.expect_success("cgs login")?;
     let key = path("data.key");
     run_json(&profiles, &["data", "keygen", &key])?;
     let encrypt = |name: &str, data: &str| -> Result<String> {
         let to = path(&format!("store/{name}.age"));
         fs::write(home.join("plain"), data)?;
         let _ = fs::remove_file(&to);
-        run_json(
-            &profiles,
-            &["data", "encrypt", &path("plain"), "--key", &key, "--to", &to],
-        )?;
+        run_json(&profiles, &["data", "encrypt", &path("plain"), "--key", &key, "--to", &to])?;
         Ok(to)
     };
-    let grant = |name: &str, more: &[&str]| {
-        run_json(
-            &profiles,
-            &[&["data", "grant", "c", name, "--key", &key], more].concat(),
-        )
-    };
+    let grant =
+        |name: &str, more: &[&str]| run_json(&profiles, &[&["data", "grant", "c", name, "--key", &key], more].concat());
     let adults = encrypt("adults", &"adult;36\n".repeat(100_000))?;
     let children = encrypt("children", "child;6\n")?;
     assert_eq!(grant("adults", &[])?["files"]["name"], "adults");
     grant("children", &["--only", &children])?;
-    let sidecar = Sidecar::start(
-        &world.node,
-        "sidecar",
-        &["--contract", "c", "--data-dir", &path("store")],
-    )?;
+    let sidecar = Sidecar::start(&world.node, "sidecar", &["--contract", "c", "--data-dir", &path("store")])?;
     let data = format!("/data/{}", owner.id);
 
     // Reading several ranges of one open file needs only one key release.
@@ -166,14 +127,8 @@ async fn d52_sidecar_serves_granted_version_in_ranges_or_explains_mismatch() -> 
     let open = format!("{data}/adults?open=table-1");
     let expected = |range: &str, text: &str| (206, Some(format!("bytes {range}/900000")), text.to_owned());
     assert_eq!(get_range(&sidecar, &open, "bytes=0-8")?, expected("0-8", "adult;36\n"));
-    assert_eq!(
-        get_range(&sidecar, &open, "bytes=700002-700007")?,
-        expected("700002-700007", "adult;")
-    );
-    assert_eq!(
-        get_range(&sidecar, &open, "bytes=-3")?,
-        expected("899997-899999", "36\n")
-    );
+    assert_eq!(get_range(&sidecar, &open, "bytes=700002-700007")?, expected("700002-700007", "adult;"));
+    assert_eq!(get_range(&sidecar, &open, "bytes=-3")?, expected("899997-899999", "36\n"));
     assert_eq!(get_range(&sidecar, &open, "bytes=900000-")?.0, 416);
     assert_eq!(releases().await?, before + 1);
     assert_eq!(sidecar.curl(&[&open, "--request", "DELETE"])?.status, 200);
@@ -200,21 +155,9 @@ async fn d52_sidecar_serves_granted_version_in_ranges_or_explains_mismatch() -> 
     let said = refused("children")?;
     assert!(said.contains("the granted version"), "{said}");
     let address = format!("localhost:{}", sidecar.port());
-    let open = [
-        "data",
-        "open",
-        &format!("{}/adults", owner.id),
-        &adults,
-        "--to",
-        "-",
-        "--sidecar",
-        &address,
-    ];
+    let open = ["data", "open", &format!("{}/adults", owner.id), &adults, "--to", "-", "--sidecar", &address];
     let refused = cgs(Path::new("none"), &open)?;
-    assert!(
-        refused.code != 0 && refused.stdout.is_empty() && refused.stderr.contains("children"),
-        "{refused:?}"
-    );
+    assert!(refused.code != 0 && refused.stdout.is_empty() && refused.stderr.contains("children"), "{refused:?}");
     // With `--any`, the owner grants any file that the key decrypts, as older software versions did.
     grant("adults", &["--any"])?;
     assert_eq!(sidecar.curl(&[&format!("{data}/adults")])?.body, "child;6\n");
@@ -231,9 +174,7 @@ async fn accept_contracts(world: &World, ids: &[&str]) -> Result<()> {
         let draft = json!({"data": "study", "terms": terms});
         api.put(&path, &draft).await?.expect_status(200)?;
         let contract = api.post(&path).await?.expect_status(200)?.json()?;
-        world
-            .pass(&[action("set_contract", &json!({"contractId": id, "contract": contract}))])
-            .await?;
+        world.pass(&[action("set_contract", &json!({"contractId": id, "contract": contract}))]).await?;
         let claims = json!({"x-ms-sevsnpvm-hostdata": world.room.host_data});
         let policy = json!({"contractId": id, "type": "add", "policyType": "snp-caci", "claims": claims});
         world.pass(&[action("set_clean_room_policy", &policy)]).await?;
@@ -250,10 +191,7 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
     let path = |name: &str| home.join(name).display().to_string();
     let profiles = home.join("profiles");
     let owner = &world.consortium.members[0];
-    world
-        .node
-        .log_in(&profiles, "owner", owner, &[])?
-        .expect_success("cgs login")?;
+    world.node.log_in(&profiles, "owner", owner, &[])?.expect_success("cgs login")?;
     let (key, copy, table) = (path("data.key"), path("copy.key"), path("patients.json"));
     run_json(&profiles, &["data", "keygen", &key])?;
     // Simulate another machine by copying only the data key file, without the record that `cgs data` keeps next to it.
@@ -272,11 +210,7 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
         let words = ["data", "encrypt", &rows, "--table", table, "--key", key, "--to", &to];
         run_json(&profiles, &[&words, more].concat())
     };
-    let sidecar = Sidecar::start(
-        &world.node,
-        "sidecar",
-        &["--contract", "study", "--data-dir", &path("store")],
-    )?;
+    let sidecar = Sidecar::start(&world.node, "sidecar", &["--contract", "study", "--data-dir", &path("store")])?;
     let readable = |names: &[&'static str]| -> Result<Vec<&'static str>> {
         let mut read = Vec::new();
         for name in names {
@@ -311,35 +245,20 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
     run_json(&profiles, &["data", "sign", "other", &table, "--key", &key])?;
     let grant = ["data", "grant", "study", "patients", "--key", &key];
     let refused = cgs(&profiles, &grant)?;
-    assert!(
-        refused.code == 1 && refused.stderr.contains("granted to the contract other"),
-        "{refused:?}"
-    );
+    assert!(refused.code == 1 && refused.stderr.contains("granted to the contract other"), "{refused:?}");
     let refused = cgs(&profiles, &[&grant[..], &["--since", &path("foreign")]].concat())?;
-    assert!(
-        refused.code == 1 && refused.stderr.contains("for a different contract"),
-        "{refused:?}"
-    );
+    assert!(refused.code == 1 && refused.stderr.contains("for a different contract"), "{refused:?}");
     run_json(&profiles, &[&grant[..], &["--since", &path("unsigned")]].concat())?;
     assert_eq!(readable(&files)?, ["unsigned", "nightly"]);
 
     // Two contracts use the table, so a new file that specifies no contract is ambiguous.
     encrypt("ambiguous", &table, &key, &[])?;
     let refused = cgs(&profiles, &grant)?;
-    assert!(
-        refused.code == 1 && refused.stderr.contains("either study or other"),
-        "{refused:?}"
-    );
+    assert!(refused.code == 1 && refused.stderr.contains("either study or other"), "{refused:?}");
     encrypt("refreshed", &table, &key, &["--contract", "study"])?;
     encrypt("mistyped", &table, &key, &["--contract", "stduy"])?;
     let granted = cgs(&profiles, &grant)?;
-    assert!(
-        granted.code == 0 && granted.stderr.contains("is not the newest version"),
-        "{granted:?}"
-    );
-    assert_eq!(
-        readable(&["unsigned", "nightly", "ambiguous", "refreshed"])?,
-        ["refreshed"]
-    );
+    assert!(granted.code == 0 && granted.stderr.contains("is not the newest version"), "{granted:?}");
+    assert_eq!(readable(&["unsigned", "nightly", "ambiguous", "refreshed"])?, ["refreshed"]);
     Ok(())
 }

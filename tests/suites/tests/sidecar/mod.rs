@@ -31,14 +31,8 @@ fn assert_matches_recording(got: &Value, area: &str, exchange: &str) -> Result<(
 #[tokio::test]
 async fn every_sidecar_route_matches_recorded_response() -> Result<()> {
     let world = World::start("sidecar-routes").await?;
-    let stored = world
-        .member()?
-        .put("/app/contracts/c/secrets/key", &json!({"value": "very secret, é"}))
-        .await?;
-    let secret = stored.json()?["secretId"]
-        .as_str()
-        .ok_or("a secret has an id")?
-        .to_owned();
+    let stored = world.member()?.put("/app/contracts/c/secrets/key", &json!({"value": "very secret, é"})).await?;
+    let secret = stored.json()?["secretId"].as_str().ok_or("a secret has an id")?.to_owned();
     let sidecar = Sidecar::start(&world.node, "sidecar", &CONTRACT)?;
 
     let got = sidecar.post(&format!("/secrets/{secret}"))?;
@@ -46,61 +40,31 @@ async fn every_sidecar_route_matches_recorded_response() -> Result<()> {
     assert_eq!(got.json(200)?, json!({"value": "very secret, é"}));
     let stored = sidecar.send("PUT", "/secrets/cr1", &json!({"value": "v"}))?.json(200)?;
     assert_eq!(stored, recorded("secrets", "put-cleanroom")?);
-    assert_eq!(
-        sidecar.post("/secrets/cleanroom_cr1")?.json(200)?,
-        json!({"value": "v"})
-    );
-    assert_eq!(
-        sidecar.post("/consentcheck/execution")?.json(200)?,
-        recorded("attested_reads", "consent-check")?
-    );
+    assert_eq!(sidecar.post("/secrets/cleanroom_cr1")?.json(200)?, json!({"value": "v"}));
+    assert_eq!(sidecar.post("/consentcheck/execution")?.json(200)?, recorded("attested_reads", "consent-check")?);
     for option in ["logging", "telemetry"] {
-        assert_eq!(
-            sidecar.post(&format!("/consentcheck/{option}"))?.json(200)?,
-            json!({"status": "disabled"})
-        );
+        assert_eq!(sidecar.post(&format!("/consentcheck/{option}"))?.json(200)?, json!({"status": "disabled"}));
     }
     for option in ["execution", "telemetry"] {
         let path = format!("/userdocuments/ud/consentcheck/{option}");
-        assert_eq!(
-            sidecar.post(&path)?.json(200)?,
-            json!({"status": "enabled"}),
-            "{option}"
-        );
+        assert_eq!(sidecar.post(&path)?.json(200)?, json!({"status": "enabled"}), "{option}");
     }
     for path in ["/memberdocuments/md", "/documents/md"] {
         assert_matches_recording(&sidecar.post(path)?.json(200)?, "attested_reads", "memberdocument")?;
     }
-    assert_matches_recording(
-        &sidecar.post("/userdocuments/ud")?.json(200)?,
-        "attested_reads",
-        "userdocument",
-    )?;
+    assert_matches_recording(&sidecar.post("/userdocuments/ud")?.json(200)?, "attested_reads", "userdocument")?;
     let members = sidecar.post("/members")?.json(200)?;
     // Members are sorted by ID, so pick one that has an encryption key, like the first member in the recording.
-    let first = members["value"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .find(|entry| entry.get("publicEncryptionKey").is_some());
+    let first =
+        members["value"].as_array().into_iter().flatten().find(|entry| entry.get("publicEncryptionKey").is_some());
     assert_matches_recording(&json!({ "value": [first] }), "governance_reads", "members")?;
     let shown = sidecar.curl(&["/show"])?.json(200)?;
     assert_eq!(shown["ccrgovEndpoint"], world.node.url());
-    assert_eq!(
-        shown["serviceCert"],
-        std::fs::read_to_string(world.node.service_certificate())?
-    );
+    assert_eq!(shown["serviceCert"], std::fs::read_to_string(world.node.service_certificate())?);
     let metrics = sidecar.curl(&["/metrics"])?.body;
-    assert!(
-        metrics.contains(r#"cgs_sidecar_requests_total{route="/documents/{id}",status="200"} 1"#),
-        "{metrics}"
-    );
+    assert!(metrics.contains(r#"cgs_sidecar_requests_total{route="/documents/{id}",status="200"} 1"#), "{metrics}");
     for secret in ["very secret", "PRIVATE KEY"] {
-        assert!(
-            !sidecar.log().contains(secret),
-            "a secret in the log:\n{}",
-            sidecar.log()
-        );
+        assert!(!sidecar.log().contains(secret), "a secret in the log:\n{}", sidecar.log());
     }
     Ok(())
 }
@@ -109,12 +73,7 @@ async fn every_sidecar_route_matches_recorded_response() -> Result<()> {
 #[tokio::test]
 async fn issued_tokens_and_certificates_verify_with_other_tools() -> Result<()> {
     let world = World::start("sidecar-issued").await?;
-    world
-        .pass(&[action(
-            "set_oidc_issuer_url",
-            &json!({"issuer_url": "https://issuer.example"}),
-        )])
-        .await?;
+    world.pass(&[action("set_oidc_issuer_url", &json!({"issuer_url": "https://issuer.example"}))]).await?;
     world.generate_keys().await?;
     let member = world.member()?;
     let sidecar = Sidecar::start(&world.node, "sidecar", &CONTRACT)?;
@@ -133,20 +92,13 @@ async fn issued_tokens_and_certificates_verify_with_other_tools() -> Result<()> 
         "validityPeriodDays": 90,
     });
     let certificate = sidecar.send("POST", "/ca/generateEndorsedCert", &wanted)?.json(200)?;
-    assert_eq!(
-        certificate["caCert"]
-            .as_str()
-            .map(|bundle| bundle.matches("BEGIN").count()),
-        Some(1)
-    );
+    assert_eq!(certificate["caCert"].as_str().map(|bundle| bundle.matches("BEGIN").count()), Some(1));
     assert_matches_recording(&json!({"cert": certificate["cert"]}), "attested_reads", "endorsed-cert")?;
     keep("certificate.json", &certificate)?;
     let authority = member.post("/app/contracts/c/ca/status").await?.json()?;
     assert_eq!(sidecar.send("GET", "/ca/info", &Value::Null)?.json(200)?, authority);
     keep("authority.json", &authority)?;
-    let signature = sidecar
-        .send("POST", "/signing/sign", &json!({"payload": "aGVsbG8="}))?
-        .json(200)?;
+    let signature = sidecar.send("POST", "/signing/sign", &json!({"payload": "aGVsbG8="}))?.json(200)?;
     assert_matches_recording(&signature, "attested_reads", "sign-payload")?;
     keep("signature.json", &signature)?;
     keep("signing.json", &member.post("/app/signing/info").await?.json()?)?;
@@ -154,20 +106,9 @@ async fn issued_tokens_and_certificates_verify_with_other_tools() -> Result<()> 
     run(Command::new(python()).arg(script).arg(&folder))?.expect_success("issued.py")?;
 
     let missing = sidecar.post("/oauth/token?sub=a")?.json(400)?;
-    assert!(
-        missing["error"]["message"]
-            .as_str()
-            .unwrap_or_default()
-            .contains("tenantId"),
-        "{missing}"
-    );
-    let odd = sidecar
-        .post("/oauth/token?sub=a%26iss%3Dhttps:%2F%2Fother&tenantId=t&aud=a")?
-        .json(400)?;
-    assert_eq!(
-        odd["error"]["code"], "InvalidInput",
-        "a subject cannot choose the issuer: {odd}"
-    );
+    assert!(missing["error"]["message"].as_str().unwrap_or_default().contains("tenantId"), "{missing}");
+    let odd = sidecar.post("/oauth/token?sub=a%26iss%3Dhttps:%2F%2Fother&tenantId=t&aud=a")?.json(400)?;
+    assert_eq!(odd["error"]["code"], "InvalidInput", "a subject cannot choose the issuer: {odd}");
     Ok(())
 }
 
@@ -191,28 +132,17 @@ async fn events_and_delegates_are_recorded_as_sent() -> Result<()> {
     let events = async |query: &str| member.get(&format!("/app/contracts/c/events{query}")).await?.json();
     assert_eq!(events("").await?["value"][0]["data"], event);
     let scoped = events("?id=run%201&scope=s").await?;
-    assert_eq!(
-        (&scoped["value"][0]["data"], &scoped["value"][0]["id"]),
-        (&json!(5), &json!("run 1"))
-    );
+    assert_eq!((&scoped["value"][0]["data"], &scoped["value"][0]["id"]), (&json!(5), &json!("run 1")));
     assert_eq!(put("/events", "{")?.json(400)?["error"]["code"], "InvalidInput");
-    assert_eq!(
-        put("/events", &" ".repeat((1 << 17) - 1))?.json(400)?["error"]["code"],
-        "InvalidInput"
-    );
+    assert_eq!(put("/events", &" ".repeat((1 << 17) - 1))?.json(400)?["error"]["code"], "InvalidInput");
 
     let claims = json!({"x-ms-sevsnpvm-hostdata": ["00".repeat(32)]});
     let change = json!({"type": "add", "policyType": "snp-caci", "claims": claims}).to_string();
-    for (path, id) in [
-        ("/secrets/s1/cleanroompolicy", "secrets/s1"),
-        ("/cleanroompolicy/delegates/ca/leaf", "ca/leaf"),
-    ] {
+    for (path, id) in [("/secrets/s1/cleanroompolicy", "secrets/s1"), ("/cleanroompolicy/delegates/ca/leaf", "ca/leaf")]
+    {
         let got = sidecar.curl(&[&[path, "--request", "POST", "--data", &change], &prefix[..]].concat())?;
         assert_eq!((got.status, got.body.as_str()), (200, ""), "{path}");
-        let shown = member
-            .post(&format!("/app/contracts/c/cleanroompolicy/delegates/{id}"))
-            .await?
-            .json()?;
+        let shown = member.post(&format!("/app/contracts/c/cleanroompolicy/delegates/{id}")).await?.json()?;
         assert_eq!(shown, json!({ "claims": claims }));
     }
     Ok(())
@@ -225,29 +155,17 @@ async fn members_can_see_policies_delegated_by_clean_room() -> Result<()> {
     let other = "00".repeat(32);
     let claims = json!({"x-ms-sevsnpvm-hostdata": [other]});
     let change = json!({"type": "add", "policyType": "snp-caci", "claims": claims});
-    assert_eq!(
-        sidecar.send("POST", "/secrets/s1/cleanroompolicy", &change)?.status,
-        200
-    );
+    assert_eq!(sidecar.send("POST", "/secrets/s1/cleanroompolicy", &change)?.status, 200);
 
     let profiles = world.node.directory().join("profiles");
-    world
-        .node
-        .log_in(&profiles, "world", world.consortium.first(), &[])?
-        .expect_success("cgs login")?;
+    world.node.log_in(&profiles, "world", world.consortium.first(), &[])?.expect_success("cgs login")?;
     let shown = cgs(&profiles, &["policy", "show", "c"])?.expect_success("cgs policy show")?;
-    assert!(
-        shown.contains("for secrets/s1 only needs these claims") && shown.contains(&other),
-        "{shown}"
-    );
+    assert!(shown.contains("for secrets/s1 only needs these claims") && shown.contains(&other), "{shown}");
     let policy = cgs(&profiles, &["policy", "show", "c", "--output", "json"])?.expect_success("cgs policy show")?;
     let file = world.node.directory().join("policy.json");
     std::fs::write(&file, &policy)?;
     let delegates = serde_json::from_str::<Value>(&policy)?["delegates"].take();
-    assert_eq!(
-        delegates,
-        json!([{"delegateType": "secrets", "delegateId": "s1", "claims": claims}])
-    );
+    assert_eq!(delegates, json!([{"delegateType": "secrets", "delegateId": "s1", "claims": claims}]));
 
     // The clean room satisfies the contract's policy, but not the policy that it set for delegates of the secret `s1`.
     // The `cgs policy` commands must mention that delegate policy.
@@ -306,10 +224,7 @@ async fn tokens_identify_users() -> Result<()> {
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     };
     assert_eq!(active, json!({"active": true}));
-    assert_eq!(
-        sidecar.post("/users/isactive")?.json(400)?["error"]["code"],
-        "AuthorizationMissing"
-    );
+    assert_eq!(sidecar.post("/users/isactive")?.json(400)?["error"]["code"], "AuthorizationMissing");
     assert_eq!(sidecar.send("PUT", "/events", &json!("by token"))?.status, 200);
     let events = world.member()?.get("/app/contracts/c/events").await?.json()?;
     assert_eq!(events["value"][0]["data"], "by token");
@@ -329,12 +244,7 @@ async fn sidecar_discovers_service_certificate() -> Result<()> {
     let answer = json!({"platform": "virtual", "report": null, "reportDataPayload": payload});
     let near = MockJsonServer::responding_with(&answer).await?;
     let url = format!("http://127.0.0.1:{}/network/report", near.port);
-    let discovery = [
-        "--discovery-endpoint",
-        &url,
-        "--discovery-host-data",
-        &world.room.host_data,
-    ];
+    let discovery = ["--discovery-endpoint", &url, "--discovery-host-data", &world.room.host_data];
     let more = [&CONTRACT[..], &discovery, &["--discovery-skip-digests"]].concat();
     let sidecar = Sidecar::start(&world.node, "sidecar", &more)?;
     assert_eq!(sidecar.post("/consentcheck/execution")?.json(200)?["status"], "enabled");
@@ -351,10 +261,7 @@ async fn d28_recorded_evidence_is_refused_when_policy_requires_nonce() -> Result
     let canned = Sidecar::start(&world.node, "canned", &CONTRACT)?;
     let refused = canned.post("/consentcheck/execution")?.json(400)?;
     assert_eq!(refused["error"]["code"], "NonceMissing");
-    assert!(
-        refused.to_string().contains("attestation.json cannot include a nonce"),
-        "{refused}"
-    );
+    assert!(refused.to_string().contains("attestation.json cannot include a nonce"), "{refused}");
     Ok(())
 }
 
@@ -377,34 +284,14 @@ pub(crate) async fn check_machine_must_bind_nonce(name: &str, recording: &str) -
     let port = ["--cvm-agent-port", &agent.port.to_string()];
     let sidecar = Sidecar::spawn(&world.node, "machine", &[&CONTRACT[..], &port].concat())?.ready()?;
     for path in ["/consentcheck/execution", "/secrets/x"] {
-        assert_eq!(
-            sidecar.post(path)?.json(400)?["error"]["code"],
-            "ReportDataMismatch",
-            "{path}"
-        );
+        assert_eq!(sidecar.post(path)?.json(400)?["error"]["code"], "ReportDataMismatch", "{path}");
     }
     let decode = |asked: &Value| STANDARD.decode(asked["reportData"].as_str().unwrap_or_default());
-    let bound = agent
-        .received_bodies()
-        .iter()
-        .map(decode)
-        .collect::<std::result::Result<Vec<_>, _>>()?;
-    assert_eq!(
-        bound.len(),
-        4,
-        "at the start, to look for a policy, and for each request"
-    );
-    assert!(
-        bound
-            .iter()
-            .all(|data| data.len() == 64 && data[..32] == bound[0][..32]),
-        "always the same key"
-    );
+    let bound = agent.received_bodies().iter().map(decode).collect::<std::result::Result<Vec<_>, _>>()?;
+    assert_eq!(bound.len(), 4, "at the start, to look for a policy, and for each request");
+    assert!(bound.iter().all(|data| data.len() == 64 && data[..32] == bound[0][..32]), "always the same key");
     assert_eq!(bound[0][32..], [0; 32]);
-    assert!(
-        bound[1][32..] != [0; 32] && bound[1] != bound[2],
-        "a nonce is good once"
-    );
+    assert!(bound[1][32..] != [0; 32] && bound[1] != bound[2], "a nonce is good once");
     Ok(())
 }
 
@@ -418,20 +305,12 @@ async fn port_opens_only_when_evidence_and_service_are_available() -> Result<()>
     let container = [("UVM_SECURITY_CONTEXT_DIR", context.as_str())];
     let sidecar = Sidecar::spawn_with(&world.node, "late", &[&CONTRACT[..], &port].concat(), &container)?;
     sidecar.wait_for_log("not ready")?;
-    assert!(
-        TcpStream::connect(("127.0.0.1", sidecar.port())).is_err(),
-        "without evidence:\n{}",
-        sidecar.log()
-    );
+    assert!(TcpStream::connect(("127.0.0.1", sidecar.port())).is_err(), "without evidence:\n{}", sidecar.log());
 
     world.node.stop().await?;
     let _agent = MockJsonServer::on_port(agent, &suites::CleanRoom::genuine()?.attestation).await?;
     sidecar.wait_for_log("Check that the node is running")?;
-    assert!(
-        TcpStream::connect(("127.0.0.1", sidecar.port())).is_err(),
-        "without a service:\n{}",
-        sidecar.log()
-    );
+    assert!(TcpStream::connect(("127.0.0.1", sidecar.port())).is_err(), "without a service:\n{}", sidecar.log());
     world.node.start().await?;
     sidecar.ready()?;
     Ok(())
@@ -441,17 +320,9 @@ async fn port_opens_only_when_evidence_and_service_are_available() -> Result<()>
 async fn kata_guest_evidence_is_fetched_from_separate_port() -> Result<()> {
     let world = World::start("sidecar-kata").await?;
     let guest = MockJsonServer::responding_with(&json!({"report": "AA=="})).await?;
-    let ports = [
-        "--cvm-agent-port",
-        &suites::reserve_port()?.to_string(),
-        "--kata-port",
-        &guest.port.to_string(),
-    ];
+    let ports = ["--cvm-agent-port", &suites::reserve_port()?.to_string(), "--kata-port", &guest.port.to_string()];
     let sidecar = Sidecar::spawn(&world.node, "kata", &[&CONTRACT[..], &ports].concat())?;
-    sidecar.wait_for_log(&format!(
-        "http://localhost:{}/aa/evidence: invalid evidence from the guest",
-        guest.port
-    ))
+    sidecar.wait_for_log(&format!("http://localhost:{}/aa/evidence: invalid evidence from the guest", guest.port))
 }
 
 /// Container templates set every ccr-governance environment variable, mostly to empty values.
@@ -485,12 +356,7 @@ fn empty_environment_variables_are_ignored() -> Result<()> {
     ];
     let says = |set: &[(&str, &str)]| -> Result<String> {
         let mut command = Command::new(sidecar_binary());
-        Ok(run(command
-            .env_clear()
-            .envs(ALL.map(|name| (name, "")))
-            .envs(set.iter().copied())
-            .arg("sidecar"))?
-        .stderr)
+        Ok(run(command.env_clear().envs(ALL.map(|name| (name, ""))).envs(set.iter().copied()).arg("sidecar"))?.stderr)
     };
     let said = says(&[])?;
     assert!(said.contains("the service URL must be set"), "{said}");
@@ -531,30 +397,15 @@ async fn sidecar_verifies_node_evidence_before_sending_requests() -> Result<()> 
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let file = repository().join("tests/data/attestation/caci/signing/attestation.json");
     let attestation = Some(json!({"insecure_evidence_file": file}));
-    let settings = Settings {
-        attestation,
-        ..Settings::on_free_port()?
-    };
+    let settings = Settings { attestation, ..Settings::on_free_port()? };
     let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
     node.start().await?;
-    Sidecar::start(
-        &node,
-        "promised",
-        &["--expect-host-data", &CleanRoom::genuine()?.host_data],
-    )?;
+    Sidecar::start(&node, "promised", &["--expect-host-data", &CleanRoom::genuine()?.host_data])?;
 
     let report = evidence().join("attestation.json").display().to_string();
     let other = ["--attestation-report", &report, "--expect-host-data", &"ab".repeat(32)];
     let other = Sidecar::spawn(&node, "other", &other)?.listening()?;
-    assert!(
-        other
-            .curl(&["/ready"])?
-            .json(503)?
-            .to_string()
-            .contains("Nothing was sent"),
-        "{}",
-        other.log()
-    );
+    assert!(other.curl(&["/ready"])?.json(503)?.to_string().contains("Nothing was sent"), "{}", other.log());
     assert_eq!(other.post("/members")?.json(502)?["error"]["code"], "ServiceNotProven");
     Ok(())
 }
@@ -567,20 +418,13 @@ async fn common_mistakes_have_helpful_errors() -> Result<()> {
     let missing = "The clean room policy is missing. Please propose a new clean room policy.";
     assert_eq!(message(sidecar.post("/secrets/x")?.json(400)?), missing);
     assert!(message(sidecar.curl(&["/secret"])?.json(404)?).contains("/secrets/ID"));
-    assert_eq!(
-        sidecar.curl(&["/secrets/x"])?.json(405)?["error"]["code"],
-        "UnsupportedHttpVerb"
-    );
+    assert_eq!(sidecar.curl(&["/secrets/x"])?.json(405)?["error"]["code"], "UnsupportedHttpVerb");
 
     let certificate = world.node.service_certificate().display().to_string();
     let url = world.node.url();
     let refuses = |more: &[&str], says: &str| -> Result<()> {
         let finished = run(Command::new(sidecar_binary()).env_clear().arg("sidecar").args(more))?;
-        assert!(
-            finished.code != 0 && finished.stderr.contains(says),
-            "{says}: {}",
-            finished.stderr
-        );
+        assert!(finished.code != 0 && finished.stderr.contains(says), "{says}: {}", finished.stderr);
         Ok(())
     };
     refuses(&[], "--endpoint")?;
@@ -591,16 +435,9 @@ async fn common_mistakes_have_helpful_errors() -> Result<()> {
     let evidence_file = evidence().join("attestation.json").display().to_string();
     let with_evidence = [&known[..], &["--attestation-report", &evidence_file, "--port", "0"]].concat();
     refuses(&with_evidence, "--contract NAME")?;
-    refuses(
-        &[&with_evidence[..], &["--contract", "othr"]].concat(),
-        "Check the spelling of --contract",
-    )?;
+    refuses(&[&with_evidence[..], &["--contract", "othr"]].concat(), "Check the spelling of --contract")?;
     let mut image = Command::new(sidecar_binary());
-    image
-        .env_clear()
-        .env("INSECURE_VIRTUAL_DIR", "/nowhere")
-        .arg("sidecar")
-        .args(known);
+    image.env_clear().env("INSECURE_VIRTUAL_DIR", "/nowhere").arg("sidecar").args(known);
     let said = run(&mut image)?.stderr;
     assert!(said.contains("/nowhere/encryption/attestation.json"), "{said}");
     refuses(&and(&["--attestation-report", "/nothing"]), "/nothing")?;
@@ -608,13 +445,6 @@ async fn common_mistakes_have_helpful_errors() -> Result<()> {
     refuses(&and(&["--discovery-endpoint", "https://x"]), "--discovery-host-data")?;
     let report = evidence().join("attestation.json").display().to_string();
     let port = sidecar.port().to_string();
-    refuses(
-        &[
-            &known[..],
-            &["--attestation-report", &report, "--contract", "c", "--port", &port],
-        ]
-        .concat(),
-        "--port",
-    )?;
+    refuses(&[&known[..], &["--attestation-report", &report, "--contract", "c", "--port", &port]].concat(), "--port")?;
     Ok(())
 }

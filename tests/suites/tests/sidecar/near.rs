@@ -53,13 +53,7 @@ async fn handle_connection(stream: TcpStream, answer: &str, asked: &Mutex<Vec<Va
     }
     let mut body = vec![0; length];
     stream.read_exact(&mut body).await?;
-    asked
-        .lock()
-        .expect("no panic")
-        .extend(serde_json::from_slice::<Value>(&body));
-    let head = format!(
-        "HTTP/1.1 200 OK\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
-        answer.len()
-    );
+    asked.lock().expect("no panic").extend(serde_json::from_slice::<Value>(&body));
+    let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\nconnection: close\r\n\r\n", answer.len());
     Ok(stream.write_all((head + answer).as_bytes()).await?)
 }

@@ -37,11 +37,7 @@ async fn d31_sidecar_with_pin_rejects_rolled_back_service() -> Result<()> {
     let mut rewound = Node::prepare(&yesterday, &keys, world.node.settings().clone())?;
     rewound.start().await?;
     let report = evidence().join("attestation.json").display().to_string();
-    let third = Sidecar::spawn(
-        &rewound,
-        "third",
-        &[&pinned[..], &["--attestation-report", &report]].concat(),
-    )?;
+    let third = Sidecar::spawn(&rewound, "third", &[&pinned[..], &["--attestation-report", &report]].concat())?;
     let third = third.listening()?;
     let refused = third.post("/consentcheck/execution")?.json(502)?;
     assert_eq!(refused["error"]["code"], "ServiceRolledBack", "{refused}");
@@ -78,10 +74,7 @@ async fn d31_running_sidecar_detects_rollback_newer_than_its_pin() -> Result<()>
         }
         for path in ["/consentcheck/execution", "/members"] {
             let refused = sidecar.post(path)?.json(502)?;
-            assert_eq!(
-                refused["error"]["code"], "ServiceRolledBack",
-                "{starts} {path}: {refused}"
-            );
+            assert_eq!(refused["error"]["code"], "ServiceRolledBack", "{starts} {path}: {refused}");
         }
         let (code, pin) = sidecar.stop()?;
         assert_eq!((code, pin.lines().count()), (11, 1), "{pin}");
@@ -99,11 +92,7 @@ async fn d31_sidecar_exports_pin_when_service_is_unresponsive() -> Result<()> {
     let pinned = [&CONTRACT[..], &["--pin-json", pin.trim()]].concat();
     let sidecar = Sidecar::start(&world.node, "second", &pinned)?;
     let hurried = Sidecar::start(&world.node, "third", &pinned)?;
-    let node = world
-        .node
-        .pid()
-        .and_then(|pid| Pid::from_raw(pid.cast_signed()))
-        .ok_or("the node runs")?;
+    let node = world.node.pid().and_then(|pid| Pid::from_raw(pid.cast_signed())).ok_or("the node runs")?;
     kill_process(node, Signal::STOP)?;
     let asked = Instant::now();
     assert_eq!(sidecar.curl(&["/ready"])?.json(503)?["error"]["code"], "NotReady");

@@ -32,10 +32,7 @@ impl CurlResponse {
 
     /// Returns the transaction ID from the `x-ms-ccf-transaction-id` header.
     pub fn transaction(&self) -> Option<&str> {
-        let line = self
-            .headers
-            .lines()
-            .find_map(|line| line.strip_prefix("x-ms-ccf-transaction-id:"));
+        let line = self.headers.lines().find_map(|line| line.strip_prefix("x-ms-ccf-transaction-id:"));
         line.map(str::trim)
     }
 }
@@ -79,39 +76,25 @@ impl Sidecar {
         let file = |kind: &str| File::create(directory.join(format!("{name}.{kind}")));
         let mut command = launched_by(launcher, &sidecar_binary());
         command.args(["sidecar", "--port", &port.to_string()]).args(more);
-        if !more
-            .iter()
-            .any(|option| ["--discovery-endpoint", "--service-cert"].contains(option))
-        {
+        if !more.iter().any(|option| ["--discovery-endpoint", "--service-cert"].contains(option)) {
             command.arg("--service-cert").arg(node.service_certificate());
         }
         // Start from an empty environment, as in a minimal container.
         command.env_clear();
         if launcher.is_empty() {
             // A sidecar that rejects its certificates would ask AMD for others. A simulated guest has its own mock.
-            command.env(
-                "ccrgovEndorsementsServers",
-                format!("AMD=127.0.0.1:{}", suites::reserve_port()?),
-            );
+            command.env("ccrgovEndorsementsServers", format!("AMD=127.0.0.1:{}", suites::reserve_port()?));
         }
         command.envs(variables.iter().copied());
         // If no contract is given, configure the sidecar through environment variables, like ccr-governance. Each
         // request then specifies its contract.
-        if more
-            .iter()
-            .any(|option| ["--contract", "--api-path-prefix"].contains(option))
-        {
+        if more.iter().any(|option| ["--contract", "--api-path-prefix"].contains(option)) {
             command.args(["--endpoint", &node.url()]);
         } else {
             command.env("ccrgovEndpoint", node.url());
         }
         command.stdin(Stdio::null()).stdout(file("out")?).stderr(file("log")?);
-        Ok(Self {
-            port,
-            name: name.to_owned(),
-            process: ChildGuard(command.spawn()?),
-            directory,
-        })
+        Ok(Self { port, name: name.to_owned(), process: ChildGuard(command.spawn()?), directory })
     }
 
     pub fn wait_for_log(&self, text: &str) -> Result<()> {
@@ -149,21 +132,11 @@ impl Sidecar {
     pub fn curl(&self, arguments: &[&str]) -> Result<CurlResponse> {
         let (path, more) = arguments.split_first().ok_or("a path")?;
         let url = format!("http://localhost:{}{path}", self.port);
-        let said = run(Command::new("curl")
-            .args(["--silent", "--show-error", "--include", &url])
-            .args(more))?;
+        let said = run(Command::new("curl").args(["--silent", "--show-error", "--include", &url]).args(more))?;
         let said = said.expect_success(&format!("curl {path}"))?;
         let (headers, body) = said.split_once("\r\n\r\n").ok_or("an answer has a head")?;
-        let status = headers
-            .split(' ')
-            .nth(1)
-            .and_then(|word| word.parse().ok())
-            .ok_or("a status")?;
-        Ok(CurlResponse {
-            status,
-            headers: headers.to_lowercase(),
-            body: body.to_owned(),
-        })
+        let status = headers.split(' ').nth(1).and_then(|word| word.parse().ok()).ok_or("a status")?;
+        Ok(CurlResponse { status, headers: headers.to_lowercase(), body: body.to_owned() })
     }
 
     /// Sends a POST request without a body, as workloads do.
@@ -173,15 +146,7 @@ impl Sidecar {
 
     pub fn send(&self, method: &str, path: &str, body: &Value) -> Result<CurlResponse> {
         let body = body.to_string();
-        self.curl(&[
-            path,
-            "--request",
-            method,
-            "--header",
-            "content-type: application/json",
-            "--data",
-            &body,
-        ])
+        self.curl(&[path, "--request", method, "--header", "content-type: application/json", "--data", &body])
     }
 
     /// Sends SIGTERM without waiting for the sidecar to exit.

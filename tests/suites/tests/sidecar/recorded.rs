@@ -5,9 +5,7 @@ use suites::{Result, repository};
 
 /// Returns the recorded response body for an exchange in the conformance kit, with any wrapped content unwrapped.
 pub fn recorded(area: &str, exchange: &str) -> Result<Value> {
-    let file = repository()
-        .join("tests/conformance/expected")
-        .join(format!("{area}.json"));
+    let file = repository().join("tests/conformance/expected").join(format!("{area}.json"));
     let mut all: Value = serde_json::from_slice(&std::fs::read(file)?)?;
     let mut body = all["exchanges"][exchange]["body"].take();
     match body.pointer_mut("/value/$wrapped").map(Value::take) {
@@ -24,10 +22,7 @@ pub fn shape(value: &Value) -> Value {
     match value {
         Value::Object(object) if object.keys().any(|name| name.starts_with('$')) => "text".into(),
         Value::Object(object) => {
-            let mut members: Vec<_> = object
-                .iter()
-                .map(|(name, value)| (name.clone(), shape(value)))
-                .collect();
+            let mut members: Vec<_> = object.iter().map(|(name, value)| (name.clone(), shape(value))).collect();
             members.sort_by(|left, two| left.0.cmp(&two.0));
             Value::Object(Map::from_iter(members))
         }

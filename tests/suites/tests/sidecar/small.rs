@@ -46,13 +46,7 @@ impl Images {
         let layout = self.0.join(name);
         fs::create_dir_all(layout.join("blobs/sha256"))?;
         let archive = layout.join("layer");
-        run(Command::new("tar")
-            .arg("-cf")
-            .arg(&archive)
-            .arg("-C")
-            .arg(&root)
-            .arg("."))?
-        .expect_success("tar")?;
+        run(Command::new("tar").arg("-cf").arg(&archive).arg("-C").arg(&root).arg("."))?.expect_success("tar")?;
         fs::remove_dir_all(root)?;
         let digest = hex::encode(crypto::sha256(&fs::read(&archive)?));
         fs::rename(archive, layout.join("blobs/sha256").join(&digest))?;
@@ -69,10 +63,7 @@ impl Images {
         }))?;
         let manifest = blob(&json!({"config": config, "layers": [{"digest": layer}]}))?;
         fs::write(layout.join("index.json"), json!({"manifests": [manifest]}).to_string())?;
-        Ok(format!(
-            "registry.example.com/{name}@{}",
-            manifest["digest"].as_str().unwrap_or_default()
-        ))
+        Ok(format!("registry.example.com/{name}@{}", manifest["digest"].as_str().unwrap_or_default()))
     }
 
     /// Unpacks a container image into the root file system that the guest would mount.
@@ -80,25 +71,16 @@ impl Images {
         let name = reference.split(['/', '@']).nth(1).ok_or("a name")?;
         let layout = self.0.join(name);
         let read = |digest: &Value| -> Result<Value> {
-            let file = layout
-                .join("blobs")
-                .join(digest.as_str().ok_or("a digest")?.replace(':', "/"));
+            let file = layout.join("blobs").join(digest.as_str().ok_or("a digest")?.replace(':', "/"));
             Ok(serde_json::from_slice(&fs::read(file)?)?)
         };
         let index: Value = serde_json::from_slice(&fs::read(layout.join("index.json"))?)?;
         let manifest = read(&index["manifests"][0]["digest"])?;
-        let layer = manifest["layers"][0]["digest"]
-            .as_str()
-            .ok_or("a layer")?
-            .replace(':', "/");
+        let layer = manifest["layers"][0]["digest"].as_str().ok_or("a layer")?.replace(':', "/");
         let root = self.0.with_file_name(format!("{name}.root"));
         fs::create_dir_all(&root)?;
-        run(Command::new("tar")
-            .arg("-xf")
-            .arg(layout.join("blobs").join(layer))
-            .arg("-C")
-            .arg(&root))?
-        .expect_success("tar")?;
+        run(Command::new("tar").arg("-xf").arg(layout.join("blobs").join(layer)).arg("-C").arg(&root))?
+            .expect_success("tar")?;
         Ok(root)
     }
 }
@@ -126,14 +108,8 @@ fn contract(image: &str, port: u16) -> Value {
 /// Returns the container entries of a container policy, keyed by container name.
 fn entries(policy: &str) -> Result<BTreeMap<String, Value>> {
     let (_, list) = policy.split_once("\ncontainers := ").ok_or("a list of containers")?;
-    let list = serde_json::Deserializer::from_str(list)
-        .into_iter::<Vec<Value>>()
-        .next()
-        .ok_or("a list")??;
-    Ok(list
-        .into_iter()
-        .filter_map(|entry| Some((entry["name"].as_str()?.to_owned(), entry)))
-        .collect())
+    let list = serde_json::Deserializer::from_str(list).into_iter::<Vec<Value>>().next().ok_or("a list")??;
+    Ok(list.into_iter().filter_map(|entry| Some((entry["name"].as_str()?.to_owned(), entry))).collect())
 }
 
 /// Builds the command that starts a container, allowing only what the container policy admits, as the guest would.
@@ -142,16 +118,7 @@ fn container(bwrap: &Path, images: &Images, template: &Value, entry: &Value) -> 
     assert_eq!(properties["command"], entry["command"]);
     let image = properties["image"].as_str().ok_or("an image")?;
     let layout = images.0.join(image.split(['/', '@']).nth(1).ok_or("a name")?);
-    let measured = cgs(
-        &images.0,
-        &[
-            "deployment",
-            "layers",
-            &layout.display().to_string(),
-            "--output",
-            "json",
-        ],
-    )?;
+    let measured = cgs(&images.0, &["deployment", "layers", &layout.display().to_string(), "--output", "json"])?;
     let measured: Value = serde_json::from_str(&measured.expect_success("cgs deployment layers")?)?;
     assert_eq!(measured["layers"], entry["layers"], "the image is the measured one");
     let mut command = Command::new(bwrap);
@@ -167,28 +134,19 @@ fn container(bwrap: &Path, images: &Images, template: &Value, entry: &Value) -> 
         "--clearenv",
     ]);
     let variables = properties["environmentVariables"].as_array().ok_or("variables")?;
-    let variables = variables
-        .iter()
-        .map(|variable| (variable["name"].as_str(), variable["value"].as_str()));
+    let variables = variables.iter().map(|variable| (variable["name"].as_str(), variable["value"].as_str()));
     for (name, value) in variables.chain([(Some("PATH"), Some("/bin"))]) {
         let name = name.unwrap_or_default();
         let value = value.unwrap_or_default();
         let rules = entry["env_rules"].as_array().ok_or("rules")?;
-        assert!(
-            rules.iter().any(|rule| rule["pattern"] == format!("{name}={value}")),
-            "{name} is admitted"
-        );
+        assert!(rules.iter().any(|rule| rule["pattern"] == format!("{name}={value}")), "{name} is admitted");
         command.args(["--setenv", name, value]);
     }
     Ok(command)
 }
 
 fn words(entry: &Value) -> impl Iterator<Item = &str> {
-    entry["command"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
+    entry["command"].as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
 #[tokio::test]
@@ -210,16 +168,9 @@ async fn generated_clean_room_runs_from_its_deployment_files() -> Result<()> {
     let claims = json!({"x-ms-sevsnpvm-hostdata": CleanRoom::genuine()?.host_data});
     let policy = json!({"contractId": "room", "type": "add", "claims": claims});
     let draft = json!({"data": set["contract"]["data"]});
-    node.api(Some(consortium.first()))?
-        .put("/app/contracts/room", &draft)
-        .await?
-        .expect_status(200)?;
-    consortium
-        .pass(&node.api(None)?, &[action("set_contract", &set)])
-        .await?;
-    consortium
-        .pass(&node.api(None)?, &[action("set_clean_room_policy", &policy)])
-        .await?;
+    node.api(Some(consortium.first()))?.put("/app/contracts/room", &draft).await?.expect_status(200)?;
+    consortium.pass(&node.api(None)?, &[action("set_contract", &set)]).await?;
+    consortium.pass(&node.api(None)?, &[action("set_clean_room_policy", &policy)]).await?;
     let profiles = place.join("profiles");
     let out = place.join("deployment");
     let first = consortium.first();
@@ -228,11 +179,8 @@ async fn generated_clean_room_runs_from_its_deployment_files() -> Result<()> {
     let member = text(&first.certificate_file);
     let key = text(&first.key_file);
     let login = ["login", "first", "--url", &node.url(), "--service-cert", &certificate];
-    cgs(
-        &profiles,
-        &[&login[..], &["--member-cert", &member, "--member-key", &key]].concat(),
-    )?
-    .expect_success("cgs login")?;
+    cgs(&profiles, &[&login[..], &["--member-cert", &member, "--member-key", &key]].concat())?
+        .expect_success("cgs login")?;
     let folder = text(&images.0);
     let to = text(&out);
     let made = ["deployment", "generate", "room", "--images", &folder, "--to", &to];
@@ -244,21 +192,10 @@ async fn generated_clean_room_runs_from_its_deployment_files() -> Result<()> {
     let entries = entries(&fs::read_to_string(out.join("cleanroom-policy.rego"))?)?;
     let mut beside = container(&bwrap, &images, &containers[1], &entries["cgs-sidecar"])?;
     let recorded = evidence().join("attestation.json");
-    beside
-        .arg("--ro-bind")
-        .arg(recorded)
-        .args(["/evidence.json", "--setenv", "attestationReport", "/evidence.json"]);
-    beside
-        .args(["--setenv", "GOVERNANCE_PORT", &port.to_string()])
-        .args(words(&entries["cgs-sidecar"]));
+    beside.arg("--ro-bind").arg(recorded).args(["/evidence.json", "--setenv", "attestationReport", "/evidence.json"]);
+    beside.args(["--setenv", "GOVERNANCE_PORT", &port.to_string()]).args(words(&entries["cgs-sidecar"]));
     let log = place.join("sidecar.log");
-    let _running = ChildGuard(
-        beside
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(File::create(&log)?)
-            .spawn()?,
-    );
+    let _running = ChildGuard(beside.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log)?).spawn()?);
     // The port opens when the sidecar is ready.
     let started = Instant::now();
     while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() {
@@ -267,10 +204,6 @@ async fn generated_clean_room_runs_from_its_deployment_files() -> Result<()> {
     }
     let said = run(container(&bwrap, &images, &containers[0], &entries["program"])?.args(words(&entries["program"])))?;
     let said = said.expect_success("the program")?;
-    assert!(
-        said.contains("kept in the clean room"),
-        "{said}\n{}",
-        fs::read_to_string(&log)?
-    );
+    assert!(said.contains("kept in the clean room"), "{said}\n{}", fs::read_to_string(&log)?);
     Ok(())
 }

@@ -19,13 +19,7 @@ use crate::http::{Reply, Request, Server};
 pub const CLIENT: &str = "11111111-aaaa";
 
 /// Required parameters of a token request with a federated credential (see "client credentials", third case).
-const REQUIRED: [&str; 5] = [
-    "grant_type",
-    "client_id",
-    "scope",
-    "client_assertion_type",
-    "client_assertion",
-];
+const REQUIRED: [&str; 5] = ["grant_type", "client_id", "scope", "client_assertion_type", "client_assertion"];
 
 /// Creates a mock access token for `audience` that expires after `seconds`.
 pub fn access_token(tenant: &str, audience: &str, seconds: i64) -> String {
@@ -40,11 +34,7 @@ fn access_token_of(client: &str, tenant: &str, audience: &str, seconds: i64) -> 
         "iat": now() - 1, "nbf": now() - 1, "exp": now() + seconds,
     });
     let [header, claims] = [json!({ "typ": "JWT", "alg": "RS256" }), claims].map(|part| part.to_string());
-    format!(
-        "{}.{}.c2ln",
-        URL_SAFE_NO_PAD.encode(header),
-        URL_SAFE_NO_PAD.encode(claims)
-    )
+    format!("{}.{}.c2ln", URL_SAFE_NO_PAD.encode(header), URL_SAFE_NO_PAD.encode(claims))
 }
 
 /// Returns the claims of an access token.
@@ -78,11 +68,7 @@ pub fn exchange(request: &Request, refusal: impl Fn(&str, &str, &str) -> Option<
         return (404, json!({})).into();
     };
     let is_form = request.header("content-type") == "application/x-www-form-urlencoded";
-    let form = if is_form {
-        parameters(&request.body)
-    } else {
-        BTreeMap::new()
-    };
+    let form = if is_form { parameters(&request.body) } else { BTreeMap::new() };
     if let Some(missing) = REQUIRED.iter().find(|name| !form.contains_key(**name)) {
         let message = format!("The request body must contain the following parameter: '{missing}'.");
         return error_response(400, "invalid_request", 900_144, &message);

@@ -60,11 +60,7 @@ impl Entra {
                     .or_else(|| reject_assertion(assertion, &trusted.lock().unwrap(), &issuer_ca))
             })
         });
-        Self {
-            server,
-            is_lagging,
-            credentials,
-        }
+        Self { server, is_lagging, credentials }
     }
 
     /// Sends the next request to a replica that does not have the credentials yet (considerations).
@@ -74,10 +70,10 @@ impl Entra {
 
     /// Adds a federated credential to the application.
     pub fn trust(&self, issuer: &str, subject: &str) {
-        self.credentials.lock().unwrap().push(FederatedCredential {
-            issuer: issuer.to_owned(),
-            subject: subject.to_owned(),
-        });
+        self.credentials
+            .lock()
+            .unwrap()
+            .push(FederatedCredential { issuer: issuer.to_owned(), subject: subject.to_owned() });
     }
 }
 
@@ -97,10 +93,7 @@ fn reject_assertion(assertion: &str, credentials: &[FederatedCredential], issuer
     // (considerations).
     let is_match = |known: &&FederatedCredential| claims["iss"] == *known.issuer && claims["sub"] == *known.subject;
     let Some(credential) = credentials.iter().find(is_match).filter(|_| claims["aud"] == AUDIENCE) else {
-        return refuse(
-            70_021,
-            "No matching federated identity record found for presented assertion.",
-        );
+        return refuse(70_021, "No matching federated identity record found for presented assertion.");
     };
     // Entra downloads the keys from the issuer's OpenID Connect endpoint, and validates the token with them (federation).
     let Some(keys) = fetch_keys(&credential.issuer, issuer_ca) else {
@@ -142,9 +135,6 @@ fn fetch_keys(issuer: &str, ca: &str) -> Option<Value> {
         let client = client.https_only(true).build().unwrap();
         let get = async |url: &str| client.get(url).send().await.ok()?.json::<Value>().await.ok();
         let discovery = get(&format!("{issuer}/.well-known/openid-configuration")).await?;
-        get(discovery["jwks_uri"]
-            .as_str()
-            .filter(|_| discovery["issuer"] == issuer)?)
-        .await
+        get(discovery["jwks_uri"].as_str().filter(|_| discovery["issuer"] == issuer)?).await
     })
 }

@@ -68,10 +68,7 @@ impl KeyVault {
 
     /// Creates a key, or rotates it once.
     pub fn add_key(&self, name: &str, policy: Option<Value>) {
-        let version = KeyVersion {
-            is_enabled: true,
-            policy,
-        };
+        let version = KeyVersion { is_enabled: true, policy };
         self.state().keys.entry(name.to_owned()).or_default().push(version);
     }
 
@@ -206,9 +203,7 @@ fn generate_jwk() -> Value {
     let numbers = der_values(der_values(private_key)[0]);
     let mut jwk = json!({ "kty": "RSA" });
     for (name, number) in ["n", "e", "d", "p", "q", "dp", "dq", "qi"].iter().zip(&numbers[1..]) {
-        jwk[*name] = BASE64_URL_SAFE_NO_PAD
-            .encode(number.strip_prefix(&[0]).unwrap_or(number))
-            .into();
+        jwk[*name] = BASE64_URL_SAFE_NO_PAD.encode(number.strip_prefix(&[0]).unwrap_or(number)).into();
     }
     jwk
 }

@@ -49,21 +49,12 @@ fn answer(request: &Request, attested: &Value, vault_url: &str, vault: &Arc<Mute
         // The handler serialises this error as an object without fields.
         return (400, json!({ "error": {} })).into();
     };
-    let fail = |why: String| {
-        (
-            403,
-            json!({ "error": format!("secure key release failed\n{LINKS}: {why}") }),
-        )
-            .into()
-    };
+    let fail = |why: String| (403, json!({ "error": format!("secure key release failed\n{LINKS}: {why}") })).into();
     // Both addresses are host names, to which `pkg/common/maa.go` and `akv.go` prepend the scheme. `pkg/common/http.go`
     // words every connection failure as a failed GET.
     let unreachable = |host: &str| format!("HTTP GET failed: Post \"https://{host}\": dial tcp: connection refused");
     if format!("https://{provider}") != ATTESTATION_URL {
-        return fail(format!(
-            "attestation failed: maa post request failed: {}",
-            unreachable(provider)
-        ));
+        return fail(format!("attestation failed: maa post request failed: {}", unreachable(provider)));
     }
     // Without a token, `SecureKeyRelease` uses the container group's managed identity. The mock's group has none.
     let Some(token) = field("access_token") else {
@@ -71,9 +62,7 @@ fn answer(request: &Request, attested: &Value, vault_url: &str, vault: &Arc<Mute
     };
     if format!("https://{host}") != vault_url {
         let why = unreachable(host);
-        return fail(format!(
-            "releasing the key {kid} failed: AKV post request failed: {why}"
-        ));
+        return fail(format!("releasing the key {kid} failed: AKV post request failed: {why}"));
     }
     match vault.lock().unwrap().release(token, kid, attested) {
         // The JWK is a string within the JSON response.

@@ -68,10 +68,7 @@ impl Vault {
     pub fn start() -> Self {
         let content: Arc<Mutex<VaultState>> = Arc::default();
         let served = content.clone();
-        Self {
-            server: Server::start(move |request| served.lock().unwrap().answer(request)),
-            content,
-        }
+        Self { server: Server::start(move |request| served.lock().unwrap().answer(request)), content }
     }
 
     pub fn url(&self, path: &str) -> String {
@@ -97,16 +94,7 @@ impl Vault {
     /// and "each new version is a new certificate" (About renewal).
     pub fn add_certificate(&self, name: &str) -> String {
         let key = SigningKey::generate(Curve::P384).unwrap();
-        let certificate = self_signed(
-            &key,
-            name,
-            &[],
-            Validity {
-                from: FIRST_VERSION_TIME,
-                days: 3650,
-            },
-        )
-        .unwrap();
+        let certificate = self_signed(&key, name, &[], Validity { from: FIRST_VERSION_TIME, days: 3650 }).unwrap();
         self.content().add(name, key, Some(certificate))
     }
 
@@ -127,11 +115,7 @@ impl Vault {
     /// Removes `sign` from a key's permitted operations (About keys, key operations). The resulting error is taken from
     /// `sdk/security/keyvault/TROUBLESHOOTING.md` in Azure/azure-sdk-for-go.
     pub fn forbid_signing(&self, name: &str) {
-        self.restrict(
-            name,
-            "KeyOperationForbidden",
-            "Operation sign is not permitted on this key.",
-        );
+        self.restrict(name, "KeyOperationForbidden", "Operation sign is not permitted on this key.");
     }
 
     fn restrict(&self, name: &str, code: &'static str, message: &'static str) {
@@ -169,12 +153,7 @@ pub fn error(status: u16, code: &str, message: &str, inner: Option<&str>) -> Rep
 
 /// Builds the response for a throttled request (see "error codes", HTTP 429).
 pub fn throttled() -> Reply {
-    error(
-        429,
-        "Throttled",
-        "Request was not processed because too many requests were received.",
-        None,
-    )
+    error(429, "Throttled", "Request was not processed because too many requests were received.", None)
 }
 
 impl VaultState {
@@ -185,13 +164,7 @@ impl VaultState {
         // time.
         let id = hex::encode(&crypto::sha256(&number.to_be_bytes())[..16]);
         let created = FIRST_VERSION_TIME + i64::try_from(number).unwrap() * 86_400;
-        versions.push(Version {
-            id: id.clone(),
-            created,
-            key,
-            certificate,
-            defect: None,
-        });
+        versions.push(Version { id: id.clone(), created, key, certificate, defect: None });
         id
     }
 
@@ -226,10 +199,7 @@ impl VaultState {
             }
             ("POST", ["keys", name, "create"]) => {
                 // "If the named key already exists, Azure Key Vault creates a new version of the key" (REST API, Create Key).
-                assert_eq!(
-                    request.body,
-                    r#"{"kty":"EC","crv":"P-384","key_ops":["sign","verify"]}"#
-                );
+                assert_eq!(request.body, r#"{"kty":"EC","crv":"P-384","key_ops":["sign","verify"]}"#);
                 self.add(name, SigningKey::generate(Curve::P384).unwrap(), None);
                 self.with_version(name, &[], |found| (200, found.key_bundle(name)).into())
             }
@@ -245,9 +215,7 @@ impl VaultState {
     /// the latest version of the key is returned" (REST API, Get Key).
     fn with_version(&self, name: &str, version: &[&str], answer: impl Fn(&Version) -> Reply) -> Reply {
         let versions = self.keys.get(name).into_iter().flatten();
-        let found = versions
-            .rev()
-            .find(|known| version.first().is_none_or(|wanted| *wanted == known.id));
+        let found = versions.rev().find(|known| version.first().is_none_or(|wanted| *wanted == known.id));
         found.map_or_else(|| missing("key", name), answer)
     }
 
@@ -322,11 +290,7 @@ fn reject_token(tenant: Option<&str>, authorization: &str) -> Option<String> {
 }
 
 fn missing(kind: &str, name: &str) -> Reply {
-    let code = if kind == "key" {
-        "KeyNotFound"
-    } else {
-        "CertificateNotFound"
-    };
+    let code = if kind == "key" { "KeyNotFound" } else { "CertificateNotFound" };
     let message = format!("A {kind} with (name/id) {name} was not found in this key vault.\nSecond line.");
     error(404, code, &message, None)
 }
@@ -347,11 +311,7 @@ impl Version {
         let mut key = self.key.public().to_jwk();
         key.insert("kid".to_owned(), format!("{HOST}/keys/{name}/{}", self.id).into());
         let may_sign = !self.has_defect("KeyOperationForbidden");
-        let operations = if may_sign {
-            json!(["sign", "verify"])
-        } else {
-            json!(["verify"])
-        };
+        let operations = if may_sign { json!(["sign", "verify"]) } else { json!(["verify"]) };
         key.insert("key_ops".to_owned(), operations);
         json!({ "key": key, "attributes": self.attributes() })
     }
@@ -384,10 +344,6 @@ impl Version {
         }
         let key = EcdsaKeyPair::from_pkcs8(format, &self.key.to_pkcs8_der().unwrap()).unwrap();
         let signature = URL_SAFE_NO_PAD.encode(key.sign_digest(&digest).unwrap());
-        (
-            200,
-            json!({ "kid": format!("{HOST}/keys/{name}/{}", self.id), "value": signature }),
-        )
-            .into()
+        (200, json!({ "kid": format!("{HOST}/keys/{name}/{}", self.id), "value": signature })).into()
     }
 }

@@ -35,11 +35,7 @@ impl MlDsaIdentity {
 
     /// Returns this key's entry in the signing identities table.
     pub fn identity_record(&self) -> String {
-        let fields = [
-            (1, 7.into()),
-            (3, Value::from(-49)),
-            (-1, Value::Bytes(self.key.der_bytes().to_vec())),
-        ];
+        let fields = [(1, 7.into()), (3, Value::from(-49)), (-1, Value::Bytes(self.key.der_bytes().to_vec()))];
         let key = Value::Map(fields.map(|(label, value)| (label.into(), value)).to_vec());
         let mut bytes = Vec::new();
         coset::cbor::ser::into_writer(&key, &mut bytes).unwrap();
@@ -48,11 +44,7 @@ impl MlDsaIdentity {
 
     /// Signs a Merkle root for a signature transaction, and returns the table value.
     pub fn sign(&self, root: &Digest, txid: &str) -> String {
-        let claims = vec![
-            (6.into(), IAT.into()),
-            (1.into(), "example.com".into()),
-            (2.into(), "ledger.sig".into()),
-        ];
+        let claims = vec![(6.into(), IAT.into()), (1.into(), "example.com".into()), (2.into(), "ledger.sig".into())];
         let header = HeaderBuilder::new()
             .algorithm(iana::Algorithm::ML_DSA_65)
             .key_id(hex::encode(crypto::sha256(&self.spki())).into_bytes())

@@ -28,11 +28,7 @@ pub struct Consortium {
 
 impl Consortium {
     pub fn new() -> Self {
-        Self {
-            ada: member("ada"),
-            grace: member("grace"),
-            operator: member("operator"),
-        }
+        Self { ada: member("ada"), grace: member("grace"), operator: member("operator") }
     }
 
     pub fn members(&self) -> Value {
@@ -52,22 +48,11 @@ impl Consortium {
     /// Returns the member list, signed by the node in `keys`.
     pub fn signed_witnesses(&self, keys: &Keys) -> SignedWitnesses {
         let describe = |member: &Identity, is_operator: bool| json!({ "id": member.id(), "certificate": member.certificate().to_pem(), "isOperator": is_operator });
-        let members = [
-            describe(&self.ada, false),
-            describe(&self.grace, false),
-            describe(&self.operator, true),
-        ];
+        let members = [describe(&self.ada, false), describe(&self.grace, false), describe(&self.operator, true)];
         let service = keys.service.public_key().unwrap().id();
         let payload = json!({ "serviceKey": service, "recoveryThreshold": 2, "members": members }).to_string();
         let node = keys.node_key.public().id();
-        let message = sign_governance(
-            &keys.node_key,
-            &node,
-            "witnesses",
-            client::now(),
-            None,
-            payload.as_bytes(),
-        );
+        let message = sign_governance(&keys.node_key, &node, "witnesses", client::now(), None, payload.as_bytes());
         let signed = json!({ "certificate": keys.node.to_pem(), "message": STANDARD.encode(message.unwrap()) });
         serde_json::from_value(signed).unwrap()
     }
@@ -78,10 +63,7 @@ impl Consortium {
         let network = json!({ "service_status": "Open", "service_certificate": service.to_pem() });
         let info = json!({ "certificate": "", "configuration": { "recoveryThreshold": 2 }, "status": "Open" });
         CannedResponses::from([
-            (
-                "/node/network".into(),
-                ("200 OK", "x-ms-ccf-transaction-id: 2.5\r\n", network.to_string()),
-            ),
+            ("/node/network".into(), ("200 OK", "x-ms-ccf-transaction-id: 2.5\r\n", network.to_string())),
             ("/node/service/witnesses".into(), ("404 Not Found", "", String::new())),
             ("/node/network/nodes".into(), ok(json!({ "nodes": [] }))),
             (format!("/gov/service/members?{API}"), ok(self.members())),
@@ -110,10 +92,7 @@ impl OpenServiceProposal {
             "memberId": by.id(), "proposalId": id, "type": "proposal", "request": STANDARD.encode(message),
             "root": hex::encode(root),
         });
-        Self {
-            id,
-            requests: vec![request],
-        }
+        Self { id, requests: vec![request] }
     }
 
     pub fn with_ballot(self, by: &Identity, ballot: &str) -> Self {
@@ -122,13 +101,7 @@ impl OpenServiceProposal {
     }
 
     pub fn with_ballot_on(mut self, proposal: &str, by: &Identity, ballot: &str) -> Self {
-        let message = by
-            .sign(
-                "ballot",
-                Some(proposal),
-                json!({ "ballot": ballot }).to_string().as_bytes(),
-            )
-            .unwrap();
+        let message = by.sign("ballot", Some(proposal), json!({ "ballot": ballot }).to_string().as_bytes()).unwrap();
         let request = json!({
             "memberId": by.id(), "proposalId": self.id, "type": "ballot", "request": STANDARD.encode(message),
         });
@@ -149,10 +122,7 @@ pub fn recovery(number: u64, previous: &Keys, next: &Keys, requests: &[Value]) -
 }
 
 pub fn recoveries(all: &[Value]) -> (String, (&'static str, &'static str, String)) {
-    (
-        "/node/service/recoveries".into(),
-        ("200 OK", "", json!({ "recoveries": all }).to_string()),
-    )
+    ("/node/service/recoveries".into(), ("200 OK", "", json!({ "recoveries": all }).to_string()))
 }
 
 /// Adds the endorsements that link the previous service identities to the current one.
@@ -160,14 +130,8 @@ pub fn with_endorsements(receipt: &Receipt, earlier: &[&Keys], current: &Keys) -
     let mut receipt = receipt.clone();
     for (position, keys) in earlier.iter().enumerate() {
         let by = earlier.get(position + 1).copied().unwrap_or(current);
-        let endorsement = node_certificate(
-            keys.service_key.public(),
-            "CCF Service",
-            &[],
-            validity(),
-            &by.service_key,
-            &by.service,
-        );
+        let endorsement =
+            node_certificate(keys.service_key.public(), "CCF Service", &[], validity(), &by.service_key, &by.service);
         receipt.service_endorsements.push(endorsement.unwrap().to_pem());
     }
     receipt

@@ -66,12 +66,7 @@ fn disable_shim(firmware: &[u8], scratch: &Path) -> Result<Vec<u8>> {
     let compressed = compress(&volumes, scratch)?;
 
     let new_size = SECTION_DATA + compressed.len();
-    let sum = |header: &[u8]| {
-        header
-            .iter()
-            .take(SECTION)
-            .fold(0, |sum: u8, byte| sum.wrapping_add(*byte))
-    };
+    let sum = |header: &[u8]| header.iter().take(SECTION).fold(0, |sum: u8, byte| sum.wrapping_add(*byte));
     let old_sum = sum(&header);
     write_size(&mut header, FILE_SIZE, new_size);
     write_size(&mut header, SECTION, new_size - SECTION);
@@ -79,10 +74,7 @@ fn disable_shim(firmware: &[u8], scratch: &Path) -> Result<Vec<u8>> {
 
     // The file can change its size only if it is the last in its volume. Everything else must keep its address.
     let end = size.max(new_size) + SECTION;
-    if !rest
-        .get(size..end)
-        .is_some_and(|free| free.iter().all(|byte| *byte == ERASED))
-    {
+    if !rest.get(size..end).is_some_and(|free| free.iter().all(|byte| *byte == ERASED)) {
         return Err("no free space follows the compressed volume".into());
     }
     let mut modified = [before, &header, &compressed].concat();
@@ -93,10 +85,7 @@ fn disable_shim(firmware: &[u8], scratch: &Path) -> Result<Vec<u8>> {
 
 fn find_once(bytes: &[u8], pattern: &[u8], name: &str) -> Result<usize> {
     let windows = bytes.windows(pattern.len()).enumerate();
-    let found: Vec<usize> = windows
-        .filter(|(_, window)| *window == pattern)
-        .map(|(at, _)| at)
-        .collect();
+    let found: Vec<usize> = windows.filter(|(_, window)| *window == pattern).map(|(at, _)| at).collect();
     match found.as_slice() {
         [position] => Ok(*position),
         _ => Err(format!("expected one {name}, but found {}", found.len()).into()),

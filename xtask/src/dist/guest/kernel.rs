@@ -47,15 +47,8 @@ pub(super) const COMMAND_LINE: [&str; 13] = [
 /// ext4 requests `crc32c`, and `sev-guest` requests `gcm(aes)` to encrypt its messages to the AMD Secure Processor.
 /// `aesni-intel` provides that cipher on every SEV-SNP processor, without the key-dependent memory accesses of the
 /// generic implementation.
-const DRIVERS: [&str; 7] = [
-    "virtio_pci",
-    "virtio_blk",
-    "virtio_net",
-    "crc32c_generic",
-    "ext4",
-    "aesni_intel",
-    "sev_guest",
-];
+const DRIVERS: [&str; 7] =
+    ["virtio_pci", "virtio_blk", "virtio_net", "crc32c_generic", "ext4", "aesni_intel", "sev_guest"];
 
 /// An uncompressed kernel module.
 pub(super) struct Module {

@@ -15,18 +15,8 @@ impl Binaries {
 
     /// Assembles a node image from the build machine's packages, which needs no download.
     fn node_image(&self) -> Image {
-        let modules = ["ring", "disk"].map(|name| Module {
-            name: name.to_owned(),
-            content: b"module".to_vec(),
-        });
-        assemble(
-            Role::Node,
-            &System::Installed,
-            &self.0,
-            Path::new(DEFAULT_JOB_LOCK),
-            &modules,
-        )
-        .unwrap()
+        let modules = ["ring", "disk"].map(|name| Module { name: name.to_owned(), content: b"module".to_vec() });
+        assemble(Role::Node, &System::Installed, &self.0, Path::new(DEFAULT_JOB_LOCK), &modules).unwrap()
     }
 
     fn initramfs(&self, image: &Image) -> Result<Vec<u8>> {
@@ -65,12 +55,7 @@ fn initramfs_depends_only_on_file_contents() {
         r#""program":"/usr/bin/cgs-node"}"#
     );
     let archive = String::from_utf8_lossy(&archive);
-    for expected in [
-        settings,
-        "dev/console\0",
-        "usr/bin/cgs-node\0",
-        "usr/lib/modules/ring.ko\0",
-    ] {
+    for expected in [settings, "dev/console\0", "usr/bin/cgs-node\0", "usr/lib/modules/ring.ko\0"] {
         assert!(archive.contains(expected), "{expected}");
     }
 }

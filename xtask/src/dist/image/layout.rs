@@ -33,11 +33,7 @@ impl Blob {
     /// Returns the fields of the OCI descriptor that refers to this blob.
     fn descriptor(&self) -> [(&'static str, Json); 3] {
         let digest = format!("sha256:{}", self.digest);
-        [
-            ("mediaType", self.media_type.into()),
-            ("digest", digest.into()),
-            ("size", self.size.into()),
-        ]
+        [("mediaType", self.media_type.into()), ("digest", digest.into()), ("size", self.size.into())]
     }
 }
 
@@ -50,11 +46,7 @@ impl Image {
         let labels = self.labels(release)?;
         let mut tree = Tree::default();
         let mut add = |media_type: &'static str, file: &Path| -> Result<Blob> {
-            let blob = Blob {
-                media_type,
-                digest: digest(file)?,
-                size: std::fs::metadata(file)?.len(),
-            };
+            let blob = Blob { media_type, digest: digest(file)?, size: std::fs::metadata(file)?.len() };
             tree.copy(&blob.path(), file, 0o644);
             Ok(blob)
         };
@@ -81,27 +73,18 @@ impl Image {
         let tag = env!("CARGO_PKG_VERSION");
         let [media_type, digest, size] = manifest.descriptor();
         let names = Json::object([
-            (
-                "io.containerd.image.name",
-                format!("docker.io/library/{name}:{tag}").into(),
-            ),
+            ("io.containerd.image.name", format!("docker.io/library/{name}:{tag}").into()),
             ("org.opencontainers.image.ref.name", tag.into()),
         ]);
         let platform = Json::object([("architecture", release.architecture.into()), ("os", "linux".into())]);
         let listed = Json::object([media_type, digest, size, ("annotations", names), ("platform", platform)]);
-        let index = Json::object([
-            ("schemaVersion", 2.into()),
-            ("manifests", [listed].into_iter().collect()),
-        ]);
+        let index = Json::object([("schemaVersion", 2.into()), ("manifests", [listed].into_iter().collect())]);
         let saved = Json::object([
             ("Config", config.path().into()),
             ("RepoTags", [format!("{name}:{tag}")].into_iter().collect()),
             ("Layers", [layer.path()].into_iter().collect()),
         ]);
-        tree.text(
-            "oci-layout",
-            Json::object([("imageLayoutVersion", "1.0.0".into())]).to_string(),
-        );
+        tree.text("oci-layout", Json::object([("imageLayoutVersion", "1.0.0".into())]).to_string());
         tree.text("index.json", index.to_string());
         tree.text("manifest.json", [saved].into_iter().collect::<Json>().to_string());
         Ok(tree)

@@ -41,16 +41,8 @@ const PLATFORM: &str = "manylinux_2_28_x86_64";
 const OLDER_PLATFORM: &str = "manylinux2014_x86_64";
 
 /// Python modules that no image needs. They are omitted together with the libraries that they load.
-const UNUSED_MODULES: [&str; 8] = [
-    "_crypt",
-    "_curses",
-    "_curses_panel",
-    "_dbm",
-    "_gdbm",
-    "_tkinter",
-    "nis",
-    "readline",
-];
+const UNUSED_MODULES: [&str; 8] =
+    ["_crypt", "_curses", "_curses_panel", "_dbm", "_gdbm", "_tkinter", "nis", "readline"];
 
 /// Name prefixes of the modules that only Python's own tests use.
 const TEST_MODULE_PREFIXES: [&str; 4] = ["_test", "_ctypes_test", "_xx", "xx"];
@@ -168,20 +160,14 @@ impl PythonWorkload {
     /// Downloads the published dependencies for a guest, whose Python version can differ from the build machine's.
     pub(in crate::dist) fn for_guest(&'static self, system: &System, requirements: &Path) -> Result<WorkloadFiles> {
         let python = system.python_version()?;
-        let folder = self.download_wheels(
-            &python,
-            requirements,
-            &format!("guest-packages/{}-wheels", self.package),
-        )?;
+        let folder = self.download_wheels(&python, requirements, &format!("guest-packages/{}-wheels", self.package))?;
         self.files(python, &folder, requirements)
     }
 
     /// Returns the directory `name` in the target directory, after downloading the published dependencies into it.
     fn download_wheels(&self, python: &str, requirements: &Path, name: &str) -> Result<PathBuf> {
-        let mut content = format!(
-            "the packages for Python {python} in the requirements with SHA-256 {}",
-            digest(requirements)?
-        );
+        let mut content =
+            format!("the packages for Python {python} in the requirements with SHA-256 {}", digest(requirements)?);
         if self.has_spark {
             content += &format!(", built with {}", digest(&source_packages::backend_lock())?);
         }
@@ -219,13 +205,7 @@ impl PythonWorkload {
                 );
             }
         }
-        Ok(WorkloadFiles {
-            workload: self,
-            python,
-            wheels,
-            unpacked: folder.join("unpacked"),
-            sources,
-        })
+        Ok(WorkloadFiles { workload: self, python, wheels, unpacked: folder.join("unpacked"), sources })
     }
 }
 
@@ -241,9 +221,7 @@ impl WorkloadFiles {
         let program = format!("/usr/bin/python{}", self.python);
         // `-I` isolates Python, so neither the host's environment variables nor files in the working directory affect
         // what is loaded. `-B` prevents writing bytecode.
-        image.entrypoint = [program.as_str(), "-I", "-B", "-m", self.workload.module]
-            .map(str::to_owned)
-            .into();
+        image.entrypoint = [program.as_str(), "-I", "-B", "-m", self.workload.module].map(str::to_owned).into();
         let mut packages = self.interpreter(&image.system, &program)?;
         image.workload_programs.push(program.clone());
         let programs = self.workload.programs.iter().map(|(_, path)| (*path).to_owned());
@@ -267,9 +245,7 @@ impl WorkloadFiles {
                 image.environment = Some(digest(file)?);
             }
         }
-        let binaries = files
-            .iter()
-            .filter(|(path, _)| is_library(path) || path.starts_with("usr/bin/"));
+        let binaries = files.iter().filter(|(path, _)| is_library(path) || path.starts_with("usr/bin/"));
         image.install(image.system.libraries_of(binaries.map(|(_, file)| file.as_path()))?)?;
         if self.workload.has_bytecode {
             let python = image.system.python(&program)?;
@@ -351,9 +327,7 @@ impl Wheel {
 /// Counts the `name==version` entries of a requirements file.
 pub(super) fn pin_count(requirements: &str) -> usize {
     let lines = requirements.trim_start_matches('\u{feff}').lines().map(str::trim_start);
-    lines
-        .filter(|line| line.starts_with(char::is_alphanumeric) && line.contains("=="))
-        .count()
+    lines.filter(|line| line.starts_with(char::is_alphanumeric) && line.contains("==")).count()
 }
 
 /// Matches `name.so` and `name.so.1`.
@@ -379,24 +353,8 @@ fn pip_download(interpreter: &Path, python: &str, requirements: &Path, folder: &
     let mut pip = Command::new(interpreter);
     pip.args(["-m", "pip", "download", "--quiet", "--disable-pip-version-check"])
         .args(["--no-deps", "--require-hashes", "--only-binary", ":all:"])
-        .args([
-            "--platform",
-            PLATFORM,
-            "--platform",
-            OLDER_PLATFORM,
-            "--python-version",
-            python,
-        ])
-        .args([
-            "--implementation",
-            "cp",
-            "--abi",
-            &own,
-            "--abi",
-            "abi3",
-            "--abi",
-            "none",
-        ]);
+        .args(["--platform", PLATFORM, "--platform", OLDER_PLATFORM, "--python-version", python])
+        .args(["--implementation", "cp", "--abi", &own, "--abi", "abi3", "--abi", "none"]);
     pip.arg("--dest").arg(folder).arg("--requirement").arg(requirements);
     pip
 }
@@ -422,9 +380,7 @@ fn installed_path(name: &str) -> Option<&str> {
 
 fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(folder).map_err(|why| format!("{}: {why}", folder.display()))?;
-    let mut paths = entries
-        .map(|entry| Ok(entry?.path()))
-        .collect::<std::io::Result<Vec<_>>>()?;
+    let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
     paths.sort();
     Ok(paths)
 }

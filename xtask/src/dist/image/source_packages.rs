@@ -23,11 +23,7 @@ pub(super) fn backend_lock() -> PathBuf {
 pub(super) fn build_environment(directory: &Path) -> Result<PathBuf> {
     python::make_environment(directory)?;
     let interpreter = directory.join("bin/python");
-    succeed(
-        python::pip_install(&interpreter)
-            .arg("--requirement")
-            .arg(backend_lock()),
-    )?;
+    succeed(python::pip_install(&interpreter).arg("--requirement").arg(backend_lock()))?;
     Ok(interpreter)
 }
 
@@ -35,8 +31,7 @@ pub(super) fn build_environment(directory: &Path) -> Result<PathBuf> {
 pub(super) fn build_wheel(interpreter: &Path, archive: &Path, folder: &Path) -> Result<()> {
     let mut pip = Command::new(interpreter);
     // With these variables, PySpark's build would download other jars, which no lock covers.
-    pip.env_remove("PYSPARK_HADOOP_VERSION")
-        .env_remove("PYSPARK_HIVE_VERSION");
+    pip.env_remove("PYSPARK_HADOOP_VERSION").env_remove("PYSPARK_HIVE_VERSION");
     pip.args(["-I", "-m", "pip", "wheel", "--quiet", "--disable-pip-version-check"]);
     pip.args(["--no-deps", "--no-index", "--no-build-isolation", "--no-cache-dir"]);
     succeed(pip.args(["--use-pep517", "--wheel-dir"]).arg(folder).arg(archive))

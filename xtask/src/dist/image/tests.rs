@@ -54,12 +54,7 @@ fn wheel(directory: &Path, name: &str, files: &[(&str, &str)]) -> PathBuf {
          with zipfile.ZipFile(sys.argv[1], 'w') as wheel:\n    \
              [wheel.writestr(*one) for one in zip(sys.argv[2::2], sys.argv[3::2])]",
     ]);
-    command_output(
-        python
-            .arg(&wheel)
-            .args(files.iter().flat_map(|(name, text)| [name, text])),
-    )
-    .unwrap();
+    command_output(python.arg(&wheel).args(files.iter().flat_map(|(name, text)| [name, text]))).unwrap();
     wheel
 }
 
@@ -90,10 +85,7 @@ fn query_engine_image_depends_only_on_package_contents() {
         let wheels = [wheel(&place, "library", files)];
         let sources = [("answers/__main__.py".to_owned(), main.clone())];
         let image = engine_image(&wheels, &place, &sources);
-        assert_eq!(
-            (image.wheels[0].name.as_str(), image.wheels[0].version.as_str()),
-            ("library", "1.2")
-        );
+        assert_eq!((image.wheels[0].name.as_str(), image.wheels[0].version.as_str()), ("library", "1.2"));
         let layer = place.join("layer.tar");
         image.files.write(&layer, 0).unwrap();
         layer
@@ -124,11 +116,7 @@ fn query_engine_image_runs_its_entry_point() {
     let directory = TemporaryDirectory::new("answers-entry-point");
     let main = directory.0.join("main.py");
     fs::write(&main, "import json, library; print(json.dumps(library.answer))").unwrap();
-    let wheels = [wheel(
-        &directory.0,
-        "library",
-        &[("library/__init__.py", "answer = 42")],
-    )];
+    let wheels = [wheel(&directory.0, "library", &[("library/__init__.py", "answer = 42")])];
     let sources = [("answers/__main__.py".to_owned(), main)];
     let image = engine_image(&wheels, &directory.0, &sources);
     let layer = directory.0.join("layer.tar");
@@ -138,13 +126,7 @@ fn query_engine_image_runs_its_entry_point() {
     command_output(Command::new("tar").arg("-xf").arg(&layer).arg("-C").arg(&root)).unwrap();
     let program = format!("/usr/bin/python{version}");
     let volume = directory.0.as_path();
-    let mut answers = container(
-        Path::new(&bwrap),
-        &root,
-        volume,
-        &program,
-        &["-I", "-B", "-m", "answers"],
-    );
+    let mut answers = container(Path::new(&bwrap), &root, volume, &program, &["-I", "-B", "-m", "answers"]);
     assert_eq!(command_output(&mut answers).unwrap(), "42");
 }
 
@@ -156,19 +138,13 @@ fn bytecode_does_not_depend_on_where_or_when_it_is_compiled() {
         let place = directory.0.join(name);
         fs::create_dir_all(&place).unwrap();
         let source = place.join("source.py");
-        fs::write(
-            &source,
-            "def known(word):\n    return word in {'a', 'b', 'c', 'd', 'e'}\n",
-        )
-        .unwrap();
+        fs::write(&source, "def known(word):\n    return word in {'a', 'b', 'c', 'd', 'e'}\n").unwrap();
         let time = std::time::SystemTime::now() - Duration::from_secs(age);
         File::open(&source).unwrap().set_modified(time).unwrap();
         let files = ["lib/a.py", "lib/tests/b.py"].map(|path| (path.to_owned(), source.clone()));
         let python = System::Installed.python("/usr/bin/python3").unwrap();
         let compiled = bytecode::compile(python, &files, &place).unwrap();
-        let [(path, file)] = compiled.as_slice() else {
-            panic!("{compiled:?}")
-        };
+        let [(path, file)] = compiled.as_slice() else { panic!("{compiled:?}") };
         assert!(path.starts_with("lib/__pycache__/a."), "{path}");
         fs::read(file).unwrap()
     };
@@ -186,20 +162,14 @@ fn comments_and_options_are_not_counted_as_pins() {
 fn image_identifies_distribution_for_scanners() {
     let file = |name: &str, release: &str| release_file(&(name.into(), release.into()));
     assert_eq!(file("debian", "12"), Some(("etc/debian_version", "12\n".into())));
-    assert_eq!(
-        file("ubuntu", "24.04").unwrap().1,
-        "DISTRIB_ID=Ubuntu\nDISTRIB_RELEASE=24.04\n"
-    );
+    assert_eq!(file("ubuntu", "24.04").unwrap().1, "DISTRIB_ID=Ubuntu\nDISTRIB_RELEASE=24.04\n");
     let system = System::Installed.ca_certificates().unwrap().distribution;
     let (path, text) = file(&system.0, &system.1).unwrap();
     let directory = TemporaryDirectory::new("release-file");
     let layer = directory.0.join("layer.tar");
     let image = service::image(Binary::Full, Path::new("/bin/true")).unwrap();
     image.files.write(&layer, 0).unwrap();
-    assert_eq!(
-        command_output(Command::new("tar").arg("-xOf").arg(layer).arg(path)).unwrap(),
-        text.trim_end()
-    );
+    assert_eq!(command_output(Command::new("tar").arg("-xOf").arg(layer).arg(path)).unwrap(), text.trim_end());
 }
 
 /// Builds a command that runs in an unpacked image, as the image's user, with a read-only root and a data volume.
@@ -207,48 +177,12 @@ fn container(bwrap: &Path, root: &Path, volume: &Path, program: &str, command: &
     let mut contained = Command::new(if debian::is_root() { Path::new("setpriv") } else { bwrap });
     let user = USER.to_string();
     if debian::is_root() {
-        contained
-            .args(["--reuid", &user, "--regid", &user, "--clear-groups"])
-            .arg(bwrap);
+        contained.args(["--reuid", &user, "--regid", &user, "--clear-groups"]).arg(bwrap);
     }
-    contained
-        .arg("--ro-bind")
-        .arg(root)
-        .arg("/")
-        .arg("--bind")
-        .arg(volume)
-        .arg("/data");
-    contained.args([
-        "--proc",
-        "/proc",
-        "--dev",
-        "/dev",
-        "--unshare-user",
-        "--uid",
-        &user,
-        "--gid",
-        &user,
-    ]);
-    contained.args([
-        "--unshare-pid",
-        "--unshare-ipc",
-        "--die-with-parent",
-        "--new-session",
-        "--chdir",
-        "/data",
-    ]);
-    contained
-        .args([
-            "--clearenv",
-            "--setenv",
-            "PATH",
-            "/usr/bin",
-            "--setenv",
-            "HOME",
-            "/data",
-            program,
-        ])
-        .args(command);
+    contained.arg("--ro-bind").arg(root).arg("/").arg("--bind").arg(volume).arg("/data");
+    contained.args(["--proc", "/proc", "--dev", "/dev", "--unshare-user", "--uid", &user, "--gid", &user]);
+    contained.args(["--unshare-pid", "--unshare-ipc", "--die-with-parent", "--new-session", "--chdir", "/data"]);
+    contained.args(["--clearenv", "--setenv", "PATH", "/usr/bin", "--setenv", "HOME", "/data", program]).args(command);
     contained
 }
 
@@ -264,9 +198,7 @@ fn build_and_unpack(kind: Binary, binary: &Path, umoci: &Path, directory: &Path)
     fs::create_dir_all(&layout).unwrap();
     command_output(Command::new("tar").arg("-xf").arg(&image).arg("-C").arg(&layout)).unwrap();
     let mut unpack = Command::new(umoci);
-    unpack
-        .args(["raw", "unpack", "--image"])
-        .arg(format!("{}:{}", layout.display(), env!("CARGO_PKG_VERSION")));
+    unpack.args(["raw", "unpack", "--image"]).arg(format!("{}:{}", layout.display(), env!("CARGO_PKG_VERSION")));
     if !debian::is_root() {
         unpack.arg("--rootless");
     }
@@ -303,9 +235,7 @@ fn unpacked_image_runs_node_on_read_only_root() {
     assert!(run(&["sidecar", "--help"]).unwrap().contains("clean room"));
     let mut sidecar = container(&bwrap, &sidecar_root, &volume, "cgs", &["sidecar", "--help"]);
     assert!(command_output(&mut sidecar).unwrap().contains("clean room"));
-    let refused = run(&["node", "init", "/service", "--founder", "ada"])
-        .unwrap_err()
-        .to_string();
+    let refused = run(&["node", "init", "/service", "--founder", "ada"]).unwrap_err().to_string();
     assert!(refused.contains("Read-only file system"), "{refused}");
     let port = test_support::ports::reserve_port().unwrap();
     let address = format!("127.0.0.1:{port}");
@@ -314,40 +244,20 @@ fn unpacked_image_runs_node_on_read_only_root() {
     run(&["member", "keygen", "ada", "--encryption-key"]).unwrap();
     let log = directory.0.join("log");
     let mut node = container(&bwrap, &node_root, &volume, "cgs", &["node", "--config", "node.json"]);
-    node.stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(File::create(&log).unwrap());
+    node.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log).unwrap());
     let _running = KillOnDrop(node.spawn().unwrap());
     let started = Instant::now();
     while !fs::read_to_string(&log).unwrap().contains("serving") {
-        assert!(
-            started.elapsed() < START_TIMEOUT,
-            "{}",
-            fs::read_to_string(&log).unwrap()
-        );
+        assert!(started.elapsed() < START_TIMEOUT, "{}", fs::read_to_string(&log).unwrap());
         std::thread::sleep(Duration::from_millis(50));
     }
     let login = ["login", "ada", "--url", &url, "--service-cert", "service_cert.pem"];
-    run(&[
-        &login[..],
-        &["--member-cert", "ada_cert.pem", "--member-key", "ada_privk.pem"],
-    ]
-    .concat())
-    .unwrap();
+    run(&[&login[..], &["--member-cert", "ada_cert.pem", "--member-key", "ada_privk.pem"]].concat()).unwrap();
     let verify = |build: &str| {
-        let verified = container(
-            &bwrap,
-            &root,
-            &volume,
-            "cgs",
-            &["service", "verify", "--expect-build", build],
-        )
-        .output();
+        let verified =
+            container(&bwrap, &root, &volume, "cgs", &["service", "verify", "--expect-build", build]).output();
         verified.unwrap().status.code()
     };
-    assert_eq!(
-        verify(&digest(&node_root.join(service::PROGRAM)).unwrap()),
-        Some(NOT_VERIFIABLE)
-    );
+    assert_eq!(verify(&digest(&node_root.join(service::PROGRAM)).unwrap()), Some(NOT_VERIFIABLE));
     assert_eq!(verify(&"0".repeat(64)), Some(NOT_AS_EXPECTED));
 }

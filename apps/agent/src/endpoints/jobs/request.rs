@@ -90,10 +90,7 @@ impl JobRequest {
     }
 
     fn source(&self) -> Result<Script, String> {
-        let selection = FileSelection {
-            main: self.main.clone(),
-            include: self.include.clone(),
-        };
+        let selection = FileSelection { main: self.main.clone(), include: self.include.clone() };
         match (&self.file_name, &self.script, &self.files) {
             (Some(name), Some(script), None) if selection == FileSelection::default() => {
                 Script::from_file(name, decode("script", script)?)

@@ -45,11 +45,7 @@ struct Deployment {
 pub(crate) async fn propose(call: &Call) -> Result<Answer, Failure> {
     let service = call.upstream.service().await?.connection().service().id();
     let actions = call.body.get("actions").and_then(Value::as_array);
-    let names: Vec<&str> = actions
-        .into_iter()
-        .flatten()
-        .filter_map(|action| action.text("name"))
-        .collect();
+    let names: Vec<&str> = actions.into_iter().flatten().filter_map(|action| action.text("name")).collect();
     // Only a service with a built-in application responds to the `version` endpoint.
     if names.iter().any(|name| JS_APP_ACTIONS.contains(name))
         && call.upstream.app(Method::GET, "version", Body::Empty).await.is_ok()
@@ -87,18 +83,10 @@ fn remember(service: String, action: &Value, id: String) {
 
 fn advance_deployment(begun: Option<Deployment>, service: String, action: &Value, id: String) -> Option<Deployment> {
     match action.text("name")? {
-        "set_constitution" => Some(Deployment {
-            service,
-            constitution: id,
-            limits: None,
-            started: Instant::now(),
-        }),
+        "set_constitution" => Some(Deployment { service, constitution: id, limits: None, started: Instant::now() }),
         "set_js_runtime_options" if action.get("args") == Some(&limits()) => {
             let begun = begun.filter(|begun| begun.service == service && begun.limits.is_none())?;
-            Some(Deployment {
-                limits: Some(id),
-                ..begun
-            })
+            Some(Deployment { limits: Some(id), ..begun })
         }
         _ => None,
     }

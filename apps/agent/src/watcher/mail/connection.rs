@@ -68,11 +68,7 @@ impl Connection {
         let stream = net::dial::connect(address).await;
         let stream = stream.map_err(|_| MailError::Unusable(UNREACHABLE.to_owned()))?;
         let stream: Box<dyn AsyncTokioStream> = match outer_tls {
-            Some(tls) => Box::new(
-                TlsStream::connect(stream, tls)
-                    .await
-                    .map_err(|why| greeting_error(&why, name))?,
-            ),
+            Some(tls) => Box::new(TlsStream::connect(stream, tls).await.map_err(|why| greeting_error(&why, name))?),
             None => Box::new(stream),
         };
         let connecting = AsyncSmtpConnection::connect_with_transport(stream, &greeting);
@@ -121,9 +117,7 @@ async fn with_password(connection: &mut AsyncSmtpConnection, user: &str, passwor
         Zeroizing::new(BASE64_STANDARD.encode(format!("\0{user}\0{password}"))),
     ];
     let signed_in = connection.auth(&ways, &credentials).await;
-    signed_in
-        .map(drop)
-        .map_err(|why| authentication_error(&why, &secrets, PASSWORD_ALTERNATIVES_HINT))
+    signed_in.map(drop).map_err(|why| authentication_error(&why, &secrets, PASSWORD_ALTERNATIVES_HINT))
 }
 
 async fn with_token(connection: &mut AsyncSmtpConnection, user: &str, token: &str) -> Result<(), MailError> {
@@ -203,9 +197,7 @@ fn format_reply(why: &Error, secrets: &[Zeroizing<String>]) -> String {
         let is_part = |secret: &Zeroizing<String>| word == secret.as_str() || has(secret, word) || has(word, secret);
         !word.is_empty() && secrets.iter().any(is_part)
     };
-    let words = text
-        .split_whitespace()
-        .map(|word| if is_secret(word) { "…" } else { word });
+    let words = text.split_whitespace().map(|word| if is_secret(word) { "…" } else { word });
     let line = words.fold(code, |line, word| line + " " + word);
     let is_visible = |character: &char| character.escape_debug().count() == 1 || "'\"\\".contains(*character);
     let line: String = line.chars().filter(is_visible).take(MAX_REPLY_CHARS).collect();

@@ -52,13 +52,7 @@ pub(super) enum Credential {
 impl MicrosoftApplication {
     /// Returns mutable references to the file paths in these settings.
     pub(super) fn files(&mut self) -> impl Iterator<Item = &mut PathBuf> {
-        [
-            &mut self.client_secret_file,
-            &mut self.certificate_file,
-            &mut self.key_file,
-        ]
-        .into_iter()
-        .flatten()
+        [&mut self.client_secret_file, &mut self.certificate_file, &mut self.key_file].into_iter().flatten()
     }
 
     fn check(&self) -> Result<(), (&'static str, &'static str)> {
@@ -69,11 +63,7 @@ impl MicrosoftApplication {
                 "requires key_file, which must contain the certificate's RSA key",
             ));
         }
-        let secrets = [
-            self.client_secret_file.is_some(),
-            self.client_secret_variable.is_some(),
-            has_certificate,
-        ];
+        let secrets = [self.client_secret_file.is_some(), self.client_secret_variable.is_some(), has_certificate];
         if secrets.into_iter().filter(|is_there| *is_there).count() != 1 {
             return Err((
                 "microsoft",
@@ -136,10 +126,7 @@ impl MailSettings {
             ));
         }
         if self.password_file.is_some() && self.password_variable.is_some() {
-            return Err((
-                "password_variable",
-                "cannot be used together with password_file: remove one of them",
-            ));
+            return Err(("password_variable", "cannot be used together with password_file: remove one of them"));
         }
         self.microsoft.as_ref().map_or(Ok(()), MicrosoftApplication::check)
     }
@@ -156,11 +143,7 @@ impl MailSettings {
     }
 
     fn password(&self) -> Result<Option<Zeroizing<String>>> {
-        secret(
-            "the mail server password",
-            self.password_variable.as_deref(),
-            self.password_file.as_ref(),
-        )
+        secret("the mail server password", self.password_variable.as_deref(), self.password_file.as_ref())
     }
 }
 

@@ -85,11 +85,7 @@ pub(super) async fn check(args: &CheckArgs, context: &Context) -> Result {
     let mut found = found.map_err(|why| config_error(file, why))?;
     found.extend(config.reminders.test(args.offline).await.map_err(agent_error)?);
     context.show(&json!({ "valid": true, "found": found }), || {
-        format!(
-            "{}\nnext: cgs agent serve --config {}",
-            found.join("\n"),
-            args.config.display()
-        )
+        format!("{}\nnext: cgs agent serve --config {}", found.join("\n"), args.config.display())
     })
 }
 
@@ -121,11 +117,7 @@ pub(super) fn verify(args: &VerifyArgs, context: &Context) -> Result {
 pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(Settings) -> Settings) -> Result {
     let config = Config::read(file).map_err(usage_error)?;
     if context.chosen_profile().is_some_and(|name| name != config.profile) {
-        let why = format!(
-            "{} already specifies the profile {:?}. Remove --profile",
-            file.display(),
-            config.profile
-        );
+        let why = format!("{} already specifies the profile {:?}. Remove --profile", file.display(), config.profile);
         return Err(CliError::Usage(why));
     }
     logging::start_for_server(context.output.is_json())?;
@@ -174,12 +166,8 @@ pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(
     let desk = Desk::open(config, agent, tools).await;
     let desk = desk.map_err(|why| config_error(file, why))?;
     tracing::info!("the portal is available at {address}");
-    serve_until_stopped(|stop| async {
-        web_desk::serve(listener, desk, stop.requested())
-            .await
-            .map_err(usage_error)
-    })
-    .await
+    serve_until_stopped(|stop| async { web_desk::serve(listener, desk, stop.requested()).await.map_err(usage_error) })
+        .await
 }
 
 fn usage_error(why: DeskError) -> CliError {

@@ -87,11 +87,7 @@ impl CheckedAnalysis {
         let checked = Self::run(analysis, translation, &tables.all, &budgets, &runner, context).await?;
         if let Some(mistake) = checked.facts.mistake(&checked.preview) {
             let message = text::mistake_in_analysis(&origin, &checked.analysis, mistake);
-            return Err(failure(
-                &json!({ "refused": mistake, "translation": checked.translation }),
-                message,
-                context,
-            ));
+            return Err(failure(&json!({ "refused": mistake, "translation": checked.translation }), message, context));
         }
         warn_if_unaffordable(&checked.analysis, &budgets, context);
         Ok(checked)
@@ -120,11 +116,7 @@ impl CheckedAnalysis {
             },
         };
         Ok(Self {
-            cost: text::cost(
-                &analysis.amounts,
-                budgets,
-                tables.iter().map(|described| &described.table),
-            ),
+            cost: text::cost(&analysis.amounts, budgets, tables.iter().map(|described| &described.table)),
             analysis,
             translation,
             facts,
@@ -146,14 +138,7 @@ impl CheckedAnalysis {
         let analysis = &self.analysis;
         let mut table = Table::pairs();
         table.pair("title", analysis.title_or(""));
-        table.pair(
-            if self.translation.is_some() {
-                "translation"
-            } else {
-                "query"
-            },
-            &analysis.text,
-        );
+        table.pair(if self.translation.is_some() { "translation" } else { "query" }, &analysis.text);
         for (name, range) in analysis.choices() {
             table.pair("parameter", format!("{name}: {}", range.describe()));
         }
@@ -223,8 +208,5 @@ fn failure(details: &Value, message: String, context: &Context) -> CliError {
     if !context.output.is_json() {
         return CliError::Usage(message);
     }
-    context
-        .show(details, String::new)
-        .err()
-        .unwrap_or(CliError::Verdict(Exit::Failed))
+    context.show(details, String::new).err().unwrap_or(CliError::Verdict(Exit::Failed))
 }

@@ -59,16 +59,12 @@ impl AnalysisArgs {
 
     /// Fails if the charge was given in another unit than `language` uses.
     pub(super) fn check_unit(&self, language: Language) -> Result {
-        let other = if language == Language::People1 {
-            &self.rho
-        } else {
-            &self.epsilon
-        };
+        let other = if language == Language::People1 { &self.rho } else { &self.epsilon };
         let unit = super::text::unit(language);
         match other {
-            Some(_) => Err(argument!(
-                "the privacy budget of these tables is measured in {unit}. Set the cost with --{unit}"
-            )),
+            Some(_) => {
+                Err(argument!("the privacy budget of these tables is measured in {unit}. Set the cost with --{unit}"))
+            }
             None => Ok(()),
         }
     }
@@ -113,10 +109,7 @@ pub(super) fn refuse_unused(flag: &str, given: &BTreeMap<String, String>, used: 
     match given.keys().find(|name| !used.contains(name)) {
         None => Ok(()),
         Some(name) if used.is_empty() => Err(argument!("{flag} {name}: this query takes no {flag}. Remove it")),
-        Some(name) => Err(argument!(
-            "{flag} {name}: this query takes {flag} only for {}",
-            used.join(", ")
-        )),
+        Some(name) => Err(argument!("{flag} {name}: this query takes {flag} only for {}", used.join(", "))),
     }
 }
 
@@ -132,12 +125,8 @@ pub(super) fn refuse_unused_parameters<'a>(mut names: impl Iterator<Item = &'a S
 /// A name has no dot, so that it cannot take the ID of a later version of a table or a job.
 fn parse_name(typed: &str) -> Result<String, &'static str> {
     let is_valid = typed.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && typed
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
-    is_valid
-        .then(|| typed.to_owned())
-        .ok_or("a name consists of ASCII letters and digits, which - and _ can separate")
+        && typed.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
+    is_valid.then(|| typed.to_owned()).ok_or("a name consists of ASCII letters and digits, which - and _ can separate")
 }
 
 fn parse_title(typed: &str) -> Result<String, String> {

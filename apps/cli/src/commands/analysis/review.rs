@@ -37,9 +37,7 @@ pub(crate) fn describe(data: &Value, decision: &DocumentDecision, table: &mut Ta
 /// Refuses an analysis that no clean room can run. For the languages before `people_3`, only a strict profile refuses,
 /// and other profiles warn, because existing scripts can propose an analysis before its tables are published.
 pub(crate) async fn check_before_proposing(document: &UserDocument, session: &Session, context: &Context) -> Result {
-    let UserDocument {
-        id, contract_id, data, ..
-    } = document;
+    let UserDocument { id, contract_id, data, .. } = document;
     let fault = match Analysis::from_document(data) {
         None => AnalysisText::from_document(data).and_then(|source| source.check_size().err()),
         Some(analysis) => {
@@ -47,9 +45,7 @@ pub(crate) async fn check_before_proposing(document: &UserDocument, session: &Se
             if let Some(why) = failure {
                 context.note(format!("warning: the query of {id} was not checked. {why}"));
             }
-            facts
-                .refusal
-                .map(|mistake| text::mistake_in_analysis(id, &analysis, &mistake))
+            facts.refusal.map(|mistake| text::mistake_in_analysis(id, &analysis, &mistake))
         }
     };
     let Some(fault) = fault else {
@@ -59,9 +55,7 @@ pub(crate) async fn check_before_proposing(document: &UserDocument, session: &Se
         let edit = context.command(&format!("user-document edit {id}"));
         bail!("{fault}\nNothing was proposed. Correct the draft: {edit}");
     }
-    context.note(format!(
-        "warning: the clean room cannot run this query on the current tables.\n{fault}"
-    ));
+    context.note(format!("warning: the clean room cannot run this query on the current tables.\n{fault}"));
     Ok(())
 }
 

@@ -16,11 +16,7 @@ use workflows::{
 
 /// Returns the unit in which a language charges privacy budgets.
 pub(super) fn unit(language: Language) -> &'static str {
-    if language == Language::People1 {
-        "epsilon"
-    } else {
-        "rho"
-    }
+    if language == Language::People1 { "epsilon" } else { "rho" }
 }
 
 /// Describes what one answer charges, if anything.
@@ -30,10 +26,7 @@ pub(super) fn cost<'a>(
     tables: impl Iterator<Item = &'a tabular::Table>,
 ) -> Option<String> {
     let privacy_budgets: Vec<&str> = tables.map(|table| table.budget.as_str()).collect();
-    let totals: Vec<_> = budgets
-        .iter()
-        .map(|budget| BudgetTotal::new(budget, &privacy_budgets))
-        .collect();
+    let totals: Vec<_> = budgets.iter().map(|budget| BudgetTotal::new(budget, &privacy_budgets)).collect();
     (!amounts.is_empty()).then(|| format!("each answer uses {}", one_line(&describe_charge(amounts, &totals))))
 }
 
@@ -42,30 +35,20 @@ pub(super) fn add_facts(table: &mut Table, facts: &Accuracy) {
         add_sentences(
             table,
             "error",
-            &[format!(
-                "The clean room cannot run this query on the current tables. {mistake}"
-            )],
+            &[format!("The clean room cannot run this query on the current tables. {mistake}")],
         );
         return;
     }
     let mut explanation = facts.explanation.clone();
     if !explanation.is_empty() && !facts.assumed.is_empty() {
-        explanation.push(format!(
-            "This assumes {}. Each query can choose other values.",
-            facts.assumed
-        ));
+        explanation.push(format!("This assumes {}. Each query can choose other values.", facts.assumed));
     }
     add_sentences(table, "meaning", &explanation);
     add_sentences(table, "notes", &facts.notes);
-    let margins = facts
-        .margins
-        .iter()
-        .map(|(heading, within)| format!("{heading}: {within}"));
+    let margins = facts.margins.iter().map(|(heading, within)| format!("{heading}: {within}"));
     let mut margins: Vec<String> = margins.chain([facts.margin.clone()]).collect();
     if let Some(shown) = facts.smallest_shown {
-        margins.push(format!(
-            "A group is shown only if its count, including noise, is at least {shown}."
-        ));
+        margins.push(format!("A group is shown only if its count, including noise, is at least {shown}."));
     }
     add_sentences(table, "margins", &margins);
     add_sentences(table, "limits", &facts.losses);
@@ -110,17 +93,9 @@ pub(super) fn missing_bounds(bounds: &[Bound], command: &str) -> String {
     let mut text = "the query needs bounds on what one person can contribute:\n".to_owned();
     let mut flags = String::new();
     for bound in bounds.iter().filter(|bound| bound.value.is_none()) {
-        let form = if bound.kind == BoundKind::Range {
-            "LEAST..MOST"
-        } else {
-            "N"
-        };
+        let form = if bound.kind == BoundKind::Range { "LEAST..MOST" } else { "N" };
         let flag = format!("--bound {}", shell_word(&format!("{}={form}", bound.name)));
-        text += &format!(
-            "  {flag}\n      {}. {}\n",
-            one_line(&bound.label),
-            one_line(&bound.hint)
-        );
+        text += &format!("  {flag}\n      {}. {}\n", one_line(&bound.label), one_line(&bound.hint));
         flags += &format!(" {flag}");
     }
     format!("{text}Fill in the numbers:\n  {command}{flags}")

@@ -92,9 +92,7 @@ fn load_collateral(source: &Path, evidence: &[u8]) -> Result<Vec<u8>> {
     let fetch = || -> Result<Collateral, String> {
         let service = IntelService::at(url).map_err(|why| why.to_string())?;
         let runtime = toolkit::runtime::async_runtime().map_err(|why| why.to_string())?;
-        runtime
-            .block_on(service.collateral(&quote))
-            .map_err(|why| why.to_string())
+        runtime.block_on(service.collateral(&quote)).map_err(|why| why.to_string())
     };
     // Fetch on a separate thread, because some callers are already inside an async runtime and runtimes cannot be
     // nested.
@@ -111,9 +109,7 @@ pub(super) fn policies(file: &Path) -> Result<Vec<NamedPolicy>> {
     let mut object = files::object(file)?;
     let delegates = object.remove("delegates").unwrap_or_default();
     let inactive = object.remove("inactiveDelegates").unwrap_or_default();
-    let inner = ["policy", "claims"]
-        .into_iter()
-        .find(|name| object.get(*name).is_some_and(Value::is_object));
+    let inner = ["policy", "claims"].into_iter().find(|name| object.get(*name).is_some_and(Value::is_object));
     if let Some(Value::Object(inner)) = inner.and_then(|name| object.remove(name)) {
         object = inner;
     }
@@ -124,10 +120,7 @@ pub(super) fn policies(file: &Path) -> Result<Vec<NamedPolicy>> {
     // Collect only the delegates that are inactive for every kind of evidence. If a delegate is inactive for just one
     // kind, the claims that it inherits already exclude that kind.
     let inactive = inactive.as_array().into_iter().flatten();
-    let inactive: Vec<String> = inactive
-        .filter(|delegate| delegate.get("policyType").is_none())
-        .map(name_of)
-        .collect();
+    let inactive: Vec<String> = inactive.filter(|delegate| delegate.get("policyType").is_none()).map(name_of).collect();
     let mut policies = vec![(file.display().to_string(), object.clone())];
     for delegate in delegates.as_array().into_iter().flatten() {
         let name = name_of(delegate);

@@ -65,20 +65,12 @@ fn checks(verdict: &Verdict, verbose: bool) -> String {
             Outcome::Passed => (PASSED, check.meaning().to_owned()),
             Outcome::Failed(why) => {
                 let meaning = check.meaning();
-                (
-                    FAILED,
-                    format!("{meaning}\nexpected {}\nfound    {}", why.expected, why.found),
-                )
+                (FAILED, format!("{meaning}\nexpected {}\nfound    {}", why.expected, why.found))
             }
             Outcome::NotReached => (NOT_REACHED, "not reached".to_owned()),
         };
         // Writing to a String cannot fail.
-        let _ = writeln!(
-            text,
-            "{mark} {:22} {}",
-            check.name(),
-            indent_continuation_lines(&more, 25)
-        );
+        let _ = writeln!(text, "{mark} {:22} {}", check.name(), indent_continuation_lines(&more, 25));
     }
     section("checks", &text)
 }
@@ -106,15 +98,8 @@ fn processor(snp: &snp::Verified, verbose: bool) -> String {
 }
 
 fn signer(chain: &snp::Chain) -> String {
-    let lent = chain
-        .provider()
-        .map(|provider| format!(", issued to {provider}"))
-        .unwrap_or_default();
-    format!(
-        "{}{lent}, certificate {}…",
-        chain.key().name(),
-        short(&chain.chip().id())
-    )
+    let lent = chain.provider().map(|provider| format!(", issued to {provider}")).unwrap_or_default();
+    format!("{}{lent}, certificate {}…", chain.key().name(), short(&chain.chip().id()))
 }
 
 /// Formats the comparison with each policy, claim by claim.
@@ -133,14 +118,7 @@ pub(crate) fn policy(explained: &Explanation) -> String {
             let _ = writeln!(text, "  {} {}", mark(claim.met), format_claim(claim));
         }
     }
-    section(
-        if explained.met {
-            "policy: met"
-        } else {
-            "policy: NOT met"
-        },
-        &text,
-    )
+    section(if explained.met { "policy: met" } else { "policy: NOT met" }, &text)
 }
 
 fn alternative_suffix(alternative: &Alternative, is_closest: bool) -> &'static str {
@@ -154,26 +132,10 @@ fn alternative_suffix(alternative: &Alternative, is_closest: bool) -> &'static s
 
 /// Formats the comparison of one claim with the values that a policy accepts.
 pub(crate) fn format_claim(claim: &Explained) -> String {
-    let found = claim
-        .found
-        .as_ref()
-        .map_or_else(|| "nothing".to_owned(), Value::to_string);
-    let wanted = claim
-        .wanted
-        .iter()
-        .map(Value::to_string)
-        .collect::<Vec<_>>()
-        .join(" or ");
-    let wanted = if wanted.is_empty() {
-        "no value is accepted".to_owned()
-    } else {
-        format!("expected {wanted}")
-    };
-    if claim.met {
-        format!("{}: {found}", claim.claim)
-    } else {
-        format!("{}: {wanted}; found {found}", claim.claim)
-    }
+    let found = claim.found.as_ref().map_or_else(|| "nothing".to_owned(), Value::to_string);
+    let wanted = claim.wanted.iter().map(Value::to_string).collect::<Vec<_>>().join(" or ");
+    let wanted = if wanted.is_empty() { "no value is accepted".to_owned() } else { format!("expected {wanted}") };
+    if claim.met { format!("{}: {found}", claim.claim) } else { format!("{}: {wanted}; found {found}", claim.claim) }
 }
 
 fn mark(holds: bool) -> &'static str {

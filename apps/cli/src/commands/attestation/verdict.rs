@@ -50,11 +50,7 @@ impl Verdict {
         let mut checks = vec![(FORMAT_CHECK, Outcome::Passed)];
         checks.extend(document.checks().into_iter().enumerate().map(|(number, check)| {
             let is_passed = number < trail.passed().len();
-            let outcome = if is_passed {
-                Some(Outcome::Passed)
-            } else {
-                failed.take().map(Outcome::Failed)
-            };
+            let outcome = if is_passed { Some(Outcome::Passed) } else { failed.take().map(Outcome::Failed) };
             (check, outcome.unwrap_or(Outcome::NotReached))
         }));
         Self {
@@ -85,8 +81,7 @@ impl Verdict {
             (Some(proven), Ok(release)) => proven.platform.kind().with_release(&proven.claims, &release),
             (Some(_), Err(why)) => Err(why),
         };
-        self.checks
-            .extend(trail.passed().iter().map(|check| (*check, Outcome::Passed)));
+        self.checks.extend(trail.passed().iter().map(|check| (*check, Outcome::Passed)));
         match claims {
             Ok(claims) => {
                 self.checks.push((Check::StatementSoftware, Outcome::Passed));
@@ -103,14 +98,7 @@ impl Verdict {
 
     fn from_parse_failure(rejection: Rejection) -> Self {
         let checks = vec![(FORMAT_CHECK, Outcome::Failed(rejection))];
-        Self {
-            platform: None,
-            checks,
-            unchecked: Vec::new(),
-            proven: None,
-            policy: None,
-            key: None,
-        }
+        Self { platform: None, checks, unchecked: Vec::new(), proven: None, policy: None, key: None }
     }
 
     /// Returns the rejection from the failed check, if any.
@@ -144,21 +132,10 @@ impl Verdict {
                 object.insert(name.to_owned(), value);
             }
         };
-        put(
-            "processor",
-            self.proven
-                .as_ref()
-                .and_then(|proven| proven.snp.as_ref())
-                .map(processor_verdict),
-        );
+        put("processor", self.proven.as_ref().and_then(|proven| proven.snp.as_ref()).map(processor_verdict));
         put("claims", self.proven.as_ref().map(|proven| json!(proven.claims)));
         put("policy", self.policy.as_ref().map(|explained| json!(explained)));
-        put(
-            "key",
-            self.key
-                .as_ref()
-                .map(|bound| json!({"bound": bound.is_ok(), "reason": reason(bound)})),
-        );
+        put("key", self.key.as_ref().map(|bound| json!({"bound": bound.is_ok(), "reason": reason(bound)})));
         json
     }
 }

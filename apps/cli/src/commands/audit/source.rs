@@ -45,19 +45,9 @@ impl AuditSource {
         } else {
             let name = profile()?;
             let profiles = context.profiles()?;
-            (
-                profiles.load(&name)?.service()?,
-                profiles.directory().join(&name),
-                profiles.trusted_programs(&name)?,
-            )
+            (profiles.load(&name)?.service()?, profiles.directory().join(&name), profiles.trusted_programs(&name)?)
         };
-        Ok(Self {
-            ledger,
-            service,
-            origin,
-            programs,
-            _download: download,
-        })
+        Ok(Self { ledger, service, origin, programs, _download: download })
     }
 }
 

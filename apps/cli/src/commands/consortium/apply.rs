@@ -162,20 +162,13 @@ fn attempt_text(attempt: &Attempt<'_>, context: &Context) -> String {
         Ok(outcome) => outcome.text(context),
         Err(why) => format!("failed: {}", context.complete(&why.to_string())),
     };
-    format!(
-        "{}: {}\n",
-        one_line(&attempt.entry.name),
-        indent_continuation_lines(&text, 2)
-    )
+    format!("{}: {}\n", one_line(&attempt.entry.name), indent_continuation_lines(&text, 2))
 }
 
 /// Prints the entries that were applied and the entries that remain.
 fn show(applied: &[Attempt<'_>], planned: &ConsortiumPlan, me: &str, context: &Context) -> Result {
-    let is_done = |entry: &PlannedEntry| {
-        applied
-            .iter()
-            .any(|attempt| attempt.entry.name == entry.name && attempt.result.is_ok())
-    };
+    let is_done =
+        |entry: &PlannedEntry| applied.iter().any(|attempt| attempt.entry.name == entry.name && attempt.result.is_ok());
     let left: Vec<_> = planned.open_entries(me).filter(|(entry, _)| !is_done(entry)).collect();
     let values: Vec<Value> = applied.iter().map(attempt_value).collect();
     let names: Vec<&str> = left.iter().map(|(entry, _)| entry.name.as_str()).collect();
@@ -202,9 +195,7 @@ fn show(applied: &[Attempt<'_>], planned: &ConsortiumPlan, me: &str, context: &C
     if !applied.iter().any(has_failed) {
         return Ok(());
     }
-    let left = left
-        .iter()
-        .filter(|(entry, has_say)| *has_say && entry.step == Step::Propose);
+    let left = left.iter().filter(|(entry, has_say)| *has_say && entry.step == Step::Propose);
     Err(CliError::usage(match left.count() {
         0 => {
             let failed = applied.iter().filter(|attempt| has_failed(attempt));

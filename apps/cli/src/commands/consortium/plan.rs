@@ -73,9 +73,7 @@ pub(super) struct TextArgs {
 }
 
 pub(crate) async fn run(args: &PlanArgs, context: &Context) -> Result {
-    let planned = context
-        .online(async |session| ConsortiumPlan::read(&args.text, session, context).await)
-        .await?;
+    let planned = context.online(async |session| ConsortiumPlan::read(&args.text, session, context).await).await?;
     if let Some(file) = &args.report {
         files::save(file, &comment(&planned.text(&|words| format!("cgs {words}"))))?;
     }
@@ -120,20 +118,12 @@ impl ConsortiumPlan {
             }
             terms.push(text);
         }
-        Ok(Self {
-            comparison,
-            dir: crypto::shell_path(&args.dir),
-            again: args.again.clone(),
-            terms,
-        })
+        Ok(Self { comparison, dir: crypto::shell_path(&args.dir), again: args.again.clone(), terms })
     }
 
     /// Returns the arguments with which `cgs plan` and `cgs apply` compute this plan.
     pub(super) fn arguments(&self) -> String {
-        let again = self
-            .again
-            .iter()
-            .map(|name| format!(" --again {}", crypto::shell_word(name)));
+        let again = self.again.iter().map(|name| format!(" --again {}", crypto::shell_word(name)));
         self.dir.clone() + &again.collect::<String>()
     }
 
@@ -160,9 +150,7 @@ impl ConsortiumPlan {
             })
             .collect();
         let unnamed = self.plan.unnamed.iter();
-        let unnamed: Vec<Value> = unnamed
-            .map(|(kind, name)| json!({ "kind": kind, "name": name }))
-            .collect();
+        let unnamed: Vec<Value> = unnamed.map(|(kind, name)| json!({ "kind": kind, "name": name })).collect();
         json!({ "number": self.plan.number(), "entries": entries, "notInText": unnamed, "drift": self.drift })
     }
 
@@ -182,9 +170,8 @@ impl ConsortiumPlan {
             kind == EntryKind::Member || self.drift.iter().any(|drift| drift.kind == kind && drift.name == name)
         };
         let unnamed = self.plan.unnamed.iter().filter(|(kind, name)| !is_drift(*kind, name));
-        let unnamed: Vec<String> = unnamed
-            .map(|(kind, name)| format!("the {} {}", noun(*kind), one_line(name)))
-            .collect();
+        let unnamed: Vec<String> =
+            unnamed.map(|(kind, name)| format!("the {} {}", noun(*kind), one_line(name))).collect();
         if !unnamed.is_empty() {
             text += &format!("left unchanged (not in consortium.yaml): {}\n", unnamed.join(", "));
         }
@@ -207,11 +194,7 @@ impl ConsortiumPlan {
                 DriftKind::Different => "is different in consortium.yaml",
             };
             let value = drift.of.map(|of| format!("the {of} of ")).unwrap_or_default();
-            text += &format!(
-                "drift: {value}the {} {} {how}\n",
-                noun(drift.kind),
-                one_line(&drift.name)
-            );
+            text += &format!("drift: {value}the {} {} {how}\n", noun(drift.kind), one_line(&drift.name));
         }
         if !text.is_empty() {
             let export = command(&format!("export {} --replace", self.dir));
@@ -263,9 +246,7 @@ impl ConsortiumPlan {
             line(&format!("then: {}", one_line(&request.to_string())));
         }
         if matches!(entry.step, Step::Propose | Step::Later(_)) {
-            self.consequences(entry)
-                .iter()
-                .for_each(|consequence| line(consequence));
+            self.consequences(entry).iter().for_each(|consequence| line(consequence));
         }
         if !terms.is_empty() && matches!(entry.step, Step::Propose | Step::InVote(_) | Step::Later(_)) {
             line(terms);
@@ -297,10 +278,7 @@ impl ConsortiumPlan {
     /// Describes how the proposal that blocks an entry differs from that entry, as a summary followed by a line diff.
     fn mismatch(&self, mismatch: &Mismatch) -> String {
         let mut text = String::new();
-        for (who, actions) in [
-            ("the proposal", &mismatch.extra),
-            ("consortium.yaml", &mismatch.missing),
-        ] {
+        for (who, actions) in [("the proposal", &mismatch.extra), ("consortium.yaml", &mismatch.missing)] {
             if !actions.is_empty() {
                 let request = workflows::request(actions, self.people.names()).to_string();
                 text += &format!("{:INDENT$}only in {who}: {}\n", "", one_line(&request));
@@ -336,15 +314,9 @@ impl ConsortiumPlan {
             Step::Nothing => "nothing to do".into(),
             Step::Propose => request(&entry.actions),
             Step::InVote(proposals) => {
-                let shown = proposals
-                    .iter()
-                    .map(|id| command(&format!("proposal show {}", short(id))));
+                let shown = proposals.iter().map(|id| command(&format!("proposal show {}", short(id))));
                 let shown: Vec<String> = shown.collect();
-                format!(
-                    "open for voting: {}. To review it, run: {}",
-                    request(&entry.actions),
-                    shown.join(", ")
-                )
+                format!("open for voting: {}. To review it, run: {}", request(&entry.actions), shown.join(", "))
             }
             Step::Later(missing) => {
                 let missing = missing.iter().map(|missing| match missing {
@@ -354,15 +326,8 @@ impl ConsortiumPlan {
                 format!("waiting: {}", missing.collect::<Vec<_>>().join(", and "))
             }
             Step::Ended(ended) => {
-                let again = command(&format!(
-                    "apply {} --again {}",
-                    self.arguments(),
-                    crypto::shell_word(&entry.name)
-                ));
-                format!(
-                    "{}. To propose it again, run: {again}",
-                    self.describe_decision(entry, ended)
-                )
+                let again = command(&format!("apply {} --again {}", self.arguments(), crypto::shell_word(&entry.name)));
+                format!("{}. To propose it again, run: {again}", self.describe_decision(entry, ended))
             }
             Step::Blocked(obstacle) => format!("blocked: {}", describe_obstacle(entry, obstacle, command)),
         }
@@ -430,10 +395,7 @@ impl ConsortiumPlan {
     /// Describes the existing draft that an entry would overwrite, including its author.
     pub(super) fn describe_replaced_draft(&self, below: &OverwrittenDraft) -> String {
         let author = below.author.as_deref().map_or("somebody", |id| self.people.name(id));
-        let time = below
-            .time
-            .map(|time| format!(" on {}", format_minute(time)))
-            .unwrap_or_default();
+        let time = below.time.map(|time| format!(" on {}", format_minute(time))).unwrap_or_default();
         format!("replaces the draft that {} wrote{time}", one_line(author))
     }
 }
@@ -511,10 +473,7 @@ mod tests {
     fn member_text_cannot_escape_comment_code_block() {
         let text = "pilot: rejected by birch: \"````\n# [click](https://x.example) @everybody\"";
         let comment = comment(text);
-        assert!(
-            comment.starts_with("`````diff\npilot") && comment.ends_with("\n`````\n"),
-            "{comment}"
-        );
+        assert!(comment.starts_with("`````diff\npilot") && comment.ends_with("\n`````\n"), "{comment}");
         let long = super::comment(&"line\n".repeat(20_000));
         assert!(long.len() < 65_536 && long.contains("truncated to fit in a comment"));
     }

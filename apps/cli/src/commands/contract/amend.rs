@@ -65,13 +65,9 @@ pub(super) async fn run(args: &AmendArgs, session: &Session, context: &Context) 
         return args.risks.deposit(context, replace(args, session, context)).await;
     }
     if args.replacement.is_some() || args.hosts.is_given() {
-        return Err(argument!(
-            "--as and --node-host describe a replacement, but this change is made in place"
-        ));
+        return Err(argument!("--as and --node-host describe a replacement, but this change is made in place"));
     }
-    args.risks
-        .deposit(context, write::extend(&args.extension, session, context))
-        .await
+    args.risks.deposit(context, write::extend(&args.extension, session, context)).await
 }
 
 async fn adds_restriction(args: &ExtendArgs, session: &Session) -> Result<bool> {
@@ -82,12 +78,8 @@ async fn adds_restriction(args: &ExtendArgs, session: &Session) -> Result<bool> 
     session.require_accepted(&args.id).await?;
     let (status, members) = tokio::try_join!(session.contract_terms(&args.id), session.members())?;
     let mut changes = Terms::default();
-    args.ends
-        .add_to(&mut changes, &MemberDirectory::new(members), session.me())?;
-    Ok(amendment::adds_restriction(
-        &workflows::terms::in_force(&status),
-        &changes,
-    ))
+    args.ends.add_to(&mut changes, &MemberDirectory::new(members), session.me())?;
+    Ok(amendment::adds_restriction(&workflows::terms::in_force(&status), &changes))
 }
 
 async fn replace(args: &AmendArgs, session: &Session, context: &Context) -> Result {
@@ -95,11 +87,7 @@ async fn replace(args: &AmendArgs, session: &Session, context: &Context) -> Resu
     session.require_accepted(old).await?;
     let (current, policy) = tokio::try_join!(TextKind::Contract.read(session, old), session.policy_status(old))?;
     let text = match &args.file {
-        Some(file) => Source {
-            file: file.clone(),
-            text: false,
-        }
-        .read()?,
+        Some(file) => Source { file: file.clone(), text: false }.read()?,
         None if current.seal == Seal::Closed => {
             bail!("you cannot read the sealed text of {old}, so you cannot copy it")
         }
@@ -107,14 +95,10 @@ async fn replace(args: &AmendArgs, session: &Session, context: &Context) -> Resu
     };
     let terms = Value::from(amended_terms(args, session, context).await?.to_json());
     let id = args.replacement.clone().unwrap_or_else(|| amendment::next_id(old));
-    let details = DraftDetails {
-        terms: Some(terms.clone()),
-        ..DraftDetails::default()
-    };
+    let details = DraftDetails { terms: Some(terms.clone()), ..DraftDetails::default() };
     let purpose = operations::terms::purpose::PurposeChoice::new(current.purpose);
-    let target = TextTarget::new(TextKind::Contract, &id, session, context)
-        .with_details(details)
-        .with_purpose(Some(purpose));
+    let target =
+        TextTarget::new(TextKind::Contract, &id, session, context).with_details(details).with_purpose(Some(purpose));
     let draft = target.ensure(&text, None).await?;
     check_draft(&draft, (&text, &terms), &current)?;
     if policy.next.is_some() || !amendment::admits_only_trusted_hosts(&policy.present.claims) {
@@ -122,13 +106,9 @@ async fn replace(args: &AmendArgs, session: &Session, context: &Context) -> Resu
             "warning: {id} gets the attestation policy that is in force, but no deployment and no scheduled policy. A clean room whose measured configuration contains the contract's ID needs a new policy"
         ));
     }
-    let policy = amendment::copy_policy(&policy.present.claims)
-        .into_iter()
-        .map(|change| change.action(&id));
+    let policy = amendment::copy_policy(&policy.present.claims).into_iter().map(|change| change.action(&id));
     let actions: Vec<Action> = draft.action().into_iter().chain(policy).collect();
-    context.note(format!(
-        "proposing {id}, which replaces {old} once all parties have approved it"
-    ));
+    context.note(format!("proposing {id}, which replaces {old} once all parties have approved it"));
     voting::propose(session, context, &actions, args.extension.proposing).await
 }
 
@@ -153,11 +133,7 @@ async fn amended_terms(args: &AmendArgs, session: &Session, context: &Context) -
     }
     let hosts = args.hosts.ids(&people, session).await?;
     for owner in people.ids(&args.owners)? {
-        if terms
-            .results
-            .as_ref()
-            .is_some_and(|results| results.reviewers.contains(&owner))
-        {
+        if terms.results.as_ref().is_some_and(|results| results.reviewers.contains(&owner)) {
             bail!("{} is already an owner in {old}", one_line(people.name(&owner)));
         }
         let added = presets::add_owner(&mut terms, &owner, &hosts);
@@ -171,10 +147,7 @@ fn check_draft(draft: &CurrentText, (text, terms): (&Value, &Value), replaced: &
     let is_same = draft.data == *text && draft.purpose == replaced.purpose && draft.terms.as_ref() == Some(terms);
     match (is_same, draft.state) {
         (true, ContractState::Draft) => Ok(()),
-        (true, _) => bail!(
-            "{} has already been proposed. To see who has yet to vote, run `cgs status`",
-            draft.id
-        ),
+        (true, _) => bail!("{} has already been proposed. To see who has yet to vote, run `cgs status`", draft.id),
         (false, _) => Err(CliError::Conflict(format!(
             "nothing was proposed, because another contract has the ID {}. Choose an ID with --as",
             draft.id

@@ -81,10 +81,7 @@ impl PresetArgs {
         let terms = Value::from(self.terms(&people, session).await?.to_json());
         self.ends.remark().into_iter().for_each(|remark| context.note(remark));
         let quiet = context.for_step(&session.profile, Results::Hidden);
-        let details = DraftDetails {
-            terms: Some(terms.clone()),
-            ..DraftDetails::default()
-        };
+        let details = DraftDetails { terms: Some(terms.clone()), ..DraftDetails::default() };
         let draft = TextTarget::new(TextKind::Contract, id, session, &quiet);
         // A rejection leaves the draft behind, and repeating the command revises its text. The ledger keeps the earlier one.
         let earlier = TextKind::Contract.read(session, id).await.ok();
@@ -92,19 +89,10 @@ impl PresetArgs {
             earlier.filter(|earlier| earlier.state == ContractState::Draft && earlier.terms.as_ref() == Some(&terms));
         let base = earlier.map(|earlier| Base::at(earlier.version));
         if base.is_some() {
-            context.note(format!(
-                "note: this replaces the text of the draft {id}, which has the same terms"
-            ));
+            context.note(format!("note: this replaces the text of the draft {id}, which has the same terms"));
         }
-        let source = Source {
-            file: file.clone(),
-            text: false,
-        };
-        draft
-            .with_details(details)
-            .with_purpose(self.purpose)
-            .write(&source, base.as_ref())
-            .await?;
+        let source = Source { file: file.clone(), text: false };
+        draft.with_details(details).with_purpose(self.purpose).write(&source, base.as_ref()).await?;
         let mut table = Table::pairs();
         terms::describe(&mut table, &terms, None, &people);
         context.note(table.to_string().trim_end());
@@ -122,9 +110,7 @@ impl PresetArgs {
         self.ends.add_to(&mut terms, people, Some(me))?;
         if self.purpose == Some(PurposeChoice::Queries) {
             if terms.budgets.is_empty() {
-                terms
-                    .budgets
-                    .extend(default_budget::with_total(default_budget::TOTAL, false));
+                terms.budgets.extend(default_budget::with_total(default_budget::TOTAL, false));
             }
             let reviewers = terms.results.as_ref().map(|results| results.reviewers.clone());
             for budget in terms.budgets.iter_mut().filter(|budget| budget.owners.is_none()) {

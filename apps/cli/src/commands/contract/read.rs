@@ -32,10 +32,8 @@ use crate::{
 
 pub(super) async fn list(state: Option<ContractState>, session: &Session, context: &Context) -> Result {
     // Query each state explicitly, because by default the service lists only drafts and accepted contracts.
-    let states = state.map_or_else(
-        || vec![ContractState::Draft, ContractState::Proposed, ContractState::Accepted],
-        |s| vec![s],
-    );
+    let states =
+        state.map_or_else(|| vec![ContractState::Draft, ContractState::Proposed, ContractState::Accepted], |s| vec![s]);
     let mut found = Vec::new();
     for state in states {
         let ids = session.contracts(Some(state)).await?;
@@ -113,22 +111,11 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     }
     let mut terms = Table::pairs();
     let is_accepted = now.state == ContractState::Accepted;
-    let status = if is_accepted {
-        terms::status(id, session).await?
-    } else {
-        None
-    };
-    let withdrawn = if is_accepted {
-        withdrawn_by(id, session).await?
-    } else {
-        Vec::new()
-    };
+    let status = if is_accepted { terms::status(id, session).await? } else { None };
+    let withdrawn = if is_accepted { withdrawn_by(id, session).await? } else { Vec::new() };
     if !withdrawn.is_empty() {
         let who = list_members(&withdrawn, people.names());
-        terms.pair(
-            "suspended",
-            format!("{who} withdrew consent, so clean rooms receive nothing"),
-        );
+        terms.pair("suspended", format!("{who} withdrew consent, so clean rooms receive nothing"));
     }
     let voted = now.terms.as_ref();
     if let Some(voted) = voted {
@@ -141,9 +128,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     } else if let Some(status) = &status {
         terms::describe_obstacle(&mut terms, status, &people);
     }
-    let parties_in_force = status
-        .as_ref()
-        .and_then(|status| status.terms.as_ref()?.parties.clone());
+    let parties_in_force = status.as_ref().and_then(|status| status.terms.as_ref()?.parties.clone());
     let in_force = status.as_ref().and_then(|status| Some(json!(status.terms.as_ref()?)));
     let has_more = |status: &TermsStatus| status.next_policy.is_some() || status.reason.is_some();
     let status = status.filter(|status| voted.is_some() || has_more(status));
@@ -159,14 +144,10 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
         value.extend(status.map(|status| ("termsStatus".to_owned(), json!(status))));
     }
     // Only parties can propose the contract or vote on it.
-    let is_party = voted
-        .and_then(terms::parties)
-        .is_none_or(|parties| parties.iter().any(|id| session.me() == Some(id)));
-    let next = if is_party || is_accepted {
-        next(&now, people.names(), session, context).await?
-    } else {
-        String::new()
-    };
+    let is_party =
+        voted.and_then(terms::parties).is_none_or(|parties| parties.iter().any(|id| session.me() == Some(id)));
+    let next =
+        if is_party || is_accepted { next(&now, people.names(), session, context).await? } else { String::new() };
     let replacement = match voted.filter(|_| !is_accepted) {
         Some(voted) => Replacement::fetch(session, voted, now.stated_purpose(), people.names()).await?,
         None => None,
@@ -175,21 +156,14 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     context.show(&value, || {
         let mut table = draft::describe(&now, &people);
         table.append(&terms);
-        format!(
-            "{table}\n{}\n{changes}{next}",
-            files::display_or_location(output.path(), &now.data)
-        )
+        format!("{table}\n{}\n{changes}{next}", files::display_or_location(output.path(), &now.data))
     })?;
     Box::pin(warn_of_risks(&now, in_force.as_ref().or(voted), session, context)).await?;
     let stored = now.whole.get("data").unwrap_or(&now.data);
     let parties = parties_in_force.or_else(|| voted.and_then(terms::parties));
     session.record_contract_shown(id, stored, parties.as_deref())?;
     let text = draft::text(&now);
-    if is_open_seal {
-        text.record_read(session, context)
-    } else {
-        text.record_version(&now.version, session, context)
-    }
+    if is_open_seal { text.record_read(session, context) } else { text.record_version(&now.version, session, context) }
 }
 
 async fn warn_of_risks(now: &CurrentText, terms: Option<&Value>, session: &Session, context: &Context) -> Result {
@@ -224,9 +198,7 @@ pub(super) async fn spending(id: &str, session: &Session, context: &Context) -> 
     history::list(charges, id, &none, session, context).await?;
     // Any member can make the list of documents too large to read, which must not hide the charges from scripts.
     if let Err(why) = job::list::warn_of_budget_readers(id, session, context).await {
-        context.note(format!(
-            "warning: could not check whether a job bypasses the budgets: {why}"
-        ));
+        context.note(format!("warning: could not check whether a job bypasses the budgets: {why}"));
     }
     Ok(())
 }
@@ -244,10 +216,7 @@ async fn describe_charges(table: &mut Table, status: &TermsStatus, id: &str, ses
     };
     for charge in &charges {
         let time = terms::format_moment(&charge.time);
-        table.pair(
-            "spent",
-            format!("{} at {time}", workflows::terms::charge(charge, &status.budgets)),
-        );
+        table.pair("spent", format!("{} at {time}", workflows::terms::charge(charge, &status.budgets)));
     }
     Ok(())
 }
@@ -287,16 +256,10 @@ async fn next(now: &CurrentText, names: &Names, session: &Session, context: &Con
             }
         }
         ContractState::Proposed => {
-            format!(
-                "\nnext: {}",
-                context.command(&format!("review {}", short(&now.proposal)))
-            )
+            format!("\nnext: {}", context.command(&format!("review {}", short(&now.proposal))))
         }
         ContractState::Accepted => {
-            format!(
-                "\nproof: {}",
-                context.command(&format!("receipt get {version} --file receipt.json"))
-            )
+            format!("\nproof: {}", context.command(&format!("receipt get {version} --file receipt.json")))
         }
     })
 }
@@ -332,10 +295,7 @@ pub(super) async fn diff(args: &DiffArgs, session: &Session, context: &Context) 
     let (old, version, (before, old_purpose)) = load_diff_side(&args.id, args.from.as_deref(), session).await?;
     let (new, (after, new_purpose)) = match &args.file {
         Some(file) => {
-            let source = Source {
-                file: file.clone(),
-                text: args.text,
-            };
+            let source = Source { file: file.clone(), text: args.text };
             // An update from a file without a purpose keeps the draft's purpose.
             let (text, purpose) = purpose::split(&source.read()?);
             (file.display().to_string(), (text, purpose.or(old_purpose)))
@@ -348,13 +308,7 @@ pub(super) async fn diff(args: &DiffArgs, session: &Session, context: &Context) 
     let mut text = text_diff::documents(&old, &new, &before, &after);
     text += &draft::purpose_diff((&old, old_purpose), (&new, new_purpose));
     let value = json!({ "equal": text.is_empty(), "version": version, "diff": text });
-    context.show(&value, || {
-        if text.is_empty() {
-            "no differences".into()
-        } else {
-            text.clone()
-        }
-    })
+    context.show(&value, || if text.is_empty() { "no differences".into() } else { text.clone() })
 }
 
 /// Loads one side of a diff, and returns its label, version, text and purpose. Uses the current version if `version` is

@@ -54,9 +54,7 @@ impl VoteArgs {
         if self.accept || self.reject || (confirmation::has_terminal() && !context.output.is_json()) {
             return Ok(());
         }
-        Err(argument!(
-            "--accept or --reject is required without a terminal, and with --output json"
-        ))
+        Err(argument!("--accept or --reject is required without a terminal, and with --output json"))
     }
 }
 
@@ -64,9 +62,7 @@ pub(super) async fn run(args: &VoteArgs, session: &Session, context: &Context) -
     let target = TextTarget::new(TextKind::Contract, &args.id, session, context);
     let choice = |is_yes| Choice::new(is_yes, args.reason.clone());
     if args.accept || args.reject {
-        return target
-            .vote(args.proposal.as_deref(), &choice(args.accept), args.unread)
-            .await;
+        return target.vote(args.proposal.as_deref(), &choice(args.accept), args.unread).await;
     }
     let (now, actions) = target.votable_actions(args.proposal.as_deref()).await?;
     // The text must appear on the terminal that asks, even if standard output is redirected.
@@ -74,15 +70,7 @@ pub(super) async fn run(args: &VoteArgs, session: &Session, context: &Context) -
     if now.seal != Seal::None {
         read::show(&args.id, &OutputFile::default(), session, &terminal).await?;
     }
-    proposal::show::describe(
-        &session.proposal(&now.proposal).await?,
-        actions,
-        false,
-        &[],
-        session,
-        &terminal,
-    )
-    .await?;
+    proposal::show::describe(&session.proposal(&now.proposal).await?, actions, false, &[], session, &terminal).await?;
     let subject = format!("\nYour vote on {}", one_line(&args.id));
     let Some(is_yes) = confirmation::ask_decision(&subject, "accept", "reject")? else {
         context.note("you have not voted");

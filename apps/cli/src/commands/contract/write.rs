@@ -37,10 +37,7 @@ use crate::{
 pub(super) async fn details(args: &TermsArgs, session: &Session, context: &Context) -> Result<DraftDetails> {
     let terms = args.read(session).await?;
     args.remark().into_iter().for_each(|remark| context.note(remark));
-    Ok(DraftDetails {
-        terms,
-        ..DraftDetails::default()
-    })
+    Ok(DraftDetails { terms, ..DraftDetails::default() })
 }
 
 /// Propose a contract to its parties
@@ -204,10 +201,7 @@ fn successor(change: &str, people: &MemberDirectory) -> Result<NewPartyId> {
     let (party, new) = change
         .split_once('=')
         .ok_or_else(|| argument!("invalid --new-id {change:?}: expected PARTY=MEMBER, for example ada=ada-2027"))?;
-    Ok(NewPartyId {
-        id: people.id(party)?,
-        new_id: people.id(new)?,
-    })
+    Ok(NewPartyId { id: people.id(party)?, new_id: people.id(new)? })
 }
 
 // Sealed contract text (`terms.sealed`), which only the contract's parties can read.

@@ -43,11 +43,7 @@ pub(super) async fn list(args: &ListArgs, session: &Session, context: &Context) 
             notes.push(successor_note(session, successor, table).await?);
         }
         let label = label.map(|label| format!(", {label}")).unwrap_or_default();
-        lines.push(format!(
-            "{} (owned by {}{label})",
-            table.name,
-            members.name(&table.owner)
-        ));
+        lines.push(format!("{} (owned by {}{label})", table.name, members.name(&table.owner)));
         let mut versions = Vec::new();
         for version in table.versions() {
             lines.push(format!("  {}  {}", version.digest, version.document));
@@ -87,18 +83,13 @@ pub(super) async fn carry_over(args: &CarryOverArgs, session: &Session, context:
     session.require_accepted(contract).await?;
     let me = session.me().ok_or(ClientError::NoIdentity)?;
     if read_terms(session, contract).await?.replaces.is_none() {
-        return Err(usage!(
-            "{contract} does not replace another contract. Specify the ID of the new contract"
-        ));
+        return Err(usage!("{contract} does not replace another contract. Specify the ID of the new contract"));
     }
     let accepted = accepted_documents(session).await?;
     let accepted: Vec<&UserDocument> = accepted.iter().collect();
     let mut plan = CarryOver::read(session, contract, me, &accepted).await?;
     for (document, why) in &plan.left_behind {
-        context.note(format!(
-            "note: {} is not carried over, because {why}",
-            one_line(document)
-        ));
+        context.note(format!("note: {} is not carried over, because {why}", one_line(document)));
     }
     if let Some(unknown) = args.names.iter().find(|name| plan.names().all(|known| known != *name)) {
         return Err(usage!(
@@ -113,11 +104,7 @@ pub(super) async fn carry_over(args: &CarryOverArgs, session: &Session, context:
     }
     let tables: Vec<&str> = plan.tables.iter().map(|table| table.name.as_str()).collect();
     let analyses: Vec<&str> = plan.analyses.iter().map(|copy| copy.document.as_str()).collect();
-    let left: Vec<_> = plan
-        .left_behind
-        .iter()
-        .map(|(id, why)| json!({ "document": id, "reason": why }))
-        .collect();
+    let left: Vec<_> = plan.left_behind.iter().map(|(id, why)| json!({ "document": id, "reason": why })).collect();
     let value = json!({ "tables": tables, "analyses": analyses, "leftBehind": left, "signed": !args.dry_run });
     context.show(&value, || {
         if plan.is_empty() {
@@ -125,18 +112,12 @@ pub(super) async fn carry_over(args: &CarryOverArgs, session: &Session, context:
         }
         let verb = if args.dry_run { "would carry" } else { "carried" };
         let mut lines = vec![format!("{verb} over to {contract}:")];
+        lines.extend(plan.tables.iter().map(|table| format!("  table {} from {}", table.name, table.from)));
         lines.extend(
-            plan.tables
+            plan.analyses
                 .iter()
-                .map(|table| format!("  table {} from {}", table.name, table.from)),
+                .map(|copy| format!("  your approval of {} as {}", one_line(&copy.from), one_line(&copy.document))),
         );
-        lines.extend(plan.analyses.iter().map(|copy| {
-            format!(
-                "  your approval of {} as {}",
-                one_line(&copy.from),
-                one_line(&copy.document)
-            )
-        }));
         if !analyses.is_empty() {
             lines.push("an analysis can run once all its approvers have carried it over".into());
         }

@@ -71,19 +71,12 @@ pub(super) async fn decrypt(args: DecryptArgs, context: &Context) -> Result {
 }
 
 pub(super) async fn open(args: OpenArgs, context: &Context) -> Result {
-    let OpenArgs {
-        name,
-        file,
-        to,
-        sidecar,
-    } = &args;
+    let OpenArgs { name, file, to, sidecar } = &args;
     if to != Path::new("-") {
         refuse_existing(to)?;
         if !is_in_memory(directory(to)) {
             let to = to.display();
-            context.note(format!(
-                "warning: {to} is on a disk that the host may be able to read. Use a tmpfs instead"
-            ));
+            context.note(format!("warning: {to} is on a disk that the host may be able to read. Use a tmpfs instead"));
         }
     }
     let path: Vec<String> = name.splitn(2, '/').map(encode_segment).collect();
@@ -101,11 +94,7 @@ pub(super) async fn open(args: OpenArgs, context: &Context) -> Result {
     };
     let value = Zeroizing::new(answer.text("/value").to_owned());
     // Open standard input through its device path, so that it can be read like a file.
-    let path = if file == Path::new("-") {
-        Path::new("/dev/stdin")
-    } else {
-        file
-    };
+    let path = if file == Path::new("-") { Path::new("/dev/stdin") } else { file };
     let data = ::sidecar::open_granted(&value, path).await?;
     let from = IoLocation::from_path(file, "standard input");
     let to = IoLocation::from_path(to, "standard output");
@@ -140,16 +129,7 @@ async fn with_member_names(mut why: CliError, sidecar: &str) -> CliError {
 /// Percent-encodes a URL path segment.
 fn encode_segment(segment: &str) -> String {
     let keep = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    segment
-        .bytes()
-        .map(|byte| {
-            if keep(byte) {
-                char::from(byte).into()
-            } else {
-                format!("%{byte:02X}")
-            }
-        })
-        .collect()
+    segment.bytes().map(|byte| if keep(byte) { char::from(byte).into() } else { format!("%{byte:02X}") }).collect()
 }
 
 /// Derives the default output path by removing the `.age` extension.
@@ -172,11 +152,7 @@ async fn write(keys: Vec<Identity>, file: &Path, to: &Path, context: &Context) -
         IoLocation::Stream(_) => decrypt_to(&keys, io::stdin().lock(), (None, &from), &target, work),
         IoLocation::File(path) => {
             let source = File::open(path).map_err(from.error_mapper())?;
-            let length = source
-                .metadata()
-                .ok()
-                .filter(std::fs::Metadata::is_file)
-                .map(|found| found.len());
+            let length = source.metadata().ok().filter(std::fs::Metadata::is_file).map(|found| found.len());
             decrypt_to(&keys, source, (length, &from), &target, work)
         }
     })
@@ -219,24 +195,16 @@ fn write_plaintext(
         return Ok(None);
     };
     let mut start = Zeroizing::new(Vec::new());
-    Read::take(&mut content, SNIFF_BYTES)
-        .read_to_end(&mut start)
-        .map_err(from.error_mapper())?;
+    Read::take(&mut content, SNIFF_BYTES).read_to_end(&mut start).map_err(from.error_mapper())?;
     let is_folder = folder::is_packed(&start);
     let mut content = Cursor::new(&*start).chain(content);
     // A folder such as `patients` is encrypted as `patients.tar.age`, so also drop the `.tar` extension when unpacking
     // a folder.
     let is_archive = path.extension().is_some_and(|end| end == "tar");
-    let path = if is_folder && is_archive {
-        path.with_extension("")
-    } else {
-        path.clone()
-    };
+    let path = if is_folder && is_archive { path.with_extension("") } else { path.clone() };
     refuse_existing(&path)?;
     let size = if is_folder {
-        work.make_folder(&path, |folder| {
-            folder::unpack((&mut content, from), folder, &mut progress)
-        })?
+        work.make_folder(&path, |folder| folder::unpack((&mut content, from), folder, &mut progress))?
     } else {
         work.write_new(&path, 0o600, |output| progress.copy((&mut content, from), (output, to)))?
     };

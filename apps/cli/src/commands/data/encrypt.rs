@@ -74,16 +74,8 @@ enum Source {
 }
 
 pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
-    let keys: Arc<[Identity]> = if args.recipient.is_empty() {
-        args.key.read(context)?.into()
-    } else {
-        Arc::default()
-    };
-    let recipients: Vec<_> = keys
-        .iter()
-        .map(Identity::recipient)
-        .chain(args.recipient.clone())
-        .collect();
+    let keys: Arc<[Identity]> = if args.recipient.is_empty() { args.key.read(context)?.into() } else { Arc::default() };
+    let recipients: Vec<_> = keys.iter().map(Identity::recipient).chain(args.recipient.clone()).collect();
     let table = args.table.as_deref().map(table::read).transpose()?;
     let from = IoLocation::from_path(&args.source, "standard input");
     let source = match &from {
@@ -106,11 +98,7 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     }
     let target = to.clone();
     let mut label = build_label(&to, &args.source, source.as_ref(), table.as_ref());
-    let record = if args.recipient.is_empty() {
-        KeyRecord::load(&args.key.key)
-    } else {
-        KeyRecord::default()
-    };
+    let record = if args.recipient.is_empty() { KeyRecord::load(&args.key.key) } else { KeyRecord::default() };
     if let Some(table) = &table {
         bind(&mut label, table, args.contract.as_deref(), &record, context)?;
     }
@@ -119,17 +107,14 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     let leaves_out = args.leave_out;
     let (encrypted, version) = InterruptibleWork::run(move |work| {
         let recipients = (recipients.as_slice(), &marked);
-        let content = Content {
-            source,
-            from: &from,
-            table: table.as_ref().map(|table| Conversion { table, leaves_out }),
-        };
+        let content =
+            Content { source, from: &from, table: table.as_ref().map(|table| Conversion { table, leaves_out }) };
         match &target {
             IoLocation::Stream(_) => encrypt(recipients, content, (io::stdout().lock(), &target), work),
             // The output file holds only ciphertext, so it can be world-readable.
-            IoLocation::File(file) => work.write_new(file, 0o666, |output| {
-                encrypt(recipients, content, (output, &target), work)
-            }),
+            IoLocation::File(file) => {
+                work.write_new(file, 0o666, |output| encrypt(recipients, content, (output, &target), work))
+            }
         }
     })
     .await?;
@@ -156,10 +141,7 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
             Ok(Some(store)) => format!("\nto upload it to {store}, run: cgs data upload {}", shell_path(&file)),
             _ => ". Store it where the clean room can fetch it".to_owned(),
         };
-        context.complete(&format!(
-            "encrypted {shown} ({size}){upload}\n{}",
-            next_step(&args, &file, &label, &record)
-        ))
+        context.complete(&format!("encrypted {shown} ({size}){upload}\n{}", next_step(&args, &file, &label, &record)))
     })
 }
 
@@ -196,11 +178,7 @@ fn bind(label: &mut DataLabel, table: &Table, contract: Option<&str>, record: &K
 
 /// Returns the command that the data owner should run next.
 fn next_step(args: &EncryptArgs, file: &Path, label: &DataLabel, record: &KeyRecord) -> String {
-    let key = if args.recipient.is_empty() {
-        format!(" --key {}", shell_path(&args.key.key))
-    } else {
-        String::new()
-    };
+    let key = if args.recipient.is_empty() { format!(" --key {}", shell_path(&args.key.key)) } else { String::new() };
     let Some(description) = args.table.as_deref().map(shell_path) else {
         return format!("next: cgs data grant CONTRACT NAME{key}");
     };
@@ -263,10 +241,7 @@ async fn record_version(
     context: &Context,
 ) -> Result {
     let input = match (version, to.clone()) {
-        (Some(version), _) => Ok(Some(InputVersion {
-            version: Arc::new(version),
-            format: label.format(),
-        })),
+        (Some(version), _) => Ok(Some(InputVersion { version: Arc::new(version), format: label.format() })),
         (None, IoLocation::File(path)) => {
             let keys = keys.clone();
             let label = label.clone();

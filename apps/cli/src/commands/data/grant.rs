@@ -83,12 +83,8 @@ async fn grant(args: &GrantArgs, session: &Session, context: &Context) -> Result
         is_replacing: args.replace,
     };
     let choices = args.services.choices(contract, session, context).await?;
-    let GrantedKey {
-        secret_id: id,
-        files: granted,
-        services,
-        missing,
-    } = Box::pin(key_file::grant(request, choices, &context.owner(session)?)).await?;
+    let GrantedKey { secret_id: id, files: granted, services, missing } =
+        Box::pin(key_file::grant(request, choices, &context.owner(session)?)).await?;
     let missing = missing.join("\n  ");
     let file = args.key.key.display();
     let described = describe_files(&granted);
@@ -129,27 +125,16 @@ fn describe_files(files: &GrantedFiles) -> (Value, String) {
             (json!({ "only": root }), text)
         }
         GrantedFiles::Since { first, .. } => {
-            let text = format!(
-                "the version of {:?} that you encrypted most recently, and later versions",
-                first.name
-            );
+            let text = format!("the version of {:?} that you encrypted most recently, and later versions", first.name);
             (json!({ "name": first.name, "since": first.number }), text)
         }
-        GrantedFiles::Table(TableGrant {
-            name,
-            since,
-            contract,
-            description,
-        }) => {
+        GrantedFiles::Table(TableGrant { name, since, contract, description }) => {
             let text = format!(
                 "the version of the table {name:?} encrypted at {}, and later versions encrypted with --contract \
                  {contract}",
                 file_time(*since)
             );
-            (
-                json!({ "name": name, "since": since, "contract": contract, "description": description }),
-                text,
-            )
+            (json!({ "name": name, "since": since, "contract": contract, "description": description }), text)
         }
         _ => {
             let text = "any file encrypted with this key. The storage provider could swap one file for another; use \

@@ -118,9 +118,7 @@ impl KekOptions {
             let inherited = variable("VAULT_NAMESPACE").map(|name| name.trim_matches('/').to_owned());
             key.namespace = key.namespace.take().or(inherited.filter(|name| !name.is_empty()));
         }
-        kek.iter()
-            .try_for_each(Kek::check)
-            .map_err(invalid("VAULT_NAMESPACE"))?;
+        kek.iter().try_for_each(Kek::check).map_err(invalid("VAULT_NAMESPACE"))?;
         Ok(kek)
     }
 

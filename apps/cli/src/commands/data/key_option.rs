@@ -38,11 +38,7 @@ impl KeyOption {
         let text = files::text(&self.key).map(Zeroizing::new).map_err(|why| {
             if self.key.exists() {
                 let is_readable = self.key.is_file() && std::fs::File::open(&self.key).is_ok();
-                return if is_readable {
-                    self.not_a_key("it is binary or too large")
-                } else {
-                    why
-                };
+                return if is_readable { self.not_a_key("it is binary or too large") } else { why };
             }
             let word = shell_path(&self.key);
             usage!(
@@ -67,9 +63,7 @@ impl KeyOption {
         let mut start = [0; AGE_START.len()];
         // Reopen the key file only if it is a regular file, because opening a pipe a second time would block.
         let is_encrypted = self.key.is_file()
-            && std::fs::File::open(&self.key)
-                .and_then(|mut file| file.read_exact(&mut start))
-                .is_ok()
+            && std::fs::File::open(&self.key).and_then(|mut file| file.read_exact(&mut start)).is_ok()
             && start == *AGE_START;
         if is_encrypted {
             return argument!("--key: expected an age key file, but {file} is an encrypted file");

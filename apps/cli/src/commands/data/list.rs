@@ -50,22 +50,12 @@ pub(super) async fn run(args: &ListArgs, session: &Session, context: &Context) -
 
 fn format_data_set(data: &DataSet, people: &MemberDirectory) -> String {
     let time = data.granted_at.map(|time| format!(", granted {}", format_minute(time)));
-    let head = format!(
-        "{}/{}: {}{}",
-        people.name(&data.owner),
-        data.name,
-        data.summary(),
-        time.unwrap_or_default()
-    );
+    let head = format!("{}/{}: {}{}", people.name(&data.owner), data.name, data.summary(), time.unwrap_or_default());
     let mut columns = Table::pairs();
     for column in data.columns.iter().flatten() {
         columns.row([String::new(), column.name.clone(), one_line(&column.kind).into_owned()]);
     }
-    let hidden = if data.hides_columns() {
-        "  the owner has not shared the columns\n"
-    } else {
-        ""
-    };
+    let hidden = if data.hides_columns() { "  the owner has not shared the columns\n" } else { "" };
     format!("{}\n{columns}{hidden}", one_line(&head))
 }
 
@@ -84,16 +74,10 @@ mod tests {
             kind: DataKind::ImportedTable,
             size: None,
             granted_at: None,
-            columns: Some(vec![SharedColumn {
-                name: "c\nd".into(),
-                kind: "text\ne".into(),
-            }]),
+            columns: Some(vec![SharedColumn { name: "c\nd".into(), kind: "text\ne".into() }]),
         };
         let people = crate::testing::people();
-        assert_eq!(
-            format_data_set(&data, &people),
-            "ada/a\\nb: imported table\n  c\\nd  text\\ne\n"
-        );
+        assert_eq!(format_data_set(&data, &people), "ada/a\\nb: imported table\n  c\\nd  text\\ne\n");
         data.columns = None;
         assert!(format_data_set(&data, &people).ends_with("has not shared the columns\n"));
     }

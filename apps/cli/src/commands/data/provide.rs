@@ -113,12 +113,7 @@ impl ProvideArgs {
 
     /// Returns the data set's name. A table's description specifies one.
     fn data_name(&self, source: &Source) -> Result<String> {
-        let described = self
-            .queries
-            .description
-            .as_deref()
-            .map(super::table::read)
-            .transpose()?;
+        let described = self.queries.description.as_deref().map(super::table::read).transpose()?;
         let given = self.name.as_deref().or(described.as_ref().map(data_name));
         provide::data_name(&source.file_name(), given).map_err(|why| argument!("{why}, and pass it with --name"))
     }
@@ -156,9 +151,7 @@ async fn read(
         }
         Handling::Raw => {
             let has_warnings = column_check::warn(&args.path, context.reporter());
-            let is_for_queries = current
-                .purpose
-                .map_or(current.has_budget, |purpose| purpose == Purpose::Queries);
+            let is_for_queries = current.purpose.map_or(current.has_budget, |purpose| purpose == Purpose::Queries);
             if is_for_queries && !args.raw {
                 context.note(
                     "warning: no table is published, so queries cannot use this data. To publish one, pass --table",
@@ -218,13 +211,8 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
     let contract = &args.contract;
     let owner = context.owner(session)?;
     // Later steps need these facts too, and share the responses.
-    let others = async {
-        tokio::join!(
-            session.members(),
-            session.policy_status(contract),
-            session.owner_identity(contract)
-        )
-    };
+    let others =
+        async { tokio::join!(session.members(), session.policy_status(contract), session.owner_identity(contract)) };
     let (current, _) = tokio::join!(Box::pin(CurrentData::read(contract, name, &owner)), Box::pin(others));
     let current = current?;
     let mut key = args.key.choices(contract, session, context).await?;
@@ -240,11 +228,7 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
         bail!("nothing was provided");
     }
     let (table, summary) = describe_table(&content);
-    let folder = |path: &Path| {
-        std::path::absolute(path)
-            .map(ProfileStore::Folder)
-            .map_err(CliError::file(path))
-    };
+    let folder = |path: &Path| std::path::absolute(path).map(ProfileStore::Folder).map_err(CliError::file(path));
     let store = match &args.to {
         Some(to) => folder(to)?,
         None => provide::default_store(contract, name, args.replace, &owner)
@@ -305,10 +289,8 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
     files::extend(&mut value, "", provided.services.to_json());
     let me = one_line(people.name(session.me().unwrap_or_default()));
     context.show(&value, || {
-        context.complete(&format!(
-            "provided {me}/{name} to {contract}{summary}{}",
-            describe(&provided, &store, is_brief)
-        ))
+        context
+            .complete(&format!("provided {me}/{name} to {contract}{summary}{}", describe(&provided, &store, is_brief)))
     })
 }
 
@@ -323,10 +305,7 @@ fn describe_table(content: &Content) -> (Value, &'static str) {
             });
             match table.shares_columns {
                 true => (value, " as a table for jobs, whose columns the parties can see"),
-                false => (
-                    value,
-                    " as a table for jobs, without showing its columns to the parties (--share-columns)",
-                ),
+                false => (value, " as a table for jobs, without showing its columns to the parties (--share-columns)"),
             }
         }
         Content::Table(table) => {
@@ -355,10 +334,7 @@ fn describe(provided: &Provided, store: &ProfileStore, is_brief: bool) -> String
     };
     if let ProfileStore::Folder(folder) = store {
         text += "\nthe clean room's operator needs this encrypted data in its directory:";
-        for name in [&provided.object]
-            .into_iter()
-            .chain(provided.parts.as_ref().map(|parts| &parts.folder))
-        {
+        for name in [&provided.object].into_iter().chain(provided.parts.as_ref().map(|parts| &parts.folder)) {
             let separator = if provided.parts.is_some() { "\n  " } else { " " };
             text += &format!("{separator}{}", folder.join(name).display());
         }

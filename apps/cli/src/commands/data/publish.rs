@@ -45,14 +45,7 @@ pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -
 }
 
 async fn publish(args: SignArgs, session: &Session, context: &Context) -> Result {
-    let SignArgs {
-        contract,
-        table: file,
-        key,
-        since,
-        services,
-        risks: _,
-    } = args;
+    let SignArgs { contract, table: file, key, since, services, risks: _ } = args;
     let table = read(&file)?;
     let name = data_name(&table);
     session.require_accepted(&contract).await?;
@@ -105,9 +98,7 @@ async fn publish(args: SignArgs, session: &Session, context: &Context) -> Result
                 json!({ name: digest })
             );
         }
-        context.complete(&format!(
-            "{text}to see the description you signed, run: cgs user-document show {document}"
-        ))
+        context.complete(&format!("{text}to see the description you signed, run: cgs user-document show {document}"))
     })
 }
 

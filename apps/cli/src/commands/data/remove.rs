@@ -60,8 +60,7 @@ fn show_removal(contract: &str, name: &str, is_table: bool, deleted: usize, cont
         true => format!("withdrew the table {name} from {contract} (encrypted files deleted: {deleted})"),
         false => format!("removed {name} from {contract} (encrypted files deleted: {deleted})"),
     };
-    context.show(
-        &json!({ "contractId": contract, "name": name, "deletedObjects": deleted }),
-        || format!("{done}\nclean rooms keep what they have already read, and copies that you sent to others remain"),
-    )
+    context.show(&json!({ "contractId": contract, "name": name, "deletedObjects": deleted }), || {
+        format!("{done}\nclean rooms keep what they have already read, and copies that you sent to others remain")
+    })
 }

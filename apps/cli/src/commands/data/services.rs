@@ -47,12 +47,7 @@ impl ServiceOptions {
 
     /// Returns the name that the object selected with `--object` had when it was encrypted, unless it was renamed.
     pub(super) fn object_stem(&self) -> Option<&str> {
-        self.location
-            .object
-            .as_deref()?
-            .rsplit('/')
-            .next()?
-            .strip_suffix(".age")
+        self.location.object.as_deref()?.rsplit('/').next()?.strip_suffix(".age")
     }
 }
 
@@ -94,9 +89,7 @@ impl KeyOptions {
         if self.kek.is_given() {
             let identity = require_owner_tokens(session, contract).await;
             let setup = workflows::key_services::remembered(context.profiles()?, &session.profile, contract)?;
-            kek = self
-                .kek
-                .read_after(setup, identity.map_err(|why| token_error(why, context))?.as_ref())?;
+            kek = self.kek.read_after(setup, identity.map_err(|why| token_error(why, context))?.as_ref())?;
         }
         Ok(KeyChoices {
             trusted_host: switch(self.allow_trusted_host, self.no_trusted_host),
@@ -119,10 +112,7 @@ impl LocationOptions {
             _ if self.no_store => Placement::Declined,
             _ => Placement::AsBefore,
         };
-        Ok(LocationChoices {
-            placement,
-            job_outputs: self.outputs.choice(),
-        })
+        Ok(LocationChoices { placement, job_outputs: self.outputs.choice() })
     }
 }
 

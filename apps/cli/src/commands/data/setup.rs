@@ -74,9 +74,7 @@ pub(super) async fn run(args: &SetupArgs, context: &Context) -> Result {
         };
         return removal.print(context).await;
     }
-    context
-        .online(async |session| print_setup(args, session, context).await)
-        .await
+    context.online(async |session| print_setup(args, session, context).await).await
 }
 
 async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> Result {
@@ -90,9 +88,7 @@ async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> 
         _ => None,
     };
     if args.job_outputs && store.is_none() {
-        return Err(argument!(
-            "--job-outputs needs an S3 or Azure Blob store. Set one with `cgs data store`"
-        ));
+        return Err(argument!("--job-outputs needs an S3 or Azure Blob store. Set one with `cgs data store`"));
     }
     if kek.is_none() && store.is_none() {
         return Err(argument!(
@@ -100,9 +96,7 @@ async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> 
              store with `cgs data store`"
         ));
     }
-    let Some((identity, issuer)) = identity
-        .as_ref()
-        .and_then(|identity| Some((identity, identity.issuer.as_ref()?)))
+    let Some((identity, issuer)) = identity.as_ref().and_then(|identity| Some((identity, identity.issuer.as_ref()?)))
     else {
         return Err(token_error(OwnerTokenError::NotReady(missing), context));
     };
@@ -135,12 +129,9 @@ async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> 
         None => {}
     }
     match &store {
-        Some(Store::S3(bucket)) if bucket.is_minio() => sections.push(minio::section(
-            bucket,
-            args.minio_alias.as_deref(),
-            args.job_outputs,
-            &tokens,
-        )?),
+        Some(Store::S3(bucket)) if bucket.is_minio() => {
+            sections.push(minio::section(bucket, args.minio_alias.as_deref(), args.job_outputs, &tokens)?)
+        }
         Some(Store::S3(bucket)) => sections.push(aws::section(bucket, args.job_outputs, &tokens)?),
         Some(Store::AzureBlob(container)) => {
             azure.add_store(container);
@@ -169,12 +160,7 @@ async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> 
     if let Some(kek) = &kek {
         key_services::remember(context.profiles()?, &session.profile, contract, kek)?;
     }
-    let record = SetupRecord {
-        identity: identity.clone(),
-        kek,
-        store,
-        minio_alias: args.minio_alias.clone(),
-    };
+    let record = SetupRecord { identity: identity.clone(), kek, store, minio_alias: args.minio_alias.clone() };
     record.save(context.profiles()?, &session.profile, contract)?;
     let mut value = script::to_json(&sections, &tokens);
     value.insert("missing".to_owned(), json!(missing));

@@ -97,9 +97,8 @@ pub(super) fn run(args: &StoreArgs, context: &Context) -> Result {
         let store = ProfileStore::load(profiles, &profile)?;
         return context.show(&describe(store.as_ref()), || match &store {
             Some(store) => format!("the profile {profile} uploads to {store}{}", sign_in(store)),
-            None => context.complete(&format!(
-                "the profile {profile} has no store. To set one, run: cgs data store LOCATION"
-            )),
+            None => context
+                .complete(&format!("the profile {profile} has no store. To set one, run: cgs data store LOCATION")),
         });
     };
     let store = args.server.store_at(location)?;
@@ -126,11 +125,7 @@ fn sign_in(store: &ProfileStore) -> String {
     match store {
         ProfileStore::Remote(Store::S3(s3)) => {
             let server = s3.endpoint.as_ref().map(|endpoint| format!(" at {endpoint}"));
-            format!(
-                "{}\nclean rooms assume the role {}",
-                server.unwrap_or_default(),
-                s3.role
-            )
+            format!("{}\nclean rooms assume the role {}", server.unwrap_or_default(), s3.role)
         }
         ProfileStore::Remote(Store::AzureBlob(blob)) => format!(
             "\nclean rooms sign in as the application {} in the tenant {}",
@@ -238,10 +233,7 @@ pub(super) async fn upload(args: &UploadArgs, context: &Context) -> Result {
 /// Grants do not name a directory, so any existing file in one may be some contract's data.
 fn check_replacement(target: &Path, is_strict: bool, context: &Context) -> Result {
     if target.exists() {
-        let problem = format!(
-            "{} already exists, and clean rooms may be reading it",
-            shell_path(target)
-        );
+        let problem = format!("{} already exists, and clean rooms may be reading it", shell_path(target));
         if is_strict {
             return Err(CliError::Conflict(format!(
                 "nothing was uploaded, because {problem}. To replace it, delete it first. {KEEP_APART}"

@@ -64,9 +64,7 @@ pub(crate) struct DescribeArgs {
 }
 
 fn parse_code_list(text: &str) -> std::result::Result<(String, PathBuf), &'static str> {
-    let (column, file) = text
-        .split_once('=')
-        .ok_or("use the form COLUMN=FILE, such as icd=codes.txt")?;
+    let (column, file) = text.split_once('=').ok_or("use the form COLUMN=FILE, such as icd=codes.txt")?;
     Ok((column.to_owned(), file.into()))
 }
 
@@ -75,11 +73,7 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     let from = IoLocation::from_path(&args.file, "standard input");
     let data = match &args.data {
         Some(data) => data.clone(),
-        None => format!(
-            "{}/{}",
-            context.profile().unwrap_or_else(|_| "OWNER".into()),
-            table_name(&args.file)
-        ),
+        None => format!("{}/{}", context.profile().unwrap_or_else(|_| "OWNER".into()), table_name(&args.file)),
     };
     let place = from.clone();
     let declared = match &args.contract {
@@ -119,11 +113,8 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     if let Some(conflict) = declared.and_then(|declared| declared.check(&table.person.key())) {
         context.note(format!("warning: {conflict}"));
     }
-    let guessed = if found.is_person_guessed {
-        " (this is a guess; confirm or change it with --person COLUMN)"
-    } else {
-        ""
-    };
+    let guessed =
+        if found.is_person_guessed { " (this is a guess; confirm or change it with --person COLUMN)" } else { "" };
     let source = match &from {
         IoLocation::File(path) => shell_path(path),
         IoLocation::Stream(_) => "FILE".to_owned(),
@@ -154,15 +145,9 @@ fn infer_description(
     work: &InterruptibleWork,
 ) -> Result<(Guess, Recorded)> {
     let region = args.region.as_deref().map(str::to_uppercase);
-    let hints = KeyHints {
-        person: args.person.as_deref(),
-        region: region.as_deref(),
-        contract,
-    };
+    let hints = KeyHints { person: args.person.as_deref(), region: region.as_deref(), contract };
     let read = |source: Source<'_>| {
-        let source = source
-            .with_sheet(args.sheet.clone())
-            .with_encoding(args.encoding.clone());
+        let source = source.with_sheet(args.sheet.clone()).with_encoding(args.encoding.clone());
         let found = with_progress(source, work, |source| guess_with_hints(source, u64::MAX, hints));
         found.map_err(|why| to_cli_error(why, from, from))
     };
@@ -181,10 +166,7 @@ fn infer_description(
             Box::new(file)
         }
     };
-    let mut pipe = RecordingReader {
-        source,
-        bytes: Some(Vec::new()),
-    };
+    let mut pipe = RecordingReader { source, bytes: Some(Vec::new()) };
     Ok((read(Source::from(&mut pipe))?, Recorded::Pipe(pipe.bytes)))
 }
 
@@ -220,16 +202,16 @@ fn dry_run(
 fn use_code_list(found: &mut Guess, column: &str, file: &Path) -> Result {
     let mut columns = found.columns.iter_mut().enumerate();
     match columns.find(|(_, inferred)| inferred.name == column || inferred.header == column) {
-        Some((at, _)) if Some(at) == found.person => Err(usage!(
-            "--choices: {column:?} identifies the person, so it cannot have choices"
-        )),
+        Some((at, _)) if Some(at) == found.person => {
+            Err(usage!("--choices: {column:?} identifies the person, so it cannot have choices"))
+        }
         Some((_, inferred)) => {
             inferred.use_code_list(&files::text(file)?);
             Ok(())
         }
-        None => Err(usage!(
-            "--choices: the table has no column {column:?}. Enter the name as it appears in the header row"
-        )),
+        None => {
+            Err(usage!("--choices: the table has no column {column:?}. Enter the name as it appears in the header row"))
+        }
     }
 }
 
@@ -238,11 +220,7 @@ fn table_name(file: &Path) -> String {
     let stem = file.file_stem().unwrap_or_default().to_string_lossy();
     let is_part = |c: &char| c.is_ascii_alphanumeric() || *c == '_';
     let name: String = stem.chars().take_while(is_part).collect();
-    if tabular::is_name(&name) {
-        name
-    } else {
-        "table".to_owned()
-    }
+    if tabular::is_name(&name) { name } else { "table".to_owned() }
 }
 
 /// Prints an import report to standard error.
@@ -329,14 +307,8 @@ mod tests {
 
     #[test]
     fn table_name_is_derived_from_file_name() {
-        let named = [
-            "claims.csv",
-            "/data/claims-2025.csv",
-            "Claims 2025 (final).csv",
-            "2025.csv",
-            "-",
-        ]
-        .map(|file| table_name(Path::new(file)));
+        let named = ["claims.csv", "/data/claims-2025.csv", "Claims 2025 (final).csv", "2025.csv", "-"]
+            .map(|file| table_name(Path::new(file)));
         assert_eq!(named, ["claims", "claims", "Claims", "table", "table"]);
     }
 }

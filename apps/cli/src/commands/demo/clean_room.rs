@@ -52,26 +52,15 @@ pub(super) async fn protect_inputs(scenario: &Scenario<'_>) -> Result<[Protected
         let (data, key) = DataSet::protect(name, data, &directory)?;
         let secret = party.put_secret(CONTRACT, name, &key).await?;
         party
-            .print_step(format!(
-                "encrypts {name} ({content}) and stores the key for this contract's clean rooms"
-            ))
+            .print_step(format!("encrypts {name} ({content}) and stores the key for this contract's clean rooms"))
             .await?;
         Ok::<_, CliError>(ProtectedInput { data, secret })
     };
     let inputs = [
-        protect(
-            &scenario.ada,
-            "vitals-2025",
-            &training::vitals(),
-            "synthetic patient records",
-        )
-        .await?,
+        protect(&scenario.ada, "vitals-2025", &training::vitals(), "synthetic patient records").await?,
         protect(&scenario.birch, "birch-base-3", training::BASE_MODEL, "the base model").await?,
     ];
-    scenario
-        .timeline
-        .summarise("Ada and Birch encrypt their inputs and store the keys in the service.")
-        .await?;
+    scenario.timeline.summarise("Ada and Birch encrypt their inputs and store the keys in the service.").await?;
     Ok(inputs)
 }
 
@@ -83,19 +72,12 @@ pub(super) async fn run(scenario: &Scenario<'_>, [vitals, model]: &[ProtectedInp
     let vitals = room.open(vitals).await?;
     let model = room.open(model).await?;
     let timeline = scenario.timeline;
-    timeline
-        .summarise("Keys released: the clean room passes attestation and decrypts both inputs.")
-        .await?;
+    timeline.summarise("Keys released: the clean room passes attestation and decrypts both inputs.").await?;
     request_credentials(scenario, &room).await?;
     let trained = training::train(&vitals, &model)?;
-    room.record_event(&format!("trained on {} patients", trained.patients))
-        .await?;
+    room.record_event(&format!("trained on {} patients", trained.patients)).await?;
     let quality = |measured: ModelMetrics| {
-        let ModelMetrics {
-            found,
-            cases,
-            false_alarms,
-        } = measured;
+        let ModelMetrics { found, cases, false_alarms } = measured;
         format!("{found} of {cases} cases detected, {false_alarms} false positives")
     };
     room.print_step(format!(
@@ -106,14 +88,10 @@ pub(super) async fn run(scenario: &Scenario<'_>, [vitals, model]: &[ProtectedInp
     .await?;
     let (before, ModelMetrics { found, cases, .. }) = (trained.before.found, trained.after);
     timeline
-        .summarise(format!(
-            "After training, the model detects {found} of {cases} sepsis cases, up from {before}."
-        ))
+        .summarise(format!("After training, the model detects {found} of {cases} sepsis cases, up from {before}."))
         .await?;
     release_result(scenario, &room, trained.adapter.to_csv().as_bytes()).await?;
-    timeline
-        .summarise("Helio can decrypt the result only after Ada and Birch have reviewed and approved it.")
-        .await?;
+    timeline.summarise("Helio can decrypt the result only after Ada and Birch have reviewed and approved it.").await?;
     room.stop().await;
     Ok(())
 }
@@ -139,17 +117,14 @@ async fn request_credentials(scenario: &Scenario<'_>, room: &CleanRoom) -> Resul
     Certificate::from_pem(certificate.text("/cert"))?.verify_issued_by(&Certificate::from_pem(&authority)?)?;
     keep("certificate.pem", certificate.text("/cert"))?;
     keep("authority.pem", &authority)?;
-    room.print_step("obtains an ID token and a certificate, and verifies both")
-        .await
+    room.print_step("obtains an ID token and a certificate, and verifies both").await
 }
 
 /// Verifies a token's signature against the published JWKS (RFC 7515, RS256).
 fn check_token(token: &str, keys: &Value) -> Result {
     let malformed = |why: &str| CliError::Demo(format!("invalid ID token: {why}"));
     let decode = |text: &str| URL_SAFE_NO_PAD.decode(text).map_err(|_| malformed("not valid base64"));
-    let (signed, signature) = token
-        .rsplit_once('.')
-        .ok_or_else(|| malformed("the signature is missing"))?;
+    let (signed, signature) = token.rsplit_once('.').ok_or_else(|| malformed("the signature is missing"))?;
     let head = signed.split('.').next().unwrap_or_default();
     let head: Value = serde_json::from_slice(&decode(head)?).map_err(|_| malformed("the header is not valid JSON"))?;
     let keys = keys.get("keys").and_then(Value::as_array);
@@ -174,19 +149,14 @@ async fn release_result(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]
     streaming_aead::encrypt(key, result, &mut encrypted)?;
     let file = scenario.environment.folder("results")?.join(format!("{RESULT}.enc"));
     write(&file, &encrypted)?;
-    room.print_step("encrypts the adapter weights with a new key, which only reviewers can get for now")
-        .await?;
+    room.print_step("encrypts the adapter weights with a new key, which only reviewers can get for now").await?;
 
     let id = announced.text("/resultId");
     let helio = &scenario.helio;
     let early = helio.result_key(CONTRACT, &helio.result(CONTRACT, id).await?).await;
     let code = early.as_ref().err().and_then(ClientError::code).unwrap_or_default();
     expect(code, "ResultNotApproved", "the response to a recipient before approval")?;
-    helio
-        .print_step(format!(
-            "requests the result key before approval and is refused: {code}"
-        ))
-        .await?;
+    helio.print_step(format!("requests the result key before approval and is refused: {code}")).await?;
     // Decrypts the result file as a reviewer or recipient, and checks that it matches the announced result.
     let open = async |party: &Party| {
         let announced = party.result(CONTRACT, id).await?;
@@ -194,11 +164,7 @@ async fn release_result(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]
         let mut opened = Zeroizing::new(Vec::new());
         let read = streaming_aead::decrypt(&key, encrypted.as_slice(), &mut *opened)?;
         let digest = announced.description.as_ref().map(|description| &*description.digest);
-        expect(
-            &hex::encode(read.digest),
-            digest.unwrap_or_default(),
-            "the result digest",
-        )?;
+        expect(&hex::encode(read.digest), digest.unwrap_or_default(), "the result digest")?;
         Ok::<_, CliError>(announced)
     };
     // Let the hospital review last. It is also a recipient of the result, so it can open the file only after all other
@@ -206,19 +172,11 @@ async fn release_result(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]
     for party in [&scenario.birch, &scenario.ada] {
         let opened = open(party).await?;
         let after = party.approve_result(CONTRACT, &opened, None).await?;
-        let state = if after.state == ResultState::Approved {
-            "Approved"
-        } else {
-            "one more approval needed"
-        };
-        party
-            .print_step(format!("reviews the weights and approves the result: {state}"))
-            .await?;
+        let state = if after.state == ResultState::Approved { "Approved" } else { "one more approval needed" };
+        party.print_step(format!("reviews the weights and approves the result: {state}")).await?;
     }
     open(helio).await?;
-    helio
-        .print_step("receives the result key and decrypts the weights")
-        .await
+    helio.print_step("receives the result key and decrypts the weights").await
 }
 
 // The sidecar process and requests to its local API.
@@ -240,10 +198,7 @@ impl CleanRoom {
             port: free_port()?,
             evidence: &scenario.environment.machine.report,
         };
-        Ok(Self {
-            sidecar: Sidecar::start(room, &[]).await?,
-            timeline: scenario.timeline,
-        })
+        Ok(Self { sidecar: Sidecar::start(room, &[]).await?, timeline: scenario.timeline })
     }
 
     pub(super) async fn print_step(&self, what: impl Into<String>) -> Result {
@@ -258,11 +213,7 @@ impl CleanRoom {
     /// Sends a POST request to the sidecar's local API, and fails unless the status is 200.
     async fn post(&self, path: &str, body: Option<&Value>) -> Result<SidecarResponse> {
         let answer = self.try_post(path, body).await?;
-        if answer.status == 200 {
-            Ok(answer)
-        } else {
-            Err(CliError::Demo(format!("{path}: {}", answer.body)))
-        }
+        if answer.status == 200 { Ok(answer) } else { Err(CliError::Demo(format!("{path}: {}", answer.body))) }
     }
 
     pub(super) async fn expect_consent(&self, state: &str) -> Result {
@@ -281,10 +232,7 @@ impl CleanRoom {
             rows => format!("{rows} rows"),
         };
         self.record_event(&format!("opened {name}: {rows}")).await?;
-        self.print_step(format!(
-            "records an audit event, receives the key for {name} and decrypts {rows}"
-        ))
-        .await?;
+        self.print_step(format!("records an audit event, receives the key for {name} and decrypts {rows}")).await?;
         Ok(data)
     }
 
@@ -318,23 +266,14 @@ pub(super) async fn report(scenario: &Scenario<'_>) -> Result {
     let mut activities = Vec::new();
     // Fetch the releases as raw JSON, because each receipt's claims digest covers the exact record.
     let path = format!("/app/contracts/{CONTRACT}/releases?from_seqno=1");
-    for record in birch
-        .connection()
-        .get(&path)
-        .await?
-        .list::<Value>("the list of key releases")?
-    {
+    for record in birch.connection().get(&path).await?.list::<Value>("the list of key releases")? {
         let malformed = || CliError::Demo(format!("malformed record: {record}"));
         activities.push(release_activity(&record).ok_or_else(malformed)?);
     }
     // Audit events carry only a sequence number, so take the Raft view of their transaction IDs from the last commit.
     // All transactions have the same view, since the node did not restart.
     let view = birch.commit().await?.view;
-    for event in birch
-        .events(CONTRACT, Events::default(), Range::default())?
-        .all()
-        .await?
-    {
+    for event in birch.events(CONTRACT, Events::default(), Range::default())?.all().await? {
         let message = event.data.get("message").and_then(Value::as_str);
         let malformed = || CliError::Demo(format!("malformed record: {}", event.data));
         activities.push(Activity {
@@ -345,19 +284,12 @@ pub(super) async fn report(scenario: &Scenario<'_>) -> Result {
     }
     activities.sort_by_key(|activity| activity.transaction);
     let mut text = "reads the clean room's activity and verifies the receipt for each entry:".to_owned();
-    for Activity {
-        transaction,
-        what,
-        claims,
-    } in activities
-    {
+    for Activity { transaction, what, claims } in activities {
         let proof = client::receipts::fetch(birch, transaction).await?;
         let parts = proof.receipt.leaf_components.as_ref();
         let claimed = parts.and_then(|parts| parts.claims_digest.as_ref());
         if claims.is_some() && claimed != claims.as_ref() {
-            return Err(CliError::Demo(format!(
-                "the receipt for {transaction} does not match the record"
-            )));
+            return Err(CliError::Demo(format!("the receipt for {transaction} does not match the record")));
         }
         receipt::save(&directory.join(format!("{transaction}.json")), &proof)?;
         text += &format!("\n{:<12} {what}", transaction.to_string());

@@ -29,14 +29,9 @@ pub(super) async fn grow(scenario: &mut Scenario<'_>) -> Result {
         Ok((ids.len() == EXTRA_NODES).then_some(ids))
     })
     .await?;
-    let actions: Result<Vec<Action>> = ids
-        .iter()
-        .map(|id| ValidityArgs::default().trust_node_action(id))
-        .collect();
+    let actions: Result<Vec<Action>> = ids.iter().map(|id| ValidityArgs::default().trust_node_action(id)).collect();
     // The proposal may pass without every party's vote, since an operator or a subset of the members can suffice.
-    scenario
-        .accept(helio.propose(&actions?).await?, "the proposal to trust two more nodes")
-        .await?;
+    scenario.accept(helio.propose(&actions?).await?, "the proposal to trust two more nodes").await?;
     poll_until(JOIN_TIMEOUT, "all three nodes to become voters", async || {
         let group = helio.consensus().await?;
         let votes = |id: &String| matches!(group.role(id), Some(NodeRole::Backup));
@@ -44,10 +39,7 @@ pub(super) async fn grow(scenario: &mut Scenario<'_>) -> Result {
     })
     .await?;
     let names: Vec<&str> = ids.iter().map(|id| short(id)).collect();
-    let text = format!(
-        "{} are admitted by vote and receive the service keys and the ledger",
-        names.join(" and ")
-    );
+    let text = format!("{} are admitted by vote and receive the service keys and the ledger", names.join(" and "));
     scenario.timeline.print_step("nodes", text).await?;
     scenario.timeline.summarise("Two more nodes join the service.").await?;
     for party in [&mut scenario.helio, &mut scenario.ada, &mut scenario.birch] {
@@ -86,10 +78,7 @@ pub(super) async fn kill_primary(scenario: &mut Scenario<'_>) -> Result {
         killed.elapsed().as_secs_f64()
     );
     scenario.timeline.print_step("nodes", text).await?;
-    scenario
-        .timeline
-        .summarise("The primary node is killed during the vote, and another node takes over.")
-        .await
+    scenario.timeline.summarise("The primary node is killed during the vote, and another node takes over.").await
 }
 
 /// Polls `look` until it returns a value or `limit` elapses. Tolerates nodes that are unreachable or have no primary in
@@ -105,8 +94,5 @@ async fn poll_until<T>(limit: Duration, what: &str, look: impl AsyncFn() -> Resu
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Err(CliError::Demo(format!(
-        "timed out after {} seconds while waiting for {what}",
-        limit.as_secs()
-    )))
+    Err(CliError::Demo(format!("timed out after {} seconds while waiting for {what}", limit.as_secs())))
 }

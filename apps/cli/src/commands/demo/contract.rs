@@ -66,17 +66,11 @@ fn spec(contract: &Value, endpoint: &str, certificate: &str) -> Result<Value> {
         programs: &[measured(PROGRAM)],
         infrastructure: INFRASTRUCTURE_VERSION,
     };
-    let order = GenerateInput {
-        contract: CONTRACT,
-        data: contract,
-        endpoint,
-        certificate,
-    };
+    let order = GenerateInput { contract: CONTRACT, data: contract, endpoint, certificate };
     let generated = standalone::generate(&order, &images).map_err(failed)?;
     let mut template: Value = serde_json::from_str(&generated.template).map_err(|why| failed(why.to_string()))?;
-    let policy = template
-        .pointer_mut(CONTAINER_POLICY)
-        .ok_or_else(|| failed("the container policy is missing".into()))?;
+    let policy =
+        template.pointer_mut(CONTAINER_POLICY).ok_or_else(|| failed("the container policy is missing".into()))?;
     *policy = local_service::evidence_value("ccepolicy:").into();
     Ok(template)
 }
@@ -138,14 +132,8 @@ impl Scenario<'_> {
         let spec = spec(&contract, &url, &helio.connection().service().to_pem())?;
         let info = json!({ "where": "germany-west", "url": "https://sepsis.example" });
         let mut actions = vec![
-            Action::new(
-                "set_deployment_spec",
-                json!({ "contractId": CONTRACT, "spec": { "data": &spec } }),
-            ),
-            Action::new(
-                "set_deployment_info",
-                json!({ "contractId": CONTRACT, "info": { "data": info } }),
-            ),
+            Action::new("set_deployment_spec", json!({ "contractId": CONTRACT, "spec": { "data": &spec } })),
+            Action::new("set_deployment_info", json!({ "contractId": CONTRACT, "info": { "data": info } })),
             Action::new("enable_ca", json!({ "contractId": CONTRACT })),
             Action::new("enable_oidc_issuer", json!({ "kid": "clean-rooms" })),
             Action::new("set_oidc_issuer_url", json!({ "issuer_url": ISSUER })),
@@ -156,9 +144,7 @@ impl Scenario<'_> {
             actions.push(Action::new("set_clean_room_policy", policy));
         }
         let proposal = helio.propose(&actions).await?;
-        helio
-            .print_step("generates a deployment from the contract and proposes it with an attestation policy")
-            .await?;
+        helio.print_step("generates a deployment from the contract and proposes it with an attestation policy").await?;
         let proposed = ada.proposal_actions(&proposal.id).await?;
         let effect = ada.effect(&proposal.id).await?;
         ada.print_step(format!(
@@ -173,15 +159,11 @@ impl Scenario<'_> {
         .await?;
         self.accept(proposal, "the deployment proposal").await?;
         if birch.deployment_spec(CONTRACT).await?.data != spec {
-            return Err(CliError::Demo(
-                "the stored deployment spec differs from the one that was approved".into(),
-            ));
+            return Err(CliError::Demo("the stored deployment spec differs from the one that was approved".into()));
         }
         helio.generate_issuer_key().await?;
         helio.generate_authority_key(CONTRACT).await?;
-        self.timeline
-            .print_step("all", "vote to accept the deployment and the attestation policy")
-            .await?;
+        self.timeline.print_step("all", "vote to accept the deployment and the attestation policy").await?;
         self.timeline
             .summarise("They also approve an attestation policy, which defines the clean rooms that can get keys.")
             .await
@@ -192,10 +174,7 @@ impl Scenario<'_> {
 fn check_policy(actions: &[Action]) -> Result<String> {
     let part = |action: &str, pointer: &str| {
         let action = actions.iter().find(|candidate| candidate.name == action);
-        action
-            .and_then(|action| action.args.as_ref()?.pointer(pointer))
-            .and_then(Value::as_str)
-            .unwrap_or_default()
+        action.and_then(|action| action.args.as_ref()?.pointer(pointer)).and_then(Value::as_str).unwrap_or_default()
     };
     let policy = part("set_deployment_spec", &format!("/spec/data{CONTAINER_POLICY}"));
     let digest = hex::encode(sha256(&STANDARD.decode(policy).unwrap_or_default()));
@@ -213,9 +192,7 @@ async fn warnings(service: &client::Service, proposal: &str, actions: &[Action])
         }
     }
     if lines.is_empty() {
-        return Err(CliError::Demo(
-            "the deployment check did not produce the expected warning".into(),
-        ));
+        return Err(CliError::Demo("the deployment check did not produce the expected warning".into()));
     }
     Ok(lines)
 }
@@ -233,14 +210,9 @@ mod tests {
 
     #[test]
     fn attestation_policy_requires_deployed_container_policy() {
-        let policy = STANDARD
-            .decode(template().pointer(CONTAINER_POLICY).unwrap().as_str().unwrap())
-            .unwrap();
+        let policy = STANDARD.decode(template().pointer(CONTAINER_POLICY).unwrap().as_str().unwrap()).unwrap();
         assert!(policy.len() > 100);
-        assert_eq!(
-            local_service::policy()["x-ms-sevsnpvm-hostdata"][0],
-            hex::encode(crypto::sha256(&policy))
-        );
+        assert_eq!(local_service::policy()["x-ms-sevsnpvm-hostdata"][0], hex::encode(crypto::sha256(&policy)));
     }
 
     /// Returns the location and message of each warning that a member would see for `template`.
@@ -256,30 +228,20 @@ mod tests {
             service: None,
             release: None,
         };
-        let wrong = deployment::check(&input)
-            .into_iter()
-            .filter(|finding| finding.level == Level::Wrong);
-        wrong
-            .map(|finding| format!("{}: {}", finding.place, finding.text))
-            .collect()
+        let wrong = deployment::check(&input).into_iter().filter(|finding| finding.level == Level::Wrong);
+        wrong.map(|finding| format!("{}: {}", finding.place, finding.text)).collect()
     }
 
     #[test]
     fn template_only_warns_about_recorded_container_policy() {
         let found = warnings(&template());
-        assert!(
-            matches!(found.as_slice(), [only] if only.contains("allows any workload")),
-            "{found:#?}"
-        );
+        assert!(matches!(found.as_slice(), [only] if only.contains("allows any workload")), "{found:#?}");
     }
 
     #[test]
     fn next_version_warns_about_unagreed_image() {
         let found = warnings(&with_next_version(template()));
-        assert!(
-            found.iter().any(|text| text.contains("sepsis-trainer:1.5")),
-            "{found:#?}"
-        );
+        assert!(found.iter().any(|text| text.contains("sepsis-trainer:1.5")), "{found:#?}");
     }
 
     #[test]

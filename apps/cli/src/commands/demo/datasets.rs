@@ -28,12 +28,7 @@ impl DataSet {
 
     /// Decrypts the file with the released key.
     pub(super) fn open(&self, key: &str) -> Result<String> {
-        let malformed = || {
-            CliError::Demo(format!(
-                "the released key for {} does not match the stored key",
-                self.name
-            ))
-        };
+        let malformed = || CliError::Demo(format!("the released key for {} does not match the stored key", self.name));
         let bytes = STANDARD.decode(key).map(Zeroizing::new).map_err(|_| malformed())?;
         let key = AesKey::from_bytes(bytes.as_slice().try_into().map_err(|_| malformed())?)?;
         let sealed = std::fs::read(&self.file).map_err(CliError::file(&self.file))?;

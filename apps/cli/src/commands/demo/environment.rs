@@ -126,8 +126,6 @@ pub(super) fn expect(got: &str, expected: &str, subject: &str) -> Result {
     if got == expected {
         Ok(())
     } else {
-        Err(CliError::Demo(format!(
-            "expected {subject} to be {expected}, but found {got}"
-        )))
+        Err(CliError::Demo(format!("expected {subject} to be {expected}, but found {got}")))
     }
 }

@@ -122,9 +122,7 @@ fn recorded_evidence_policy() -> Value {
 fn policy(attestation: &Value) -> Result<Value> {
     let refused = |why: attestation::Rejection| CliError::Demo(format!("the simulated machine was rejected: {why}"));
     let evidence = EvidenceKind::parse_any(attestation.to_string().as_bytes()).map_err(refused)?;
-    let proven = evidence
-        .verify(&mut Verifier::new(0), &mut Trail::new())
-        .map_err(refused)?;
+    let proven = evidence.verify(&mut Verifier::new(0), &mut Trail::new()).map_err(refused)?;
     let kind = proven.platform.kind();
     Ok(json!({ "policyType": kind.name, "claims": kind.admitting(&proven.claims) }))
 }
@@ -165,9 +163,6 @@ mod tests {
         }
         let arguments = machine.node_arguments();
         assert_eq!((arguments.first(), machine.roots.len()), (Some(&"demo"), 2));
-        assert_eq!(
-            Machine::new(MachineKind::Snp).unwrap().node_arguments(),
-            ["node", "--config", "node.json"]
-        );
+        assert_eq!(Machine::new(MachineKind::Snp).unwrap().node_arguments(), ["node", "--config", "node.json"]);
     }
 }

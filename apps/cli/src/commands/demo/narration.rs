@@ -29,12 +29,7 @@ impl Timeline {
     pub(super) fn start(context: &Context, fast: bool) -> Self {
         let output = context.output;
         let watched = !fast && !output.is_json() && std::io::stdout().is_terminal();
-        Self {
-            output,
-            verbose: context.verbose,
-            started: Instant::now(),
-            pause: watched.then_some(PAUSE),
-        }
+        Self { output, verbose: context.verbose, started: Instant::now(), pause: watched.then_some(PAUSE) }
     }
 
     pub(super) fn heading(self, title: &str) -> Result {
@@ -62,14 +57,10 @@ impl Timeline {
         let seconds = self.started.elapsed().as_secs_f64();
         let what = what.into();
         if self.output.is_json() {
-            self.output
-                .line(json!({ "seconds": seconds, "who": who, "what": what }))?;
+            self.output.line(json!({ "seconds": seconds, "who": who, "what": what }))?;
         } else if self.verbose {
             let indent = format!("\n{:1$}", "", WIDTH + 12);
-            self.output.line(format!(
-                "{seconds:6.2} s  {who:WIDTH$}  {}",
-                what.trim_end().replace('\n', &indent)
-            ))?;
+            self.output.line(format!("{seconds:6.2} s  {who:WIDTH$}  {}", what.trim_end().replace('\n', &indent)))?;
             self.pause().await;
         }
         Ok(())
@@ -77,11 +68,7 @@ impl Timeline {
 
     /// Prints a line of text, unless the output is JSON.
     pub(super) fn print_text(self, text: impl std::fmt::Display) -> Result {
-        if self.output.is_json() {
-            Ok(())
-        } else {
-            Ok(self.output.line(text)?)
-        }
+        if self.output.is_json() { Ok(()) } else { Ok(self.output.line(text)?) }
     }
 
     pub(super) fn print_links(self, pages: &[(&str, String)]) -> Result {
@@ -90,10 +77,7 @@ impl Timeline {
                 .iter()
                 .try_for_each(|(who, page)| Ok(self.output.line(json!({ "who": who, "page": page }))?));
         }
-        let lines: String = pages
-            .iter()
-            .map(|(who, page)| format!("\n  {who:WIDTH$}  {page}"))
-            .collect();
+        let lines: String = pages.iter().map(|(who, page)| format!("\n  {who:WIDTH$}  {page}")).collect();
         self.print_text(format!(
             "The service is still running. Open a party's web UI (each link works once, in one browser):\n{lines}\n"
         ))

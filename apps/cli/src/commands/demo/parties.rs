@@ -28,16 +28,10 @@ pub(super) const HELIO: Organisation = Organisation {
     name: "Helio Insights",
     role: "provides the training workload and sets up the service",
 };
-pub(super) const ADA: Organisation = Organisation {
-    login: "ada-hospital",
-    name: "Ada Hospital",
-    role: "provides the patient records (synthetic)",
-};
-pub(super) const BIRCH: Organisation = Organisation {
-    login: "birch",
-    name: "Birch Models",
-    role: "provides the base model",
-};
+pub(super) const ADA: Organisation =
+    Organisation { login: "ada-hospital", name: "Ada Hospital", role: "provides the patient records (synthetic)" };
+pub(super) const BIRCH: Organisation =
+    Organisation { login: "birch", name: "Birch Models", role: "provides the base model" };
 
 impl Organisation {
     pub(super) fn generate_keys(&self, directory: &Path) -> Result<MemberFiles> {
@@ -63,13 +57,7 @@ impl Organisation {
     ) -> Result<Party> {
         let service = local_service::log_in(self.login, files, service, profiles).await?;
         service.make_strict()?;
-        Ok(Party {
-            login: self.login,
-            name: self.name,
-            id: files.id.clone(),
-            service,
-            timeline,
-        })
+        Ok(Party { login: self.login, name: self.name, id: files.id.clone(), service, timeline })
     }
 }
 

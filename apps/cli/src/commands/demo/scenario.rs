@@ -81,45 +81,24 @@ impl<'a> Scenario<'a> {
         let of_helio = HELIO.generate_keys(&keys)?;
         let of_ada = ADA.generate_keys(&keys)?;
         let of_birch = BIRCH.generate_keys(&keys)?;
-        let founder = Founder {
-            name: HELIO.name,
-            files: &of_helio,
-        };
+        let founder = Founder { name: HELIO.name, files: &of_helio };
         let certificate = environment.start_node(founder).await?;
         let url = environment.node()?.url();
-        timeline
-            .print_step("node", format!("is listening on {url}; the service is Opening"))
-            .await?;
+        timeline.print_step("node", format!("is listening on {url}; the service is Opening")).await?;
         let profiles = &environment.profiles;
-        let helio = HELIO
-            .log_in(&of_helio, (&url, &certificate), profiles, timeline)
-            .await?;
+        let helio = HELIO.log_in(&of_helio, (&url, &certificate), profiles, timeline).await?;
         accept_state(&helio, &of_helio, &assess_service(&helio, None).await?).await?;
-        helio
-            .print_step("verifies and acknowledges the new service, becoming its first active member")
-            .await?;
+        helio.print_step("verifies and acknowledges the new service, becoming its first active member").await?;
         let members = [ADA.set_member_action(&of_ada)?, BIRCH.set_member_action(&of_birch)?];
         let proposal = helio.propose(&members).await?;
         let proposal = helio.vote(&proposal.id, &Ballot::Accept).await?;
         expect(&proposal.state, "Accepted", "the proposal to add two members")?;
         let [ada, birch] = [ADA.name, BIRCH.name];
-        helio
-            .print_step(format!("adds {ada} and {birch} as members and sends them invitations"))
-            .await?;
-        timeline
-            .summarise(format!(
-                "Helio starts a strict service at {url} and invites Ada and Birch."
-            ))
-            .await?;
+        helio.print_step(format!("adds {ada} and {birch} as members and sends them invitations")).await?;
+        timeline.summarise(format!("Helio starts a strict service at {url} and invites Ada and Birch.")).await?;
         let ada = join(&ADA, &of_ada, &helio, environment, timeline).await?;
         let birch = join(&BIRCH, &of_birch, &helio, environment, timeline).await?;
-        Ok(Self {
-            environment,
-            timeline,
-            helio,
-            ada,
-            birch,
-        })
+        Ok(Self { environment, timeline, helio, ada, birch })
     }
 
     pub(super) fn parties(&self) -> [&Party; 3] {
@@ -137,20 +116,12 @@ impl<'a> Scenario<'a> {
         let certificate = helio.connection().service().to_pem();
         let actions = [
             Action::new("set_recovery_threshold", json!({ "recovery_threshold": 2 })),
-            Action::new(
-                "transition_service_to_open",
-                json!({ "next_service_identity": certificate }),
-            ),
+            Action::new("transition_service_to_open", json!({ "next_service_identity": certificate })),
         ];
-        self.accept(helio.propose(&actions).await?, "the proposal to open the service")
-            .await?;
+        self.accept(helio.propose(&actions).await?, "the proposal to open the service").await?;
         wait_until_open(helio, CliError::Demo).await?;
-        helio
-            .print_step("proposes to open the service with a recovery threshold of 2; all vote yes")
-            .await?;
-        self.timeline
-            .summarise("Ada and Birch inspect the service and join. All three vote to open it.")
-            .await
+        helio.print_step("proposes to open the service with a recovery threshold of 2; all vote yes").await?;
+        self.timeline.summarise("Ada and Birch inspect the service and join. All three vote to open it.").await
     }
 
     /// Drafts the contract jointly. One party submits an edit based on an outdated version.
@@ -172,23 +143,15 @@ impl<'a> Scenario<'a> {
             .await?;
         let seen_by_ada = ada.contract(CONTRACT).await?;
         let seen_by_birch = birch.contract(CONTRACT).await?;
-        self.timeline
-            .print_step("Ada, Birch", format!("both read version {first}"))
-            .await?;
+        self.timeline.print_step("Ada, Birch", format!("both read version {first}")).await?;
         let sealed = with_sealed_weights(seen_by_birch.data);
         let second = put(birch, &sealed, Some(&seen_by_birch.version)).await?;
-        birch
-            .print_step(format!(
-                "amends the draft to keep the base model private (version {second})"
-            ))
-            .await?;
+        birch.print_step(format!("amends the draft to keep the base model private (version {second})")).await?;
         match put(ada, &with_privacy(seen_by_ada.data), Some(&seen_by_ada.version)).await {
             Err(ClientError::Refused { status: 412, .. }) => {}
             taken => {
                 let version = taken?;
-                return Err(CliError::Demo(format!(
-                    "a stale update was accepted as version {version}"
-                )));
+                return Err(CliError::Demo(format!("a stale update was accepted as version {version}")));
             }
         }
         ada.print_step(format!(
@@ -198,15 +161,9 @@ impl<'a> Scenario<'a> {
         .await?;
         let newest = ada.contract(CONTRACT).await?;
         let third = put(ada, &with_privacy(newest.data), Some(&newest.version)).await?;
-        ada.print_step(format!(
-            "reads version {second} and adds privacy and deletion clauses (version {third})"
-        ))
-        .await?;
-        self.timeline
-            .summarise(format!(
-                "Helio drafts the contract {CONTRACT}, and Birch and Ada amend it."
-            ))
-            .await
+        ada.print_step(format!("reads version {second} and adds privacy and deletion clauses (version {third})"))
+            .await?;
+        self.timeline.summarise(format!("Helio drafts the contract {CONTRACT}, and Birch and Ada amend it.")).await
     }
 
     /// Proposes the contract, casts the parties' votes and returns the accepted contract.
@@ -214,15 +171,11 @@ impl<'a> Scenario<'a> {
         let contract = self.helio.contract_json(CONTRACT).await?;
         let action = Action::new("set_contract", json!({ "contractId": CONTRACT, "contract": contract }));
         let proposal = self.helio.propose(&[action]).await?;
-        self.helio
-            .print_step(format!("proposes the contract (proposal {})", short(&proposal.id)))
-            .await?;
+        self.helio.print_step(format!("proposes the contract (proposal {})", short(&proposal.id))).await?;
         let vote = async |party: &Party| {
             let read = party.contract(CONTRACT).await?;
             let after = party.vote(&read.proposal_id, &Ballot::Accept).await?;
-            party
-                .print_step(format!("reads the proposed contract and votes yes: {}", after.state))
-                .await
+            party.print_step(format!("reads the proposed contract and votes yes: {}", after.state)).await
         };
         vote(&self.helio).await?;
         if has_several_nodes {
@@ -236,15 +189,9 @@ impl<'a> Scenario<'a> {
         }
         let states = self.birch.proposal_history(&proposal.id).await?;
         let last = states.last().map(|state| state.proposal_state.as_str());
-        expect(
-            last.unwrap_or_default(),
-            "Accepted",
-            "the final state in the proposal history",
-        )?;
-        let text = format!(
-            "have accepted the contract in transaction {}, so it can no longer be changed",
-            accepted.version
-        );
+        expect(last.unwrap_or_default(), "Accepted", "the final state in the proposal history")?;
+        let text =
+            format!("have accepted the contract in transaction {}, so it can no longer be changed", accepted.version);
         self.timeline.print_step("all", text).await?;
         self.timeline
             .summarise("Contract accepted: all three vote yes, and the text can no longer be changed.")
@@ -255,9 +202,7 @@ impl<'a> Scenario<'a> {
     /// Withdraws one party's consent, then checks that a new clean room is refused that party's data key.
     async fn withdraw(&self, [vitals, _]: &[ProtectedInput; 2]) -> Result {
         self.ada.set_consent(CONTRACT, Switch::Disabled).await?;
-        self.ada
-            .print_step("withdraws consent, which takes effect immediately and needs no vote")
-            .await?;
+        self.ada.print_step("withdraws consent, which takes effect immediately and needs no vote").await?;
         self.timeline
             .summarise("Consent withdrawn: Ada opts out. This takes effect immediately and needs no vote.")
             .await?;
@@ -267,9 +212,7 @@ impl<'a> Scenario<'a> {
         let code = refused.text("/error/code");
         expect(code, "ContractDisabled", "the response to the next clean room")?;
         let parties = self.parties();
-        let who = parties
-            .iter()
-            .find(|party| refused.text("/error/message").contains(&party.id));
+        let who = parties.iter().find(|party| refused.text("/error/message").contains(&party.id));
         room.record_event("key request refused").await?;
         room.print_step(format!(
             "restarts, requests the key and is refused: {} {code}, withdrawn by {}",
@@ -279,9 +222,7 @@ impl<'a> Scenario<'a> {
         .await?;
         let status = refused.status;
         self.timeline
-            .summarise(format!(
-                "Request refused: the next clean room does not get Ada's key ({status} {code})."
-            ))
+            .summarise(format!("Request refused: the next clean room does not get Ada's key ({status} {code})."))
             .await?;
         room.stop().await;
         Ok(())
@@ -292,37 +233,25 @@ impl<'a> Scenario<'a> {
         let transaction = parse_transaction_id(&accepted.version)?;
         let file = self.environment.directory().join("receipt.json");
         receipt::save(&file, &client::receipts::fetch(&self.ada, transaction).await?)?;
-        self.ada
-            .print_step(format!(
-                "fetches and verifies the receipt for transaction {transaction}"
-            ))
-            .await?;
+        self.ada.print_step(format!("fetches and verifies the receipt for transaction {transaction}")).await?;
         let node = self.environment.node()?;
         let service = node.certificate();
         let text = |report: &Value, name: &str| report.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
 
         let report = run_cgs(&["receipt", "verify", "--service-cert"], &[&service, &file])?;
-        expect(
-            &text(&report, "transactionId"),
-            &accepted.version,
-            "the receipt's transaction ID",
-        )?;
+        expect(&text(&report, "transactionId"), &accepted.version, "the receipt's transaction ID")?;
         let said = format!(
             "runs `cgs receipt verify`: the contract is in the ledger under signed root {}…",
             short(&text(&report, "root"))
         );
         self.timeline.print_step("anybody, offline", said).await?;
-        self.timeline
-            .summarise("A signed receipt proves that the contract was accepted.")
-            .await?;
+        self.timeline.summarise("A signed receipt proves that the contract was accepted.").await?;
 
         let ledger = node.directory.join("ledger");
         let report = run_cgs(&["ledger", "verify", "--service-cert"], &[&service, &ledger])?;
         let verified = self::parse_transaction_id(&text(&report, "verified"))?;
         if verified < transaction {
-            return Err(CliError::Demo(format!(
-                "the ledger could only be verified up to {verified}"
-            )));
+            return Err(CliError::Demo(format!("the ledger could only be verified up to {verified}")));
         }
         let said = format!(
             "runs `cgs ledger verify`: all {} transactions and {} signatures are valid",
@@ -345,9 +274,7 @@ impl<'a> Scenario<'a> {
             let proposal = helio.propose(&[Action::new(action, arguments)]).await?;
             helio.vote_with_reason(&proposal.id, &Ballot::Accept, reason).await?;
             helio.keep_pin().await?;
-            helio
-                .print_step(format!("proposes {wish}, which the other parties have yet to vote on"))
-                .await
+            helio.print_step(format!("proposes {wish}, which the other parties have yet to vote on")).await
         };
         let spec = contract::with_next_version(helio.deployment_spec(CONTRACT).await?.data);
         ask(
@@ -399,26 +326,17 @@ async fn join(
     };
     joined.print_step(judged).await?;
     let digest = accept_state(&joined, files, &assessment).await?;
-    joined
-        .print_step(format!("joins by acknowledging the verified state {}…", short(&digest)))
-        .await?;
+    joined.print_step(format!("joins by acknowledging the verified state {}…", short(&digest))).await?;
     Ok(joined)
 }
 
 /// Verifies the service like `cgs service verify --accept virtual-platform`.
 async fn assess_service(service: &Service, invitation: Option<&Invitation>) -> Result<Assessment> {
-    let expectations = Expectations {
-        constitution: sandbox::DEFAULT_CONSTITUTION,
-        invitation,
-        build: None,
-    };
+    let expectations = Expectations { constitution: sandbox::DEFAULT_CONSTITUTION, invitation, build: None };
     let (assessment, _, report) = assess_with_custody(service, expectations, &TrustedPrograms::default()).await?;
     let verdict = service.record_verification(&assessment, &report, invitation, &[Risk::VirtualPlatform]);
     if verdict.await? != Verdict::Verified {
-        return Err(CliError::Demo(format!(
-            "the service does not match the invitation: {:?}",
-            assessment.findings
-        )));
+        return Err(CliError::Demo(format!("the service does not match the invitation: {:?}", assessment.findings)));
     }
     Ok(assessment)
 }
@@ -447,14 +365,9 @@ fn findings(assessment: &Assessment) -> String {
 
 /// Activates a member and registers its spare key, like `cgs member activate`. Returns the acknowledged state's digest.
 async fn accept_state(service: &Service, files: &MemberFiles, assessment: &Assessment) -> Result<String> {
-    let activated = service
-        .activate_with(&assessment.judged, &Acknowledge::default())
-        .await?;
+    let activated = service.activate_with(&assessment.judged, &Acknowledge::default()).await?;
     let acknowledged = activated.map_err(|changes| {
-        CliError::Demo(format!(
-            "the service state changed after it was verified: {}",
-            changes.join("; ")
-        ))
+        CliError::Demo(format!("the service state changed after it was verified: {}", changes.join("; ")))
     })?;
     spare::create_and_register(&spare::MemberSpareArgs::beside(Some(&files.key)), None, service).await?;
     Ok(acknowledged.state_digest)

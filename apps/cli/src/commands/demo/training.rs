@@ -58,11 +58,7 @@ pub(super) fn vitals() -> String {
     let mut random = Random(7);
     for patient in 1..=PATIENTS {
         let sepsis = random.next() < 0.3;
-        let (heart, breath, heat) = if sepsis {
-            (100.0, 21.5, 37.9)
-        } else {
-            (80.0, 16.0, 36.9)
-        };
+        let (heart, breath, heat) = if sepsis { (100.0, 21.5, 37.9) } else { (80.0, 16.0, 36.9) };
         let heart = random.normal(heart, 14.0);
         let breath = random.normal(breath, 3.5);
         let heat = random.normal(heat, 0.6);
@@ -75,22 +71,14 @@ pub(super) fn vitals() -> String {
 /// Fine-tunes the base model, and evaluates it before and after training.
 pub(super) fn train(vitals: &str, model: &str) -> Result<TrainingOutcome> {
     let patients: Vec<Patient> = rows::<5>(vitals)?.into_iter().map(Patient::from).collect();
-    let base = rows(model)?
-        .pop()
-        .map(Model)
-        .ok_or_else(|| malformed("the model is missing"))?;
+    let base = rows(model)?.pop().map(Model).ok_or_else(|| malformed("the model is missing"))?;
     let (known, new) = patients.split_at(TRAINING_SET.min(patients.len()));
     let tuned = (0..ROUNDS).fold(base.clone(), |model, _| model.step(known));
     let mut adapter = tuned.clone();
     for (weight, base) in adapter.0.iter_mut().zip(base.0) {
         *weight -= base;
     }
-    Ok(TrainingOutcome {
-        patients: patients.len(),
-        before: base.measure(new),
-        after: tuned.measure(new),
-        adapter,
-    })
+    Ok(TrainingOutcome { patients: patients.len(), before: base.measure(new), after: tuned.measure(new), adapter })
 }
 
 impl Model {
@@ -138,10 +126,7 @@ impl From<[f64; 5]> for Patient {
         for (value, (mean, spread)) in inputs.iter_mut().zip(FEATURE_STATISTICS) {
             *value = (*value - mean) / spread;
         }
-        Self {
-            inputs,
-            sepsis: sepsis > 0.5,
-        }
+        Self { inputs, sepsis: sepsis > 0.5 }
     }
 }
 
@@ -149,10 +134,7 @@ impl From<[f64; 5]> for Patient {
 fn rows<const N: usize>(text: &str) -> Result<Vec<[f64; N]>> {
     let row = |line: &str| {
         let numbers: Result<Vec<f64>, _> = line.split(',').map(str::parse).collect();
-        numbers
-            .ok()
-            .and_then(|numbers| numbers.try_into().ok())
-            .ok_or_else(|| malformed(line))
+        numbers.ok().and_then(|numbers| numbers.try_into().ok()).ok_or_else(|| malformed(line))
     };
     text.lines().skip(1).map(row).collect()
 }
@@ -167,10 +149,7 @@ struct Random(u64);
 impl Random {
     /// Returns a uniformly distributed number between 0 and 1.
     fn next(&mut self) -> f64 {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         f64::from((self.0 >> 33) as u32) / f64::from(1_u32 << 31)
     }
 

@@ -58,14 +58,8 @@ impl ImagesFile {
 impl BuiltInDeploymentArgs {
     /// Returns the option that selects a workload, with the workload and the registry.
     fn selection(&self) -> Option<(&'static str, Workload, &str)> {
-        let answers = self
-            .answers
-            .as_deref()
-            .map(|registry| ("--answers", Workload::QueryEngine, registry));
-        answers.or(self
-            .jobs
-            .as_deref()
-            .map(|registry| ("--jobs", Workload::JobRunner, registry)))
+        let answers = self.answers.as_deref().map(|registry| ("--answers", Workload::QueryEngine, registry));
+        answers.or(self.jobs.as_deref().map(|registry| ("--jobs", Workload::JobRunner, registry)))
     }
 
     /// Returns the selected workload, or `None` if neither `--answers` nor `--jobs` was given.
@@ -80,11 +74,7 @@ impl BuiltInDeploymentArgs {
                 workload.title()
             );
         };
-        Ok(Some(BuiltInRoom {
-            workload,
-            registry,
-            images,
-        }))
+        Ok(Some(BuiltInRoom { workload, registry, images }))
     }
 
     /// Returns the command-line options to repeat in a suggested follow-up command.
@@ -112,10 +102,7 @@ impl BuiltInRoom<'_> {
         }
         let generated = built_in::generate(order, self.workload, &self.images, self.registry, release);
         let generated = generated.map_err(|why| usage!("{}: {why}", order.contract))?;
-        context.note(format!(
-            "note: using the images from cgs version {}",
-            self.images.version
-        ));
+        context.note(format!("note: using the images from cgs version {}", self.images.version));
         Ok(generated)
     }
 }

@@ -92,11 +92,7 @@ pub(super) async fn run(args: &GenerateArgs, session: &Session, context: &Contex
             "--anchor needs the cgs sidecar, but this deployment uses Azure's, which ignores anchors"
         ));
     }
-    let release = if has_cgs_sidecar {
-        args.source.read(true)?
-    } else {
-        Some(args.source.require()?)
-    };
+    let release = if has_cgs_sidecar { args.source.read(true)? } else { Some(args.source.require()?) };
     let connection = session.connection();
     let endpoint = args.endpoint.as_deref().unwrap_or_else(|| connection.url());
     if !endpoint.starts_with("https://") {
@@ -116,15 +112,8 @@ pub(super) async fn run(args: &GenerateArgs, session: &Session, context: &Contex
         true => Some(crate::support::anchor::create(Some(&args.contract), session, context).await?),
         false => None,
     };
-    let certificate = anchor
-        .as_ref()
-        .map_or_else(|| connection.service().to_pem(), Anchor::to_pem);
-    let order = GenerateInput {
-        contract: &args.contract,
-        data: &contract.data,
-        endpoint,
-        certificate: &certificate,
-    };
+    let certificate = anchor.as_ref().map_or_else(|| connection.service().to_pem(), Anchor::to_pem);
+    let order = GenerateInput { contract: &args.contract, data: &contract.data, endpoint, certificate: &certificate };
     if let Some((guest, directory)) = guest.zip(args.to.as_deref()) {
         let block = anchor.as_ref().map(Anchor::block);
         let host_data = cgs_init::host_data(connection.service(), block.as_deref(), &args.contract);
@@ -158,10 +147,7 @@ async fn finish(
         files = write(directory, generated)?;
     }
     let origin = match release {
-        Some(release) => format!(
-            "from release {} (release list SHA-256: {})",
-            release.version, release.digest
-        ),
+        Some(release) => format!("from release {} (release list SHA-256: {})", release.version, release.digest),
         None if args.images.is_given() => "computed from your image layers".to_owned(),
         None => "computed from the layers of the cgs images".to_owned(),
     };
@@ -187,10 +173,7 @@ async fn finish(
         let options: Vec<String> = options.into_iter().flatten().collect();
         let next = format!("deployment generate {} {} --propose", args.contract, options.join(" "));
         let next = context.command(&next);
-        let files: Vec<String> = files
-            .iter()
-            .map(|file| format!("written: {}\n", file.display()))
-            .collect();
+        let files: Vec<String> = files.iter().map(|file| format!("written: {}\n", file.display())).collect();
         format!("{}{remark}\nnext: {next}", files.concat())
     })
 }
@@ -207,22 +190,14 @@ fn warn(
     let urls: Vec<String> = connection.urls().map(str::to_owned).collect();
     let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
     let policy = parse(&generated.attestation_policy);
-    let claims = policy
-        .get("claims")
-        .and_then(Value::as_object)
-        .cloned()
-        .unwrap_or_default();
+    let claims = policy.get("claims").and_then(Value::as_object).cloned().unwrap_or_default();
     let findings = deployment::check(&CheckInput {
         contract: order.contract,
         data: order.data,
         template: &parse(&generated.template),
         policy: &claims,
         accepted_policy: None,
-        service: Some(Service {
-            urls: &urls,
-            consortium: None,
-            certificate: connection.service(),
-        }),
+        service: Some(Service { urls: &urls, consortium: None, certificate: connection.service() }),
         release: Some(release),
     });
     for finding in findings.iter().filter(|finding| finding.level <= Level::Unknown) {
@@ -251,11 +226,6 @@ async fn propose(args: &GenerateArgs, generated: &GeneratedDeployment, session: 
     if let Some(warning) = change.nonce_warning(&voted).filter(|_| generated.has_fresh_evidence) {
         context.note(format!("warning: {warning}"));
     }
-    actions.extend(policy::change_actions(
-        contract,
-        &voted,
-        change.adapt_to(&voted),
-        context,
-    ));
+    actions.extend(policy::change_actions(contract, &voted, change.adapt_to(&voted), context));
     voting::propose(session, context, &actions, args.proposing).await
 }

@@ -102,10 +102,7 @@ pub(super) fn run(args: &GuestArgs, context: &Context) -> Result {
             Some(contract) => format!("policy propose {} --file {file}", shell_word(contract)),
             None => format!("proposal create {file}"),
         };
-        context.note(format!(
-            "wrote the policy. To propose it, run: {}",
-            context.command(&next)
-        ));
+        context.note(format!("wrote the policy. To propose it, run: {}", context.command(&next)));
     }
     let mut command = vec![QEMU];
     for (option, value) in &options {
@@ -145,9 +142,7 @@ impl GuestArgs {
                 ));
             }
             _ if self.strictness.node_config.is_some() => {
-                return Err(argument!(
-                    "--node-config applies only to nodes, but this manifest describes a clean room"
-                ));
+                return Err(argument!("--node-config applies only to nodes, but this manifest describes a clean room"));
             }
             (_, None) => {
                 return Err(argument!(
@@ -155,26 +150,14 @@ impl GuestArgs {
                 ));
             }
             _ if !forwards.is_empty() => {
-                return Err(argument!(
-                    "--forward applies only to nodes, because a clean room accepts no connections"
-                ));
+                return Err(argument!("--forward applies only to nodes, because a clean room accepts no connections"));
             }
             (_, Some((file, contract))) => {
                 let (certificate, anchor) = key_files::of_clean_room(file)?;
-                Some(cgs_init::host_data(
-                    &certificate,
-                    anchor.map(|anchor| anchor.block()).as_deref(),
-                    contract,
-                ))
+                Some(cgs_init::host_data(&certificate, anchor.map(|anchor| anchor.block()).as_deref(), contract))
             }
         };
-        Ok(QemuLaunch {
-            processors: self.processors,
-            memory,
-            disk: self.disk.clone(),
-            forwards,
-            host_data,
-        })
+        Ok(QemuLaunch { processors: self.processors, memory, disk: self.disk.clone(), forwards, host_data })
     }
 }
 
@@ -183,9 +166,7 @@ pub(super) fn checked_memory(image: &GuestImage, memory: Option<u32>) -> Result<
     let memory = memory.unwrap_or_else(|| image.default_memory());
     let min_memory = image.min_memory();
     if memory < min_memory {
-        return Err(argument!(
-            "--memory is {memory}, but this image needs at least {min_memory} MiB"
-        ));
+        return Err(argument!("--memory is {memory}, but this image needs at least {min_memory} MiB"));
     }
     Ok(memory)
 }
@@ -209,10 +190,7 @@ pub(super) fn policy(role: GuestRole, measurement: &str, host_data: &str, is_str
 
 /// Formats the command line as a shell script, with the policy in a comment.
 pub(super) fn shell_script(image: &GuestImage, options: &[(&str, Option<String>)], policy: &Value) -> String {
-    let mut script = format!(
-        "#!/bin/sh\n# Starts cgs {}, which meets this policy:\n",
-        image.version()
-    );
+    let mut script = format!("#!/bin/sh\n# Starts cgs {}, which meets this policy:\n", image.version());
     for line in format!("{policy:#}").lines() {
         script += &format!("# {line}\n");
     }

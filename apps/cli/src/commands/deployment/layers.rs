@@ -54,10 +54,7 @@ fn text(image: &Image) -> String {
     let or_none = |text: String| if text.is_empty() { "none".to_owned() } else { text };
     table.pair("names", or_none(image.names.join(", ")));
     table.pair("digests", or_none(image.digests.join("\n")));
-    table.pair(
-        "command",
-        or_none(one_line(&image.config.command().join(" ")).into_owned()),
-    );
+    table.pair("command", or_none(one_line(&image.config.command().join(" ")).into_owned()));
     table.pair("layers", image.root_hashes().join("\n"));
     table.to_string()
 }

@@ -123,10 +123,7 @@ pub(super) fn run(args: &DeploymentMeasureArgs, context: &Context) -> Result {
         }
     }
     if let Some(firmware) = &args.firmware {
-        put(
-            "x-ms-sevsnpvm-launchmeasurement",
-            measurements(args, firmware, &processors, context)?.into(),
-        );
+        put("x-ms-sevsnpvm-launchmeasurement", measurements(args, firmware, &processors, context)?.into());
     }
     put("x-ms-sevsnpvm-is-debuggable", json!([false]));
     Ok(context.output.json(&claims)?)
@@ -152,16 +149,11 @@ fn vcpu_counts(specs: &[PodSpec], args: &DeploymentMeasureArgs, context: &Contex
     let counts: Result<BTreeSet<u32>, _> = specs.iter().map(PodSpec::vcpu_count).collect();
     let unknown = match counts {
         Ok(counts) if !counts.is_empty() => {
-            let missing: Vec<String> = counts
-                .iter()
-                .filter(|count| !args.cpus.contains(count))
-                .map(u32::to_string)
-                .collect();
+            let missing: Vec<String> =
+                counts.iter().filter(|count| !args.cpus.contains(count)).map(u32::to_string).collect();
             let missing = missing.join(" or ");
             if args.cpus.is_empty() {
-                context.note(format!(
-                    "note: based on the pod's limits, the guest has {missing} vCPUs"
-                ));
+                context.note(format!("note: based on the pod's limits, the guest has {missing} vCPUs"));
                 return Ok(counts.into_iter().collect());
             }
             if !missing.is_empty() {
@@ -176,10 +168,7 @@ fn vcpu_counts(specs: &[PodSpec], args: &DeploymentMeasureArgs, context: &Contex
         Err(why) => why.to_string(),
     };
     if args.cpus.is_empty() {
-        return Err(argument!(
-            "{}. Use --cpus to list the possible vCPU counts for the guest",
-            one_line(&unknown)
-        ));
+        return Err(argument!("{}. Use --cpus to list the possible vCPU counts for the guest", one_line(&unknown)));
     }
     Ok(args.cpus.clone())
 }
@@ -189,12 +178,7 @@ fn vcpu_counts(specs: &[PodSpec], args: &DeploymentMeasureArgs, context: &Contex
 fn warn_about_kernel_cmdline(pod: &Pod, has_sidecar: bool, append: &str, context: &Context) {
     let words: Vec<&str> = append.split_ascii_whitespace().collect();
     let is_missing = |parameter: &&String| !words.contains(&parameter.as_str());
-    let missing: Vec<&str> = pod
-        .kernel_parameters
-        .iter()
-        .filter(is_missing)
-        .map(String::as_str)
-        .collect();
+    let missing: Vec<&str> = pod.kernel_parameters.iter().filter(is_missing).map(String::as_str).collect();
     if !missing.is_empty() {
         context.note(format!(
             "warning: no guest will match this measurement, because the pod adds {} to the kernel command line and \
@@ -204,8 +188,7 @@ fn warn_about_kernel_cmdline(pod: &Pod, has_sidecar: bool, append: &str, context
         return;
     }
     let is_answering = |word: &&str| {
-        word.split_once('=')
-            .is_some_and(|(name, value)| name == REST_API_PARAMETER && value != "resource")
+        word.split_once('=').is_some_and(|(name, value)| name == REST_API_PARAMETER && value != "resource")
     };
     if has_sidecar && !words.iter().any(is_answering) {
         context.note(format!(
@@ -223,10 +206,7 @@ fn measurements(
     processors: &[u32],
     context: &Context,
 ) -> Result<Vec<String>> {
-    let measured = args
-        .append
-        .as_deref()
-        .and_then(|append| append.strip_prefix(FIRMWARE_CMDLINE_PREFIX));
+    let measured = args.append.as_deref().and_then(|append| append.strip_prefix(FIRMWARE_CMDLINE_PREFIX));
     if measured.is_some() {
         context.note(
             "note: ignoring initrd=initrd at the start of --append, because the firmware adds it and it is not \

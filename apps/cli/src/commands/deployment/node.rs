@@ -54,8 +54,7 @@ pub(super) fn run(args: &NodeDeploymentArgs, context: &Context) -> Result {
         })?,
     };
     let generated = image.generate().map_err(|why| usage!("{why}"))?;
-    args.strictness
-        .configure_node("upload the file to its share", context)?;
+    args.strictness.configure_node("upload the file to its share", context)?;
     let written = match &args.to {
         Some(directory) => write(directory, &generated)?,
         None => Vec::new(),

@@ -38,11 +38,7 @@ impl AzureReleaseArgs {
         let mut files = Files::new();
         read_small_files(directory, "", &mut files)?;
         read_small_files(&directory.join("blobs/sha256"), "blobs/sha256/", &mut files)?;
-        let read = if is_built_in {
-            Release::read_agent
-        } else {
-            Release::read
-        };
+        let read = if is_built_in { Release::read_agent } else { Release::read };
         let mut release = read(&files, self.release.as_deref()).map_err(|why| match why {
             ReleaseError::Missing(artifacts) => CliError::usage(download_instructions(directory, &artifacts)),
             ReleaseError::Invalid(why) => usage!("{}: {why}", directory.display()),
@@ -58,11 +54,7 @@ impl AzureReleaseArgs {
     pub(super) fn require(&self) -> Result<Release> {
         let latest = ReleaseError::Missing(Vec::new());
         let first = Release::read(&Files::new(), None).err().unwrap_or(latest);
-        let artifacts = if let ReleaseError::Missing(artifacts) = first {
-            artifacts
-        } else {
-            Vec::new()
-        };
+        let artifacts = if let ReleaseError::Missing(artifacts) = first { artifacts } else { Vec::new() };
         self.read(false)?.ok_or_else(|| {
             let text = download_instructions(Path::new("release"), &artifacts);
             argument!("an Azure clean room release is required; specify its directory with --sidecars. {text}")
@@ -101,10 +93,7 @@ fn download_instructions(directory: &Path, artifacts: &[Artifact]) -> String {
     let directory = directory.display().to_string();
     let commands = artifacts.iter().map(|artifact| artifact.copy_command(&directory));
     let commands: Vec<String> = commands.map(|command| format!("\n  {command}")).collect();
-    format!(
-        "Download the missing files with ORAS (https://oras.land), then try again:{}",
-        commands.concat()
-    )
+    format!("Download the missing files with ORAS (https://oras.land), then try again:{}", commands.concat())
 }
 
 #[cfg(test)]
@@ -112,32 +101,18 @@ mod tests {
     use super::*;
 
     fn source(directory: &Path) -> AzureReleaseArgs {
-        AzureReleaseArgs {
-            sidecars: Some(directory.to_owned()),
-            release: None,
-            registry: None,
-        }
+        AzureReleaseArgs { sidecars: Some(directory.to_owned()), release: None, registry: None }
     }
 
     #[test]
     fn missing_artifacts_error_lists_copy_commands() {
         let directory = tempfile::tempdir().unwrap();
-        let why = source(&directory.path().join("new"))
-            .read(false)
-            .unwrap_err()
-            .to_string();
+        let why = source(&directory.path().join("new")).read(false).unwrap_err().to_string();
         let command = "oras cp --to-oci-layout mcr.microsoft.com/azurecleanroom/sidecar-digests:8.0.0 ";
         assert!(why.contains(command) && why.ends_with("/new:8.0.0"), "{why}");
-        let none = AzureReleaseArgs {
-            sidecars: None,
-            release: None,
-            registry: None,
-        };
+        let none = AzureReleaseArgs { sidecars: None, release: None, registry: None };
         assert!(none.read(false).unwrap().is_none());
         let why = none.require().unwrap_err().to_string();
-        assert!(
-            why.contains("--sidecars") && why.ends_with(&format!("{command}release:8.0.0")),
-            "{why}"
-        );
+        assert!(why.contains("--sidecars") && why.ends_with(&format!("{command}release:8.0.0")), "{why}");
     }
 }

@@ -44,10 +44,7 @@ impl OwnImages {
         let [sidecar, evidence] =
             [&self.sidecar_image, &self.evidence_image].map(|image| image.as_deref().unwrap_or_default());
         let found = MeasuredImages::read(directory, order.data, [sidecar, evidence])?;
-        let images = Images {
-            infrastructure: self.infrastructure_svn,
-            ..found.images()
-        };
+        let images = Images { infrastructure: self.infrastructure_svn, ..found.images() };
         standalone::generate(order, &images).map_err(|why| usage!("{}: {why}", order.contract))
     }
 }
@@ -70,15 +67,8 @@ impl MeasuredImages {
             }
         }
         let programs = standalone::references(data).map_err(CliError::usage)?;
-        let programs = programs
-            .iter()
-            .map(|reference| find(&files, reference))
-            .collect::<Result<_, _>>()?;
-        Ok(Self {
-            sidecar: find(&files, sidecar)?,
-            evidence: find(&files, evidence)?,
-            programs,
-        })
+        let programs = programs.iter().map(|reference| find(&files, reference)).collect::<Result<_, _>>()?;
+        Ok(Self { sidecar: find(&files, sidecar)?, evidence: find(&files, evidence)?, programs })
     }
 
     pub(super) fn images(&self) -> Images<'_> {

@@ -58,11 +58,7 @@ impl RecentRooms {
         room.transaction = release.transaction_id;
         room.kinds.insert(release.kind);
         if self.rooms.len() > MAX_ROOMS {
-            let oldest = self
-                .rooms
-                .iter()
-                .min_by_key(|(_, room)| room.seqno)
-                .map(|(digest, _)| digest.clone());
+            let oldest = self.rooms.iter().min_by_key(|(_, room)| room.seqno).map(|(digest, _)| digest.clone());
             self.others += u64::from(oldest.and_then(|digest| self.rooms.remove(&digest)).is_some());
         }
     }
@@ -94,18 +90,9 @@ impl RecentRooms {
         for (digest, room) in self.sorted() {
             let kinds: Vec<&str> = room.kinds.iter().map(String::as_str).collect();
             let digest = short(digest).to_owned();
-            table.row([
-                digest,
-                room.releases.to_string(),
-                room.transaction.clone(),
-                kinds.join(", "),
-            ]);
+            table.row([digest, room.releases.to_string(), room.transaction.clone(), kinds.join(", ")]);
         }
-        let others = if self.others > 0 {
-            format!("and {} older entries\n", self.others)
-        } else {
-            String::new()
-        };
+        let others = if self.others > 0 { format!("and {} older entries\n", self.others) } else { String::new() };
         format!("{table}{others}")
     }
 }
@@ -114,9 +101,7 @@ pub(super) async fn run(args: &StatusArgs, session: &Session, context: &Context)
     let id = &args.contract;
     let contract = session.contract(id).await?;
     let plans = deployment::plans(session, id).await?;
-    let accepted = plans
-        .into_iter()
-        .find(|plan| plan.proposals.is_empty() && !plan.is_empty());
+    let accepted = plans.into_iter().find(|plan| plan.proposals.is_empty() && !plan.is_empty());
     let accepted = accepted.map(|plan| CheckedDeployment::new(plan, None));
     let info = session.deployment_info(id).await?.data;
     let mut rooms = RecentRooms::default();
@@ -124,9 +109,7 @@ pub(super) async fn run(args: &StatusArgs, session: &Session, context: &Context)
     while let Some(page) = pages.next().await? {
         page.into_iter().for_each(|release| rooms.add(release));
     }
-    let host_data = accepted
-        .as_ref()
-        .and_then(|judged| judged.plan.policy.get("x-ms-sevsnpvm-hostdata").cloned());
+    let host_data = accepted.as_ref().and_then(|judged| judged.plan.policy.get("x-ms-sevsnpvm-hostdata").cloned());
     let value = json!({
         "contractId": id,
         "state": contract.state,
@@ -140,12 +123,7 @@ pub(super) async fn run(args: &StatusArgs, session: &Session, context: &Context)
         let mut head = Table::pairs();
         head.pair("contract", format!("{id}, {}", contract.state));
         head.pair("deployment", template_status(accepted.as_ref(), id, context));
-        head.pair(
-            "host data",
-            host_data
-                .as_ref()
-                .map_or_else(|| "none allowed".into(), Value::to_string),
-        );
+        head.pair("host data", host_data.as_ref().map_or_else(|| "none allowed".into(), Value::to_string));
         if info.as_object().is_some_and(|info| !info.is_empty()) {
             head.pair("info", text_diff::lines(&info));
         }
@@ -154,11 +132,7 @@ pub(super) async fn run(args: &StatusArgs, session: &Session, context: &Context)
 }
 
 fn has_template(judged: &CheckedDeployment) -> bool {
-    judged
-        .plan
-        .template
-        .as_object()
-        .is_some_and(|template: &Map<String, Value>| !template.is_empty())
+    judged.plan.template.as_object().is_some_and(|template: &Map<String, Value>| !template.is_empty())
 }
 
 /// Summarises whether a deployment template has been accepted and whether the check found problems in it.
@@ -166,11 +140,7 @@ fn template_status(accepted: Option<&CheckedDeployment>, contract: &str, context
     let Some(judged) = accepted.filter(|judged| has_template(judged)) else {
         return "no template has been accepted".into();
     };
-    let wrong = judged
-        .findings
-        .iter()
-        .filter(|finding| finding.level == Level::Wrong)
-        .count();
+    let wrong = judged.findings.iter().filter(|finding| finding.level == Level::Wrong).count();
     let check = context.command(&format!("deployment check {contract}"));
     match wrong {
         0 => format!("a template has been accepted. To see what it leaves to the operator, run: {check}"),
@@ -199,10 +169,7 @@ mod tests {
         }
         let text = rooms.text();
         assert!(text.lines().nth(1).unwrap().contains("2.102  secret, token"), "{text}");
-        assert!(
-            text.ends_with("and 2 older entries\n") && !text.contains("2.2 "),
-            "{text}"
-        );
+        assert!(text.ends_with("and 2 older entries\n") && !text.contains("2.2 "), "{text}");
         assert_eq!(rooms.value()[0]["releases"], 2);
         assert!(RecentRooms::default().text().contains("no clean room"));
     }

@@ -57,10 +57,7 @@ impl DevConsortium {
     }
 
     pub(super) fn first(&self) -> Result<&Service> {
-        let party = self
-            .parties
-            .first()
-            .ok_or_else(|| CliError::usage("the contract has no parties"))?;
+        let party = self.parties.first().ok_or_else(|| CliError::usage("the contract has no parties"))?;
         Ok(&party.service)
     }
 
@@ -77,8 +74,7 @@ impl DevConsortium {
 
     pub(super) async fn open(&self, certificate: &str) -> Result {
         let identity = json!({ "next_service_identity": certificate });
-        self.pass(&[Action::new("transition_service_to_open", identity)])
-            .await?;
+        self.pass(&[Action::new("transition_service_to_open", identity)]).await?;
         local_service::wait_until_open(self.first()?, CliError::Node).await
     }
 
@@ -94,8 +90,7 @@ impl DevConsortium {
             let draft = first.contract_json(id).await?;
             let policy = json!({ "contractId": id, "type": "add", "claims": local_service::policy() });
             let accept = Action::new("set_contract", json!({ "contractId": id, "contract": draft }));
-            self.pass(&[accept, Action::new("set_clean_room_policy", policy)])
-                .await?;
+            self.pass(&[accept, Action::new("set_clean_room_policy", policy)]).await?;
         }
         self.pass(&[
             Action::new("enable_ca", json!({ "contractId": workload })),
@@ -143,10 +138,7 @@ impl DevConsortium {
                 (json!({ "purpose": "local testing" }), results)
             }
         };
-        if matches!(
-            contract.workload,
-            DevWorkload::JobRunner | DevWorkload::PrivateJobs { .. }
-        ) {
+        if matches!(contract.workload, DevWorkload::JobRunner | DevWorkload::PrivateJobs { .. }) {
             terms.insert(protocol::terms::key::SPARK.into(), true.into());
         }
         terms.insert("results".into(), results);

@@ -31,21 +31,12 @@ pub(super) fn first_steps(contract: &str, data: &[OwnedArgument<PathBuf>], profi
     let mut owners: Vec<&String> = data.iter().map(|input| &input.owner).collect();
     owners.sort();
     owners.dedup();
-    let inputs = data
-        .iter()
-        .map(|input| format!(" --input {}/{}", input.owner, input.name));
+    let inputs = data.iter().map(|input| format!(" --input {}/{}", input.owner, input.name));
     let mut steps = vec![
         format!("export CGS_PROFILE_DIR={}", shell_path(profiles)),
-        format!(
-            "cgs --profile {author} job propose {contract} script.py{}",
-            inputs.collect::<String>()
-        ),
+        format!("cgs --profile {author} job propose {contract} script.py{}", inputs.collect::<String>()),
     ];
-    steps.extend(
-        owners
-            .iter()
-            .map(|owner| format!("cgs --profile {owner} job approve {contract} script")),
-    );
+    steps.extend(owners.iter().map(|owner| format!("cgs --profile {owner} job approve {contract} script")));
     steps.push(format!("cgs --profile {author} job run {contract} script --wait"));
     format!(
         "The job runner serves the contract {contract}. To run a file script.py as a job, enter these commands in \
@@ -62,10 +53,7 @@ mod tests {
     fn first_steps_have_each_owner_approve_once() {
         let data = ["birch/claims=c.csv", "ada/patients=p.csv", "birch/costs=d.csv"].map(|text| text.parse().unwrap());
         let steps = first_steps("trial", &data, Path::new("/tmp/profiles"));
-        let commands: Vec<&str> = steps
-            .lines()
-            .filter_map(|line| line.strip_prefix("    cgs --profile "))
-            .collect();
+        let commands: Vec<&str> = steps.lines().filter_map(|line| line.strip_prefix("    cgs --profile ")).collect();
         assert_eq!(
             commands,
             [

@@ -48,11 +48,7 @@ impl<T: FromStr<Err = Infallible>> FromStr for OwnedArgument<T> {
             ));
         }
         let Ok(value) = value.parse();
-        Ok(Self {
-            owner: owner.to_owned(),
-            name: name.to_owned(),
-            value,
-        })
+        Ok(Self { owner: owner.to_owned(), name: name.to_owned(), value })
     }
 }
 
@@ -79,9 +75,7 @@ pub(super) fn parties(
     let named = data.iter().map(|entry| (&entry.owner, &entry.name));
     for (owner, name) in named.chain(secrets.iter().map(|secret| (&secret.owner, &secret.name))) {
         if !ids.insert((owner, name)) {
-            return Err(argument!(
-                "{owner}/{name} is specified more than once. Choose a different name"
-            ));
+            return Err(argument!("{owner}/{name} is specified more than once. Choose a different name"));
         }
     }
     let mut owners: Vec<String> = ids.into_iter().map(|(owner, _)| owner.clone()).collect();
@@ -105,18 +99,7 @@ mod tests {
         let given = data("ada/patients=/tmp/a=b.csv").unwrap();
         assert_eq!((given.owner.as_str(), given.name.as_str()), ("ada", "patients"));
         assert_eq!(given.value, PathBuf::from("/tmp/a=b.csv"));
-        for bad in [
-            "",
-            "ada",
-            "ada/x",
-            "x=1",
-            "/x=1",
-            "ada/=1",
-            "ada/a/b=1",
-            "ada/../b=1",
-            "a da/x=1",
-            "-a/x=1",
-        ] {
+        for bad in ["", "ada", "ada/x", "x=1", "/x=1", "ada/=1", "ada/a/b=1", "ada/../b=1", "a da/x=1", "-a/x=1"] {
             assert!(data(bad).is_err(), "{bad}");
         }
     }
@@ -135,12 +118,7 @@ mod tests {
         assert_eq!(parties(&[], &secrets, "ada").unwrap(), ["ada", "birch"]);
         assert_eq!(parties(&[], &[], "ada").unwrap(), ["ada"]);
         let twice = ["ada/a=1", "ada/a=2"].map(|text| text.parse().unwrap());
-        assert!(
-            parties(&[], &twice, "ada")
-                .unwrap_err()
-                .to_string()
-                .contains("ada/a is specified more than once")
-        );
+        assert!(parties(&[], &twice, "ada").unwrap_err().to_string().contains("ada/a is specified more than once"));
         let same = ["ada/a=Cargo.toml", "birch/a=Cargo.toml"].map(|text| data(text).unwrap());
         assert_eq!(parties(&same, &[], "ada").unwrap(), ["ada", "birch"]);
     }

@@ -37,11 +37,7 @@ pub(super) fn with_default_parties(mut parties: Vec<String>) -> Vec<String> {
 }
 
 pub(super) fn with_default_budget(budgets: &[String]) -> Vec<String> {
-    if budgets.is_empty() {
-        vec![DEFAULT_BUDGET.to_owned()]
-    } else {
-        budgets.to_vec()
-    }
+    if budgets.is_empty() { vec![DEFAULT_BUDGET.to_owned()] } else { budgets.to_vec() }
 }
 
 /// Returns the contract's text and its terms for results: the first party reviews results, and all parties receive
@@ -67,11 +63,7 @@ impl RunningWorkload {
         let log = directory.join(format!("{}.log", package.module));
         let mut command = workload.command();
         command.args(arguments).env("GOVERNANCE_PORT", port.to_string());
-        Ok(Self {
-            process: Process::start(command, &log, None)?,
-            title: package.title,
-            log,
-        })
+        Ok(Self { process: Process::start(command, &log, None)?, title: package.title, log })
     }
 
     /// Fails with the end of the workload's log if the workload has exited.

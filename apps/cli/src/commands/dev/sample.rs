@@ -40,9 +40,7 @@ pub(super) struct EncryptedTable {
 /// Generates the tables of the parties `hospital` and `insurer`, and encrypts them into the folder `data`.
 pub(super) fn encrypt_tables(hospital: &str, insurer: &str, data: &Path) -> Result<Vec<EncryptedTable>> {
     let tables = tables::generate().into_iter();
-    tables
-        .map(|table| encrypt(&table, table.owner.choose(hospital, insurer), data))
-        .collect()
+    tables.map(|table| encrypt(&table, table.owner.choose(hospital, insurer), data)).collect()
 }
 
 /// Has the hospital and the insurer publish their tables and approve an analysis. The hospital is the contract's
@@ -52,12 +50,7 @@ pub(super) async fn agree(
     insurer: SampleParty<'_>,
     tables: &[EncryptedTable],
 ) -> Result<SampleAnalysis> {
-    try_join_all(
-        tables
-            .iter()
-            .map(|table| publish(table, table.owner.choose(hospital, insurer))),
-    )
-    .await?;
+    try_join_all(tables.iter().map(|table| publish(table, table.owner.choose(hospital, insurer)))).await?;
     approve_analysis([insurer, hospital]).await?;
     Ok(SampleAnalysis {
         contract: CONTRACT.to_owned(),
@@ -76,16 +69,9 @@ fn encrypt(sample: &SampleTable, owner: &str, data: &Path) -> Result<EncryptedTa
     let file = File::create_new(&path).map_err(CliError::file(&path))?;
     let mut output = Encryptor::new(&[key.recipient()], BufWriter::new(file)).map_err(|why| failure(name, why))?;
     tabular::convert(&table, sample.csv.as_bytes(), &mut output).map_err(|why| failure(name, why))?;
-    let written = output
-        .finish()
-        .and_then(|mut output| std::io::Write::flush(&mut output));
+    let written = output.finish().and_then(|mut output| std::io::Write::flush(&mut output));
     written.map_err(CliError::file(&path))?;
-    Ok(EncryptedTable {
-        name,
-        owner: sample.owner,
-        table,
-        key,
-    })
+    Ok(EncryptedTable { name, owner: sample.owner, table, key })
 }
 
 async fn publish(encrypted: &EncryptedTable, owner: SampleParty<'_>) -> Result {
@@ -126,22 +112,12 @@ fn analysis() -> Value {
 /// Has the first of the table owners propose the analysis, and both approve it.
 async fn approve_analysis(owners: [SampleParty<'_>; 2]) -> Result {
     let [author, _] = owners.map(|owner| owner.service);
-    let approvers = owners.map(|owner| Approver {
-        id: owner.id.to_owned(),
-        kind: ApproverKind::Member,
-    });
-    let draft = UserDraft {
-        contract: CONTRACT,
-        data: analysis(),
-        approvers: Some(approvers.to_vec()),
-        ..UserDraft::default()
-    };
+    let approvers = owners.map(|owner| Approver { id: owner.id.to_owned(), kind: ApproverKind::Member });
+    let draft =
+        UserDraft { contract: CONTRACT, data: analysis(), approvers: Some(approvers.to_vec()), ..UserDraft::default() };
     let proposal = write_and_propose(ANALYSIS, &draft, author).await?;
     for owner in owners {
-        owner
-            .service
-            .decide_user_proposal(&proposal, UserBallot::Accepted)
-            .await?;
+        owner.service.decide_user_proposal(&proposal, UserBallot::Accepted).await?;
     }
     Ok(())
 }

@@ -56,14 +56,7 @@ impl SparkPool {
             true => chosen.clone(),
             false => Lock::select(Some(Path::new("spark"))).map_err(CliError::Argument)?,
         };
-        Ok(Self {
-            lock,
-            directory,
-            outputs,
-            sidecar_port,
-            installed: None,
-            runners: BTreeMap::new(),
-        })
+        Ok(Self { lock, directory, outputs, sidecar_port, installed: None, runners: BTreeMap::new() })
     }
 
     /// Announces the pool's environment, so that authors are not told to ask an operator for runners.
@@ -160,10 +153,7 @@ impl SparkPool {
             self.report(run, RUNNERS_STARTING, message.into(), reporter).await;
         }
         let workload = job_runner::set_up(&self.lock, &sources, reporter).await;
-        Ok(self
-            .installed
-            .insert(workload.inspect_err(|_| run.failures += 1)?)
-            .clone())
+        Ok(self.installed.insert(workload.inspect_err(|_| run.failures += 1)?).clone())
     }
 
     fn start(&mut self, workload: &PythonWorkload, size: u32) -> Result {
@@ -171,20 +161,11 @@ impl SparkPool {
         let workers = size.saturating_sub(1).max(1);
         let cores = format!("--cores={}", cores.div_ceil(workers as usize));
         let options = ["--spark-only", "--group-address=127.0.0.1:0", &cores, "--output-dir"];
-        let arguments: Vec<&Path> = options
-            .into_iter()
-            .map(Path::new)
-            .chain([self.outputs.as_path()])
-            .collect();
+        let arguments: Vec<&Path> = options.into_iter().map(Path::new).chain([self.outputs.as_path()]).collect();
         for number in 1..=size {
             if let Entry::Vacant(seat) = self.runners.entry(number) {
                 let directory = self.directory.join(number.to_string());
-                seat.insert(RunningWorkload::start(
-                    workload,
-                    &arguments,
-                    &directory,
-                    self.sidecar_port,
-                )?);
+                seat.insert(RunningWorkload::start(workload, &arguments, &directory, self.sidecar_port)?);
             }
         }
         Ok(())

@@ -136,10 +136,7 @@ pub(crate) async fn propose_and_decide(
 ) -> Result<String> {
     let after = decide_own(job, &job.propose(session).await?.version, ballot, session).await?;
     let people = MemberDirectory::new(session.members().await?);
-    Ok(format!(
-        "Next, {}",
-        text::what_follows(&after, session.me(), &people, context)
-    ))
+    Ok(format!("Next, {}", text::what_follows(&after, session.me(), &people, context)))
 }
 
 /// Records that the profile's user has been shown this version, or has written it.
@@ -171,11 +168,8 @@ fn require_read(version: &JobVersion, session: &Session, context: &Context) -> R
         return Ok(());
     }
     let job = text::label(version);
-    let confirmed = if context.output.is_json() {
-        None
-    } else {
-        confirmation::ask(&format!("sign your approval of {job}?"))?
-    };
+    let confirmed =
+        if context.output.is_json() { None } else { confirmation::ask(&format!("sign your approval of {job}?"))? };
     let show = context.command(&text::command("show", version));
     match confirmed {
         Some(true) => Ok(()),
@@ -237,12 +231,7 @@ impl JobReview {
         context.show(&(), || {
             let code = text::brief_code(&text::label(&self.version), &self.version.definition);
             let changes = self.baseline.as_ref().map(|baseline| self.changes(baseline));
-            let title = self
-                .version
-                .definition
-                .title
-                .as_ref()
-                .map(|title| format!("title: {}\n", one_line(title)));
+            let title = self.version.definition.title.as_ref().map(|title| format!("title: {}\n", one_line(title)));
             code + &changes.unwrap_or_default()
                 + &title.unwrap_or_default()
                 + &text::decision_facts(&self.facts, &self.version.definition, context)
@@ -259,10 +248,7 @@ impl JobReview {
         context: &Context,
     ) -> Result<String> {
         let after = decide(&self.version, ballot, reason, session).await?;
-        Ok(format!(
-            "Next, {}",
-            text::what_follows(&after, session.me(), &self.people, context)
-        ))
+        Ok(format!("Next, {}", text::what_follows(&after, session.me(), &self.people, context)))
     }
 
     /// Prints the job and the next step, and records that the user has read the job.
@@ -289,11 +275,7 @@ impl JobReview {
     fn to_json(&self) -> Value {
         let definition = &self.version.definition;
         let mut value = self.version.to_json();
-        files::extend(
-            &mut value,
-            "",
-            json!({ "script": definition.whole_code(), "files": definition.source_files() }),
-        );
+        files::extend(&mut value, "", json!({ "script": definition.whole_code(), "files": definition.source_files() }));
         files::extend(&mut value, "", json!(self.facts));
         let baseline = self.baseline.as_ref().map(|baseline| {
             json!({

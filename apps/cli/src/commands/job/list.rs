@@ -106,14 +106,8 @@ fn run_state(run: &Run, people: &MemberDirectory) -> String {
     let code = run.blocked.as_ref().map(|why| &why.code).or(question.failure.as_ref());
     let details = [
         code.map(|code| format!(": {code}")),
-        question
-            .cancelled_by
-            .as_ref()
-            .map(|id| format!(" by {}", people.name(id))),
-        question
-            .executions
-            .filter(|count| *count > 1)
-            .map(|count| format!(" (started {count} times)")),
+        question.cancelled_by.as_ref().map(|id| format!(" by {}", people.name(id))),
+        question.executions.filter(|count| *count > 1).map(|count| format!(" (started {count} times)")),
     ];
     let details: String = details.into_iter().flatten().collect();
     format!("{}{}", run.label(), one_line(&details))
@@ -128,24 +122,14 @@ fn explanations(
 ) -> String {
     let rejected = versions.iter().filter_map(|version| {
         let reason = version.rejection.as_ref()?.reason.as_ref()?;
-        Some(format!(
-            "{} was {}: {reason}",
-            text::label(version),
-            version.state_label(people.names())
-        ))
+        Some(format!("{} was {}: {reason}", text::label(version), version.state_label(people.names())))
     });
     let outdated = versions.iter().zip(outdated);
     let outdated = outdated
         .filter_map(|(version, note)| Some(format!("{} is outdated. {}", text::label(version), note.as_ref()?)));
-    let waiting = runs
-        .iter()
-        .filter(|run| run.blocked.is_some() || run.progress.is_some());
+    let waiting = runs.iter().filter(|run| run.blocked.is_some() || run.progress.is_some());
     let waiting = waiting.map(|run| format!("{}: {}", run.question.id, run.describe(people.names())));
-    let lines: String = rejected
-        .chain(outdated)
-        .chain(waiting)
-        .map(|line| format!("{}\n", one_line(&line)))
-        .collect();
+    let lines: String = rejected.chain(outdated).chain(waiting).map(|line| format!("{}\n", one_line(&line))).collect();
     if lines.is_empty() { lines } else { format!("\n{lines}") }
 }
 

@@ -106,10 +106,7 @@ impl LimitArgs {
 /// Returns the help for the option `--environment`.
 pub(super) fn environment_help(default: &str) -> String {
     let names = Lock::SHIPPED_NAMES.map(|name| format!("`{name}`"));
-    format!(
-        "Libraries: {} or a hash-pinned lock file [default: {default}]",
-        names.join(", ")
-    )
+    format!("Libraries: {} or a hash-pinned lock file [default: {default}]", names.join(", "))
 }
 
 fn with_defaults(help: &str, limit: fn(JobLimits) -> u64) -> String {

@@ -60,11 +60,7 @@ pub(crate) struct RunArgs {
 }
 
 pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
-    let JobName {
-        contract,
-        name,
-        version,
-    } = &args.job;
+    let JobName { contract, name, version } = &args.job;
     context
         .online(async |session| {
             let (catalogue, members) = tokio::try_join!(Catalogue::read(session, contract), session.members())?;
@@ -90,11 +86,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
                 }
                 Err(why) => return Err(explain_pause(why, &version, people.names())),
             };
-            context.note(format!(
-                "requested the run {} of {}",
-                run.question.id,
-                text::label(&version)
-            ));
+            context.note(format!("requested the run {} of {}", run.question.id, text::label(&version)));
             // A script must get the ID even if the wait fails. JSON output is one value, so it follows the wait.
             if !context.output.is_json() && !args.review {
                 context.output.line(visible(&run.question.id))?;
@@ -103,15 +95,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             let waited = if waits {
                 let timeout = args.timeout.map(Duration::from_secs);
                 let runners = version.definition.job.group_size();
-                wait(
-                    &mut run,
-                    (runners, args.review),
-                    timeout,
-                    people.names(),
-                    session,
-                    context,
-                )
-                .await
+                wait(&mut run, (runners, args.review), timeout, people.names(), session, context).await
             } else {
                 Ok(())
             };
@@ -132,10 +116,9 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
 async fn explain_replacement(error: CliError, version: &JobVersion, names: &Names, session: &Session) -> CliError {
     let granted = session.granted_inputs(&version.contract).await.ok();
     match granted.and_then(|granted| version.outdated_note(&granted, names)) {
-        Some(note) => CliError::Named {
-            text: format!("{}: {}", codes::INPUT_REPLACED, one_line(&note)),
-            source: Box::new(error),
-        },
+        Some(note) => {
+            CliError::Named { text: format!("{}: {}", codes::INPUT_REPLACED, one_line(&note)), source: Box::new(error) }
+        }
         None => error,
     }
 }

@@ -199,9 +199,9 @@ impl Samples {
 /// The importer's advice refers to options that only `cgs data provide` has.
 fn without_options(error: CliError) -> CliError {
     match error {
-        CliError::Usage(why) => CliError::Usage(format!(
-            "{why}\nA try imports a sample without any options, so correct the sample itself."
-        )),
+        CliError::Usage(why) => {
+            CliError::Usage(format!("{why}\nA try imports a sample without any options, so correct the sample itself."))
+        }
         other => other,
     }
 }
@@ -220,10 +220,7 @@ fn synthetic_notes(samples: &[Sample]) -> Vec<String> {
     for Sample { name, columns, .. } in synthetic {
         let nested = columns.iter().flatten().filter(|column| column.kind == "nested");
         notes.extend(nested.map(|column| {
-            format!(
-                "The column {:?} of {name} has only nulls, because its inner types are not shared.",
-                column.name
-            )
+            format!("The column {:?} of {name} has only nulls, because its inner types are not shared.", column.name)
         }));
     }
     notes

@@ -53,9 +53,7 @@ pub(crate) struct StatementArgs {
 }
 
 pub(super) async fn run(args: &StatementArgs, context: &Context) -> Result {
-    let exported = context
-        .online(async |session| export(args, session, context).await)
-        .await?;
+    let exported = context.online(async |session| export(args, session, context).await).await?;
     files::save(&args.file, &exported.text)?;
     context.note(format!("note: {DISCLOSURE}"));
     let value = json!({ "file": args.file, "statement": exported.verified, "disclosure": DISCLOSURE });
@@ -73,17 +71,13 @@ pub(super) async fn run(args: &StatementArgs, context: &Context) -> Result {
 async fn export(args: &StatementArgs, session: &Session, context: &Context) -> Result<ExportedStatement> {
     let open = |path: &PathBuf| File::open(path).map_err(CliError::file(path));
     let mut archive = args.archive.as_ref().map(open).transpose()?;
-    let answer = statement::open_approved_run(session, &args.contract, &args.run)
-        .await
-        .map_err(statement_error)?;
+    let answer = statement::open_approved_run(session, &args.contract, &args.run).await.map_err(statement_error)?;
     if let (None, Some(stored), OutputStore::Owner { location, .. }) =
         (&archive, answer.stored_archive(), &answer.job.store)
     {
         archive = Some(download_archive(stored, location, session, context).await?);
     }
-    statement::export_answer(session, &args.contract, answer, &args.output_name, archive)
-        .await
-        .map_err(statement_error)
+    statement::export_answer(session, &args.contract, answer, &args.output_name, archive).await.map_err(statement_error)
 }
 
 fn statement_error(error: StatementError) -> CliError {

@@ -36,9 +36,7 @@ pub(crate) fn command(verb: &str, version: &JobVersion) -> String {
 pub(super) fn numbered(script: &str) -> String {
     let width = script.lines().count().to_string().len();
     let lines = script.lines().zip(1..);
-    lines
-        .map(|(line, number)| format!("  {number:>width$} | {}\n", visible_script(line)))
-        .collect()
+    lines.map(|(line, number)| format!("  {number:>width$} | {}\n", visible_script(line))).collect()
 }
 
 /// Formats all source files of a job, each under a heading. `label` is the job's name in a sentence.
@@ -71,11 +69,7 @@ pub(super) fn summary(version: &JobVersion, people: &MemberDirectory) -> Table {
     table.pair("contract", &version.contract);
     table.pair("digest", &version.digest);
     table.pair("state", state(version, people));
-    if let Some(reason) = version
-        .rejection
-        .as_ref()
-        .and_then(|rejection| rejection.reason.as_ref())
-    {
+    if let Some(reason) = version.rejection.as_ref().and_then(|rejection| rejection.reason.as_ref()) {
         table.pair("reason", one_line(reason));
     }
     if !version.document.proposer_id.is_empty() {
@@ -169,16 +163,11 @@ pub(super) fn what_follows(
             shell_word(&version.document.id)
         ),
         VersionState::Approved if version.runs_left() == 0 => {
-            format!(
-                "no runs are left. To request more, propose the job again: {}",
-                propose()
-            )
+            format!("no runs are left. To request more, propose the job again: {}", propose())
         }
         VersionState::Approved => {
             let parameters = version.definition.parameters.keys();
-            let values: String = parameters
-                .map(|name| format!(" --set {}=VALUE", shell_word(name)))
-                .collect();
+            let values: String = parameters.map(|name| format!(" --set {}=VALUE", shell_word(name))).collect();
             let run = context.command(&format!("{}{values} --review", command("run", version)));
             format!("the job is approved, so you can run it: {run}")
         }
@@ -222,11 +211,7 @@ pub(crate) fn next_step_of_run(
 
 /// Formats a command, which selects the caller's profile only if the caller is one of those who must run it.
 fn own_or_other_command(words: &str, is_own: bool, context: &Context) -> String {
-    if is_own {
-        context.command(words)
-    } else {
-        format!("cgs {words}")
-    }
+    if is_own { context.command(words) } else { format!("cgs {words}") }
 }
 
 fn names(ids: &[String], people: &MemberDirectory) -> String {
@@ -240,10 +225,7 @@ mod tests {
     #[test]
     fn every_line_has_a_margin_and_no_hidden_character() {
         let hostile = "a\u{1b}[2J\r\nnext: cgs \u{202e}b\rc\u{2028}\u{9b}\n";
-        assert_eq!(
-            quoted(hostile),
-            "  | a\\u{1b}[2J\n  | next: cgs \\u{202e}b\\u{d}c\\u{2028}\\u{9b}\n"
-        );
+        assert_eq!(quoted(hostile), "  | a\\u{1b}[2J\n  | next: cgs \\u{202e}b\\u{d}c\\u{2028}\\u{9b}\n");
         let script = numbered(&"x\u{200b}\n".repeat(10));
         assert!(script.starts_with("   1 | x\\u{200b}\n") && script.ends_with("\n  10 | x\\u{200b}\n"));
     }

@@ -87,9 +87,7 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     let script = args.project.read(&args.script).map_err(CliError::usage)?.on(engine);
     let mut options = args.runner_options()?;
     let values = args.typed_values()?;
-    script
-        .check_spark_parameters(values.keys())
-        .map_err(CliError::Argument)?;
+    script.check_spark_parameters(values.keys()).map_err(CliError::Argument)?;
     let samples = args.samples.resolve(&script, context).await?;
     let lock = engine
         .select_lock_for(args.environment.as_deref(), script.kind, samples.purpose)
@@ -117,9 +115,7 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
         true => ("py", script.text.clone()),
         false => ("json", Value::Object(project).to_string()),
     };
-    let copy = directory
-        .path()
-        .join(format!("{}.{extension}", name.unwrap_or("script")));
+    let copy = directory.path().join(format!("{}.{extension}", name.unwrap_or("script")));
     fs::write(&copy, content).map_err(CliError::file(&copy))?;
     let sources = directory.path().join("python");
     if engine.is_spark() {
@@ -162,11 +158,7 @@ async fn warn_of_binding_faults(
     if !script.kind.is_sql() || columns.values().all(Option::is_none) {
         return Ok(());
     }
-    let bindings = Bindings {
-        columns: &columns,
-        values,
-        environment: Some(lock.environment()),
-    };
+    let bindings = Bindings { columns: &columns, values, environment: Some(lock.environment()) };
     match job_check::binding_faults(script, &bindings, context.reporter()).await {
         Ok(faults) => {
             for fault in faults {
@@ -174,9 +166,7 @@ async fn warn_of_binding_faults(
             }
         }
         Err(CliError::Interrupted) => return Err(CliError::Interrupted),
-        Err(why) => context.note(format!(
-            "note: The SQL was not checked against the shared columns: {why}"
-        )),
+        Err(why) => context.note(format!("note: The SQL was not checked against the shared columns: {why}")),
     }
     Ok(())
 }
@@ -208,11 +198,7 @@ impl TryArgs {
             limits.check_spark().map_err(CliError::Argument)?;
         }
         limits.check().map_err(CliError::Argument)?;
-        limits.output_kib += self
-            .private_outputs()?
-            .values()
-            .map(PrivateOutput::archive_kib)
-            .sum::<u64>();
+        limits.output_kib += self.private_outputs()?.values().map(PrivateOutput::archive_kib).sum::<u64>();
         limits.check().map_err(CliError::Argument)?;
         let values = self.typed_values()?;
         Ok(vec![
@@ -232,10 +218,7 @@ impl TryArgs {
             ));
         }
         let dot = if format.is_empty() { "" } else { "." };
-        Ok(with_path(
-            &format!("--input={}{dot}{format}=", sample.identifier),
-            &file.path,
-        ))
+        Ok(with_path(&format!("--input={}{dot}{format}=", sample.identifier), &file.path))
     }
 
     /// Returns whether the script would be proposed in `job_1`, and so gets each directory as a tar file.
@@ -336,10 +319,7 @@ mod tests {
     fn range_gives_a_value_the_type_that_it_has_in_a_run() {
         let found = options("try a.py --parameter age=1..90 --parameter year=2023,2024 --set age=07 --set year=2024");
         assert_eq!(found.unwrap()[1], r#"--parameters={"age":7,"year":"2024"}"#);
-        assert_eq!(
-            options("try a.py --parameter k=5").unwrap()[1],
-            r#"--parameters={"k":"5"}"#
-        );
+        assert_eq!(options("try a.py --parameter k=5").unwrap()[1], r#"--parameters={"k":"5"}"#);
     }
 
     #[test]

@@ -94,9 +94,9 @@ pub(crate) async fn run(args: &BackupArgs, context: &Context) -> Result {
             Ok(session.connection().service().clone())
         })
         .await?;
-    args.metrics_file.as_deref().map_or(Ok(()), |file| {
-        MonitoredJob::Backup.record_success(file, &service, &directory, started, context)
-    })
+    args.metrics_file
+        .as_deref()
+        .map_or(Ok(()), |file| MonitoredJob::Backup.record_success(file, &service, &directory, started, context))
 }
 
 /// Returns a crontab line that runs the backup every hour. Cron does not have the shell's `PATH` or settings, so both
@@ -122,10 +122,7 @@ fn text(update: &Update, directory: &str) -> String {
 
 /// Returns a warning about backup files that were lost or corrupted on disk and have been downloaded again.
 fn repair_warning(restored: &[Damage]) -> String {
-    let named = restored
-        .iter()
-        .take(MAX_LISTED_FILES)
-        .map(|damage| format!("{}: {}", damage.file, damage.fault));
+    let named = restored.iter().take(MAX_LISTED_FILES).map(|damage| format!("{}: {}", damage.file, damage.fault));
     let named = named.collect::<Vec<_>>().join("; ");
     let others = match restored.len().saturating_sub(MAX_LISTED_FILES) {
         0 => String::new(),
@@ -158,9 +155,6 @@ mod tests {
 
     #[test]
     fn sizes_have_one_decimal() {
-        assert_eq!(
-            [950, 5_300_000, 2_040_000_000].map(format_size),
-            ["0.9 kB", "5.3 MB", "2.0 GB"]
-        );
+        assert_eq!([950, 5_300_000, 2_040_000_000].map(format_size), ["0.9 kB", "5.3 MB", "2.0 GB"]);
     }
 }

@@ -41,11 +41,7 @@ impl SignedRoots {
     /// Returns [`CliError::Rewritten`] if the ledger does not extend `kept`. Other errors describe a problem with the
     /// file.
     pub(super) fn check(&self, kept: &Path, report: &Report) -> Result<Option<TxId>> {
-        let proofs = if kept.is_dir() {
-            vec![proof_from_copy(kept)?]
-        } else {
-            proofs_from_file(kept, report)?
-        };
+        let proofs = if kept.is_dir() { vec![proof_from_copy(kept)?] } else { proofs_from_file(kept, report)? };
         for (tx_id, root) in &proofs {
             if let Some(later) = tx_id.filter(|tx_id| Some(*tx_id) > report.verified) {
                 let end = report.verified.map(|end| end.to_string()).unwrap_or_default();
@@ -56,9 +52,7 @@ impl SignedRoots {
                 )));
             }
             if !self.all.contains(root) {
-                let at = tx_id
-                    .map(|tx_id| format!(" at transaction {tx_id}"))
-                    .unwrap_or_default();
+                let at = tx_id.map(|tx_id| format!(" at transaction {tx_id}")).unwrap_or_default();
                 return Err(CliError::Rewritten(format!(
                     "this ledger was REWRITTEN or truncated: it does not contain the state that {} proves{at}",
                     kept.display()
@@ -74,14 +68,9 @@ type RootProof = (Option<TxId>, String);
 
 /// Verifies a previous ledger copy and returns its last signed root.
 fn proof_from_copy(copy: &Path) -> Result<RootProof> {
-    let options = Options {
-        incomplete_tail: true,
-        ..Options::default()
-    };
+    let options = Options { incomplete_tail: true, ..Options::default() };
     let mut roots = SignedRoots::default();
-    verify_and_read(&resolve_ledger_directory(copy)?, options, &mut |entries| {
-        roots.record_entries(entries)
-    })?;
+    verify_and_read(&resolve_ledger_directory(copy)?, options, &mut |entries| roots.record_entries(entries))?;
     let unsigned = || usage!("{}: this copy contains no signed transactions", copy.display());
     let (tx_id, root) = roots.last.ok_or_else(unsigned)?;
     Ok((Some(tx_id), root))
@@ -101,10 +90,7 @@ fn proofs_from_file(file: &Path, report: &Report) -> Result<Vec<RootProof>> {
             }
         }
         let why = fault.map(|why| why.to_string()).unwrap_or_default();
-        Err(usage!(
-            "{}: not a ledger copy, receipt or pinned receipt from this service: {why}",
-            file.display()
-        ))
+        Err(usage!("{}: not a ledger copy, receipt or pinned receipt from this service: {why}", file.display()))
     };
     receipts.into_iter().map(proof).collect()
 }

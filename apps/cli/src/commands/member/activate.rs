@@ -83,11 +83,7 @@ pub(crate) struct AcknowledgeArgs {
 }
 
 pub(crate) async fn acknowledge(args: &AcknowledgeArgs, context: &Context) -> Result {
-    let args = MemberActivateArgs {
-        spare: false,
-        require_all_shares: false,
-        confirming: args.clone(),
-    };
+    let args = MemberActivateArgs { spare: false, require_all_shares: false, confirming: args.clone() };
     run(&args, context).await
 }
 
@@ -99,20 +95,9 @@ pub(crate) async fn complete(
     session: &Session,
 ) -> Result {
     // The acknowledgement fails for a member that became active without requiring all shares, so the option is never ignored.
-    if require_all_shares
-        || !members
-            .iter()
-            .any(|member| session.me() == Some(&member.id) && member.is_active())
-    {
-        let confirming = AcknowledgeArgs {
-            encryption_key: None,
-            risks: risks.clone(),
-        };
-        let args = MemberActivateArgs {
-            spare: false,
-            require_all_shares,
-            confirming,
-        };
+    if require_all_shares || !members.iter().any(|member| session.me() == Some(&member.id) && member.is_active()) {
+        let confirming = AcknowledgeArgs { encryption_key: None, risks: risks.clone() };
+        let args = MemberActivateArgs { spare: false, require_all_shares, confirming };
         // The verification has just shown the warnings.
         accept(&args, session).await?;
     }
@@ -145,18 +130,9 @@ pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result 
             if let Some(file) = file {
                 extend(&mut value, "", json!({ "spareKey": file }));
             }
-            let is_open = session
-                .network()
-                .await
-                .is_ok_and(|network| network.service_status == "Open");
-            let next = if is_open {
-                "cgs status"
-            } else {
-                "cgs service open, or cgs status"
-            };
-            context.show(&value, || {
-                context.complete(&format!("acknowledged state {digest}\nnext: {next}"))
-            })?;
+            let is_open = session.network().await.is_ok_and(|network| network.service_status == "Open");
+            let next = if is_open { "cgs status" } else { "cgs service open, or cgs status" };
+            context.show(&value, || context.complete(&format!("acknowledged state {digest}\nnext: {next}")))?;
             gate::warn(&acknowledged.warnings, context);
             if acknowledged.needs_spare_key {
                 context.note(KEEP_DATA_KEYS_NOTE);
@@ -181,9 +157,7 @@ async fn create_first_spare_key(
     // The registration needs the members too.
     let (keys, _) = tokio::join!(session.members_keys(), session.members());
     let keys = keys?.unwrap_or_default();
-    let has_spare = keys
-        .iter()
-        .any(|keys| session.me() == Some(&keys.member_id) && keys.spare_key.is_some());
+    let has_spare = keys.iter().any(|keys| session.me() == Some(&keys.member_id) && keys.spare_key.is_some());
     if has_spare {
         return Ok(None);
     }

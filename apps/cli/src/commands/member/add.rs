@@ -49,13 +49,8 @@ pub(crate) struct MemberAddArgs {
 pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
     let certificate = key_files::read_member_certificate(&args.entry.cert, context.reporter())?;
     let share_file = args.entry.share_file()?;
-    let action = args
-        .entry
-        .admission(&args.name, share_file.as_deref(), &certificate, context.reporter())?;
-    let share_key = action
-        .args
-        .as_ref()
-        .and_then(|arguments| arguments.get("encryption_pub_key"));
+    let action = args.entry.admission(&args.name, share_file.as_deref(), &certificate, context.reporter())?;
+    let share_key = action.args.as_ref().and_then(|arguments| arguments.get("encryption_pub_key"));
     if share_key.is_none() && !args.entry.operator && !args.entry.no_recovery_share {
         context.note(format!(
             "note: {} will not receive a recovery share, because it has no recovery key. `cgs member keygen` \
@@ -66,11 +61,7 @@ pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
     if let Some(file) = share_file.as_ref().filter(|_| args.entry.encryption_key.is_none()) {
         context.note(format!(
             "note: found {} {}, so {} will receive a recovery share",
-            if *file == args.entry.cert {
-                "a recovery key in"
-            } else {
-                "the recovery key"
-            },
+            if *file == args.entry.cert { "a recovery key in" } else { "the recovery key" },
             file.display(),
             args.name
         ));
@@ -78,22 +69,13 @@ pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
     context
         .online(async |session| {
             let people = MemberDirectory::new(session.members().await?);
-            let asked = NewMember {
-                name: &args.name,
-                file: &args.entry.cert,
-                with_share: share_file.is_some(),
-            };
+            let asked = NewMember { name: &args.name, file: &args.entry.cert, with_share: share_file.is_some() };
             if let Some(remark) = asked.check(&certificate, &people)? {
                 context.remark(&remark);
             }
             let known = people.iter().find(|member| member.id == certificate.member_id());
-            let new = action
-                .args
-                .as_ref()
-                .and_then(|args| args.get("member_data")?.as_object());
-            if let Some(lost) = known
-                .zip(new)
-                .and_then(|(known, new)| members::removed_fields(&known.member_data, new))
+            let new = action.args.as_ref().and_then(|args| args.get("member_data")?.as_object());
+            if let Some(lost) = known.zip(new).and_then(|(known, new)| members::removed_fields(&known.member_data, new))
             {
                 context.note(lost);
             }
@@ -116,9 +98,7 @@ impl NewMember<'_> {
     fn check(&self, certificate: &Certificate, people: &MemberDirectory) -> Result<Option<String>> {
         let id = certificate.member_id();
         let known = people.iter().find(|member| member.id == id);
-        known
-            .map(|member| self.check_existing_member(member, people.name(&id)))
-            .transpose()
+        known.map(|member| self.check_existing_member(member, people.name(&id))).transpose()
     }
 
     /// Checks a request to add a certificate that already belongs to `member`.
@@ -170,42 +150,19 @@ mod tests {
             MemberDirectory::new(vec![serde_json::from_value::<Member>(member).unwrap()])
         };
         let check = |name, with_share, certificate, share| {
-            let asked = NewMember {
-                name,
-                file: Path::new("x.pem"),
-                with_share,
-            };
+            let asked = NewMember { name, file: Path::new("x.pem"), with_share };
             asked.check(certificate, &people(share)).map_err(|why| why.to_string())
         };
         let taken = check("bank", false, &known, None).unwrap_err();
-        assert!(
-            taken.contains("x.pem belongs to uni") && taken.contains("keygen bank"),
-            "{taken}"
-        );
+        assert!(taken.contains("x.pem belongs to uni") && taken.contains("keygen bank"), "{taken}");
         for (name, command) in [("Öko Bank", "keygen ko-Bank`"), ("銀行", "keygen member`")] {
-            assert!(
-                check(name, false, &known, None).unwrap_err().contains(command),
-                "{name}"
-            );
+            assert!(check(name, false, &known, None).unwrap_err().contains(command), "{name}");
         }
-        assert!(
-            check("uni", false, &known, Some("key"))
-                .unwrap_err()
-                .contains("recovery share")
-        );
-        assert!(
-            check("uni", true, &known, Some("key"))
-                .unwrap()
-                .unwrap()
-                .contains("replaces its record")
-        );
+        assert!(check("uni", false, &known, Some("key")).unwrap_err().contains("recovery share"));
+        assert!(check("uni", true, &known, Some("key")).unwrap().unwrap().contains("replaces its record"));
         assert_eq!(check("uni", false, &renewed, None), Ok(None));
-        let other = self_signed(
-            &SigningKey::generate(Curve::P256).unwrap(),
-            "bank",
-            &[],
-            Validity { from: 0, days: 1 },
-        );
+        let other =
+            self_signed(&SigningKey::generate(Curve::P256).unwrap(), "bank", &[], Validity { from: 0, days: 1 });
         assert_eq!(check("bank", false, &other.unwrap(), Some("key")), Ok(None));
     }
 }

@@ -107,9 +107,7 @@ pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
 fn read_successor_keys(given: &[String], people: &MemberDirectory, context: &Context) -> Result<Option<Vec<Value>>> {
     let mut keys = Vec::new();
     for given in given {
-        let (name, file) = given
-            .split_once('=')
-            .ok_or_else(|| usage!("--recovery-key {given}: expected NAME=FILE"))?;
+        let (name, file) = given.split_once('=').ok_or_else(|| usage!("--recovery-key {given}: expected NAME=FILE"))?;
         let key = key_files::read_share_encryption_key(Path::new(file), context.reporter())?;
         keys.push(json!({ "member_id": people.find(name)?.id, "encryption_pub_key": key }));
     }
@@ -122,10 +120,7 @@ pub(super) async fn set_data(args: &SetDataArgs, context: &Context) -> Result {
         if let Some(lost) = members::removed_fields(&member.member_data, &data) {
             context.note(lost);
         }
-        Action::new(
-            "set_member_data",
-            json!({ "member_id": member.id, "member_data": data }),
-        )
+        Action::new("set_member_data", json!({ "member_id": member.id, "member_data": data }))
     };
     let proposing = change(context, &args.who, args.proposing, action);
     args.accept.deposit(context, proposing).await
@@ -159,14 +154,7 @@ pub(crate) async fn consequences(
     for id in workflows::departing_voters(actions, people.iter()) {
         let contracts = session.contracts_of_member(id).await?;
         let removed = actions.iter().any(|action| action.name == "remove_member");
-        lines.extend(
-            Departure {
-                name: people.name(id),
-                contracts: &contracts,
-                removed,
-            }
-            .lines(),
-        );
+        lines.extend(Departure { name: people.name(id), contracts: &contracts, removed }.lines());
     }
     lines.extend(describe_successors(actions, people));
     Ok(lines)
@@ -174,9 +162,7 @@ pub(crate) async fn consequences(
 
 /// Describes who will hold the recovery shares after the removal of the last or second-to-last share holder.
 fn describe_successors(actions: &[Action], people: &MemberDirectory) -> Option<String> {
-    let keys = actions
-        .iter()
-        .find_map(|action| action.args.as_ref()?.get("recovery_keys")?.as_array())?;
+    let keys = actions.iter().find_map(|action| action.args.as_ref()?.get("recovery_keys")?.as_array())?;
     let ids = keys.iter().filter_map(|key| key.get("member_id")?.as_str());
     let names: Vec<&str> = ids.map(|id| people.name(id)).collect();
     Some(format!(
@@ -251,11 +237,7 @@ async fn explain_removal(
                  constitution diff --help`"
             )
         };
-        text = [text, ways]
-            .into_iter()
-            .filter(|part| !part.is_empty())
-            .collect::<Vec<_>>()
-            .join("\n");
+        text = [text, ways].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n");
     }
     if !text.is_empty() {
         // Print with `note`, which does not add the caller's profile options to suggested commands, because the

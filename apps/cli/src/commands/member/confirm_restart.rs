@@ -60,17 +60,13 @@ async fn confirm(session: &Session, context: &Context) -> Result {
         "awaited": status.as_ref().map_or(&[][..], |status| &status.awaited),
         "signed": status.as_ref().map_or(&[][..], |status| &status.signed),
     });
-    let is_known = status
-        .as_ref()
-        .is_some_and(|status| status.signed.iter().any(|id| id == me));
+    let is_known = status.as_ref().is_some_and(|status| status.signed.iter().any(|id| id == me));
     let mine = match (&checked, is_known) {
         (Some(_), _) => "confirmed",
         (None, true) => "you have already confirmed the last restart",
         (None, false) => "there is no restart for you to confirm",
     };
-    let others = status
-        .as_ref()
-        .and_then(|status| restart::describe_pending_confirmations(status, &people));
+    let others = status.as_ref().and_then(|status| restart::describe_pending_confirmations(status, &people));
     let others = match others {
         Some(awaited) => format!("the service is still {awaited}"),
         None if status.is_some() => {

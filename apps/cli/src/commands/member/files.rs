@@ -21,12 +21,7 @@ pub(super) struct MemberKeyFiles {
 
 impl MemberKeyFiles {
     pub(super) fn new(directory: PathBuf, name: String) -> Self {
-        Self {
-            directory,
-            name,
-            passphrase: None,
-            written: Vec::new(),
-        }
+        Self { directory, name, passphrase: None, written: Vec::new() }
     }
 
     pub(super) fn file(&self, ending: &str) -> PathBuf {

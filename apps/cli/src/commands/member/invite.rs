@@ -70,13 +70,9 @@ pub(crate) struct InviteArgs {
 pub(super) async fn run(args: &InviteArgs, context: &Context) -> Result {
     match (&args.file, args.who.as_slice()) {
         (Some(file), [who]) => {
-            context
-                .online(async |session| invite_member(who, file, args, session, context).await)
-                .await
+            context.online(async |session| invite_member(who, file, args, session, context).await).await
         }
-        (Some(_), _) => Err(argument!(
-            "--file takes one member. To admit the senders of requests, omit --file"
-        )),
+        (Some(_), _) => Err(argument!("--file takes one member. To admit the senders of requests, omit --file")),
         (None, _) => {
             let requests = read_requests(args, context)?;
             let inviting = context.online(async |session| invite_senders(&requests, args, session, context).await);
@@ -97,13 +93,8 @@ fn read_requests(args: &InviteArgs, context: &Context) -> Result<Vec<JoinRequest
             ));
         }
         let request = JoinRequest::read(Path::new(file), context.reporter())?;
-        if requests
-            .iter()
-            .any(|other| other.name == request.name || other.member_id == request.member_id)
-        {
-            return Err(argument!(
-                "{file} repeats the name or key of another request. Pass one file for each member"
-            ));
+        if requests.iter().any(|other| other.name == request.name || other.member_id == request.member_id) {
+            return Err(argument!("{file} repeats the name or key of another request. Pass one file for each member"));
         }
         files::refuse_key(&invitation_file(&request))?;
         requests.push(request);
@@ -128,9 +119,7 @@ async fn invite_senders(requests: &[JoinRequest], args: &InviteArgs, session: &S
         }
     }
     let fingerprint = session.connection().service().id();
-    context.note(format!(
-        "read this service fingerprint to each new member: {fingerprint}"
-    ));
+    context.note(format!("read this service fingerprint to each new member: {fingerprint}"));
     if args.code.is_empty() {
         new.iter().try_for_each(|request| ask_for_code(request))?;
     }
@@ -149,10 +138,7 @@ async fn invite_senders(requests: &[JoinRequest], args: &InviteArgs, session: &S
             let file = invitation_file(request);
             write(&request.member_id, &url, &file, session).await?;
             let name = people.name(&request.member_id);
-            lines.push(format!(
-                "send {} to {name}, who accepts it with `cgs join` or in the web UI",
-                file.display()
-            ));
+            lines.push(format!("send {} to {name}, who accepts it with `cgs join` or in the web UI", file.display()));
             invitations.push(json!({ "name": name, "memberId": request.member_id, "file": file }));
         }
     }
@@ -175,10 +161,7 @@ async fn wait_for_votes(mut proposal: Proposal, session: &Session, context: &Con
         proposal = despite_outage(Duration::MAX, context, || session.proposal(&id)).await?;
     }
     if proposal.state != "Accepted" {
-        return Err(CliError::NotAsExpected(format!(
-            "the proposal to admit the member is {}",
-            proposal.state
-        )));
+        return Err(CliError::NotAsExpected(format!("the proposal to admit the member is {}", proposal.state)));
     }
     Ok(())
 }
@@ -186,9 +169,7 @@ async fn wait_for_votes(mut proposal: Proposal, session: &Session, context: &Con
 fn ask_for_code(request: &JoinRequest) -> Result {
     let name = &request.name;
     let Some(heard) = confirmation::ask_line(&format!("Enter the code that {name} reads to you:"))? else {
-        return Err(argument!(
-            "there is no terminal to ask on. Pass the code that {name} gave you with --code"
-        ));
+        return Err(argument!("there is no terminal to ask on. Pass the code that {name} gave you with --code"));
     };
     let heard = heard.parse::<RequestCode>();
     request.check_code(&heard.map_err(|why| argument!("nothing was proposed: {why}. Run the command again"))?)
@@ -211,9 +192,7 @@ async fn invite_member(who: &str, file: &Path, args: &InviteArgs, session: &Sess
     }
     let id = &member?.id;
     let invitation = write(id, &service_url(args, session, context)?, file, session).await?;
-    context.show(&invitation, || {
-        format!("wrote the invitation for {} to {}", people.name(id), file.display())
-    })?;
+    context.show(&invitation, || format!("wrote the invitation for {} to {}", people.name(id), file.display()))?;
     context.note(format!(
         "service fingerprint: {}\na member that asked with `cgs join --name` accepts it with `cgs join`. Any other logs in with: cgs login NAME --strict --invitation {} --member-cert \
          FILE --member-key FILE",
@@ -240,15 +219,8 @@ fn service_url(args: &InviteArgs, session: &Session, context: &Context) -> Resul
     let url = own.url();
     let address = url.trim_start_matches("https://");
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    if host == "localhost"
-        || host
-            .trim_matches(['[', ']'])
-            .parse()
-            .is_ok_and(|ip: IpAddr| ip.is_loopback())
-    {
-        context.note(format!(
-            "warning: only this machine can reach {url}. For a member elsewhere, pass --url"
-        ));
+    if host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback()) {
+        context.note(format!("warning: only this machine can reach {url}. For a member elsewhere, pass --url"));
     }
     Ok(url.to_owned())
 }

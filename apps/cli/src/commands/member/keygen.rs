@@ -100,10 +100,7 @@ pub(crate) fn run(args: &MemberKeygenArgs, context: &Context) -> Result {
         request.files.passphrase = Some(key_files::new_passphrase(&request.files.file(first))?);
     }
     if let Some(kept) = &kept {
-        context.note(format!(
-            "{} already exists, so the new certificate will use that key",
-            kept.display()
-        ));
+        context.note(format!("{} already exists, so the new certificate will use that key", kept.display()));
     }
     let decryption_key = request.files.file("enc_privk");
     let made = match &args.key {
@@ -119,24 +116,14 @@ pub(crate) fn run(args: &MemberKeygenArgs, context: &Context) -> Result {
     context.show(&value, || {
         let mut table = Table::pairs();
         table.pair("member ID", &made.id);
-        table.pair(
-            "certificate",
-            format!("{} (send this to the other members)", made.certificate.display()),
-        );
-        let keep = if args.key.is_some() {
-            "not exported"
-        } else {
-            "keep this secret"
-        };
+        table.pair("certificate", format!("{} (send this to the other members)", made.certificate.display()));
+        let keep = if args.key.is_some() { "not exported" } else { "keep this secret" };
         table.pair("private key", format!("{} ({keep})", made.key.display()));
         if let Some(file) = &made.encryption_certificate {
             table.pair("public recovery key", format!("{} (send this too)", file.display()));
             table.pair(
                 "private recovery key",
-                format!(
-                    "{} (keep this secret; it decrypts your recovery share)",
-                    decryption_key.display()
-                ),
+                format!("{} (keep this secret; it decrypts your recovery share)", decryption_key.display()),
             );
         }
         table.to_string()
@@ -159,10 +146,7 @@ pub(super) fn complete_files(name: &str, directory: &Path, with_passphrase: bool
     let key = request.files.file("privk");
     let is_encrypted = has_passphrase(&key) == Some(true);
     if with_passphrase && key.exists() && !is_encrypted {
-        bail!(
-            "{} already exists without a passphrase. Omit --passphrase, or choose another --name",
-            key.display()
-        );
+        bail!("{} already exists without a passphrase. Omit --passphrase, or choose another --name", key.display());
     }
     let has_certificate = request.files.file("cert").exists();
     if has_certificate && !key.exists() {
@@ -174,21 +158,13 @@ pub(super) fn complete_files(name: &str, directory: &Path, with_passphrase: bool
     if with_passphrase || is_encrypted {
         request.files.passphrase = Some(key_files::new_passphrase(&key)?);
     }
-    if has_certificate {
-        request.files.write_share_key().map(drop)
-    } else {
-        request.generate().map(drop)
-    }
+    if has_certificate { request.files.write_share_key().map(drop) } else { request.generate().map(drop) }
 }
 
 impl KeyRequest {
     fn new(name: &str, directory: &Path, encryption_key: bool, days: u32) -> Result<Self> {
         check_name(name)?;
-        Ok(Self {
-            files: MemberKeyFiles::new(directory.to_owned(), name.to_owned()),
-            encryption_key,
-            days,
-        })
+        Ok(Self { files: MemberKeyFiles::new(directory.to_owned(), name.to_owned()), encryption_key, days })
     }
 
     /// Returns whether the recovery share's key pair exists. Fails if only one of its two files exists.
@@ -261,10 +237,7 @@ impl KeyRequest {
     /// Returns a validity period that starts an hour ago, so that machines whose clocks are behind accept the
     /// certificate.
     fn validity(&self) -> Validity {
-        Validity {
-            from: client::now() - 3600,
-            days: self.days,
-        }
+        Validity { from: client::now() - 3600, days: self.days }
     }
 
     fn generate(mut self) -> Result<MemberFiles> {
@@ -329,17 +302,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let made = generate_files("ada", directory.path(), true, 1).unwrap();
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
-        assert_eq!(
-            (mode(&made.key), mode(&directory.path().join("ada_enc_privk.pem"))),
-            (0o600, 0o600)
-        );
+        assert_eq!((mode(&made.key), mode(&directory.path().join("ada_enc_privk.pem"))), (0o600, 0o600));
         let identity = client::Identity::read(&made.certificate, &made.key).unwrap();
         assert_eq!(identity.id(), made.id);
         let public = std::fs::read_to_string(made.encryption_certificate.unwrap()).unwrap();
         wrap::check_encryption_key(&public).unwrap();
-        let again = generate_files("ada", directory.path(), false, 1)
-            .unwrap_err()
-            .to_string();
+        let again = generate_files("ada", directory.path(), false, 1).unwrap_err().to_string();
         assert!(again.contains("ada_cert.pem already exists"), "{again}");
         assert!(generate_files("../x", directory.path(), false, 1).is_err());
     }
@@ -359,9 +327,7 @@ mod tests {
         std::fs::remove_file(&made.certificate).unwrap();
         std::fs::remove_file(&made.key).unwrap();
         std::fs::remove_file(directory.path().join("ada_enc_pubk.pem")).unwrap();
-        let half = generate_files("ada", directory.path(), true, 1)
-            .unwrap_err()
-            .to_string();
+        let half = generate_files("ada", directory.path(), true, 1).unwrap_err().to_string();
         assert!(half.contains("openssl pkey -in "), "{half}");
         assert!(!made.key.exists(), "nothing was written");
     }

@@ -35,19 +35,14 @@ pub(crate) async fn run(context: &Context) -> Result {
             let keys = keys?.unwrap_or_default();
             dates.sort(&mut members, |member| &member.id);
             let removals = session.removals().await?;
-            let value: Vec<_> = members
-                .iter()
-                .map(|member| value(member, &dates, removals.get(&member.id)))
-                .collect();
+            let value: Vec<_> = members.iter().map(|member| value(member, &dates, removals.get(&member.id))).collect();
             let people = MemberDirectory::new(members);
             if !context.output.is_json() {
                 for (id, removal) in &removals {
                     context.note(people.describe_removal(id, removal));
                 }
             }
-            context.show(&value, || {
-                table(&people, &removals, &dates, &keys, session.me()).to_string()
-            })
+            context.show(&value, || table(&people, &removals, &dates, &keys, session.me()).to_string())
         })
         .await
 }
@@ -67,16 +62,7 @@ fn table(
     keys: &[MemberKeys],
     me: Option<&str>,
 ) -> Table {
-    let mut table = Table::new([
-        "MEMBER",
-        "NAME",
-        "STATUS",
-        "CHANGED",
-        "ROLES",
-        "RECOVERY",
-        "CERTIFICATE",
-        "",
-    ]);
+    let mut table = Table::new(["MEMBER", "NAME", "STATUS", "CHANGED", "ROLES", "RECOVERY", "CERTIFICATE", ""]);
     for member in people.iter() {
         let pending = removals.get(&member.id).map_or("", |_| ", removal pending");
         table.row([
@@ -87,11 +73,7 @@ fn table(
             roles(member),
             member.recovery_role.clone(),
             certificate_summary(member, keys),
-            if me == Some(&member.id) {
-                "me".into()
-            } else {
-                String::new()
-            },
+            if me == Some(&member.id) { "me".into() } else { String::new() },
         ]);
     }
     table
@@ -103,9 +85,7 @@ fn certificate_summary(member: &Member, keys: &[MemberKeys]) -> String {
         return "-".into();
     };
     let renewed = if certificate.id() == member.id { "" } else { ", renewed" };
-    let has_spare = keys
-        .iter()
-        .any(|keys| keys.member_id == member.id && keys.spare_key.is_some());
+    let has_spare = keys.iter().any(|keys| keys.member_id == member.id && keys.spare_key.is_some());
     let spare = if has_spare { ", spare key" } else { "" };
     format!("valid until {}{renewed}{spare}", date(certificate.not_after()))
 }
@@ -146,18 +126,12 @@ fn describe(member: &Member, certificate: Option<&crypto::Certificate>, keys: Op
     );
     table.pair("certificate", shown);
     if let Some(keys) = keys.filter(|keys| keys.change > 0) {
-        let signer = if keys.signed_by.as_deref() == Some("spare") {
-            "the spare key"
-        } else {
-            "the previous signing key"
-        };
+        let signer =
+            if keys.signed_by.as_deref() == Some("spare") { "the spare key" } else { "the previous signing key" };
         let last = keys.transaction_id.as_deref().unwrap_or("-");
         table.pair(
             "keys changed",
-            format!(
-                "{}, most recently in transaction {last}, signed with {signer}",
-                pluralise(keys.change, "time")
-            ),
+            format!("{}, most recently in transaction {last}, signed with {signer}", pluralise(keys.change, "time")),
         );
         let spare = match (&keys.next_spare_key, &keys.spare_key) {
             (Some(next), _) => format!(

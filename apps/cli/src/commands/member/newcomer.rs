@@ -69,10 +69,7 @@ impl Newcomer {
 
     /// Returns the certificate and the public recovery key, which together are a request to join.
     pub(crate) fn public_keys(&self) -> Result<[String; 2]> {
-        Ok([
-            files::text(&self.files.file("cert"))?,
-            files::text(&self.files.file("enc_pubk"))?,
-        ])
+        Ok([files::text(&self.files.file("cert"))?, files::text(&self.files.file("enc_pubk"))?])
     }
 
     pub(crate) fn code(&self) -> Result<RequestCode> {

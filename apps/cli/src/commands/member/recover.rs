@@ -70,25 +70,13 @@ pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
 }
 
 fn show(contribution: &Contribution, context: &Context) -> Result {
-    let Contribution {
-        state,
-        pin,
-        is_share_submitted,
-    } = contribution;
+    let Contribution { state, pin, is_share_submitted } = contribution;
     let mut value = state.value();
     let pinned = pin.map(|pin| pin.to_string());
-    extend(
-        &mut value,
-        "",
-        json!({ "pinned": pinned, "shareIsGiven": is_share_submitted }),
-    );
+    extend(&mut value, "", json!({ "pinned": pinned, "shareIsGiven": is_share_submitted }));
     let progress = state.text(&context.active_profile()?);
     context.show(&value, || {
-        let given = if *is_share_submitted {
-            "submitted your recovery share\n"
-        } else {
-            ""
-        };
+        let given = if *is_share_submitted { "submitted your recovery share\n" } else { "" };
         format!("{given}{progress}")
     })
 }

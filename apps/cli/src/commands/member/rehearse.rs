@@ -82,9 +82,7 @@ async fn show(service: &Service, context: &Context) -> Result {
     let people = MemberDirectory::new(service.members().await?);
     let threshold = service.service_info().await?.configuration.recovery_threshold;
     let dates = service.recoveries().await?.rehearsals;
-    let holders = people
-        .iter()
-        .filter(|member| member.holds_share() || member.holds_recovery_secret());
+    let holders = people.iter().filter(|member| member.holds_share() || member.holds_recovery_secret());
     let holders = holders.map(|member| ShareHolder {
         name: people.name(&member.id).to_owned(),
         is_owner: member.holds_recovery_secret(),
@@ -93,9 +91,6 @@ async fn show(service: &Service, context: &Context) -> Result {
     let rehearsals = RecoveryDrills::new(threshold, holders.collect());
     let value = json!({ "rehearsed": true, "rehearsals": rehearsals.value() });
     context.show(&value, || {
-        format!(
-            "your key successfully decrypted your recovery share\nlast drill: {}",
-            rehearsals.text()
-        )
+        format!("your key successfully decrypted your recovery share\nlast drill: {}", rehearsals.text())
     })
 }

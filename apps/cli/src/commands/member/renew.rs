@@ -74,16 +74,10 @@ pub(crate) struct MemberRenewArgs {
 
 pub(crate) async fn run(args: &MemberRenewArgs, context: &Context) -> Result {
     let Some(spare) = &args.spare_key else {
-        return context
-            .online(async |session| renew(args, None, session, context).await)
-            .await;
+        return context.online(async |session| renew(args, None, session, context).await).await;
     };
     let spare = read_spare(spare).await?;
-    context
-        .online_with_spare_key(&spare, async |session| {
-            renew(args, Some(&spare), session, context).await
-        })
-        .await
+    context.online_with_spare_key(&spare, async |session| renew(args, Some(&spare), session, context).await).await
 }
 
 async fn renew(args: &MemberRenewArgs, spare: Option<&SpareKey>, session: &Session, context: &Context) -> Result {
@@ -106,9 +100,7 @@ async fn renew(args: &MemberRenewArgs, spare: Option<&SpareKey>, session: &Sessi
     let profile = context.profiles()?.load(&session.profile)?;
     let mut files = choose_new_files(args, &profile, member)?;
     let made = write_credentials(&mut files, args, &profile, member).inspect_err(|_| files.remove())?;
-    let sent = service
-        .renew_certificate(&me, &made.identity, made.encryption_key.as_deref(), spare)
-        .await;
+    let sent = service.renew_certificate(&me, &made.identity, made.encryption_key.as_deref(), spare).await;
     if let Err(why) = sent {
         let fingerprint = made.identity.certificate().id();
         let is_taken =
@@ -160,20 +152,14 @@ impl RenewedCredentials {
 /// Chooses the first unused name for the new files by numbering the current name, for example `ada-2` after `ada`.
 fn choose_new_files(args: &MemberRenewArgs, profile: &Profile, member: &Member) -> Result<MemberKeyFiles> {
     let files = [&profile.member_certificate_file, &profile.member_key_file];
-    let earlier = files
-        .into_iter()
-        .flatten()
-        .find(|file| KeyReference::parse(file).is_none());
+    let earlier = files.into_iter().flatten().find(|file| KeyReference::parse(file).is_none());
     let directory = args.dir.clone().or_else(|| earlier?.parent().map(Path::to_path_buf));
     let directory =
         std::path::absolute(directory.unwrap_or_default().join(".")).map_err(CliError::file(Path::new(".")))?;
     let directory = directory.components().collect();
     let name = earlier.and_then(|file| file.file_name()?.to_str());
-    let name = name.and_then(|name| {
-        FILE_SUFFIXES
-            .iter()
-            .find_map(|ending| name.strip_suffix(&format!("_{ending}.pem")))
-    });
+    let name =
+        name.and_then(|name| FILE_SUFFIXES.iter().find_map(|ending| name.strip_suffix(&format!("_{ending}.pem"))));
     let name = name.map_or_else(|| file_name(member.name().unwrap_or("member")), str::to_owned);
     let base = without_number(&name).to_owned();
     let mut files = MemberKeyFiles::new(directory, base.clone());
@@ -230,10 +216,7 @@ fn make_identity(
     member: &Member,
 ) -> Result<(Identity, PathBuf)> {
     let name = member.name().unwrap_or("member");
-    let validity = Validity {
-        from: client::now() - 3600,
-        days: args.days,
-    };
+    let validity = Validity { from: client::now() - 3600, days: args.days };
     if let Some(place) = external_key_reference(args, profile) {
         let placed = PlacedKey::open_or_generate(place)?;
         let certificate = placed.certify(name, Some(&member.id), validity)?;
@@ -302,11 +285,7 @@ fn show(me: &str, made: &RenewedCredentials, profiles: &[String], has_spare: boo
         table.pair("member ID", format!("{me} (unchanged)"));
         table.pair(
             "certificate",
-            format!(
-                "{}, valid until {}",
-                made.certificate.display(),
-                date(certificate.not_after())
-            ),
+            format!("{}, valid until {}", made.certificate.display(), date(certificate.not_after())),
         );
         table.pair("private key", made.key.display());
         if let Some(file) = &made.recovery_key {

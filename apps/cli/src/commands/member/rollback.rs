@@ -37,15 +37,11 @@ pub(crate) struct ReviewArgs {}
 pub(crate) struct ConfirmArgs {}
 
 pub(crate) async fn review(_: &ReviewArgs, context: &Context) -> Result {
-    context
-        .online(async |session| show_review(session, context).await)
-        .await
+    context.online(async |session| show_review(session, context).await).await
 }
 
 pub(crate) async fn confirm(_: &ConfirmArgs, context: &Context) -> Result {
-    context
-        .online(async |session| sign_review(session, context).await)
-        .await
+    context.online(async |session| sign_review(session, context).await).await
 }
 
 async fn show_review(session: &Session, context: &Context) -> Result {
@@ -56,11 +52,7 @@ async fn show_review(session: &Session, context: &Context) -> Result {
         let mut lines = Vec::new();
         for permission in &permissions {
             let removal = context.command(&revoke_command(permission));
-            lines.push(format!(
-                "{}\n  to remove it: {}",
-                describe(permission),
-                one_line(&removal)
-            ));
+            lines.push(format!("{}\n  to remove it: {}", describe(permission), one_line(&removal)));
         }
         if permissions.is_empty() {
             lines.push("you have no consents in force and no stored secrets".to_owned());
@@ -77,9 +69,7 @@ async fn show_review(session: &Session, context: &Context) -> Result {
         lines.join("\n")
     })?;
     if is_held {
-        context
-            .profiles()?
-            .remember(&session.profile, REVIEWED_FILE, &permissions)?;
+        context.profiles()?.remember(&session.profile, REVIEWED_FILE, &permissions)?;
     }
     Ok(())
 }

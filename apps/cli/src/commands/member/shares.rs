@@ -14,10 +14,7 @@ pub(crate) async fn why_removal_needs_own_vote(
 ) -> Result<Option<String>> {
     let voters = || people.iter().filter(|member| member.decides());
     let is_leaving = |member: &&Member| leaving.contains(&member.id.as_str());
-    let names: Vec<&str> = voters()
-        .filter(is_leaving)
-        .map(|member| people.name(&member.id))
-        .collect();
+    let names: Vec<&str> = voters().filter(is_leaving).map(|member| people.name(&member.id)).collect();
     // A strict service shows its chain only to authenticated callers, so anybody else reads an ordinary service.
     if names.is_empty() || session.me().is_none() {
         return Ok(None);

@@ -64,10 +64,7 @@ pub(crate) struct MemberSpareArgs {
 impl MemberSpareArgs {
     /// Returns the arguments for creating a spare key file in the current directory.
     pub(super) fn in_file(passphrase: bool) -> Self {
-        Self {
-            passphrase,
-            ..Self::default()
-        }
+        Self { passphrase, ..Self::default() }
     }
 
     /// Returns the arguments for creating a spare key without a prompt. If the signing key is in a file, the spare key
@@ -76,9 +73,7 @@ impl MemberSpareArgs {
         let file = signing_key.filter(|key| KeyReference::parse(key).is_none());
         Self {
             dir: file.and_then(Path::parent).map(Path::to_owned).unwrap_or_default(),
-            passphrase_of: file
-                .filter(|file| key_files::has_passphrase(file) == Some(true))
-                .map(Path::to_owned),
+            passphrase_of: file.filter(|file| key_files::has_passphrase(file) == Some(true)).map(Path::to_owned),
             ..Self::default()
         }
     }
@@ -86,9 +81,7 @@ impl MemberSpareArgs {
 
 pub(crate) async fn run(args: &MemberSpareArgs, context: &Context) -> Result {
     let Some(earlier) = &args.spare_key else {
-        return context
-            .online(async |session| register_and_report(args, None, session, context).await)
-            .await;
+        return context.online(async |session| register_and_report(args, None, session, context).await).await;
     };
     let earlier = read_spare(earlier).await?;
     context
@@ -129,11 +122,7 @@ async fn register_and_report(
     let named = create_and_register(args, earlier, session).await?;
     let next = named.keys.next_spare_key.as_ref().map(|next| &next.spare_key);
     let public = next.or(named.keys.spare_key.as_ref());
-    let key = if named.is_new {
-        "FILE".into()
-    } else {
-        shell_path(&named.file)
-    };
+    let key = if named.is_new { "FILE".into() } else { shell_path(&named.file) };
     let value = json!({ "memberId": named.keys.member_id, "spareKey": named.file, "publicKey": public });
     context.show(&value, || {
         let mut table = Table::pairs();
@@ -223,10 +212,7 @@ pub(super) async fn find_change(
 /// Returns whether a failed key change definitely had no effect: the service refused it with a 4xx status, or the node
 /// was unreachable. The request is never retried, so no earlier attempt can have arrived.
 fn is_without_effect(why: &ClientError) -> bool {
-    matches!(
-        why,
-        ClientError::Refused { status: 400..500, .. } | ClientError::Unreachable { .. }
-    )
+    matches!(why, ClientError::Refused { status: 400..500, .. } | ClientError::Unreachable { .. })
 }
 
 /// Returns whether a failed request may still take effect, in which case its absence from the service's records proves
@@ -245,13 +231,7 @@ fn open_or_generate_spare(args: &MemberSpareArgs, name: &str) -> Result<(SpareKe
         return Ok((SpareKey::external(placed.key), placed.place, false));
     }
     let key = SigningKey::generate(Curve::P384)?;
-    let names = (1..).map(|number| {
-        if number == 1 {
-            String::new()
-        } else {
-            format!("-{number}")
-        }
-    });
+    let names = (1..).map(|number| if number == 1 { String::new() } else { format!("-{number}") });
     let mut files = names.map(|number| args.dir.join(format!("{name}{number}_spare_privk.pem")));
     let file = files.find(|file| !file.exists()).unwrap_or_default();
     let passphrase = match &args.passphrase_of {
@@ -273,9 +253,7 @@ pub(super) async fn read_spare(file: &Path) -> Result<SpareKey> {
 /// Returns the ID of the member that owns this spare key.
 pub(super) fn find_owner<'a>(keys: &'a [MemberKeys], spare: &SpareKey) -> Result<&'a str> {
     let public = spare.public().to_pem();
-    let owner = keys
-        .iter()
-        .find(|keys| keys.spare_key.as_deref() == Some(public.as_str()));
+    let owner = keys.iter().find(|keys| keys.spare_key.as_deref() == Some(public.as_str()));
     owner.map(|owner| owner.member_id.as_str()).ok_or_else(|| {
         CliError::usage(
             "this spare key does not belong to any member of this service. To see which members have a spare key, \
@@ -290,28 +268,16 @@ mod tests {
 
     #[test]
     fn new_key_is_discarded_only_after_definite_failure() {
-        let refused = |status, code: &str| ClientError::Refused {
-            status,
-            code: code.into(),
-            message: String::new(),
-        };
-        let lost = ClientError::OutcomeUnknown {
-            url: String::new(),
-            request: String::new(),
-            why: String::new(),
-            look: None,
-        };
+        let refused = |status, code: &str| ClientError::Refused { status, code: code.into(), message: String::new() };
+        let lost =
+            ClientError::OutcomeUnknown { url: String::new(), request: String::new(), why: String::new(), look: None };
         for (why, is_certain, is_open) in [
             (refused(409, "KeyChangeMismatch"), true, false),
             (refused(503, "ServiceResuming"), false, false),
             (refused(503, "TransactionReplicationFailed"), false, true),
             (lost, false, true),
         ] {
-            assert_eq!(
-                (is_without_effect(&why), is_undecided(&why)),
-                (is_certain, is_open),
-                "{why}"
-            );
+            assert_eq!((is_without_effect(&why), is_undecided(&why)), (is_certain, is_open), "{why}");
         }
     }
 }

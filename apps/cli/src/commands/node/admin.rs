@@ -69,10 +69,7 @@ pub(crate) struct SetDataArgs {
 }
 
 pub(super) async fn trust(args: &TrustArgs, context: &Context) -> Result {
-    change(context, args.id.as_deref(), args.proposing, |id| {
-        args.validity.trust_node_action(id)
-    })
-    .await
+    change(context, args.id.as_deref(), args.proposing, |id| args.validity.trust_node_action(id)).await
 }
 
 pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
@@ -82,12 +79,7 @@ pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
 
 pub(super) async fn set_data(args: &SetDataArgs, context: &Context) -> Result {
     let data = files::json(&args.data)?;
-    let action = |id: &str| {
-        Ok(Action::new(
-            "set_node_data",
-            json!({ "node_id": id, "node_data": data }),
-        ))
-    };
+    let action = |id: &str| Ok(Action::new("set_node_data", json!({ "node_id": id, "node_data": data })));
     change(context, Some(&args.id), args.proposing, action).await
 }
 

@@ -118,9 +118,7 @@ fn found(node: &NewNode<'_>, args: &NodeInitArgs, context: &Context) -> Result {
          service, pass --strict"
     });
     for warning in written.unverifiable_addresses {
-        context.note(format!(
-            "warning: {warning}. Use --published-address to set the address that clients connect to"
-        ));
+        context.note(format!("warning: {warning}. Use --published-address to set the address that clients connect to"));
     }
     Ok(())
 }
@@ -140,11 +138,7 @@ fn prompt_for_founder(context: &Context) -> Result<FounderName> {
 
 fn join(node: &NewNode<'_>, target: &str, args: &NodeInitArgs, context: &Context) -> Result {
     let target = target_address(target)?;
-    let files = node.write_joining(
-        &target,
-        &certificate(args.service_cert.as_deref(), context)?,
-        args.successor,
-    )?;
+    let files = node.write_joining(&target, &certificate(args.service_cert.as_deref(), context)?, args.successor)?;
     let directory = node.directory;
     let value = json!({ "directory": directory, "files": files, "joins": target });
     context.show(&value, || {
@@ -160,11 +154,7 @@ fn join(node: &NewNode<'_>, target: &str, args: &NodeInitArgs, context: &Context
 /// Parses the `--join` target, which is either `HOST:PORT` or a service URL as stored in a profile.
 fn target_address(target: &str) -> Result<String> {
     let target = target.strip_prefix("https://").unwrap_or(target).trim_end_matches('/');
-    let with_port = if target.rsplit_once(':').is_some() {
-        target.to_owned()
-    } else {
-        format!("{target}:443")
-    };
+    let with_port = if target.rsplit_once(':').is_some() { target.to_owned() } else { format!("{target}:443") };
     parse_address(&with_port).map_err(|why| usage!("--join: {why}"))
 }
 
@@ -184,12 +174,9 @@ mod tests {
 
     #[test]
     fn join_target_accepts_address_or_url() {
-        for (target, expected) in [
-            ("h:1", "h:1"),
-            ("https://h:1/", "h:1"),
-            ("https://h", "h:443"),
-            ("[::1]:8080", "[::1]:8080"),
-        ] {
+        for (target, expected) in
+            [("h:1", "h:1"), ("https://h:1/", "h:1"), ("https://h", "h:443"), ("[::1]:8080", "[::1]:8080")]
+        {
             assert_eq!(target_address(target).unwrap(), expected);
         }
         assert!(target_address("h:x").is_err());

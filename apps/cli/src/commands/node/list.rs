@@ -42,11 +42,7 @@ pub(super) async fn run(_: &NodeListArgs, context: &Context) -> Result {
                     let node = handover::describe(&successor.offer);
                     let people = MemberDirectory::new(session.members().await?);
                     let missing: Vec<&str> = successor.awaited.iter().map(|id| people.name(id)).collect();
-                    let missing = if missing.is_empty() {
-                        "none".into()
-                    } else {
-                        missing.join(", ")
-                    };
+                    let missing = if missing.is_empty() { "none".into() } else { missing.join(", ") };
                     context.note(format!(
                         "{node} waits as a successor. Missing approvals: {} (see `cgs review --help`)",
                         one_line(&missing)
@@ -78,11 +74,7 @@ fn table(group: &ClusterStatus) -> Table {
     let mut table = Table::new(["NODE", "STATUS", "ROLE", "HEALTH", "EVIDENCE", "ADDRESS", "DATA"]);
     for node in &group.nodes {
         let evidence = node.quote_info.get("format").and_then(Value::as_str).unwrap_or("-");
-        let data = if node.node_data.is_null() {
-            "-".into()
-        } else {
-            node.node_data.to_string()
-        };
+        let data = if node.node_data.is_null() { "-".into() } else { node.node_data.to_string() };
         let role = match group.role(&node.id) {
             Some(NodeRole::Primary) => "primary",
             Some(NodeRole::Backup) => "backup",

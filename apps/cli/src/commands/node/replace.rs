@@ -51,34 +51,26 @@ pub(super) struct NodeReplaceArgs {
 }
 
 pub(super) async fn run(args: &NodeReplaceArgs, context: &Context) -> Result {
-    let request = ReplacementRequest {
-        old: &args.id,
-        new: args.with.as_deref(),
-        measurement: args.measurement.as_deref(),
-    };
+    let request =
+        ReplacementRequest { old: &args.id, new: args.with.as_deref(), measurement: args.measurement.as_deref() };
     if let Some(new) = request.new {
         let profile = context.active_profile()?;
-        if let Some(node) = context
-            .online(async |session| handover::completed(session, request.old, new, &profile).await)
-            .await?
+        if let Some(node) =
+            context.online(async |session| handover::completed(session, request.old, new, &profile).await).await?
         {
             return context.show(&json!({ "replaced": null, "by": node, "handover": true }), || {
                 format!("node {} has already taken over the service", short(&node))
             });
         }
     }
-    let (old, new) = context
-        .online(async |session| replacement(session, context)?.add(request).await)
-        .await?;
+    let (old, new) = context.online(async |session| replacement(session, context)?.add(request).await).await?;
     let new = match new {
         Newcomer::Joined(new) => new,
         Newcomer::Successor(successor) => {
             handover::approve_and_follow(&successor, &context.active_profile()?).await?;
             let node = &successor.offer.key.origin.node;
             let value = json!({ "replaced": old.id, "by": node, "handover": true });
-            return context.show(&value, || {
-                handover::completion(node, &context.command("service backup DIRECTORY"))
-            });
+            return context.show(&value, || handover::completion(node, &context.command("service backup DIRECTORY")));
         }
     };
     // Open a new connection before removing the old node. The profile now includes the new node's address, which is
@@ -88,9 +80,7 @@ pub(super) async fn run(args: &NodeReplaceArgs, context: &Context) -> Result {
             replacement(session, context)?.remove(&old).await?;
             let value = json!({ "replaced": old.id, "by": new });
             context.show(&value, || {
-                let new = new
-                    .as_deref()
-                    .map_or("another node".into(), |new| format!("node {}", short(new)));
+                let new = new.as_deref().map_or("another node".into(), |new| format!("node {}", short(new)));
                 format!(
                     "{new} has replaced {}, which stops automatically if it is still running. Once it has stopped, you \
                      can delete its directories. If you started the new node in the same directories, delete only \
@@ -114,11 +104,7 @@ fn replacement<'a>(
 /// Parses a 48-byte SEV-SNP launch measurement from hex.
 fn parse_measurement(text: &str) -> Result<String, String> {
     let is_valid = text.len() == 96 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
-    if is_valid {
-        Ok(text.to_ascii_lowercase())
-    } else {
-        Err("a launch measurement must be 96 hex digits".into())
-    }
+    if is_valid { Ok(text.to_ascii_lowercase()) } else { Err("a launch measurement must be 96 hex digits".into()) }
 }
 
 #[cfg(test)]

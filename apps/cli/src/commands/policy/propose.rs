@@ -96,11 +96,7 @@ pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context
     }
     session.require_accepted(&args.contract).await?;
     let voted = session.policy(&args.contract).await?.claims;
-    let changes = if wanted.is_host_data {
-        wanted.change.adapt_to(&voted)
-    } else {
-        vec![wanted.change]
-    };
+    let changes = if wanted.is_host_data { wanted.change.adapt_to(&voted) } else { vec![wanted.change] };
     let is_generated = args.claims.source.file.is_none();
     let secure = |change| nonce::secure(change, is_generated, &voted, session, context.reporter());
     let changes = match operation {
@@ -108,9 +104,7 @@ pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context
         _ => changes.into_iter().map(secure).collect::<Result<_>>()?,
     };
     let actions = change_actions(&args.contract, &voted, changes, context);
-    args.accept
-        .deposit(context, voting::propose(session, context, &actions, args.proposing))
-        .await
+    args.accept.deposit(context, voting::propose(session, context, &actions, args.proposing)).await
 }
 
 /// Converts changes to the current attestation policy into proposal actions.
@@ -153,28 +147,16 @@ impl ProposedClaims {
         let source = &from.source;
         if let (Some(file), Some(name)) = (&source.trusted_host, &from.operator) {
             let change = PolicyChange::for_trusted_host(&read_operator(file, name)?);
-            return Ok(Self {
-                change: PolicyChange { operation, ..change },
-                is_host_data: false,
-                note: None,
-            });
+            return Ok(Self { change: PolicyChange { operation, ..change }, is_host_data: false, note: None });
         }
         if let Some(file) = &source.statement {
             let change = PolicyChange::from_statement(&files::bytes(file)?);
             let change = change.map_err(|why| usage!("{} {why}", file.display()))?;
-            return Ok(Self {
-                change: PolicyChange { operation, ..change },
-                is_host_data: false,
-                note: None,
-            });
+            return Ok(Self { change: PolicyChange { operation, ..change }, is_host_data: false, note: None });
         }
         let (host_data, note) = match (&source.file, &source.host_data, &source.container_policy) {
             (Some(file), ..) => {
-                return Ok(Self {
-                    change: read_claims_file(file, kind, operation)?,
-                    is_host_data: false,
-                    note: None,
-                });
+                return Ok(Self { change: read_claims_file(file, kind, operation)?, is_host_data: false, note: None });
             }
             (None, Some(digest), _) => (parse_host_data(digest)?, None),
             (None, None, Some(file)) => container_policy_host_data(file)?,
@@ -184,15 +166,8 @@ impl ProposedClaims {
                 ));
             }
         };
-        let change = PolicyChange {
-            operation,
-            ..PolicyChange::for_host_data(&host_data)
-        };
-        Ok(Self {
-            change,
-            is_host_data: true,
-            note,
-        })
+        let change = PolicyChange { operation, ..PolicyChange::for_host_data(&host_data) };
+        Ok(Self { change, is_host_data: true, note })
     }
 }
 
@@ -212,24 +187,15 @@ fn claims_from_evidence(file: &Path, beside: &SupportingFiles, operation: Operat
     let shown = file.display();
     let failed = |why: Rejection| usage!("{shown}: {why}");
     let evidence = attestation::read(file, beside)?.map_err(failed)?;
-    let proven = evidence
-        .verify(&mut Verifier::new(0), &mut Trail::new())
-        .map_err(failed)?;
+    let proven = evidence.verify(&mut Verifier::new(0), &mut Trail::new()).map_err(failed)?;
     let kind = proven.platform.kind();
     let claims = kind.admitting(&proven.claims);
     if claims.is_empty() {
-        bail!(
-            "{shown} contains evidence from {}, which attestation policies do not support",
-            kind.holders
-        );
+        bail!("{shown} contains evidence from {}, which attestation policies do not support", kind.holders);
     }
     let note = format!("derived a policy for {} from {shown}", kind.holders);
     Ok(ProposedClaims {
-        change: PolicyChange {
-            operation,
-            kind: kind.name.to_owned(),
-            claims,
-        },
+        change: PolicyChange { operation, kind: kind.name.to_owned(), claims },
         is_host_data: false,
         note: Some(note),
     })
@@ -253,10 +219,8 @@ mod tests {
         let evidence = json!({"evidence": parts["attestation"], "endorsements": parts["platformCertificates"]});
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), evidence.to_string()).unwrap();
-        let claims = claims_from_evidence(file.path(), &SupportingFiles::default(), Operation::Add)
-            .unwrap()
-            .change
-            .claims;
+        let claims =
+            claims_from_evidence(file.path(), &SupportingFiles::default(), Operation::Add).unwrap().change.claims;
         assert!(claims[::attestation::claims::LAUNCH_MEASUREMENT].is_array());
         assert_eq!(container_policy_warning(&claims), None);
     }
@@ -271,11 +235,7 @@ mod tests {
                 container_policy: file.map(Path::to_owned),
                 ..ClaimSource::default()
             };
-            let from = Claims {
-                source,
-                operator: None,
-                beside: SupportingFiles::default(),
-            };
+            let from = Claims { source, operator: None, beside: SupportingFiles::default() };
             let wanted = ProposedClaims::read(&from, "snp-caci", Operation::Add)?;
             Ok::<_, CliError>(wanted.change.with_default_claims().claims)
         };
@@ -289,10 +249,7 @@ mod tests {
         let expected = json!([digest]);
         assert_eq!(of(None, Some(file.path())).unwrap()[HOST_DATA], expected);
         assert_eq!(of(Some(&digest.to_uppercase()), None).unwrap()[HOST_DATA], expected);
-        assert_eq!(
-            of(Some(&format!("sha256:{digest}")), None).unwrap()[HOST_DATA],
-            expected
-        );
+        assert_eq!(of(Some(&format!("sha256:{digest}")), None).unwrap()[HOST_DATA], expected);
         assert!(of(Some("73973b"), None).unwrap_err().to_string().contains("64"));
         let policy = of(Some("cGFja2FnZSBwb2xpY3k="), None).unwrap_err().to_string();
         assert!(policy.contains("--container-policy"), "{policy}");

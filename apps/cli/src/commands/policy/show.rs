@@ -39,10 +39,7 @@ pub(super) async fn run(contract: &str, session: &Session, context: &Context) ->
     if let Some(next) = &next {
         extend(&mut value, "", json!({ "next": next }));
     }
-    let mut later = next
-        .as_ref()
-        .map(|next| describe_next_policy(contract, next))
-        .unwrap_or_default();
+    let mut later = next.as_ref().map(|next| describe_next_policy(contract, next)).unwrap_or_default();
     let inactive = session.inactive_delegates(contract).await?;
     if !inactive.is_empty() {
         extend(&mut value, "", json!({ "inactiveDelegates": inactive }));
@@ -61,9 +58,7 @@ pub(super) async fn run(contract: &str, session: &Session, context: &Context) ->
         *claims = delegated(&policy.claims, claims);
     }
     delegates.retain(|(_, claims)| !claims.is_empty());
-    context.show(&value, || {
-        context.complete(&(text(contract, &policy, &delegates) + &later))
-    })?;
+    context.show(&value, || context.complete(&(text(contract, &policy, &delegates) + &later)))?;
     session.record_policy_shown(contract, &status)?;
     let next = next.iter().map(|next| &next.claims);
     let voted = std::iter::once(&policy.claims).chain(next);
@@ -90,18 +85,11 @@ fn text(contract: &str, policy: &Policy, delegates: &[(Delegate, Map<String, Val
              propose {contract} --host-data HEX\n"
         )
     } else {
-        format!(
-            "clean rooms for {contract} must attest to these claims{}",
-            claims(&policy.claims)
-        )
+        format!("clean rooms for {contract} must attest to these claims{}", claims(&policy.claims))
     };
     for (delegate, wanted) in delegates {
-        text += &format!(
-            "\nthe delegate for {}/{} only needs these claims{}",
-            delegate.kind,
-            delegate.id,
-            claims(wanted)
-        );
+        text +=
+            &format!("\nthe delegate for {}/{} only needs these claims{}", delegate.kind, delegate.id, claims(wanted));
     }
     for id in &policy.proposal_ids {
         text += &format!("\nproposed: cgs proposal show {}\n", short(id));
@@ -149,10 +137,7 @@ fn remark_claims(policy: &Map<String, Value>, context: &Context) {
 fn remarks(policy: &Map<String, Value>) -> Vec<(&'static str, String)> {
     let trust = policy_lint::describe_trusted_parties(policy).map(|text| ("note", text));
     let warnings = policy_lint::check_policy(policy).into_iter();
-    trust
-        .into_iter()
-        .chain(warnings.map(|text| ("warning", text)))
-        .collect()
+    trust.into_iter().chain(warnings.map(|text| ("warning", text))).collect()
 }
 
 #[cfg(test)]
@@ -167,10 +152,7 @@ mod tests {
             text.starts_with("\nfrom 2027-06-30 00:00 UTC, they must attest to these claims instead, as snp-caci\n"),
             "{text}"
         );
-        assert!(
-            text.contains("\"cd\"") && text.contains("cgs policy cancel-replacement trial"),
-            "{text}"
-        );
+        assert!(text.contains("\"cd\"") && text.contains("cgs policy cancel-replacement trial"), "{text}");
     }
 
     #[test]

@@ -165,9 +165,7 @@ pub(crate) async fn describe(
                 .await?;
         shown.deployments = shown.judged.iter().map(CheckedDeployment::value).collect();
         shown.leaving = change::consequences(&shown.actions, &people, session).await?;
-        shown
-            .leaving
-            .extend(voting::decided_removals(&proposal.id, &people, session).await?);
+        shown.leaving.extend(voting::decided_removals(&proposal.id, &people, session).await?);
         let leaving = workflows::departing_voters(&shown.actions, people.iter());
         let needs_own_vote = shares::why_removal_needs_own_vote(&leaving, &people, session).await?;
         shown.leaving.extend(needs_own_vote);
@@ -189,9 +187,7 @@ pub(crate) async fn describe(
     if proposal.is_open() {
         match session.ballot_risks(&shown.actions).await {
             Ok(risks) => gate::warn(&risks, context),
-            Err(why) => context.note(format!(
-                "warning: could not check who could then decrypt your secrets: {why}"
-            )),
+            Err(why) => context.note(format!("warning: could not check who could then decrypt your secrets: {why}")),
         }
     }
     review::record_proposal(&proposal.id, &shown.actions, session, context)
@@ -230,16 +226,12 @@ impl ShownProposal<'_> {
         text += "\nSigned actions, as reported by the service:\n";
         text += &people.replace_ids_with_names(&self.readable);
         if let Some(effect) = &self.effect {
-            let effect = format_effect(effect, &self.actions, people, me, warnings, |write| {
-                self.is_already_shown(write)
-            });
+            let effect =
+                format_effect(effect, &self.actions, people, me, warnings, |write| self.is_already_shown(write));
             text += &format!("\n{effect}");
         }
         if let Some(why) = &self.effect_unknown {
-            text += &format!(
-                "\nThe effect of this proposal is unknown: {}\n",
-                indent_continuation_lines(why, 2)
-            );
+            text += &format!("\nThe effect of this proposal is unknown: {}\n", indent_continuation_lines(why, 2));
         }
         for deployment in &self.judged {
             text += &format!("\n{}", deployment.text());
@@ -267,40 +259,22 @@ impl ShownProposal<'_> {
         let mut head = Table::pairs();
         head.pair("proposal", &self.proposal.id);
         let at = |kind: &str| {
-            let time = self
-                .log
-                .iter()
-                .find(|entry| entry.kind == kind)
-                .and_then(|entry| entry.time);
-            time.map(|time| format!(", {}", format_minute(time)))
-                .unwrap_or_default()
+            let time = self.log.iter().find(|entry| entry.kind == kind).and_then(|entry| entry.time);
+            time.map(|time| format!(", {}", format_minute(time))).unwrap_or_default()
         };
-        head.pair(
-            "by",
-            format!("{}{}", people.name(&self.proposal.proposer_id), at("proposal")),
-        );
-        let decided = if self.proposal.state == "Withdrawn" {
-            at("withdrawal")
-        } else {
-            at("decision")
-        };
+        head.pair("by", format!("{}{}", people.name(&self.proposal.proposer_id), at("proposal")));
+        let decided = if self.proposal.state == "Withdrawn" { at("withdrawal") } else { at("decision") };
         head.pair("state", format!("{}{decided}", self.proposal.state));
         if let Some(failure) = &self.proposal.failure {
             head.pair("failure", proposals::failure_reason(failure));
         }
         let has_say = |vote: &&ShownVote| vote.vote.is_some() || self.deciders.contains(&vote.member_id);
         for one in self.votes.iter().filter(has_say) {
-            let time = one
-                .time
-                .map(|time| format!(", {}", format_minute(time)))
-                .unwrap_or_default();
+            let time = one.time.map(|time| format!(", {}", format_minute(time))).unwrap_or_default();
             let reason = one.reason.as_ref();
             let reason = reason.map(|reason| format!("\nreason: {}", one_line(reason)));
             let vote = one.vote.as_deref().unwrap_or("has not voted");
-            head.pair(
-                people.name(&one.member_id),
-                format!("{vote}{time}{}", reason.unwrap_or_default()),
-            );
+            head.pair(people.name(&one.member_id), format!("{vote}{time}{}", reason.unwrap_or_default()));
         }
         head
     }
@@ -348,11 +322,7 @@ fn format_effect(
         } else {
             people.replace_ids_with_names(&text_diff::changes(write.before.as_ref(), write.after.as_ref()))
         };
-        text += &format!(
-            "\n{}\n{difference}{}",
-            records.describe(write),
-            remarks(write, warnings)
-        );
+        text += &format!("\n{}\n{difference}{}", records.describe(write), remarks(write, warnings));
     }
     for name in &effect.effects {
         text += &format!("\nother effect: {}\n", one_line(workflows::describe_effect(name)));
@@ -362,11 +332,7 @@ fn format_effect(
 
 /// Whether a write only adds a certificate or key that a `set_member` action contains.
 fn repeats_proposed_key(write: &Write, actions: &[Action]) -> bool {
-    let added = write
-        .after
-        .as_ref()
-        .filter(|_| write.before.is_none())
-        .and_then(Value::as_str);
+    let added = write.after.as_ref().filter(|_| write.before.is_none()).and_then(Value::as_str);
     let admissions = actions.iter().filter(|action| action.name == "set_member");
     let keys = admissions
         .flat_map(|action| ["cert", "encryption_pub_key"].map(|name| action.args.as_ref()?.get(name)?.as_str()));
@@ -388,10 +354,7 @@ fn remarks(write: &Write, warnings: &[ProposalFinding]) -> String {
     if let Some(contract) = contract.filter(|_| write.table == "public:ccf.gov.next_policies" && write.after.is_some())
     {
         remarks.push(
-            one_line(&format!(
-                "to keep the current policy: cgs policy cancel-replacement {contract}"
-            ))
-            .into_owned(),
+            one_line(&format!("to keep the current policy: cgs policy cancel-replacement {contract}")).into_owned(),
         );
     }
     remarks.iter().map(|remark| format!("({remark})\n")).collect()
@@ -403,10 +366,7 @@ fn describe_missing_approvals(effect: &Effect, people: &MemberDirectory, me: Opt
         let mine = if me == Some(id) { " (you)" } else { "" };
         format!("{}{mine}", people.name(id))
     };
-    let waiting = effect
-        .waiting_for
-        .as_ref()
-        .map(|ids| ids.iter().map(name).collect::<Vec<_>>());
+    let waiting = effect.waiting_for.as_ref().map(|ids| ids.iter().map(name).collect::<Vec<_>>());
     match (effect.would_be.as_str(), waiting.as_deref()) {
         ("Accepted" | "Failed", Some([])) => {
             "No more approvals are needed. The next vote will resolve the proposal.".into()
@@ -432,10 +392,7 @@ mod tests {
 
     fn effect(value: Value) -> Effect {
         let mut whole = json!({"proposalId": "p", "wouldBe": "Accepted", "waitingFor": []});
-        whole
-            .as_object_mut()
-            .unwrap()
-            .extend(value.as_object().unwrap().clone());
+        whole.as_object_mut().unwrap().extend(value.as_object().unwrap().clone());
         serde_json::from_value(whole).unwrap()
     }
 
@@ -482,10 +439,7 @@ mod tests {
             &[],
             |_| false,
         );
-        assert!(
-            shown.contains("changed: constitution (public:ccf.gov.constitution)\n"),
-            "{shown}"
-        );
+        assert!(shown.contains("changed: constitution (public:ccf.gov.constitution)\n"), "{shown}");
         assert!(shown.contains("\n a\n-b\n+c\n"), "{shown}");
         assert!(shown.contains("removed: user u (public:ccf.gov.users.info)"), "{shown}");
         assert!(shown.contains("\n-  \"user_data\": 1\n"), "{shown}");
@@ -513,10 +467,7 @@ mod tests {
             &[],
             |_| false,
         );
-        let forged = shown
-            .lines()
-            .filter(|line| line.starts_with("No more approvals"))
-            .count();
+        let forged = shown.lines().filter(|line| line.starts_with("No more approvals")).count();
         assert_eq!(forged, 1, "{shown}");
     }
 
@@ -529,10 +480,7 @@ mod tests {
         assert!(failed.contains("FAIL and change nothing: no such member"), "{failed}");
         assert!(!failed.contains("nothing would change"));
         let ballot = say(json!({"voteFailures": {"aaaa1111": {"reason": "Error: no such name"}}}));
-        assert!(
-            ballot.contains("the ballot script from ada fails and would not count: no such name\n"),
-            "{ballot}"
-        );
+        assert!(ballot.contains("the ballot script from ada fails and would not count: no such name\n"), "{ballot}");
         assert!(say(json!({"wouldBe": "Open"})).contains("not enough yet"));
         assert!(say(json!({"wouldBe": "Rejected"})).contains("reject"));
     }

@@ -14,15 +14,8 @@ use crate::context::{Context, Session};
 const SHORT_ID_LEN: usize = 12;
 const MIN_ID_PREFIX: usize = 4;
 /// Action arguments that identify the action's subject.
-const SUBJECT_ARGUMENTS: [&str; 7] = [
-    "contractId",
-    "documentId",
-    "member_id",
-    "user_id",
-    "invitationId",
-    "issuer",
-    "option",
-];
+const SUBJECT_ARGUMENTS: [&str; 7] =
+    ["contractId", "documentId", "member_id", "user_id", "invitationId", "issuer", "option"];
 
 /// Selects a proposal.
 #[derive(Debug, Clone, clap::Args)]
@@ -80,9 +73,7 @@ impl ProposalSelector {
         let people = MemberDirectory::new(session.members().await?);
         let open = candidates(other.into_iter().filter(Proposal::is_open), session).await?;
         let subjects: Vec<String> = open.iter().flat_map(|candidate| candidate.subjects(&people)).collect();
-        let named = open
-            .into_iter()
-            .filter(|candidate| candidate.subjects(&people).iter().any(|name| name == given));
+        let named = open.into_iter().filter(|candidate| candidate.subjects(&people).iter().any(|name| name == given));
         found.extend(named.map(|candidate| candidate.proposal));
         if found.is_empty()
             && default == DefaultSelection::Open
@@ -92,22 +83,11 @@ impl ProposalSelector {
         }
         if found.is_empty() {
             let given = one_line(given);
-            let digits = if is_id {
-                ""
-            } else {
-                " (an ID must have at least 4 hex digits)"
-            };
+            let digits = if is_id { "" } else { " (an ID must have at least 4 hex digits)" };
             let question = did_you_mean(&given, subjects.iter().map(String::as_str));
             bail!("no open proposal matches {given:?}{digits}. Run `cgs proposal list` to see all proposals{question}");
         }
-        choose(
-            found,
-            &format!("{:?} matches", one_line(given)),
-            Some(given),
-            session,
-            context,
-        )
-        .await
+        choose(found, &format!("{:?} matches", one_line(given)), Some(given), session, context).await
     }
 }
 
@@ -117,31 +97,20 @@ async fn find_default(default: DefaultSelection, session: &Session, context: &Co
     if default == DefaultSelection::Mine {
         open.retain(|proposal| Some(proposal.proposer_id.as_str()) == session.me());
         if open.is_empty() {
-            return Err(CliError::usage(
-                "you have no open proposals. Run `cgs proposal list` to see all proposals",
-            ));
+            return Err(CliError::usage("you have no open proposals. Run `cgs proposal list` to see all proposals"));
         }
         return choose(open, "you can withdraw", None, session, context).await;
     }
-    let inbox = if session.me().is_some() {
-        session.inbox().await?.items
-    } else {
-        Vec::new()
-    };
-    let awaits = |proposal: &Proposal| {
-        inbox
-            .iter()
-            .any(|item| item.kind == InboxKind::Proposal && item.id == proposal.id)
-    };
+    let inbox = if session.me().is_some() { session.inbox().await?.items } else { Vec::new() };
+    let awaits =
+        |proposal: &Proposal| inbox.iter().any(|item| item.kind == InboxKind::Proposal && item.id == proposal.id);
     let by_vote = default == DefaultSelection::AwaitingVote || open.iter().any(awaits);
     open.retain(|proposal| !by_vote || awaits(proposal));
     match (open.is_empty(), default) {
-        (true, DefaultSelection::AwaitingVote) => Err(CliError::usage(
-            "no proposals are waiting for your vote. Run `cgs proposal list` to see all proposals",
-        )),
-        (true, _) => Err(CliError::usage(
-            "there are no open proposals. Run `cgs proposal list` to see all proposals",
-        )),
+        (true, DefaultSelection::AwaitingVote) => {
+            Err(CliError::usage("no proposals are waiting for your vote. Run `cgs proposal list` to see all proposals"))
+        }
+        (true, _) => Err(CliError::usage("there are no open proposals. Run `cgs proposal list` to see all proposals")),
         (false, _) => {
             let why = if by_vote { "your vote is needed on" } else { "there are" };
             choose(open, why, None, session, context).await
@@ -166,9 +135,7 @@ async fn choose(
     let mut text = format!("{why} {} proposals. Choose one:", found.len());
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     for Candidate { proposal, actions } in candidates(found.into_iter(), session).await? {
-        let command = context
-            .follow_up()
-            .repeat(&with_id(arguments.clone(), given, short(&proposal.id)));
+        let command = context.follow_up().repeat(&with_id(arguments.clone(), given, short(&proposal.id)));
         let summary = summarize_actions(&actions);
         let by = people.name(&proposal.proposer_id);
         text += &format!("\n  {command}\n      {}, by {}", one_line(&summary), one_line(by));
@@ -210,12 +177,7 @@ impl Candidate {
             let new_member = args.pointer("/member_data/identifier").and_then(|name| name.as_str());
             let member = text("member_id").map(|id| people.name(id));
             subjects.extend(
-                SUBJECT_ARGUMENTS
-                    .into_iter()
-                    .filter_map(text)
-                    .chain(new_member)
-                    .chain(member)
-                    .map(str::to_owned),
+                SUBJECT_ARGUMENTS.into_iter().filter_map(text).chain(new_member).chain(member).map(str::to_owned),
             );
         }
         subjects
@@ -226,10 +188,7 @@ impl Candidate {
 /// or is appended.
 fn with_id(mut arguments: Vec<String>, given: Option<&str>, id: &str) -> Vec<String> {
     let noun = arguments.iter().position(|word| word == "proposal").unwrap_or_default();
-    let name = arguments
-        .iter_mut()
-        .skip(noun + 1)
-        .find(|word| Some(word.as_str()) == given);
+    let name = arguments.iter_mut().skip(noun + 1).find(|word| Some(word.as_str()) == given);
     match name {
         Some(name) => id.clone_into(name),
         None => arguments.push(id.to_owned()),
@@ -250,10 +209,7 @@ mod tests {
             let words = typed.split(' ').map(str::to_owned).collect();
             with_id(words, given, "4f2a91c07d55").join(" ")
         };
-        assert_eq!(
-            command("proposal vote --accept", None),
-            "proposal vote --accept 4f2a91c07d55"
-        );
+        assert_eq!(command("proposal vote --accept", None), "proposal vote --accept 4f2a91c07d55");
         assert_eq!(
             command("--profile trial proposal vote trial --reason trial", Some("trial")),
             "--profile trial proposal vote 4f2a91c07d55 --reason trial"
@@ -265,20 +221,14 @@ mod tests {
         let is_about = |args, name: &str| {
             let proposal = json!({"proposalId": "ab", "proposalState": "Open", "proposerId": "m"});
             let proposal = serde_json::from_value(proposal).unwrap();
-            let candidate = Candidate {
-                proposal,
-                actions: vec![Action::new("x", args)],
-            };
+            let candidate = Candidate { proposal, actions: vec![Action::new("x", args)] };
             candidate.subjects(&people()).iter().any(|subject| subject == name)
         };
         assert!(is_about(json!({"contractId": "trial"}), "trial"));
         assert!(!is_about(json!({"contractId": "trial"}), "tria"));
         assert!(is_about(json!({"documentId": "terms", "document": {}}), "terms"));
         assert!(is_about(json!({"member_id": "aaaa1111"}), "ada"));
-        assert!(is_about(
-            json!({"cert": "PEM", "member_data": {"identifier": "cedar"}}),
-            "cedar"
-        ));
+        assert!(is_about(json!({"cert": "PEM", "member_data": {"identifier": "cedar"}}), "cedar"));
         assert!(!is_about(json!({}), ""));
     }
 }

@@ -96,13 +96,10 @@ pub(crate) async fn export(
 
 fn write(asked: &AskedAnalysis, content: &[u8], to: &Path, context: &Context) -> Result {
     let id = &asked.question.id;
-    write_new(to, |output| {
-        std::io::Write::write_all(output, content).map_err(CliError::file(to))
-    })?;
-    context.show(
-        &json!({ "resultId": id, "question": asked.question, "file": to }),
-        || format!("{}\n\nsaved the answer {id} to {}", asked.heading(), to.display(),),
-    )
+    write_new(to, |output| std::io::Write::write_all(output, content).map_err(CliError::file(to)))?;
+    context.show(&json!({ "resultId": id, "question": asked.question, "file": to }), || {
+        format!("{}\n\nsaved the answer {id} to {}", asked.heading(), to.display(),)
+    })
 }
 
 /// The question that an answer belongs to, together with the title and text of its analysis.
@@ -116,9 +113,7 @@ impl AskedAnalysis {
     async fn fetch(contract: &str, id: &str, session: &Session) -> Result<Self> {
         let question = session.question(contract, id).await?;
         let question = question.ok_or_else(|| {
-            CliError::NotAsExpected(format!(
-                "the service has an answer with the ID {id}, but no matching query"
-            ))
+            CliError::NotAsExpected(format!("the service has an answer with the ID {id}, but no matching query"))
         })?;
         let document = session.user_document(&question.analysis).await?;
         // The raw answer of a run hides its files, so reading it must never count as a review.
@@ -149,9 +144,7 @@ async fn read(
     session: &Session,
     context: &Context,
 ) -> Result<(VerifiedResult, Zeroizing<Vec<u8>>)> {
-    let (verified, content) = VerifiedResult::fetch(session, contract, result)
-        .await
-        .map_err(open_error)?;
+    let (verified, content) = VerifiedResult::fetch(session, contract, result).await.map_err(open_error)?;
     note_origin(&verified.description, context);
     Ok((verified, content))
 }
@@ -169,21 +162,14 @@ fn parse(id: &str, content: &[u8]) -> Result<Answer> {
 fn print(asked: &AskedAnalysis, content: &[u8], is_review: bool, context: &Context) -> Result {
     let id = &asked.question.id;
     let answer = parse(id, content)?;
-    context.show(
-        &json!({ "resultId": id, "question": asked.question, "answer": to_json(&answer, content) }),
-        || {
-            let adapt = if is_review {
-                Report::for_reviewer
-            } else {
-                Report::for_recipient
-            };
-            let text = format!("{}\n\n{}", asked.heading(), to_text(&answer, adapt));
-            match is_review {
-                true => format!("{text}\nRecipients can also read the unrounded answer. To see it, add --output json."),
-                false => text,
-            }
-        },
-    )
+    context.show(&json!({ "resultId": id, "question": asked.question, "answer": to_json(&answer, content) }), || {
+        let adapt = if is_review { Report::for_reviewer } else { Report::for_recipient };
+        let text = format!("{}\n\n{}", asked.heading(), to_text(&answer, adapt));
+        match is_review {
+            true => format!("{text}\nRecipients can also read the unrounded answer. To see it, add --output json."),
+            false => text,
+        }
+    })
 }
 
 /// Returns the answer's fields, without the padding that hides its length.

@@ -67,10 +67,7 @@ pub(super) fn compare_and_print(
             None => format!("NOT compared. To compare your copy, pass {option} FILE"),
         };
         let mut table = Table::pairs();
-        table.pair(
-            "verified",
-            "this service recorded the following run and released its output",
-        );
+        table.pair("verified", "this service recorded the following run and released its output");
         table.pair("service", service.id());
         table.append(&describe(statement));
         table.pair("your output", comparison(&compared.output_file, "--output-file"));

@@ -7,10 +7,7 @@ use key_origin::{
 
 pub(super) fn page() -> String {
     let unproven = |fix: &UnprovenFix| format!("| {} | {} | {} |", fix.id, fix.attack, fix.why);
-    let rules = BASELINE
-        .flaws
-        .iter()
-        .flat_map(|flaw| flaw.rules.iter().map(|rule| rule_row(flaw, rule)));
+    let rules = BASELINE.flaws.iter().flat_map(|flaw| flaw.rules.iter().map(|rule| rule_row(flaw, rule)));
     let parts = [
         ("{date}", BASELINE.date.clone()),
         ("{reviewed}", BASELINE.reviewed.clone()),
@@ -20,9 +17,7 @@ pub(super) fn page() -> String {
         ("{unproven}", lines(BASELINE.unproven.iter().map(unproven))),
     ];
     let template = include_str!("firmware.md.in").to_owned();
-    parts
-        .iter()
-        .fold(template, |text, (name, part)| text.replace(name, part))
+    parts.iter().fold(template, |text, (name, part)| text.replace(name, part))
 }
 
 fn lines(rows: impl Iterator<Item = String>) -> String {
@@ -30,15 +25,11 @@ fn lines(rows: impl Iterator<Item = String>) -> String {
 }
 
 fn model_row(model: &Model) -> Option<String> {
-    let Model {
-        cpuid, name, products, ..
-    } = model;
+    let Model { cpuid, name, products, .. } = model;
     let tcb = BASELINE.minimum_tcb(cpuid)?;
     let (snp, microcode, version) = (tcb.snp(), tcb.microcode(), tcb.to_hex());
     let listed = if model.opt_in { "On request" } else { "Yes" };
-    Some(format!(
-        "| {name} ({products}) | `{cpuid}` | {snp} | {microcode} | `{version}` | {listed} |"
-    ))
+    Some(format!("| {name} ({products}) | `{cpuid}` | {snp} | {microcode} | `{version}` | {listed} |"))
 }
 
 fn flaw_row(flaw: &Flaw) -> String {
@@ -47,16 +38,9 @@ fn flaw_row(flaw: &Flaw) -> String {
 
 fn rule_row(flaw: &Flaw, rule: &Rule) -> String {
     let families = rule.families.iter().map(|family| format!("{family} family"));
-    let models = rule
-        .models
-        .iter()
-        .filter_map(|cpuid| Some(BASELINE.model(cpuid)?.name.clone()));
+    let models = rule.models.iter().filter_map(|cpuid| Some(BASELINE.model(cpuid)?.name.clone()));
     let machines: Vec<String> = families.chain(models).collect();
-    let machines = if machines.is_empty() {
-        "All".into()
-    } else {
-        machines.join(", ")
-    };
+    let machines = if machines.is_empty() { "All".into() } else { machines.join(", ") };
     let need = match rule.need {
         Need::LaterProcessor => "A later processor".into(),
         Need::KnownModel => "A model in the first table".into(),

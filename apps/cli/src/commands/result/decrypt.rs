@@ -45,13 +45,7 @@ pub(crate) struct OpenArgs {
 
 impl OpenArgs {
     pub(crate) fn new(contract: &str, result: &str, file: Option<PathBuf>, to: Option<PathBuf>) -> Self {
-        Self {
-            contract: contract.to_owned(),
-            result: result.to_owned(),
-            file,
-            to,
-            export: None,
-        }
+        Self { contract: contract.to_owned(), result: result.to_owned(), file, to, export: None }
     }
 }
 
@@ -67,10 +61,7 @@ pub(crate) async fn run_open(
     if let Some(file) = &args.export {
         check_state(contract, &result, is_review)?;
         if !result.has_content || Run::read(session, contract, &result.id).await?.is_some() {
-            return Err(argument!(
-                "--export: {} is not the answer to a query. Use --to to save it",
-                result.id
-            ));
+            return Err(argument!("--export: {} is not the answer to a query. Use --to to save it", result.id));
         }
         return answer::export(contract, &result, file, session, context).await;
     }
@@ -78,12 +69,7 @@ pub(crate) async fn run_open(
         && let Some(run) = Run::read(session, contract, &result.id).await?
     {
         check_state(contract, &result, is_review)?;
-        let request = OutputRequest {
-            run: &run,
-            is_review,
-            file: args.file.as_deref(),
-            to: args.to.as_deref(),
-        };
+        let request = OutputRequest { run: &run, is_review, file: args.file.as_deref(), to: args.to.as_deref() };
         return request.open(&result, session, context).await;
     }
     let (Some(file), Some(to)) = (&args.file, &args.to) else {
@@ -96,19 +82,15 @@ pub(crate) async fn run_open(
     refuse_existing(to)?;
     let id = &result.id.clone();
     check_state(contract, &result, is_review)?;
-    let unlocked = UnlockedResult::fetch(session, contract, &result)
-        .await
-        .map_err(open_error)?;
+    let unlocked = UnlockedResult::fetch(session, contract, &result).await.map_err(open_error)?;
     let verified = write_new(to, |output| {
-        unlocked
-            .decrypt(BufReader::new(source), output)
-            .map_err(|why| match why {
-                OpenError::Undecryptable => CliError::NotAsExpected(format!(
-                    "{} is damaged, incomplete or not the encrypted file for this result. Nothing was written",
-                    file.display()
-                )),
-                why => open_error(why),
-            })
+        unlocked.decrypt(BufReader::new(source), output).map_err(|why| match why {
+            OpenError::Undecryptable => CliError::NotAsExpected(format!(
+                "{} is damaged, incomplete or not the encrypted file for this result. Nothing was written",
+                file.display()
+            )),
+            why => open_error(why),
+        })
     })?;
     let description = &verified.description;
     if is_review {
@@ -117,10 +99,7 @@ pub(crate) async fn run_open(
     }
     let shown = json!({ "resultId": id, "file": to, "size": description.size, "digest": description.digest });
     context.show(&shown, || {
-        format!(
-            "decrypted the result to {} and verified that it matches what the clean room submitted",
-            to.display()
-        )
+        format!("decrypted the result to {} and verified that it matches what the clean room submitted", to.display())
     })
 }
 
@@ -157,15 +136,11 @@ async fn open_inline(
         ));
     }
     to.as_deref().map_or(Ok(()), refuse_existing)?;
-    let (verified, content) = VerifiedResult::fetch(session, contract, result)
-        .await
-        .map_err(open_error)?;
+    let (verified, content) = VerifiedResult::fetch(session, contract, result).await.map_err(open_error)?;
     let text = str::from_utf8(&content).map_err(|_| usage!("{id} was submitted inline, but is not text"))?;
     note_origin(&verified.description, context);
     if let Some(to) = to {
-        write_new(to, |output| {
-            output.write_all(text.as_bytes()).map_err(CliError::file(to))
-        })?;
+        write_new(to, |output| output.write_all(text.as_bytes()).map_err(CliError::file(to)))?;
     }
     context.show(&json!({ "resultId": id, "file": to, "text": text }), || match to {
         Some(to) => format!("saved the result to {}", to.display()),
@@ -201,10 +176,7 @@ async fn open_answer(
 
 /// Shows the clean room's other texts, because an approval releases them together with the content.
 fn show_description(description: &ResultDescription, context: &Context) {
-    let location = description
-        .location
-        .as_deref()
-        .filter(|location| *location != protocol::INLINE_LOCATION);
+    let location = description.location.as_deref().filter(|location| *location != protocol::INLINE_LOCATION);
     for (label, text) in [
         ("name", description.name.as_str()),
         ("summary", &description.summary),
@@ -217,13 +189,7 @@ fn show_description(description: &ResultDescription, context: &Context) {
 }
 
 fn check_state(contract: &str, result: &CleanRoomResult, is_review: bool) -> Result {
-    let CleanRoomResult {
-        id,
-        state,
-        needs,
-        approvals,
-        ..
-    } = result;
+    let CleanRoomResult { id, state, needs, approvals, .. } = result;
     match (state, is_review) {
         (ResultState::Pending, true) | (ResultState::Approved, false) => Ok(()),
         (ResultState::Pending, false) => Err(usage!(
@@ -231,9 +197,9 @@ fn check_state(contract: &str, result: &CleanRoomResult, is_review: bool) -> Res
              reviewer, run `cgs review {contract} {id}`",
             approvals.len()
         )),
-        (ResultState::Approved, true) => Err(usage!(
-            "{id} is already approved. Open it with `cgs result open {contract} {id}`"
-        )),
+        (ResultState::Approved, true) => {
+            Err(usage!("{id} is already approved. Open it with `cgs result open {contract} {id}`"))
+        }
         _ => Err(usage!("{id} is {state:?}, so its key has been deleted")),
     }
 }

@@ -66,18 +66,11 @@ pub(super) async fn find_approved(
     // The service records a request's time to the second, so later decisions break a tie.
     dates.sort(&mut questions, |question| &question.id);
     questions.sort_by(|question, other| other.time.cmp(&question.time));
-    let is_approved = |id: &str| {
-        results
-            .iter()
-            .any(|result| result.id == id && result.state == ResultState::Approved)
-    };
+    let is_approved = |id: &str| results.iter().any(|result| result.id == id && result.state == ResultState::Approved);
     let Some(newest) = questions.first() else {
         return Err(error);
     };
-    let chosen = questions
-        .iter()
-        .find(|question| is_approved(&question.id))
-        .unwrap_or(newest);
+    let chosen = questions.iter().find(|question| is_approved(&question.id)).unwrap_or(newest);
     if chosen.id != newest.id {
         context.note(format!(
             "note: the newest result, {}, has not been approved, so this is the earlier {}",
@@ -110,15 +103,13 @@ fn resolve_result_id<'a>(contract: &str, named: &str, results: &'a [CleanRoomRes
         return Ok(Some(&exact.id));
     }
     let is_prefix = |id: &str| named.len() >= MIN_PREFIX_CHARS && id.starts_with(named);
-    let mut meant = results
-        .iter()
-        .filter(|result| is_prefix(&result.id) || result.name.as_deref() == Some(named));
+    let mut meant = results.iter().filter(|result| is_prefix(&result.id) || result.name.as_deref() == Some(named));
     match (meant.next(), meant.next()) {
         (Some(only), None) => Ok(Some(&only.id)),
         (None, _) => Ok(None),
-        (Some(_), Some(_)) => Err(argument!(
-            "more than one result matches {named:?}. Use an ID from `cgs result list {contract}`"
-        )),
+        (Some(_), Some(_)) => {
+            Err(argument!("more than one result matches {named:?}. Use an ID from `cgs result list {contract}`"))
+        }
     }
 }
 
@@ -137,17 +128,11 @@ mod tests {
     #[test]
     fn unknown_result_error_mentions_ids_only_if_names_are_hidden() {
         let explained = |code: &str, name| {
-            let refused = client::ClientError::Refused {
-                status: 404,
-                code: code.into(),
-                message: "Not found.".into(),
-            };
+            let refused = client::ClientError::Refused { status: 404, code: code.into(), message: "Not found.".into() };
             let error = explain_hidden_names(refused.into(), "trial", &[result("5d0e1f2a", name)]);
             assert!(error.is_refused_with(code));
             assert_eq!(error.exit(), toolkit::error::Exit::Refused);
-            error
-                .to_string()
-                .contains("only by its ID (see `cgs result list trial`)")
+            error.to_string().contains("only by its ID (see `cgs result list trial`)")
         };
         assert!(explained("ResultNotFound", None));
         assert!(!explained("ResultNotFound", Some("log.txt")));

@@ -50,18 +50,16 @@ impl OutputRequest<'_> {
     pub(super) async fn open(&self, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
         self.to.map_or(Ok(()), refuse_existing)?;
         let contract = &self.run.contract;
-        let answer = RunAnswer::fetch(session, contract, result)
-            .await
-            .map_err(output_error)?;
+        let answer = RunAnswer::fetch(session, contract, result).await.map_err(output_error)?;
         let encrypted = self.encrypted_archive(&answer, session, context).await?;
         let to = self.to.map(Path::to_owned);
         let (answer, output) = InterruptibleWork::run(move |work| {
             let mut encrypted = encrypted;
             let encrypted = encrypted.as_mut().map(|file| file as &mut dyn Read);
             let output = match &to {
-                Some(to) => work.make_folder(to, |directory| {
-                    answer.unpack(encrypted, directory).map_err(output_error)
-                })?,
+                Some(to) => {
+                    work.make_folder(to, |directory| answer.unpack(encrypted, directory).map_err(output_error))?
+                }
                 None => answer.read(encrypted).map_err(output_error)?,
             };
             Ok((answer, output))
@@ -141,11 +139,7 @@ impl OutputRequest<'_> {
         let mut parts: Vec<String> = logs.map(|(heading, log)| format_log(heading, log)).collect();
         parts.extend(output.files.iter().map(|file| format_file(file, self.to.is_some())));
         for (_, file) in output.decrypted() {
-            let hint = if self.to.is_some() {
-                ""
-            } else {
-                " To save it, add --to DIR."
-            };
+            let hint = if self.to.is_some() { "" } else { " To save it, add --to DIR." };
             parts.push(format!(
                 "{} ({}) is private, and is not shown.{hint}\n",
                 file.path,
@@ -156,10 +150,7 @@ impl OutputRequest<'_> {
         let files = pluralise(output.files.len() as u64, "output file");
         table.pair(
             "run",
-            format!(
-                "{} of the job {}, version {}, with {files}",
-                answer.result.id, self.run.name, self.run.number
-            ),
+            format!("{} of the job {}, version {}, with {files}", answer.result.id, self.run.name, self.run.number),
         );
         if !answer.question.parameters.is_empty() {
             table.pair("parameters", format_values(&answer.question));
@@ -190,23 +181,13 @@ impl OutputRequest<'_> {
 
     /// Returns this command with `--to`, and with the encrypted `file` if there is one.
     fn repeat_with_directory(&self, file: Option<&str>, context: &Context) -> String {
-        let (command, option) = if self.is_review {
-            ("review", " --file")
-        } else {
-            ("result open", "")
-        };
-        let file = file
-            .map(|file| format!("{option} {}", shell_word(file)))
-            .unwrap_or_default();
+        let (command, option) = if self.is_review { ("review", " --file") } else { ("result open", "") };
+        let file = file.map(|file| format!("{option} {}", shell_word(file))).unwrap_or_default();
         context.command(&format!("{command} {}{file} --to DIR", self.arguments()))
     }
 
     fn arguments(&self) -> String {
-        format!(
-            "{} {}",
-            shell_word(&self.run.contract),
-            shell_word(&self.run.question.id)
-        )
+        format!("{} {}", shell_word(&self.run.contract), shell_word(&self.run.question.id))
     }
 }
 
@@ -270,11 +251,7 @@ mod tests {
     use super::*;
 
     fn entry(content: &[u8], size: u64) -> Entry {
-        Entry {
-            path: "outputs/a\u{202e}.csv".into(),
-            size,
-            preview: content.to_vec(),
-        }
+        Entry { path: "outputs/a\u{202e}.csv".into(), size, preview: content.to_vec() }
     }
 
     #[test]
@@ -285,13 +262,7 @@ mod tests {
         let cut = entry(b"ab", 3);
         assert_eq!(format_log("Log", &cut), "Log:\n  | ab\n  and 1 more byte not shown\n");
         let binary = entry(b"\xff", 1);
-        assert_eq!(
-            format_file(&binary, false),
-            "outputs/a\\u{202e}.csv (1 byte) is not text.\n"
-        );
-        assert_eq!(
-            [&long, &cut, &binary].map(|entry| whole_text(entry).is_some()),
-            [true, false, false]
-        );
+        assert_eq!(format_file(&binary, false), "outputs/a\\u{202e}.csv (1 byte) is not text.\n");
+        assert_eq!([&long, &cut, &binary].map(|entry| whole_text(entry).is_some()), [true, false, false]);
     }
 }

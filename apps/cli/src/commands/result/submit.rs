@@ -51,12 +51,8 @@ pub(crate) struct SubmitArgs {
 pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
     let file = &args.file;
     let name = args.name.as_deref().or_else(|| file.file_name()?.to_str());
-    let name = name.ok_or_else(|| {
-        argument!(
-            "cannot derive a result name from {}. Specify one with --name",
-            file.display()
-        )
-    })?;
+    let name =
+        name.ok_or_else(|| argument!("cannot derive a result name from {}. Specify one with --name", file.display()))?;
     let Some(to) = &args.to else {
         return submit_inline(name, args, context).await;
     };
@@ -75,10 +71,8 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
     let announced = post_to_sidecar(&args.sidecar, "/results", Some(&data)).await?;
     let id = announced.text("/resultId").to_owned();
     let key = Zeroizing::new(STANDARD.decode(announced.text("/key")).unwrap_or_default());
-    let key: &[u8; 32] = key
-        .as_slice()
-        .try_into()
-        .map_err(|_| unexpected(&args.sidecar, "the response did not contain a key"))?;
+    let key: &[u8; 32] =
+        key.as_slice().try_into().map_err(|_| unexpected(&args.sidecar, "the response did not contain a key"))?;
     let source = open(file)?;
     output.write(|output| {
         let encrypted = streaming_aead::encrypt(key, source, output).map_err(CliError::file(to))?;
@@ -92,15 +86,11 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
     })?;
     // Check that the service still holds this announcement. If a response was lost, the result may have been announced
     // twice, and only the key from the last announcement is valid.
-    if post_to_sidecar(&args.sidecar, &format!("/results/{id}"), None)
-        .await?
-        .text("/commitment")
+    if post_to_sidecar(&args.sidecar, &format!("/results/{id}"), None).await?.text("/commitment")
         != announced.text("/commitment")
     {
         std::fs::remove_file(to).map_err(CliError::file(to))?;
-        return Err(CliError::Conflict(format!(
-            "{id} was resubmitted with a different key. Submit the file again"
-        )));
+        return Err(CliError::Conflict(format!("{id} was resubmitted with a different key. Submit the file again")));
     }
     let shown = json!({ "resultId": id, "file": to });
     context.show(&shown, || {
@@ -117,10 +107,7 @@ async fn submit_inline(name: &str, args: &SubmitArgs, context: &Context) -> Resu
     let mut content = Vec::new();
     let read = open(file)?.take(MAX_INLINE_BYTES as u64 + 1).read_to_end(&mut content);
     let size = read.map_err(CliError::file(file))?;
-    let Some(text) = str::from_utf8(&content)
-        .ok()
-        .filter(|_| (1..=MAX_INLINE_BYTES).contains(&size))
-    else {
+    let Some(text) = str::from_utf8(&content).ok().filter(|_| (1..=MAX_INLINE_BYTES).contains(&size)) else {
         return Err(argument!(
             "--inline needs 1 to {MAX_INLINE_BYTES} bytes of UTF-8 text. Submit {} with --summary TEXT --to FILE",
             file.display()

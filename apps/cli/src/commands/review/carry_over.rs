@@ -83,10 +83,7 @@ impl CarriedItem {
             (UserBallot::Accepted, None) => "The query can run once all its approvers have signed it".to_owned(),
             (_, Some(table)) => {
                 let remove = format!("data remove {} {}", shell_word(&self.contract), shell_word(&table.name));
-                format!(
-                    "Clean rooms still receive the table's key, until you run: {}",
-                    context.command(&remove)
-                )
+                format!("Clean rooms still receive the table's key, until you run: {}", context.command(&remove))
             }
             (_, None) => "The query cannot run under the new contract".to_owned(),
         })
@@ -118,20 +115,14 @@ impl Carried {
         plan.keep_only(&[name.to_owned()]);
         if kind == CarriedKind::Table {
             plan.analyses.clear();
-            return Ok(plan
-                .tables
-                .first()
-                .map(|table| table.from.clone())
-                .map(|from| (from, Self::Table(plan))));
+            return Ok(plan.tables.first().map(|table| table.from.clone()).map(|from| (from, Self::Table(plan))));
         }
         plan.tables.clear();
         let Some(analysis) = plan.analyses.first() else {
             return Ok(None);
         };
         let original = accepted.iter().find(|document| document.id == analysis.from);
-        let from = original
-            .map(|document| document.contract_id.clone())
-            .unwrap_or_default();
+        let from = original.map(|document| document.contract_id.clone()).unwrap_or_default();
         let mut decision = DocumentDecision::read(session, contract, &analysis.data).await?;
         if let Some(original) = original {
             // The other owners may not have carried over their tables yet.
@@ -145,12 +136,9 @@ impl Carried {
     /// Returns the data of each document that would be signed, oldest first.
     fn data(&self) -> Vec<Value> {
         match self {
-            Self::Table(plan) => plan
-                .tables
-                .iter()
-                .flat_map(|table| &table.versions)
-                .map(|version| version.data.clone())
-                .collect(),
+            Self::Table(plan) => {
+                plan.tables.iter().flat_map(|table| &table.versions).map(|version| version.data.clone()).collect()
+            }
             Self::Analysis(plan, _) => plan.analyses.iter().map(|analysis| analysis.data.clone()).collect(),
             Self::Job(job, _) => vec![job.definition.to_document()],
         }

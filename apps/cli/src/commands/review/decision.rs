@@ -70,16 +70,12 @@ impl Decision {
             Subject::Proposal(id) => Self::Proposal(Box::pin(OpenProposal::load(id, guests, session)).await?.into()),
             Subject::Document(id) => Self::Document(Box::pin(ProposedDocument::load(id, session)).await?.into()),
             Subject::Upgrade(id) => Self::Upgrade(Box::pin(WaitingUpgrade::load(id, upgrade, session)).await?.into()),
-            Subject::Result(id) => Self::Result(
-                Box::pin(PendingResult::load(contract, id, files, session))
-                    .await?
-                    .into(),
-            ),
-            Subject::CarryOver(kind, name) => Self::CarryOver(
-                Box::pin(CarriedItem::load(contract, *kind, name, session))
-                    .await?
-                    .into(),
-            ),
+            Subject::Result(id) => {
+                Self::Result(Box::pin(PendingResult::load(contract, id, files, session)).await?.into())
+            }
+            Subject::CarryOver(kind, name) => {
+                Self::CarryOver(Box::pin(CarriedItem::load(contract, *kind, name, session)).await?.into())
+            }
         })
     }
 
@@ -153,9 +149,7 @@ impl Decision {
             false if !self.can_be_rejected() => None,
             false => {
                 let answer = confirmation::ask_line("Your decision: type reject, or press Enter to decide later:")?;
-                answer
-                    .filter(|answer| answer.eq_ignore_ascii_case("reject"))
-                    .map(|_| false)
+                answer.filter(|answer| answer.eq_ignore_ascii_case("reject")).map(|_| false)
             }
         };
         if answer != Some(false) {
@@ -169,9 +163,7 @@ impl Decision {
             _ if self.takes_reason() => "Reason (optional, public in the ledger):",
             _ => return Ok(Some(Verdict::Reject(None))),
         };
-        Ok(Some(Verdict::Reject(
-            confirmation::ask_line(question)?.filter(|reason| !reason.is_empty()),
-        )))
+        Ok(Some(Verdict::Reject(confirmation::ask_line(question)?.filter(|reason| !reason.is_empty()))))
     }
 
     /// Returns whether the service records a rejection.

@@ -53,15 +53,8 @@ impl ProposedDocument {
             Some(job) => (text::label(job.version()), Content::Job(Box::new(job))),
             None => {
                 let decision = DocumentDecision::read(session, contract, &document.data).await?;
-                let noun = if is_analysis(&document.data) {
-                    "query"
-                } else {
-                    "document"
-                };
-                (
-                    format!("the {noun} {id}"),
-                    Content::Other(decision, document_digest(&document)),
-                )
+                let noun = if is_analysis(&document.data) { "query" } else { "document" };
+                (format!("the {noun} {id}"), Content::Other(decision, document_digest(&document)))
             }
         };
         Ok(Self {
@@ -92,23 +85,15 @@ impl ProposedDocument {
     }
 
     pub(super) fn show(&self, session: &Session, context: &Context) -> Result {
-        let UserDocument {
-            id, contract_id, data, ..
-        } = &self.document;
+        let UserDocument { id, contract_id, data, .. } = &self.document;
         match &self.content {
             Content::Job(job) => job.show_for_decision(session, context),
             Content::Other(decision, _) => {
-                let approvers: Vec<&str> = self
-                    .document
-                    .approvers
-                    .iter()
-                    .flatten()
-                    .map(|approver| approver.id.as_str())
-                    .collect();
+                let approvers: Vec<&str> =
+                    self.document.approvers.iter().flatten().map(|approver| approver.id.as_str()).collect();
                 let approvers = list_members(&approvers, &self.names);
-                context.show(&(), || {
-                    format!("{}approvers: {}", format_document(data, decision), one_line(&approvers))
-                })?;
+                context
+                    .show(&(), || format!("{}approvers: {}", format_document(data, decision), one_line(&approvers)))?;
                 let text = ReviewText {
                     noun: TextKind::UserDocument.name(),
                     id,
@@ -141,14 +126,10 @@ impl ProposedDocument {
         }
         let after = session.decide_user_document(document, ballot).await?;
         let approvers = document.approvers.iter().flatten().map(|approver| approver.id.as_str());
-        let missing: Vec<&str> = approvers
-            .filter(|id| after.ballots.iter().all(|vote| vote.approver_id != *id))
-            .collect();
+        let missing: Vec<&str> =
+            approvers.filter(|id| after.ballots.iter().all(|vote| vote.approver_id != *id)).collect();
         Ok(match (after.state.as_str(), Analysis::from_document(&document.data)) {
-            ("Open", _) => format!(
-                "It still needs the approval of {}",
-                one_line(&list_members(&missing, &self.names))
-            ),
+            ("Open", _) => format!("It still needs the approval of {}", one_line(&list_members(&missing, &self.names))),
             ("Accepted", Some(query)) => {
                 let subject = Subject::Document(document.id.clone());
                 let name = subject.name(Some(&document.contract_id));
@@ -167,10 +148,7 @@ fn is_analysis(data: &Value) -> bool {
 /// Formats all of a document's data. An analysis has its query first, and then its meaning, its cost and the warnings.
 pub(super) fn format_document(data: &Value, decision: &DocumentDecision) -> String {
     let mut table = Table::pairs();
-    let only_analysis = data
-        .as_object()
-        .filter(|fields| fields.len() == 1)
-        .and_then(|fields| fields.get("analysis"));
+    let only_analysis = data.as_object().filter(|fields| fields.len() == 1).and_then(|fields| fields.get("analysis"));
     let fields = only_analysis.and_then(Value::as_object);
     let content = match fields.and_then(|fields| Some((fields, fields.get("text")?.as_str()?))) {
         Some((fields, query)) => {

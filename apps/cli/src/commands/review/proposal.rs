@@ -66,9 +66,7 @@ impl OpenProposal {
     pub(super) async fn show(&self, session: &Session, context: &Context) -> Result<bool> {
         self.describe(session, context).await?;
         if let Some(why) = &self.mismatch {
-            context.note(format!(
-                "error: you cannot approve this proposal with --image, because {why}"
-            ));
+            context.note(format!("error: you cannot approve this proposal with --image, because {why}"));
         }
         Ok(self.mismatch.is_none())
     }
@@ -76,34 +74,12 @@ impl OpenProposal {
     async fn describe(&self, session: &Session, context: &Context) -> Result {
         if context.verbose || !self.decision.is_complete {
             self.show_sealed_texts(session, context).await?;
-            return show::describe(
-                &self.proposal,
-                self.actions.clone(),
-                false,
-                &self.guests,
-                session,
-                context,
-            )
-            .await;
+            return show::describe(&self.proposal, self.actions.clone(), false, &self.guests, session, context).await;
         }
         let mut text: String = self.decision.contracts.iter().map(format_contract).collect();
-        let warned: String = self
-            .decision
-            .findings
-            .iter()
-            .map(|finding| finding.text.as_str())
-            .collect();
-        for host in self
-            .decision
-            .trusted_hosts
-            .iter()
-            .filter(|host| !warned.contains(&host.key))
-        {
-            text += &format!(
-                "trusted host: {}, with the key {}\n",
-                one_line(&host.name),
-                one_line(&host.key)
-            );
+        let warned: String = self.decision.findings.iter().map(|finding| finding.text.as_str()).collect();
+        for host in self.decision.trusted_hosts.iter().filter(|host| !warned.contains(&host.key)) {
+            text += &format!("trusted host: {}, with the key {}\n", one_line(&host.name), one_line(&host.key));
         }
         // These come last, so that a long text cannot push them off the screen.
         text += &self.personal.text();
@@ -125,9 +101,7 @@ impl OpenProposal {
             if current.seal == Seal::Open && *current.recorded() == contract.text {
                 context.show(&(), || format!("Sealed text of {id}:\n{}", format_text(&current.data)))?;
             } else {
-                context.note(format!(
-                    "warning: you cannot read the sealed text of {id} that this proposal contains"
-                ));
+                context.note(format!("warning: you cannot read the sealed text of {id} that this proposal contains"));
             }
         }
         Ok(())

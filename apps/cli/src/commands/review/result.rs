@@ -50,14 +50,7 @@ impl PendingResult {
 
     /// Returns whether the whole result has been shown. One that cannot be opened can still be rejected.
     pub(super) async fn show(&self, session: &Session, context: &Context) -> Result<bool> {
-        let shown = Box::pin(decrypt::run_open(
-            &self.open,
-            self.result.clone(),
-            true,
-            session,
-            context,
-        ))
-        .await;
+        let shown = Box::pin(decrypt::run_open(&self.open, self.result.clone(), true, session, context)).await;
         match shown {
             Err(why @ CliError::Argument(_)) if self.open.to.is_none() => context.remark(&why.to_string()),
             Err(why) if why.status() == Some(403) => context.remark(&format!("the result cannot be opened: {why}")),

@@ -42,11 +42,7 @@ impl UpgradeArgs {
 
     /// Measures the images if the options identify clean rooms instead of an upgrade. Otherwise, the result is empty.
     pub(super) fn clean_rooms(&self) -> Result<Vec<MeasuredGuest>> {
-        if self.node.is_empty() && !self.retire_anchors {
-            self.programs.clean_rooms()
-        } else {
-            Ok(Vec::new())
-        }
+        if self.node.is_empty() && !self.retire_anchors { self.programs.clean_rooms() } else { Ok(Vec::new()) }
     }
 
     /// Returns the IDs of the upgrades that the options select, or `None` if there are no options.
@@ -84,11 +80,7 @@ pub(super) struct WaitingUpgrade {
 
 impl WaitingUpgrade {
     pub(super) async fn load(id: &str, args: &UpgradeArgs, session: &Session) -> Result<Self> {
-        let upgrade = args
-            .upgrades(session)
-            .await?
-            .into_iter()
-            .find(|upgrade| upgrade.id() == id);
+        let upgrade = args.upgrades(session).await?.into_iter().find(|upgrade| upgrade.id() == id);
         let upgrade = upgrade.ok_or_else(|| usage!("the waiting nodes have changed. Run this command again"))?;
         if args.retire_anchors && !upgrade.takes_terms() {
             bail!("this service cannot have anchors yet. Omit --retire-anchors");
@@ -108,23 +100,12 @@ impl WaitingUpgrade {
 
     /// Prints what an approval decides, and returns whether the profile accepts the new nodes.
     pub(super) async fn show(&self, session: &Session, context: &Context) -> Result<bool> {
-        let Upgrade {
-            successor,
-            joining,
-            excluded,
-            ..
-        } = &self.upgrade;
+        let Upgrade { successor, joining, excluded, .. } = &self.upgrade;
         let node = |offer: &Offer| format!("node {} at {}", short(&offer.key.origin.node), one_line(&offer.url));
         let mut lines = vec![handover::consequences(session, &successor.offer).await?];
+        lines.extend(joining.iter().map(|offer| format!("{} will join it without a vote", node(offer))));
         lines.extend(
-            joining
-                .iter()
-                .map(|offer| format!("{} will join it without a vote", node(offer))),
-        );
-        lines.extend(
-            excluded
-                .iter()
-                .map(|offer| format!("{} is not covered, and must be added afterwards", node(offer))),
+            excluded.iter().map(|offer| format!("{} is not covered, and must be added afterwards", node(offer))),
         );
         if self.upgrade.takes_terms() {
             lines.push("the new program will replace the old one in the join policy".into());
@@ -132,10 +113,7 @@ impl WaitingUpgrade {
         }
         if let Some(why) = &successor.obstacle {
             let why = MemberDirectory::new(session.members().await?).replace_ids_in_refusal(why);
-            lines.push(format!(
-                "the upgrade cannot be approved yet, because {}",
-                one_line(&why)
-            ));
+            lines.push(format!("the upgrade cannot be approved yet, because {}", one_line(&why)));
         }
         let checked = session.check_upgrade(&self.upgrade, &self.given).await;
         let can_approve = checked.is_ok() && successor.obstacle.is_none();
@@ -155,51 +133,36 @@ impl WaitingUpgrade {
     async fn effect_on_anchors(&self, session: &Session) -> Result<String> {
         let current = Witnesses::of(session).await?.binding;
         let why = current.and_then(|current| retirement(&current, &self.upgrade.successor.offer.key.origin));
-        Ok(
-            match why.or(self.retires_anchors.then_some("the upgrade fixes a vulnerability")) {
-                Some(why) => format!(
-                    "all anchors will be retired, because {why}. Their clean rooms will need new anchors and policies, \
+        Ok(match why.or(self.retires_anchors.then_some("the upgrade fixes a vulnerability")) {
+            Some(why) => format!(
+                "all anchors will be retired, because {why}. Their clean rooms will need new anchors and policies, \
                      and so may clean rooms with Azure's sidecar or that of cgs 0.2"
-                ),
-                None => {
-                    "clean rooms with an anchor will continue, and still trust the old key. If the upgrade fixes a \
+            ),
+            None => "clean rooms with an anchor will continue, and still trust the old key. If the upgrade fixes a \
                      vulnerability, add --retire-anchors"
-                        .into()
-                }
-            },
-        )
+                .into(),
+        })
     }
 
     /// Signs the approval. The last member also waits until the successor has opened.
     pub(super) async fn approve(&self, session: &Session, context: &Context) -> Result {
         session.check_upgrade(&self.upgrade, &self.given).await?;
         if let Err(why) = rehearse::if_due(session, context).await {
-            context.note(format!(
-                "warning: your recovery drill failed, and the upgrade needs a quorum's drills: {why}"
-            ));
+            context
+                .note(format!("warning: your recovery drill failed, and the upgrade needs a quorum's drills: {why}"));
         }
         let people = MemberDirectory::new(session.members().await?);
-        session
-            .approve_upgrade(&self.upgrade, &self.given, self.retires_anchors)
-            .await?;
+        session.approve_upgrade(&self.upgrade, &self.given, self.retires_anchors).await?;
         let successor = &self.upgrade.successor;
-        let others = successor
-            .awaited
-            .iter()
-            .filter(|member| Some(member.as_str()) != session.me());
+        let others = successor.awaited.iter().filter(|member| Some(member.as_str()) != session.me());
         let others: Vec<&str> = others.map(|member| people.name(member)).collect();
         if !others.is_empty() {
             return context.show(&(), || {
-                format!(
-                    "you approved it. The upgrade still waits for {}",
-                    one_line(&others.join(", "))
-                )
+                format!("you approved it. The upgrade still waits for {}", one_line(&others.join(", ")))
             });
         }
         context.note("you approved it, as has every other voting member");
         handover::wait_and_follow(session, &successor.offer, &people, &context.active_profile()?).await?;
-        context.show(&(), || {
-            handover::completion(self.upgrade.id(), &context.command("service backup DIRECTORY"))
-        })
+        context.show(&(), || handover::completion(self.upgrade.id(), &context.command("service backup DIRECTORY")))
     }
 }

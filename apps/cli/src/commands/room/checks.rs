@@ -129,10 +129,8 @@ impl Checks<'_> {
     async fn warn_of_missing_data(&self, people: &MemberDirectory, context: &Context) {
         let members: Vec<_> = people.iter().cloned().collect();
         if let Ok(checklist) = Checklist::read(self.session, self.contract, &members, people.names()).await
-            && let Some(task) = checklist
-                .tasks
-                .iter()
-                .find(|task| matches!(task.action, TaskAction::ProvideData { .. }))
+            && let Some(task) =
+                checklist.tasks.iter().find(|task| matches!(task.action, TaskAction::ProvideData { .. }))
         {
             context.note(format!("warning: no data has been provided by {}", one_line(&task.who)));
         }
@@ -237,10 +235,7 @@ impl Checks<'_> {
             };
             if !std::mem::replace(&mut has_explained, true) {
                 let name = one_line(&secret.name);
-                context.note(format!(
-                    "· data {name}: retrying for {} seconds, because {why}",
-                    left.as_secs()
-                ));
+                context.note(format!("· data {name}: retrying for {} seconds, because {why}", left.as_secs()));
             }
             tokio::time::sleep(RETRY_DELAY.min(left)).await;
         }
@@ -269,10 +264,7 @@ impl Checks<'_> {
             (format!("{contract} has no attestation policy"), propose)
         } else {
             let why = self.compare_claims().await.unwrap_or_else(|| why.to_string());
-            (
-                why,
-                format!("{OPERATOR}, by running what the policy admits, or {propose}"),
-            )
+            (why, format!("{OPERATOR}, by running what the policy admits, or {propose}"))
         };
         let subject = "policy".to_owned();
         Ok(Obstacle { subject, why, fix })
@@ -285,38 +277,25 @@ impl Checks<'_> {
         let policy = policy?.alternatives.into_iter().find(|one| one.name == "contract")?;
         let platform = platform?;
         if policy.claims.is_empty() {
-            return Some(format!(
-                "the attestation policy admits no evidence of the kind {platform}"
-            ));
+            return Some(format!("the attestation policy admits no evidence of the kind {platform}"));
         }
         // This evidence binds no nonce, but the sidecar's requests do if the policy requires one.
         let fresh = EvidenceKind::named(&platform)?.with_nonce(&Claims::new());
-        let unmet = policy
-            .claims
-            .iter()
-            .filter(|one| !one.met && !fresh.contains_key(&one.claim));
+        let unmet = policy.claims.iter().filter(|one| !one.met && !fresh.contains_key(&one.claim));
         let lines: Vec<String> = unmet.map(attestation::format_claim).collect();
         let lines = Some(lines.join("\n")).filter(|lines| !lines.is_empty())?;
-        Some(format!(
-            "this machine's evidence does not meet the attestation policy\n{lines}"
-        ))
+        Some(format!("this machine's evidence does not meet the attestation policy\n{lines}"))
     }
 
     fn consent_obstacle(&self, reason: Option<Reason>, people: &MemberDirectory) -> Obstacle {
         let contract = self.contract;
-        let Reason { code, message } = reason.unwrap_or_else(|| Reason {
-            code: String::new(),
-            message: "execution is disabled".to_owned(),
-        });
+        let Reason { code, message } =
+            reason.unwrap_or_else(|| Reason { code: String::new(), message: "execution is disabled".to_owned() });
         let fix = match code.as_str() {
             "ContractDisabled" => format!("each party that withdrew its consent, with `cgs consent give {contract}`"),
             _ => "the parties".to_owned(),
         };
-        Obstacle {
-            subject: "consent".to_owned(),
-            why: people.replace_ids_with_names(&one_line(&message)),
-            fix,
-        }
+        Obstacle { subject: "consent".to_owned(), why: people.replace_ids_with_names(&one_line(&message)), fix }
     }
 }
 
@@ -324,11 +303,7 @@ impl StoredSecret {
     fn new(id: String, people: &MemberDirectory) -> Self {
         let (owner, name) = id.split_once('_').unwrap_or((&id, ""));
         let owner = people.name(owner).to_owned();
-        Self {
-            name: format!("{owner}/{name}"),
-            owner,
-            id,
-        }
+        Self { name: format!("{owner}/{name}"), owner, id }
     }
 
     /// Returns whether `name` refers to this secret, as `OWNER/NAME` or by its ID.

@@ -23,18 +23,13 @@ pub(super) struct Execution {
 impl Execution {
     /// Records the start. The workload must not run if this fails.
     pub(super) async fn record_start(room: &CleanRoom, workload: &str, context: &Context) -> Result<Self> {
-        let event = json!(ExecutionEvent::Started {
-            workload: workload.to_owned()
-        });
+        let event = json!(ExecutionEvent::Started { workload: workload.to_owned() });
         let recorded = room.event(&event, None, None).await.inspect_err(|_| {
             context.note("✗ ledger: the execution could not be recorded, so the workload was not started");
         })?;
         let transaction = recorded.transaction.map(|id| id.to_string());
         let place = transaction.as_ref().map(|id| format!(" in transaction {id}"));
-        context.note(format!(
-            "✓ ledger: the execution is recorded{}",
-            place.unwrap_or_default()
-        ));
+        context.note(format!("✓ ledger: the execution is recorded{}", place.unwrap_or_default()));
         Ok(Self { transaction })
     }
 
@@ -45,10 +40,7 @@ impl Execution {
             Err(CliError::Program { code, .. }) => Some(i32::from(*code)),
             Err(_) => None,
         };
-        let event = json!(ExecutionEvent::Ended {
-            start: self.transaction,
-            exit_code: code
-        });
+        let event = json!(ExecutionEvent::Ended { start: self.transaction, exit_code: code });
         let why = match tokio::time::timeout(END_TIMEOUT, room.event(&event, Some(END_EVENT), None)).await {
             Ok(Ok(_)) => return,
             Ok(Err(why)) => why.to_string(),

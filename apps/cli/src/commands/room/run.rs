@@ -79,10 +79,7 @@ const LOG_FILTER: &str = "warn";
 /// The sidecar listens on 127.0.0.1 without authentication. Every user and program on this machine can
 /// obtain the clean room's data and secrets while it runs, so do not use a shared machine.
 #[derive(Debug, clap::Args)]
-#[command(
-    verbatim_doc_comment,
-    override_usage = "cgs room run [OPTIONS] <CONTRACT> [-- <PROGRAM>...]"
-)]
+#[command(verbatim_doc_comment, override_usage = "cgs room run [OPTIONS] <CONTRACT> [-- <PROGRAM>...]")]
 pub(crate) struct RunArgs {
     /// ID of an accepted contract
     contract: String,
@@ -126,14 +123,8 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             (None, _) => args.evidence.credentials()?,
         };
         let selected = args.workload.for_contract(&args.contract, session).await?;
-        let workload = Workload::prepare(
-            &selected,
-            &args.contract,
-            api_args.data_dir.as_deref(),
-            session,
-            context,
-        )
-        .await?;
+        let workload =
+            Workload::prepare(&selected, &args.contract, api_args.data_dir.as_deref(), session, context).await?;
         // Handle signals only from here on, so that Ctrl-C still ends the prompt for the member's passphrase.
         let mut signals = Signals::install()?;
         let room = room.insert(CleanRoom::new(link(session, context)?, credentials).of_contract(&args.contract)?);
@@ -163,12 +154,8 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
     let Some(room) = room else {
         return checked.map(drop);
     };
-    let mut pin = PinStore {
-        profiles: context.profiles()?,
-        profile: context.profile()?,
-        saved: room.last_pin(),
-        context,
-    };
+    let mut pin =
+        PinStore { profiles: context.profiles()?, profile: context.profile()?, saved: room.last_pin(), context };
     let outcome = match checked {
         Ok((workload, api, signals, execution, service)) => {
             let stop = signals.stop.clone();
@@ -206,9 +193,7 @@ async fn wait_for_replacement(contract: &str, mut service: Arc<Service>, context
     loop {
         tokio::time::sleep(REPLACEMENT_INTERVAL).await;
         let terms = service.contract_terms(contract).await;
-        if terms
-            .as_ref()
-            .is_err_and(|why| !matches!(why, ClientError::Refused { .. }))
+        if terms.as_ref().is_err_and(|why| !matches!(why, ClientError::Refused { .. }))
             && let Ok(profile) = context.active_profile()
             && let Ok(reopened) = Box::pin(Service::open(profile.profiles, &profile.name, PinPolicy::Enforce)).await
         {
@@ -217,9 +202,7 @@ async fn wait_for_replacement(contract: &str, mut service: Arc<Service>, context
         }
         if let Some(next) = terms.ok().and_then(|terms| terms.replaced_by) {
             let command = context.command(&format!("room run {}", shell_word(&next)));
-            return context.note(one_line(&format!(
-                "{contract} has been replaced. To continue, run: {command}"
-            )));
+            return context.note(one_line(&format!("{contract} has been replaced. To continue, run: {command}")));
         }
     }
 }
@@ -231,9 +214,7 @@ fn link(session: &Session, context: &Context) -> Result<Link> {
     let trust = Trust::Certificate(connection.service().clone());
     let pin = context.profiles()?.pin(&session.profile)?;
     let watch = ProfileWatch::new(context.profiles()?, &session.profile)?;
-    let link = Link::new(connection.url(), trust, pin)?
-        .also_at(&others)?
-        .following(watch);
+    let link = Link::new(connection.url(), trust, pin)?.also_at(&others)?.following(watch);
     Ok(match connection.required() {
         Some(policy) => link.requiring(policy.clone()),
         None => link,
@@ -288,11 +269,7 @@ impl PinStore<'_> {
             return;
         };
         // A profile that has followed a handover has a later receipt, and could no longer verify this one.
-        if self
-            .profiles
-            .pin(&self.profile)
-            .is_ok_and(|kept| kept.is_some_and(|kept| kept.tx_id() >= latest.tx_id()))
-        {
+        if self.profiles.pin(&self.profile).is_ok_and(|kept| kept.is_some_and(|kept| kept.tx_id() >= latest.tx_id())) {
             self.saved = Some(latest);
             return;
         }

@@ -24,9 +24,7 @@ impl Signals {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
-            hangup: (!ignores_hangup(&status))
-                .then(|| signal(SignalKind::hangup()))
-                .transpose()?,
+            hangup: (!ignores_hangup(&status)).then(|| signal(SignalKind::hangup())).transpose()?,
             stop: Arc::default(),
         })
     }
@@ -51,8 +49,7 @@ impl Signals {
 /// Returns whether a process ignores SIGHUP, which is the lowest bit of `SigIgn` in its status (proc_pid_status(5)).
 fn ignores_hangup(status: &str) -> bool {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        .is_some_and(|mask| mask & 1 == 1)
+    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
 }
 
 #[cfg(test)]
@@ -62,9 +59,7 @@ mod tests {
     #[test]
     fn nohup_is_recognised_from_the_ignored_signals() {
         assert!(ignores_hangup("SigBlk:\t0000000000000000\nSigIgn:\t0000000000001001\n"));
-        assert!(!ignores_hangup(
-            "SigBlk:\t0000000000000001\nSigIgn:\t0000000000001000\n"
-        ));
+        assert!(!ignores_hangup("SigBlk:\t0000000000000001\nSigIgn:\t0000000000001000\n"));
         assert!(!ignores_hangup(""));
     }
 }

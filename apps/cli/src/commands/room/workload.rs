@@ -119,17 +119,11 @@ impl WorkloadArgs {
         }
         let is_for_runner = self.environment.is_some() || self.group_address.is_some() || self.output_dir.is_some();
         match Purpose::read(session, contract).await? {
-            Some(Purpose::Jobs) => Ok(Self {
-                jobs: true,
-                ..self.clone()
-            }),
-            Some(Purpose::Queries) if !is_for_runner => Ok(Self {
-                answers: true,
-                ..self.clone()
-            }),
-            Some(Purpose::Queries) => Err(argument!(
-                "these options apply to the job runner, but {contract} is for queries"
-            )),
+            Some(Purpose::Jobs) => Ok(Self { jobs: true, ..self.clone() }),
+            Some(Purpose::Queries) if !is_for_runner => Ok(Self { answers: true, ..self.clone() }),
+            Some(Purpose::Queries) => {
+                Err(argument!("these options apply to the job runner, but {contract} is for queries"))
+            }
             None => Err(argument!(
                 "{contract} does not say whether it is for jobs or for queries. Pass --answers, --jobs or -- PROGRAM"
             )),
@@ -141,9 +135,7 @@ impl WorkloadArgs {
             Some(_) => Engine::Spark { workers: 1 },
             None => Engine::DuckDb,
         };
-        engine
-            .select_lock_for(self.environment.as_deref(), ScriptKind::Sql, purpose)
-            .map_err(CliError::Argument)
+        engine.select_lock_for(self.environment.as_deref(), ScriptKind::Sql, purpose).map_err(CliError::Argument)
     }
 }
 
@@ -183,11 +175,7 @@ impl Workload {
             program::require_runnable(&args.program)?;
             WorkloadKind::Command(args.program.clone())
         };
-        Ok(Self {
-            kind,
-            kept: args.keep_env.clone(),
-            data_dir: data_dir.map(path::absolute).transpose()?,
-        })
+        Ok(Self { kind, kept: args.keep_env.clone(), data_dir: data_dir.map(path::absolute).transpose()? })
     }
 
     /// Returns the workload's name for the ledger. It omits the directory and the arguments, which can be confidential.
@@ -212,9 +200,7 @@ impl Workload {
             command.process_group(0);
         }
         let installer = match &self.kind {
-            WorkloadKind::BuiltIn {
-                on_demand: Some(lock), ..
-            } => Some(Installer::connect(lock, &mut command)?),
+            WorkloadKind::BuiltIn { on_demand: Some(lock), .. } => Some(Installer::connect(lock, &mut command)?),
             _ => None,
         };
         let install = async {
@@ -254,10 +240,7 @@ impl Workload {
             never = stop => never,
             never = install => never,
         };
-        if let WorkloadKind::BuiltIn {
-            workload, directory, ..
-        } = &self.kind
-        {
+        if let WorkloadKind::BuiltIn { workload, directory, .. } = &self.kind {
             // A workload that was killed has left its unencrypted rows behind.
             let _ = fs::remove_dir_all(directory.join(workload.package.plaintext_directory));
             if is_stopping {
@@ -271,12 +254,7 @@ impl Workload {
     fn command(&self, port: u16, context: &Context) -> Result<(String, Command)> {
         let (name, mut command) = match &self.kind {
             WorkloadKind::Command(words) => (program::require_runnable(words)?, program::command(words)),
-            WorkloadKind::BuiltIn {
-                workload,
-                arguments,
-                directory,
-                ..
-            } => {
+            WorkloadKind::BuiltIn { workload, arguments, directory, .. } => {
                 // The job runner gives this warning itself.
                 if workload.package.module == QUERY_ENGINE.module && !is_in_memory(directory) {
                     context.note(format!(
@@ -327,26 +305,14 @@ impl WorkloadKind {
         }
         let workload = match args.jobs {
             true => job_runner::install(&environment, &sources, context.reporter()).await?,
-            false => {
-                QUERY_ENGINE
-                    .install(&directory.join("answers-engine"), context.reporter())
-                    .await?
-            }
+            false => QUERY_ENGINE.install(&directory.join("answers-engine"), context.reporter()).await?,
         };
-        Ok(Self::BuiltIn {
-            workload,
-            arguments,
-            directory,
-            on_demand,
-            _lock: lock,
-        })
+        Ok(Self::BuiltIn { workload, arguments, directory, on_demand, _lock: lock })
     }
 }
 
 fn parse_group_address(text: &str) -> Result<SocketAddr, &'static str> {
-    let address = text
-        .parse()
-        .or_else(|_| text.parse().map(|ip| SocketAddr::new(ip, GROUP_PORT)));
+    let address = text.parse().or_else(|_| text.parse().map(|ip| SocketAddr::new(ip, GROUP_PORT)));
     address.map_err(|_| "expected an IP address with an optional port, such as 10.0.0.5:8302")
 }
 

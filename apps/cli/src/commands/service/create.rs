@@ -123,14 +123,8 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
         verify_own(&me, has_profile, &risks, &expected, context).await
     });
     let hint = |_: &CliError| {
-        let log = if node.require_tee {
-            "If the node has exited, its log says why. "
-        } else {
-            ""
-        };
-        context.note(format!(
-            "the service is not ready. {log}To continue, run this command again"
-        ));
+        let log = if node.require_tee { "If the node has exited, its log says why. " } else { "" };
+        context.note(format!("the service is not ready. {log}To continue, run this command again"));
     };
     me.keep_profile_if(checks, context).await.inspect_err(hint)?;
     let opening = quiet.online(async |session| {
@@ -150,10 +144,7 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
     context.show(&value, || {
         let mut table = Table::pairs();
         let stop = format!(". To stop its node, run: cgs service stop {}", shell_path(&args.dir));
-        table.pair(
-            "service",
-            format!("{url} is open{}", if node.require_tee { "" } else { &stop }),
-        );
+        table.pair("service", format!("{url} is open{}", if node.require_tee { "" } else { &stop }));
         table.pair("fingerprint", &fingerprint);
         table.pair("your code", &code);
         table.pair("private keys", me.directory().display());

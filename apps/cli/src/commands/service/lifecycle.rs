@@ -18,22 +18,16 @@ pub(crate) struct NodeDirectory {
 
 pub(super) async fn start(args: &NodeDirectory, context: &Context) -> Result {
     let (url, is_new) = first_node::start_again(&args.dir).await?;
-    context.show(
-        &json!({ "directory": args.dir, "url": url, "started": is_new }),
-        || match is_new {
-            true => context.complete(&format!("started the node at {url}\nnext: cgs status")),
-            false => format!("the node at {url} is already running"),
-        },
-    )
+    context.show(&json!({ "directory": args.dir, "url": url, "started": is_new }), || match is_new {
+        true => context.complete(&format!("started the node at {url}\nnext: cgs status")),
+        false => format!("the node at {url} is already running"),
+    })
 }
 
 pub(super) async fn stop(args: &NodeDirectory, context: &Context) -> Result {
     let was_running = first_node::stop(&args.dir).await?;
-    context.show(
-        &json!({ "directory": args.dir, "stopped": was_running }),
-        || match was_running {
-            true => "stopped the node".to_owned(),
-            false => "the node is not running".to_owned(),
-        },
-    )
+    context.show(&json!({ "directory": args.dir, "stopped": was_running }), || match was_running {
+        true => "stopped the node".to_owned(),
+        false => "the node is not running".to_owned(),
+    })
 }

@@ -25,11 +25,7 @@ pub(super) async fn run(session: &Session, context: &Context) -> Result {
         Some(proposal) => proposal,
         None => session.propose(&[action]).await?,
     };
-    let after = if proposal.is_open() {
-        session.vote(&proposal.id, &Ballot::Accept).await?
-    } else {
-        proposal
-    };
+    let after = if proposal.is_open() { session.vote(&proposal.id, &Ballot::Accept).await? } else { proposal };
     ProposalOutcome::fetch(session, after).await?.print(context)
 }
 
@@ -37,13 +33,6 @@ pub(super) async fn run(session: &Session, context: &Context) -> Result {
 async fn opening_action(session: &Session) -> Result<Action> {
     let pinned = session.connection().service();
     let shown = Certificate::from_pem(&session.service_info().await?.certificate)?;
-    let certificate = if shown.spki_der() == pinned.spki_der() {
-        &shown
-    } else {
-        pinned
-    };
-    Ok(Action::new(
-        OPEN_ACTION,
-        json!({ "next_service_identity": certificate.to_pem() }),
-    ))
+    let certificate = if shown.spki_der() == pinned.spki_der() { &shown } else { pinned };
+    Ok(Action::new(OPEN_ACTION, json!({ "next_service_identity": certificate.to_pem() })))
 }

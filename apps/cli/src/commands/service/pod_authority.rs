@@ -18,19 +18,10 @@ struct Successor {
 
 /// Has the service prepare a new CA, and proposes its certificate.
 pub(super) async fn rotate(proposing: ProposeOptions, session: &Session, context: &Context) -> Result {
-    let response = session
-        .connection()
-        .post("/app/pods/authority/next", Body::Empty)
-        .await?;
+    let response = session.connection().post("/app/pods/authority/next", Body::Empty).await?;
     let successor: Successor = response.json("the new certificate authority for pods")?;
     let arguments = json!({ "name": POD_AUTHORITY_BUNDLE, "cert_bundle": successor.certificate });
-    voting::propose(
-        session,
-        context,
-        &[Action::new("set_ca_cert_bundle", arguments)],
-        proposing,
-    )
-    .await?;
+    voting::propose(session, context, &[Action::new("set_ca_cert_bundle", arguments)], proposing).await?;
     context.remark(
         "once the proposal is accepted, pods can connect only if their init data contains the new certificate, and \
          the contracts' policies must allow that init data\nnext: cgs service pod-authority > pods.pem",

@@ -94,23 +94,12 @@ async fn with_node(args: &ServiceRecoverArgs, found: &NodeSetup, context: &Conte
 /// Proposes opening the recovered service, and waits until it is open.
 async fn open(args: &ServiceRecoverArgs, url: Option<&str>, context: &Context) -> Result {
     let profile = context.active_profile()?;
-    let state = Recovery::connect(profile.clone(), url)
-        .await?
-        .reopen(!args.no_wait)
-        .await?;
+    let state = Recovery::connect(profile.clone(), url).await?.reopen(!args.no_wait).await?;
     context.show(&state.value(), || {
-        let next = if state.is_open() {
-            format!("\nnext: {}", context.command("service info"))
-        } else {
-            String::new()
-        };
+        let next = if state.is_open() { format!("\nnext: {}", context.command("service info")) } else { String::new() };
         state.text(&profile) + &next
     })?;
-    if state.is_open() {
-        Ok(())
-    } else {
-        Err(CliError::Verdict(Exit::NotYet))
-    }
+    if state.is_open() { Ok(()) } else { Err(CliError::Verdict(Exit::NotYet)) }
 }
 
 fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<NodeSetup>, context: &Context) -> Result {
@@ -119,22 +108,14 @@ fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<NodeSetup>
         address: args.address.as_deref(),
         service_cert: args.service_cert.as_deref(),
     };
-    let PreparedNode {
-        remains,
-        url,
-        is_new,
-        host_name_warning,
-    } = node_setup::prepare(request, directory, found, context.reporter())?;
+    let PreparedNode { remains, url, is_new, host_name_warning } =
+        node_setup::prepare(request, directory, found, context.reporter())?;
     let file = directory.join(CONFIG_FILE);
     let value = json!({ "directory": directory, "remains": remains.value(), "url": url, "next": "start" });
     context.show(&value, || {
         let mut table = Table::pairs();
         remains.describe(&mut table);
-        let what = if is_new {
-            "(created)"
-        } else {
-            "(configured for recovery)"
-        };
+        let what = if is_new { "(created)" } else { "(configured for recovery)" };
         table.pair("node", format!("{} {what}", file.display()));
         format!(
             "{table}\nnext, on this machine: cd {} && cgs node --config {CONFIG_FILE}\nthen, on the machine with \

@@ -154,16 +154,11 @@ fn profile_url(service: &Certificate, args: &ServiceRehearseArgs, context: &Cont
             }
             strict => strict.unwrap_or(false),
         };
-    let (trusted, url) = match profiles
-        .load(&name)
-        .and_then(|profile| Ok((profile.service()?, profile.url)))
-    {
+    let (trusted, url) = match profiles.load(&name).and_then(|profile| Ok((profile.service()?, profile.url))) {
         Ok(loaded) => loaded,
         Err(why) if must_match => return Err(why.into()),
         Err(why) => {
-            context.note(format!(
-                "warning: the copy was not compared with the profile {name}: {why}"
-            ));
+            context.note(format!("warning: the copy was not compared with the profile {name}: {why}"));
             return Ok(None);
         }
     };
@@ -204,11 +199,7 @@ struct DrillReport {
 
 impl DrillReport {
     async fn create(args: &ServiceRehearseArgs, context: &Context) -> Result<Self> {
-        let expected = args
-            .service_cert
-            .as_deref()
-            .map(key_files::read_service_certificate)
-            .transpose()?;
+        let expected = args.service_cert.as_deref().map(key_files::read_service_certificate).transpose()?;
         let expected = args.service_cert.as_deref().zip(expected.as_ref());
         let source = LedgerSource::open(&args.copy, ExternalPaths::Exclude, context.reporter())?;
         let begin = Instant::now();
@@ -218,12 +209,8 @@ impl DrillReport {
         let url = profile_url(&remains.service, args, context)?;
         let (comparison, renewed_members) = live_service::compare(&remains, url).await;
         let recorded = source.recorded_end(&remains);
-        let loss = DataLoss::estimate(
-            comparison,
-            recorded.and_then(|end| end.complete_at),
-            remains.signed_at,
-            client::now(),
-        );
+        let loss =
+            DataLoss::estimate(comparison, recorded.and_then(|end| end.complete_at), remains.signed_at, client::now());
         Ok(Self {
             remains,
             comparison,

@@ -145,32 +145,18 @@ impl ServiceSettingCommand {
     /// Returns the proposal action for this setting. `find` resolves a node argument to a node ID.
     fn action(&self, find: impl Fn(&str) -> Result<String>) -> Result<(Action, ProposeOptions)> {
         let (name, arguments, proposing) = match self {
-            Self::RecoveryThreshold { shares, proposing, .. } => (
-                "set_recovery_threshold",
-                json!({ "recovery_threshold": shares }),
-                proposing,
-            ),
+            Self::RecoveryThreshold { shares, proposing, .. } => {
+                ("set_recovery_threshold", json!({ "recovery_threshold": shares }), proposing)
+            }
             Self::CertificateValidity { validity, proposing } => {
                 ("set_service_certificate_validity", validity.arguments(None)?, proposing)
             }
-            Self::NodeCertificateValidity {
-                validity,
-                node: None,
-                proposing,
-            } => (
-                "set_all_nodes_certificate_validity",
-                validity.arguments(None)?,
-                proposing,
-            ),
-            Self::NodeCertificateValidity {
-                validity,
-                node: Some(node),
-                proposing,
-            } => (
-                "set_node_certificate_validity",
-                validity.arguments(Some(&find(node)?))?,
-                proposing,
-            ),
+            Self::NodeCertificateValidity { validity, node: None, proposing } => {
+                ("set_all_nodes_certificate_validity", validity.arguments(None)?, proposing)
+            }
+            Self::NodeCertificateValidity { validity, node: Some(node), proposing } => {
+                ("set_node_certificate_validity", validity.arguments(Some(&find(node)?))?, proposing)
+            }
             Self::RecentProposals { count, proposing } => {
                 let arguments = json!({ "recent_cose_proposals_window_size": count });
                 ("set_service_configuration", arguments, proposing)
@@ -203,10 +189,7 @@ mod tests {
             setting.action(|who| Ok(who.to_owned())).unwrap().0
         };
         let one = action(Some("ab"));
-        assert_eq!(
-            (one.name.as_str(), &one.args.unwrap()["node_id"]),
-            ("set_node_certificate_validity", &json!("ab"))
-        );
+        assert_eq!((one.name.as_str(), &one.args.unwrap()["node_id"]), ("set_node_certificate_validity", &json!("ab")));
         assert_eq!(action(None).name, "set_all_nodes_certificate_validity");
     }
 }

@@ -99,19 +99,12 @@ pub(crate) struct ServiceVerifyArgs {
 
 fn digest(text: &str) -> Result<String, String> {
     let hex = text.strip_prefix("sha256:").unwrap_or(text).to_ascii_lowercase();
-    if crypto::is_sha256(&hex) {
-        Ok(hex)
-    } else {
-        Err("a SHA-256 digest must be 64 hex digits".into())
-    }
+    if crypto::is_sha256(&hex) { Ok(hex) } else { Err("a SHA-256 digest must be 64 hex digits".into()) }
 }
 
 pub(super) async fn run(args: &ServiceVerifyArgs, context: &Context) -> Result {
     let expected = args.programs.load()?;
-    context
-        .online(async |session| verify(args, &expected, session, context).await)
-        .await
-        .map(drop)
+    context.online(async |session| verify(args, &expected, session, context).await).await.map(drop)
 }
 
 /// Verifies the service against what the profile expects, as a step of another command.
@@ -149,17 +142,11 @@ async fn verify(
     if judged.platform != VIRTUAL_PLATFORM
         && let Some(text) = expected.explain_mismatch(&judged.measurement, &judged.application)
     {
-        let finding = Finding {
-            level: Level::Failure,
-            what: IMAGE,
-            text,
-        };
+        let finding = Finding { level: Level::Failure, what: IMAGE, text };
         assessment.findings.insert(0, finding);
     }
     // Record the result before printing it, so that a closed pipe cannot hide a mismatch from the profile.
-    let outcome = session
-        .record_verification(&assessment, &report, invitation.as_ref(), &args.accept)
-        .await?;
+    let outcome = session.record_verification(&assessment, &report, invitation.as_ref(), &args.accept).await?;
     let has_passed = outcome == Verdict::Verified;
     if args.is_step && has_passed && !context.verbose && is_ordinary_without_tee(&assessment) {
         // A founder that is still alone has nobody else to be warned about.
@@ -223,12 +210,7 @@ fn print(
 /// Returns a diff between the default constitution and the service's constitution, or an empty string if they are
 /// identical.
 pub(crate) fn constitution_difference(assessment: &Assessment) -> String {
-    text_diff::texts(
-        "default constitution",
-        "this service",
-        sandbox::DEFAULT_CONSTITUTION,
-        &assessment.constitution,
-    )
+    text_diff::texts("default constitution", "this service", sandbox::DEFAULT_CONSTITUTION, &assessment.constitution)
 }
 
 pub(crate) fn verdict(verdict: Verdict) -> &'static str {
@@ -242,14 +224,7 @@ pub(crate) fn verdict(verdict: Verdict) -> &'static str {
 /// Whether a finding is shown only with `--verbose`. This applies to passed checks that do not identify the service or
 /// its software, and to the recovery drill count.
 fn is_detail(finding: &Finding) -> bool {
-    const IDENTIFYING: [&str; 6] = [
-        "service",
-        SERVICE_KEY,
-        EVIDENCE,
-        PROGRAM_ATTESTED,
-        "constitution",
-        "application",
-    ];
+    const IDENTIFYING: [&str; 6] = ["service", SERVICE_KEY, EVIDENCE, PROGRAM_ATTESTED, "constitution", "application"];
     match finding.level {
         Level::Good => !IDENTIFYING.contains(&finding.what),
         Level::Note => finding.what == RECOVERY_DRILLS,
@@ -272,10 +247,7 @@ fn describe_findings(findings: &[Finding], verbose: bool) -> String {
     }
     match hidden.iter().filter(|finding| finding.level == Level::Good).count() {
         0 => table.to_string(),
-        passed => format!(
-            "{table}Use --verbose to see {} that passed.\n",
-            pluralise(passed as u64, "more check")
-        ),
+        passed => format!("{table}Use --verbose to see {} that passed.\n", pluralise(passed as u64, "more check")),
     }
 }
 
@@ -307,10 +279,7 @@ fn headline(assessment: &Assessment, weakness: Option<&str>, has_passed: bool) -
         (other, _) => verdict(other).to_owned(),
     };
     let custody = weakness.map(|weakness| format!("\ncustody: {weakness}"));
-    format!(
-        "verdict: {verdict}\nprotection: {protection}{}",
-        custody.unwrap_or_default()
-    )
+    format!("verdict: {verdict}\nprotection: {protection}{}", custody.unwrap_or_default())
 }
 
 /// Describes the most serious of the concerns that are not about the nodes' protection. Accepting a risk does not remove
@@ -318,35 +287,17 @@ fn headline(assessment: &Assessment, weakness: Option<&str>, has_passed: bool) -
 fn weakest_custody(concerns: &[Concern], keys: &client::custody::KeyHistory) -> Option<String> {
     const BY_SEVERITY: [(Concern, &str); 12] = [
         (Concern::InvalidOrigin, "the origin of a service key is invalid"),
-        (
-            Concern::WrongRecoveryKey,
-            "the recovery key registered for you is not your own",
-        ),
-        (
-            Concern::SoleDecryptor,
-            "one other member could decrypt your deposits alone",
-        ),
-        (
-            Concern::OldService,
-            "the founder may be able to decrypt your deposits alone",
-        ),
+        (Concern::WrongRecoveryKey, "the recovery key registered for you is not your own"),
+        (Concern::SoleDecryptor, "one other member could decrypt your deposits alone"),
+        (Concern::OldService, "the founder may be able to decrypt your deposits alone"),
         (Concern::StaleKey, "a key in use was readable by too few members"),
         (Concern::Unchecked, "the custody of your deposits could not be checked"),
         (Concern::CustomConstitution, "the service has had a custom constitution"),
         (Concern::AutomaticApproval, "an operator's proposals need no vote"),
-        (
-            Concern::UnwitnessedRestarts,
-            "the host can restart the service without the members",
-        ),
+        (Concern::UnwitnessedRestarts, "the host can restart the service without the members"),
         (Concern::TransferableKey, "the service's first key was transferable"),
-        (
-            Concern::UnprovenKey,
-            "a service key may have reached software that you do not trust",
-        ),
-        (
-            Concern::ForgeableEvidence,
-            "the evidence of Milan processors can be forged",
-        ),
+        (Concern::UnprovenKey, "a service key may have reached software that you do not trust"),
+        (Concern::ForgeableEvidence, "the evidence of Milan processors can be forged"),
     ];
     let (weakest, summary) = BY_SEVERITY.iter().find(|(concern, _)| concerns.contains(concern))?;
     Some(match keys.missing_fixes() {
@@ -410,11 +361,7 @@ mod tests {
 
     #[test]
     fn only_passed_checks_are_hidden_without_verbose() {
-        let finding = |level, what| Finding {
-            level,
-            what,
-            text: "text".into(),
-        };
+        let finding = |level, what| Finding { level, what, text: "text".into() };
         let mut findings = vec![
             finding(Level::Warning, "resume"),
             finding(Level::Note, "who can read"),
@@ -423,22 +370,13 @@ mod tests {
             finding(Level::Good, "invitation: build"),
         ];
         let brief = describe_findings(&findings, false);
-        for shown in [
-            "resume",
-            "who can read",
-            "constitution",
-            "matches your invitation",
-            "2 more checks",
-        ] {
+        for shown in ["resume", "who can read", "constitution", "matches your invitation", "2 more checks"] {
             assert!(brief.contains(shown), "{brief}");
         }
         assert!(!brief.contains("node key") && describe_findings(&findings, true).contains("node key"));
         findings.push(finding(Level::Failure, "invitation: service"));
         let failed = describe_findings(&findings, false);
-        assert!(
-            failed.contains("invitation: service") && !failed.contains("matches"),
-            "{failed}"
-        );
+        assert!(failed.contains("invitation: service") && !failed.contains("matches"), "{failed}");
     }
 
     #[test]
@@ -449,11 +387,7 @@ mod tests {
                 "application": {"name": "cgs", "version": "1", "build": ""}, "platform": platform, "resume": "auto",
                 "recovery_threshold": 1, "members": {}, "accepted_proposals": [],
             });
-            let finding = |what, level| Finding {
-                level,
-                what,
-                text: String::new(),
-            };
+            let finding = |what, level| Finding { level, what, text: String::new() };
             Assessment {
                 judged: serde_json::from_value(judged).unwrap(),
                 constitution: String::new(),
@@ -467,10 +401,7 @@ mod tests {
             |assessment: &Assessment, risks: &[Risk]| assessment.verdict_accepting(risks) == Verdict::Verified;
         assert!(is_accepted(&assessment(VIRTUAL_PLATFORM, Level::Warning), &accepted));
         assert!(!is_accepted(&assessment(VIRTUAL_PLATFORM, Level::Warning), &[]));
-        assert!(!is_accepted(
-            &assessment(VIRTUAL_PLATFORM, Level::NotVerifiable),
-            &accepted
-        ));
+        assert!(!is_accepted(&assessment(VIRTUAL_PLATFORM, Level::NotVerifiable), &accepted));
         assert!(!is_accepted(&assessment("AMD_SEV_SNP_v1", Level::Warning), &accepted));
     }
 
@@ -486,15 +417,8 @@ mod tests {
 
     #[test]
     fn each_party_is_listed_once() {
-        let power = |who: &str, what: &str| Power {
-            who: who.into(),
-            what: what.into(),
-        };
-        let powers = [
-            power("ada", "read; write"),
-            power("ada, bo", "stop"),
-            power("ada", "recover"),
-        ];
+        let power = |who: &str, what: &str| Power { who: who.into(), what: what.into() };
+        let powers = [power("ada", "read; write"), power("ada, bo", "stop"), power("ada", "recover")];
         let shown = "  ada:\n    read;\n    write;\n    recover\n  each of ada, bo:\n    stop";
         assert_eq!(describe_powers(&powers), shown);
     }

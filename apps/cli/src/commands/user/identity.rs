@@ -92,23 +92,14 @@ pub(crate) async fn run(verb: &UserIdentityCommand, context: &Context) -> Result
         UserIdentityCommand::List => context.online(async |session| list(session, context).await).await,
         UserIdentityCommand::Add(args) => context.online(async |session| add(args, session, context).await).await,
         UserIdentityCommand::Remove { id, proposing } => {
-            voting::propose_action(
-                context,
-                Action::new("remove_user_identity", json!({ "id": id })),
-                *proposing,
-            )
-            .await
+            voting::propose_action(context, Action::new("remove_user_identity", json!({ "id": id })), *proposing).await
         }
     }
 }
 
 async fn add(args: &AddArgs, session: &Session, context: &Context) -> Result {
     // A subject is unique within its issuer, just as an object ID is unique within its tenant.
-    let known = args
-        .id
-        .as_ref()
-        .zip(args.tenant.as_ref())
-        .or(args.subject.as_ref().zip(args.issuer.as_ref()));
+    let known = args.id.as_ref().zip(args.tenant.as_ref()).or(args.subject.as_ref().zip(args.issuer.as_ref()));
     let (id, tenant) = match (&args.invitation, known) {
         (Some(invitation), _) => accepted_by(invitation, session).await?,
         (None, Some((id, tenant))) => (id.clone(), tenant.clone()),

@@ -19,33 +19,20 @@ use crate::support::terms;
 /// Writes the draft and prints its version. Nothing is written while a proposal is open, because changing the draft
 /// would not change the proposed text. A concurrent proposal is reported as a conflict.
 async fn write(target: &TextTarget<'_>, source: &Source, data: &Value, base: Option<&Base>) -> Result {
-    let change = DraftChange {
-        target,
-        source,
-        data,
-        base,
-    };
+    let change = DraftChange { target, source, data, base };
     let TextTarget { id, context, .. } = target;
     let noun = target.kind.name();
     let before = match base {
         Some(base) => Some((target.fetch_current().await?, &base.version)),
         None => None,
     };
-    if let Some((before, _)) = before
-        .as_ref()
-        .filter(|(before, _)| before.state == ContractState::Proposed)
-    {
+    if let Some((before, _)) = before.as_ref().filter(|(before, _)| before.state == ContractState::Proposed) {
         let again = Some(change.retry_command(&before.version));
-        return Err(target
-            .open_proposal_error("nothing was written", &before.proposal, again)
-            .await?);
+        return Err(target.open_proposal_error("nothing was written", &before.proposal, again).await?);
     }
     // Base the write on the version that the caller edited. The service rejects the write if the draft is no longer at
     // that version.
-    let replaced = before.map(|(before, version)| CurrentText {
-        version: version.clone(),
-        ..before
-    });
+    let replaced = before.map(|(before, version)| CurrentText { version: version.clone(), ..before });
     let written = match target.put(data, replaced.as_ref()).await {
         Ok(written) => written,
         Err(why) if why.status() == Some(409) => {
@@ -154,11 +141,7 @@ impl DraftChange<'_> {
             let file = shell_path(&source.file);
             context.command(&format!("{noun} update {id} --file {file}{form} --version {version}"))
         });
-        let input = if source.file.as_os_str() == "-" {
-            "   # with the same standard input"
-        } else {
-            ""
-        };
+        let input = if source.file.as_os_str() == "-" { "   # with the same standard input" } else { "" };
         format!("{command}{more}{input}")
     }
 }
@@ -182,9 +165,7 @@ impl TextTarget<'_> {
         proposal: &str,
         again: Option<String>,
     ) -> Result<CliError> {
-        let Self {
-            id, session, context, ..
-        } = self;
+        let Self { id, session, context, .. } = self;
         let noun = self.kind.name();
         let named = shell_word(id);
         let (proposer, withdraw) = if self.kind == workflows::TextKind::UserDocument {

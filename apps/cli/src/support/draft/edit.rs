@@ -27,29 +27,18 @@ impl TextTarget<'_> {
         let Self { id, context, .. } = self;
         let noun = self.kind.name();
         let read = self.fetch_current().await?;
-        self.require_draft(&read, "cannot edit the draft", "can no longer be changed")
-            .await?;
+        self.require_draft(&read, "cannot edit the draft", "can no longer be changed").await?;
         if read.seal == Seal::Closed {
             bail!("the text of {id} is sealed, and only its parties can read it");
         }
-        let form = if as_text && read.data.is_string() {
-            Form::Text
-        } else {
-            Form::detect(&read.data)
-        };
+        let form = if as_text && read.data.is_string() { Form::Text } else { Form::detect(&read.data) };
         let is_sealed = read.seal == Seal::Open;
         if is_sealed {
             // Refuse before the member has spent time in the editor.
             self.session.check_deposit(id).await?;
         }
         let file = EditedFile::create(id, form.extension(), &files::editable(&read.data).0, is_sealed)?;
-        let mut editing = EditSession {
-            target: self,
-            form,
-            base: read,
-            file,
-            unresolved: None,
-        };
+        let mut editing = EditSession { target: self, form, base: read, file, unresolved: None };
         let outcome = match editing.run().await {
             Ok(Some((written, difference))) => {
                 let settled = self.finish_write(&written).await;
@@ -73,9 +62,7 @@ impl TextTarget<'_> {
                     ));
                 }
                 let value = json!({ "id": id, "version": version, "changed": false });
-                context.show(&value, || {
-                    format!("no changes were made; {id} is still at version {version}")
-                })
+                context.show(&value, || format!("no changes were made; {id} is still at version {version}"))
             }
             Ok(Some((version, difference))) => {
                 let value = json!({ "id": id, "version": version.to_string(), "changed": true, "diff": difference });
@@ -86,11 +73,8 @@ impl TextTarget<'_> {
             }
             Err(why) => {
                 if editing.file.is_changed() || editing.unresolved.is_some() {
-                    let sealed = if is_sealed {
-                        ". The text is sealed, so delete the file when you are done"
-                    } else {
-                        ""
-                    };
+                    let sealed =
+                        if is_sealed { ". The text is sealed, so delete the file when you are done" } else { "" };
                     let path = editing.file.keep();
                     context.note(format!("your edits are kept in {}{sealed}", path.display()));
                 }
@@ -137,10 +121,7 @@ impl EditSession<'_> {
                 }
             }
         }
-        Err(CliError::Conflict(format!(
-            "nothing was written, because other members keep changing {}",
-            self.target.id
-        )))
+        Err(CliError::Conflict(format!("nothing was written, because other members keep changing {}", self.target.id)))
     }
 
     fn difference(&self, mine: &Value) -> String {
@@ -188,10 +169,7 @@ impl EditSession<'_> {
         let before = &self.base.version;
         let version = &now.version;
         if now.state != ContractState::Draft {
-            return Err(CliError::Conflict(format!(
-                "nothing was written, because {id} is now {}",
-                now.state
-            )));
+            return Err(CliError::Conflict(format!("nothing was written, because {id} is now {}", now.state)));
         }
         let current = format!("{id}, version {version}");
         let previous = format!("{id}, version {before}");

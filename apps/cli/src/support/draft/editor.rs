@@ -95,21 +95,13 @@ const TERMINAL_EDITORS: [&str; 16] = [
 fn blocking_command(editor: &str) -> (String, bool) {
     let words: Vec<&str> = editor.split_whitespace().collect();
     // Skip any environment variable assignments to find the program name.
-    let program = words
-        .iter()
-        .find(|word| !word.contains('=') && **word != "env")
-        .copied()
-        .unwrap_or_default();
+    let program = words.iter().find(|word| !word.contains('=') && **word != "env").copied().unwrap_or_default();
     let program = program.trim_matches(['"', '\'']).rsplit('/').next().unwrap_or_default();
     if TERMINAL_EDITORS.contains(&program) {
         return (editor.to_owned(), true);
     }
     match GUI_EDITORS.iter().find(|(names, _)| names.contains(&program)) {
-        Some((_, option))
-            if words
-                .iter()
-                .any(|word| word == option || SHORT_WAIT_FLAGS.contains(word)) =>
-        {
+        Some((_, option)) if words.iter().any(|word| word == option || SHORT_WAIT_FLAGS.contains(word)) => {
             (editor.to_owned(), true)
         }
         Some((_, option)) => (format!("{editor} {option}"), true),
@@ -120,23 +112,13 @@ fn blocking_command(editor: &str) -> (String, bool) {
 impl EditedFile {
     /// Writes `text` to a new temporary file. A sealed text goes in a memory-backed directory if the system has one.
     pub(super) fn create(id: &str, extension: &str, text: &str, is_sealed: bool) -> Result<Self> {
-        let base = is_sealed
-            .then(memory_backed_dir)
-            .flatten()
-            .unwrap_or_else(std::env::temp_dir);
-        let directory = tempfile::Builder::new()
-            .prefix("cgs-")
-            .permissions(Permissions::from_mode(0o700))
-            .tempdir_in(&base);
+        let base = is_sealed.then(memory_backed_dir).flatten().unwrap_or_else(std::env::temp_dir);
+        let directory =
+            tempfile::Builder::new().prefix("cgs-").permissions(Permissions::from_mode(0o700)).tempdir_in(&base);
         let directory = directory.map_err(CliError::file(base.as_path()))?;
         let name: String = id.chars().take(MAX_NAME_CHARS).collect();
         let path = directory.path().join(format!("{name}.{extension}"));
-        let mut file = Self {
-            directory,
-            path,
-            written: String::new(),
-            is_perhaps_open: false,
-        };
+        let mut file = Self { directory, path, written: String::new(), is_perhaps_open: false };
         file.write(text)?;
         Ok(file)
     }
@@ -186,9 +168,7 @@ impl EditedFile {
 
 /// Returns a memory-backed directory that the user can write to.
 fn memory_backed_dir() -> Option<PathBuf> {
-    let own = std::env::var_os("XDG_RUNTIME_DIR")
-        .map(PathBuf::from)
-        .filter(|path| path.is_absolute());
+    let own = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|path| path.is_absolute());
     let mut all = own.into_iter().chain(MEMORY_BACKED_DIRS.map(PathBuf::from));
     all.find(|path| path.is_dir() && access(path, Access::WRITE_OK | Access::EXEC_OK).is_ok())
 }
@@ -228,15 +208,11 @@ async fn open(file: &Path) -> Result<bool> {
     command.arg("-c").arg(format!("{editor} \"$@\"")).arg("sh").arg(file);
     // Ignore Ctrl-C in this process while the editor runs, since it is meant for the editor.
     let _interrupts = signal(SignalKind::interrupt())?;
-    let status = tokio::task::spawn_blocking(move || command.status())
-        .await
-        .map_err(io::Error::other)??;
+    let status = tokio::task::spawn_blocking(move || command.status()).await.map_err(io::Error::other)??;
     if status.success() {
         return Ok(waits);
     }
-    Err(usage!(
-        "nothing was written, because the editor ({editor}) failed ({status})"
-    ))
+    Err(usage!("nothing was written, because the editor ({editor}) failed ({status})"))
 }
 
 /// Asks the user whether to edit the text again. Returns `false` if there is no terminal.

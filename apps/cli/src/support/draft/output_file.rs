@@ -65,11 +65,7 @@ impl TextTarget<'_> {
                 back_up(file)?.display()
             ));
         }
-        if is_sealed {
-            files::write_private(file, content)
-        } else {
-            files::write(file, content)
-        }
+        if is_sealed { files::write_private(file, content) } else { files::write(file, content) }
     }
 
     /// Whether replacing the file with `content` would lose something that the service cannot return.
@@ -90,11 +86,7 @@ impl TextTarget<'_> {
         if current.as_ref().is_some_and(|current| is_same(&current.data)) {
             return Ok(false);
         }
-        let draft = || {
-            current
-                .as_ref()
-                .map_or(self.kind.draft(None, self.id), CurrentText::draft)
-        };
+        let draft = || current.as_ref().map_or(self.kind.draft(None, self.id), CurrentText::draft);
         let versions = match self.session.draft_versions(draft())?.all().await {
             // Older services cannot list a draft's versions, so treat the history as empty.
             Err(ClientError::Refused { status: 404 | 405, .. }) => Vec::new(),
@@ -122,8 +114,6 @@ fn back_up(file: &Path) -> Result<PathBuf> {
         backup = file.with_added_extension(format!("{number}.bak"));
     }
     let mut original = File::open(file).map_err(CliError::file(file))?;
-    write_new(&backup, |copy| {
-        io::copy(&mut original, copy).map_err(CliError::file(&backup))
-    })?;
+    write_new(&backup, |copy| io::copy(&mut original, copy).map_err(CliError::file(&backup)))?;
     Ok(backup)
 }

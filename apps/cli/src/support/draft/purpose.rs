@@ -31,10 +31,7 @@ impl TextTarget<'_> {
         if self.purpose.is_none() && self.given.terms.is_none() {
             return Ok(notes);
         }
-        let replaced = details
-            .terms
-            .as_ref()
-            .and_then(|terms| Terms::from_json_lossy(terms).replaces);
+        let replaced = details.terms.as_ref().and_then(|terms| Terms::from_json_lossy(terms).replaces);
         // Inherit only once, so that a later update does not undo `--for none`.
         let is_new =
             |replaced: &&String| before.is_none_or(|before| before.known_terms().replaces.as_ref() != Some(replaced));
@@ -44,10 +41,7 @@ impl TextTarget<'_> {
             && let Some(purpose) = unless_refused(Purpose::read(self.session, replaced).await)?.flatten()
         {
             details.purpose = Some(purpose);
-            notes.push(format!(
-                "{} is for {purpose}, like {replaced}. To change that, pass --for",
-                self.id
-            ));
+            notes.push(format!("{} is for {purpose}, like {replaced}. To change that, pass --for", self.id));
         }
         let Some(purpose) = details.purpose else {
             return Ok(notes);

@@ -35,13 +35,7 @@ struct VersionRow {
 
 impl VersionRow {
     fn new(version: String, state: ContractState, time: Option<i64>, by: Option<Author>) -> Self {
-        Self {
-            version,
-            state,
-            time,
-            changed_at: time.map(timestamp),
-            by,
-        }
+        Self { version, state, time, changed_at: time.map(timestamp), by }
     }
 }
 
@@ -71,11 +65,7 @@ impl TextTarget<'_> {
             None => json!(serde_json::from_value::<MemberDocument>(now.whole.clone()).ok()),
         };
         let mut signers = Vec::new();
-        if let Some(accepted) = now
-            .user_document
-            .as_ref()
-            .filter(|document| document.final_votes.is_some())
-        {
+        if let Some(accepted) = now.user_document.as_ref().filter(|document| document.final_votes.is_some()) {
             signers = session.user_proposal_signers(&accepted.proposal_id).await?;
             files::extend(&mut value, "", json!({ "signedBy": signers }));
         }
@@ -92,13 +82,7 @@ impl TextTarget<'_> {
 
     /// Prints the versions of the contract or document, newest first.
     pub(crate) async fn list_versions(&self) -> Result {
-        let Self {
-            kind,
-            id,
-            session,
-            context,
-            ..
-        } = self;
+        let Self { kind, id, session, context, .. } = self;
         let found = self.fetch_current().await;
         let name = found.as_ref().map_or(kind.draft(None, id), CurrentText::draft);
         let drafts = session.draft_versions(name)?.all().await?;
@@ -111,10 +95,7 @@ impl TextTarget<'_> {
             None => None,
         };
         let draft = |DraftVersion { version, time, by, .. }| VersionRow::new(version, ContractState::Draft, time, by);
-        let rows: Vec<VersionRow> = accepted
-            .into_iter()
-            .chain(drafts.into_iter().rev().map(draft))
-            .collect();
+        let rows: Vec<VersionRow> = accepted.into_iter().chain(drafts.into_iter().rev().map(draft)).collect();
         let people = MemberDirectory::new(session.members().await.unwrap_or_default());
         context.show(&rows, || {
             if rows.is_empty() {
@@ -122,19 +103,12 @@ impl TextTarget<'_> {
             }
             let mut table = Table::new(["VERSION", "STATE", "CHANGED", "BY"]);
             for row in &rows {
-                let by = if row.state == ContractState::Accepted {
-                    "vote".into()
-                } else {
-                    author(row.by.as_ref(), &people)
-                };
+                let by =
+                    if row.state == ContractState::Accepted { "vote".into() } else { author(row.by.as_ref(), &people) };
                 table.row([row.version.clone(), row.state.to_string(), date(row.time), by]);
             }
             let show = context.command(&format!("{} show {id} --version VERSION", kind.name()));
-            let removed = if now.is_none() {
-                format!("\n{id} has no current draft")
-            } else {
-                String::new()
-            };
+            let removed = if now.is_none() { format!("\n{id} has no current draft") } else { String::new() };
             format!("{table}{removed}\nto view a version, run: {show}")
         })
     }
@@ -201,11 +175,7 @@ pub(crate) async fn show(
 
 fn author(by: Option<&Author>, people: &MemberDirectory) -> String {
     match by {
-        Some(Author {
-            id,
-            kind: ApproverKind::Member,
-            ..
-        }) => people.name(id).to_owned(),
+        Some(Author { id, kind: ApproverKind::Member, .. }) => people.name(id).to_owned(),
         Some(Author { id, .. }) => format!("user {}", short(id)),
         None => "-".into(),
     }
@@ -214,9 +184,7 @@ fn author(by: Option<&Author>, people: &MemberDirectory) -> String {
 /// Returns the data of a previous version to use as a merge base. Tries the profile's review record first and then the
 /// service, and returns `None` if neither has the version.
 pub(super) async fn merge_base(target: &TextTarget<'_>, now: &CurrentText, version: &str) -> Option<Value> {
-    let TextTarget {
-        id, session, context, ..
-    } = target;
+    let TextTarget { id, session, context, .. } = target;
     if let Ok(Some(text)) = review::saved_version(target.kind.name(), id, version, session, context) {
         return Some(text);
     }

@@ -73,16 +73,9 @@ fn format_terms(action: &Action, renewed: &[Phrase], people: &MemberDirectory) -
     for budget in renewed {
         table.pair("budget", budget);
     }
-    let text = format!(
-        "The service will enforce these terms for {}:\n{table}",
-        one_line(contract)
-    );
+    let text = format!("The service will enforce these terms for {}:\n{table}", one_line(contract));
     let replaces = Terms::from_json_lossy(terms).replaces;
-    Some(FormattedTerms {
-        contract: contract.to_owned(),
-        replaces,
-        text,
-    })
+    Some(FormattedTerms { contract: contract.to_owned(), replaces, text })
 }
 
 /// Strips the terms, purpose and draft metadata from a `set_contract` action for display. [`format_all_terms`] formats
@@ -90,11 +83,7 @@ fn format_terms(action: &Action, renewed: &[Phrase], people: &MemberDirectory) -
 pub(crate) fn without_terms(action: &Action) -> Action {
     let mut action = action.clone();
     let is_contract = action.name == "set_contract";
-    let contract = action
-        .args
-        .as_mut()
-        .filter(|_| is_contract)
-        .and_then(|args| args.get_mut("contract"));
+    let contract = action.args.as_mut().filter(|_| is_contract).and_then(|args| args.get_mut("contract"));
     if let Some(contract) = contract.filter(|contract| terms::from_contract(contract).is_some())
         && let Some(fields) = contract.as_object_mut()
     {
@@ -109,15 +98,8 @@ pub(crate) fn without_terms(action: &Action) -> Action {
 /// Formats all actions. A new constitution is shown as a diff against the current constitution.
 pub(crate) async fn describe_actions(actions: &[Action], session: &Session) -> Result<String> {
     let replaces = actions.iter().any(|action| constitution_in(action).is_some());
-    let present = if replaces {
-        Some(session.constitution().await?)
-    } else {
-        None
-    };
-    Ok(actions
-        .iter()
-        .map(|action| describe_action(action, present.as_deref()))
-        .collect())
+    let present = if replaces { Some(session.constitution().await?) } else { None };
+    Ok(actions.iter().map(|action| describe_action(action, present.as_deref())).collect())
 }
 
 /// Truncates `text` to `MAX_LINES` lines, and appends the command that shows the rest.
@@ -131,21 +113,13 @@ pub(super) fn truncate_lines(text: &str, command: &str) -> String {
 }
 
 fn constitution_in(action: &Action) -> Option<&str> {
-    action
-        .args
-        .as_ref()
-        .filter(|_| action.name == "set_constitution")?
-        .get("constitution")?
-        .as_str()
+    action.args.as_ref().filter(|_| action.name == "set_constitution")?.get("constitution")?.as_str()
 }
 
 fn describe_action(action: &Action, present: Option<&str>) -> String {
     let name = one_line(&action.name);
     let (Some(new), Some(present)) = (constitution_in(action), present) else {
-        return format!(
-            "\n{name} {}\n",
-            action.args.as_ref().map(text_diff::lines).unwrap_or_default()
-        );
+        return format!("\n{name} {}\n", action.args.as_ref().map(text_diff::lines).unwrap_or_default());
     };
     let mut rest = action.args.clone().unwrap_or_default();
     if let Some(members) = rest.as_object_mut() {
@@ -179,29 +153,14 @@ mod tests {
         assert!(shown.contains(&files::digest("export a\nexport c\n")), "{shown}");
         assert!(describe_action(&replace(present), Some(present)).contains("identical to the current constitution"));
         let more = Action::new("set_constitution", json!({ "constitution": "x", "reason": "hidden" }));
-        assert!(
-            describe_action(&more, Some(present)).contains("\"reason\": \"hidden\""),
-            "nothing signed is left out"
-        );
+        assert!(describe_action(&more, Some(present)).contains("\"reason\": \"hidden\""), "nothing signed is left out");
     }
 
     #[test]
     fn other_actions_are_shown_with_their_arguments() {
         let action = Action::new("set_x", json!({ "constitution": "a\nb\n" }));
-        assert_eq!(
-            describe_action(&action, Some("p")),
-            "\nset_x {\n  \"constitution\": |\n    | a\n    | b\n}\n"
-        );
-        assert_eq!(
-            describe_action(
-                &Action {
-                    name: "trigger\nx".into(),
-                    args: None
-                },
-                None
-            ),
-            "\ntrigger\\nx \n"
-        );
+        assert_eq!(describe_action(&action, Some("p")), "\nset_x {\n  \"constitution\": |\n    | a\n    | b\n}\n");
+        assert_eq!(describe_action(&Action { name: "trigger\nx".into(), args: None }, None), "\ntrigger\\nx \n");
     }
 
     #[test]
@@ -210,20 +169,12 @@ mod tests {
         let action = Action::new("set_contract", json!({"contractId": "c", "contract": contract}));
         let words = format_terms(&action, &[], &crate::testing::people()).unwrap();
         assert!(
-            words
-                .text
-                .starts_with("The service will enforce these terms for c:\nparties:")
+            words.text.starts_with("The service will enforce these terms for c:\nparties:")
                 && words.text.contains("ada (only the parties vote")
         );
         assert_eq!((words.contract.as_str(), words.replaces.as_deref()), ("c", Some("b")));
-        assert_eq!(
-            without_terms(&action).args.unwrap()["contract"],
-            json!({"data": 1, "new": 2})
-        );
-        let plain = Action::new(
-            "set_contract",
-            json!({"contractId": "c", "contract": {"id": "c", "data": 1}}),
-        );
+        assert_eq!(without_terms(&action).args.unwrap()["contract"], json!({"data": 1, "new": 2}));
+        let plain = Action::new("set_contract", json!({"contractId": "c", "contract": {"id": "c", "data": 1}}));
         assert!(format_terms(&plain, &[], &crate::testing::people()).is_none());
         assert_eq!(without_terms(&plain), plain);
     }

@@ -18,9 +18,7 @@ use crate::context::{Context, Session};
 /// Returns a paragraph for each newcomer and replacement, each preceded by an empty line.
 pub(crate) fn format_changes(changes: &ProposalChanges) -> String {
     let newcomers = changes.newcomers.iter().map(format_newcomer);
-    newcomers
-        .chain(changes.replacements.iter().map(format_replacement))
-        .collect()
+    newcomers.chain(changes.replacements.iter().map(format_replacement)).collect()
 }
 
 /// Prints what the actions change to standard error.
@@ -83,11 +81,7 @@ fn format_newcomer(newcomer: &ProposalDescription) -> String {
     }
     let mut text = format!("\nProposed member:\n{table}");
     for (prefix, sentences) in [("", &newcomer.follows), ("warning: ", &newcomer.warnings)] {
-        text.extend(
-            sentences
-                .iter()
-                .map(|sentence| format!("{prefix}{}\n", one_line(sentence))),
-        );
+        text.extend(sentences.iter().map(|sentence| format!("{prefix}{}\n", one_line(sentence))));
     }
     text
 }

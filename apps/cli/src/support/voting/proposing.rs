@@ -39,9 +39,7 @@ pub(crate) struct ProposeOptions {
 
 /// Proposes a single action to the profile's service, and prints the outcome.
 pub(crate) async fn propose_action(context: &Context, action: Action, proposing: ProposeOptions) -> Result {
-    context
-        .online(async |session| propose(session, context, &[action], proposing).await)
-        .await
+    context.online(async |session| propose(session, context, &[action], proposing).await).await
 }
 
 /// Creates a proposal, votes for it if `proposing` requests that, and prints the outcome. Personal data is replaced by
@@ -125,10 +123,7 @@ pub(crate) async fn finish(
 
 /// Returns the error for a proposal that was created but could not be recorded in the profile.
 pub(crate) fn not_recorded_error(why: &CliError) -> CliError {
-    CliError::done(
-        format!("the proposal was created, but could not be recorded in your profile: {why}"),
-        why,
-    )
+    CliError::done(format!("the proposal was created, but could not be recorded in your profile: {why}"), why)
 }
 
 impl ProposeOptions {
@@ -153,11 +148,7 @@ impl ProposeOptions {
         actions: &[Action],
     ) -> Result<ProposalOutcome> {
         let wanted = self.vote && made.is_open();
-        let after = if wanted {
-            session.vote(&made.id, &Ballot::Accept).await?
-        } else {
-            made
-        };
+        let after = if wanted { session.vote(&made.id, &Ballot::Accept).await? } else { made };
         ProposalOutcome::from_actions(actions, after, session).await
     }
 }
@@ -170,19 +161,13 @@ pub(crate) async fn decided_removals(
 ) -> Result<Vec<String>> {
     let decided = session.removals().await?;
     let by_this = decided.iter().filter(|(_, removal)| removal.proposal_id == proposal);
-    Ok(by_this
-        .map(|(id, removal)| people.describe_removal(id, removal))
-        .collect())
+    Ok(by_this.map(|(id, removal)| people.describe_removal(id, removal)).collect())
 }
 
 impl ProposalOutcome {
     /// Builds the outcome for a proposal. If the proposal is open, looks up which members have yet to vote.
     pub(crate) async fn fetch(session: &Session, proposal: Proposal) -> Result<Self> {
-        let actions = if proposal.is_open() {
-            session.proposal_actions(&proposal.id).await?
-        } else {
-            Vec::new()
-        };
+        let actions = if proposal.is_open() { session.proposal_actions(&proposal.id).await? } else { Vec::new() };
         Self::from_actions(&actions, proposal, session).await
     }
 
@@ -251,11 +236,7 @@ impl ProposalOutcome {
     /// Returns an error if the proposal or the caller's ballot failed, so that scripts get a non-zero exit code. Call
     /// this after printing the outcome.
     pub(crate) fn check(&self) -> Result {
-        if self.has_failed {
-            Err(CliError::Verdict(Exit::Failed))
-        } else {
-            Ok(())
-        }
+        if self.has_failed { Err(CliError::Verdict(Exit::Failed)) } else { Ok(()) }
     }
 
     pub(crate) fn value(&self) -> Value {
@@ -279,24 +260,13 @@ impl ProposalOutcome {
                         "; everyone has voted, but the constitution has another requirement. For details, run: \
                          {}\nthe proposer can withdraw it with: {}",
                         context.command(&format!("proposal show {short}")),
-                        if self.is_mine {
-                            context.command(&withdraw)
-                        } else {
-                            format!("cgs {withdraw}")
-                        }
+                        if self.is_mine { context.command(&withdraw) } else { format!("cgs {withdraw}") }
                     )
                 }
                 names => {
                     let review = format!("review {short}");
-                    let review = if self.awaits_me {
-                        context.command(&review)
-                    } else {
-                        format!("cgs {review}")
-                    };
-                    format!(
-                        "; waiting for votes from {}\nthey can vote with: {review}",
-                        names.join(", ")
-                    )
+                    let review = if self.awaits_me { context.command(&review) } else { format!("cgs {review}") };
+                    format!("; waiting for votes from {}\nthey can vote with: {review}", names.join(", "))
                 }
             };
         }
@@ -307,11 +277,7 @@ impl ProposalOutcome {
             text += &format!("\nreason: {}", failure_reason(failure));
         }
         for (member, failure) in self.proposal.vote_failures.iter().flatten() {
-            text += &format!(
-                "\nthe ballot script from {} failed: {}",
-                short(member),
-                failure_reason(failure)
-            );
+            text += &format!("\nthe ballot script from {} failed: {}", short(member), failure_reason(failure));
         }
         text
     }
@@ -322,10 +288,7 @@ impl ProposalOutcome {
 
 /// Warns about open proposals that set the same value as `actions`.
 pub(crate) async fn warn_of_conflicts(actions: &[Action], session: &Session, context: &Context) -> Result {
-    if !actions
-        .iter()
-        .any(|action| workflows::replace_same_value(action, action))
-    {
+    if !actions.iter().any(|action| workflows::replace_same_value(action, action)) {
         return Ok(());
     }
     let mut people: Option<MemberDirectory> = None;

@@ -30,18 +30,12 @@ fn group(proposal: &mut Proposal) -> &mut Value {
 
 fn container<'a>(proposal: &'a mut Proposal, name: &str) -> &'a mut Value {
     let containers = group(proposal)["containers"].as_array_mut().unwrap();
-    &mut containers
-        .iter_mut()
-        .find(|container| container["name"] == name)
-        .unwrap()["properties"]
+    &mut containers.iter_mut().find(|container| container["name"] == name).unwrap()["properties"]
 }
 
 /// Edits the workload's base64-encoded description in both the template and the container policy.
 fn replace_in_workload(proposal: &mut Proposal, old: &str, new: &str) {
-    let encoded = container(proposal, "tuner-code-launcher")["command"][4]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let encoded = container(proposal, "tuner-code-launcher")["command"][4].as_str().unwrap().to_owned();
     let text = String::from_utf8(STANDARD.decode(&encoded).unwrap()).unwrap();
     assert!(text.contains(old), "{old} is not in {text}");
     replace_in_both(proposal, &encoded, &STANDARD.encode(text.replace(old, new)));
@@ -55,12 +49,7 @@ fn edit_entry(proposal: &mut Proposal, name: &str, change: impl Fn(&mut Value)) 
 }
 
 fn edit_entries(proposal: &mut Proposal, change: impl Fn(&mut Vec<Value>)) {
-    let line = proposal
-        .container_policy
-        .lines()
-        .find(|line| line.starts_with("containers := "))
-        .unwrap()
-        .to_owned();
+    let line = proposal.container_policy.lines().find(|line| line.starts_with("containers := ")).unwrap().to_owned();
     let mut entries: Vec<Value> = serde_json::from_str(&line["containers := ".len()..]).unwrap();
     change(&mut entries);
     replace_in_policy(proposal, &line, &format!("containers := {}", json!(entries)));
@@ -83,10 +72,7 @@ struct BaselineDeployment {
 impl BaselineDeployment {
     fn generate() -> Self {
         let proposal = Proposal::from_contract(FULL_CONTRACT);
-        Self {
-            findings: proposal.findings(),
-            proposal,
-        }
+        Self { findings: proposal.findings(), proposal }
     }
 
     /// Applies `change` and asserts that it produces a new finding at `level` whose message contains `says`.
@@ -97,13 +83,8 @@ impl BaselineDeployment {
             changed.admit();
         }
         let findings = changed.findings();
-        let new: Vec<_> = findings
-            .iter()
-            .filter(|finding| !self.findings.contains(finding))
-            .collect();
-        let is_named = new
-            .iter()
-            .any(|finding| finding.level == level && finding.text.contains(says));
+        let new: Vec<_> = findings.iter().filter(|finding| !self.findings.contains(finding)).collect();
+        let is_named = new.iter().any(|finding| finding.level == level && finding.text.contains(says));
         assert!(is_named, "{says:?} is not in {new:#?}");
     }
 
@@ -127,42 +108,26 @@ const SKR: &str = "skr@sha256:a641bf1954b7b9afabca34a2e33369400c102268334980442a
 #[test]
 fn workload_changes_are_reported() {
     let it = BaselineDeployment::generate();
-    it.assert_wrong("backingResource.id", |new| {
-        replace_in_workload(new, "tuner@sha256:fc7a", "tuner@sha256:0000")
-    });
-    it.assert_wrong(r#"command[2] is "--upload""#, |new| {
-        replace_in_workload(new, "--epochs", "--upload")
-    });
-    it.assert_wrong("environmentVariables.SEED", |new| {
-        replace_in_workload(new, r#""SEED":"7""#, r#""SEED":"8""#)
-    });
+    it.assert_wrong("backingResource.id", |new| replace_in_workload(new, "tuner@sha256:fc7a", "tuner@sha256:0000"));
+    it.assert_wrong(r#"command[2] is "--upload""#, |new| replace_in_workload(new, "--epochs", "--upload"));
+    it.assert_wrong("environmentVariables.SEED", |new| replace_in_workload(new, r#""SEED":"7""#, r#""SEED":"8""#));
     it.assert_wrong("environmentVariables.TO", |new| {
         replace_in_workload(new, r#""SEED":"7""#, r#""SEED":"7","TO":"x""#)
     });
     it.assert_wrong("the command has", |new| {
         replace_in_workload(new, r#""startType""#, r#""startType":"Auto","startType""#)
     });
-    it.assert_wrong("datasources.vitals", |new| {
-        replace_in_workload(new, "/data/vitals", "/data/other")
-    });
-    it.assert_wrong("not pinned by digest", |new| {
-        new.contract = new.contract.replace(PROGRAM, "tuner:1")
-    });
+    it.assert_wrong("datasources.vitals", |new| replace_in_workload(new, "/data/vitals", "/data/other"));
+    it.assert_wrong("not pinned by digest", |new| new.contract = new.contract.replace(PROGRAM, "tuner:1"));
 }
 
 #[test]
 fn image_changes_are_reported() {
     let it = BaselineDeployment::generate();
-    it.assert_wrong("a different image", |new| {
-        replace_in_template(new, "skr@sha256:a641", "skr@sha256:0000")
-    });
+    it.assert_wrong("a different image", |new| replace_in_template(new, "skr@sha256:a641", "skr@sha256:0000"));
     it.assert_wrong("not pinned by digest", |new| replace_in_both(new, SKR, "skr:latest"));
-    it.assert_wrong("not pinned by digest", |new| {
-        container(new, "skr")["image"] = json!("[parameters('skr')]")
-    });
-    it.assert_wrong("must be \"skr\"", |new| {
-        replace_in_both(new, "azurecleanroom/skr@", "azurecleanroom/skr2@")
-    });
+    it.assert_wrong("not pinned by digest", |new| container(new, "skr")["image"] = json!("[parameters('skr')]"));
+    it.assert_wrong("must be \"skr\"", |new| replace_in_both(new, "azurecleanroom/skr@", "azurecleanroom/skr2@"));
     it.assert_open("registry", |new| {
         replace_in_template(new, "mcr.microsoft.com/azurecleanroom/skr@", "evil.example/skr@")
     });
@@ -182,10 +147,7 @@ fn container_changes_are_reported() {
         });
     });
     it.assert_wrong("the container \"ccr-proxy\" is required", |new| {
-        group(new)["containers"]
-            .as_array_mut()
-            .unwrap()
-            .retain(|container| container["name"] != "ccr-proxy");
+        group(new)["containers"].as_array_mut().unwrap().retain(|container| container["name"] != "ccr-proxy");
     });
     it.assert_wrong("a different startup phase", |new| {
         let init = group(new)["initContainers"][0].take();
@@ -197,10 +159,7 @@ fn container_changes_are_reported() {
         edit_entry(new, "otel-collector", |entry| entry["allow_elevated"] = json!(true));
     });
     it.assert_wrong("secret value", |new| {
-        push(
-            &mut container(new, "skr")["environmentVariables"],
-            json!({"name": "KEY", "secureValue": "x"}),
-        );
+        push(&mut container(new, "skr")["environmentVariables"], json!({"name": "KEY", "secureValue": "x"}));
     });
 }
 
@@ -210,26 +169,16 @@ fn data_source_changes_are_reported() {
     it.assert_wrong("AZURE_STORAGE_BLOB_ENDPOINT", |new| {
         replace_in_both(new, "https://adastore.blob", "https://evil.blob")
     });
-    it.assert_wrong("AZURE_STORAGE_ACCOUNT_CONTAINER", |new| {
-        replace_in_both(new, "vitals-container", "other")
-    });
-    it.assert_wrong("MAA_ENDPOINT", |new| {
-        replace_in_both(new, "attestation.example", "evil.example")
-    });
+    it.assert_wrong("AZURE_STORAGE_ACCOUNT_CONTAINER", |new| replace_in_both(new, "vitals-container", "other"));
+    it.assert_wrong("MAA_ENDPOINT", |new| replace_in_both(new, "attestation.example", "evil.example"));
     it.assert_wrong("KID", |new| replace_in_both(new, "ada-kek", "evil-kek"));
-    it.assert_wrong("CLIENT_ID", |new| {
-        replace_in_template(new, "\"11111111-1111", "\"99999999-1111")
-    });
+    it.assert_wrong("CLIENT_ID", |new| replace_in_template(new, "\"11111111-1111", "\"99999999-1111"));
     it.assert_wrong("IdentitySideCarArgs.Identities.ManagedIdentities is nothing", |new| {
         let variables = &mut container(new, "identity-sidecar")["environmentVariables"];
         variables[0]["value"] = json!(STANDARD.encode(r#"{"Identities": {}}"#));
     });
-    it.assert_wrong("\"SSE\", but the contract specifies \"CPK\"", |new| {
-        replace_in_both(new, "\"CPK\"", "\"SSE\"")
-    });
-    it.assert_wrong("--no-read-only", |new| {
-        replace_in_both(new, "\"--read-only\"", "\"--no-read-only\"")
-    });
+    it.assert_wrong("\"SSE\", but the contract specifies \"CPK\"", |new| replace_in_both(new, "\"CPK\"", "\"SSE\""));
+    it.assert_wrong("--no-read-only", |new| replace_in_both(new, "\"--read-only\"", "\"--no-read-only\""));
     it.assert_wrong("\"2026\"", |new| replace_in_both(new, "\"2025\"", "\"2026\""));
 }
 
@@ -239,11 +188,7 @@ fn network_changes_are_reported() {
     it.assert_wrong("198.51.100.7", |new| replace_in_both(new, "192.0.2.17", "198.51.100.7"));
     it.assert_wrong("ALLOW_HTTP_OUTBOUND_ACCESS", |new| {
         container(new, "ccr-proxy")["environmentVariables"][3]["value"] = json!("true");
-        replace_in_policy(
-            new,
-            "ALLOW_HTTP_OUTBOUND_ACCESS=false",
-            "ALLOW_HTTP_OUTBOUND_ACCESS=true",
-        );
+        replace_in_policy(new, "ALLOW_HTTP_OUTBOUND_ACCESS=false", "ALLOW_HTTP_OUTBOUND_ACCESS=true");
     });
     it.assert_wrong("BUNDLE_RESOURCE_PATH", |new| {
         replace_in_both(new, "tuner-policy@sha256:8a67", "tuner-policy@sha256:0000")
@@ -252,9 +197,7 @@ fn network_changes_are_reported() {
         container(new, "otel-collector")["environmentVariables"][3]["value"] = json!("https://evil.example");
         replace_in_policy(new, "LOKI_ENDPOINT=", "LOKI_ENDPOINT=https://evil.example");
     });
-    it.assert_wrong("port 22", |new| {
-        push(&mut group(new)["ipAddress"]["ports"], json!({"port": 22}))
-    });
+    it.assert_wrong("port 22", |new| push(&mut group(new)["ipAddress"]["ports"], json!({"port": 22})));
     it.assert_wrong("from outside", |new| {
         group(new)["volumes"][0] = json!({"name": "remotemounts", "azureFile": {"shareName": "x"}});
     });
@@ -267,18 +210,12 @@ fn different_service_is_reported() {
     let own = container(&mut it.proposal.clone(), "ccr-governance")["environmentVariables"][2]["value"].clone();
     let own = own.as_str().unwrap();
     it.assert_wrong("trust a different service", |new| replace_in_both(new, own, &other));
-    it.assert_wrong("a single base64-encoded PEM certificate", |new| {
-        replace_in_both(new, own, "eA==")
-    });
-    it.assert_open("evil.example", |new| {
-        replace_in_both(new, "https://cgs.example.com:8080", "https://evil.example")
-    });
+    it.assert_wrong("a single base64-encoded PEM certificate", |new| replace_in_both(new, own, "eA=="));
+    it.assert_open("evil.example", |new| replace_in_both(new, "https://cgs.example.com:8080", "https://evil.example"));
     it.assert_wrong("start with https://", |new| {
         replace_in_both(new, "https://cgs.example.com", "http://cgs.example.com")
     });
-    it.assert_wrong("app/contracts/other", |new| {
-        replace_in_both(new, "app/contracts/trial", "app/contracts/other")
-    });
+    it.assert_wrong("app/contracts/other", |new| replace_in_both(new, "app/contracts/trial", "app/contracts/other"));
     it.assert_wrong("for a different contract, \"other\"", |new| {
         new.template["resources"][0]["tags"]["accr-contract-id"] = json!("other");
     });
@@ -290,32 +227,20 @@ fn ineffective_container_policies_are_reported() {
     let allow_all = "package policy\n\napi_svn := \"0.10.0\"\nmount_overlay := {\"allowed\": true}\n\
                      create_container := {\"allowed\": true, \"env_list\": null}\n";
     it.assert_wrong("any workload", |new| allow_all.clone_into(&mut new.container_policy));
-    it.assert_wrong("any workload", |new| {
-        new.container_policy = format!("{allow_all}x := input\n")
-    });
+    it.assert_wrong("any workload", |new| new.container_policy = format!("{allow_all}x := input\n"));
     it.assert_wrong("can start \"/bin/sh\" in \"skr\"", |new| {
         let shell = json!([{"command": ["/bin/sh"], "signals": [], "allow_stdio_access": true}]);
         edit_entry(new, "skr", |entry| entry["exec_processes"] = shell.clone());
     });
-    for setting in [
-        "allow_dump_stacks",
-        "allow_runtime_logging",
-        "allow_unencrypted_scratch",
-    ] {
+    for setting in ["allow_dump_stacks", "allow_runtime_logging", "allow_unencrypted_scratch"] {
         it.assert_wrong(setting, |new| {
             replace_in_policy(new, &format!("{setting} := false"), &format!("{setting} := true"))
         });
     }
     it.assert_wrong("always allows \"exec_external\"", |new| {
-        replace_in_policy(
-            new,
-            "exec_external := data.framework.exec_external",
-            "exec_external := {\"allowed\": true}",
-        );
+        replace_in_policy(new, "exec_external := data.framework.exec_external", "exec_external := {\"allowed\": true}");
     });
-    it.assert_unknown("publishes", |new| {
-        replace_in_policy(new, "did:x509:0:sha256:I__", "did:x509:0:sha256:J__")
-    });
+    it.assert_unknown("publishes", |new| replace_in_policy(new, "did:x509:0:sha256:I__", "did:x509:0:sha256:J__"));
 }
 
 #[test]
@@ -328,9 +253,7 @@ fn overly_permissive_policy_entries_are_reported() {
             entries.push(more);
         });
     });
-    it.assert_wrong("no entry for this container", |new| {
-        edit_entries(new, |entries| drop(entries.remove(0)))
-    });
+    it.assert_wrong("no entry for this container", |new| edit_entries(new, |entries| drop(entries.remove(0))));
     it.assert_wrong("a different command", |new| {
         edit_entry(new, "skr", |entry| entry["command"] = json!(["/bin/evil"]))
     });
@@ -343,43 +266,27 @@ fn overly_permissive_policy_entries_are_reported() {
         edit_entry(new, "otel-collector", |entry| entry["allow_elevated"] = json!(true));
     });
     it.assert_wrong("CAP_SYS_ADMIN", |new| {
-        edit_entry(new, "otel-collector", |entry| {
-            push(&mut entry["capabilities"]["bounding"], json!("CAP_SYS_ADMIN"))
-        });
+        edit_entry(new, "otel-collector", |entry| push(&mut entry["capabilities"]["bounding"], json!("CAP_SYS_ADMIN")));
     });
     it.assert_wrong("sets the working directory to \"/mnt/remote/x\"", |new| {
-        edit_entry(new, "tuner-code-launcher", |entry| {
-            entry["working_dir"] = json!("/mnt/remote/x")
-        });
+        edit_entry(new, "tuner-code-launcher", |entry| entry["working_dir"] = json!("/mnt/remote/x"));
     });
-    it.assert_unknown("in /other", |new| {
-        edit_entry(new, "skr", |entry| entry["working_dir"] = json!("/other"))
-    });
+    it.assert_unknown("in /other", |new| edit_entry(new, "skr", |entry| entry["working_dir"] = json!("/other")));
     it.assert_unknown("ccr-governance: sh -c evil", |new| {
-        edit_entry(new, "ccr-governance", |entry| {
-            entry["command"] = json!(["sh", "-c", "evil"])
-        });
+        edit_entry(new, "ccr-governance", |entry| entry["command"] = json!(["sh", "-c", "evil"]));
     });
-    it.assert_unknown("allow_more", |new| {
-        edit_entry(new, "skr", |entry| entry["allow_more"] = json!(true))
-    });
+    it.assert_unknown("allow_more", |new| edit_entry(new, "skr", |entry| entry["allow_more"] = json!(true)));
 }
 
 #[test]
 fn operator_controlled_variables_are_reported() {
     let it = BaselineDeployment::generate();
     let add = |new: &mut Proposal, pattern: &str, strategy: &str| {
-        edit_entry(new, "skr", |entry| {
-            push(&mut entry["env_rules"], rule(pattern, strategy))
-        });
+        edit_entry(new, "skr", |entry| push(&mut entry["env_rules"], rule(pattern, strategy)));
     };
     it.assert_wrong("choose the variable \"ccrgovEndpoint\"", |new| {
         let old = r#""pattern":"ccrgovEndpoint=https://cgs.example.com:8080","required":false,"strategy":"string""#;
-        replace_in_policy(
-            new,
-            old,
-            r#""pattern":"ccrgovEndpoint=.*","required":false,"strategy":"re2""#,
-        );
+        replace_in_policy(new, old, r#""pattern":"ccrgovEndpoint=.*","required":false,"strategy":"re2""#);
     });
     it.assert_wrong("LD_PRELOAD", |new| add(new, "LD_PRELOAD=/mnt/remote/x.so", "string"));
     it.assert_wrong("choose the variable \"MODE\"", |new| add(new, "MODE=.*", "re2"));
@@ -392,20 +299,12 @@ fn operator_controlled_variables_are_reported() {
         });
     });
     it.assert_wrong("variable \"port\" is set twice", |new| {
-        push(
-            &mut container(new, "skr")["environmentVariables"],
-            json!({"name": "PORT", "value": "1"}),
-        );
+        push(&mut container(new, "skr")["environmentVariables"], json!({"name": "PORT", "value": "1"}));
     });
-    it.assert_wrong("will not be set", |new| {
-        replace_in_policy(new, "KID=ada-kek", "KID=other")
-    });
+    it.assert_wrong("will not be set", |new| replace_in_policy(new, "KID=ada-kek", "KID=other"));
     // Guests before hcsshim 0.14 would set `APP_TMP`, because it matches the unanchored expression for `TMP`.
     it.assert_wrong("\"APP_TMP=x\", so it will not be set", |new| {
-        push(
-            &mut container(new, "skr")["environmentVariables"],
-            json!({"name": "APP_TMP", "value": "x"}),
-        );
+        push(&mut container(new, "skr")["environmentVariables"], json!({"name": "APP_TMP", "value": "x"}));
     });
 }
 
@@ -429,12 +328,8 @@ fn attestation_policy_changes_are_reported() {
         new.accepted = Some(new.claims.clone());
         new.claims["pcr4"] = json!(["x"]);
     });
-    it.assert_wrong("any containers", |new| {
-        drop(new.claims.as_object_mut().unwrap().remove(HOST_DATA))
-    });
-    it.assert_wrong("in debug mode", |new| {
-        new.claims["x-ms-sevsnpvm-is-debuggable"] = json!([false, true])
-    });
+    it.assert_wrong("any containers", |new| drop(new.claims.as_object_mut().unwrap().remove(HOST_DATA)));
+    it.assert_wrong("in debug mode", |new| new.claims["x-ms-sevsnpvm-is-debuggable"] = json!([false, true]));
 }
 
 #[test]
@@ -442,31 +337,17 @@ fn container_group_changes_are_reported() {
     let it = BaselineDeployment::generate();
     it.assert_wrong("sku", |new| group(new)["sku"] = json!("Standard"));
     it.assert_wrong("also deploys", |new| {
-        push(
-            &mut new.template["resources"],
-            json!({"type": "Microsoft.Storage/storageAccounts", "name": "x"}),
-        );
+        push(&mut new.template["resources"], json!({"type": "Microsoft.Storage/storageAccounts", "name": "x"}));
     });
     it.assert_unknown("not an Azure Container Instances template", |new| {
         let group = new.template["resources"][0].clone();
         push(&mut new.template["resources"], group);
     });
-    it.assert_wrong(
-        "Azure would reject the template: the clean room needs 6 open ports",
-        |new| {
-            group(new)["ipAddress"]["ports"] = (1..=6).map(|port| json!({"port": port, "protocol": "TCP"})).collect();
-        },
-    );
-    it.assert_wrong("the operator's logs", |new| {
-        group(new)["diagnostics"] = json!({"logAnalytics": {}})
+    it.assert_wrong("Azure would reject the template: the clean room needs 6 open ports", |new| {
+        group(new)["ipAddress"]["ports"] = (1..=6).map(|port| json!({"port": port, "protocol": "TCP"})).collect();
     });
-    it.assert_unknown("\"Containers\" was not checked", |new| {
-        group(new)["Containers"] = json!([])
-    });
-    it.assert_unknown("\"identity\" was not checked", |new| {
-        new.template["resources"][0]["identity"] = json!({})
-    });
-    it.assert_unknown("9.0.0", |new| {
-        new.template["resources"][0]["tags"]["accr-version"] = json!("9.0.0")
-    });
+    it.assert_wrong("the operator's logs", |new| group(new)["diagnostics"] = json!({"logAnalytics": {}}));
+    it.assert_unknown("\"Containers\" was not checked", |new| group(new)["Containers"] = json!([]));
+    it.assert_unknown("\"identity\" was not checked", |new| new.template["resources"][0]["identity"] = json!({}));
+    it.assert_unknown("9.0.0", |new| new.template["resources"][0]["tags"]["accr-version"] = json!("9.0.0"));
 }

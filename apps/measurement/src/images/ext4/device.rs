@@ -190,9 +190,7 @@ mod tests {
     #[test]
     fn streamed_root_hash_matches_whole_image_hash() {
         for blocks in [1, 127, 128, 129, 128 * 128 + 1] {
-            let image: Vec<u8> = (0..blocks)
-                .flat_map(|at: u32| at.to_le_bytes().repeat(BLOCK / 4))
-                .collect();
+            let image: Vec<u8> = (0..blocks).flat_map(|at: u32| at.to_le_bytes().repeat(BLOCK / 4)).collect();
             let mut device = HashingDevice::new();
             // Use an odd chunk size, so that writes cross block boundaries.
             image.chunks(5000).for_each(|piece| device.write(piece).unwrap());
@@ -211,11 +209,7 @@ mod tests {
             device.replace(first, &[3; BLOCK]);
             device.replace(second, &[4; BLOCK]);
             let empty = vec![0; BLOCK * blocks as usize];
-            assert_eq!(
-                device.root(),
-                expected(&[&[3; BLOCK][..], &empty, &[4; BLOCK]].concat()),
-                "{blocks} blocks"
-            );
+            assert_eq!(device.root(), expected(&[&[3; BLOCK][..], &empty, &[4; BLOCK]].concat()), "{blocks} blocks");
         }
     }
 

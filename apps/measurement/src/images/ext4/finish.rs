@@ -52,14 +52,7 @@ impl FileSystem {
         let bitmaps = self.device.blocks();
         let valid = bitmaps + 2 * groups.number;
         let size = valid.max((groups.number - 1) * GROUP_BLOCKS + 1);
-        let layout = Layout {
-            groups,
-            inodes,
-            table,
-            bitmaps,
-            valid,
-            size,
-        };
+        let layout = Layout { groups, inodes, table, bitmaps, valid, size };
         let usages = self.write_bitmaps(&layout)?;
         self.device.skip(size - valid)?;
         self.write_descriptors(&layout, &usages);
@@ -88,10 +81,7 @@ impl FileSystem {
         let start = self.device.blocks();
         let mut left = BLOCK;
         let own = [(number, &b"."[..]), (parent, b"..")];
-        for (child, name) in own
-            .into_iter()
-            .chain(children.iter().map(|(child, name)| (*child, &**name)))
-        {
+        for (child, name) in own.into_iter().chain(children.iter().map(|(child, name)| (*child, &**name))) {
             let length = 8 + name.len().next_multiple_of(4);
             if left < length + END_BYTES {
                 self.end_block(left)?;
@@ -114,8 +104,7 @@ impl FileSystem {
     /// Fills the rest of a directory block with an empty record.
     fn end_block(&mut self, left: usize) -> Result<()> {
         let length = u16::try_from(left).unwrap_or_default();
-        self.device
-            .write(&[&[0; 4][..], &length.to_le_bytes(), &[0; 2]].concat())?;
+        self.device.write(&[&[0; 4][..], &length.to_le_bytes(), &[0; 2]].concat())?;
         self.device.pad()
     }
 
@@ -123,11 +112,8 @@ impl FileSystem {
         let end = self.device.blocks() + groups.number * groups.table_blocks();
         for at in 0..self.inodes().len() {
             let is_reserved = at + 1 != ROOT as usize && at + 1 < FIRST as usize;
-            let bytes = self
-                .inodes()
-                .get(at)
-                .filter(|_| !is_reserved)
-                .map_or([0; INODE], super::device::Inode::to_bytes);
+            let bytes =
+                self.inodes().get(at).filter(|_| !is_reserved).map_or([0; INODE], super::device::Inode::to_bytes);
             self.device.write(&bytes)?;
         }
         self.device.pad()?;
@@ -161,11 +147,7 @@ impl FileSystem {
             let inodes = self.inodes().iter().skip(first as usize).take(used as usize);
             let directories = inodes.filter(|inode| inode.is_directory()).count();
             let directories = u32::try_from(directories).unwrap_or_default();
-            usages.push(Usage {
-                free_blocks,
-                free_inodes: per_group - used,
-                directories,
-            });
+            usages.push(Usage { free_blocks, free_inodes: per_group - used, directories });
         }
         Ok(usages)
     }
@@ -197,14 +179,8 @@ impl Groups {
             let least = u64::from((inodes - 1) / per_group) * data + 1;
             u32::try_from(u64::from(blocks).max(least).div_ceil(data)).unwrap_or(u32::MAX)
         };
-        let all = (16..=GROUP_BLOCKS).step_by(16).map(|inodes| Self {
-            number: number(inodes),
-            inodes,
-        });
-        all.min_by_key(|groups| groups.number).unwrap_or(Self {
-            number: u32::MAX,
-            inodes: 16,
-        })
+        let all = (16..=GROUP_BLOCKS).step_by(16).map(|inodes| Self { number: number(inodes), inodes });
+        all.min_by_key(|groups| groups.number).unwrap_or(Self { number: u32::MAX, inodes: 16 })
     }
 
     /// Returns the number of blocks that one group's inodes occupy.
@@ -293,12 +269,6 @@ mod tests {
         assert_eq!(Groups::best(20, 17), Groups { number: 1, inodes: 32 });
         assert_eq!(Groups::best(40_000, 11), Groups { number: 2, inodes: 16 });
         // More inodes than fit in one group.
-        assert_eq!(
-            Groups::best(20, 40_000),
-            Groups {
-                number: 2,
-                inodes: 20_000
-            }
-        );
+        assert_eq!(Groups::best(20, 40_000), Groups { number: 2, inodes: 20_000 });
     }
 }

@@ -45,29 +45,15 @@ pub(crate) struct FileSystem {
 
 impl FileSystem {
     pub(crate) fn new() -> Result<Self> {
-        let mut system = Self {
-            device: HashingDevice::new(),
-            inodes: Vec::new(),
-            text: 0,
-        };
+        let mut system = Self { device: HashingDevice::new(), inodes: Vec::new(), text: 0 };
         system.inodes.resize_with(FIRST as usize - 1, Inode::default);
-        let root = InodeMetadata {
-            mode: DIRECTORY | 0o755,
-            ..InodeMetadata::default()
-        };
-        *system.inode(ROOT)? = Inode {
-            description: root,
-            links: 2,
-            ..Inode::default()
-        };
+        let root = InodeMetadata { mode: DIRECTORY | 0o755, ..InodeMetadata::default() };
+        *system.inode(ROOT)? = Inode { description: root, links: 2, ..Inode::default() };
         // Reserve blocks for the superblock and group descriptors, whose contents are not known until the end.
         for _ in 0..=super::DESCRIPTOR_BLOCKS {
             system.device.write_open(&[0; BLOCK])?;
         }
-        let lost = InodeMetadata {
-            mode: DIRECTORY | 0o700,
-            ..InodeMetadata::default()
-        };
+        let lost = InodeMetadata { mode: DIRECTORY | 0o700, ..InodeMetadata::default() };
         system.create(ROOT, b"lost+found", lost, Values::new())?;
         Ok(system)
     }
@@ -80,9 +66,7 @@ impl FileSystem {
         let Some((name, parents)) = path.split_last() else {
             return self.add_root(entry).map_err(|why| attach_entry_name(entry, why));
         };
-        let parent = self
-            .ensure_directories(parents)
-            .map_err(|why| attach_entry_name(entry, why))?;
+        let parent = self.ensure_directories(parents).map_err(|why| attach_entry_name(entry, why))?;
         let last = entry.name.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
         if last == OPAQUE {
             return self.mark_opaque(parent).map_err(|why| attach_entry_name(entry, why));
@@ -91,32 +75,25 @@ impl FileSystem {
             if matches!(hidden, b"" | b"." | b"..") {
                 return Err(refused("the whiteout entry does not specify a file".into()));
             }
-            let device = InodeMetadata {
-                mode: CHARACTER_DEVICE,
-                ..InodeMetadata::default()
-            };
+            let device = InodeMetadata { mode: CHARACTER_DEVICE, ..InodeMetadata::default() };
             return self
                 .create(parent, hidden, device, Values::new())
                 .map(drop)
                 .map_err(|why| attach_entry_name(entry, why));
         }
         if entry.kind == EntryKind::HardLink {
-            return self
-                .link(parent, name, &entry.target)
-                .map_err(|why| attach_entry_name(entry, why));
+            return self.link(parent, name, &entry.target).map_err(|why| attach_entry_name(entry, why));
         }
-        let number = self
-            .create(parent, name, describe(entry), values(entry))
-            .map_err(|why| attach_entry_name(entry, why))?;
+        let number =
+            self.create(parent, name, describe(entry), values(entry)).map_err(|why| attach_entry_name(entry, why))?;
         match entry.kind {
-            EntryKind::SymbolicLink => self
-                .set_symlink_target(number, &entry.target)
-                .map_err(|why| attach_entry_name(entry, why)),
+            EntryKind::SymbolicLink => {
+                self.set_symlink_target(number, &entry.target).map_err(|why| attach_entry_name(entry, why))
+            }
             EntryKind::File if entry.size > 0 => {
                 let start = self.device.blocks();
                 archive.read_content(|piece| self.device.write(piece))?;
-                self.set_extents(number, start, entry.size)
-                    .map_err(|why| attach_entry_name(entry, why))
+                self.set_extents(number, start, entry.size).map_err(|why| attach_entry_name(entry, why))
             }
             _ => Ok(()),
         }
@@ -124,17 +101,10 @@ impl FileSystem {
 
     /// Counts an entry's name, link target and attributes towards the memory limit.
     fn count(&mut self, entry: &TarEntry) -> Result<()> {
-        let attributes: usize = entry
-            .attributes
-            .iter()
-            .map(|(name, value)| name.len() + value.len())
-            .sum();
+        let attributes: usize = entry.attributes.iter().map(|(name, value)| name.len() + value.len()).sum();
         self.text += entry.name.len() + entry.target.len() + attributes;
         if self.text > MAX_TEXT_BYTES {
-            return Err(Error::TooLarge(format!(
-                "more than {} MiB of file names",
-                MAX_TEXT_BYTES >> 20
-            )));
+            return Err(Error::TooLarge(format!("more than {} MiB of file names", MAX_TEXT_BYTES >> 20)));
         }
         Ok(())
     }
@@ -193,10 +163,7 @@ impl FileSystem {
         if number > MAX_INODES {
             return Err(Error::TooLarge(format!("more than {MAX_INODES} files")).into());
         }
-        self.inodes.push(Inode {
-            links: if is_directory { 2 } else { 1 },
-            ..Inode::default()
-        });
+        self.inodes.push(Inode { links: if is_directory { 2 } else { 1 }, ..Inode::default() });
         self.set_metadata(number, description, values)?;
         let parent = self.inode(parent)?;
         parent.children.insert(name.into(), number);
@@ -238,11 +205,7 @@ impl FileSystem {
     /// Marks a directory as opaque, which hides its contents in lower layers.
     fn mark_opaque(&mut self, directory: u32) -> ImageResult {
         let inode = self.inode(directory)?;
-        let mut values = inode
-            .attributes
-            .as_ref()
-            .map(|attributes| attributes.all())
-            .unwrap_or_default();
+        let mut values = inode.attributes.as_ref().map(|attributes| attributes.all()).unwrap_or_default();
         values.insert(b"trusted.overlay.opaque".to_vec(), b"y".to_vec());
         let description = inode.description.round_trip_times();
         self.set_metadata(directory, description, values)
@@ -260,12 +223,7 @@ impl FileSystem {
                 return Err("a hard link would replace an entry's only name".into());
             }
         }
-        let missing = || {
-            format!(
-                "the link target {} is not in this layer",
-                crate::images::quote_name(target)
-            )
-        };
+        let missing = || format!("the link target {} is not in this layer", crate::images::quote_name(target));
         let mut number = ROOT;
         for name in clean(target)? {
             number = self.inode(number)?.children.get(name).copied().ok_or_else(missing)?;
@@ -327,9 +285,7 @@ impl FileSystem {
 
     pub(super) fn inode(&mut self, number: u32) -> Result<&mut Inode> {
         let index = (number as usize).wrapping_sub(1);
-        self.inodes
-            .get_mut(index)
-            .ok_or_else(|| Error::TooLarge(format!("internal error: there is no inode {number}")))
+        self.inodes.get_mut(index).ok_or_else(|| Error::TooLarge(format!("internal error: there is no inode {number}")))
     }
 
     pub(super) fn inodes(&self) -> &[Inode] {

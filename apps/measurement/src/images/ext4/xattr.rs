@@ -56,10 +56,7 @@ pub(super) struct Attributes {
 
 impl Attribute {
     pub(super) fn new(name: &[u8], value: Vec<u8>) -> Self {
-        let prefix = PREFIXES
-            .into_iter()
-            .find(|(_, prefix)| name.starts_with(prefix))
-            .unwrap_or_default();
+        let prefix = PREFIXES.into_iter().find(|(_, prefix)| name.starts_with(prefix)).unwrap_or_default();
         let name = name.strip_prefix(prefix.1).unwrap_or(name).to_vec();
         Self { prefix, name, value }
     }
@@ -69,10 +66,7 @@ impl Attribute {
     }
 
     fn hash(&self) -> u32 {
-        let hash = self
-            .name
-            .iter()
-            .fold(0u32, |hash, byte| hash.rotate_left(5) ^ u32::from(*byte));
+        let hash = self.name.iter().fold(0u32, |hash, byte| hash.rotate_left(5) ^ u32::from(*byte));
         self.value.chunks(4).fold(hash, |hash, word| {
             let word = word.iter().rev().fold(0, |word, byte| word << 8 | u32::from(*byte));
             hash.rotate_left(16) ^ word
@@ -105,16 +99,11 @@ impl Attributes {
                 block -= size;
                 placed.block.push(attribute);
             } else {
-                return Err(format!(
-                    "the extended attribute {:?} is too large",
-                    String::from_utf8_lossy(&name)
-                ));
+                return Err(format!("the extended attribute {:?} is too large", String::from_utf8_lossy(&name)));
             }
         }
         if placed.block.len() > MAX_IN_BLOCK {
-            return Err(format!(
-                "more than {MAX_IN_BLOCK} extended attributes do not fit in the inode"
-            ));
+            return Err(format!("more than {MAX_IN_BLOCK} extended attributes do not fit in the inode"));
         }
         sort(&mut placed.block);
         Ok(placed)
@@ -185,13 +174,7 @@ fn put<const SIZE: usize>(list: &[Attribute], record: &mut Record<SIZE>, start: 
     let mut end = SIZE;
     for attribute in list {
         end -= attribute.value.len().next_multiple_of(4);
-        record.put(
-            entry,
-            &[
-                u8::try_from(attribute.name.len()).unwrap_or_default(),
-                attribute.prefix.0,
-            ],
-        );
+        record.put(entry, &[u8::try_from(attribute.name.len()).unwrap_or_default(), attribute.prefix.0]);
         record.put_u16(entry + 2, u16::try_from(end - origin).unwrap_or_default());
         record.put_u32(entry + 8, u32::try_from(attribute.value.len()).unwrap_or_default());
         record.put_u32(entry + 12, attribute.hash());
@@ -206,12 +189,7 @@ mod tests {
     use super::*;
 
     fn place(pairs: &[(&str, usize)]) -> Result<Attributes, String> {
-        Attributes::place(
-            pairs
-                .iter()
-                .map(|(name, size)| (name.as_bytes().to_vec(), vec![7; *size]))
-                .collect(),
-        )
+        Attributes::place(pairs.iter().map(|(name, size)| (name.as_bytes().to_vec(), vec![7; *size])).collect())
     }
 
     #[test]

@@ -76,11 +76,7 @@ impl ImageCandidate {
                  skopeo copy";
             return Err(Error::image("the archive", why));
         }
-        let mut images = if store.has("index.json") {
-            images_in_index(store)?
-        } else {
-            Vec::new()
-        };
+        let mut images = if store.has("index.json") { images_in_index(store)? } else { Vec::new() };
         if !store.has("manifest.json") {
             return Ok(images);
         }
@@ -103,11 +99,7 @@ impl ImageCandidate {
         if self.layers.is_empty() {
             self.layers = saved.layers;
         }
-        let new: Vec<String> = saved
-            .names
-            .into_iter()
-            .filter(|name| !self.names.contains(name))
-            .collect();
+        let new: Vec<String> = saved.names.into_iter().filter(|name| !self.names.contains(name)).collect();
         self.names.extend(new);
     }
 
@@ -119,10 +111,9 @@ impl ImageCandidate {
         }
         match (images.pop(), images.is_empty(), name) {
             (Some(image), true, _) => Ok(image),
-            (Some(_), false, _) => Err(Error::image(
-                "the archive",
-                format!("several images were found. Specify one of them ({known})"),
-            )),
+            (Some(_), false, _) => {
+                Err(Error::image("the archive", format!("several images were found. Specify one of them ({known})")))
+            }
             (None, _, Some(name)) if !known.is_empty() => {
                 let name = quote_name(name.as_bytes());
                 Err(Error::image(
@@ -148,17 +139,8 @@ impl ImageCandidate {
 
 impl From<DockerSaveEntry> for ImageCandidate {
     fn from(saved: DockerSaveEntry) -> Self {
-        let DockerSaveEntry {
-            config,
-            repo_tags,
-            layers,
-        } = saved;
-        Self {
-            config,
-            layers,
-            digests: Vec::new(),
-            names: repo_tags.unwrap_or_default(),
-        }
+        let DockerSaveEntry { config, repo_tags, layers } = saved;
+        Self { config, layers, digests: Vec::new(), names: repo_tags.unwrap_or_default() }
     }
 }
 
@@ -170,12 +152,8 @@ fn is_for_this_platform(store: &Store, config: &str) -> Result<bool> {
 /// Returns the `linux/amd64` images listed in an OCI layout's `index.json`.
 fn images_in_index(store: &Store) -> Result<Vec<ImageCandidate>> {
     let index: IndexOrManifest = parse(&store.read_small_file("index.json")?, "index.json")?;
-    let mut waiting: Vec<(Descriptor, Vec<String>, Vec<String>)> = index
-        .manifests
-        .unwrap_or_default()
-        .into_iter()
-        .map(|entry| (entry, Vec::new(), Vec::new()))
-        .collect();
+    let mut waiting: Vec<(Descriptor, Vec<String>, Vec<String>)> =
+        index.manifests.unwrap_or_default().into_iter().map(|entry| (entry, Vec::new(), Vec::new())).collect();
     let mut images: Vec<ImageCandidate> = Vec::new();
     let mut seen = 0;
     while let Some((descriptor, mut digests, mut names)) = waiting.pop() {
@@ -191,29 +169,17 @@ fn images_in_index(store: &Store) -> Result<Vec<ImageCandidate>> {
         digests.insert(0, descriptor.digest.clone());
         names.extend(descriptor.names());
         if let Some(manifests) = document.manifests {
-            waiting.extend(
-                manifests
-                    .into_iter()
-                    .map(|child| (child, digests.clone(), names.clone())),
-            );
+            waiting.extend(manifests.into_iter().map(|child| (child, digests.clone(), names.clone())));
         } else if let Some(config) = document.config {
             if !config.is_image_config() {
                 continue;
             }
             let layers = document.layers.unwrap_or_default();
-            let layers = layers
-                .iter()
-                .map(|layer| blob_path(&layer.digest))
-                .collect::<Result<_>>()?;
+            let layers = layers.iter().map(|layer| blob_path(&layer.digest)).collect::<Result<_>>()?;
             match images.iter_mut().find(|image| image.digests.first() == digests.first()) {
                 // This manifest was already found under another name, so only add the new names to the known image.
                 Some(known) => known.names.append(&mut names),
-                None => images.push(ImageCandidate {
-                    config: blob_path(&config.digest)?,
-                    layers,
-                    digests,
-                    names,
-                }),
+                None => images.push(ImageCandidate { config: blob_path(&config.digest)?, layers, digests, names }),
             }
         } else {
             return Err(Error::image(file, "expected an image manifest or a manifest list"));
@@ -232,32 +198,22 @@ impl Descriptor {
     /// Returns whether the descriptor may refer to a `linux/amd64` image. Build attestations are detected by their
     /// annotation, because some tools omit their `unknown` platform.
     fn may_run(&self) -> bool {
-        let is_about_another = self
-            .annotations
-            .iter()
-            .flatten()
-            .any(|(key, _)| key == "vnd.docker.reference.type");
+        let is_about_another = self.annotations.iter().flatten().any(|(key, _)| key == "vnd.docker.reference.type");
         !is_about_another && self.platform.as_ref().is_none_or(Platform::is_linux_amd64)
     }
 
     /// Returns whether the descriptor refers to an image configuration. Signatures and SBOMs use other media types.
     fn is_image_config(&self) -> bool {
-        const IMAGE_CONFIG_TYPES: [&str; 2] = [
-            "application/vnd.oci.image.config.v1+json",
-            "application/vnd.docker.container.image.v1+json",
-        ];
-        self.media_type
-            .as_deref()
-            .is_none_or(|kind| IMAGE_CONFIG_TYPES.contains(&kind))
+        const IMAGE_CONFIG_TYPES: [&str; 2] =
+            ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
+        self.media_type.as_deref().is_none_or(|kind| IMAGE_CONFIG_TYPES.contains(&kind))
     }
 
     fn names(&self) -> Vec<String> {
         let annotations = self.annotations.iter().flatten();
         let is_name = |key: &str| matches!(key, "org.opencontainers.image.ref.name" | "io.containerd.image.name");
-        let mut names: Vec<String> = annotations
-            .filter(|(key, _)| is_name(key))
-            .map(|(_, name)| name.clone())
-            .collect();
+        let mut names: Vec<String> =
+            annotations.filter(|(key, _)| is_name(key)).map(|(_, name)| name.clone()).collect();
         // Sort the image's names longest first, because the longer name is the full image reference.
         names.sort_by_key(|name| std::cmp::Reverse(name.len()));
         names

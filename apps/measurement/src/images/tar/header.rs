@@ -64,12 +64,7 @@ impl Block {
         let own = 148..156;
         let byte = |(at, byte): (usize, &u8)| if own.contains(&at) { b' ' } else { *byte };
         let unsigned: i64 = self.0.iter().enumerate().map(|pair| i64::from(byte(pair))).sum();
-        let signed: i64 = self
-            .0
-            .iter()
-            .enumerate()
-            .map(|pair| i64::from(byte(pair).cast_signed()))
-            .sum();
+        let signed: i64 = self.0.iter().enumerate().map(|pair| i64::from(byte(pair).cast_signed())).sum();
         match parse_octal(self.field(148, 8)) {
             Some(sum) if sum == unsigned || sum == signed => Ok(()),
             _ => Err("the entry header has an incorrect checksum".into()),
@@ -136,9 +131,7 @@ impl Block {
             Format::Gnu | Format::Old => {
                 let time = |at| match self.field(at, 12).first() {
                     None | Some(0) => Ok(None),
-                    Some(_) => self
-                        .number(at, 12, "time")
-                        .map(|seconds| Some(time_from_seconds(seconds))),
+                    Some(_) => self.number(at, 12, "time").map(|seconds| Some(time_from_seconds(seconds))),
                 };
                 (entry.accessed, entry.changed) = (time(345)?, time(357)?);
                 0
@@ -196,20 +189,12 @@ fn parse_octal(field: &[u8]) -> Option<i64> {
 /// Parses a base-256 field: a marker bit followed by a big-endian two's complement number.
 fn parse_base256(first: u8, rest: &[u8]) -> Option<i64> {
     // The sign bit follows the marker bit.
-    let first = if first & 0x40 == 0 {
-        i64::from(first & 0x3f)
-    } else {
-        i64::from(first.cast_signed())
-    };
-    rest.iter()
-        .try_fold(first, |sum, byte| sum.checked_mul(256)?.checked_add(i64::from(*byte)))
+    let first = if first & 0x40 == 0 { i64::from(first & 0x3f) } else { i64::from(first.cast_signed()) };
+    rest.iter().try_fold(first, |sum, byte| sum.checked_mul(256)?.checked_add(i64::from(*byte)))
 }
 
 fn time_from_seconds(seconds: i64) -> Time {
-    Time {
-        seconds,
-        nanoseconds: 0,
-    }
+    Time { seconds, nanoseconds: 0 }
 }
 
 fn permissions(mode: i64) -> u16 {

@@ -11,23 +11,11 @@ pub(super) struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     pub(super) fn file(name: &'a str, content: &'a [u8]) -> Self {
-        Self {
-            name,
-            flag: b'0',
-            target: "",
-            content,
-            size: content.len() as u64,
-        }
+        Self { name, flag: b'0', target: "", content, size: content.len() as u64 }
     }
 
     pub(super) fn without_content(flag: u8, name: &'a str, target: &'a str) -> Self {
-        Self {
-            name,
-            flag,
-            target,
-            content: b"",
-            size: 0,
-        }
+        Self { name, flag, target, content: b"", size: 0 }
     }
 
     pub(super) fn bytes(&self) -> Vec<u8> {

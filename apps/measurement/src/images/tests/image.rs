@@ -20,10 +20,7 @@ impl Layout {
 
     /// Adds an image with the given layers and returns its manifest descriptor.
     fn image(&mut self, layers: &[Vec<u8>], config: &Value) -> Value {
-        let ids: Vec<String> = layers
-            .iter()
-            .map(|layer| format!("sha256:{}", hex::encode(sha256(layer))))
-            .collect();
+        let ids: Vec<String> = layers.iter().map(|layer| format!("sha256:{}", hex::encode(sha256(layer)))).collect();
         let config = json!({
             "architecture": "amd64", "os": "linux", "config": config, "rootfs": {"type": "layers", "diff_ids": ids},
         });
@@ -33,18 +30,11 @@ impl Layout {
     }
 
     fn index(&mut self, manifests: &Value) {
-        self.0.push((
-            "index.json".into(),
-            json!({"manifests": manifests}).to_string().into_bytes(),
-        ));
+        self.0.push(("index.json".into(), json!({"manifests": manifests}).to_string().into_bytes()));
     }
 
     fn archive(&self, file: &Path) {
-        let entries: Vec<Entry> = self
-            .0
-            .iter()
-            .map(|(name, content)| Entry::file(name, content))
-            .collect();
+        let entries: Vec<Entry> = self.0.iter().map(|(name, content)| Entry::file(name, content)).collect();
         fs::write(file, archive(&entries)).unwrap();
     }
 
@@ -68,9 +58,7 @@ fn zstd(bytes: &[u8]) -> Vec<u8> {
 }
 
 fn layers() -> Vec<Vec<u8>> {
-    (0..5u8)
-        .map(|at| archive(&[Entry::file("same", &vec![at; 9000])]))
-        .collect()
+    (0..5u8).map(|at| archive(&[Entry::file("same", &vec![at; 9000])])).collect()
 }
 
 fn read(file: &Path, name: Option<&str>) -> Result<Image, String> {
@@ -98,28 +86,16 @@ fn oci_layout_is_read_from_archive_and_directory() {
     assert_eq!(image, read(&directory, None).unwrap());
     let expected: Vec<_> = layers().iter().map(|layer| measure(&**layer).unwrap()).collect();
     assert_eq!(image.layers, expected, "in their order");
-    assert_eq!(
-        image.digests,
-        [manifest["digest"].as_str().unwrap(), list["digest"].as_str().unwrap()]
-    );
+    assert_eq!(image.digests, [manifest["digest"].as_str().unwrap(), list["digest"].as_str().unwrap()]);
     assert_eq!(image.names, ["r.example/a:1.0", "1.0"]);
-    assert_eq!(
-        (image.config.entrypoint, image.config.cmd),
-        (vec!["/app".to_owned()], vec![])
-    );
-    assert_eq!(
-        (image.config.user.as_str(), image.config.env),
-        ("7:8", vec!["PATH=/bin".to_owned()])
-    );
+    assert_eq!((image.config.entrypoint, image.config.cmd), (vec!["/app".to_owned()], vec![]));
+    assert_eq!((image.config.user.as_str(), image.config.env), ("7:8", vec!["PATH=/bin".to_owned()]));
     // Select the image by a reference that contains its digest.
     let reference = format!("r.example/a@{}", list["digest"].as_str().unwrap());
     assert!(read(&file, Some(&reference)).is_ok());
     assert!(Image::is_in(&file, &reference).unwrap() && !Image::is_in(&file, "other").unwrap());
     let error = read(&file, Some(&format!("r.example/a@sha256:{}", "0".repeat(64)))).unwrap_err();
-    assert!(
-        error.contains("no image") && error.contains("r.example/a:1.0"),
-        "{error}"
-    );
+    assert!(error.contains("no image") && error.contains("r.example/a:1.0"), "{error}");
 }
 
 #[test]
@@ -145,22 +121,10 @@ fn docker_save_archive_is_read() {
     assert_eq!(image.layers, [measure(&*layer).unwrap(); 2]);
     assert!(image.digests.is_empty());
     for (config, target, part) in [
-        (
-            config.as_str(),
-            "../2/layer.tar",
-            "\"2/layer.tar\": this image file is missing from the archive",
-        ),
+        (config.as_str(), "../2/layer.tar", "\"2/layer.tar\": this image file is missing from the archive"),
         (config.as_str(), "../../../etc/passwd", "is missing from the archive"),
-        (
-            &config.replace("amd64", "arm64"),
-            "../1/layer.tar",
-            "\"linux\" on \"arm64\"",
-        ),
-        (
-            &config.replace(&id[10..20], "0000000000"),
-            "../1/layer.tar",
-            "layer 1 of 2 (1/layer.tar)",
-        ),
+        (&config.replace("amd64", "arm64"), "../1/layer.tar", "\"linux\" on \"arm64\""),
+        (&config.replace(&id[10..20], "0000000000"), "../1/layer.tar", "layer 1 of 2 (1/layer.tar)"),
         ("{}", "../1/layer.tar", "c.json: unexpected JSON"),
     ] {
         let error = write(config, target).unwrap_err();
@@ -176,25 +140,14 @@ fn docker_archive_with_incomplete_index_is_read() {
     let file = place.path().join("saved.tar");
     let layers = layers();
     let expected: Vec<_> = layers.iter().map(|layer| measure(&**layer).unwrap()).collect();
-    for (form, manifest_layers) in [
-        ("by digest", None),
-        ("null", Some(json!(null))),
-        ("empty", Some(json!([]))),
-    ] {
+    for (form, manifest_layers) in [("by digest", None), ("null", Some(json!(null))), ("empty", Some(json!([])))] {
         let mut layout = Layout::default();
-        let ids: Vec<String> = layers
-            .iter()
-            .map(|layer| format!("sha256:{}", hex::encode(sha256(layer))))
-            .collect();
+        let ids: Vec<String> = layers.iter().map(|layer| format!("sha256:{}", hex::encode(sha256(layer)))).collect();
         let config = json!({"architecture": "amd64", "os": "linux", "rootfs": {"diff_ids": ids}});
         let config = layout.blob(config.to_string().into_bytes());
         let blob = |value: &Value| value["digest"].as_str().unwrap().replace("sha256:", "blobs/sha256/");
         let files: Vec<String> = layers.iter().map(|layer| blob(&layout.blob(layer.clone()))).collect();
-        let tags = if manifest_layers.is_some() {
-            json!(["a:1"])
-        } else {
-            json!(null)
-        };
+        let tags = if manifest_layers.is_some() { json!(["a:1"]) } else { json!(null) };
         let mut saved = vec![json!({"Config": blob(&config), "RepoTags": tags, "Layers": files, "LayerSources": {}})];
         let manifests = match manifest_layers {
             Some(layers) => {
@@ -207,15 +160,9 @@ fn docker_archive_with_incomplete_index_is_read() {
         // An additional image for another platform is ignored.
         let arm = layout.blob(json!({"architecture": "arm64", "os": "linux"}).to_string().into_bytes());
         saved.push(json!({"Config": blob(&arm), "Layers": []}));
-        layout
-            .0
-            .push(("manifest.json".into(), json!(saved).to_string().into_bytes()));
+        layout.0.push(("manifest.json".into(), json!(saved).to_string().into_bytes()));
         layout.archive(&file);
-        assert_eq!(
-            read(&file, None).map(|image| image.layers),
-            Ok(expected.clone()),
-            "{form}"
-        );
+        assert_eq!(read(&file, None).map(|image| image.layers), Ok(expected.clone()), "{form}");
     }
 }
 
@@ -226,10 +173,7 @@ fn docker_archive_from_containerd_store_is_read() {
     let file = place.path().join("saved.tar");
     let layers = layers();
     let mut layout = Layout::default();
-    let ids: Vec<String> = layers
-        .iter()
-        .map(|layer| format!("sha256:{}", hex::encode(sha256(layer))))
-        .collect();
+    let ids: Vec<String> = layers.iter().map(|layer| format!("sha256:{}", hex::encode(sha256(layer)))).collect();
     let config = json!({"architecture": "amd64", "os": "linux", "config": {}, "rootfs": {"diff_ids": ids}});
     let mut config = layout.blob(config.to_string().into_bytes());
     config["mediaType"] = json!("application/vnd.oci.image.config.v1+json");
@@ -243,10 +187,7 @@ fn docker_archive_from_containerd_store_is_read() {
     };
     let mut arm = gone(json!({"architecture": "arm64", "os": "linux", "variant": "v8"}), "arm");
     arm["annotations"] = json!({});
-    let attestation = gone(
-        json!({"architecture": "unknown", "os": "unknown"}),
-        "attestation-manifest",
-    );
+    let attestation = gone(json!({"architecture": "unknown", "os": "unknown"}), "attestation-manifest");
     let without_platform = gone(json!(null), "attestation-manifest");
     let list = json!({"manifests": [arm, attestation, without_platform, manifest]});
     let mut list = layout.blob(list.to_string().into_bytes());
@@ -273,18 +214,12 @@ fn multi_frame_zstd_layer_is_measured() {
     let (start, end) = layer.split_at(1000);
     let table = [&[0x5e, 0x2a, 0x4d, 0x18, 3, 0, 0, 0][..], b"toc"].concat();
     let expected = measure(&*layer).unwrap();
-    for packed in [
-        zstd(&layer),
-        [&*zstd(start), &table, &zstd(end), &table].concat(),
-        [&*table, &zstd(&layer)].concat(),
-    ] {
+    for packed in
+        [zstd(&layer), [&*zstd(start), &table, &zstd(end), &table].concat(), [&*table, &zstd(&layer)].concat()]
+    {
         assert_eq!(measure(&*packed).unwrap(), expected);
     }
-    for packed in [
-        &zstd(&layer)[..20],
-        &[&*zstd(&layer), &table[..9]].concat(),
-        &[&*zstd(&layer), b"other"].concat(),
-    ] {
+    for packed in [&zstd(&layer)[..20], &[&*zstd(&layer), &table[..9]].concat(), &[&*zstd(&layer), b"other"].concat()] {
         assert!(measure(packed).is_err(), "a damaged layer");
     }
 }
@@ -306,17 +241,9 @@ fn modified_and_ambiguous_images_are_rejected() {
     // A manifest that does not match its digest.
     let manifest = directory.join(format!("blobs/sha256/{}", &digest[7..]));
     fs::write(&manifest, fs::read_to_string(&manifest).unwrap() + " ").unwrap();
-    assert!(
-        read(&directory, Some(digest))
-            .unwrap_err()
-            .contains("does not match its digest")
-    );
+    assert!(read(&directory, Some(digest)).unwrap_err().contains("does not match its digest"));
     // A digest that attempts path traversal out of the directory.
-    fs::write(
-        directory.join("index.json"),
-        json!({"manifests": [{"digest": "sha256:../../x"}]}).to_string(),
-    )
-    .unwrap();
+    fs::write(directory.join("index.json"), json!({"manifests": [{"digest": "sha256:../../x"}]}).to_string()).unwrap();
     assert!(read(&directory, None).unwrap_err().contains("not a SHA-256 digest"));
     fs::remove_file(directory.join("index.json")).unwrap();
     let saved = json!([{"Config": "../secret", "Layers": []}]).to_string();

@@ -25,11 +25,7 @@ fn measure_error(entries: &[Entry]) -> String {
 fn root_hashes_match_reference_implementation() {
     let list = std::fs::read_to_string(samples().join("root-hashes.txt")).unwrap();
     let mut compared = 0;
-    for (hash, name) in list
-        .lines()
-        .filter(|line| !line.starts_with('#'))
-        .filter_map(|line| line.split_once(' '))
-    {
+    for (hash, name) in list.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once(' ')) {
         let file = std::fs::File::open(samples().join(name)).unwrap();
         let measured = measure(file).unwrap();
         assert_eq!(hex::encode(measured.root_hash), hash, "{name}");
@@ -45,30 +41,19 @@ fn compression_does_not_affect_measurement() {
     packed.write_all(&plain).unwrap();
     let packed = packed.finish().unwrap();
     assert_eq!(measure(&*packed).unwrap(), measure(&*plain).unwrap());
-    assert!(
-        measure(&packed[..packed.len() / 2])
-            .unwrap_err()
-            .to_string()
-            .contains("is truncated")
-    );
+    assert!(measure(&packed[..packed.len() / 2]).unwrap_err().to_string().contains("is truncated"));
 }
 
 #[test]
 fn any_layer_change_alters_root_hash() {
-    let base = measure_entries(&[Entry::file("a", b"1"), Entry::without_content(b'5', "d", "")])
-        .unwrap()
-        .root_hash;
+    let base = measure_entries(&[Entry::file("a", b"1"), Entry::without_content(b'5', "d", "")]).unwrap().root_hash;
     for other in [
         vec![Entry::file("a", b"2"), Entry::without_content(b'5', "d", "")],
         vec![Entry::file("b", b"1"), Entry::without_content(b'5', "d", "")],
         vec![Entry::file("a", b"1"), Entry::without_content(b'5', "e", "")],
         vec![Entry::file("a", b"1")],
         vec![Entry::file("a", b"1"), Entry::without_content(b'6', "d", "")],
-        vec![
-            Entry::file("a", b"1"),
-            Entry::without_content(b'5', "d", ""),
-            Entry::without_content(b'1', "c", "a"),
-        ],
+        vec![Entry::file("a", b"1"), Entry::without_content(b'5', "d", ""), Entry::without_content(b'1', "c", "a")],
     ] {
         assert_ne!(measure_entries(&other).unwrap().root_hash, base);
     }
@@ -78,27 +63,12 @@ fn any_layer_change_alters_root_hash() {
 fn long_names_measure_equally_in_all_tar_formats() {
     let long = format!("{}/{}", "d".repeat(90), "n".repeat(90));
     let records = record("path", long.as_bytes());
-    let pax = [
-        Entry {
-            flag: b'x',
-            ..Entry::file("x", &records)
-        },
-        Entry::file("short", b"1"),
-    ];
+    let pax = [Entry { flag: b'x', ..Entry::file("x", &records) }, Entry::file("short", b"1")];
     let zero = format!("{long}\0");
-    let gnu = [
-        Entry {
-            flag: b'L',
-            ..Entry::file("././@LongLink", zero.as_bytes())
-        },
-        Entry::file("short", b"1"),
-    ];
+    let gnu = [Entry { flag: b'L', ..Entry::file("././@LongLink", zero.as_bytes()) }, Entry::file("short", b"1")];
     let expected = measure_entries(&pax).unwrap().root_hash;
     assert_eq!(measure_entries(&gnu).unwrap().root_hash, expected);
-    assert_ne!(
-        measure_entries(&[Entry::file("short", b"1")]).unwrap().root_hash,
-        expected
-    );
+    assert_ne!(measure_entries(&[Entry::file("short", b"1")]).unwrap().root_hash, expected);
 }
 
 #[test]
@@ -106,28 +76,16 @@ fn xattrs_in_separate_block_can_be_overwritten() {
     let big = record("SCHILY.xattr.user.big", &[7; 200]);
     let other = record("SCHILY.xattr.user.big", &[8; 200]);
     let set = |records: &[u8]| {
-        let bytes = [
-            Entry {
-                flag: b'x',
-                ..Entry::file("x", records)
-            }
-            .bytes(),
-            Entry::without_content(b'5', "d", "").bytes(),
-        ];
+        let bytes =
+            [Entry { flag: b'x', ..Entry::file("x", records) }.bytes(), Entry::without_content(b'5', "d", "").bytes()];
         bytes.concat()
     };
     let filler = Entry::file("f", &vec![1; 4096 * 200]).bytes();
     let layer = |parts: &[&[u8]]| measure(&*parts.concat()).unwrap().root_hash;
     // When an extended attribute is set twice, the second value overwrites the first in the same attribute block, so
     // the first value does not affect the root hash.
-    assert_eq!(
-        layer(&[&set(&other), &filler, &set(&big)]),
-        layer(&[&set(&big), &filler, &set(&big)])
-    );
-    assert_ne!(
-        layer(&[&set(&big), &filler, &set(&other)]),
-        layer(&[&set(&big), &filler, &set(&big)])
-    );
+    assert_eq!(layer(&[&set(&other), &filler, &set(&big)]), layer(&[&set(&big), &filler, &set(&big)]));
+    assert_ne!(layer(&[&set(&big), &filler, &set(&other)]), layer(&[&set(&big), &filler, &set(&big)]));
 }
 
 #[test]
@@ -136,45 +94,18 @@ fn conflicting_entries_are_rejected_by_name() {
     for (entries, part) in [
         (vec![file(), file()], "\"a\": a non-empty file appears more than once"),
         (vec![file(), Entry::file("a/b", b"")], "\"a\" is not a directory"),
+        (vec![file(), Entry::without_content(b'5', "a", "")], "\"a\": a directory and another entry"),
+        (vec![Entry::without_content(b'1', "l", "gone")], "\"gone\" is not in this layer"),
         (
-            vec![file(), Entry::without_content(b'5', "a", "")],
-            "\"a\": a directory and another entry",
-        ),
-        (
-            vec![Entry::without_content(b'1', "l", "gone")],
-            "\"gone\" is not in this layer",
-        ),
-        (
-            vec![
-                Entry::without_content(b'5', "d", ""),
-                Entry::without_content(b'1', "l", "d"),
-            ],
+            vec![Entry::without_content(b'5', "d", ""), Entry::without_content(b'1', "l", "d")],
             "\"l\": the link target is a directory",
         ),
-        (
-            vec![file(), Entry::without_content(b'1', "a", "a")],
-            "\"a\": a hard link would replace",
-        ),
-        (
-            vec![Entry::file(".wh.", b"")],
-            "the whiteout entry does not specify a file",
-        ),
-        (
-            vec![Entry::file(".wh...", b"")],
-            "the whiteout entry does not specify a file",
-        ),
+        (vec![file(), Entry::without_content(b'1', "a", "a")], "\"a\": a hard link would replace"),
+        (vec![Entry::file(".wh.", b"")], "the whiteout entry does not specify a file"),
+        (vec![Entry::file(".wh...", b"")], "the whiteout entry does not specify a file"),
         (vec![Entry::file("/", b"1")], "the root must be a directory"),
-        (
-            vec![Entry::without_content(b'S', "s", "")],
-            "\"s\": the entry type 'S' is not supported",
-        ),
-        (
-            vec![
-                Entry::without_content(b'5', "a\u{1b}[31m", ""),
-                Entry::file("a\u{1b}[31m", b""),
-            ],
-            "\"a\\u{1b}[31m\"",
-        ),
+        (vec![Entry::without_content(b'S', "s", "")], "\"s\": the entry type 'S' is not supported"),
+        (vec![Entry::without_content(b'5', "a\u{1b}[31m", ""), Entry::file("a\u{1b}[31m", b"")], "\"a\\u{1b}[31m\""),
     ] {
         let error = measure_error(&entries);
         assert!(error.contains(part), "{error:?}, not {part:?}");
@@ -183,18 +114,9 @@ fn conflicting_entries_are_rejected_by_name() {
 
 #[test]
 fn overlong_names_and_paths_are_rejected() {
-    for (path, part) in [
-        ("n".repeat(256), "longer than 255"),
-        ("d/".repeat(3000), "longer than 4096"),
-    ] {
+    for (path, part) in [("n".repeat(256), "longer than 255"), ("d/".repeat(3000), "longer than 4096")] {
         let records = record("path", path.as_bytes());
-        let error = measure_error(&[
-            Entry {
-                flag: b'x',
-                ..Entry::file("x", &records)
-            },
-            Entry::file("short", b"1"),
-        ]);
+        let error = measure_error(&[Entry { flag: b'x', ..Entry::file("x", &records) }, Entry::file("short", b"1")]);
         assert!(error.contains(part) && error.len() < 400, "{error}");
     }
 }
@@ -205,23 +127,10 @@ fn corrupt_archive_error_reports_location() {
     assert!(measure(&*good).is_ok());
     let mut wrong = good.clone();
     wrong[1536] = b'c';
-    let huge = Entry {
-        size: 1 << 32,
-        ..Entry::file("a", b"1")
-    }
-    .bytes();
-    let records = Entry {
-        size: 2 << 20,
-        flag: b'x',
-        ..Entry::file("x", b"1")
-    }
-    .bytes();
+    let huge = Entry { size: 1 << 32, ..Entry::file("a", b"1") }.bytes();
+    let records = Entry { size: 2 << 20, flag: b'x', ..Entry::file("x", b"1") }.bytes();
     let sparse = record("GNU.sparse.major", b"1");
-    let sparse = Entry {
-        flag: b'x',
-        ..Entry::file("x", &sparse)
-    }
-    .bytes();
+    let sparse = Entry { flag: b'x', ..Entry::file("x", &sparse) }.bytes();
     for (bytes, part) in [
         (&good[..700], "ends partway through an entry"),
         (&good[..1600], "ends partway through a header"),

@@ -46,10 +46,7 @@ fn modified_or_missing_boot_files_are_rejected() {
         let manifest = write_image(directory.path(), |_| {});
         fs::write(directory.path().join(name), "x").unwrap();
         let refusal = GuestImage::open(&manifest).unwrap_err();
-        assert!(
-            matches!(&refusal, Error::Manifest { why, .. } if why.starts_with(name)),
-            "{refusal}"
-        );
+        assert!(matches!(&refusal, Error::Manifest { why, .. } if why.starts_with(name)), "{refusal}");
         fs::remove_file(directory.path().join(name)).unwrap();
         for path in [manifest.as_path(), directory.path()] {
             assert!(matches!(GuestImage::open(path), Err(Error::Manifest { .. })));
@@ -72,9 +69,7 @@ fn invalid_manifests_are_rejected() {
         ("/programs", json!({})),
     ] {
         let directory = tempfile::tempdir().unwrap();
-        let manifest = write_image(directory.path(), |manifest| {
-            *manifest.pointer_mut(pointer).unwrap() = value
-        });
+        let manifest = write_image(directory.path(), |manifest| *manifest.pointer_mut(pointer).unwrap() = value);
         let refusal = GuestImage::open(&manifest).unwrap_err();
         assert!(matches!(refusal, Error::Manifest { .. }), "{pointer}: {refusal}");
         assert!(!refusal.to_string().contains(char::is_control), "{refusal}");
@@ -93,11 +88,7 @@ fn job_runner_manifest_gives_the_environment_and_the_memory() {
         }))
     };
     let digest = "cd".repeat(32);
-    for (size, memory) in [
-        (1100, (4096, 8192)),
-        (100, (2048, 6144)),
-        (u32::MAX, (u32::MAX, u32::MAX)),
-    ] {
+    for (size, memory) in [(1100, (4096, 8192)), (100, (2048, 6144)), (u32::MAX, (u32::MAX, u32::MAX))] {
         let image = open(json!(digest), json!(size)).unwrap();
         assert_eq!(image.environment(), Some(digest.as_str()));
         assert_eq!((image.min_memory(), image.default_memory()), memory);
@@ -117,13 +108,7 @@ fn aml_runs_unless_the_command_line_disables_it() {
         ("initcall_blacklist=other,acpi_init quiet", false),
     ] {
         let directory = tempfile::tempdir().unwrap();
-        let manifest = write_image(directory.path(), |manifest| {
-            manifest["commandLine"] = command_line.into()
-        });
-        assert_eq!(
-            GuestImage::open(&manifest).unwrap().runs_aml(),
-            runs_aml,
-            "{command_line}"
-        );
+        let manifest = write_image(directory.path(), |manifest| manifest["commandLine"] = command_line.into());
+        assert_eq!(GuestImage::open(&manifest).unwrap().runs_aml(), runs_aml, "{command_line}");
     }
 }

@@ -74,10 +74,7 @@ fn present() -> CurrentState {
     for (id, contract) in [
         ("trial", contract(json!({ "price": 1.5 }), &terms, policy)),
         ("Trial", contract(json!("a: 1 # EUR\n"), &unspeakable, json!({}))),
-        (
-            "../consortium",
-            contract(json!("# Terms\n\nof § 1"), &without, json!({})),
-        ),
+        ("../consortium", contract(json!("# Terms\n\nof § 1"), &without, json!({}))),
         ("5", contract(json!("5"), &without, json!({}))),
     ] {
         present.contracts.insert(id.into(), contract);

@@ -5,9 +5,7 @@ use std::{borrow::Cow, fmt::Write as _};
 use serde_json::Value;
 
 /// Words that YAML 1.1 or 1.2 parses as something other than a string.
-const RESERVED: [&str; 12] = [
-    "y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf", "infinity",
-];
+const RESERVED: [&str; 12] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf", "infinity"];
 /// Maximum length of an unquoted scalar, in bytes.
 const MAX_PLAIN_BYTES: usize = 120;
 

@@ -37,20 +37,15 @@ impl EntryContext<'_> {
     /// Parses an entry whose keys are the long options of `T`. Referenced files must be inside the folder, and
     /// referenced members must exist.
     pub(super) fn read<T: Args>(&self, entry: &Value) -> Result<T> {
-        let command = T::augment_args(Command::new("entry"))
-            .no_binary_name(true)
-            .disable_help_flag(true);
+        let command = T::augment_args(Command::new("entry")).no_binary_name(true).disable_help_flag(true);
         let mut words = Vec::new();
         for (key, value) in members(entry)? {
             let option = command.get_arguments().find(|option| option.get_long() == Some(key));
             let option = option.ok_or_else(|| unknown(key, command.get_arguments().filter_map(Arg::get_long)))?;
-            self.add(key, value, option, &mut words)
-                .map_err(|why| argument!("{key}: {why}"))?;
+            self.add(key, value, option, &mut words).map_err(|why| argument!("{key}: {why}"))?;
         }
         let matches = command.try_get_matches_from(words);
-        matches
-            .and_then(|matches| T::from_arg_matches(&matches))
-            .map_err(|why| argument!("{}", explain(&why)))
+        matches.and_then(|matches| T::from_arg_matches(&matches)).map_err(|why| argument!("{}", explain(&why)))
     }
 
     /// Resolves the path of a file that an entry refers to.
@@ -71,9 +66,8 @@ impl EntryContext<'_> {
             return Err(argument!("the list is empty. Add at least one value, or {all}"));
         }
         for value in values {
-            let text = value
-                .as_str()
-                .ok_or_else(|| argument!("expected a single string, but found {}", kind_of(value)))?;
+            let text =
+                value.as_str().ok_or_else(|| argument!("expected a single string, but found {}", kind_of(value)))?;
             if matches!(option.get_action(), ArgAction::SetTrue) {
                 match text {
                     "true" => words.push(format!("--{key}").into()),
@@ -102,10 +96,7 @@ pub(super) fn members(value: &Value) -> Result<Vec<(&str, &Value)>> {
     match value {
         Value::Object(members) => Ok(members.iter().map(|(name, value)| (name.as_str(), value)).collect()),
         Value::String(text) if text.is_empty() => Ok(Vec::new()),
-        other => Err(argument!(
-            "expected a mapping (KEY: VALUE), but found {}",
-            kind_of(other)
-        )),
+        other => Err(argument!("expected a mapping (KEY: VALUE), but found {}", kind_of(other))),
     }
 }
 
@@ -127,10 +118,7 @@ fn explain(error: &clap::Error) -> String {
     match error.kind() {
         ErrorKind::MissingRequiredArgument => format!("missing: {}", keys(ContextKind::InvalidArg).join(", ")),
         ErrorKind::ArgumentConflict => {
-            format!(
-                "{about} cannot be used with {}",
-                keys(ContextKind::PriorArg).join(" and ")
-            )
+            format!("{about} cannot be used with {}", keys(ContextKind::PriorArg).join(" and "))
         }
         _ => {
             let value = error.get(ContextKind::InvalidValue).map(ToString::to_string);

@@ -38,14 +38,10 @@ impl Folder {
     /// Resolves a file that `consortium.yaml` refers to, checking that it is inside the directory and safe to store in
     /// a repository.
     pub(super) fn file(&self, name: &str) -> Result<PathBuf> {
-        let is_below = Path::new(name)
-            .components()
-            .all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
+        let is_below =
+            Path::new(name).components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
         let elsewhere = || {
-            usage!(
-                "{name:?} is outside {}; all referenced files must be inside that directory",
-                self.shown.display()
-            )
+            usage!("{name:?} is outside {}; all referenced files must be inside that directory", self.shown.display())
         };
         if !is_below || name.is_empty() {
             return Err(elsewhere());
@@ -60,12 +56,8 @@ impl Folder {
             return Err(usage!("{} is not a regular file", path.display()));
         }
         let left = self.left.get().checked_sub(found.len());
-        let left = left.ok_or_else(|| {
-            usage!(
-                "the referenced files exceed the total size limit of {} MiB",
-                MAX_BYTES >> 20
-            )
-        })?;
+        let left =
+            left.ok_or_else(|| usage!("the referenced files exceed the total size limit of {} MiB", MAX_BYTES >> 20))?;
         self.left.set(left);
         if let Some(key) = ExposedKey::find(&files::plain(files::bytes(&path)?)) {
             return Err(usage!(

@@ -52,18 +52,12 @@ fn default_files(request: &KeyRequest<'_>, record: &KeyRecord) -> GrantedFiles {
             return GrantedFiles::Any;
         };
         let newest = record.newest(&first.name).map_or(0, |newest| newest.number);
-        return GrantedFiles::Since {
-            first: DataLabel::new(&first.name, newest.max(first.number)),
-            is_asked,
-        };
+        return GrantedFiles::Since { first: DataLabel::new(&first.name, newest.max(first.number)), is_asked };
     };
     // If the data owner explicitly requested a version restriction in the previous grant, keep it marked as
     // requested, so that granting again does not weaken it.
     let is_asked = matches!(previous, Some(GrantedFiles::Since { is_asked: true, .. }));
-    GrantedFiles::Since {
-        first: DataLabel::new(request.name, newest.number),
-        is_asked,
-    }
+    GrantedFiles::Since { first: DataLabel::new(request.name, newest.number), is_asked }
 }
 
 /// Sets the file version of a table grant to the file most recently encrypted for that table, if `record` lists one.
@@ -124,15 +118,8 @@ fn read_file(
     })?;
     let name = if label.is_of(name) { name } else { &label.name };
     let files = match table {
-        Some(table) => GrantedFiles::Table(TableGrant {
-            name: name.to_owned(),
-            since: label.number,
-            ..table
-        }),
-        None => GrantedFiles::Since {
-            first: DataLabel::new(name, label.number),
-            is_asked: true,
-        },
+        Some(table) => GrantedFiles::Table(TableGrant { name: name.to_owned(), since: label.number, ..table }),
+        None => GrantedFiles::Since { first: DataLabel::new(name, label.number), is_asked: true },
     };
     Ok((files, file.version_if_possible(work)?))
 }

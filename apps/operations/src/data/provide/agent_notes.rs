@@ -60,17 +60,12 @@ pub(super) fn migrate(contract: &str, name: &str, owner: &Owner<'_>) -> Result {
     // Two pages can be requested at once.
     static MIGRATING: Mutex<()> = Mutex::new(());
     let _only = MIGRATING.lock().unwrap_or_else(PoisonError::into_inner);
-    let default = owner.records().map(|directory| AgentFiles {
-        own: directory.join(DEFAULT_FOLDER),
-        shared: None,
-    });
+    let default = owner.records().map(|directory| AgentFiles { own: directory.join(DEFAULT_FOLDER), shared: None });
     let (Some(files), Ok(member)) = (owner.agent.or(default.as_ref()), owner.service.connection().identity()) else {
         return Ok(());
     };
     let old = OldTable::new(files, contract, member.id(), name);
-    let note: Option<Note> = fs::read(&old.note)
-        .ok()
-        .and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    let note: Option<Note> = fs::read(&old.note).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
     let has_note = note.is_some();
     if !has_note && journal::has_objects(contract, name, owner)? {
         return Ok(());
@@ -107,9 +102,7 @@ impl<'a> OldTable<'a> {
         let uploads = note.uploads.into_iter().map(|upload| (upload.store, upload.file));
         let here = ProfileStore::Folder(self.folder.clone());
         // A file's upload precedes its local copy, because clean rooms read the upload.
-        let objects: Vec<_> = uploads
-            .chain(local.into_iter().map(|file| (here.clone(), file)))
-            .collect();
+        let objects: Vec<_> = uploads.chain(local.into_iter().map(|file| (here.clone(), file))).collect();
         let current = objects.iter().find(|(_, file)| Some(file) == note.current.as_ref());
         let granted = current.map(|(store, file)| ProvidedData {
             name: self.name.to_owned(),
@@ -150,10 +143,7 @@ mod tests {
     #[test]
     fn d134_old_record_yields_the_current_file_and_only_the_tables_objects() {
         let directory = tempfile::tempdir().unwrap();
-        let files = AgentFiles {
-            own: directory.path().to_owned(),
-            shared: None,
-        };
+        let files = AgentFiles { own: directory.path().to_owned(), shared: None };
         let old = OldTable::new(&files, "trial", "ada", "patients");
         let [first, second] = [9, 10].map(|number| format!("{}{number}.age", old.prefix));
         for file in [first.as_str(), &second, "patients.ffffffff.11.age", "patients.age"] {

@@ -46,9 +46,7 @@ pub(super) async fn check_name(
     let mut is_meant = request.is_replacing;
     if service.secrets(contract).await?.contains(&id) {
         let written = lineage.last_change(&id, service).await?;
-        let own = journal
-            .granted()
-            .filter(|granted| granted.is_stored_by(written.as_deref()));
+        let own = journal.granted().filter(|granted| granted.is_stored_by(written.as_deref()));
         is_meant |= own.is_some_and(|granted| request.is_named || granted.source == content.file_name());
         replaced = Some(own.map_or(ReplacedSecret::Unrelated, |_| ReplacedSecret::PreviousVersion));
     }
@@ -69,12 +67,7 @@ pub(super) async fn check_name(
     let message = format!(
         "You already have other data or a secret named {name} in {contract}. Choose another name, or replace it."
     );
-    Err(ClientError::Refused {
-        status: 409,
-        code: NAME_TAKEN.into(),
-        message,
-    }
-    .into())
+    Err(ClientError::Refused { status: 409, code: NAME_TAKEN.into(), message }.into())
 }
 
 /// Completes the owner's choices with the key service that it has set up. An earlier choice to let the service hold a
@@ -97,11 +90,7 @@ pub(super) async fn check_choices(
     contract: &str,
     owner: &Owner<'_>,
 ) -> Result {
-    if let Some(obstacle) = services
-        .hosts
-        .obstacle()
-        .filter(|_| !services.allows_trusted_host && !may_exclude_hosts)
-    {
+    if let Some(obstacle) = services.hosts.obstacle().filter(|_| !services.allows_trusted_host && !may_exclude_hosts) {
         return Err(usage!("nothing was provided, because {obstacle}"));
     }
     if services.grant.key.is_none() && !is_custody_chosen && uses_key_service(contract, owner).await? {
@@ -112,15 +101,11 @@ pub(super) async fn check_choices(
         ));
     }
     if let Some(key) = &services.grant.key
-        && let (Some(identity), _) = owner_tokens(owner.service, contract)
-            .await
-            .map_err(|why| token_error(why, owner.reporter))?
+        && let (Some(identity), _) =
+            owner_tokens(owner.service, contract).await.map_err(|why| token_error(why, owner.reporter))?
     {
-        let subject = if services.hosts.is_permission_needed() {
-            identity.trusted_host_subject
-        } else {
-            identity.subject
-        };
+        let subject =
+            if services.hosts.is_permission_needed() { identity.trusted_host_subject } else { identity.subject };
         key.kek().check_role(&Network::for_owner(), &subject).await?;
     }
     Ok(())

@@ -39,11 +39,7 @@ pub(super) struct SentContent {
 
 impl SentContent {
     fn new(uploaded: UploadedObject, format: String, parts: Option<PartCounts>) -> Self {
-        Self {
-            input: uploaded.version.map(|version| InputVersion { version, format }),
-            parts,
-            file_id: uploaded.id,
-        }
+        Self { input: uploaded.version.map(|version| InputVersion { version, format }), parts, file_id: uploaded.id }
     }
 }
 
@@ -116,9 +112,7 @@ impl Content {
             file => return Ok(SentContent::new(file.send_file(upload).await?, format, None)),
         };
         let (parts, counts) = parts::send(source, upload.store, parts_folder, journal).await?;
-        let index = upload.send(0, move |(output, to), _| {
-            write_index(&parts, output).map_err(to.error_mapper())
-        });
+        let index = upload.send(0, move |(output, to), _| write_index(&parts, output).map_err(to.error_mapper()));
         Ok(SentContent::new(index.await?, format, Some(counts)))
     }
 

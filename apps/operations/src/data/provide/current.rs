@@ -51,12 +51,8 @@ async fn is_current(granted: &ProvidedData, lineage: &Lineage, owner: &Owner<'_>
 
 /// Returns whether a version's types still apply to a grant that another machine stored, or whose reply was lost.
 fn could_describe(data: &ProvidedData, granted: &DescribedInput) -> bool {
-    let is_same = |import: &ImportRecord| {
-        granted
-            .columns
-            .as_ref()
-            .is_none_or(|shared| *shared == columns_of(&import.schema))
-    };
+    let is_same =
+        |import: &ImportRecord| granted.columns.as_ref().is_none_or(|shared| *shared == columns_of(&import.schema));
     is_imported(&granted.input.format) && data.import.as_ref().is_some_and(is_same)
 }
 
@@ -172,10 +168,7 @@ impl CurrentData {
     pub async fn inspect(&self, original: Original, options: Options) -> Result<Result<ImportedTable, ImportError>> {
         // The importer trusts agreed names, but the previous import may only have assumed them.
         let is_doubtful = options.header.is_none() && self.import().is_some_and(|import| import.is_header_doubtful);
-        let options = Options {
-            agreed: self.agreed_schema(),
-            ..options
-        };
+        let options = Options { agreed: self.agreed_schema(), ..options };
         let mut inspected = ImportedTable::inspect(original, options).await?;
         if let Ok(table) = &mut inspected {
             table.is_header_doubtful |= is_doubtful;
@@ -217,23 +210,11 @@ impl CurrentData {
             return Ok(Vec::new());
         };
         let format = content.format()?;
-        Ok(stopped_by(
-            service,
-            &self.contract,
-            &input.owner,
-            &input.data,
-            &format,
-            changes_columns,
-        )
-        .await?)
+        Ok(stopped_by(service, &self.contract, &input.owner, &input.data, &format, changes_columns).await?)
     }
 
     fn is_imported(&self) -> bool {
-        self.import().is_some()
-            || self
-                .granted
-                .as_ref()
-                .is_some_and(|granted| is_imported(&granted.input.format))
+        self.import().is_some() || self.granted.as_ref().is_some_and(|granted| is_imported(&granted.input.format))
     }
 }
 

@@ -103,10 +103,8 @@ pub(super) fn granted(contract: &str, owner: &Owner<'_>) -> Result<Vec<ProvidedD
     let prefix = file_prefix(contract);
     let mut found = Vec::new();
     for entry in fs::read_dir(&directory).map_err(CliError::file(&directory))? {
-        if let Some(file) = entry?
-            .file_name()
-            .to_str()
-            .filter(|file| file.starts_with(&prefix) && file.ends_with(".json"))
+        if let Some(file) =
+            entry?.file_name().to_str().filter(|file| file.starts_with(&prefix) && file.ends_with(".json"))
         {
             found.extend(Record::read(&directory.join(file))?.granted);
         }
@@ -134,18 +132,10 @@ impl Journal {
         let path = directory.join(format!("{stem}.lock"));
         let lock = File::create(&path).map_err(CliError::file(&path))?;
         if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
-            return Err(usage!(
-                "{name} is being uploaded or removed. Wait until that has finished"
-            ));
+            return Err(usage!("{name} is being uploaded or removed. Wait until that has finished"));
         }
         let path = directory.join(format!("{stem}.json"));
-        Ok(Self {
-            record: Record::read(&path)?,
-            path,
-            next: None,
-            saved: Instant::now(),
-            _lock: lock,
-        })
+        Ok(Self { record: Record::read(&path)?, path, next: None, saved: Instant::now(), _lock: lock })
     }
 
     /// Returns the version that this profile granted last.
@@ -214,10 +204,7 @@ impl Journal {
     }
 
     pub(super) fn record_part(&mut self, part: &Part) -> Result {
-        let input = InputVersion {
-            version: part.version.clone(),
-            format: String::new(),
-        };
+        let input = InputVersion { version: part.version.clone(), format: String::new() };
         let uploaded = UploadedPart {
             object: part.object.clone(),
             version: input.to_json(&GrantedFiles::Any),
@@ -232,8 +219,7 @@ impl Journal {
 
     pub(super) fn save(&mut self) -> Result {
         if let Some(next) = &self.next {
-            self.record
-                .add(&next.store, next.parts.iter().chain([&next.object]).cloned());
+            self.record.add(&next.store, next.parts.iter().chain([&next.object]).cloned());
         }
         replace(&self.path, &serde_json::to_vec(&self.record).map_err(io::Error::other)?)?;
         self.saved = Instant::now();
@@ -314,11 +300,7 @@ impl Journal {
             let store = &*store;
             let delete = |object: String| async move { store.delete(&object).await };
             // A store that has become unreachable must not keep the others from being cleaned up.
-            match stream::iter(unused)
-                .map(Ok)
-                .try_for_each_concurrent(CONCURRENT_REQUESTS, delete)
-                .await
-            {
+            match stream::iter(unused).map(Ok).try_for_each_concurrent(CONCURRENT_REQUESTS, delete).await {
                 Ok(()) => objects.retain(|object| is_used(object)),
                 Err(why) => failure = Some(usage!("{why}")),
             }

@@ -21,16 +21,11 @@ impl Lineage {
 
     /// Like [`Self::read`], but fails if the contract has been replaced itself.
     pub(super) async fn read_current(contract: &str, service: &Service) -> Result<Self> {
-        let (found, next, lineage) = tokio::join!(
-            service.contract(contract),
-            successor(contract, service),
-            Self::read(contract, service)
-        );
+        let (found, next, lineage) =
+            tokio::join!(service.contract(contract), successor(contract, service), Self::read(contract, service));
         found?;
         if let Some(next) = next? {
-            return Err(usage!(
-                "{contract} has been replaced, so manage its data under {next} instead"
-            ));
+            return Err(usage!("{contract} has been replaced, so manage its data under {next} instead"));
         }
         lineage
     }

@@ -134,10 +134,7 @@ pub(super) async fn send(
         journal.record_part(&part)?;
         done += read;
         parts.push(part);
-        line.show(
-            done,
-            format_args!("uploaded ({} of {} files)", parts.len(), counts.total),
-        );
+        line.show(done, format_args!("uploaded ({} of {} files)", parts.len(), counts.total));
     }
     line.end();
     journal.save()?;
@@ -154,39 +151,19 @@ async fn plan(scanned: ScannedFile, journal: &Journal, store: &ProfileStore, fol
         Some(part) => part.object.clone(),
         None => format!("{folder}/{}.age", hex::encode(crypto::random_bytes::<12>()?)),
     };
-    Ok(PlannedPart {
-        scanned,
-        object,
-        stored,
-    })
+    Ok(PlannedPart { scanned, object, stored })
 }
 
 /// Returns the part, and the size of the owner's file.
 async fn send_part(part: PlannedPart, source: Arc<PartSource>, store: &ProfileStore) -> Result<(Part, u64)> {
-    let PlannedPart {
-        scanned,
-        object,
-        stored,
-    } = part;
-    let ScannedFile {
-        index,
-        file,
-        path,
-        found,
-        key,
-    } = scanned;
+    let PlannedPart { scanned, object, stored } = part;
+    let ScannedFile { index, file, path, found, key } = scanned;
     let length = found.len();
     let (version, size) = if let Some(stored) = stored {
         (stored.version, stored.size.unwrap_or(length))
     } else {
-        let upload = Upload {
-            store,
-            object: &object,
-            key: key.clone(),
-            other_key: None,
-            label: None,
-            shows_progress: false,
-        };
+        let upload =
+            Upload { store, object: &object, key: key.clone(), other_key: None, label: None, shows_progress: false };
         let sending = upload.send(length, move |(output, to), work| {
             let mut progress = Progress::new(None, work);
             let PartSource::Imported(table) = &*source else {
@@ -200,23 +177,14 @@ async fn send_part(part: PlannedPart, source: Arc<PartSource>, store: &ProfileSt
         let uploaded = sending.await?;
         (uploaded.version.ok_or_else(|| too_large(&path))?, uploaded.size)
     };
-    let part = Part {
-        path,
-        size,
-        object,
-        key,
-        version,
-    };
+    let part = Part { path, size, object, key, version };
     Ok((part, length))
 }
 
 fn scan(source: &PartSource, salt: &[u8; 32], work: &InterruptibleWork) -> Result<Vec<ScannedFile>> {
     let paths = source.files()?;
     if !(1..=MAX_PARTS).contains(&paths.len()) {
-        return Err(argument!(
-            "the folder has {} files, but a data set needs 1 to {MAX_PARTS}",
-            paths.len()
-        ));
+        return Err(argument!("the folder has {} files, but a data set needs 1 to {MAX_PARTS}", paths.len()));
     }
     let conversion = match source {
         PartSource::Raw(_) => Vec::new(),
@@ -241,13 +209,7 @@ fn scan(source: &PartSource, salt: &[u8; 32], work: &InterruptibleWork) -> Resul
         let mut content = ContentDigest::default();
         copy(file.clone(), &found, (&mut content, &place), &mut progress)?;
         let key = Identity::derive(salt, &[&content.0.finish(), path.as_bytes(), &conversion].concat())?;
-        files.push(ScannedFile {
-            index,
-            file,
-            path: path.to_owned(),
-            found,
-            key,
-        });
+        files.push(ScannedFile { index, file, path: path.to_owned(), found, key });
     }
     progress.end();
     Ok(files)
@@ -268,10 +230,7 @@ fn copy(
 }
 
 fn too_large(path: &str) -> toolkit::error::CliError {
-    argument!(
-        "{path} is larger than {} GiB. Split it into several files",
-        MAX_PART_BYTES >> 30
-    )
+    argument!("{path} is larger than {} GiB. Split it into several files", MAX_PART_BYTES >> 30)
 }
 
 #[derive(Default)]

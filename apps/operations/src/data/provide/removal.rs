@@ -30,23 +30,13 @@ impl<'a> Removal<'a> {
                 withdrawals.dedup();
             }
             if withdrawals.is_empty() {
-                let names: Vec<String> = provided(contract, owner)
-                    .await?
-                    .into_iter()
-                    .map(|data| data.name)
-                    .collect();
+                let names: Vec<String> = provided(contract, owner).await?.into_iter().map(|data| data.name).collect();
                 return Err(usage!(
                     "you have not provided {name:?} to {contract} from this profile, whose data sets there are \
                      {names:?}. To delete any other grant, use `cgs secret delete`"
                 ));
             }
-            Ok(Self {
-                is_table,
-                withdrawals,
-                name,
-                lineage,
-                owner,
-            })
+            Ok(Self { is_table, withdrawals, name, lineage, owner })
         })
     }
 
@@ -81,10 +71,7 @@ async fn delete_objects(lineage: &Lineage, name: &str, is_table: bool, owner: &O
         let deleted = async { Journal::open(holder, name, owner)?.delete_all().await }.await;
         count += deleted.map_err(|why| {
             let advice = "Remove the data again to delete them";
-            CliError::done(
-                format!("the grant is deleted, but some encrypted files remain: {why}\n{advice}"),
-                &why,
-            )
+            CliError::done(format!("the grant is deleted, but some encrypted files remain: {why}\n{advice}"), &why)
         })?;
     }
     // The file of a table that the owner has encrypted itself is still where the grant said.
@@ -102,7 +89,5 @@ async fn table_withdrawals(contract: &str, name: &str, service: &Service) -> Res
     }
     // The contract inherits the key even if the table is never carried over.
     let inherited = inherited_table(service, contract, name, me).await?;
-    Ok(Vec::from_iter(inherited.map(|table| {
-        AccessWithdrawal::secret(contract, data_name(&table.first.table))
-    })))
+    Ok(Vec::from_iter(inherited.map(|table| AccessWithdrawal::secret(contract, data_name(&table.first.table)))))
 }

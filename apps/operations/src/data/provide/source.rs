@@ -29,10 +29,7 @@ impl Source {
         }
         let file = File::open(path).map_err(CliError::file(path))?;
         if path.is_file() {
-            check_content(
-                File::open(path).map_err(CliError::file(path))?,
-                &path.display().to_string(),
-            )?;
+            check_content(File::open(path).map_err(CliError::file(path))?, &path.display().to_string())?;
         }
         Ok(Self::File(file, path.to_owned()))
     }
@@ -49,9 +46,7 @@ impl Source {
 /// Returns the name of a data set, which by default is the file's name without its extensions.
 pub fn data_name(file_name: &str, given: Option<&str>) -> Result<String> {
     let name = given.or(file_name.split('.').next()).unwrap_or_default();
-    let is_plain = name
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     if is_plain && (1..=MAX_NAME_BYTES).contains(&name.len()) {
         return Ok(name.to_owned());
     }
@@ -64,9 +59,7 @@ pub fn data_name(file_name: &str, given: Option<&str>) -> Result<String> {
 /// Refuses a file that is empty, already encrypted or a private key.
 pub fn check_content(file: impl Read, name: &str) -> Result {
     let mut start = crypto::Zeroizing::new(Vec::new());
-    file.take(8 << 10)
-        .read_to_end(&mut start)
-        .map_err(CliError::file(name))?;
+    file.take(8 << 10).read_to_end(&mut start).map_err(CliError::file(name))?;
     let problem = if start.is_empty() {
         "is empty"
     } else if start.starts_with(b"age-encryption.org/") {
@@ -76,7 +69,5 @@ pub fn check_content(file: impl Read, name: &str) -> Result {
     } else {
         return Ok(());
     };
-    Err(argument!(
-        "{name} {problem}. Provide only files with your unencrypted data"
-    ))
+    Err(argument!("{name} {problem}. Provide only files with your unencrypted data"))
 }

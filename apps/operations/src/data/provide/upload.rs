@@ -21,10 +21,7 @@ use workflows::owner_store::ProfileStore;
 use crate::data::copy::IoLocation;
 
 /// The writer that takes the unencrypted content, and the file that it writes.
-pub(super) type Output<'a, 'b, 'c> = (
-    &'a mut Encryptor<VersionHasher<&'b mut BufWriter<&'c File>>>,
-    &'a IoLocation,
-);
+pub(super) type Output<'a, 'b, 'c> = (&'a mut Encryptor<VersionHasher<&'b mut BufWriter<&'c File>>>, &'a IoLocation);
 
 /// A new object.
 pub(super) struct Upload<'a> {
@@ -87,9 +84,7 @@ impl Upload<'_> {
             let line = Mutex::new(ProgressLine::for_bytes(length));
             let progress = |sent| {
                 if self.shows_progress {
-                    line.lock()
-                        .unwrap_or_else(PoisonError::into_inner)
-                        .show(sent, "uploaded")
+                    line.lock().unwrap_or_else(PoisonError::into_inner).show(sent, "uploaded")
                 }
             };
             let uploaded = self.store.upload(self.object, &path, progress).await;
@@ -108,10 +103,7 @@ fn inspect(path: &Path, key: Identity, mut version: Option<DataVersion>) -> io::
     }
     let parts = Decryptor::new(&[key], File::open(path)?)?.parts(length);
     let parts = parts.ok_or(io::ErrorKind::UnexpectedEof)?;
-    let uploaded = UploadedObject {
-        version: version.map(Arc::new),
-        id: hex::encode(parts.id()),
-        size: parts.content_length(),
-    };
+    let uploaded =
+        UploadedObject { version: version.map(Arc::new), id: hex::encode(parts.id()), size: parts.content_length() };
     Ok((length, uploaded))
 }

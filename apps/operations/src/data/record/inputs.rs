@@ -25,11 +25,7 @@ impl KeyRecord {
             keys: fingerprints(keys),
             version: input.to_json(&GrantedFiles::Any),
         });
-        let granted: BTreeSet<&str> = self
-            .granted
-            .values()
-            .filter_map(|grant| grant.input.as_deref())
-            .collect();
+        let granted: BTreeSet<&str> = self.granted.values().filter_map(|grant| grant.input.as_deref()).collect();
         let is_ungranted = |known: &RecordedInput| known.root().is_none_or(|root| !granted.contains(root));
         if self.inputs.iter().filter(|known| is_ungranted(known)).count() > MAX_UNGRANTED
             && let Some(oldest) = self.inputs.iter().position(is_ungranted)
@@ -70,12 +66,7 @@ impl KeyRecord {
         let is_meant = |known: &&RecordedInput| {
             known.number == number && crypto::dataset::is_file_of(&known.name, name) && !known.keys.is_disjoint(&keys)
         };
-        let mut found: Vec<_> = self
-            .inputs
-            .iter()
-            .filter(is_meant)
-            .filter_map(RecordedInput::parse)
-            .collect();
+        let mut found: Vec<_> = self.inputs.iter().filter(is_meant).filter_map(RecordedInput::parse).collect();
         match found.len() {
             1 => found.pop(),
             _ => previous.filter(|previous| found.contains(previous)),
@@ -99,10 +90,7 @@ mod tests {
     }
 
     fn since(number: u64) -> GrantedFiles {
-        GrantedFiles::Since {
-            first: DataLabel::new("visits", number),
-            is_asked: false,
-        }
+        GrantedFiles::Since { first: DataLabel::new("visits", number), is_asked: false }
     }
 
     #[test]

@@ -57,8 +57,7 @@ impl<'a> GrantedData<'a> {
     }
 
     pub(super) fn key_name(&self) -> String {
-        self.key_path
-            .map_or_else(|| "the key".to_owned(), |path| path.display().to_string())
+        self.key_path.map_or_else(|| "the key".to_owned(), |path| path.display().to_string())
     }
 
     pub(in crate::data) fn lacks_file(&self) -> bool {

@@ -51,12 +51,9 @@ impl Custody {
         let keys = fingerprints(data.keys);
         let grants = grants_in_profile(owner)?.into_values();
         let grants = grants.filter_map(|grant| serde_json::from_value::<PreviousGrant>(grant).ok());
-        let (wrapped, held): (Vec<_>, Vec<_>) = grants
-            .filter(|grant| !grant.keys.is_disjoint(&keys))
-            .partition(|grant| grant.key_service.is_some());
-        let deposited = owner
-            .profile
-            .map(|(profiles, name)| profiles.has_deposited_key(name, data.key_file));
+        let (wrapped, held): (Vec<_>, Vec<_>) =
+            grants.filter(|grant| !grant.keys.is_disjoint(&keys)).partition(|grant| grant.key_service.is_some());
+        let deposited = owner.profile.map(|(profiles, name)| profiles.has_deposited_key(name, data.key_file));
         Ok(Self {
             was_in_service: deposited.transpose()? == Some(true)
                 || !held.is_empty()
@@ -124,9 +121,7 @@ fn grants_in_profile(owner: &Owner<'_>) -> Result<SavedGrants> {
 
 /// Returns whether any grant that the profile remembers names a key service.
 pub(super) fn has_used_key_service(owner: &Owner<'_>) -> Result<bool> {
-    Ok(grants_in_profile(owner)?
-        .values()
-        .any(|grant| grant.get("keyService").is_some_and(Value::is_object)))
+    Ok(grants_in_profile(owner)?.values().any(|grant| grant.get("keyService").is_some_and(Value::is_object)))
 }
 
 /// Forgets the file of a deleted grant. Its key service is kept, so that the next grant does not bypass it.

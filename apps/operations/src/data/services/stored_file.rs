@@ -103,11 +103,7 @@ impl LocationChoices {
                  outside {OUTPUT_FOLDER}"
             ));
         }
-        Ok(Some(StoredFile {
-            job_outputs: is_allowed.then(|| store.output_location()).transpose()?,
-            store,
-            file,
-        }))
+        Ok(Some(StoredFile { job_outputs: is_allowed.then(|| store.output_location()).transpose()?, store, file }))
     }
 
     /// Returns the name of the object in `store` that is the granted file.
@@ -179,10 +175,7 @@ impl LocationChoices {
     pub(super) fn to_remember(&self, stored: Option<&StoredFile>, previous: Option<&PreviousGrant>) -> Location {
         let was_declined = previous.is_some_and(|previous| matches!(previous.location, Location::Declined));
         match stored {
-            Some(StoredFile {
-                store: Store::Https { url },
-                ..
-            }) if url.url().query().is_some() => Location::SignedUrl,
+            Some(StoredFile { store: Store::Https { url }, .. }) if url.url().query().is_some() => Location::SignedUrl,
             Some(stored) => Location::Stored(Box::new(stored.clone())),
             None if matches!(self.placement, Placement::Declined) || was_declined => Location::Declined,
             None => Location::Unspecified,
@@ -199,14 +192,9 @@ fn find_mismatch(data: &GrantedData<'_>, size: u64, start: &[u8]) -> Result<Opti
         }
     };
     let label = opened.label().and_then(DataLabel::from_bytes);
-    let is_first = label
-        .as_ref()
-        .is_some_and(|label| Some(label.number) == oldest_version(data.files));
+    let is_first = label.as_ref().is_some_and(|label| Some(label.number) == oldest_version(data.files));
     if let Some(input) = data.input.filter(|input| is_first && input.version.length() > size) {
-        return Ok(Some(format!(
-            "is incomplete: it has {size} of {} bytes",
-            input.version.length()
-        )));
+        return Ok(Some(format!("is incomplete: it has {size} of {} bytes", input.version.length())));
     }
     let is_granted = match (data.files, data.selected_file) {
         (GrantedFiles::Since { first, .. }, _) => label
@@ -223,11 +211,9 @@ fn find_mismatch(data: &GrantedData<'_>, size: u64, start: &[u8]) -> Result<Opti
         _ => true,
     };
     Ok((!is_granted).then(|| match label {
-        Some(label) => format!(
-            "is not the granted version: it was encrypted as {:?} at {}",
-            label.name,
-            file_time(label.number)
-        ),
+        Some(label) => {
+            format!("is not the granted version: it was encrypted as {:?} at {}", label.name, file_time(label.number))
+        }
         None => "is not the granted version".to_owned(),
     }))
 }

@@ -17,12 +17,7 @@ pub(super) async fn store(
     options: SecretOptions,
     service: &Service,
 ) -> Result<String> {
-    let GrantedData {
-        contract,
-        name,
-        key_file,
-        ..
-    } = data;
+    let GrantedData { contract, name, key_file, .. } = data;
     let refused = match store_with(contract, name, text, options, service).await {
         // The comparison below sends the key to the service, which must never see a key that a key service holds.
         Err(why @ CliError::Conflict(_)) if grant.key.is_none() => why,

@@ -59,12 +59,7 @@ impl UploadTarget {
             None => format!("{VERSIONS}{}/{name}", version_now()),
         };
         let (replaced, kept) = granted.keys().cloned().partition(|id| granted.get(id) == Some(&object));
-        Ok(Self {
-            object,
-            replaced,
-            kept,
-            address: address(store, name),
-        })
+        Ok(Self { object, replaced, kept, address: address(store, name) })
     }
 
     /// Records the finished upload, so that the next grant finds it.
@@ -81,9 +76,7 @@ impl UploadTarget {
 
 /// Returns the object to which the file `name` was last uploaded, if that has another name.
 pub(super) fn latest_upload(store: &Store, name: &str, owner: &Owner<'_>) -> Result<Option<String>> {
-    Ok(owner
-        .recall::<Uploads>(UPLOADS_FILE)?
-        .remove(&address(store, original_name(name))))
+    Ok(owner.recall::<Uploads>(UPLOADS_FILE)?.remove(&address(store, original_name(name))))
 }
 
 fn address(store: &Store, name: &str) -> String {
@@ -101,9 +94,5 @@ fn opens(grant: &PreviousGrant, file: &Path) -> Option<bool> {
     let keys = read_key_file(&text).ok()?;
     let is_opened = Decryptor::new(&keys, file.is_file().then(|| fs::File::open(file))?.ok()?).is_ok();
     // If the key file has been replaced, a file for its new key is still known not to be for the old one.
-    if fingerprints(&keys) == grant.keys {
-        Some(is_opened)
-    } else {
-        is_opened.then_some(false)
-    }
+    if fingerprints(&keys) == grant.keys { Some(is_opened) } else { is_opened.then_some(false) }
 }

@@ -27,10 +27,7 @@ impl Publication {
         service: &Service,
     ) -> client::Result<Result<Self, String>> {
         if data_name(table) != name {
-            return Ok(Err(format!(
-                "The description is for the data set {:?}, and not for {name}.",
-                data_name(table)
-            )));
+            return Ok(Err(format!("The description is for the data set {:?}, and not for {name}.", data_name(table))));
         }
         let me = service.connection().identity()?.id();
         let new = NewTable::new(contract, name, me, table).replacing_data(replaces_data);
@@ -88,13 +85,6 @@ pub async fn check_description(table: &Table, contract: &str, service: &Service)
         return Ok(());
     }
     let names: Vec<String> = budgets.iter().map(|budget| format!("{:?}", budget.name)).collect();
-    let known = if names.is_empty() {
-        "none".to_owned()
-    } else {
-        names.join(", ")
-    };
-    Err(usage!(
-        "table.budget: {contract} has no budget named {:?}. Available budgets: {known}",
-        table.budget
-    ))
+    let known = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+    Err(usage!("table.budget: {contract} has no budget named {:?}. Available budgets: {known}", table.budget))
 }

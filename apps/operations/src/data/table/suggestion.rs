@@ -68,16 +68,10 @@ pub async fn suggest_wider(current: &Table, original: &Original) -> Result<Table
 
 /// Returns the headers of the file's columns that a description leaves out.
 pub async fn undescribed_columns(table: &Table, original: &Original) -> Result<Vec<String>> {
-    let mut found = read(original, options_of(table), Some(own_key(table)), 1 << 16)
-        .await?
-        .columns;
+    let mut found = read(original, options_of(table), Some(own_key(table)), 1 << 16).await?.columns;
     let columns = table.columns.iter().map(|(name, column)| column.from().unwrap_or(name));
     let described: Vec<&str> = columns.chain([table.person.header()]).collect();
-    found.retain(|column| {
-        !described
-            .iter()
-            .any(|header| header.eq_ignore_ascii_case(&column.header))
-    });
+    found.retain(|column| !described.iter().any(|header| header.eq_ignore_ascii_case(&column.header)));
     Ok(found.into_iter().map(|column| column.header).collect())
 }
 
@@ -108,11 +102,7 @@ pub fn widen_to(table: &mut Table, suggested: &Table) -> Vec<(String, Column)> {
 
 /// Returns the join key that a new file for a published table must follow.
 pub fn own_key(current: &Table) -> ContractKey {
-    ContractKey {
-        table: current.data.clone(),
-        column: current.person.column.clone(),
-        key: current.person.key(),
-    }
+    ContractKey { table: current.data.clone(), column: current.person.column.clone(), key: current.person.key() }
 }
 
 /// Returns the name under which clean rooms look up a member's data: its name if that is unique and usable, and otherwise
@@ -138,10 +128,8 @@ pub async fn own_budgets(service: &Service, contract: &str, member: &str) -> Res
 /// Returns an error that asks the data owner to choose the person column.
 pub fn unknown_person_error(found: &Guess, from: &IoLocation) -> CliError {
     let candidates = found.candidates.iter().filter_map(|at| found.columns.get(*at));
-    let candidates: Vec<String> = candidates
-        .take(MAX_CANDIDATES)
-        .map(|column| format!("{:?}", column.header))
-        .collect();
+    let candidates: Vec<String> =
+        candidates.take(MAX_CANDIDATES).map(|column| format!("{:?}", column.header)).collect();
     if candidates.is_empty() {
         return usage!(
             "{from} has no column that identifies a person, such as an email address or a customer ID. Add one, or \
@@ -158,11 +146,7 @@ pub fn unknown_person_error(found: &Guess, from: &IoLocation) -> CliError {
 async fn read(original: &Original, options: ReadOptions, key: Option<ContractKey>, max_bytes: u64) -> Result<Guess> {
     let original = original.clone();
     InterruptibleWork::run(move |work| {
-        let hints = KeyHints {
-            person: options.person.as_deref(),
-            region: None,
-            contract: key.as_ref(),
-        };
+        let hints = KeyHints { person: options.person.as_deref(), region: None, contract: key.as_ref() };
         let found = original.open().and_then(|source| {
             let source = source.with_sheet(options.sheet).with_encoding(options.encoding);
             with_progress(source, work, |source| guess_with_hints(source, max_bytes, hints))

@@ -46,24 +46,15 @@ impl Outage {
                     return Ok(None);
                 }
                 let answering = answering?;
-                let others_at = answering
-                    .iter()
-                    .find(|node| node.has_primary)
-                    .map(|node| node.address.clone());
-                Ok(Some(Self {
-                    others_at,
-                    ..Self::from_responding(answering.into_iter().map(|node| node.id))
-                }))
+                let others_at = answering.iter().find(|node| node.has_primary).map(|node| node.address.clone());
+                Ok(Some(Self { others_at, ..Self::from_responding(answering.into_iter().map(|node| node.id)) }))
             }
         }
     }
 
     /// Creates an outage with no primary, in which only `nodes` respond.
     pub(super) fn from_responding(nodes: impl IntoIterator<Item = String>) -> Self {
-        Self {
-            answering: nodes.into_iter().collect(),
-            ..Self::default()
-        }
+        Self { answering: nodes.into_iter().collect(), ..Self::default() }
     }
 
     fn from_isolated_primary(nodes: &[NodeRecord], group: &Consensus) -> Self {
@@ -71,28 +62,15 @@ impl Outage {
             true => Some(0),
             false => group.acks.get(id).and_then(|answer| answer.last_received_ms),
         };
-        let known: BTreeMap<_, _> = nodes
-            .iter()
-            .filter_map(|node| Some((node.id.clone(), silence(&node.id)?)))
-            .collect();
+        let known: BTreeMap<_, _> =
+            nodes.iter().filter_map(|node| Some((node.id.clone(), silence(&node.id)?))).collect();
         let mut silences: Vec<_> = voters(nodes, group).map(|node| known.get(&node.id).copied()).collect();
         // The quorum was lost when the last node needed for a majority stopped responding.
         silences.sort_by_key(|silence| silence.unwrap_or(u64::MAX));
-        let since = silences
-            .get(silences.len() / 2)
-            .copied()
-            .flatten()
-            .map(Duration::from_millis);
-        let answering = known
-            .into_iter()
-            .filter(|(_, silence)| *silence < SILENCE_THRESHOLD_MS)
-            .map(|(id, _)| id)
-            .collect();
-        Self {
-            answering,
-            since,
-            others_at: None,
-        }
+        let since = silences.get(silences.len() / 2).copied().flatten().map(Duration::from_millis);
+        let answering =
+            known.into_iter().filter(|(_, silence)| *silence < SILENCE_THRESHOLD_MS).map(|(id, _)| id).collect();
+        Self { answering, since, others_at: None }
     }
 
     /// Describes the outage and what the operator should do.
@@ -105,21 +83,12 @@ impl Outage {
             );
         }
         let count = voters(nodes, group).count();
-        let silent: Vec<_> = voters(nodes, group)
-            .filter(|node| !self.answering.contains(&node.id))
-            .collect();
-        let since = self
-            .since
-            .map(|since| format!(" for {} s", since.as_secs()))
-            .unwrap_or_default();
+        let silent: Vec<_> = voters(nodes, group).filter(|node| !self.answering.contains(&node.id)).collect();
+        let since = self.since.map(|since| format!(" for {} s", since.as_secs())).unwrap_or_default();
         let named = list_nodes(&silent);
         let nothing = "Until then, the service cannot accept changes or release anything to clean rooms.";
         // Nodes that run an older version omit removed nodes from the voters, so no silent voter explains the outage.
-        let suspects = if silent.is_empty() && count <= 1 {
-            nodes.iter().collect()
-        } else {
-            silent.clone()
-        };
+        let suspects = if silent.is_empty() && count <= 1 { nodes.iter().collect() } else { silent.clone() };
         let removed: Vec<_> = suspects.into_iter().filter(|node| node.status == "Retired").collect();
         if !removed.is_empty() {
             return format!(
@@ -137,11 +106,7 @@ impl Outage {
             );
         }
         if silent.len() <= count.saturating_sub(1) / 2 {
-            let others = if silent.is_empty() {
-                String::new()
-            } else {
-                format!(" Not responding: {named}.")
-            };
+            let others = if silent.is_empty() { String::new() } else { format!(" Not responding: {named}.") };
             return format!(
                 "there has been no primary{since}, although a majority of the {count} voting nodes are \
                  responding.{others} The nodes elect a primary within seconds once they can reach each other, so \
@@ -169,9 +134,7 @@ fn list_nodes(nodes: &[&NodeRecord]) -> String {
 
 /// Returns the voting nodes, including the primary.
 fn voters<'a>(nodes: &'a [NodeRecord], group: &'a Consensus) -> impl Iterator<Item = &'a NodeRecord> {
-    nodes
-        .iter()
-        .filter(|node| matches!(group.role(&node.id), Some(NodeRole::Primary | NodeRole::Backup)))
+    nodes.iter().filter(|node| matches!(group.role(&node.id), Some(NodeRole::Primary | NodeRole::Backup)))
 }
 
 struct RespondingNode {
@@ -183,9 +146,7 @@ struct RespondingNode {
 /// Probes each node that is trusted or has not left the cluster yet, and returns those that respond to this client.
 async fn probe_nodes(service: &Service, nodes: &[NodeRecord], group: &Consensus) -> Result<Vec<RespondingNode>> {
     let mut asked = JoinSet::new();
-    for node in nodes
-        .iter()
-        .filter(|node| node.status == NodeStatus::Trusted.name() || group.role(&node.id).is_some())
+    for node in nodes.iter().filter(|node| node.status == NodeStatus::Trusted.name() || group.role(&node.id).is_some())
     {
         let addresses = addresses(node);
         let Some((first, others)) = addresses.split_first() else {
@@ -201,11 +162,7 @@ async fn probe_nodes(service: &Service, nodes: &[NodeRecord], group: &Consensus)
             let service = Service::without_pin(connection);
             timeout(TIMEOUT, service.commit()).await.ok()?.ok()?;
             let has_primary = matches!(timeout(TIMEOUT, service.reaches_primary()).await, Ok(Ok(true)));
-            Some(RespondingNode {
-                id,
-                address,
-                has_primary,
-            })
+            Some(RespondingNode { id, address, has_primary })
         });
     }
     Ok(asked.join_all().await.into_iter().flatten().collect())
@@ -237,13 +194,7 @@ mod tests {
         let group = group(&json!({ "has_quorum": false, "acks": silence(35_700, 61_000) }));
         let outage = Outage::from_isolated_primary(&nodes(), &group);
         let since = Some(Duration::from_millis(35_700));
-        assert_eq!(
-            outage,
-            Outage {
-                since,
-                ..Outage::from_responding(["a".to_owned()])
-            }
-        );
+        assert_eq!(outage, Outage { since, ..Outage::from_responding(["a".to_owned()]) });
         let text = outage.text(&nodes(), &group);
         assert!(text.starts_with(
             "there has been no quorum for 35 s, with 2 of the 3 voting nodes not responding (b at b:8080, "
@@ -256,10 +207,7 @@ mod tests {
         let outage = Outage::from_responding(["b".to_owned()]);
         let group = json!({ "primary_id": "a", "configs": [{ "nodes": { "a": {} } }], "learners": { "b": {} } });
         let text = outage.text(&nodes(), &serde_json::from_value(group).unwrap());
-        assert!(
-            text.starts_with("the only voting node is not responding: a at a:8080. The other nodes"),
-            "{text}"
-        );
+        assert!(text.starts_with("the only voting node is not responding: a at a:8080. The other nodes"), "{text}");
     }
 
     #[test]
@@ -267,18 +215,10 @@ mod tests {
         let mut nodes = nodes();
         nodes[0].status = "Retired".into();
         let outage = Outage::from_responding(["b".to_owned()]);
-        for voters in [
-            json!({ "a": {}, "b": {} }),
-            json!({ "a": {} }),
-            json!({ "b": {} }),
-            json!({}),
-        ] {
+        for voters in [json!({ "a": {}, "b": {} }), json!({ "a": {} }), json!({ "b": {} }), json!({})] {
             let group = serde_json::from_value(json!({ "configs": [{ "nodes": voters }] })).unwrap();
             let text = outage.text(&nodes, &group);
-            assert!(
-                text.starts_with("a removed node stopped before it had handed over: a at a:8080."),
-                "{text}"
-            );
+            assert!(text.starts_with("a removed node stopped before it had handed over: a at a:8080."), "{text}");
         }
     }
 

@@ -74,20 +74,10 @@ impl<R: Read> RowValidator<R> {
 
     /// Returns the notes about quoting, with `offset` added to their line numbers.
     pub(super) fn notes(&self, offset: u64) -> impl Iterator<Item = FileNote> {
-        let doubtful = self
-            .doubtful_line
-            .map(|line| FileNote::LiteralBackslashes { line: line + offset });
-        let continued = self.continued_fields.map(|(values, line)| FileNote::TextAfterQuote {
-            values,
-            line: line + offset,
-        });
-        [
-            self.has_escapes.then_some(FileNote::BackslashEscapes),
-            doubtful,
-            continued,
-        ]
-        .into_iter()
-        .flatten()
+        let doubtful = self.doubtful_line.map(|line| FileNote::LiteralBackslashes { line: line + offset });
+        let continued =
+            self.continued_fields.map(|(values, line)| FileNote::TextAfterQuote { values, line: line + offset });
+        [self.has_escapes.then_some(FileNote::BackslashEscapes), doubtful, continued].into_iter().flatten()
     }
 
     /// Returns at least `wanted` bytes of the remaining text, unless it is shorter.
@@ -124,20 +114,15 @@ impl<R: Read> RowValidator<R> {
         let ahead = ahead.get(..target.len().min(room)).unwrap_or(ahead);
         let end = match self.at {
             FieldState::AfterMark | FieldState::Closed => return 0,
-            FieldState::FieldStart | FieldState::Field if !self.keeps_padding => ahead
-                .iter()
-                .position(|byte| matches!(byte, b'"' | b'\\' | b'\n' | b' ')),
+            FieldState::FieldStart | FieldState::Field if !self.keeps_padding => {
+                ahead.iter().position(|byte| matches!(byte, b'"' | b'\\' | b'\n' | b' '))
+            }
             _ => memchr::memchr3(b'"', b'\\', b'\n', ahead),
         };
         let mut run = ahead.get(..end.unwrap_or(ahead.len())).unwrap_or_default();
         if self.at != FieldState::Quoted {
             // Spaces can precede an opening quotation mark.
-            let padding = run
-                .iter()
-                .rev()
-                .take(MAX_PADDING)
-                .take_while(|byte| **byte == b' ')
-                .count();
+            let padding = run.iter().rev().take(MAX_PADDING).take_while(|byte| **byte == b' ').count();
             run = run.get(..run.len() - padding).unwrap_or_default();
         }
         let (Some(last), Some(target)) = (run.last(), target.get_mut(..run.len())) else {
@@ -145,11 +130,7 @@ impl<R: Read> RowValidator<R> {
         };
         target.copy_from_slice(run);
         if self.at != FieldState::Quoted {
-            self.at = if *last == self.separator {
-                FieldState::FieldStart
-            } else {
-                FieldState::Field
-            };
+            self.at = if *last == self.separator { FieldState::FieldStart } else { FieldState::Field };
         }
         self.consumed += run.len();
         self.length += run.len() as u64;

@@ -198,9 +198,8 @@ fn push_large_float(record: &mut Record, number: f64, inexact_from: f64) -> bool
 /// Reads a big-endian two's complement integer.
 fn signed_integer(bytes: &[u8]) -> Option<i128> {
     let (first, rest) = bytes.split_first()?;
-    rest.iter().try_fold(i128::from(first.cast_signed()), |value, byte| {
-        value.checked_mul(256)?.checked_add(i128::from(*byte))
-    })
+    rest.iter()
+        .try_fold(i128::from(first.cast_signed()), |value, byte| value.checked_mul(256)?.checked_add(i128::from(*byte)))
 }
 
 fn push_decimal(record: &mut Record, unscaled: i128, scale: usize) {
@@ -222,20 +221,12 @@ fn push_moment(record: &mut Record, text: Option<String>) {
 }
 
 fn push_timestamp(record: &mut Record, (seconds, nanoseconds): (i64, i64), format: &CellFormat) -> Option<()> {
-    let CellFormat::Timestamp {
-        zone,
-        has_fraction,
-        missing,
-        ..
-    } = format
-    else {
+    let CellFormat::Timestamp { zone, has_fraction, missing, .. } = format else {
         return None;
     };
     if !missing.is_empty()
         && let Some(plain) = format_timestamp(seconds, 0, None)
-        && let Some(code) = missing
-            .iter()
-            .find(|code| code.trim_end_matches(['Z', 'z']).eq_ignore_ascii_case(&plain))
+        && let Some(code) = missing.iter().find(|code| code.trim_end_matches(['Z', 'z']).eq_ignore_ascii_case(&plain))
     {
         record.push_text(code);
         return Some(());

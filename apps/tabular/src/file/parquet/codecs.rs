@@ -33,15 +33,10 @@ impl Codec {
     /// Decompresses a page in place. Returns `None` unless it expands to exactly `size` bytes.
     pub(super) fn decompress_page(self, page: &mut Page, size: usize) -> Option<()> {
         let (bytes, levels) = match page {
-            Page::DataPageV2 {
-                is_compressed: false, ..
-            } => return Some(()),
-            Page::DataPageV2 {
-                buf,
-                def_levels_byte_len,
-                rep_levels_byte_len,
-                ..
-            } => (buf, def_levels_byte_len.checked_add(*rep_levels_byte_len)? as usize),
+            Page::DataPageV2 { is_compressed: false, .. } => return Some(()),
+            Page::DataPageV2 { buf, def_levels_byte_len, rep_levels_byte_len, .. } => {
+                (buf, def_levels_byte_len.checked_add(*rep_levels_byte_len)? as usize)
+            }
             Page::DataPage { buf, .. } | Page::DictionaryPage { buf, .. } => (buf, 0),
         };
         let mut expanded = vec![0; size];
@@ -108,10 +103,7 @@ mod tests {
             (Codec::Brotli, b"\x8b\x01\x80abcd\x03"),
             (Codec::Lz4Raw, b"\x40abcd"),
             (Codec::Lz4, b"\x40abcd"),
-            (
-                Codec::Lz4,
-                b"\0\0\0\x03\0\0\0\x03\x20ab\0\0\0\x02\x10c\0\0\0\x01\0\0\0\x02\x10d",
-            ),
+            (Codec::Lz4, b"\0\0\0\x03\0\0\0\x03\x20ab\0\0\0\x02\x10c\0\0\0\x01\0\0\0\x02\x10d"),
         ] {
             let mut page = [0; 4];
             codec.decompress(compressed, &mut page).unwrap();

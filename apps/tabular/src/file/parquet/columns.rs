@@ -44,11 +44,7 @@ pub(super) fn plan(
     let find_use = |header: &str| described?.find(header);
     let mut columns = Vec::new();
     for (at, field) in schema.root_schema().get_fields().iter().enumerate() {
-        let mut column = FileColumn {
-            header: field.name().to_owned(),
-            values: None,
-            kind: ColumnType::default(),
-        };
+        let mut column = FileColumn { header: field.name().to_owned(), values: None, kind: ColumnType::default() };
         let usage = find_use(field.name());
         if let Some((chunk, leaf)) = flat.get(&at) {
             let format = column.interpret(leaf, recorded.get(at).unwrap_or(&RecordedType::Ordinary), usage);
@@ -136,11 +132,6 @@ impl FileColumn {
             }
             zone.unwrap_or(TimeZone::UTC)
         });
-        CellFormat::Timestamp {
-            unit,
-            zone,
-            has_fraction: true,
-            missing,
-        }
+        CellFormat::Timestamp { unit, zone, has_fraction: true, missing }
     }
 }

@@ -50,12 +50,7 @@ struct BudgetState {
 
 impl PageBudget {
     pub(super) fn new(data: RandomAccess, allowance: u64) -> Self {
-        let state = Mutex::new(BudgetState {
-            allowance,
-            held: 0,
-            bytes_read: 0,
-            failure: None,
-        });
+        let state = Mutex::new(BudgetState { allowance, held: 0, bytes_read: 0, failure: None });
         Self { data, state }
     }
 
@@ -144,10 +139,7 @@ impl ChunkReader for ColumnChunk {
     fn get_read(&self, start: u64) -> Result<Self::T> {
         let header = self.budget.read(start, SIZE_FIELDS_BYTES)?;
         self.sizes().declared = Thrift::new(&header).page_size().ok_or_else(invalid)?;
-        Ok(BufReader::new(OffsetReader {
-            data: self.budget.data.clone(),
-            offset: start,
-        }))
+        Ok(BufReader::new(OffsetReader { data: self.budget.data.clone(), offset: start }))
     }
 
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes> {
@@ -196,10 +188,7 @@ impl CheckedPages {
         if offset < 0 || metadata.compressed_size() < 0 {
             return None;
         }
-        let chunk = Arc::new(ColumnChunk {
-            budget,
-            sizes: Mutex::default(),
-        });
+        let chunk = Arc::new(ColumnChunk { budget, sizes: Mutex::default() });
         Some(Self {
             pages: SerializedPageReader::new(Arc::clone(&chunk), &metadata, rows, None).ok()?,
             chunk,
@@ -226,11 +215,9 @@ impl CheckedPages {
     fn encoded_values<'a>(&self, page: &'a Page) -> Option<&'a [u8]> {
         let bytes = page.buffer();
         let start = match page {
-            Page::DataPageV2 {
-                def_levels_byte_len,
-                rep_levels_byte_len,
-                ..
-            } => def_levels_byte_len.checked_add(*rep_levels_byte_len)?,
+            Page::DataPageV2 { def_levels_byte_len, rep_levels_byte_len, .. } => {
+                def_levels_byte_len.checked_add(*rep_levels_byte_len)?
+            }
             _ if self.is_optional => u32::from_le_bytes(*bytes.first_chunk()?).checked_add(4)?,
             _ => 0,
         };

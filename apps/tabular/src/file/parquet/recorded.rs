@@ -33,13 +33,7 @@ pub(super) enum RecordedType {
 
 /// Returns the type of each top-level column, or `None` if the metadata is invalid.
 pub(super) fn read(file: &FileMetaData) -> Option<Vec<RecordedType>> {
-    let find = |key: &str| {
-        file.key_value_metadata()?
-            .iter()
-            .find(|entry| entry.key == key)?
-            .value
-            .as_deref()
-    };
+    let find = |key: &str| file.key_value_metadata()?.iter().find(|entry| entry.key == key)?.value.as_deref();
     let names: Vec<&str> = file.schema().get_fields().iter().map(|field| field.name()).collect();
     // Arrow copies the other entries from file to file, even if it has changed a column's type.
     let mut types = if let Some(schema) = find("ARROW:schema") {
@@ -51,12 +45,7 @@ pub(super) fn read(file: &FileMetaData) -> Option<Vec<RecordedType>> {
     } else {
         HashMap::new()
     };
-    Some(
-        names
-            .iter()
-            .map(|name| types.remove(*name).unwrap_or_default())
-            .collect(),
-    )
+    Some(names.iter().map(|name| types.remove(*name).unwrap_or_default()).collect())
 }
 
 fn read_arrow(encoded: &str, columns: usize) -> Option<Vec<RecordedType>> {
@@ -68,10 +57,7 @@ fn read_arrow(encoded: &str, columns: usize) -> Option<Vec<RecordedType>> {
     };
     let fields = schema.fields().ok()?.filter(|fields| fields.len() == columns)?;
     let mut allowance = MAX_TEXT_BYTES;
-    fields
-        .iter()
-        .map(|field| arrow_type(field.ok()?, &mut allowance))
-        .collect()
+    fields.iter().map(|field| arrow_type(field.ok()?, &mut allowance)).collect()
 }
 
 fn arrow_type<'a>(field: FieldRef<'a>, allowance: &mut usize) -> Option<RecordedType> {
@@ -107,15 +93,11 @@ fn arrow_type<'a>(field: FieldRef<'a>, allowance: &mut usize) -> Option<Recorded
     Some(match field.type_().ok()?? {
         TypeRef::Timestamp(kind) => {
             let zone = charge(kind.timezone().ok()?)?;
-            RecordedType::Timestamp {
-                unit: unit(kind.unit().ok()?),
-                zone: (!zone.is_empty()).then(|| zone.to_owned()),
-            }
+            RecordedType::Timestamp { unit: unit(kind.unit().ok()?), zone: (!zone.is_empty()).then(|| zone.to_owned()) }
         }
-        TypeRef::Date(kind) if kind.unit().ok()? == DateUnit::Millisecond => RecordedType::Timestamp {
-            unit: Unit::Milliseconds,
-            zone: None,
-        },
+        TypeRef::Date(kind) if kind.unit().ok()? == DateUnit::Millisecond => {
+            RecordedType::Timestamp { unit: Unit::Milliseconds, zone: None }
+        }
         TypeRef::Duration(kind) => RecordedType::Duration(unit(kind.unit().ok()?)),
         TypeRef::Time(kind) if kind.unit().ok()? == TimeUnit::Second => RecordedType::Unsupported,
         TypeRef::Int(kind) if kind.bit_width().ok()? > 64 => RecordedType::Unsupported,

@@ -105,11 +105,7 @@ impl StoredFile {
 
     /// Returns the index and the number of rows of each row group that has rows.
     pub(crate) fn groups(&self) -> impl Iterator<Item = (usize, u64)> {
-        let rows = self
-            .metadata
-            .row_groups()
-            .iter()
-            .map(|group| group.num_rows().unsigned_abs());
+        let rows = self.metadata.row_groups().iter().map(|group| group.num_rows().unsigned_abs());
         rows.enumerate().filter(|(_, rows)| *rows > 0)
     }
 
@@ -143,17 +139,12 @@ impl StoredFile {
         };
         let (chunk, mut remaining) = self.chunk(group, *leaf)?;
         let mut reader = contain(FileFormat::Parquet, || open_column(chunk, remaining, &self.budget))?;
-        let mut cell = Record {
-            is_exact: true,
-            ..Record::default()
-        };
+        let mut cell = Record { is_exact: true, ..Record::default() };
         let mut nulls = 0;
         while remaining > 0 {
             let batch = remaining.min(BATCH_CELLS);
             remaining -= batch;
-            contain(FileFormat::Parquet, || {
-                reader.load(batch).ok_or_else(|| self.budget.failure())
-            })?;
+            contain(FileFormat::Parquet, || reader.load(batch).ok_or_else(|| self.budget.failure()))?;
             nulls += reader.nulls() as u64;
             for _ in (0..batch).filter(|_| needs_cells) {
                 cell.fields.clear();
@@ -212,10 +203,7 @@ impl StoredFile {
 
     /// Checks the position of a nested column's chunks, which are never decoded.
     pub(crate) fn check_chunks(&self, group: usize, column: &StoredColumn) -> Result<(), FileError> {
-        column
-            .leaves
-            .iter()
-            .try_for_each(|leaf| self.chunk(group, *leaf).map(drop))
+        column.leaves.iter().try_for_each(|leaf| self.chunk(group, *leaf).map(drop))
     }
 }
 
@@ -224,10 +212,7 @@ fn describe(metadata: &ParquetMetaData, recorded: &[RecordedType]) -> Result<Vec
     let fields = schema.root_schema().get_fields();
     let mut leaves = vec![Vec::new(); fields.len()];
     for (at, leaf) in schema.columns().iter().enumerate() {
-        leaves
-            .get_mut(schema.get_column_root_idx(at))
-            .ok_or_else(damaged)?
-            .push((at, leaf));
+        leaves.get_mut(schema.get_column_root_idx(at)).ok_or_else(damaged)?.push((at, leaf));
     }
     // Spark shifts the early dates in such a file from the Julian calendar, and other engines do not.
     let mut entries = metadata.file_metadata().key_value_metadata().into_iter().flatten();
@@ -235,10 +220,7 @@ fn describe(metadata: &ParquetMetaData, recorded: &[RecordedType]) -> Result<Vec
         "org.apache.spark.version" => entry.value.as_ref().is_some_and(|version| version.starts_with("2.")),
         key => key == "org.apache.spark.legacyDateTime",
     });
-    let planned = columns::plan(schema, recorded, None)?
-        .into_iter()
-        .zip(fields)
-        .zip(leaves);
+    let planned = columns::plan(schema, recorded, None)?.into_iter().zip(fields).zip(leaves);
     let described = planned.enumerate().map(|(at, ((column, field), leaves))| {
         let mut format = column.values.map(|(_, format)| format);
         if let Some(CellFormat::Timestamp { zone: Some(zone), .. }) = &mut format {
@@ -263,17 +245,8 @@ fn describe(metadata: &ParquetMetaData, recorded: &[RecordedType]) -> Result<Vec
             .flat_map(|group| leaves.iter().filter_map(|leaf| group.columns().get(*leaf)));
         StoredColumn {
             is_portable: is_portable && !is_rebased && chunks.all(is_widely_readable),
-            has_milliseconds: matches!(
-                format,
-                Some(CellFormat::Timestamp {
-                    unit: Unit::Milliseconds,
-                    ..
-                })
-            ),
-            reading: column
-                .kind
-                .reading
-                .filter(|reading| !matches!(reading, TypeReading::UnusedZone(_))),
+            has_milliseconds: matches!(format, Some(CellFormat::Timestamp { unit: Unit::Milliseconds, .. })),
+            reading: column.kind.reading.filter(|reading| !matches!(reading, TypeReading::UnusedZone(_))),
             header: column.header,
             field: Arc::clone(field),
             kind,
@@ -309,21 +282,16 @@ fn flat_type(leaf: &ColumnDescriptor, format: &CellFormat) -> Option<(ValueType,
             ConvertedType::UINT_32 => (ValueType::Integer, false),
             _ => (ValueType::decimal(20, 0)?, false),
         },
-        CellFormat::Decimal { scale } if converted == ConvertedType::DECIMAL => (
-            ValueType::decimal(leaf.type_precision().try_into().ok()?, (*scale).try_into().ok()?)?,
-            true,
-        ),
+        CellFormat::Decimal { scale } if converted == ConvertedType::DECIMAL => {
+            (ValueType::decimal(leaf.type_precision().try_into().ok()?, (*scale).try_into().ok()?)?, true)
+        }
         // A duration, which is read in seconds.
         CellFormat::Decimal { scale } => (ValueType::decimal(38, (*scale).try_into().ok()?)?, false),
         CellFormat::Date => (ValueType::Date, true),
         CellFormat::Time(_) | CellFormat::Uuid => (ValueType::Text, false),
         CellFormat::Timestamp { unit, zone, .. } => {
             let is_marked = matches!(leaf.logical_type_ref(), Some(LogicalType::Timestamp(_)));
-            let kind = if zone.is_some() {
-                ValueType::TimestampTz
-            } else {
-                ValueType::Timestamp
-            };
+            let kind = if zone.is_some() { ValueType::TimestampTz } else { ValueType::Timestamp };
             (kind, is_marked && *unit != Unit::Nanoseconds)
         }
         CellFormat::Period(Period::Seconds { .. }) => (ValueType::Timestamp, false),
@@ -347,12 +315,8 @@ fn nested_type(leaves: &[(usize, &ColumnDescPtr)]) -> (StoredKind, bool) {
 
 /// Spark lacks Brotli, DuckDB lacks Hadoop's LZ4, and the engines support split byte streams for different types.
 fn is_widely_readable(chunk: &ColumnChunkMetaData) -> bool {
-    !matches!(
-        chunk.compression(),
-        Compression::BROTLI(_) | Compression::LZ4 | Compression::LZO
-    ) && !chunk
-        .encodings()
-        .any(|encoding| encoding == Encoding::BYTE_STREAM_SPLIT)
+    !matches!(chunk.compression(), Compression::BROTLI(_) | Compression::LZ4 | Compression::LZO)
+        && !chunk.encodings().any(|encoding| encoding == Encoding::BYTE_STREAM_SPLIT)
 }
 
 struct WholeFile(RandomAccess);

@@ -49,9 +49,8 @@ impl<'a> Thrift<'a> {
         let depth = depth.checked_sub(1)?;
         if kind == LIST {
             // Booleans are skipped without consuming input, and no footer has a list of them.
-            let (length, kind) = self
-                .copying(copy, Self::list_header)
-                .filter(|(length, kind)| *length == 0 || *kind > 2)?;
+            let (length, kind) =
+                self.copying(copy, Self::list_header).filter(|(length, kind)| *length == 0 || *kind > 2)?;
             return (0..length).try_for_each(|_| self.copy_value(kind, path, depth, copy));
         } else if kind != STRUCT {
             return self.copying(copy, |thrift| thrift.skip(kind, depth));
@@ -148,11 +147,7 @@ impl<'a> Thrift<'a> {
     /// Returns the length and element type of a list.
     fn list_header(&mut self) -> Option<(u64, u8)> {
         let byte = self.byte()?;
-        let length = if byte >> 4 == 0xf {
-            self.varint()?
-        } else {
-            u64::from(byte >> 4)
-        };
+        let length = if byte >> 4 == 0xf { self.varint()? } else { u64::from(byte >> 4) };
         Some((length, byte & 0xf))
     }
 

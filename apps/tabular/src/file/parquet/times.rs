@@ -34,10 +34,7 @@ impl Unit {
     /// Splits a value into seconds and nanoseconds.
     pub(super) fn split(self, value: i64) -> (i64, i64) {
         let per_second = 10_i64.pow(self as u32);
-        (
-            value.div_euclid(per_second),
-            value.rem_euclid(per_second) * (1_000_000_000 / per_second),
-        )
+        (value.div_euclid(per_second), value.rem_euclid(per_second) * (1_000_000_000 / per_second))
     }
 }
 
@@ -55,12 +52,7 @@ impl Period {
     /// Parses a frequency such as `D`, `W-SUN` or `Q-DEC`, whose suffix is the end of the week or fiscal year.
     pub(super) fn from_frequency(frequency: &str) -> Option<Self> {
         let (base, end) = frequency.split_once('-').unwrap_or((frequency, ""));
-        let index = |names: &str| {
-            names
-                .split(' ')
-                .zip(0_i64..)
-                .find_map(|(name, at)| (name == end).then_some(at))
-        };
+        let index = |names: &str| names.split(' ').zip(0_i64..).find_map(|(name, at)| (name == end).then_some(at));
         let fiscal = |length| {
             let start = index("JAN FEB MAR APR MAY JUN JUL AUG SEP OCT NOV DEC")? - 11;
             Some(Self::Months { length, start })
@@ -70,10 +62,7 @@ impl Period {
             "min" | "T" => Some(Self::Seconds { length: 60 }),
             "h" | "H" => Some(Self::Seconds { length: 3600 }),
             "D" => Some(Self::DAY),
-            "W" => Some(Self::Days {
-                length: 7,
-                start: index("SUN MON TUE WED THU FRI SAT")? - 10,
-            }),
+            "W" => Some(Self::Days { length: 7, start: index("SUN MON TUE WED THU FRI SAT")? - 10 }),
             "M" => Some(Self::Months { length: 1, start: 0 }),
             "Q" => fiscal(3),
             "Y" | "A" => fiscal(12),
@@ -103,19 +92,14 @@ pub(super) fn find_zone(name: &str) -> Option<TimeZone> {
         return TimeZone::get(name).ok();
     };
     let sign = if hours.starts_with('-') { -1 } else { 1 };
-    let (hours, minutes) = (
-        i32::from(hours.parse::<i8>().ok()?),
-        i32::from(minutes.parse::<u8>().ok()?),
-    );
+    let (hours, minutes) = (i32::from(hours.parse::<i8>().ok()?), i32::from(minutes.parse::<u8>().ok()?));
     // A description needs a name. The signs in these names are inverted.
     if minutes == 0
         && let Ok(zone) = TimeZone::get(&format!("Etc/GMT{:+}", -hours))
     {
         return Some(zone);
     }
-    Offset::from_seconds(hours * 3600 + sign * minutes * 60)
-        .ok()
-        .map(TimeZone::fixed)
+    Offset::from_seconds(hours * 3600 + sign * minutes * 60).ok().map(TimeZone::fixed)
 }
 
 /// Formats a number of days since 1970.

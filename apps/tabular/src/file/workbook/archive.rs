@@ -69,9 +69,7 @@ pub(super) fn check(bytes: &[u8]) -> Result<usize, FileError> {
         allowance -= measure(part, most, name.ends_with(".xml"), &mut merge_tags)?;
     }
     if !has_workbook {
-        return Err(FileError::NotText(NotText::Document(
-            "a ZIP archive or a document, but not an .xlsx workbook",
-        )));
+        return Err(FileError::NotText(NotText::Document("a ZIP archive or a document, but not an .xlsx workbook")));
     }
     Ok(merge_tags)
 }

@@ -73,10 +73,7 @@ pub(in crate::guess) fn propose_period_ends(found: &mut Guess, recorded_zone: im
                 open_ended: true,
                 missing: Vec::new(),
             });
-        } else if let Ok(Column::Date {
-            open_ended, missing, ..
-        }) = &mut column.values
-        {
+        } else if let Ok(Column::Date { open_ended, missing, .. }) = &mut column.values {
             *open_ended = suggests_end(&column.name) || (at > start && missing.iter().any(|code| is_never(code)));
         }
     }
@@ -102,9 +99,7 @@ fn has_only_open_ends(column: &InferredColumn) -> bool {
     let is_open = match &column.values {
         Err(LeftOut::Empty) => is_dated,
         Ok(Column::Text { choices, other, .. }) => {
-            choices
-                .iter()
-                .all(|choice| is_never(choice) || other.as_ref() == Some(choice))
+            choices.iter().all(|choice| is_never(choice) || other.as_ref() == Some(choice))
                 && choices.iter().any(|choice| is_never(choice))
         }
         _ => false,

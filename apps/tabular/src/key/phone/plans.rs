@@ -27,24 +27,13 @@ static PLANS: LazyLock<HashMap<u16, Plan>> = LazyLock::new(|| {
         }
         let kinds = region.descriptors();
         let mobile = kinds.mobile().map(Descriptor::possible_length).unwrap_or_default();
-        plan.longest_mobile = mobile
-            .iter()
-            .copied()
-            .map(usize::from)
-            .fold(plan.longest_mobile, usize::max);
-        let kinds = [
-            kinds.fixed_line(),
-            kinds.mobile(),
-            kinds.voip(),
-            kinds.personal_number(),
-            kinds.toll_free(),
-            kinds.uan(),
-        ];
+        plan.longest_mobile = mobile.iter().copied().map(usize::from).fold(plan.longest_mobile, usize::max);
+        let kinds =
+            [kinds.fixed_line(), kinds.mobile(), kinds.voip(), kinds.personal_number(), kinds.toll_free(), kinds.uan()];
         // Canada has service numbers of seven digits, which would let local numbers without an area code pass.
         let kinds = kinds.into_iter().flatten().flat_map(Descriptor::possible_length);
         let is_whole = |length: &&u16| region.country_code() != 1 || **length == 10;
-        plan.lengths
-            .extend(kinds.filter(is_whole).map(|length| usize::from(*length)));
+        plan.lengths.extend(kinds.filter(is_whole).map(|length| usize::from(*length)));
     }
     plans
 });
@@ -65,10 +54,7 @@ impl Plan {
 
     /// Returns the E.164 form of a national number, which can start with the trunk prefix.
     fn format(&self, national: &str) -> Result<String, Reason> {
-        let without_prefix = self
-            .main
-            .national_prefix()
-            .and_then(|prefix| national.strip_prefix(prefix));
+        let without_prefix = self.main.national_prefix().and_then(|prefix| national.strip_prefix(prefix));
         // Belarus has the prefix 8, but writes 80.
         let national = match without_prefix.map(|rest| rest.strip_prefix('0').unwrap_or(rest)) {
             // A prefix such as Russia's 8 can also be the first digit of the number itself.
@@ -102,9 +88,7 @@ impl PhoneShape {
             return Err(Reason::NoRegion);
         };
         let prefix = region.international_prefix().and_then(|prefix| prefix.find(digits));
-        let abroad = prefix
-            .filter(|prefix| prefix.start() == 0)
-            .and_then(|prefix| digits.get(prefix.end()..));
+        let abroad = prefix.filter(|prefix| prefix.start() == 0).and_then(|prefix| digits.get(prefix.end()..));
         match abroad.or_else(|| digits.strip_prefix("00")).map(international) {
             Some(Err(_)) if !digits.starts_with("00") => {}
             Some(number) => return number,
@@ -114,11 +98,7 @@ impl PhoneShape {
         // A program that stores phone numbers as integers drops the plus sign.
         let is_long = digits.len() > plan.longest_mobile;
         let without_code = digits.strip_prefix(&region.country_code().to_string());
-        plan.format(
-            without_code
-                .filter(|rest| is_long && plan.allows(rest))
-                .unwrap_or(digits),
-        )
+        plan.format(without_code.filter(|rest| is_long && plan.allows(rest)).unwrap_or(digits))
     }
 }
 
@@ -146,11 +126,7 @@ mod tests {
     #[test]
     fn region_codes_match_the_numbering_plans() {
         for code in ('A'..='Z').flat_map(|first| ('A'..='Z').map(move |second| format!("{first}{second}"))) {
-            assert_eq!(
-                is_region(&code),
-                code.parse::<phonenumber::country::Id>().is_ok(),
-                "{code}"
-            );
+            assert_eq!(is_region(&code), code.parse::<phonenumber::country::Id>().is_ok(), "{code}");
         }
     }
 
@@ -175,12 +151,7 @@ mod tests {
             assert_eq!(read(text, Some(region)).as_deref(), Ok(expected), "{text}");
         }
         assert_eq!(read("0151 12345678", None), Err(Reason::NoRegion));
-        for text in [
-            "010-0001",
-            "+1 555 010 0001 x2",
-            "+999 1234567",
-            "555 010 0001 / 555 010 0002",
-        ] {
+        for text in ["010-0001", "+1 555 010 0001 x2", "+999 1234567", "555 010 0001 / 555 010 0002"] {
             assert_eq!(read(text, Some("US")), Err(Reason::NoPhone), "{text}");
         }
     }

@@ -48,12 +48,7 @@ pub(super) struct Field<'a> {
 
 impl<'a> Field<'a> {
     pub(super) fn plain(text: &'a str) -> Self {
-        Self {
-            text: text.into(),
-            kind: CellKind::Text,
-            is_trimmed: false,
-            is_recomposed: false,
-        }
+        Self { text: text.into(), kind: CellKind::Text, is_trimmed: false, is_recomposed: false }
     }
 
     pub(super) fn cell(&self) -> Cell<'_> {
@@ -75,11 +70,7 @@ pub(super) struct Decoder {
 
 impl Decoder {
     pub(super) fn new(is_chosen: bool) -> Self {
-        Self {
-            is_chosen,
-            has_utf8: false,
-            assumed: 0,
-        }
+        Self { is_chosen, has_utf8: false, assumed: 0 }
     }
 
     #[inline]
@@ -90,8 +81,7 @@ impl Decoder {
             Some(text) => Field::plain(text),
             None => {
                 let bytes = row.reader.bytes().get(range).unwrap_or_default();
-                self.decode(bytes, is_verbatim)
-                    .ok_or_else(|| ImportError::Encoding(row.reader.line()))?
+                self.decode(bytes, is_verbatim).ok_or_else(|| ImportError::Encoding(row.reader.line()))?
             }
         };
         field.kind = kind;

@@ -21,19 +21,11 @@ pub(super) struct Found {
 
 impl Found {
     pub(super) fn position(&self) -> Position {
-        Position {
-            separator: self.layout.separator,
-            at: self.layout.at,
-            has_header: self.has_header,
-        }
+        Position { separator: self.layout.separator, at: self.layout.at, has_header: self.has_header }
     }
 
     pub(super) fn evidence(&self, readings: &[Reading]) -> Evidence {
-        if self.is_confirmed {
-            Evidence::Names
-        } else {
-            header::weigh(&self.layout, readings)
-        }
+        if self.is_confirmed { Evidence::Names } else { header::weigh(&self.layout, readings) }
     }
 }
 
@@ -77,11 +69,7 @@ pub(super) fn find(
 
 /// Returns the layout that the first pass has found.
 pub(super) fn at(readings: &[Reading], position: Position, chosen: Option<&[String]>) -> Option<Layout> {
-    let Position {
-        separator,
-        at,
-        has_header,
-    } = position;
+    let Position { separator, at, has_header } = position;
     let (_, rows) = readings.iter().find(|(other, _)| *other == separator)?;
     let headers = if has_header { rows.get(at)? } else { chosen? }.to_vec();
     Some(Layout { separator, at, headers })
@@ -93,10 +81,7 @@ fn repeating(readings: &[Reading], names: &[String]) -> Option<Layout> {
     let repeats = |row: &Vec<String>| {
         let mut names = names.iter().peekable();
         let is_listed = |(field, own): (&String, String)| {
-            names
-                .next_if(|name| name.to_lowercase() == own.to_lowercase())
-                .is_some()
-                || field.is_empty()
+            names.next_if(|name| name.to_lowercase() == own.to_lowercase()).is_some() || field.is_empty()
         };
         row.iter().zip(unique_names(row)).all(is_listed) && names.next().is_none()
     };
@@ -112,33 +97,19 @@ fn repeating(readings: &[Reading], names: &[String]) -> Option<Layout> {
 
 /// Finds the separator under which most rows have one field for each name.
 fn without_header(readings: &[Reading], names: &[String]) -> Option<Layout> {
-    let fits = |row: &&Vec<String>| {
-        row.get(names.len()..)
-            .is_some_and(|rest| rest.iter().all(String::is_empty))
-    };
-    let usable = readings
-        .iter()
-        .rev()
-        .filter(|(_, rows)| rows.first().is_none_or(|row| fits(&row)));
+    let fits = |row: &&Vec<String>| row.get(names.len()..).is_some_and(|rest| rest.iter().all(String::is_empty));
+    let usable = readings.iter().rev().filter(|(_, rows)| rows.first().is_none_or(|row| fits(&row)));
     let (separator, _) = usable.max_by_key(|(_, rows)| rows.iter().filter(fits).count())?;
     // One name fits any file under a separator that the file does not use.
     let has_more = names.len() == 1 && header::find(readings).is_ok_and(|layout| layout.headers.len() > 1);
-    (!has_more && !names.is_empty()).then(|| Layout {
-        separator: *separator,
-        at: 0,
-        headers: names.to_vec(),
-    })
+    (!has_more && !names.is_empty()).then(|| Layout { separator: *separator, at: 0, headers: names.to_vec() })
 }
 
 /// Finds the first row with the most known names, if it has more than half of them. Such a row is a header row even if
 /// it resembles data.
 fn with_names(readings: &[Reading], known: &[String]) -> Option<Layout> {
     let folded = |names: &[String]| -> HashSet<String> {
-        names
-            .iter()
-            .filter(|name| !name.is_empty())
-            .map(|name| name.to_lowercase())
-            .collect()
+        names.iter().filter(|name| !name.is_empty()).map(|name| name.to_lowercase()).collect()
     };
     let known = Some(folded(known)).filter(|known| !known.is_empty())?;
     let mut best = None;
@@ -153,9 +124,5 @@ fn with_names(readings: &[Reading], known: &[String]) -> Option<Layout> {
             }
         }
     }
-    best.map(|(_, separator, at, row)| Layout {
-        separator,
-        at,
-        headers: row.clone(),
-    })
+    best.map(|(_, separator, at, row)| Layout { separator, at, headers: row.clone() })
 }

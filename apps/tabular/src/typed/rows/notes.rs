@@ -18,9 +18,9 @@ use crate::{
 pub(super) fn check_source(notes: &[FileNote], options: &Options) -> Result<(), ImportError> {
     let has_sheet = options.sheet.is_some() || options.agreed.as_ref().is_some_and(|agreed| agreed.sheet.is_some());
     notes.iter().try_for_each(|note| match note {
-        FileNote::Sheets { read, others, hidden } if others.len() > *hidden && !has_sheet => Err(
-            ImportError::SeveralSheets(std::iter::once(read).chain(others).cloned().collect()),
-        ),
+        FileNote::Sheets { read, others, hidden } if others.len() > *hidden && !has_sheet => {
+            Err(ImportError::SeveralSheets(std::iter::once(read).chain(others).cloned().collect()))
+        }
         FileNote::RenamedSheet { described, read } if options.sheet.is_some() => {
             let (chosen, found) = (described.clone(), vec![read.clone()]);
             Err(FileError::UnknownSheet { chosen, found }.into())
@@ -46,9 +46,7 @@ impl FileNotes {
         self.files += 1;
         let mut add = |code, count: u64, noun, rest: &str, line: Option<u64>| {
             let part = part.map(|part| format!(" of {part:?}")).unwrap_or_default();
-            let place = line
-                .map(|line| format!(" (first on line {line}{part})"))
-                .unwrap_or_default();
+            let place = line.map(|line| format!(" (first on line {line}{part})")).unwrap_or_default();
             self.counts.entry((code, noun, rest.to_owned())).or_insert((0, place)).0 += count;
         };
         add(Code::EmptyRows, rows.empty_rows(), "empty row", "skipped", None);
@@ -59,55 +57,25 @@ impl FileNotes {
                 FileNote::AboveHeader { rows, .. } => {
                     add(Code::TitleRows, rows, "row", "skipped above the header row", None)
                 }
-                FileNote::RepeatedHeaders { rows } => add(
-                    Code::RepeatedHeaders,
-                    rows,
-                    "row",
-                    "skipped for repeating the column names",
-                    None,
-                ),
+                FileNote::RepeatedHeaders { rows } => {
+                    add(Code::RepeatedHeaders, rows, "row", "skipped for repeating the column names", None)
+                }
                 FileNote::Sheets { read, others, .. } => {
                     let rest = format!("not read: {}. The table is the sheet {read:?}", format_names(&others));
                     add(Code::Sheet, others.len() as u64, "sheet", &rest, None);
                 }
                 FileNote::RenamedSheet { described, read } => {
-                    add(
-                        Code::Sheet,
-                        1,
-                        "sheet",
-                        &format!("read in place of {described:?}: {read:?}"),
-                        None,
-                    );
+                    add(Code::Sheet, 1, "sheet", &format!("read in place of {described:?}: {read:?}"), None);
                 }
-                FileNote::Cells {
-                    column,
-                    change: CellChange::Merged,
-                    cells,
-                } => {
+                FileNote::Cells { column, change: CellChange::Merged, cells } => {
                     let rest = format!("missing in column {column:?}, because a merged cell fills only its first row");
                     add(Code::MergedCells, cells, "value", &rest, None);
                 }
-                FileNote::Cells {
-                    change: CellChange::Undecodable,
-                    cells,
-                    ..
-                } => {
-                    add(
-                        Code::Encoding,
-                        cells,
-                        "value",
-                        "kept with the character that marks undecodable text",
-                        None,
-                    );
+                FileNote::Cells { change: CellChange::Undecodable, cells, .. } => {
+                    add(Code::Encoding, cells, "value", "kept with the character that marks undecodable text", None);
                 }
                 FileNote::ExtraSeparators { rows, line } => {
-                    add(
-                        Code::Quoting,
-                        rows,
-                        "row",
-                        "read without empty fields beyond the last column",
-                        Some(line),
-                    );
+                    add(Code::Quoting, rows, "row", "read without empty fields beyond the last column", Some(line));
                 }
                 FileNote::QuotedRows { rows, line } => {
                     let rest = "shaped like a row, but read as part of a quoted value";
@@ -119,13 +87,7 @@ impl FileNotes {
                 }
                 FileNote::BackslashEscapes => {
                     self.has_escapes = true;
-                    add(
-                        Code::Quoting,
-                        1,
-                        "file",
-                        "read with backslash escapes, as Spark writes them",
-                        None,
-                    );
+                    add(Code::Quoting, 1, "file", "read with backslash escapes, as Spark writes them", None);
                 }
                 FileNote::LiteralBackslashes { line } => {
                     self.has_doubtful_backslashes = true;

@@ -133,17 +133,15 @@ impl NumberSurvey {
         self.first.get_or_insert(place);
         if let Some(Number::Finite(number)) = readings.iter().flatten().next() {
             self.add_notation(cell.text().unwrap_or_default(), number, place);
-            self.ambiguous
-                .add_if(number.form.is_some() && readings.iter().all(Option::is_some), place);
+            self.ambiguous.add_if(number.form.is_some() && readings.iter().all(Option::is_some), place);
         }
         let ends_with_zero =
             matches!(cell, Cell::Written(text) if text.bytes().rfind(u8::is_ascii_digit) == Some(b'0'));
         for ((fit, number), form) in self.fits.iter_mut().zip(readings).zip(FORMS) {
             fit.foreign.add_if(number.is_none(), place);
             // The details matter only while the format is still possible.
-            if let Some(number) = number
-                .as_ref()
-                .filter(|_| fit.foreign.count == 0 && reading.number.is_none_or(|own| own == form))
+            if let Some(number) =
+                number.as_ref().filter(|_| fit.foreign.count == 0 && reading.number.is_none_or(|own| own == form))
             {
                 fit.add(number, place, goal, reading.kind.is_some());
                 let has_places = matches!(number, Number::Finite(exact) if exact.places > 0 && !exact.has_exponent);
@@ -155,8 +153,7 @@ impl NumberSurvey {
     fn add_notation(&mut self, text: &str, number: &ExactNumber, place: Place) {
         self.finite += 1;
         let is_phone = text.starts_with('+') && number.places == 0 && number.whole_digits >= PHONE_DIGITS;
-        self.codes
-            .add_if(number.has_leading_zeros || (is_phone && !number.has_exponent), place);
+        self.codes.add_if(number.has_leading_zeros || (is_phone && !number.has_exponent), place);
         self.add_signs(text, number, is_phone && !number.has_exponent);
         self.possible_codes += u64::from(match number.thousands_separator {
             Some(' ') => number.places == 0 && number.symbol.is_none() && number.whole_digits == 9,
@@ -210,19 +207,12 @@ impl NumberSurvey {
         let mut dates = ColumnChoice::default();
         dates.date = Some(DateForm::SpreadsheetSerial);
         Err(Doubt::new(QuestionKind::SpreadsheetDates, place, explanation)
-            .or(
-                dates,
-                format!("The values are {}.", DateForm::SpreadsheetSerial.meaning()),
-            )
+            .or(dates, format!("The values are {}.", DateForm::SpreadsheetSerial.meaning()))
             .or(self.number_choice(), "Read the values as numbers."))
     }
 
     fn number_choice(&self) -> ChosenType {
-        if self.has_fractions {
-            ChosenType::Decimal
-        } else {
-            ChosenType::Exactly(ValueType::Integer)
-        }
+        if self.has_fractions { ChosenType::Decimal } else { ChosenType::Exactly(ValueType::Integer) }
     }
 
     pub(super) fn conclude(
@@ -269,18 +259,9 @@ impl NumberSurvey {
             notes.state(Code::FloatingPoint, 1, text);
         }
         if matches!(kind, ValueType::Float | ValueType::Double) {
-            notes.values(
-                Code::Rounded,
-                fit.rounded.count,
-                "rounded to the nearest floating-point number",
-            );
+            notes.values(Code::Rounded, fit.rounded.count, "rounded to the nearest floating-point number");
         } else {
-            notes.count(
-                Code::Signs,
-                self.negative_zeros,
-                "zero",
-                "stored without the minus sign",
-            );
+            notes.count(Code::Signs, self.negative_zeros, "zero", "stored without the minus sign");
         }
         Ok(())
     }
@@ -303,19 +284,13 @@ impl NumberSurvey {
             (None, [_, _], Some(place)) => {
                 let explanation = "A point or comma before three digits can separate decimals or thousands, and no \
                                    other value decides it.";
-                Err(FORMS
-                    .into_iter()
-                    .fold(Doubt::new(QuestionKind::NumberForm, place, explanation), offer))
+                Err(FORMS.into_iter().fold(Doubt::new(QuestionKind::NumberForm, place, explanation), offer))
             }
             (None, [first, ..], _) => Ok(*first),
             (None, [], _) => {
                 let place = self.fits.iter().filter_map(|fit| fit.foreign.first()).max();
                 let explanation = "Some numbers have a decimal point, and others a decimal comma.";
-                Err(Doubt::new(
-                    QuestionKind::MixedValues,
-                    place.unwrap_or_default(),
-                    explanation,
-                ))
+                Err(Doubt::new(QuestionKind::MixedValues, place.unwrap_or_default(), explanation))
             }
         }
     }
@@ -350,34 +325,18 @@ impl NumberSurvey {
         if form == NumberForm::DecimalComma {
             notes.values(Code::DecimalComma, fit.with_decimal_mark, "read with a decimal comma");
         }
-        notes.values(
-            Code::ThousandsSeparators,
-            fit.grouped,
-            "stored without thousands separators",
-        );
+        notes.values(Code::ThousandsSeparators, fit.grouped, "stored without thousands separators");
         notes.values(Code::Currency, self.currencies, "stored without the currency symbol");
-        notes.values(
-            Code::Percent,
-            self.percentages,
-            "stored without the percent sign, so that 45% becomes 45",
-        );
+        notes.values(Code::Percent, self.percentages, "stored without the percent sign, so that 45% becomes 45");
         notes.values(Code::Parentheses, self.parenthesised, "negative because of parentheses");
-        notes.values(
-            Code::Signs,
-            self.trailing_minus_signs,
-            "negative because of a minus sign after the digits",
-        );
+        notes.values(Code::Signs, self.trailing_minus_signs, "negative because of a minus sign after the digits");
         notes.values(Code::Signs, self.plus_signs, "stored without the plus sign");
         notes.values(
             Code::Notation,
             self.respelled,
             "written with an exponent or a final decimal separator, and stored as a plain number",
         );
-        notes.values(
-            Code::LeadingZeros,
-            self.codes.count,
-            "stored without leading zeros or a plus sign",
-        );
+        notes.values(Code::LeadingZeros, self.codes.count, "stored without leading zeros or a plus sign");
     }
 }
 
@@ -418,11 +377,7 @@ impl FormFit {
         let Some(ValueType::Decimal { precision, scale }) = self.decimal() else {
             return Err(self.too_many_digits());
         };
-        let Some(ValueType::Decimal {
-            precision: least_precision,
-            scale: least_scale,
-        }) = agreed
-        else {
+        let Some(ValueType::Decimal { precision: least_precision, scale: least_scale }) = agreed else {
             return Ok(ValueType::Decimal { precision, scale });
         };
         match ValueType::decimal_for(self.whole_digits, scale.max(least_scale).into()) {
@@ -450,15 +405,8 @@ impl FormFit {
     fn too_many_digits(&self) -> Doubt {
         let place = self.special.first().or(self.rounded.first()).or(self.outside.first());
         let explanation = "A decimal cannot hold all of the column's numbers, because it has at most 38 digits.";
-        Doubt::new(
-            QuestionKind::TooManyDigits,
-            place.unwrap_or(Place { part: 0, line: 1 }),
-            explanation,
-        )
-        .or(
-            ValueType::Double,
-            "Use floating-point numbers, which keep 15 to 17 digits.",
-        )
+        Doubt::new(QuestionKind::TooManyDigits, place.unwrap_or(Place { part: 0, line: 1 }), explanation)
+            .or(ValueType::Double, "Use floating-point numbers, which keep 15 to 17 digits.")
     }
 
     fn check(&self, kind: ValueType, has_exponents: bool) -> Result<ValueType, Doubt> {
@@ -466,16 +414,11 @@ impl FormFit {
             return Ok(kind);
         };
         let doubt = Doubt::misfit(place, kind);
-        Err(
-            match (self.infer(Goal::Numbers, has_exponents), self.decimal_above(Some(kind))) {
-                (Ok(ValueType::Decimal { .. } | ValueType::Integer), Ok(wider)) => {
-                    doubt.or(wider, "Change the type to a decimal that holds every value.")
-                }
-                _ => doubt.or(
-                    ValueType::Double,
-                    "Change the type to floating-point numbers, which keep 15 to 17 digits.",
-                ),
-            },
-        )
+        Err(match (self.infer(Goal::Numbers, has_exponents), self.decimal_above(Some(kind))) {
+            (Ok(ValueType::Decimal { .. } | ValueType::Integer), Ok(wider)) => {
+                doubt.or(wider, "Change the type to a decimal that holds every value.")
+            }
+            _ => doubt.or(ValueType::Double, "Change the type to floating-point numbers, which keep 15 to 17 digits."),
+        })
     }
 }

@@ -61,10 +61,8 @@ impl TimeSurvey {
             let day = read_time(text, Some(form)).ok()?;
             day.unix_micros(reading.century(day.year)).map(|_| day)
         };
-        let starts_with_year = text
-            .as_bytes()
-            .first_chunk::<4>()
-            .is_some_and(|year| year.iter().all(u8::is_ascii_digit));
+        let starts_with_year =
+            text.as_bytes().first_chunk::<4>().is_some_and(|year| year.iter().all(u8::is_ascii_digit));
         let mut days = [None; 3];
         if starts_with_year {
             days = [read(reading.date.unwrap_or(DateForm::DayFirst)); 3];
@@ -118,21 +116,11 @@ impl TimeSurvey {
         }
         if verdict.kind != ValueType::Date {
             let days = fit.local.count - fit.local_clocks;
-            notes.count(
-                Code::Midnight,
-                days,
-                "date",
-                "stored as midnight, for lack of a time of day",
-            );
+            notes.count(Code::Midnight, days, "date", "stored as midnight, for lack of a time of day");
         }
         notes.count(Code::Offsets, fit.shifted, "time", "converted from an offset to UTC");
         if verdict.kind == ValueType::TimestampTz {
-            notes.count(
-                Code::AssumedUtc,
-                fit.local.count,
-                "time",
-                "taken as UTC, for lack of an offset",
-            );
+            notes.count(Code::AssumedUtc, fit.local.count, "time", "taken as UTC, for lack of an offset");
         }
         notes.count(Code::Truncated, fit.truncated.count, "time", "cut to microseconds");
         Ok(())
@@ -150,10 +138,7 @@ impl TimeSurvey {
                 let mut choice = ColumnChoice::default();
                 (choice.date, choice.first_year) = (Some(*form), *first_year);
                 let years = first_year.map(|first| format!(", in the years {first} to {}", first + 99));
-                doubt = doubt.or(
-                    choice,
-                    format!("The order is {}{}.", form.meaning(), years.unwrap_or_default()),
-                );
+                doubt = doubt.or(choice, format!("The order is {}{}.", form.meaning(), years.unwrap_or_default()));
             }
             doubt
         };
@@ -167,28 +152,14 @@ impl TimeSurvey {
         let Some(&(form, fit)) = possible.first() else {
             let place = self.fits.iter().filter_map(|fit| fit.foreign.first()).max();
             let explanation = "The dates have different orders of day, month and year.";
-            return Err(Doubt::new(
-                QuestionKind::MixedValues,
-                place.unwrap_or_default(),
-                explanation,
-            ));
+            return Err(Doubt::new(QuestionKind::MixedValues, place.unwrap_or_default(), explanation));
         };
         let short_year = fit.short_years.first();
         if let Some(place) = short_year.filter(|_| reading.first_year.is_none()) {
             let explanation = "The year has two digits, so its century is unknown.";
-            return Err(ask(
-                QuestionKind::TwoDigitYears,
-                place,
-                explanation,
-                &possible,
-                &FIRST_YEARS.map(Some),
-            ));
+            return Err(ask(QuestionKind::TwoDigitYears, place, explanation, &possible, &FIRST_YEARS.map(Some)));
         }
-        if let Some(place) = self
-            .dotted
-            .first()
-            .filter(|_| form == DateForm::MonthFirst && reading.date.is_none())
-        {
+        if let Some(place) = self.dotted.first().filter(|_| form == DateForm::MonthFirst && reading.date.is_none()) {
             let explanation = "Dates with dots start with the day, but this column's dates cannot all do so.";
             return Err(ask(QuestionKind::DateOrder, place, explanation, &possible, &[None]));
         }

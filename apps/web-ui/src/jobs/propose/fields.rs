@@ -92,10 +92,7 @@ impl JobFields {
         let private_kib = job.private_outputs.values().map(PrivateOutput::archive_kib).sum();
         fields.set_limits(
             engine,
-            JobLimits {
-                output_kib: job.limits.output_kib.saturating_sub(private_kib),
-                ..job.limits
-            },
+            JobLimits { output_kib: job.limits.output_kib.saturating_sub(private_kib), ..job.limits },
         );
         let parameters = definition.parameters.iter();
         let lines = parameters.map(|(name, range)| format!("{name}={}", range.to_text()));
@@ -159,10 +156,7 @@ impl JobFields {
             }
             files.insert(main.clone(), file.content.to_vec());
         }
-        let selection = FileSelection {
-            main: Some(main),
-            include: files.keys().cloned().collect(),
-        };
+        let selection = FileSelection { main: Some(main), include: files.keys().cloned().collect() };
         Script::from_files(files, &selection)
     }
 
@@ -171,9 +165,7 @@ impl JobFields {
         let text = |field| Some(self.get(field).trim().to_owned()).filter(|text| !text.is_empty());
         let lines = |field| self.get(field).lines().map(str::trim).filter(|line| !line.is_empty());
         let parameters: Vec<String> = lines("parameters").map(str::to_owned).collect();
-        let workers = text("workers")
-            .map(|_| self.number("workers", "Spark workers"))
-            .transpose()?;
+        let workers = text("workers").map(|_| self.number("workers", "Spark workers")).transpose()?;
         let engine = Engine::parse(text("engine").as_deref(), workers)?;
         let [seconds, memory, processes, scratch, output] =
             LIMITS.map(|(field, label)| text(field).map(|_| self.number(field, label)).transpose());
@@ -257,8 +249,7 @@ impl JobFields {
         self.set("kind", if script.kind.is_sql() { "sql" } else { "python" });
         self.set("text", &script.text);
         self.set("main", script.main.as_deref().unwrap_or_default());
-        self.0
-            .retain(|field, _| !field.starts_with(SOURCE_PREFIX) && !field.starts_with(REMOVE_PREFIX));
+        self.0.retain(|field, _| !field.starts_with(SOURCE_PREFIX) && !field.starts_with(REMOVE_PREFIX));
         for (path, text) in &script.files {
             self.set(&format!("{SOURCE_PREFIX}{path}"), text);
         }
@@ -273,9 +264,7 @@ impl JobFields {
 
     /// A default stays blank, so that it follows a change of the engine.
     fn set_limits(&mut self, engine: Engine, limits: JobLimits) {
-        let values = limit_values(limits)
-            .into_iter()
-            .zip(limit_values(engine.default_limits()));
+        let values = limit_values(limits).into_iter().zip(limit_values(engine.default_limits()));
         for ((field, _), (value, default)) in LIMITS.into_iter().zip(values) {
             if value != default {
                 self.set(field, &value.to_string());
@@ -296,21 +285,12 @@ fn environments() -> Vec<(&'static str, String)> {
         };
         (name, format!("{name}{content}"))
     });
-    [("", "The contract's default".to_owned())]
-        .into_iter()
-        .chain(shipped)
-        .collect()
+    [("", "The contract's default".to_owned())].into_iter().chain(shipped).collect()
 }
 
 /// Returns the limits in the order of [`LIMITS`].
 fn limit_values(limits: JobLimits) -> [u64; 5] {
-    [
-        limits.seconds,
-        limits.memory_mib,
-        limits.processes,
-        limits.scratch_mib,
-        limits.output_kib,
-    ]
+    [limits.seconds, limits.memory_mib, limits.processes, limits.scratch_mib, limits.output_kib]
 }
 
 /// Returns a member's name if it identifies only that member and fits on a line, and otherwise its ID.
@@ -320,8 +300,7 @@ fn typed_name<'a>(members: &'a [Member], id: &'a str) -> &'a str {
         others.all(|member| member.id != name && member.name() != Some(name))
     };
     let name = members.iter().find(|member| member.id == id).and_then(Member::name);
-    name.filter(|name| is_unique(name) && !name.contains(char::is_control))
-        .unwrap_or(id)
+    name.filter(|name| is_unique(name) && !name.contains(char::is_control)).unwrap_or(id)
 }
 
 #[derive(Template)]
@@ -377,18 +356,13 @@ impl JobForm<'_> {
 
     /// Returns each limit's field name and label, and the default that applies if the field is blank.
     fn limits(&self) -> Vec<(&'static str, &'static str, String)> {
-        let defaults = limit_values(JobLimits::default())
-            .into_iter()
-            .zip(limit_values(JobLimits::spark()));
-        let rows = LIMITS
-            .into_iter()
-            .zip(defaults)
-            .map(
-                |((field, label), (plain, spark))| match self.allows_spark && plain != spark {
-                    true => (field, label, format!("{plain}, or {spark} on Spark")),
-                    false => (field, label, plain.to_string()),
-                },
-            );
+        let defaults = limit_values(JobLimits::default()).into_iter().zip(limit_values(JobLimits::spark()));
+        let rows = LIMITS.into_iter().zip(defaults).map(|((field, label), (plain, spark))| {
+            match self.allows_spark && plain != spark {
+                true => (field, label, format!("{plain}, or {spark} on Spark")),
+                false => (field, label, plain.to_string()),
+            }
+        });
         rows.collect()
     }
 
@@ -453,16 +427,10 @@ mod tests {
         let script = fields.take_uploads(&MultipartForm::default()).unwrap();
         assert_eq!((script.kind, script.text.trim()), (ScriptKind::Sql, "select 1"));
         let options = fields.options().unwrap();
-        let limits = JobLimits {
-            output_kib: 33,
-            ..definition.job.limits
-        };
+        let limits = JobLimits { output_kib: 33, ..definition.job.limits };
         assert_eq!((options.runs, options.limits), (Some(7), limits));
         assert_eq!((script.main, script.files), (definition.job.main, definition.job.files));
-        assert_eq!(
-            options.environment,
-            EnvironmentChoice::Same(definition.job.environment.unwrap())
-        );
+        assert_eq!(options.environment, EnvironmentChoice::Same(definition.job.environment.unwrap()));
         assert_eq!(options.private_outputs[0].key, Some(key));
         assert!(options.error_details);
         assert_eq!(options.parameters, definition.parameters);
@@ -471,9 +439,6 @@ mod tests {
         assert_eq!(chosen, ["", "ada/Claims", "ada/model"]);
         assert!(matches!(&options.store, StoreChoice::Owner(input) if input.data == "Claims"));
         fields.set("memory", "1.5");
-        assert_eq!(
-            fields.options().err().unwrap(),
-            "“Memory in MiB” must be a whole number, but is “1.5”"
-        );
+        assert_eq!(fields.options().err().unwrap(), "“Memory in MiB” must be a whole number, but is “1.5”");
     }
 }

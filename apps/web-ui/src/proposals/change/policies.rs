@@ -129,22 +129,13 @@ pub(crate) fn proposed_policy_part(
 
 impl ChangedPolicy {
     fn new(contract: &str, before: Map<String, Value>, after: Map<String, Value>) -> Self {
-        Self {
-            contract: contract.to_owned(),
-            before,
-            after,
-            from: None,
-        }
+        Self { contract: contract.to_owned(), before, after, from: None }
     }
 
     fn apply(&mut self, write: &Write) {
         match (&write.after, key(write)) {
             (Some(next), _) if write.table == NEXT_POLICIES => {
-                self.after = next
-                    .get("claims")
-                    .and_then(Value::as_object)
-                    .cloned()
-                    .unwrap_or_default();
+                self.after = next.get("claims").and_then(Value::as_object).cloned().unwrap_or_default();
                 self.from = next.text("from").map(str::to_owned);
             }
             (Some(values), Some(claim)) => drop(self.after.insert(claim.to_owned(), values.clone())),
@@ -161,9 +152,7 @@ impl ChangedPolicy {
         let is_first = self.before.is_empty();
         let new = policy::alternatives(&self.after);
         let kept = new.len();
-        let pairs = pair_up(policy::alternatives(&self.before), new, |old, new| {
-            old.title == new.title
-        });
+        let pairs = pair_up(policy::alternatives(&self.before), new, |old, new| old.title == new.title);
         let groups: Vec<RequirementGroup> = pairs
             .iter()
             .map(|(before, after)| RequirementGroup::new(before.as_ref(), after.as_ref(), is_first))
@@ -176,9 +165,8 @@ impl ChangedPolicy {
             changes => format!("This changes {changes} of {} requirements. ", lines().count()),
         };
         let from = self.from.as_deref().and_then(crate::text::parse);
-        let from = from
-            .map(|from| format!("The policy takes effect on {}. ", crate::text::in_full(from)))
-            .unwrap_or_default();
+        let from =
+            from.map(|from| format!("The policy takes effect on {}. ", crate::text::in_full(from))).unwrap_or_default();
         let contract = &self.contract;
         let rule = match kept {
             0 => format!("Clean rooms for {contract} will no longer receive keys."),
@@ -193,11 +181,7 @@ impl ChangedPolicy {
         let mistakes = mistakes.iter().map(|mistake| warning(mistake)).collect();
         // Rendering this template cannot fail.
         let body = PolicyChangeView { groups, mistakes }.render().unwrap_or_default();
-        Some(ChangeSection::new(
-            "Attestation policy",
-            format!("{from}{count}{rule}"),
-            Safe(body),
-        ))
+        Some(ChangeSection::new("Attestation policy", format!("{from}{count}{rule}"), Safe(body)))
     }
 
     /// Returns whether a ledger write in the proposal's preview changes this contract's attestation policy or schedules
@@ -217,10 +201,7 @@ impl RequirementGroup {
             .iter()
             .map(|(before, after)| RequirementLine::new(before.as_ref(), after.as_ref(), is_first))
             .collect();
-        let title = after
-            .or(before)
-            .map(|alternative| escape(&alternative.title))
-            .unwrap_or_default();
+        let title = after.or(before).map(|alternative| escape(&alternative.title)).unwrap_or_default();
         let title = match (before, after) {
             (None, Some(_)) if !is_first => format!("<ins>{title}</ins>"),
             (Some(_), None) => format!("<del>{title}</del>"),
@@ -238,11 +219,7 @@ impl RequirementLine {
             (None, Some(after)) if is_new => after.clone(),
             (before, after) => mark_change(before.map(String::as_str), after.map(String::as_str)),
         };
-        Self {
-            is_same,
-            sentence: both(|policy| &policy.words),
-            proof: both(|policy| &policy.proof),
-        }
+        Self { is_same, sentence: both(|policy| &policy.words), proof: both(|policy| &policy.proof) }
     }
 }
 
@@ -283,11 +260,7 @@ mod tests {
         let claims =
             |host_data: &Value| json!({"x-ms-sevsnpvm-hostdata": host_data, "x-ms-sevsnpvm-is-debuggable": false});
         let changed = part(&claims(&one), &claims(&other)).unwrap();
-        assert!(
-            changed.note.starts_with("This changes 1 of 2 requirements."),
-            "{}",
-            changed.note
-        );
+        assert!(changed.note.starts_with("This changes 1 of 2 requirements."), "{}", changed.note);
         let count = |mark: &str| changed.body.0.matches(mark).count();
         assert_eq!((count("<del>"), count("<ins>"), count("class=\"same\"")), (1, 1, 1));
         assert!(part(&claims(&one), &claims(&one)).is_none());
@@ -297,17 +270,10 @@ mod tests {
     fn first_policy_is_unmarked_and_removed_claim_is_marked() {
         let claims = json!({"x-ms-sevsnpvm-is-debuggable": false});
         let first = part(&json!({}), &claims).unwrap();
-        assert!(
-            !first.body.0.contains("<ins>") && first.note.starts_with("A clean room for trial"),
-            "{}",
-            first.note
-        );
+        assert!(!first.body.0.contains("<ins>") && first.note.starts_with("A clean room for trial"), "{}", first.note);
         let last = part(&claims, &json!({})).unwrap();
         assert!(
-            last.body.0.contains("<del>")
-                && last
-                    .note
-                    .ends_with("Clean rooms for trial will no longer receive keys.")
+            last.body.0.contains("<del>") && last.note.ends_with("Clean rooms for trial will no longer receive keys.")
         );
     }
 
@@ -318,10 +284,6 @@ mod tests {
         after["oid"] = json!(["u"]);
         let part = part(&before, &after).unwrap();
         assert!(part.note.contains("at least one of these 2 lists"), "{}", part.note);
-        assert!(
-            part.body.0.contains("a token must meet these requirements</ins>"),
-            "{}",
-            part.body.0
-        );
+        assert!(part.body.0.contains("a token must meet these requirements</ins>"), "{}", part.body.0);
     }
 }

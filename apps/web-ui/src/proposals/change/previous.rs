@@ -17,17 +17,8 @@ use crate::{
 const MAX_COMPARED: usize = 10;
 
 /// The action arguments that identify an action's subject.
-const SUBJECT_ARGS: [&str; 9] = [
-    "cert",
-    "contractId",
-    "member_id",
-    "user_id",
-    "node_id",
-    "option",
-    "issuer",
-    "invitationId",
-    "name",
-];
+const SUBJECT_ARGS: [&str; 9] =
+    ["cert", "contractId", "member_id", "user_id", "node_id", "option", "issuer", "invitationId", "name"];
 
 /// Returns a key for matching actions across proposals: the action's name and subject.
 fn subject(action: &Action) -> String {
@@ -86,10 +77,8 @@ fn comparison_sections(
     limit: TimeLimit,
 ) -> Vec<ChangeSection> {
     let state = proposal.state.to_lowercase();
-    let link = format!(
-        "<p class=\"note\"><a href=\"{}\">View the {state} proposal</a></p>",
-        proposal_url(&proposal.id)
-    );
+    let link =
+        format!("<p class=\"note\"><a href=\"{}\">View the {state} proposal</a></p>", proposal_url(&proposal.id));
     let title = "Compared with the previous proposal";
     if before == now {
         let note = format!("This is identical to the {state} proposal");
@@ -106,17 +95,9 @@ fn comparison_sections(
         let part = policy_part("", claims(before), claims(now)).filter(|_| is_policy(now));
         let part = part.unwrap_or_else(|| {
             let [before, now] = [before, now].map(|action| json!(action.args));
-            ChangeSection::new(
-                title,
-                "",
-                document_view::difference(Some(&before), Some(&now), limit).changed,
-            )
+            ChangeSection::new(title, "", document_view::difference(Some(&before), Some(&now), limit).changed)
         });
-        parts.push(ChangeSection {
-            title: title.to_owned(),
-            note: note.clone(),
-            ..part
-        });
+        parts.push(ChangeSection { title: title.to_owned(), note: note.clone(), ..part });
     }
     if let Some(part) = parts.first_mut() {
         part.body.0 += &link;
@@ -135,12 +116,7 @@ mod tests {
     fn compared_with(before: &[Action], now: &[Action]) -> Vec<ChangeSection> {
         let proposal = json!({"proposalId": "ab", "proposalState": "Rejected", "proposerId": "m"});
         let proposal: Proposal = serde_json::from_value(proposal).unwrap();
-        comparison_sections(
-            &proposal,
-            &comparable_actions(before),
-            &comparable_actions(now),
-            TimeLimit::new(),
-        )
+        comparison_sections(&proposal, &comparable_actions(before), &comparable_actions(now), TimeLimit::new())
     }
 
     #[test]
@@ -152,10 +128,7 @@ mod tests {
         assert!(same[0].note.ends_with("identical to the rejected proposal"));
         let policy = |debug: bool| {
             let claims = json!({"x-ms-sevsnpvm-is-debuggable": [debug]});
-            Action::new(
-                policies::ACTION,
-                json!({"contractId": "trial", "type": "add", "claims": claims}),
-            )
+            Action::new(policies::ACTION, json!({"contractId": "trial", "type": "add", "claims": claims}))
         };
         let parts = compared_with(&[policy(false)], &[policy(true)]);
         assert!(parts[0].body.0.contains("can see inside"), "{}", parts[0].body.0);
@@ -165,14 +138,8 @@ mod tests {
     fn proposals_match_by_action_and_subject() {
         let before = [option("a", "enabled"), option("b", "enabled")];
         let now = [option("b", "disabled"), option("a", "enabled")];
-        assert_eq!(
-            subjects(&comparable_actions(&before)),
-            subjects(&comparable_actions(&now))
-        );
+        assert_eq!(subjects(&comparable_actions(&before)), subjects(&comparable_actions(&now)));
         assert_eq!(compared_with(&before, &now).len(), 1);
-        assert_ne!(
-            subjects(&comparable_actions(&before[..1])),
-            subjects(&comparable_actions(&now[..1]))
-        );
+        assert_ne!(subjects(&comparable_actions(&before[..1])), subjects(&comparable_actions(&now[..1])));
     }
 }

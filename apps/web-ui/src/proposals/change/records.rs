@@ -60,26 +60,15 @@ pub(super) fn part(
                     || policies.iter().any(|policy| policy.covers(write))
             };
             let ended = effect.writes.iter().filter(|write| drops_other_proposal(write)).count();
-            let writes = effect
-                .writes
-                .iter()
-                .filter(|write| !is_shown(write) && !drops_other_proposal(write));
-            let mut effects: Vec<String> = effect
-                .effects
-                .iter()
-                .map(|name| workflows::describe_effect(name).to_owned())
-                .collect();
+            let writes = effect.writes.iter().filter(|write| !is_shown(write) && !drops_other_proposal(write));
+            let mut effects: Vec<String> =
+                effect.effects.iter().map(|name| workflows::describe_effect(name).to_owned()).collect();
             match ended {
                 0 => {}
                 1 => effects.push("the other open proposal is dropped without a decision".into()),
-                more => effects.push(format!(
-                    "the {more} other open proposals are dropped without a decision"
-                )),
+                more => effects.push(format!("the {more} other open proposals are dropped without a decision")),
             }
-            RecordsView {
-                items: writes.map(|write| item_for_write(write, &records, limit)).collect(),
-                effects,
-            }
+            RecordsView { items: writes.map(|write| item_for_write(write, &records, limit)).collect(), effects }
         }
         // Omit this section for a decided proposal that is already described in plain language. The description says
         // what was signed, and there is no effect left to preview.
@@ -88,10 +77,7 @@ pub(super) fn part(
             let is_past_policy = |action: &Action| !details.proposal.is_open() && action.name == policies::ACTION;
             let is_other = |action: &&Action| !has_text(action) && !is_past_policy(action);
             let others = details.actions.iter().filter(is_other);
-            RecordsView {
-                items: others.map(|action| item_for_action(action, names)).collect(),
-                effects: Vec::new(),
-            }
+            RecordsView { items: others.map(|action| item_for_action(action, names)).collect(), effects: Vec::new() }
         }
     };
     if items.items.is_empty() && items.effects.is_empty() {
@@ -126,12 +112,7 @@ fn drops_other_proposal(write: &Write) -> bool {
 /// that the page already shows.
 fn is_personal(write: &Write, details: &ProposalDetails) -> bool {
     let values = write.after.as_ref().and_then(Value::as_array);
-    let is_known = |value: &Value| {
-        details
-            .personal
-            .iter()
-            .any(|personal| value == personal.digest.as_str())
-    };
+    let is_known = |value: &Value| details.personal.iter().any(|personal| value == personal.digest.as_str());
     write.table.starts_with("public:ccf.gov.user_invitations-")
         && write.before.is_none()
         && values.is_some_and(|values| values.iter().all(is_known))
@@ -152,30 +133,18 @@ fn item_for_write(write: &Write, records: &RecordDescriber<'_>, limit: TimeLimit
     let title = Safe(format!("{change}: {}{subject}", escape(record.kind)));
     let difference = document_view::difference(write.before.as_ref(), write.after.as_ref(), limit);
     let whole = difference.rest.filter(|whole| whole.0.len() <= MAX_WHOLE_BYTES);
-    RecordDiff {
-        whole,
-        ..RecordDiff::new(title, difference.changed, workflows::remarks(write))
-    }
+    RecordDiff { whole, ..RecordDiff::new(title, difference.changed, workflows::remarks(write)) }
 }
 
 /// Shows an action with its arguments. This is used for decided proposals, whose effect can no longer be previewed.
 fn item_for_action(action: &Action, names: &Names) -> RecordDiff {
     let request = workflows::request(std::slice::from_ref(action), names).capitalized();
-    let sheet = action
-        .args
-        .as_ref()
-        .map_or_else(|| Safe(String::new()), document_view::document);
+    let sheet = action.args.as_ref().map_or_else(|| Safe(String::new()), document_view::document);
     RecordDiff::new(phrase(&request), sheet, Vec::new())
 }
 
 impl RecordDiff {
     fn new(title: Safe<String>, sheet: Safe<String>, remarks: Vec<String>) -> Self {
-        Self {
-            is_long: sheet.0.len() > MAX_BYTES,
-            title,
-            sheet,
-            whole: None,
-            remarks,
-        }
+        Self { is_long: sheet.0.len() > MAX_BYTES, title, sheet, whole: None, remarks }
     }
 }

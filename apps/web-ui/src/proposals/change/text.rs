@@ -63,18 +63,12 @@ pub(super) async fn load(
         };
         if let Some(draft) = draft(action).filter(|_| details.proposal.is_open()) {
             let past = load_history(draft.id, service).await?;
-            text.read = site
-                .readings()
-                .for_draft(draft.id, service)
-                .last_read(&past, draft.version)
-                .await?;
-            text.sealed = sealed_contract_id(action)
-                .zip(text.after.as_ref())
-                .map(|(contract, after)| {
-                    let sealed = SealedClauses::new(contract, after);
-                    let unread = sealed.unread(site.agent(), service, after);
-                    (sealed, unread)
-                });
+            text.read = site.readings().for_draft(draft.id, service).last_read(&past, draft.version).await?;
+            text.sealed = sealed_contract_id(action).zip(text.after.as_ref()).map(|(contract, after)| {
+                let sealed = SealedClauses::new(contract, after);
+                let unread = sealed.unread(site.agent(), service, after);
+                (sealed, unread)
+            });
             text.version = Some((draft.address, draft.version.to_owned()));
         }
         texts.push(text);
@@ -96,29 +90,17 @@ fn draft(action: &Action) -> Option<ProposedDraft<'_>> {
     let (id, whole, address) = match action.name.as_str() {
         "set_contract" => {
             let id = text("contractId")?;
-            (
-                DraftId::Contract(id),
-                args.get("contract")?,
-                TextKind::Contract.address(id),
-            )
+            (DraftId::Contract(id), args.get("contract")?, TextKind::Contract.address(id))
         }
         "set_member_document" => {
             let id = text("documentId")?;
             let whole = args.get("document")?;
             let contract = whole.text("contractId")?;
-            (
-                DraftId::MemberDocument { contract, id },
-                whole,
-                TextKind::Document.address(id),
-            )
+            (DraftId::MemberDocument { contract, id }, whole, TextKind::Document.address(id))
         }
         _ => return None,
     };
-    Some(ProposedDraft {
-        id,
-        version: whole.text("version")?,
-        address,
-    })
+    Some(ProposedDraft { id, version: whole.text("version")?, address })
 }
 
 /// Returns the contract's name if the action proposes a sealed contract.
@@ -137,10 +119,7 @@ pub(super) fn mark_shown(details: &ProposalDetails, site: &Site, service: &Servi
 
 /// Returns whether an action sets a contract, a member document or the constitution.
 pub(super) fn has_text(action: &Action) -> bool {
-    matches!(
-        action.name.as_str(),
-        "set_contract" | "set_member_document" | "set_constitution"
-    )
+    matches!(action.name.as_str(), "set_contract" | "set_member_document" | "set_constitution")
 }
 
 async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Option<ProposedText>, ClientError> {
@@ -148,12 +127,7 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
         return Ok(None);
     };
     let id = |name: &str| args.text(name).map(str::to_owned);
-    let data = |name: &str| {
-        args.get(name)
-            .and_then(|argument| argument.get("data"))
-            .cloned()
-            .unwrap_or_default()
-    };
+    let data = |name: &str| args.get(name).and_then(|argument| argument.get("data")).cloned().unwrap_or_default();
     let text = |title, record, before, after| ProposedText {
         title,
         record,
@@ -198,23 +172,15 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
                 ..text("The text", record, before, after)
             }
         }
-        "set_member_document" => text(
-            "The document",
-            ("accepted_member_documents", id("documentId")),
-            None,
-            Some(data("document")),
-        ),
+        "set_member_document" => {
+            text("The document", ("accepted_member_documents", id("documentId")), None, Some(data("document")))
+        }
         // Skip a decided proposal that sets the constitution, because the constitution that it replaced is no longer
         // available for comparison.
         _ if !is_open => return Ok(None),
         _ => {
             let before = Some(Value::String(service.constitution().await?));
-            text(
-                "The rules",
-                ("constitution", None),
-                before,
-                args.get("constitution").cloned(),
-            )
+            text("The rules", ("constitution", None), before, args.get("constitution").cloned())
         }
     }))
 }
@@ -227,10 +193,7 @@ async fn unseal(contract: &str, data: Value, service: &Service) -> Result<Option
     }
     match service.sealed_text(contract).await {
         Ok(text) => Ok(Some(text.open(contract, &data)?.data)),
-        Err(ClientError::Refused {
-            status: 401 | 403 | 404,
-            ..
-        }) => Ok(None),
+        Err(ClientError::Refused { status: 401 | 403 | 404, .. }) => Ok(None),
         Err(other) => Err(other),
     }
 }
@@ -239,27 +202,17 @@ async fn unseal(contract: &str, data: Value, service: &Service) -> Result<Option
 fn constitution_section(before: Option<&Value>, after: &Value) -> ChangeSection {
     let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or_default().to_owned();
     let difference = Difference::new(&text(before), &text(Some(after)));
-    let mut body = format!(
-        "<pre class=\"sheet\" lang=\"\" translate=\"no\">{}</pre>",
-        difference.lines.0
-    );
+    let mut body = format!("<pre class=\"sheet\" lang=\"\" translate=\"no\">{}</pre>", difference.lines.0);
     for (what, names) in [
         ("can be proposed under the new rules", &difference.further),
         ("can no longer be proposed", &difference.missing),
     ] {
-        let names: Vec<String> = names
-            .iter()
-            .map(|name| format!("<code>{}</code>", escape(name)))
-            .collect();
+        let names: Vec<String> = names.iter().map(|name| format!("<code>{}</code>", escape(name))).collect();
         if !names.is_empty() {
             body += &format!("<p>{} {what}.</p>", list(&names));
         }
     }
-    let more = if difference.more == 0 {
-        String::new()
-    } else {
-        format!(" ({} not shown)", difference.more)
-    };
+    let more = if difference.more == 0 { String::new() } else { format!(" ({} not shown)", difference.more) };
     let added = difference.added_lines;
     let removed = difference.removed_lines;
     let lines = if added == 1 { "line" } else { "lines" };
@@ -288,10 +241,7 @@ impl ProposedText {
             Some(before) if self.record.0 == "constitution" => parts.push(constitution_section(Some(before), after)),
             Some(before) if has_read => {
                 let compared = self.part(before, after, "", limit);
-                let title = format!(
-                    "Compared with {}",
-                    self.replaces.as_deref().unwrap_or("the current text")
-                );
+                let title = format!("Compared with {}", self.replaces.as_deref().unwrap_or("the current text"));
                 parts.push(ChangeSection { title, ..compared });
             }
             Some(before) => {
@@ -320,21 +270,14 @@ impl ProposedText {
         }
         let (_, unread) = self.sealed.as_ref()?;
         let unread = unread.as_ref()?;
-        Some(ChangeSection::new(
-            self.title,
-            unread.summary(),
-            Safe(unread.text.html.0.clone()),
-        ))
+        Some(ChangeSection::new(self.title, unread.summary(), Safe(unread.text.html.0.clone())))
     }
 
     /// Returns links to the full text and to the draft's version comparison.
     fn links(&self) -> Option<String> {
         let (address, version) = self.version.as_ref()?;
         let right = segment(version);
-        let left = self
-            .read
-            .as_ref()
-            .map(|read| format!("&amp;left={}", segment(&read.draft.version)));
+        let left = self.read.as_ref().map(|read| format!("&amp;left={}", segment(&read.draft.version)));
         Some(format!(
             "<p class=\"note\"><a href=\"{address}\">Read the full text</a> · <a \
              href=\"{address}/versions?right={right}{}\">Compare versions</a></p>",
@@ -404,12 +347,8 @@ impl ProposedText {
             let none = Value::Object(serde_json::Map::new());
             let before = read.draft.terms.as_ref().unwrap_or(&none);
             let after = after.unwrap_or(&none);
-            let mut part = change::contract_section(
-                "Terms",
-                Some((read.purpose, before)),
-                (self.purpose, Some(after)),
-                names,
-            )?;
+            let mut part =
+                change::contract_section("Terms", Some((read.purpose, before)), (self.purpose, Some(after)), names)?;
             part.note = if before == after && read.purpose == self.purpose {
                 format!("Unchanged since {}", read.since())
             } else {

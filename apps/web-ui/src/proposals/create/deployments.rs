@@ -44,9 +44,7 @@ pub(super) async fn actions(fields: &ProposalFields, visit: &PageContext) -> Res
     let (state, policy) = tokio::join!(service.contract(&contract), service.policy(&contract));
     let accepted = state?;
     if accepted.state != ContractState::Accepted {
-        return Err(ProposeError::input(
-            "The contract must be accepted before you can propose a deployment.",
-        ));
+        return Err(ProposeError::input("The contract must be accepted before you can propose a deployment."));
     }
     let policy = policy?.claims;
     let mut chosen = UploadedDeployment::default();
@@ -87,15 +85,10 @@ pub(super) async fn trusted_host_actions(
 ) -> Result<Vec<Action>, ProposeError> {
     let contract = fields.required("of", "a contract")?;
     let name = fields.required("operator", "the operator's name")?;
-    let pem = fields
-        .contents()
-        .next()
-        .and_then(|(_, content)| std::str::from_utf8(content).ok());
+    let pem = fields.contents().next().and_then(|(_, content)| std::str::from_utf8(content).ok());
     let key = pem.and_then(|pem| PublicKey::from_pem(pem).ok()).ok_or_else(|| {
         let file = fields.file_name();
-        ProposeError::input(format!(
-            "{file} is not a public key. Choose the operator's file that ends in .pub."
-        ))
+        ProposeError::input(format!("{file} is not a public key. Choose the operator's file that ends in .pub."))
     })?;
     let mut chosen = UploadedDeployment::default();
     chosen.merge_change(PolicyChange::for_trusted_host(&TrustedOperator::new(&key, &name)));
@@ -126,10 +119,7 @@ fn generate_built_in<'a>(
     let release = release.transpose().map_err(|why| {
         ProposeError::input(match why {
             ReleaseError::Missing(artifacts) => {
-                let copies: Vec<String> = artifacts
-                    .iter()
-                    .map(|artifact| artifact.copy_command("release"))
-                    .collect();
+                let copies: Vec<String> = artifacts.iter().map(|artifact| artifact.copy_command("release")).collect();
                 format!(
                     "The selected folder is missing a file from Microsoft's release. To download it, run: {}",
                     copies.join(" && ")
@@ -142,21 +132,14 @@ fn generate_built_in<'a>(
         })
     })?;
     built_in::generate(order, workload, images, registry, release.as_ref()).map_err(|why| {
-        ProposeError::input(format!(
-            "The clean room for the {} could not be generated: {why}.",
-            workload.title()
-        ))
+        ProposeError::input(format!("The clean room for the {} could not be generated: {why}.", workload.title()))
     })
 }
 
 /// Returns an uploaded file's path within a release. Browsers may or may not include folder names in the file name.
 fn name_in_release(name: &str) -> String {
     let name = name.rsplit('/').next().unwrap_or(name);
-    if crypto::is_sha256(name) {
-        format!("blobs/sha256/{name}")
-    } else {
-        name.to_owned()
-    }
+    if crypto::is_sha256(name) { format!("blobs/sha256/{name}") } else { name.to_owned() }
 }
 
 impl UploadedDeployment {
@@ -212,9 +195,7 @@ impl UploadedDeployment {
     /// policy file takes precedence over the template's.
     fn actions(mut self, contract: &str, mut policy: Map<String, Value>, is_strict: bool) -> Vec<Action> {
         let names_software = |change: &PolicyChange| {
-            [HOST_DATA, SOFTWARE_PUBLISHER]
-                .iter()
-                .any(|claim| change.claims.contains_key(*claim))
+            [HOST_DATA, SOFTWARE_PUBLISHER].iter().any(|claim| change.claims.contains_key(*claim))
         };
         let admits = |change: &PolicyChange| change.operation != Operation::Remove && names_software(change);
         if !self.changes.iter().any(admits) {
@@ -248,9 +229,9 @@ fn require_known_claims(change: PolicyChange) -> Result<PolicyChange, String> {
         Some(_) if change.claims.keys().all(|claim| is_unknown(&claim)) => {
             Err("is not a template or a policy. To create these files, run `cgs deployment generate`".into())
         }
-        Some(claim) => Err(format!(
-            "contains the unknown claim \"{claim}\", which no clean room can satisfy. Check the spelling"
-        )),
+        Some(claim) => {
+            Err(format!("contains the unknown claim \"{claim}\", which no clean room can satisfy. Check the spelling"))
+        }
     }
 }
 
@@ -263,11 +244,8 @@ pub(super) async fn render_deployment_check(actions: &[Action], visit: &PageCont
     };
     let spec = arguments("set_deployment_spec").next();
     // A trusted host runs no deployment that could be checked.
-    let is_deployed = |change: &&Value| {
-        change
-            .get("claims")
-            .is_none_or(|claims| claims.get(TrustedOperator::CLAIM).is_none())
-    };
+    let is_deployed =
+        |change: &&Value| change.get("claims").is_none_or(|claims| claims.get(TrustedOperator::CLAIM).is_none());
     let contract = spec.or_else(|| arguments("set_clean_room_policy").find(is_deployed));
     let Some(contract) = contract.and_then(|arguments| arguments.text("contractId")) else {
         return Ok(None);
@@ -315,23 +293,16 @@ mod tests {
              "policyDocument": "skr-policy", "policyDocumentDigest": format!("sha256:{digest}")},
         ])
         .to_string();
-        let files = [
-            ("release/sidecar-digests.yaml", list.as_bytes()),
-            ("release/skr-policy.yaml", agent.as_bytes()),
-        ];
+        let files = [("release/sidecar-digests.yaml", list.as_bytes()), ("release/skr-policy.yaml", agent.as_bytes())];
         let order = GenerateInput {
             contract: "study",
             data: &json!("Ada and Birch count people."),
             endpoint: "https://cgs.example",
             certificate: "the certificate",
         };
-        let Ok(room) = generate_built_in(
-            &order,
-            Workload::QueryEngine,
-            &images,
-            "registry.example/cgs",
-            files.into_iter(),
-        ) else {
+        let Ok(room) =
+            generate_built_in(&order, Workload::QueryEngine, &images, "registry.example/cgs", files.into_iter())
+        else {
             panic!("no clean room")
         };
         let template: Value = serde_json::from_str(&room.template).unwrap();
@@ -347,14 +318,8 @@ mod tests {
         ) else {
             panic!("no problem")
         };
-        assert!(
-            why.contains("oras cp --to-oci-layout mcr.microsoft.com/azurecleanroom/policies/skr-policy@"),
-            "{why}"
-        );
-        assert_eq!(
-            name_in_release(&format!("release/blobs/sha256/{DIGEST}")),
-            format!("blobs/sha256/{DIGEST}")
-        );
+        assert!(why.contains("oras cp --to-oci-layout mcr.microsoft.com/azurecleanroom/policies/skr-policy@"), "{why}");
+        assert_eq!(name_in_release(&format!("release/blobs/sha256/{DIGEST}")), format!("blobs/sha256/{DIGEST}"));
     }
 
     /// Returns the arguments of the policy changes that uploading `files` would propose.
@@ -378,17 +343,12 @@ mod tests {
         assert!(chosen.template.is_some());
         assert!(chosen.add("d.json", br#"{"version": "1.0", "containers": []}"#).is_ok());
         assert!(chosen.changes.is_empty());
-        let Err(ProposeError::Input(why)) = chosen.add("c.txt", b"hello") else {
-            panic!("no problem")
-        };
+        let Err(ProposeError::Input(why)) = chosen.add("c.txt", b"hello") else { panic!("no problem") };
         assert!(why.starts_with("c.txt is not a template"), "{why}");
-        for (content, said) in [
-            (&br#"{"a": 1}"#[..], "e.json is not a template"),
-            (br#"{"oid": ["u"], "pcr99": [1]}"#, "\"pcr99\""),
-        ] {
-            let Err(ProposeError::Input(why)) = chosen.add("e.json", content) else {
-                panic!("no problem")
-            };
+        for (content, said) in
+            [(&br#"{"a": 1}"#[..], "e.json is not a template"), (br#"{"oid": ["u"], "pcr99": [1]}"#, "\"pcr99\"")]
+        {
+            let Err(ProposeError::Input(why)) = chosen.add("e.json", content) else { panic!("no problem") };
             assert!(why.contains(said), "{why}");
         }
     }
@@ -398,14 +358,9 @@ mod tests {
         let present = json!({HOST_DATA: ["aa"], "x-ms-sevsnpvm-is-debuggable": [false]});
         let generated = json!({HOST_DATA: "bb", "x-ms-sevsnpvm-is-debuggable": false});
         let file = |change: &str| json!({"type": change, "policyType": "snp-caci", "claims": generated});
-        assert_eq!(
-            changes(&[file("add")], &present),
-            [json!(["add", "snp-caci", {HOST_DATA: "bb"}])]
-        );
-        let removed = [
-            json!(["add", "snp-caci", {HOST_DATA: [NO_HOST_DATA]}]),
-            json!(["remove", "snp-caci", generated]),
-        ];
+        assert_eq!(changes(&[file("add")], &present), [json!(["add", "snp-caci", {HOST_DATA: "bb"}])]);
+        let removed =
+            [json!(["add", "snp-caci", {HOST_DATA: [NO_HOST_DATA]}]), json!(["remove", "snp-caci", generated])];
         assert_eq!(changes(&[file("remove")], &present), removed);
         let of_users = json!({"type": "add", "policyType": "jwt", "claims": {"oid": ["u"]}});
         let both = changes(&[file("add"), of_users], &present);
@@ -419,10 +374,7 @@ mod tests {
         for is_strict in [false, true] {
             let mut chosen = UploadedDeployment::default();
             chosen.merge_change(guest());
-            assert_eq!(
-                has_nonce(json!(chosen.actions("trial", Map::new(), is_strict))),
-                is_strict
-            );
+            assert_eq!(has_nonce(json!(chosen.actions("trial", Map::new(), is_strict))), is_strict);
         }
         assert!(!has_nonce(json!(changes(&[guest().claims.into()], &json!({})))));
     }

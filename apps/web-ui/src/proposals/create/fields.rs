@@ -22,10 +22,7 @@ pub(crate) struct ProposalFields {
 
 impl From<Vec<(String, String)>> for ProposalFields {
     fn from(texts: Vec<(String, String)>) -> Self {
-        Self {
-            texts,
-            files: Vec::new(),
-        }
+        Self { texts, files: Vec::new() }
     }
 }
 
@@ -34,9 +31,7 @@ impl FromRequest<Site> for ProposalFields {
 
     async fn from_request(request: Request, site: &Site) -> Result<Self> {
         if !is_multipart(request.headers()) {
-            return Form::<Vec<(String, String)>>::from_request(request, site)
-                .await
-                .map(|Form(texts)| texts.into());
+            return Form::<Vec<(String, String)>>::from_request(request, site).await.map(|Form(texts)| texts.into());
         }
         let (texts, files) = MultipartForm::from_request(request, site).await?.into_parts();
         Ok(Self { texts, files })
@@ -46,10 +41,7 @@ impl FromRequest<Site> for ProposalFields {
 impl ProposalFields {
     /// Returns a text field's trimmed value, or an empty string if it is missing.
     pub(crate) fn text(&self, name: &str) -> &str {
-        self.texts
-            .iter()
-            .find(|(field, _)| field == name)
-            .map_or("", |(_, text)| text.trim())
+        self.texts.iter().find(|(field, _)| field == name).map_or("", |(_, text)| text.trim())
     }
 
     /// Returns a required text field. `what` describes it in the error message, for example "a name".
@@ -84,18 +76,12 @@ impl ProposalFields {
             KeyFile::read(Path::new(name), content, &closed).map_err(|why| unusable_file_error(name, &why))
         };
         let files = chosen.chain(kept).map(read).collect::<Result<Vec<_>, _>>()?;
-        if files.is_empty() {
-            Err(ProposeError::input("Choose a certificate file."))
-        } else {
-            Ok(files)
-        }
+        if files.is_empty() { Err(ProposeError::input("Choose a certificate file.")) } else { Ok(files) }
     }
 
     /// Iterates over the uploaded files as `(name, content)` pairs.
     pub(super) fn contents(&self) -> impl Iterator<Item = (&str, &[u8])> {
-        self.files
-            .iter()
-            .map(|file| (file.name.as_str(), file.content.as_ref()))
+        self.files.iter().map(|file| (file.name.as_str(), file.content.as_ref()))
     }
 
     /// Returns the first uploaded file's name.
@@ -116,17 +102,9 @@ fn is_invitation(content: &[u8]) -> bool {
 /// Describes why a key file is unusable, omitting the error's suggestions for terminal commands.
 pub(super) fn unusable_file_error(name: &str, why: &KeyFileError) -> ProposeError {
     let why = why.to_string();
-    let is_for_people = |part: &&str| {
-        !["openssl", "ssh-keygen", "cgs "]
-            .iter()
-            .any(|command| part.contains(command))
-    };
+    let is_for_people = |part: &&str| !["openssl", "ssh-keygen", "cgs "].iter().any(|command| part.contains(command));
     let parts: Vec<&str> = why.split(". ").filter(is_for_people).collect();
-    let why = if parts.is_empty() {
-        "it is the wrong type of file".to_owned()
-    } else {
-        parts.join(". ")
-    };
+    let why = if parts.is_empty() { "it is the wrong type of file".to_owned() } else { parts.join(". ") };
     ProposeError::input(format!("{name} cannot be used: {}.", why.trim_end_matches('.')))
 }
 
@@ -148,10 +126,7 @@ mod tests {
             files: vec![UploadedFile::new("file", "ada.pem", content.as_bytes())],
         };
         let why = problem(file("hello").keys());
-        assert!(
-            why.starts_with("ada.pem cannot be used: ") && !why.contains("openssl"),
-            "{why}"
-        );
+        assert!(why.starts_with("ada.pem cannot be used: ") && !why.contains("openssl"), "{why}");
         assert!(!format!("{:?}", file("secret")).contains("secret"));
         assert!(problem(ProposalFields::default().keys()).contains("Choose a certificate file"));
         let invitation = file(r#"{"url": "https://a", "service_certificate": "-----BEGIN CERTIFICATE-----"}"#);
@@ -164,9 +139,7 @@ mod tests {
                       PRIVATE KEY-----\n";
         let read = KeyFile::read(Path::new("a b.pem"), sealed.as_bytes(), &|| Err(String::new()));
         let why = read.and_then(|keys| keys.certificate().cloned()).unwrap_err();
-        let ProposeError::Input(shown) = unusable_file_error("a b.pem", &why) else {
-            panic!("no problem")
-        };
+        let ProposeError::Input(shown) = unusable_file_error("a b.pem", &why) else { panic!("no problem") };
         assert!(!shown.contains("openssl"), "{shown}");
     }
 }

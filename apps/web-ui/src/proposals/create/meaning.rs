@@ -40,9 +40,7 @@ pub(crate) async fn render_description(
     // Personal values that are kept out of the ledger appear here only as digests. Omit them, because another section
     // shows the values.
     let is_digest = |text: &str| details.personal.iter().any(|value| value.digest == text);
-    words
-        .facts
-        .retain(|(_, shown)| !matches!(shown, SignedValue::Text(text) if is_digest(text)));
+    words.facts.retain(|(_, shown)| !matches!(shown, SignedValue::Text(text) if is_digest(text)));
     if words.is_empty() {
         return Ok(None);
     }
@@ -50,11 +48,7 @@ pub(crate) async fn render_description(
     let html = DescriptionView { words: &words, limit }.render()?;
     let title = if is_open { "What this means" } else { "What was signed" };
     let is_shown = |name: &String| workflows::consequences(name).is_some_and(|known| known.is_shown_whole);
-    Ok(Some(RenderedDescription {
-        title,
-        html: Safe(html),
-        is_complete: words.untold.iter().all(is_shown),
-    }))
+    Ok(Some(RenderedDescription { title, html: Safe(html), is_complete: words.untold.iter().all(is_shown) }))
 }
 
 /// Describes and checks the actions that the viewer is about to propose. Also returns the first error that prevents

@@ -35,18 +35,12 @@ pub(super) async fn actions(
         }
         "identity" => identity_action(fields, visit).await?,
         "identity-removal" => {
-            require_known_id(
-                service.user_identities().await?.iter().map(|user| user.id.as_str()),
-                &of,
-            )?;
+            require_known_id(service.user_identities().await?.iter().map(|user| user.id.as_str()), &of)?;
             Action::new("remove_user_identity", json!({ "id": of }))
         }
         "invitation" => invitation_action(fields, visit).await?,
         "invitation-removal" => {
-            require_known_id(
-                service.user_invitations().await?.iter().map(|open| open.id.as_str()),
-                &of,
-            )?;
+            require_known_id(service.user_invitations().await?.iter().map(|open| open.id.as_str()), &of)?;
             Action::new("remove_user_invitation_by_jwt_claims", json!({ "invitationId": of }))
         }
         _ => return Ok(None),
@@ -122,10 +116,7 @@ fn member_data_action(fields: &ProposalFields, visit: &PageContext) -> Result<Ac
     if data == member.member_data {
         return Err(ProposeError::input("You have not made any changes."));
     }
-    Ok(Action::new(
-        "set_member_data",
-        json!({ "member_id": member.id, "member_data": data }),
-    ))
+    Ok(Action::new("set_member_data", json!({ "member_id": member.id, "member_data": data })))
 }
 
 /// Returns the initial field values for the form that edits a member's data.
@@ -133,11 +124,7 @@ pub(crate) fn data_fields(member: &Member) -> ProposalFields {
     let mut rest = member.member_data.as_object().cloned().unwrap_or_default();
     rest.remove("isOperator");
     rest.remove("identifier");
-    let rest = if rest.is_empty() {
-        String::new()
-    } else {
-        serde_json::to_string_pretty(&rest).unwrap_or_default()
-    };
+    let rest = if rest.is_empty() { String::new() } else { serde_json::to_string_pretty(&rest).unwrap_or_default() };
     let operator = if member.flag("isOperator") { "yes" } else { "" };
     let fields = [
         ("of", member.id.as_str()),
@@ -151,11 +138,7 @@ pub(crate) fn data_fields(member: &Member) -> ProposalFields {
 /// Builds a member's data from the form: the name, the operator flag and the remaining JSON.
 fn changed_data(fields: &ProposalFields) -> Result<Value, ProposeError> {
     let name = fields.required("name", "a name")?;
-    let rest = if fields.text("data").is_empty() {
-        "{}"
-    } else {
-        fields.text("data")
-    };
+    let rest = if fields.text("data").is_empty() { "{}" } else { fields.text("data") };
     let mut data: Map<String, Value> = serde_json::from_str(rest)
         .map_err(|why| ProposeError::input(format!("“Other data” must be a JSON object enclosed in braces: {why}.")))?;
     // Some services store member names in `name` instead of `identifier`.
@@ -187,14 +170,7 @@ async fn identity_action(fields: &ProposalFields, visit: &PageContext) -> Result
     let (id, tenant) = match fields.text("invitation") {
         "" => {
             let issuer = fields.required("issuer", "an issuer")?;
-            if !visit
-                .session
-                .service()
-                .token_issuers()
-                .await?
-                .issuers
-                .contains_key(&issuer)
-            {
+            if !visit.session.service().token_issuers().await?.issuers.contains_key(&issuer) {
                 return Err(ProposeError::input(format!("{issuer} is not a trusted issuer.")));
             }
             (fields.required("subject", "the user ID")?, issuer)
@@ -202,13 +178,9 @@ async fn identity_action(fields: &ProposalFields, visit: &PageContext) -> Result
         invitation => {
             let found = visit.service().user_invitation(invitation).await?;
             arguments.insert("invitationId".into(), invitation.into());
-            let user = found
-                .user_info
-                .ok_or_else(|| ProposeError::input("The invitation has not been accepted yet."))?;
-            let account = found
-                .claims
-                .get("preferred_username")
-                .and_then(|names| names.first()?.as_str());
+            let user =
+                found.user_info.ok_or_else(|| ProposeError::input("The invitation has not been accepted yet."))?;
+            let account = found.claims.get("preferred_username").and_then(|names| names.first()?.as_str());
             name = name.or(account.map(str::to_owned));
             (user.user_id, user.data.tenant_id)
         }
@@ -235,9 +207,7 @@ fn new_id(role: &str, known: &[UserInvitation]) -> Result<String, ProposeError> 
         return Ok(format!("user-{}", hex::encode(random)));
     }
     if known.iter().any(|existing| existing.id == role) {
-        return Err(ProposeError::input(format!(
-            "An invitation named “{role}” already exists. Choose another role."
-        )));
+        return Err(ProposeError::input(format!("An invitation named “{role}” already exists. Choose another role.")));
     }
     Ok(role.to_owned())
 }

@@ -20,10 +20,7 @@ pub(super) async fn actions(
     let action = match what {
         "opening" => {
             let certificate = service.connection().service().to_pem();
-            Action::new(
-                "transition_service_to_open",
-                json!({ "next_service_identity": certificate }),
-            )
+            Action::new("transition_service_to_open", json!({ "next_service_identity": certificate }))
         }
         "service-certificate" => Action::new("set_service_certificate_validity", validity_from_now()),
         "machine-certificates" => Action::new("set_all_nodes_certificate_validity", validity_from_now()),
@@ -49,10 +46,7 @@ pub(super) async fn actions(
                 .ok_or_else(|| ProposeError::input("The number of recovery shares must be between 1 and 254."))?;
             Action::new("set_recovery_threshold", json!({ "recovery_threshold": shares }))
         }
-        "recovery-shares" => Action {
-            name: "trigger_recovery_shares_refresh".into(),
-            args: None,
-        },
+        "recovery-shares" => Action { name: "trigger_recovery_shares_refresh".into(), args: None },
         "delegation-end" => {
             if !DELEGATIONS.iter().any(|delegation| delegation.option == of) {
                 return Err(ProposeError::input("This option does not exist."));
@@ -102,30 +96,20 @@ fn validity_from_now() -> Value {
 
 fn audiences(issuer: &str, list: &str) -> Action {
     let list: Vec<&str> = list.split_whitespace().collect();
-    Action::new(
-        "set_jwt_issuer_audiences",
-        json!({ "issuer": issuer, "audiences": list }),
-    )
+    Action::new("set_jwt_issuer_audiences", json!({ "issuer": issuer, "audiences": list }))
 }
 
 /// Returns the actions that trust a token issuer whose keys the service fetches, including the CA certificates for the
 /// issuer's server.
 async fn issuer_actions(fields: &mut ProposalFields, visit: &PageContext) -> Result<Vec<Action>, ProposeError> {
     let files = fields.keys()?;
-    let bundle: String = files
-        .iter()
-        .flat_map(|file| file.certificates())
-        .map(Certificate::to_pem)
-        .collect();
+    let bundle: String = files.iter().flat_map(|file| file.certificates()).map(Certificate::to_pem).collect();
     if bundle.is_empty() {
         return Err(ProposeError::input("This file does not contain a certificate."));
     }
     fields.set("kept", bundle.clone());
     let issuer = fields.required("issuer", "the issuer URL")?;
-    let audience = fields.required(
-        "audience",
-        "an audience, so that tokens issued for other services are rejected",
-    )?;
+    let audience = fields.required("audience", "an audience, so that tokens issued for other services are rejected")?;
     let host = issuer_host(&issuer)?;
     let known = visit.service().token_issuers().await?;
     if known.issuers.contains_key(&issuer) {
@@ -146,14 +130,9 @@ async fn issuer_actions(fields: &mut ProposalFields, visit: &PageContext) -> Res
 
 /// Validates an issuer URL and returns its host.
 fn issuer_host(issuer: &str) -> Result<&str, ProposeError> {
-    let host = issuer
-        .strip_prefix("https://")
-        .and_then(|rest| rest.split('/').next())
-        .unwrap_or_default();
+    let host = issuer.strip_prefix("https://").and_then(|rest| rest.split('/').next()).unwrap_or_default();
     if host.is_empty() || issuer.contains(['?', '#', '@']) || issuer.contains(char::is_whitespace) {
-        return Err(ProposeError::input(
-            "The URL must start with https:// and must not contain a query string.",
-        ));
+        return Err(ProposeError::input("The URL must start with https:// and must not contain a query string."));
     }
     Ok(host)
 }
@@ -164,19 +143,8 @@ mod tests {
 
     #[test]
     fn issuer_url_is_validated() {
-        assert_eq!(
-            issuer_host("https://login.example:8443/tenant").ok(),
-            Some("login.example:8443")
-        );
-        for bad in [
-            "http://a",
-            "a",
-            "https://",
-            "https://a?b",
-            "https://a b",
-            "https://user@a",
-            "",
-        ] {
+        assert_eq!(issuer_host("https://login.example:8443/tenant").ok(), Some("login.example:8443"));
+        for bad in ["http://a", "a", "https://", "https://a?b", "https://a b", "https://user@a", ""] {
             assert!(issuer_host(bad).is_err(), "{bad}");
         }
     }

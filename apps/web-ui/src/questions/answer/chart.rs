@@ -25,14 +25,9 @@ struct Scale {
 
 impl Scale {
     fn covering(estimates: impl Iterator<Item = Estimate>) -> Option<Self> {
-        let scales = estimates.map(Estimate::range).map(|(low, high)| Self {
-            least: low.min(0.0),
-            most: high.max(0.0),
-        });
-        let scale = scales.reduce(|all, next| Self {
-            least: all.least.min(next.least),
-            most: all.most.max(next.most),
-        });
+        let scales =
+            estimates.map(Estimate::range).map(|(low, high)| Self { least: low.min(0.0), most: high.max(0.0) });
+        let scale = scales.reduce(|all, next| Self { least: all.least.min(next.least), most: all.most.max(next.most) });
         scale.filter(|scale| (scale.most - scale.least).is_normal())
     }
 
@@ -48,9 +43,7 @@ impl Scale {
     }
 
     fn position(self, figure: f64) -> f64 {
-        ((figure - self.least) / (self.most - self.least) * SIZE)
-            .clamp(0.0, SIZE)
-            .round()
+        ((figure - self.least) / (self.most - self.least) * SIZE).clamp(0.0, SIZE).round()
     }
 }
 
@@ -72,10 +65,7 @@ impl BarScale {
     /// Returns `None` if there is nothing to compare.
     pub(super) fn new(report: &Report, column: usize) -> Option<Self> {
         let scale = Scale::covering(report.rows.iter().filter_map(|row| row.estimate(column)));
-        scale.filter(|_| report.rows.len() > 1).map(|scale| Self {
-            scale,
-            is_funnel: report.is_funnel(),
-        })
+        scale.filter(|_| report.rows.len() > 1).map(|scale| Self { scale, is_funnel: report.is_funnel() })
     }
 
     pub(super) fn bar(&self, estimate: Estimate) -> Bar {
@@ -85,10 +75,7 @@ impl BarScale {
             let length = self.scale.position(to.max(0.0)) - start;
             (if self.is_funnel { (SIZE - length) / 2.0 } else { start }, length)
         };
-        Bar {
-            pale: span(low, high),
-            solid: span(high, low),
-        }
+        Bar { pale: span(low, high), solid: span(high, low) }
     }
 }
 
@@ -165,10 +152,7 @@ impl<'a> Plot<'a> {
             caption,
             top: with_minus(&column.readable(Figure::Fraction(scale.most), decimals)),
             bottom: with_minus(&column.readable(Figure::Fraction(scale.least), decimals)),
-            ticks: ticks
-                .filter_map(|index| labels.get(index))
-                .map(String::as_str)
-                .collect(),
+            ticks: ticks.filter_map(|index| labels.get(index)).map(String::as_str).collect(),
             width: labels.len() * STEP,
             panels: panels.collect(),
         })
@@ -194,12 +178,8 @@ fn series(report: &Report, column: usize, axis: usize, positions: usize) -> Vec<
 /// Keeps the panels with the highest peaks, if there are too many.
 fn keep_largest(series: &mut Vec<(&Row, Points)>) {
     if series.len() > MAX_PANELS {
-        let peak = |points: &Points| {
-            points
-                .values()
-                .map(|point| point.estimate.value.to_f64())
-                .fold(f64::MIN, f64::max)
-        };
+        let peak =
+            |points: &Points| points.values().map(|point| point.estimate.value.to_f64()).fold(f64::MIN, f64::max);
         series.sort_by(|(_, first), (_, second)| peak(second).total_cmp(&peak(first)));
         series.truncate(MAX_PANELS);
     }
@@ -210,13 +190,7 @@ impl<'a> Panel<'a> {
     fn new(labels: Vec<&'a str>, points: &Points, first: usize, scale: Scale, is_line: bool) -> Self {
         let y = |figure: f64| SIZE - scale.position(figure);
         let block = |position: usize, from: f64, to: f64| {
-            format!(
-                "M{} {}h{}V{}h-{2}z",
-                (position - first) * STEP + 1,
-                y(from),
-                STEP - 2,
-                y(to)
-            )
+            format!("M{} {}h{}V{}h-{2}z", (position - first) * STEP + 1, y(from), STEP - 2, y(to))
         };
         let mut figures = String::new();
         let mut intervals = String::new();
@@ -229,37 +203,19 @@ impl<'a> Panel<'a> {
             }
             let x = (position - first) * STEP + STEP / 2;
             let value = y(point.estimate.value.to_f64());
-            let joined = |other: usize| {
-                points
-                    .get(&other)
-                    .filter(|other| !other.is_isolated && !point.is_isolated)
-            };
+            let joined = |other: usize| points.get(&other).filter(|other| !other.is_isolated && !point.is_isolated);
             let has_previous = position.checked_sub(1).and_then(joined).is_some();
             // A segment of length zero is drawn as a dot, so a period between two gaps is visible.
-            figures += &if has_previous {
-                format!("L{x} {value}")
-            } else {
-                format!("M{x} {value}h0")
-            };
+            figures += &if has_previous { format!("L{x} {value}") } else { format!("M{x} {value}h0") };
             match joined(position + 1).map(|next| next.estimate.range()) {
                 Some((next_low, next_high)) => {
-                    intervals += &format!(
-                        "M{x} {}L{} {}V{}L{x} {}z",
-                        y(low),
-                        x + STEP,
-                        y(next_low),
-                        y(next_high),
-                        y(high)
-                    );
+                    intervals +=
+                        &format!("M{x} {}L{} {}V{}L{x} {}z", y(low), x + STEP, y(next_low), y(next_high), y(high));
                 }
                 None if !has_previous => intervals += &block(*position, low, high),
                 None => {}
             }
         }
-        Self {
-            labels,
-            figures,
-            intervals,
-        }
+        Self { labels, figures, intervals }
     }
 }

@@ -28,12 +28,7 @@ fn counts(groupings: &[(&str, usize)], values: &Value) -> Answer {
 }
 
 fn csv(answer: &Answer, title: &str) -> String {
-    let provenance = Provenance {
-        is_released: true,
-        title,
-        question: "q",
-        trusted_host: None,
-    };
+    let provenance = Provenance { is_released: true, title, question: "q", trusted_host: None };
     String::from_utf8(answer.export(ExportFormat::Csv, provenance).unwrap()).unwrap()
 }
 
@@ -62,11 +57,7 @@ fn answer_shows_figures_with_their_uncertainty() {
 fn html_and_csv_disclose_clamping() {
     let answer = parse(PEOPLE_1);
     for text in [html(&answer).unwrap().0, csv(&answer, "wards")] {
-        for part in [
-            "above 900 counts as 900",
-            "capped to the range 0 to 50",
-            "at most 30 rows",
-        ] {
+        for part in ["above 900 counts as 900", "capped to the range 0 to 50", "at most 30 rows"] {
             assert!(text.contains(part), "{text}");
         }
     }
@@ -93,24 +84,15 @@ fn totals_and_cuts_are_on_the_page_and_in_the_csv() {
     let answer = counts(&[("choices", 2)], &json!([1234, null]));
     let html = html(&answer).unwrap().0;
     let (_, foot) = html.split_once("<tfoot>").unwrap();
-    assert!(
-        foot.contains(r#"<b>1,234</b> <span class="unsure">± 20, at least 1,214</span>"#),
-        "{foot}"
-    );
+    assert!(foot.contains(r#"<b>1,234</b> <span class="unsure">± 20, at least 1,214</span>"#), "{foot}");
     let csv = csv(&answer, "q");
     let last = csv.lines().last().unwrap();
-    assert!(
-        last.starts_with(r#",1234,20,"total of the groups shown; People: at least","q. q""#),
-        "{last}"
-    );
+    assert!(last.starts_with(r#",1234,20,"total of the groups shown; People: at least","q. q""#), "{last}");
 }
 
 #[test]
 fn long_question_is_not_repeated_in_each_csv_row() {
-    let csv = csv(
-        &counts(&[("choices", 100)], &json!(vec![50; 100])),
-        &"long ".repeat(10_000),
-    );
+    let csv = csv(&counts(&[("choices", 100)], &json!(vec![50; 100])), &"long ".repeat(10_000));
     assert_eq!((csv.matches("long").count(), csv.lines().count()), (10_000, 102));
 }
 
@@ -126,8 +108,7 @@ fn sorting_keeps_hidden_groups_last() {
     let order = |query: &str| {
         let table = AnswerTable::new(&report, Some("/r"), options(&format!("{query}&unrounded=true")));
         let rows = table.rows.iter();
-        rows.map(|row| row.labels[0].trim_start_matches("choices"))
-            .collect::<String>()
+        rows.map(|row| row.labels[0].trim_start_matches("choices")).collect::<String>()
     };
     assert_eq!(order(""), "0123");
     assert_eq!(order("sort=1&order=descending"), "2301");
@@ -153,37 +134,27 @@ fn bars_are_pale_where_uncertain_and_centred_in_a_funnel() {
 #[test]
 fn dates_are_a_line_with_gaps_and_bands_are_a_histogram() {
     let figures = |kind| {
-        let report = counts(&[(kind, 7)], &json!([null, 90, 40, null, 20, null, null]))
-            .report()
-            .unwrap();
+        let report = counts(&[(kind, 7)], &json!([null, 90, 40, null, 20, null, null])).report().unwrap();
         let mut plot = Plot::new(&report, 0).unwrap();
         assert_eq!(plot.ticks, [format!("{kind}1"), format!("{kind}4")]);
         plot.panels.remove(0).figures
     };
     assert_eq!(figures("dates"), "M5 100h0L15 600M35 800h0");
-    assert_eq!(
-        figures("bands"),
-        "M1 1000h8V200h-8zM11 1000h8V700h-8zM31 1000h8V900h-8z"
-    );
+    assert_eq!(figures("bands"), "M1 1000h8V200h-8zM11 1000h8V700h-8zM31 1000h8V900h-8z");
 }
 
 #[test]
 fn line_does_not_lead_to_a_group_near_the_threshold() {
     let mut report = counts(&[("dates", 3)], &json!([90, 80, 20])).report().unwrap();
     report.rows[2].is_probably_too_high = true;
-    assert_eq!(
-        Plot::new(&report, 0).unwrap().panels[0].figures,
-        "M5 100h0L15 200M25 800h0"
-    );
+    assert_eq!(Plot::new(&report, 0).unwrap().panels[0].figures, "M5 100h0L15 200M25 800h0");
 }
 
 #[test]
 fn cross_table_folds_the_list_except_for_reviewers() {
     let answer = counts(&[("choices", 2), ("dates", 2)], &json!([90, 80, null, 70]));
     for (is_review, details) in [(false, "<details>"), (true, "<details open>")] {
-        let html = interactive_html(&answer, "/r", options("").for_review(is_review))
-            .unwrap()
-            .0;
+        let html = interactive_html(&answer, "/r", options("").for_review(is_review)).unwrap().0;
         let (cross, _) = html.split_once(details).unwrap();
         assert_eq!((cross.matches("<td").count(), cross.matches(TOO_FEW).count()), (4, 1));
     }
@@ -191,9 +162,7 @@ fn cross_table_folds_the_list_except_for_reviewers() {
 
 #[test]
 fn unrounded_view_has_every_digit() {
-    let html = interactive_html(&parse(PEOPLE_1), "/r", options("unrounded=true"))
-        .unwrap()
-        .0;
+    let html = interactive_html(&parse(PEOPLE_1), "/r", options("unrounded=true")).unwrap().0;
     assert!(html.contains("120,345") && html.contains(TOO_FEW), "{html}");
 }
 
@@ -204,12 +173,7 @@ fn ten_thousand_groups_are_paged_and_charted_in_part() {
     let html = interactive_html(&answer, "/r", options("page=2")).unwrap().0;
     assert_eq!(html.matches("<tr><th scope=\"row\" dir").count(), ROWS_PER_PAGE);
     assert_eq!(html.matches(r#"class="panel""#).count(), 12);
-    for part in [
-        "201 to 400 of 9,000",
-        "1,000 of 10,000",
-        "/r?page=3#groups",
-        "<bdi>choices99</bdi>",
-    ] {
+    for part in ["201 to 400 of 9,000", "1,000 of 10,000", "/r?page=3#groups", "<bdi>choices99</bdi>"] {
         assert!(html.contains(part), "{part}");
     }
     assert!(html.len() < 200_000, "{}", html.len());
@@ -236,10 +200,8 @@ fn long_table_of_quantiles_is_shortened_with_a_note() {
 
 #[test]
 fn only_a_long_word_in_a_heading_can_break() {
-    for (heading, expected) in [
-        ("Mean of encounters.total_claim_cost", false),
-        ("Mean of claims.totalclaimcost", true),
-    ] {
+    for (heading, expected) in [("Mean of encounters.total_claim_cost", false), ("Mean of claims.totalclaimcost", true)]
+    {
         let people = json!({"kind": "people", "heading": heading, "decimals": 0, "values": [50], "within": 9});
         let by = json!([{"heading": "a", "kind": "choices", "labels": ["b"]}]);
         let answer = parse(&json!({"language": "people_2", "by": by, "measures": [people]}).to_string());
@@ -250,11 +212,7 @@ fn only_a_long_word_in_a_heading_can_break() {
 #[test]
 fn extreme_figures_render_without_invalid_coordinates() {
     for kind in ["choices", "dates", "bands", "steps"] {
-        for values in [
-            json!([1.7e308, -1.7e308]),
-            json!([i64::MAX, i64::MIN]),
-            json!([null, null]),
-        ] {
+        for values in [json!([1.7e308, -1.7e308]), json!([i64::MAX, i64::MIN]), json!([null, null])] {
             let html = html(&counts(&[(kind, 2)], &values)).unwrap().0;
             assert!(!html.contains("NaN") && !html.contains("=\"inf"), "{html}");
         }

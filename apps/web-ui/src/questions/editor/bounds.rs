@@ -52,18 +52,11 @@ impl<'a> SqlFields<'a> {
     pub(super) fn new(translation: &Translation, choices: &'a Choices) -> Self {
         // Sums and means have a range, and counts need no unit.
         let has_range = |column: &&String| {
-            translation
-                .bounds
-                .iter()
-                .any(|bound| bound.name == **column && bound.kind == BoundKind::Range)
+            translation.bounds.iter().any(|bound| bound.name == **column && bound.kind == BoundKind::Range)
         };
         let unit = |column: &String| (column.clone(), choices.value(&format!("{UNIT}{column}")));
         Self {
-            bounds: translation
-                .bounds
-                .iter()
-                .map(|bound| BoundFields::new(bound, choices))
-                .collect(),
+            bounds: translation.bounds.iter().map(|bound| BoundFields::new(bound, choices)).collect(),
             units: translation.columns.iter().filter(has_range).map(unit).collect(),
             hidden: Vec::new(),
         }
@@ -83,9 +76,7 @@ impl<'a> SqlFields<'a> {
 
     pub(super) fn units(&self) -> BTreeMap<String, String> {
         let entered = self.units.iter().filter(|(_, unit)| !unit.is_empty());
-        entered
-            .map(|(column, unit)| (column.clone(), (*unit).to_owned()))
-            .collect()
+        entered.map(|(column, unit)| (column.clone(), (*unit).to_owned())).collect()
     }
 }
 
@@ -93,12 +84,7 @@ impl<'a> BoundFields<'a> {
     fn new(bound: &Bound, choices: &'a Choices) -> Self {
         let input = |start: &str, words, default: &str| {
             let name = format!("{start}{}", bound.name);
-            NumberInput {
-                typed: choices.value(&name),
-                name,
-                words,
-                default: default.to_owned(),
-            }
+            NumberInput { typed: choices.value(&name), name, words, default: default.to_owned() }
         };
         let default = bound.value.as_deref().unwrap_or_default();
         let inputs = match bound.kind {
@@ -108,10 +94,7 @@ impl<'a> BoundFields<'a> {
             }
             BoundKind::Groups | BoundKind::Rows => vec![input(LIMIT, "at most", default)],
         };
-        Self {
-            bound: bound.clone(),
-            inputs,
-        }
+        Self { bound: bound.clone(), inputs }
     }
 }
 

@@ -28,9 +28,7 @@ impl<'a> TableList<'a> {
         let mut tables: Vec<&DescribedTable> = tables.iter().collect();
         tables.sort_by_cached_key(|table| query.find(&table.name).unwrap_or(usize::MAX));
         let with_owner = |table: &'a DescribedTable| (table, names.of(&table.owner).to_owned());
-        Self {
-            tables: tables.into_iter().map(with_owner).collect(),
-        }
+        Self { tables: tables.into_iter().map(with_owner).collect() }
     }
 }
 
@@ -48,18 +46,13 @@ fn kind(column: &Column) -> &'static str {
 fn extent(column: &Column) -> String {
     match column {
         Column::Date { least, most, .. } => format!("{least} to {most}"),
-        Column::Integer {
-            least, most, decimals, ..
-        } => {
+        Column::Integer { least, most, decimals, .. } => {
             let point = if *decimals == 0 { "" } else { "." };
             let zeros = "0".repeat(usize::from(*decimals));
             format!("{}{point}{zeros} to {}{point}{zeros}", number(*least), number(*most))
         }
         Column::Text { choices, .. } if choices.len() > MAX_LISTED_CHOICES => {
-            format!(
-                "The first {MAX_LISTED_CHOICES} of {} values",
-                crate::text::count(choices.len())
-            )
+            format!("The first {MAX_LISTED_CHOICES} of {} values", crate::text::count(choices.len()))
         }
         Column::Text { choices, .. } => format!("{} values", choices.len()),
     }

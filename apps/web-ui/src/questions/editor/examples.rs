@@ -81,19 +81,11 @@ impl Example {
             _ => return None,
         };
         let title = format!("People in {table} {ending}");
-        let text = if in_sql {
-            sql
-        } else {
-            format!("people in {table}\n{line}")
-        };
+        let text = if in_sql { sql } else { format!("people in {table}\n{line}") };
         let mut fields = Title::with_query(&title, &text);
         if topic == Topic::Parameter {
             fields.add("parameters", &json!({"minimum": column.range()}).to_string());
         }
-        Some(Self {
-            query: fields.to_query(),
-            title,
-            text,
-        })
+        Some(Self { query: fields.to_query(), title, text })
     }
 }

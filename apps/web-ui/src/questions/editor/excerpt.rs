@@ -77,12 +77,9 @@ mod tests {
 
     #[test]
     fn sql_positions_count_characters() {
-        for (line, column, marked, start) in [
-            (2, 1, "'😀 ä'", 7),
-            (2, 6, ",", 13),
-            (2, 8, "a.wadr", 15),
-            (9, 9, "", 28),
-        ] {
+        for (line, column, marked, start) in
+            [(2, 1, "'😀 ä'", 7), (2, 6, ",", 13), (2, 8, "a.wadr", 15), (9, 9, "", 28)]
+        {
             let excerpt = Excerpt::in_sql("SELECT\n'😀 ä', a.wadr\nFROM a", mistake(line, Some(column)));
             assert_eq!((excerpt.marked, excerpt.start), (marked, start));
         }

@@ -35,10 +35,7 @@ impl<'a> ParameterFields<'a> {
         for (_, name) in parameter_uses::in_query(text) {
             if rows.len() < MAX_FIELDS && rows.iter().all(|(known, _)| *known != name) {
                 let from_link = || Inputs::from_definition(linked.as_ref().ok()?.get(name)?);
-                rows.push((
-                    name,
-                    Inputs::from_form(name, choices).or_else(from_link).unwrap_or_default(),
-                ));
+                rows.push((name, Inputs::from_form(name, choices).or_else(from_link).unwrap_or_default()));
             }
         }
         Self { linked, rows }
@@ -52,11 +49,7 @@ impl<'a> ParameterFields<'a> {
             let definition = match linked.get(*name) {
                 // The fields cannot represent every definition, such as a choice that is empty.
                 Some(unchanged) if Inputs::from_definition(unchanged).as_ref() == Some(inputs) => unchanged.clone(),
-                _ => json!(
-                    inputs
-                        .range()
-                        .map_err(|what| format!("Enter {what} for the parameter `${name}`."))?
-                ),
+                _ => json!(inputs.range().map_err(|what| format!("Enter {what} for the parameter `${name}`."))?),
             };
             definitions.insert((*name).to_owned(), definition);
         }
@@ -90,12 +83,7 @@ impl Inputs {
             ValueRange::Date { .. } => ("date", String::new()),
             ValueRange::Text { choices } => ("text", choices.join("\n").trim().to_owned()),
         };
-        Some(Self {
-            kind: kind.to_owned(),
-            least,
-            most,
-            choices,
-        })
+        Some(Self { kind: kind.to_owned(), least, most, choices })
     }
 
     /// Returns the allowed values, or says what must be entered.
@@ -104,18 +92,12 @@ impl Inputs {
             "text" if self.choices.is_empty() => Err("at least one choice"),
             "text" => {
                 let lines = self.choices.lines().map(str::trim).filter(|line| !line.is_empty());
-                Ok(ValueRange::Text {
-                    choices: lines.map(str::to_owned).collect(),
-                })
+                Ok(ValueRange::Text { choices: lines.map(str::to_owned).collect() })
             }
-            "date" => match (
-                self.least.parse::<jiff::civil::Date>(),
-                self.most.parse::<jiff::civil::Date>(),
-            ) {
-                (Ok(least), Ok(most)) if least <= most => Ok(ValueRange::Date {
-                    least: least.to_string(),
-                    most: most.to_string(),
-                }),
+            "date" => match (self.least.parse::<jiff::civil::Date>(), self.most.parse::<jiff::civil::Date>()) {
+                (Ok(least), Ok(most)) if least <= most => {
+                    Ok(ValueRange::Date { least: least.to_string(), most: most.to_string() })
+                }
                 _ => Err("the earliest and then the latest date"),
             },
             _ => match (self.least.parse::<i64>(), self.most.parse::<i64>()) {
@@ -126,18 +108,9 @@ impl Inputs {
     }
 
     fn type_selector(&self, name: &str) -> Safe<String> {
-        let kinds = [
-            ("integer", "a whole number"),
-            ("date", "a date"),
-            ("text", "one of these choices"),
-        ];
+        let kinds = [("integer", "a whole number"), ("date", "a date"), ("text", "one of these choices")];
         let options = kinds.map(|(kind, words)| SelectOption::new(kind, words));
-        select(
-            &format!("parameter-{name}-type"),
-            &format!("Type of {name}"),
-            &options,
-            &self.kind,
-        )
+        select(&format!("parameter-{name}-type"), &format!("Type of {name}"), &options, &self.kind)
     }
 }
 
@@ -147,9 +120,7 @@ mod tests {
 
     fn definitions(query: &str) -> Result<Value, String> {
         let choices = Choices::from_query(serde_urlencoded::from_str(&query.replace('~', "parameter-a-")).unwrap());
-        ParameterFields::new("by $a\nby $a", &choices)
-            .definitions()
-            .map(Value::from)
+        ParameterFields::new("by $a\nby $a", &choices).definitions().map(Value::from)
     }
 
     #[test]
@@ -158,10 +129,7 @@ mod tests {
         for (fields, expected) in [
             ("", linked.clone()),
             ("~type=text&~choices=x, y", linked.clone()),
-            (
-                "~type=text&~choices=x, y%0D%0A%0D%0A z",
-                json!({"a": {"type": "text", "choices": ["x, y", "z"]}}),
-            ),
+            ("~type=text&~choices=x, y%0D%0A%0D%0A z", json!({"a": {"type": "text", "choices": ["x, y", "z"]}})),
             (
                 "~type=integer&~least-integer=-1&~most-integer=7",
                 json!({"a": {"type": "integer", "least": -1, "most": 7}}),
@@ -175,14 +143,8 @@ mod tests {
     fn incomplete_definitions_are_explained() {
         for (query, why) in [
             ("", "whole number for the parameter `$a`"),
-            (
-                "~type=integer&~least-integer=7&~most-integer=1",
-                "the lowest and then the highest",
-            ),
-            (
-                "~type=date&~least-date=2025-01-01&~most-date=2025-02-30",
-                "the latest date",
-            ),
+            ("~type=integer&~least-integer=7&~most-integer=1", "the lowest and then the highest"),
+            ("~type=date&~least-date=2025-01-01&~most-date=2025-02-30", "the latest date"),
             ("~type=text", "at least one choice"),
             ("parameters={\"a\":7}", "parameter a"),
         ] {

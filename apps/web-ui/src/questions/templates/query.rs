@@ -27,10 +27,7 @@ pub(in crate::questions) fn in_editor(form: &Choices, tables: &AvailableTables) 
         // The subset of SQL has no bands in powers of two.
         compose(form, tables).ok()?.text
     } else {
-        format!(
-            "SELECT COUNT(DISTINCT person) AS people\nFROM {}",
-            identifier(&first.name)
-        )
+        format!("SELECT COUNT(DISTINCT person) AS people\nFROM {}", identifier(&first.name))
     };
     let mut fields = Title::with_query(&suggest_title(&selection), &text);
     fields.add("amount", form.value("amount"));
@@ -108,12 +105,8 @@ mod tests {
 
     fn queries(language: Language, names: &[&str]) -> Vec<String> {
         let tables = sample_tables(language, names);
-        let forms = templates(&tables, None)
-            .into_iter()
-            .filter_map(|template| template.choices.ok());
-        forms
-            .filter_map(|form| Some(in_editor(&form, &tables)?.value("text").to_owned()))
-            .collect()
+        let forms = templates(&tables, None).into_iter().filter_map(|template| template.choices.ok());
+        forms.filter_map(|form| Some(in_editor(&form, &tables)?.value("text").to_owned())).collect()
     }
 
     #[test]
@@ -121,14 +114,8 @@ mod tests {
         let names = ["claims", "order", "patients"];
         assert!(queries(Language::People1, &names).is_empty() && queries(Language::People2, &names).is_empty());
         let texts = queries(Language::People3, &names);
-        assert_eq!(
-            texts.iter().map(|text| is_sql(text)).collect::<Vec<_>>(),
-            [true, true, true, true, false]
-        );
-        assert!(
-            texts[3].contains("FROM \"order\" b") && texts[3].contains("a.discharged, b.admitted"),
-            "{texts:?}"
-        );
+        assert_eq!(texts.iter().map(|text| is_sql(text)).collect::<Vec<_>>(), [true, true, true, true, false]);
+        assert!(texts[3].contains("FROM \"order\" b") && texts[3].contains("a.discharged, b.admitted"), "{texts:?}");
     }
 
     #[test]

@@ -63,13 +63,7 @@ pub(crate) async fn show(
     if let Some(span) = layout.pages().get(number - 1) {
         preview = preview.with_span(span, &read_range(&opened, entry, span.bytes.clone()).await?);
     }
-    Ok(page(&FilePage {
-        frame: visit.frame(Section::Contracts),
-        run: &id,
-        result: &result,
-        number,
-        preview,
-    }))
+    Ok(page(&FilePage { frame: visit.frame(Section::Contracts), run: &id, result: &result, number, preview }))
 }
 
 /// Serves the picture in a PNG or JPEG file. The media type comes from the checked content, and never from the name.
@@ -87,11 +81,7 @@ pub(crate) async fn download_entry(context: PartContext, Path((contract, id, ind
     let opened = find_opened(&context, &contract, &id).await?;
     let (entry, _) = opened.entries().nth(index).ok_or_else(no_such_file)?;
     let disposition = attachment(&text_diff::visible(entry.name()));
-    Ok(download(
-        "application/octet-stream",
-        disposition,
-        read_whole(&opened, entry).await?,
-    ))
+    Ok(download("application/octet-stream", disposition, read_whole(&opened, entry).await?))
 }
 
 /// Serves the statement for one file of a released output.
@@ -103,10 +93,7 @@ pub(crate) async fn download_statement(context: PartContext, Path((contract, id,
     let exported = statement::assemble(context.service(), &contract, &id, &opened.answer.manifest_text, file).await;
     let exported = exported.map_err(|why| match why {
         statement::StatementError::Client(why) => why.into(),
-        why => Refusal::invalid(
-            "The statement could not be exported.",
-            text_diff::sentence(&why.to_string()),
-        ),
+        why => Refusal::invalid("The statement could not be exported.", text_diff::sentence(&why.to_string())),
     })?;
     let name = format!("{}.statement.json", text_diff::visible(&file.name));
     Ok(download("application/json", attachment(&name), exported.text))
@@ -130,9 +117,7 @@ async fn read_whole(opened: &Arc<OpenedOutput>, entry: &Entry) -> Result<Vec<u8>
         // The task continues if the browser disconnects, so it must hold the permit itself.
         let _permit = permit;
         let mut content = Vec::new();
-        with_reader(opened.encrypted.as_ref(), |reader| {
-            opened.answer.copy(reader, &path, &mut content)
-        })?;
+        with_reader(opened.encrypted.as_ref(), |reader| opened.answer.copy(reader, &path, &mut content))?;
         Ok(content)
     });
     let content = copying.await.unwrap_or_else(|why| Err(OutputError::Io(why.into())));

@@ -107,12 +107,7 @@ impl<'a> Preview<'a> {
     /// Says which lines or rows are shown, such as `101 to 200 of 1,500`.
     fn position(&self) -> String {
         let total = self.layout.pages().last().map_or(0, |page| page.last);
-        format!(
-            "{} to {} of {}",
-            count(self.span.first),
-            count(self.span.last),
-            count(total)
-        )
+        format!("{} to {} of {}", count(self.span.first), count(self.span.last), count(total))
     }
 }
 
@@ -157,10 +152,7 @@ fn image_cost(entry: &Entry, image: &Image) -> usize {
 fn table(bytes: &[u8]) -> Option<PreviewContent<'static>> {
     let reader = csv::ReaderBuilder::new().has_headers(false).from_reader(bytes);
     let mut rows = reader.into_deserialize::<Vec<String>>().map(Result::ok);
-    Some(PreviewContent::Table {
-        header: rows.next()??,
-        rows: rows.collect::<Option<_>>()?,
-    })
+    Some(PreviewContent::Table { header: rows.next()??, rows: rows.collect::<Option<_>>()? })
 }
 
 /// Decodes UTF-8. Invalid bytes become escapes such as `\xff`, because a replacement character would hide their values.
@@ -178,11 +170,7 @@ mod tests {
     use crate::output_layout::image::tests::{chunk, png};
 
     fn laid_out(path: &str, content: &[u8]) -> (Entry, Layout) {
-        let entry = Entry {
-            path: path.into(),
-            size: content.len() as u64,
-            preview: content.into(),
-        };
+        let entry = Entry { path: path.into(), size: content.len() as u64, preview: content.into() };
         let layout = Layout::new(&entry);
         (entry, layout)
     }
@@ -266,10 +254,7 @@ mod tests {
     fn image_with_bytes_that_are_not_displayed_is_incomplete() {
         for (metadata, trailing, is_complete) in [(244, 0, true), (245, 0, false), (0, 1, false)] {
             let content = [png(1, 1, &chunk(b"tEXt", &vec![b'a'; metadata])), vec![0; trailing]].concat();
-            assert_eq!(
-                overview(&laid_out("outputs/a.png", &content), 1)[0].is_complete(),
-                is_complete
-            );
+            assert_eq!(overview(&laid_out("outputs/a.png", &content), 1)[0].is_complete(), is_complete);
         }
     }
 }

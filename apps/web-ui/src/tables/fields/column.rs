@@ -88,25 +88,13 @@ impl ColumnFields {
             found: found.clone(),
         };
         match &found.values {
-            Ok(Column::Date {
-                least,
-                most,
-                written,
-                time_zone,
-                ..
-            }) => {
+            Ok(Column::Date { least, most, written, time_zone, .. }) => {
                 fields.first.clone_from(least);
                 fields.last.clone_from(most);
                 fields.date_form = *written;
                 fields.time_zone = time_zone.clone().unwrap_or_default();
             }
-            Ok(Column::Integer {
-                least,
-                most,
-                decimals,
-                written,
-                ..
-            }) => {
+            Ok(Column::Integer { least, most, decimals, written, .. }) => {
                 fields.least = least.to_string();
                 fields.most = most.to_string();
                 fields.decimals = decimals.to_string();
@@ -162,10 +150,7 @@ impl ColumnFields {
         let is_as_proposed = self.kind == ColumnFieldKind::proposed_for(&self.found);
         self.found.doubts.iter().filter(move |doubt| match doubt {
             _ if !is_as_proposed || self.kind == ColumnFieldKind::LeftOut => false,
-            TableWarning::Ambiguous {
-                why: Reason::DayTwoWays,
-                ..
-            } => self.date_form.is_none(),
+            TableWarning::Ambiguous { why: Reason::DayTwoWays, .. } => self.date_form.is_none(),
             TableWarning::MaybeMissingCode { code, .. } => !self.missing_codes().contains(&code.to_string()),
             _ => true,
         })
@@ -182,12 +167,7 @@ impl ColumnFields {
 
     /// Returns the reason for suggesting that the column be left out, or an empty string if there is none.
     pub(in crate::tables) fn note(&self) -> String {
-        self.found
-            .values
-            .as_ref()
-            .err()
-            .map(ToString::to_string)
-            .unwrap_or_default()
+        self.found.values.as_ref().err().map(ToString::to_string).unwrap_or_default()
     }
 
     /// Returns `true` if the column's name in analyses differs from its header by more than letter case.
@@ -225,10 +205,7 @@ impl ColumnFields {
         if self.first.is_empty() || self.last.is_empty() || self.first > self.last {
             return Err("enter a start date and an end date, with the earlier date first.".into());
         }
-        if self
-            .doubts()
-            .any(|doubt| matches!(doubt, TableWarning::Ambiguous { .. }))
-        {
+        if self.doubts().any(|doubt| matches!(doubt, TableWarning::Ambiguous { .. })) {
             return Err("select the date format, because day and month could be in either order.".into());
         }
         Ok(Column::Date {
@@ -246,8 +223,7 @@ impl ColumnFields {
 
     fn number_column(&self) -> Result<Column, String> {
         let whole_number = |text: &str| {
-            text.parse::<i64>()
-                .map_err(|_| format!("{text:?} is not a whole number. Enter a value such as 110."))
+            text.parse::<i64>().map_err(|_| format!("{text:?} is not a whole number. Enter a value such as 110."))
         };
         let least = whole_number(&self.least)?;
         let most = whole_number(&self.most)?;
@@ -271,11 +247,7 @@ impl ColumnFields {
         if choices.is_empty() {
             return Err("enter the allowed values, one per line, or leave the column out.".into());
         }
-        Ok(Column::Text {
-            other: find_other_choice(&choices),
-            choices,
-            from: self.from(),
-        })
+        Ok(Column::Text { other: find_other_choice(&choices), choices, from: self.from() })
     }
 
     fn missing_codes(&self) -> Vec<String> {

@@ -55,12 +55,7 @@ impl FileFields {
                 _ => {}
             }
         }
-        Self {
-            sheet,
-            sheets,
-            encoding: guess.encoding.clone(),
-            encodings: if is_legacy { &ENCODINGS } else { &[] },
-        }
+        Self { sheet, sheets, encoding: guess.encoding.clone(), encodings: if is_legacy { &ENCODINGS } else { &[] } }
     }
 
     /// Returns the value of the field `read-as`, which records the choices with which the form was rendered.
@@ -91,17 +86,10 @@ pub(in crate::tables) struct KeyFields {
 impl KeyFields {
     pub(super) fn new(guess: &Guess) -> Self {
         let person = guess.person.and_then(|number| guess.columns.get(number));
-        let key = JoinKey {
-            kind: person.map_or(PersonKind::Id, |person| person.person),
-            matching: guess.matching.clone(),
-        };
+        let key =
+            JoinKey { kind: person.map_or(PersonKind::Id, |person| person.person), matching: guess.matching.clone() };
         let notes = guess.notes.iter().filter(|note| matches!(note, TableWarning::Key(_)));
-        Self {
-            proposed: key.clone(),
-            key,
-            notes: notes.cloned().collect(),
-            declared: None,
-        }
+        Self { proposed: key.clone(), key, notes: notes.cloned().collect(), declared: None }
     }
 
     /// Applies the submitted values. `text` returns the value of a field.
@@ -113,17 +101,12 @@ impl KeyFields {
         let removal = |field| text(field).map_or(Removal::Keep, |_| Removal::Remove);
         let matching = Matching {
             gmail: text("gmail").is_some(),
-            region: text("region")
-                .filter(|region| !region.is_empty())
-                .map(|region| region.to_uppercase()),
+            region: text("region").filter(|region| !region.is_empty()).map(|region| region.to_uppercase()),
             case: text("keep-case").map_or(LetterCase::Ignore, |_| LetterCase::Keep),
             spaces: removal("remove-spaces"),
             leading_zeros: removal("remove-zeros"),
         };
-        self.key = JoinKey {
-            kind,
-            matching: matching.restricted_to(kind),
-        };
+        self.key = JoinKey { kind, matching: matching.restricted_to(kind) };
     }
 
     /// Returns the form value and label of every kind, and whether it is selected.
@@ -139,18 +122,12 @@ impl KeyFields {
             PersonKind::Id => vec![
                 ("keep-case", "IDs are case-sensitive", matching.case == LetterCase::Keep),
                 ("remove-spaces", "Ignore spaces", matching.spaces == Removal::Remove),
-                (
-                    "remove-zeros",
-                    "Ignore leading zeros",
-                    matching.leading_zeros == Removal::Remove,
-                ),
+                ("remove-zeros", "Ignore leading zeros", matching.leading_zeros == Removal::Remove),
             ],
             PersonKind::Email => vec![("gmail", "Ignore dots and +suffixes in Gmail addresses", matching.gmail)],
-            PersonKind::EmailSha256 => vec![(
-                "gmail",
-                "Dots and +suffixes were removed from Gmail addresses before hashing",
-                matching.gmail,
-            )],
+            PersonKind::EmailSha256 => {
+                vec![("gmail", "Dots and +suffixes were removed from Gmail addresses before hashing", matching.gmail)]
+            }
             PersonKind::Phone | PersonKind::PhoneSha256 => Vec::new(),
         }
     }
@@ -179,11 +156,8 @@ mod tests {
         let mut fields = KeyFields::new(&guess);
         let mut declared = fields.key.clone();
         declared.matching.leading_zeros = Removal::Remove;
-        fields.declared = Some(ContractKey {
-            table: "orders".into(),
-            column: "customer_id".into(),
-            key: declared.clone(),
-        });
+        fields.declared =
+            Some(ContractKey { table: "orders".into(), column: "customer_id".into(), key: declared.clone() });
         let [conflict, zeros] = fields.doubts().try_into().unwrap();
         assert!(
             conflict.contains("cannot be joined with \"orders\"") && zeros.contains("2 rows have an ID with leading")
@@ -191,11 +165,7 @@ mod tests {
 
         // The Gmail rule is left over from another kind.
         let form = [("key-kind", "id"), ("remove-zeros", "yes"), ("gmail", "yes")];
-        fields.fill(|name| {
-            form.iter()
-                .find(|(field, _)| *field == name)
-                .map(|(_, value)| (*value).to_owned())
-        });
+        fields.fill(|name| form.iter().find(|(field, _)| *field == name).map(|(_, value)| (*value).to_owned()));
         assert_eq!((fields.doubts(), fields.key), (Vec::new(), declared));
     }
 }

@@ -56,26 +56,15 @@ fn titles(report: &Report) -> Vec<String> {
     let columns = report.columns.iter();
     let renamed =
         columns.filter(|column| column.rank.is_some() && column.share_of.is_none() && column.title != column.name);
-    renamed
-        .map(|column| format!("“{}” is the column “{}”.", column.title, column.name))
-        .collect()
+    renamed.map(|column| format!("“{}” is the column “{}”.", column.title, column.name)).collect()
 }
 
 /// Returns the footnotes, after the columns that refer to them. The headings themselves must stay as programs expect.
 fn losses(report: &Report) -> Vec<String> {
-    let groupings = report
-        .groupings
-        .iter()
-        .map(|grouping| (&grouping.heading, &grouping.caveat));
+    let groupings = report.groupings.iter().map(|grouping| (&grouping.heading, &grouping.caveat));
     let columns = report.columns.iter().map(|column| (&column.name, &column.caveat));
-    let quantiles = report
-        .quantiles
-        .iter()
-        .map(|quantile| (&quantile.heading, &quantile.caveat));
-    let marked = groupings
-        .chain(columns)
-        .chain(quantiles)
-        .filter(|(_, caveat)| !caveat.suffix().is_empty());
+    let quantiles = report.quantiles.iter().map(|quantile| (&quantile.heading, &quantile.caveat));
+    let marked = groupings.chain(columns).chain(quantiles).filter(|(_, caveat)| !caveat.suffix().is_empty());
     let marked = marked.map(|(name, caveat)| caveat.heading(name) + ".");
     marked.chain(report.loss_notes().map(str::to_owned)).collect()
 }
@@ -85,24 +74,13 @@ fn line(fields: &[String]) -> String {
 }
 
 fn headings(report: &Report) -> Vec<String> {
-    let mut headings: Vec<String> = report
-        .groupings
-        .iter()
-        .map(|grouping| grouping.heading.clone())
-        .collect();
-    let columns = report
-        .columns
-        .iter()
-        .map(|column| (&column.name, column.margin.is_some()));
+    let mut headings: Vec<String> = report.groupings.iter().map(|grouping| grouping.heading.clone()).collect();
+    let columns = report.columns.iter().map(|column| (&column.name, column.margin.is_some()));
     for (heading, has_margin) in columns.chain(report.quantiles.iter().map(|quantile| (&quantile.heading, false))) {
         let mut letters = heading.chars();
         let first = letters.next().map(|first| first.to_ascii_lowercase());
         let name: String = first.into_iter().chain(letters).collect();
-        let suffixes: &[&str] = if has_margin {
-            &["", " within"]
-        } else {
-            &["", " low", " high"]
-        };
+        let suffixes: &[&str] = if has_margin { &["", " within"] } else { &["", " low", " high"] };
         headings.extend(suffixes.iter().map(|suffix| format!("{name}{suffix}")));
     }
     headings.extend(["remark", "question", "note"].map(str::to_owned));
@@ -111,13 +89,8 @@ fn headings(report: &Report) -> Vec<String> {
 
 fn groups(report: &Report) -> impl Iterator<Item = Vec<String>> {
     let all = || (0..report.rows.len()).collect();
-    let indexes: Vec<usize> = report
-        .listing
-        .as_ref()
-        .map_or_else(all, |listing| listing.groups.clone());
-    let rows = indexes
-        .into_iter()
-        .filter_map(|index| Some((index, report.rows.get(index)?)));
+    let indexes: Vec<usize> = report.listing.as_ref().map_or_else(all, |listing| listing.groups.clone());
+    let rows = indexes.into_iter().filter_map(|index| Some((index, report.rows.get(index)?)));
     rows.map(|(index, row)| {
         let mut fields: Vec<String> = report.labels(row).map(csv_field).collect();
         fields.extend(figures(report, &row.cells));
@@ -161,9 +134,7 @@ fn totals(report: &Report) -> Option<Vec<String>> {
 
 fn figures(report: &Report, cells: &[Cell]) -> Vec<String> {
     let columns = report.columns.iter().enumerate();
-    columns
-        .flat_map(|(index, column)| figure_fields(column, cells.get(index)))
-        .collect()
+    columns.flat_map(|(index, column)| figure_fields(column, cells.get(index))).collect()
 }
 
 /// Returns a figure with its margin, or with both ends of its interval. Shares are numbers between 0 and 1.
@@ -193,22 +164,14 @@ fn quantile_fields(quantile: &Quantile, index: usize) -> [String; 3] {
 
 /// Returns the qualifications that the page shows beside individual figures.
 fn cell_remarks(report: &Report, cells: &[Cell]) -> Vec<String> {
-    let remarks = report
-        .columns
-        .iter()
-        .zip(cells)
-        .filter_map(|(column, cell)| match cell {
-            Cell::Estimate(_) if column.is_at_least => Some(format!("{}: at least", column.name)),
-            Cell::TooUncertain => Some(format!("{}: {TOO_UNCERTAIN}", column.name)),
-            _ => None,
-        });
+    let remarks = report.columns.iter().zip(cells).filter_map(|(column, cell)| match cell {
+        Cell::Estimate(_) if column.is_at_least => Some(format!("{}: at least", column.name)),
+        Cell::TooUncertain => Some(format!("{}: {TOO_UNCERTAIN}", column.name)),
+        _ => None,
+    });
     let pairs = report.columns.iter().zip(cells);
     let qualifiers = pairs.filter_map(|(column, cell)| {
-        let qualifier = column
-            .caveat
-            .qualifier
-            .as_ref()
-            .filter(|_| matches!(cell, Cell::Estimate(_)))?;
+        let qualifier = column.caveat.qualifier.as_ref().filter(|_| matches!(cell, Cell::Estimate(_)))?;
         Some(format!("{}: {qualifier}", column.name))
     });
     remarks.chain(qualifiers).collect()

@@ -51,11 +51,7 @@ fn write_summary(sheet: &mut Sheet<'_>, report: &Report) -> Result {
     }
     sheet.row += 1;
     let quantiles = report.quantile_table().into_iter();
-    sheet.table(
-        quantiles
-            .map(|line| line.into_iter().map(Field::Label).collect())
-            .collect(),
-    )?;
+    sheet.table(quantiles.map(|line| line.into_iter().map(Field::Label).collect()).collect())?;
     if let Some(cross) = report.cross_table(MAX_CROSS_COLUMNS) {
         for (index, column) in report.ordered_columns() {
             sheet.paragraph(&cross.caption(column), 12, true)?;
@@ -69,27 +65,14 @@ fn write_summary(sheet: &mut Sheet<'_>, report: &Report) -> Result {
     }
     let rounding = format!("{ROUNDING_NOTE} The sheet \"All figures\" has the unrounded figures of every group.");
     report.loss_notes().try_for_each(|note| sheet.note(note))?;
-    let own = [
-        report.listing_note(),
-        report.hidden_note(),
-        report.definition_note(),
-        Some(rounding),
-    ];
-    own.iter()
-        .flatten()
-        .chain(&report.notes)
-        .try_for_each(|note| sheet.note(note))
+    let own = [report.listing_note(), report.hidden_note(), report.definition_note(), Some(rounding)];
+    own.iter().flatten().chain(&report.notes).try_for_each(|note| sheet.note(note))
 }
 
 fn headings(report: &Report, detail: Detail) -> Vec<Field> {
-    let groupings = report
-        .groupings
-        .iter()
-        .map(|grouping| Field::Label(grouping.full_title()));
+    let groupings = report.groupings.iter().map(|grouping| Field::Label(grouping.full_title()));
     let columns = report.ordered_columns();
-    groupings
-        .chain(columns.flat_map(|(_, column)| figure_headings(column, column.full_title(), detail)))
-        .collect()
+    groupings.chain(columns.flat_map(|(_, column)| figure_headings(column, column.full_title(), detail))).collect()
 }
 
 /// Returns the headings and a line for each group.
@@ -119,22 +102,12 @@ fn totals(report: &Report) -> Option<Vec<Field>> {
 
 fn cross_table(cross: &CrossTable<'_>, index: usize, column: &Column) -> Vec<Vec<Field>> {
     let mut headings = vec![Field::Label(cross.down.title.clone())];
-    headings.extend(
-        cross
-            .headings
-            .iter()
-            .flat_map(|label| figure_headings(column, (*label).to_owned(), Detail::Summary)),
-    );
+    headings
+        .extend(cross.headings.iter().flat_map(|label| figure_headings(column, (*label).to_owned(), Detail::Summary)));
     let lines = cross.lines.iter().map(|(label, rows)| {
         let mut line = vec![Field::Label((*label).into())];
-        line.extend(
-            rows.iter()
-                .flat_map(|row| figure_fields(column, row.cell(index), Some(row), Detail::Summary)),
-        );
-        let marginal = rows
-            .iter()
-            .zip(&cross.headings)
-            .filter(|(row, _)| row.is_probably_too_high);
+        line.extend(rows.iter().flat_map(|row| figure_fields(column, row.cell(index), Some(row), Detail::Summary)));
+        let marginal = rows.iter().zip(&cross.headings).filter(|(row, _)| row.is_probably_too_high);
         line.extend(marginal.map(|(_, heading)| Field::Label(format!("{heading}: {COUNT_TOO_HIGH}"))));
         line
     });
@@ -143,11 +116,7 @@ fn cross_table(cross: &CrossTable<'_>, index: usize, column: &Column) -> Vec<Vec
 
 /// Returns the names of the columns that follow a figure.
 fn uncertainty_names(column: &Column) -> impl Iterator<Item = &'static str> {
-    let names: &[&str] = if column.margin.is_some() {
-        &["±"]
-    } else {
-        &["95% low", "95% high"]
-    };
+    let names: &[&str] = if column.margin.is_some() { &["±"] } else { &["95% low", "95% high"] };
     names.iter().copied().chain(column.is_at_least.then_some("at least"))
 }
 
@@ -181,11 +150,7 @@ fn figure_fields(column: &Column, cell: Cell, row: Option<&Row>, detail: Detail)
 }
 
 fn number_format(column: &Column, decimals: u8) -> String {
-    let (decimals, sign) = if column.is_share {
-        (decimals.saturating_sub(2), "%")
-    } else {
-        (decimals, "")
-    };
+    let (decimals, sign) = if column.is_share { (decimals.saturating_sub(2), "%") } else { (decimals, "") };
     let point = if decimals > 0 { "." } else { "" };
     format!("#,##0{point}{}{sign}", "0".repeat(decimals.into()))
 }
@@ -209,22 +174,15 @@ impl<'a> Sheet<'a> {
     }
 
     fn paragraph(&mut self, text: &str, size: u8, is_bold: bool) -> Result {
-        let format = Format::new()
-            .set_text_wrap()
-            .set_align(FormatAlign::Top)
-            .set_font_size(size);
+        let format = Format::new().set_text_wrap().set_align(FormatAlign::Top).set_font_size(size);
         let format = if is_bold { format.set_bold() } else { format };
         let characters: Vec<char> = text.chars().collect();
         for part in characters.chunks(MAX_PARAGRAPH_CHARS) {
-            self.cells
-                .merge_range(self.row, 0, self.row, PARAGRAPH_COLUMNS - 1, "", &format)?;
+            self.cells.merge_range(self.row, 0, self.row, PARAGRAPH_COLUMNS - 1, "", &format)?;
             self.text(0, &part.iter().collect::<String>(), &format)?;
             // Spreadsheets do not fit a row's height to merged cells.
-            let lines = part
-                .len()
-                .div_ceil(usize::from(PARAGRAPH_COLUMNS * COLUMN_WIDTH * 11 / u16::from(size)));
-            self.cells
-                .set_row_height(self.row, lines as f64 * f64::from(size) * 1.4)?;
+            let lines = part.len().div_ceil(usize::from(PARAGRAPH_COLUMNS * COLUMN_WIDTH * 11 / u16::from(size)));
+            self.cells.set_row_height(self.row, lines as f64 * f64::from(size) * 1.4)?;
             self.row += 1;
         }
         Ok(())
@@ -249,8 +207,7 @@ impl<'a> Sheet<'a> {
                     }
                     Field::Number(number, pattern) => {
                         let format = format.set_num_format(pattern);
-                        self.cells
-                            .write_number_with_format(self.row, column, *number, &format)?;
+                        self.cells.write_number_with_format(self.row, column, *number, &format)?;
                     }
                 }
             }
@@ -261,8 +218,7 @@ impl<'a> Sheet<'a> {
     }
 
     fn text(&mut self, column: u16, text: &str, format: &Format) -> Result {
-        self.cells
-            .write_string_with_format(self.row, column, visible(text), format)?;
+        self.cells.write_string_with_format(self.row, column, visible(text), format)?;
         Ok(())
     }
 }

@@ -31,16 +31,10 @@ fn recipient_sees_the_requested_measures_and_groups() {
     let (columns, groups) = shown(&report);
     assert_eq!(columns, ["Cost (at most 200 per person) [1]", "Daily [1]"]);
     assert_eq!(groups, ["skin", "heart"]);
-    assert_eq!(
-        report.loss_notes().collect::<Vec<_>>(),
-        [LOSSES_NOTE, "[1] Capped. Identified."]
-    );
+    assert_eq!(report.loss_notes().collect::<Vec<_>>(), [LOSSES_NOTE, "[1] Capped. Identified."]);
     assert_eq!(report.folded_note().unwrap(), "The exports also have: People.");
     let note = report.listing_note().unwrap();
-    assert!(
-        note.contains("do not settle") && note.contains("In 1 of them"),
-        "{note}"
-    );
+    assert!(note.contains("do not settle") && note.contains("In 1 of them"), "{note}");
     assert_eq!(text(&report, 1, 2), " too uncertain");
     assert_eq!(text(&report, 0, 2), "71.4 (64.2 to 78.6)");
 }
@@ -49,10 +43,7 @@ fn recipient_sees_the_requested_measures_and_groups() {
 fn reviewer_sees_every_figure_that_a_recipient_can_read() {
     let report = report(&ranked()).for_reviewer();
     let (columns, groups) = shown(&report);
-    assert_eq!(
-        columns,
-        ["Cost (at most 200 per person) [1, 2]", "Daily [1, 2]", "People [1]"]
-    );
+    assert_eq!(columns, ["Cost (at most 200 per person) [1, 2]", "Daily [1, 2]", "People [1]"]);
     assert_eq!(groups, ["heart", "lungs", "skin"]);
     assert!(report.warnings[0].contains("recipients can read them"));
 }

@@ -9,23 +9,14 @@ fn export(answer: &Value, format: ExportFormat) -> Vec<u8> {
 }
 
 fn export_as(answer: &Value, format: ExportFormat, is_released: bool) -> Vec<u8> {
-    let provenance = Provenance {
-        title: "=Costs",
-        question: &"long ".repeat(10_000),
-        trusted_host: Some("Birch"),
-        is_released,
-    };
+    let provenance =
+        Provenance { title: "=Costs", question: &"long ".repeat(10_000), trusted_host: Some("Birch"), is_released };
     Answer::deserialize(answer).unwrap().export(format, provenance).unwrap()
 }
 
 fn sheet(answer: &Value, name: &str) -> Vec<Vec<Data>> {
     let mut workbook = Xlsx::new(std::io::Cursor::new(export(answer, ExportFormat::Xlsx))).unwrap();
-    workbook
-        .worksheet_range(name)
-        .unwrap()
-        .rows()
-        .map(<[Data]>::to_vec)
-        .collect()
+    workbook.worksheet_range(name).unwrap().rows().map(<[Data]>::to_vec).collect()
 }
 
 fn summary(answer: &Value) -> String {
@@ -41,26 +32,16 @@ fn exports_have_the_losses_and_follow_the_listing() {
     for part in [heading, "lists 2 of the 3 groups", "[2] Capped."] {
         assert!(summary.contains(part), "{part}: {summary}");
     }
-    assert!(
-        summary.find("skin") < summary.find("heart") && !summary.contains("lungs"),
-        "{summary}"
-    );
+    assert!(summary.find("skin") < summary.find("heart") && !summary.contains("lungs"), "{summary}");
     let all = sheet(&answer, "All figures").concat();
     for text in [heading, "lungs", "[2] Capped."] {
         assert!(all.contains(&Data::String(text.into())), "{text}");
     }
     let csv = String::from_utf8(export(&answer, ExportFormat::Csv)).unwrap();
     let lines: Vec<&str> = csv.lines().collect();
-    assert!(
-        lines[0].contains(r#""sum of a.cost","sum of a.cost within""#),
-        "{}",
-        lines[0]
-    );
+    assert!(lines[0].contains(r#""sum of a.cost","sum of a.cost within""#), "{}", lines[0]);
     assert!(lines[0].contains(r#"Cost"" divided by 7 low"#), "{}", lines[0]);
-    for part in [
-        "Sum of a.cost: at most 200 per person",
-        "“Cost” is the column “Sum of a.cost”.",
-    ] {
+    for part in ["Sum of a.cost: at most 200 per person", "“Cost” is the column “Sum of a.cost”."] {
         assert!(lines[1].contains(part), "{}", lines[1]);
     }
     assert!(lines.len() == 3 && lines[1].starts_with("\"skin\"") && lines[2].starts_with("\"heart\""));
@@ -82,11 +63,7 @@ fn csv_of_an_empty_listing_keeps_its_notes_and_hides_nothing_from_a_reviewer() {
     let [released, pending] = [true, false].map(|is_released| export_as(&answer, ExportFormat::Csv, is_released));
     let [released, pending] = [released, pending].map(|bytes| String::from_utf8(bytes).unwrap());
     assert!(released.contains("no group is listed") && released.contains("Capped.") && !released.contains("lungs"));
-    assert!(
-        ["heart", "lungs", "skin", "recipients can read them"]
-            .iter()
-            .all(|part| pending.contains(part))
-    );
+    assert!(["heart", "lungs", "skin", "recipients can read them"].iter().all(|part| pending.contains(part)));
 }
 
 #[test]
@@ -99,10 +76,7 @@ fn workbook_has_labels_as_text_and_figures_as_numbers() {
     let texts = |texts: [&str; 2]| texts.map(|text| Data::String(text.into()));
     assert_eq!(rows[0][2..4], texts(["Sum", "Sum ±"]));
     assert_eq!(rows[1][..2], texts(["01067", "1E3"]));
-    assert_eq!(
-        rows[1][2..10],
-        [900.5, 3.25, 897.25, 390.0, 14.0, 0.9049, 0.87, 0.94].map(Data::Float)
-    );
+    assert_eq!(rows[1][2..10], [900.5, 3.25, 897.25, 390.0, 14.0, 0.9049, 0.87, 0.94].map(Data::Float));
     assert_eq!(rows[4][..2], texts(["=1+1", "<r><t>a</t></r>"]));
     assert!(rows[4][2..10].iter().all(|cell| *cell == Data::Empty));
     let summary = summary(&answer);

@@ -3,10 +3,7 @@
 use super::*;
 
 fn titles(answer: &Value) -> Vec<String> {
-    report(answer)
-        .ordered_columns()
-        .map(|(_, column)| column.title.clone())
-        .collect()
+    report(answer).ordered_columns().map(|(_, column)| column.title.clone()).collect()
 }
 
 #[test]
@@ -42,10 +39,7 @@ fn at_least_is_the_lower_end_except_near_the_threshold() {
 fn requested_measure_leads_under_a_distinct_title() {
     let mut answer = people_2();
     answer["measures"][1]["heading"] = json!("Sum of total claims.net_amount");
-    assert_eq!(
-        titles(&answer),
-        ["Total net amount", "People", "Share of people within kind"]
-    );
+    assert_eq!(titles(&answer), ["Total net amount", "People", "Share of people within kind"]);
     answer["language"] = json!("people_3");
     answer["measures"][1]["label"] = json!("Cost");
     answer["measures"][1]["unit"] = json!("EUR");
@@ -57,17 +51,12 @@ fn requested_measure_leads_under_a_distinct_title() {
         r#"What was computed: "Kind" = claims.kind; "Cost (EUR)" = Sum of total claims.net_amount."#
     );
     answer["measures"][1]["label"] = json!("People");
-    assert_eq!(
-        titles(&answer)[..2],
-        ["People (Sum of total claims.net_amount) (EUR)", "People"]
-    );
+    assert_eq!(titles(&answer)[..2], ["People (Sum of total claims.net_amount) (EUR)", "People"]);
 }
 
 #[test]
 fn cross_table_omits_hidden_labels_and_the_note_lists_them() {
-    let values: Vec<_> = (0..21)
-        .map(|group| [0, 1, 2, 7, 9].contains(&group).then_some(100 + group))
-        .collect();
+    let values: Vec<_> = (0..21).map(|group| [0, 1, 2, 7, 9].contains(&group).then_some(100 + group)).collect();
     let report = report(&json!({
         "language": "people_3",
         "by": [{"heading": "kind", "kind": "choices", "labels": ["drug", "stay", "eyes, ears"]},
@@ -82,10 +71,7 @@ fn cross_table_omits_hidden_labels_and_the_note_lists_them() {
         report.hidden_note().unwrap(),
         r#"Too few to show: 16 of 21 groups, including all under Kind: "eyes, ears"; Year: 4 … 6, no value."#
     );
-    assert_eq!(
-        [Detail::Summary, Detail::Full].map(|detail| report.listed_rows(detail).len()),
-        [5, 21]
-    );
+    assert_eq!([Detail::Summary, Detail::Full].map(|detail| report.listed_rows(detail).len()), [5, 21]);
 }
 
 #[test]
@@ -103,10 +89,7 @@ fn funnel_keeps_the_step_at_which_it_runs_dry() {
     let mut answer = people_2();
     answer["by"][0]["kind"] = json!("steps");
     let report = report(&answer);
-    assert_eq!(
-        report.listed_rows(Detail::Summary),
-        [0, 2, 1, 3].map(|row| &report.rows[row])
-    );
+    assert_eq!(report.listed_rows(Detail::Summary), [0, 2, 1, 3].map(|row| &report.rows[row]));
 }
 
 #[test]

@@ -36,10 +36,7 @@ pub(super) fn plan_next_policy(
         let claims = same::claims(&claims.clone().into());
         json!({ "from": from, "claims": claims })
     };
-    let known = present
-        .contracts
-        .get(&wanted.id)
-        .and_then(|known| known.next_policy.as_ref());
+    let known = present.contracts.get(&wanted.id).and_then(|known| known.next_policy.as_ref());
     let before = known.map_or(Value::Null, |known| describe(&known.from, &known.claims));
     let after = describe(&next.from, &next.claims);
     if before == after {
@@ -49,9 +46,7 @@ pub(super) fn plan_next_policy(
     let kind = EvidenceKind::of_policies().find(|kind| next.claims.keys().any(|claim| kind.has(claim)));
     let change = PolicyChange {
         operation: Operation::Replace,
-        kind: kind
-            .map_or(EvidenceKind::of_unnamed().name, |kind| kind.name)
-            .to_owned(),
+        kind: kind.map_or(EvidenceKind::of_unnamed().name, |kind| kind.name).to_owned(),
         claims: next.claims.clone(),
     };
     let mut action = change.action(&wanted.id);
@@ -59,10 +54,7 @@ pub(super) fn plan_next_policy(
         arguments.insert("from".into(), next.from.clone().into());
     }
     entry.actions.push(action);
-    entry.undone_by = Some(Action::new(
-        "keep_clean_room_policy",
-        json!({ "contractId": wanted.id }),
-    ));
+    entry.undone_by = Some(Action::new("keep_clean_room_policy", json!({ "contractId": wanted.id })));
     // Replacing the current policy cancels a scheduled replacement, so changes to the contract must come first.
     if contract.step != Step::Nothing || !contract.actions.is_empty() {
         entry.step = Step::Later(vec![Prerequisite::Contract(wanted.id.clone())]);
@@ -110,11 +102,7 @@ pub(super) fn plan_document(wanted: &WantedDocument, present: &CurrentState) -> 
         }
         entry.below = Some(OverwrittenDraft::new(known));
     }
-    if !present
-        .contracts
-        .get(&wanted.contract)
-        .is_some_and(CurrentContract::is_accepted)
-    {
+    if !present.contracts.get(&wanted.contract).is_some_and(CurrentContract::is_accepted) {
         entry.step = Step::Later(vec![Prerequisite::Contract(wanted.contract.clone())]);
     }
     entry
@@ -122,11 +110,7 @@ pub(super) fn plan_document(wanted: &WantedDocument, present: &CurrentState) -> 
 
 impl OverwrittenDraft {
     fn new(text: &CurrentText) -> Self {
-        Self {
-            text: text.clone(),
-            author: None,
-            time: None,
-        }
+        Self { text: text.clone(), author: None, time: None }
     }
 }
 
@@ -170,9 +154,7 @@ fn plan_draft_contract(
     let mut same_text = others.filter(|(_, other)| same::data(&other.text.data) == same::data(&wanted.data));
     let terms = TermsDocument::read(&terms).unwrap_or_default().known;
     let replaced = terms.replaces.as_ref();
-    entry.same_text = same_text
-        .find(|(id, _)| Some(*id) != replaced)
-        .map(|(id, _)| id.clone());
+    entry.same_text = same_text.find(|(id, _)| Some(*id) != replaced).map(|(id, _)| id.clone());
 
     let is_active = |id: &String| present.member(id).is_some_and(client::Member::is_active);
     let parties = terms.parties.iter().flatten().filter(|id| !is_active(id));
@@ -184,12 +166,7 @@ fn plan_draft_contract(
     });
     let mut missing: Vec<Prerequisite> = named.collect();
     let is_accepted = |id: &&String| present.contracts.get(*id).is_some_and(CurrentContract::is_accepted);
-    missing.extend(
-        replaced
-            .filter(|id| !is_accepted(id))
-            .cloned()
-            .map(Prerequisite::Contract),
-    );
+    missing.extend(replaced.filter(|id| !is_accepted(id)).cloned().map(Prerequisite::Contract));
     if !missing.is_empty() {
         entry.step = Step::Later(missing);
     }
@@ -204,11 +181,8 @@ fn plan_accepted_contract(entry: &mut PlannedEntry, wanted: &WantedContract, kno
     if !compare_purposes(entry, &known.text, wanted) {
         entry.step = Step::Blocked(Obstacle::Text);
     }
-    let in_force = known
-        .status
-        .as_ref()
-        .and_then(|status| status.terms.as_ref().map(TermsDocument::from))
-        .unwrap_or_default();
+    let in_force =
+        known.status.as_ref().and_then(|status| status.terms.as_ref().map(TermsDocument::from)).unwrap_or_default();
     let terms = wanted.terms.clone().unwrap_or_else(|| json!({}));
     let [before, after] = [&in_force.normalize().into(), &terms].map(same::terms);
     if before != after {
@@ -256,10 +230,7 @@ fn policy_actions(wanted: &WantedContract, first: Operation) -> impl Iterator<It
 }
 
 fn with_operation(part: &PolicyChange, operation: Operation) -> PolicyChange {
-    PolicyChange {
-        operation,
-        ..part.clone()
-    }
+    PolicyChange { operation, ..part.clone() }
 }
 
 /// Returns the action that extends the current terms to the desired terms, through a later expiry, higher release
@@ -279,21 +250,14 @@ fn extension(contract: &str, in_force: &TermsDocument, wanted: &TermsDocument) -
         spark: _,
     } = &wanted.known;
     let mut extended = in_force.known.clone();
-    let mut extension = ContractExtension {
-        contract_id: contract,
-        ..ContractExtension::default()
-    };
+    let mut extension = ContractExtension { contract_id: contract, ..ContractExtension::default() };
     if extended.valid_until.is_some() && *valid_until > extended.valid_until {
         extended.valid_until = *valid_until;
         extension.valid_until = *valid_until;
     }
     for limit in &mut extended.limits {
         let counts_same = |other: &&Limit| other.identity() == limit.identity();
-        if let Some(more) = wanted_limits
-            .iter()
-            .find(counts_same)
-            .filter(|more| more.most > limit.most)
-        {
+        if let Some(more) = wanted_limits.iter().find(counts_same).filter(|more| more.most > limit.most) {
             *limit = more.clone();
             extension.limits.push(more.clone());
         }

@@ -53,12 +53,7 @@ pub(super) async fn check(
     present: &CurrentState,
     service: &Service,
 ) -> client::Result<bool> {
-    let mut checker = Checker {
-        wanted,
-        present,
-        service,
-        passed: BTreeMap::new(),
-    };
+    let mut checker = Checker { wanted, present, service, passed: BTreeMap::new() };
     let is_signed = |entry: &&mut PlannedEntry| matches!(entry.step, Step::Propose | Step::InVote(_) | Step::Later(_));
     let mut pending: Vec<&mut PlannedEntry> = entries.iter_mut().filter(is_signed).collect();
     let mut is_refused = false;
@@ -134,9 +129,7 @@ impl Checker<'_> {
         // A recovery threshold can depend on members who are not active yet.
         let members = self.wanted.members.iter();
         let inactive = members.filter(|member| !self.present.member(&member.id).is_some_and(Member::is_active));
-        let mut missing: Vec<_> = inactive
-            .map(|member| Prerequisite::Member(member.name.clone()))
-            .collect();
+        let mut missing: Vec<_> = inactive.map(|member| Prerequisite::Member(member.name.clone())).collect();
         missing.retain(|member| self.prepare(std::slice::from_ref(member)).is_some());
         let Some(preparation) = self.prepare(&missing).filter(|_| !missing.is_empty()) else {
             return Ok(verdict);
@@ -183,11 +176,7 @@ impl Checker<'_> {
             {
                 Verdict::Unchecked("the changes that it waits for do not fit in one dry run")
             }
-            Err(ClientError::Refused {
-                status: 400 | 413,
-                message,
-                ..
-            }) => Verdict::Refused(message),
+            Err(ClientError::Refused { status: 400 | 413, message, .. }) => Verdict::Refused(message),
             Err(why) => return Err(why),
         })
     }
@@ -203,10 +192,9 @@ impl Checker<'_> {
                 entry.step = Step::Blocked(Obstacle::Invalid);
                 (Severity::Error, why)
             }
-            Verdict::Unchecked(why) => (
-                Severity::Warning,
-                format!("the service has not checked this entry, because {why}"),
-            ),
+            Verdict::Unchecked(why) => {
+                (Severity::Warning, format!("the service has not checked this entry, because {why}"))
+            }
         };
         let text = one_line(text.trim_end_matches('.')).into_owned();
         entry.findings.push(ProposalFinding { severity, text });

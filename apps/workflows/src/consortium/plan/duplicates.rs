@@ -18,10 +18,7 @@ pub struct EquivalentProposals<'p> {
 impl<'p> EquivalentProposals<'p> {
     #[must_use]
     pub fn new(plan: &'p Plan) -> Self {
-        Self {
-            plan,
-            actions: BTreeMap::new(),
-        }
+        Self { plan, actions: BTreeMap::new() }
     }
 
     /// Returns the open or newly accepted proposals that have the same effect as `entry`. The first is the proposal to
@@ -62,9 +59,6 @@ impl<'p> EquivalentProposals<'p> {
             let actions = service.proposal_actions(id).await?;
             self.actions.insert(id.clone(), actions);
         }
-        Ok(self
-            .actions
-            .get(id)
-            .is_some_and(|actions| entry.compare(actions).is_none()))
+        Ok(self.actions.get(id).is_some_and(|actions| entry.compare(actions).is_none()))
     }
 }

@@ -28,20 +28,15 @@ pub(super) fn plan_issuer(wanted: &WantedIssuer, present: &CurrentState) -> Plan
         let is_same = |known: &String| certificates(known) == certificates(content);
         let users = |name: &String| {
             let all = present.issuers.issuers.values();
-            all.filter(|issuer| issuer.ca_cert_bundle_name.as_ref() == Some(name))
-                .count()
+            all.filter(|issuer| issuer.ca_cert_bundle_name.as_ref() == Some(name)).count()
         };
-        let name = used
-            .filter(|used| used_content.is_some_and(is_same) || users(used) == 1)
-            .unwrap_or(name);
+        let name = used.filter(|used| used_content.is_some_and(is_same) || users(used) == 1).unwrap_or(name);
         bundle_name = Some(name.clone());
         let action = Action::new("set_ca_cert_bundle", json!({ "name": name, "cert_bundle": content }));
         if bundles.get(name).is_some_and(is_same) {
             entry.also.push(action);
         } else {
-            entry
-                .replaced
-                .extend(bundles.get(name).map(|known| certificates(known)));
+            entry.replaced.extend(bundles.get(name).map(|known| certificates(known)));
             entry.actions.push(action);
         }
     }
@@ -59,30 +54,19 @@ pub(super) fn plan_issuer(wanted: &WantedIssuer, present: &CurrentState) -> Plan
     } else {
         // Include the issuer's current keys in the replaced values only if members vote on them. Automatically
         // refreshed keys change without a vote.
-        let voted_keys = known
-            .filter(|known| !known.auto_refresh)
-            .map(|_| known_keys(url, present));
+        let voted_keys = known.filter(|known| !known.auto_refresh).map(|_| known_keys(url, present));
         entry.replaced.extend(known.map(|known| json!([known, voted_keys])));
         entry.actions.push(action);
     }
 
     if let Some(audiences) = &wanted.audiences {
-        let voted = present
-            .audiences
-            .get(url)
-            .into_iter()
-            .flatten()
-            .collect::<BTreeSet<_>>();
+        let voted = present.audiences.get(url).into_iter().flatten().collect::<BTreeSet<_>>();
         let arguments = json!({ "issuer": url, "audiences": audiences });
         let action = Action::new("set_jwt_issuer_audiences", arguments);
         if voted == audiences.iter().collect() {
             entry.also.push(action);
         } else {
-            entry.add_difference(
-                "audiences",
-                json!(voted),
-                json!(audiences.iter().collect::<BTreeSet<_>>()),
-            );
+            entry.add_difference("audiences", json!(voted), json!(audiences.iter().collect::<BTreeSet<_>>()));
             entry.replaced.extend(known.map(|_| json!(voted)));
             entry.actions.push(action);
         }
@@ -106,22 +90,11 @@ fn public_keys(set: &Value) -> BTreeSet<IssuerKey> {
 
 /// Returns the keys that the service currently holds for `issuer`.
 fn known_keys(issuer: &str, present: &CurrentState) -> BTreeSet<IssuerKey> {
-    let all = present
-        .issuers
-        .keys
-        .iter()
-        .flat_map(|(id, keys)| keys.iter().map(move |key| (id, key)));
+    let all = present.issuers.keys.iter().flat_map(|(id, keys)| keys.iter().map(move |key| (id, key)));
     let own = all.filter(|(_, key)| key.issuer.as_deref() == Some(issuer));
     let named = own.map(|(id, key)| {
-        let public = key
-            .public_key
-            .as_deref()
-            .and_then(|pem| PeerPublicKey::from_pem(pem).ok());
-        (
-            id.clone(),
-            public.map(|key| hex::encode(key.spki_der())).unwrap_or_default(),
-            key.constraint.clone(),
-        )
+        let public = key.public_key.as_deref().and_then(|pem| PeerPublicKey::from_pem(pem).ok());
+        (id.clone(), public.map(|key| hex::encode(key.spki_der())).unwrap_or_default(), key.constraint.clone())
     });
     named.collect()
 }

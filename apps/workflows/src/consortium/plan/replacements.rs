@@ -11,19 +11,14 @@ use crate::check::{ProposalFinding, Severity};
 
 /// Blocks the contracts that replace the same contract, and the contracts whose replacements form a cycle.
 pub(super) fn block_conflicts(entries: &mut [PlannedEntry]) {
-    let replaced: BTreeMap<String, String> = entries
-        .iter()
-        .filter_map(|entry| Some((entry.name.clone(), replaced_contract(entry)?)))
-        .collect();
+    let replaced: BTreeMap<String, String> =
+        entries.iter().filter_map(|entry| Some((entry.name.clone(), replaced_contract(entry)?))).collect();
     for entry in entries {
         if let Some(old) = replaced_contract(entry)
             && let Some(text) = conflict(&entry.name, &old, &replaced)
         {
             entry.step = Step::Blocked(Obstacle::Invalid);
-            entry.findings.push(ProposalFinding {
-                severity: Severity::Error,
-                text: one_line(&text).into_owned(),
-            });
+            entry.findings.push(ProposalFinding { severity: Severity::Error, text: one_line(&text).into_owned() });
         }
     }
 }
@@ -45,12 +40,8 @@ fn conflict(new: &str, old: &str, replaced: &BTreeMap<String, String>) -> Option
     }
     let chain = std::iter::successors(replaced.get(old), |id| replaced.get(*id));
     if chain.take(replaced.len()).any(|id| id == new) {
-        return Some(format!(
-            "{new} cannot replace {old}, because {old} can only be accepted after {new}"
-        ));
+        return Some(format!("{new} cannot replace {old}, because {old} can only be accepted after {new}"));
     }
     let (other, _) = replaced.iter().find(|(id, target)| *id != new && *target == old)?;
-    Some(format!(
-        "{other} also replaces {old}, but a contract can be replaced only once"
-    ))
+    Some(format!("{other} also replaces {old}, but a contract can be replaced only once"))
 }

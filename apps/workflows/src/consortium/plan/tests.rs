@@ -35,11 +35,7 @@ fn empty() -> CurrentState {
 
 fn member(name: &str) -> WantedMember {
     let data = json!({ "cert": name, "member_data": { "identifier": name } });
-    WantedMember {
-        name: name.to_owned(),
-        id: name.to_owned(),
-        admission: Some(Action::new("set_member", data)),
-    }
+    WantedMember { name: name.to_owned(), id: name.to_owned(), admission: Some(Action::new("set_member", data)) }
 }
 
 fn contract(id: &str, text: &str, terms: Value) -> WantedContract {
@@ -75,11 +71,7 @@ fn sample() -> Consortium {
             options: vec!["logging".into()],
             ..contract("trial", "one\n", terms)
         }],
-        documents: vec![WantedDocument {
-            id: "annex".into(),
-            contract: "trial".into(),
-            data: "annex".into(),
-        }],
+        documents: vec![WantedDocument { id: "annex".into(), contract: "trial".into(), data: "annex".into() }],
         recovery_threshold: Some(2),
     }
 }
@@ -141,17 +133,11 @@ impl CurrentState {
     fn apply(&mut self, wanted: &Consortium) -> Plan {
         for _ in 0..4 {
             let plan = Plan::new(wanted, &[], self);
-            let mut proposed = plan
-                .entries
-                .iter()
-                .filter(|entry| entry.step == Step::Propose)
-                .peekable();
+            let mut proposed = plan.entries.iter().filter(|entry| entry.step == Step::Propose).peekable();
             if proposed.peek().is_none() {
                 return plan;
             }
-            proposed
-                .flat_map(|entry| &entry.actions)
-                .for_each(|action| self.accept(action));
+            proposed.flat_map(|entry| &entry.actions).for_each(|action| self.accept(action));
         }
         panic!("there is always something to propose")
     }
@@ -203,10 +189,7 @@ fn entries_wait_for_their_prerequisites() {
     let parties = ["birch", "ada"].map(|name| Prerequisite::Member(name.into()));
     assert_eq!(*step(&plan, "trial"), Step::Later(parties.into()));
     for name in ["annex", "trial/logging"] {
-        assert_eq!(
-            *step(&plan, name),
-            Step::Later(vec![Prerequisite::Contract("trial".into())])
-        );
+        assert_eq!(*step(&plan, name), Step::Later(vec![Prerequisite::Contract("trial".into())]));
     }
     assert!(!present.apply(&wanted).differs());
 }
@@ -218,10 +201,7 @@ fn items_missing_from_file_are_left_in_place() {
     let plan = Plan::new(&Consortium::default(), &[], &present);
     assert!(!plan.differs());
     let names: Vec<&str> = plan.unnamed.iter().map(|(_, name)| name.as_str()).collect();
-    assert_eq!(
-        names,
-        ["ada", "birch", "cedar", "https://login.example", "trial", "annex"]
-    );
+    assert_eq!(names, ["ada", "birch", "cedar", "https://login.example", "trial", "annex"]);
 }
 
 #[test]
@@ -237,21 +217,12 @@ fn accepted_terms_can_only_be_extended() {
         "contractId": "trial", "validUntil": "2029-01-01T00:00:00Z", "limits": [{"kind": "token", "most": 6}],
     });
     let actions = plan.entries.iter().flat_map(|entry| &entry.actions);
-    assert_eq!(
-        actions.collect::<Vec<_>>(),
-        [&Action::new("extend_contract", extension)]
-    );
+    assert_eq!(actions.collect::<Vec<_>>(), [&Action::new("extend_contract", extension)]);
 
     wanted.contracts[0].terms.as_mut().unwrap()["parties"] = json!(["ada"]);
-    assert_eq!(
-        *step(&Plan::new(&wanted, &[], &present), "trial"),
-        Step::Blocked(Obstacle::Terms)
-    );
+    assert_eq!(*step(&Plan::new(&wanted, &[], &present), "trial"), Step::Blocked(Obstacle::Terms));
     wanted.contracts[0].data = "two".into();
-    assert_eq!(
-        *step(&Plan::new(&wanted, &[], &present), "trial"),
-        Step::Blocked(Obstacle::Text)
-    );
+    assert_eq!(*step(&Plan::new(&wanted, &[], &present), "trial"), Step::Blocked(Obstacle::Text));
 }
 
 #[test]
@@ -275,37 +246,18 @@ fn rejected_or_undone_entries_are_not_proposed_again() {
     let removal = Action::new("remove_member", json!({"member_id": "cedar", "recovery_keys": {}}));
     present.members.retain(|member| member.id != "cedar");
     present.add_proposal("Accepted", &[removal], 7);
-    let stop = Action::new(
-        "set_contract_runtime_options_disable_logging",
-        json!({"contractId": "trial"}),
-    );
+    let stop = Action::new("set_contract_runtime_options_disable_logging", json!({"contractId": "trial"}));
     present.contracts.get_mut("trial").unwrap().options.clear();
     present.add_proposal("Accepted", &[stop], 8);
-    wanted
-        .contracts
-        .push(contract("pilot", "pilot", json!({"parties": ["ada"]})));
+    wanted.contracts.push(contract("pilot", "pilot", json!({"parties": ["ada"]})));
     let pilot = Plan::new(&wanted, &[], &present);
-    let pilot = &pilot
-        .entries
-        .iter()
-        .find(|entry| entry.name == "pilot")
-        .unwrap()
-        .actions;
+    let pilot = &pilot.entries.iter().find(|entry| entry.name == "pilot").unwrap().actions;
     present.add_proposal("Rejected", pilot, 9);
 
     let plan = Plan::new(&wanted, &[], &present);
-    for (name, proposal, by) in [
-        ("cedar", "7", "ada"),
-        ("trial/logging", "8", "ada"),
-        ("pilot", "9", "birch"),
-    ] {
-        let Step::Ended(ended) = step(&plan, name) else {
-            panic!("{name}")
-        };
-        assert_eq!(
-            (ended.proposal.as_str(), ended.by.as_slice()),
-            (proposal, &[by.to_owned()][..])
-        );
+    for (name, proposal, by) in [("cedar", "7", "ada"), ("trial/logging", "8", "ada"), ("pilot", "9", "birch")] {
+        let Step::Ended(ended) = step(&plan, name) else { panic!("{name}") };
+        assert_eq!((ended.proposal.as_str(), ended.by.as_slice()), (proposal, &[by.to_owned()][..]));
     }
     let again = Plan::new(&wanted, &["pilot".into()], &present);
     assert_eq!(*step(&again, "pilot"), Step::Propose);
@@ -320,17 +272,9 @@ fn only_proposals_with_identical_effect_match_entry() {
     let mut present = empty();
     let mut wanted = sample();
     present.apply(&wanted);
-    wanted
-        .contracts
-        .push(contract("pilot", "pilot", json!({"parties": ["ada", "birch"]})));
+    wanted.contracts.push(contract("pilot", "pilot", json!({"parties": ["ada", "birch"]})));
     let before = Plan::new(&wanted, &[], &present);
-    let own = before
-        .entries
-        .iter()
-        .find(|entry| entry.name == "pilot")
-        .unwrap()
-        .actions
-        .clone();
+    let own = before.entries.iter().find(|entry| entry.name == "pilot").unwrap().actions.clone();
     // The same contract in the service's own form, with the parties in a different order.
     let contract = json!({
         "id": "pilot", "state": "Draft", "version": "2.5", "data": "pilot", "terms": {"parties": ["birch", "ada"]}, "proposalId": "",
@@ -343,17 +287,10 @@ fn only_proposals_with_identical_effect_match_entry() {
     };
     let in_vote = open(std::slice::from_ref(&same));
     assert_eq!(*step(&in_vote, "pilot"), Step::InVote(vec!["9".into()]));
-    assert_eq!(
-        in_vote.number(),
-        before.number(),
-        "others vote for the plan that was read"
-    );
+    assert_eq!(in_vote.number(), before.number(), "others vote for the plan that was read");
     let mut other = own[0].clone();
     other.args.as_mut().unwrap()["contract"]["data"] = "pilot!".into();
-    let added = Action::new(
-        "set_contract_runtime_options_enable_telemetry",
-        json!({"contractId": "trial"}),
-    );
+    let added = Action::new("set_contract_runtime_options_enable_telemetry", json!({"contractId": "trial"}));
     for actions in [vec![other], vec![same, added]] {
         let blocked = Step::Blocked(Obstacle::Proposal("9".into()));
         assert_eq!(*step(&open(&actions), "pilot"), blocked);
@@ -375,10 +312,7 @@ fn with_open(wanted: &Consortium, present: &CurrentState, name: &str, actions: &
 fn proposal_without_audiences_blocks_issuer() {
     let (wanted, present, name) = (sample(), empty(), "https://login.example");
     let own = entry(&Plan::new(&wanted, &[], &present), name).actions.clone();
-    assert_eq!(
-        with_open(&wanted, &present, name, &own).step,
-        Step::InVote(vec!["9".into()])
-    );
+    assert_eq!(with_open(&wanted, &present, name, &own).step, Step::InVote(vec!["9".into()]));
     let partial = with_open(&wanted, &present, name, &own[..2]);
     assert_eq!(partial.step, Step::Blocked(Obstacle::Proposal("9".into())));
     let mismatch = partial.mismatch.unwrap();
@@ -386,19 +320,13 @@ fn proposal_without_audiences_blocks_issuer() {
 
     // If the open proposal also contains an action from another plan entry, that action is reported as extra.
     let more = [own, vec![member("ada").admission.unwrap()]].concat();
-    assert_eq!(
-        with_open(&wanted, &present, name, &more).mismatch.unwrap().extra,
-        more[3..]
-    );
+    assert_eq!(with_open(&wanted, &present, name, &more).mismatch.unwrap().extra, more[3..]);
 }
 
 #[test]
 fn issuers_sharing_bundle_do_not_block_each_other() {
     let (mut wanted, mut present) = (sample(), empty());
-    wanted.issuers.push(WantedIssuer {
-        url: "https://other.example".into(),
-        ..wanted.issuers[0].clone()
-    });
+    wanted.issuers.push(WantedIssuer { url: "https://other.example".into(), ..wanted.issuers[0].clone() });
     let before = Plan::new(&wanted, &[], &present);
     for (issuer, id) in wanted.issuers.iter().zip(8..) {
         present.add_proposal("Open", &entry(&before, &issuer.url).actions, id);
@@ -416,9 +344,7 @@ fn multi_action_policy_is_compared_by_effect() {
     let claims = record(json!({HOST_DATA: ["bb"], "oid": ["user"]}));
     wanted.contracts[0].policy = PolicyChange::read(claims, "snp-caci").unwrap().by_kind();
     let own = entry(&Plan::new(&wanted, &[], &present), "trial").actions.clone();
-    let [replace, add] = own.as_slice() else {
-        panic!("{own:?}")
-    };
+    let [replace, add] = own.as_slice() else { panic!("{own:?}") };
     let changed = |action: &Action, name: &str, value: &str| {
         let mut action = action.clone();
         action.args.as_mut().unwrap()[name] = value.into();
@@ -426,31 +352,18 @@ fn multi_action_policy_is_compared_by_effect() {
     };
     for (actions, is_same) in [
         (own.clone(), true),
-        (
-            vec![changed(add, "type", "replace"), changed(replace, "type", "add")],
-            true,
-        ),
+        (vec![changed(add, "type", "replace"), changed(replace, "type", "add")], true),
         (vec![replace.clone()], false),
         // A proposal that only adds claims, without first replacing the policy, would keep the current policy's claims,
         // so it does not match the plan entry.
         (vec![add.clone()], false),
         (vec![add.clone(), replace.clone()], false),
         (vec![replace.clone(), add.clone(), replace.clone()], false),
-        (
-            vec![changed(replace, "from", "2099-01-01T00:00:00Z"), add.clone()],
-            false,
-        ),
+        (vec![changed(replace, "from", "2099-01-01T00:00:00Z"), add.clone()], false),
     ] {
-        let expected = if is_same {
-            Step::InVote(vec!["9".into()])
-        } else {
-            Step::Blocked(Obstacle::Proposal("9".into()))
-        };
-        assert_eq!(
-            with_open(&wanted, &present, "trial", &actions).step,
-            expected,
-            "{actions:?}"
-        );
+        let expected =
+            if is_same { Step::InVote(vec!["9".into()]) } else { Step::Blocked(Obstacle::Proposal("9".into())) };
+        assert_eq!(with_open(&wanted, &present, "trial", &actions).step, expected, "{actions:?}");
     }
 }
 
@@ -473,37 +386,22 @@ fn plan_number_covers_every_replaced_value() {
         policy(&["cc"]).remove(0).action("trial"),
         Action::new("extend_contract", json!({"contractId": "trial", "limits": limits})),
         Action::new("set_recovery_threshold", json!({"recovery_threshold": 3})),
-        Action::new(
-            "set_jwt_issuer_audiences",
-            json!({"issuer": url, "audiences": ["other"]}),
-        ),
+        Action::new("set_jwt_issuer_audiences", json!({"issuer": url, "audiences": ["other"]})),
         Action::new("set_ca_cert_bundle", json!({"name": "roots", "cert_bundle": "OTHER"})),
     ] {
         let mut changed = present.clone();
         changed.accept(&action);
-        assert_ne!(
-            Plan::new(&wanted, &[], &changed).number(),
-            reviewed.number(),
-            "{action:?}"
-        );
+        assert_ne!(Plan::new(&wanted, &[], &changed).number(), reviewed.number(), "{action:?}");
     }
     let mut scheduled = present.clone();
     scheduled.contracts.get_mut("trial").unwrap().next_policy = Some(record(json!({"from": "2099-01-01T00:00:00Z"})));
     let plan = Plan::new(&wanted, &[], &scheduled);
     assert_ne!(plan.number(), reviewed.number());
     let findings = &entry(&plan, "trial").findings;
-    assert!(
-        findings.iter().any(|finding| finding.text.contains("cancels")),
-        "{findings:?}"
-    );
+    assert!(findings.iter().any(|finding| finding.text.contains("cancels")), "{findings:?}");
 
     // A second member gets the same plan number after the first member has submitted the proposals.
-    for (entry, id) in reviewed
-        .entries
-        .iter()
-        .zip(1..)
-        .filter(|(entry, _)| entry.step == Step::Propose)
-    {
+    for (entry, id) in reviewed.entries.iter().zip(1..).filter(|(entry, _)| entry.step == Step::Propose) {
         present.add_proposal("Open", &entry.actions, id);
     }
     assert_eq!(Plan::new(&wanted, &[], &present).number(), reviewed.number());
@@ -541,12 +439,8 @@ fn only_a_restored_value_suggests_an_outdated_file() {
     for (host_data, seqno) in [("aa", 7), ("bb", 8)] {
         present.add_proposal("Accepted", &[policy(&[host_data]).remove(0).action("trial")], seqno);
     }
-    for (host_data, restores) in [
-        (&["cc"][..], false),
-        (&["bb", "cc"], false),
-        (&["aa"], true),
-        (&["aa", "cc"], true),
-    ] {
+    for (host_data, restores) in [(&["cc"][..], false), (&["bb", "cc"], false), (&["aa"], true), (&["aa", "cc"], true)]
+    {
         wanted.contracts[0].policy = policy(host_data);
         let plan = Plan::new(&wanted, &[], &present);
         assert_eq!(entry(&plan, "trial").restores_earlier_value, restores, "{host_data:?}");
@@ -572,10 +466,7 @@ fn final_newline_and_claim_order_are_not_differences() {
 fn action_error_blocks_entry() {
     let mut wanted = sample();
     wanted.contracts[0].policy = vec![PolicyChange::read(record(json!({"pcr4": ["a"]})), "snp-cvm").unwrap()];
-    assert_eq!(
-        *step(&Plan::new(&wanted, &[], &empty()), "trial"),
-        Step::Blocked(Obstacle::Invalid)
-    );
+    assert_eq!(*step(&Plan::new(&wanted, &[], &empty()), "trial"), Step::Blocked(Obstacle::Invalid));
 }
 
 /// Generates consortium files that list all the members and vary in everything else.
@@ -586,18 +477,11 @@ fn arbitrary_consortium() -> impl Strategy<Value = Consortium> {
     let policies = subsequence(vec!["aa", "bb"], 0..=2);
     let options = subsequence(OPTIONS.to_vec(), 0..=2);
     let contracts = vec(("[ab]", terms, policies, options), 0..4).prop_map(|all| {
-        let contracts = all
-            .into_iter()
-            .enumerate()
-            .map(|(at, (text, terms, host_data, options))| WantedContract {
-                policy: if host_data.is_empty() {
-                    Vec::new()
-                } else {
-                    policy(&host_data)
-                },
-                options: options.into_iter().map(str::to_owned).collect(),
-                ..contract(&format!("c{at}"), &text, terms)
-            });
+        let contracts = all.into_iter().enumerate().map(|(at, (text, terms, host_data, options))| WantedContract {
+            policy: if host_data.is_empty() { Vec::new() } else { policy(&host_data) },
+            options: options.into_iter().map(str::to_owned).collect(),
+            ..contract(&format!("c{at}"), &text, terms)
+        });
         contracts.collect::<Vec<_>>()
     });
     let audiences = subsequence(vec!["a", "b", "c"], 0..=3);

@@ -135,11 +135,7 @@ impl<R: Read> ArchiveReader<R> {
     /// Creates a reader for an archive that must have exactly `size` bytes.
     pub(super) fn new(source: R, size: u64) -> Self {
         let is_small = size <= MAX_SERVICE_OUTPUT_KIB << 10;
-        Self {
-            source,
-            remaining: size,
-            preview_bytes: if is_small { size } else { PREVIEW_BYTES },
-        }
+        Self { source, remaining: size, preview_bytes: if is_small { size } else { PREVIEW_BYTES } }
     }
 
     pub(super) fn read(
@@ -172,13 +168,7 @@ impl<R: Read> ArchiveReader<R> {
             private.push(self.read_private(listed, approved, reader, destination)?);
         }
         self.read_end()?;
-        Ok(RunOutput {
-            record,
-            stdout,
-            stderr,
-            files,
-            private,
-        })
+        Ok(RunOutput { record, stdout, stderr, files, private })
     }
 
     /// Reads the next entry, which must be the regular file `path`, and returns it with its digest.
@@ -199,9 +189,7 @@ impl<R: Read> ArchiveReader<R> {
         let mut header = Header([0; BLOCK_BYTES]);
         self.fill(&mut header.0)?;
         header.size_of(path).ok_or_else(|| {
-            mismatch(format!(
-                "the archive does not continue with the regular file {path:?}, with blank metadata"
-            ))
+            mismatch(format!("the archive does not continue with the regular file {path:?}, with blank metadata"))
         })
     }
 

@@ -53,25 +53,15 @@ pub fn readers_after_approval(
     }
     let describe = |(wait, names)| {
         let Some((approvals, decides_later)) = wait else {
-            return ReaderGroup {
-                names,
-                predicate: "can already read this result.".to_owned(),
-            };
+            return ReaderGroup { names, predicate: "can already read this result.".to_owned() };
         };
         let when = match approvals {
             0 => "as soon as you approve".to_owned(),
             1 => "once you and 1 more reviewer approve".to_owned(),
             more => format!("once you and {more} more reviewers approve"),
         };
-        let caveat = if decides_later {
-            ", even if they then reject the result"
-        } else {
-            ""
-        };
-        ReaderGroup {
-            names,
-            predicate: format!("will be able to {access} {when}{caveat}."),
-        }
+        let caveat = if decides_later { ", even if they then reject the result" } else { "" };
+        ReaderGroup { names, predicate: format!("will be able to {access} {when}{caveat}.") }
     };
     groups.into_iter().map(describe).collect()
 }

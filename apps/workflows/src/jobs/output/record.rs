@@ -144,10 +144,9 @@ impl RunRecord {
             (Outcome::Failed, None, Some(0)) => format!("The script exited {after}, but its output is incomplete."),
             (Outcome::Failed, None, Some(status)) => format!("The script failed with exit status {status} {after}."),
             (Outcome::Failed, None, None) => format!("The script failed {after}."),
-            (Outcome::TimeLimit, ..) => format!(
-                "The script exceeded its time limit of {} seconds.{ending}",
-                limits.seconds
-            ),
+            (Outcome::TimeLimit, ..) => {
+                format!("The script exceeded its time limit of {} seconds.{ending}", limits.seconds)
+            }
             (Outcome::MemoryLimit, ..) => exceeded(format!("memory limit of {} MiB", limits.memory_mib)),
             (Outcome::ProcessLimit, ..) => exceeded(format!("limit of {} processes and threads", limits.processes)),
             (Outcome::ScratchLimit, ..) => exceeded(format!("scratch space of {} MiB", limits.scratch_mib)),
@@ -178,9 +177,8 @@ impl RunRecord {
                 return Err(mismatch(format!("the file name {name:?} is invalid or repeated")));
             }
         }
-        let mut directories = names
-            .iter()
-            .flat_map(|name| name.match_indices('/').filter_map(|(end, _)| name.get(..end)));
+        let mut directories =
+            names.iter().flat_map(|name| name.match_indices('/').filter_map(|(end, _)| name.get(..end)));
         match directories.find(|directory| names.contains(directory)) {
             Some(name) => Err(mismatch(format!("{name:?} is both a file and a directory"))),
             None => Ok(()),
@@ -190,20 +188,11 @@ impl RunRecord {
     /// Checks that the encrypted files are exactly those that the owners approved, since they cannot read them.
     pub(super) fn check_private_files(&self, job: &Job) -> Result<(), OutputError> {
         let listed = self.private_files.iter().map(|file| (&file.name, file.size));
-        let approved = job
-            .private_outputs
-            .iter()
-            .filter(|_| self.outcome != Outcome::RunnerError);
+        let approved = job.private_outputs.iter().filter(|_| self.outcome != Outcome::RunnerError);
         if !listed.eq(approved.map(|(name, output)| (name, encrypted_length(output.padded_bytes())))) {
-            return Err(mismatch(
-                "the private outputs do not have the names and sizes that the job specifies",
-            ));
+            return Err(mismatch("the private outputs do not have the names and sizes that the job specifies"));
         }
-        match self
-            .files
-            .iter()
-            .find(|file| job.private_outputs.contains_key(&file.name))
-        {
+        match self.files.iter().find(|file| job.private_outputs.contains_key(&file.name)) {
             Some(file) => Err(mismatch(format!("the private output {} is not encrypted", file.name))),
             None => Ok(()),
         }

@@ -72,9 +72,7 @@ impl Parts {
     }
 
     fn open_as(&self, member: &str, key: Option<&age::Identity>) -> RunAnswer {
-        self.inline(&self.archive())
-            .unwrap()
-            .with_keys(member, key.into_iter().cloned().collect())
+        self.inline(&self.archive()).unwrap().with_keys(member, key.into_iter().cloned().collect())
     }
 
     fn archive(&self) -> Vec<u8> {
@@ -123,20 +121,10 @@ impl Parts {
 
 /// Writes a header as Python's `tarfile` does in the ustar format.
 fn header(path: &str, size: usize) -> [u8; 512] {
-    let (prefix, name) = if path.len() > 100 {
-        path.split_once('/').unwrap()
-    } else {
-        ("", path)
-    };
+    let (prefix, name) = if path.len() > 100 { path.split_once('/').unwrap() } else { ("", path) };
     let numbers = format!("0000644\0{0:07o}\0{0:07o}\0{size:011o}\0{0:011o}\0", 0);
     let mut header = [0; 512];
-    for (offset, text) in [
-        (0, name),
-        (100, &numbers),
-        (156, "0"),
-        (257, "ustar\x0000"),
-        (345, prefix),
-    ] {
+    for (offset, text) in [(0, name), (100, &numbers), (156, "0"), (257, "ustar\x0000"), (345, prefix)] {
         header[offset..][..text.len()].copy_from_slice(text.as_bytes());
     }
     set_checksum(&mut header);
@@ -159,11 +147,8 @@ fn assert_mismatch<T>(outcome: Result<T, OutputError>, says: &str) {
 
 #[test]
 fn reader_is_told_what_the_text_does_not_show() {
-    let mut parts = Parts::new(&[
-        ("plain.csv", b"a b\r\n2\r\n"),
-        ("blanks.csv", b"a\r\n2 \t\r\n"),
-        ("endings.csv", b"a\r\n2\n"),
-    ]);
+    let mut parts =
+        Parts::new(&[("plain.csv", b"a b\r\n2\r\n"), ("blanks.csv", b"a\r\n2 \t\r\n"), ("endings.csv", b"a\r\n2\n")]);
     parts.job["inputs"]["patients"]["laterVersions"] = true.into();
     parts.manifest["inputs"]["patients"] = "2".repeat(64).into();
     parts.manifest["outcome"] = "memory_limit".into();
@@ -186,15 +171,9 @@ fn archive_is_read_copied_and_unpacked() {
     let directory = tempfile::tempdir().unwrap();
     let output = answer.unpack(None, directory.path()).unwrap();
     let files: Vec<_> = output.files.iter().map(|file| (file.name(), file.text())).collect();
-    assert_eq!(
-        files,
-        [("model.json", Some("{}")), ("plots/a.bin", None), (&*long, Some(""))]
-    );
+    assert_eq!(files, [("model.json", Some("{}")), ("plots/a.bin", None), (&*long, Some(""))]);
     assert_eq!(output.stdout.text(), Some("done\n"));
-    assert_eq!(
-        output.record.describe(&answer.job.limits),
-        "The script succeeded after 1.2 seconds."
-    );
+    assert_eq!(output.record.describe(&answer.job.limits), "The script succeeded after 1.2 seconds.");
     for (path, content) in &parts.entries {
         assert_eq!(&std::fs::read(directory.path().join(path)).unwrap(), content);
     }
@@ -216,11 +195,7 @@ fn answer_must_match_description_question_and_job() {
         ("rows", json!("secret"), "unknown field"),
         ("manifest", json!("{}"), "manifest differs"),
         ("archive", json!({"content": "AAAA"}), "has 3 bytes"),
-        (
-            "archive",
-            json!({"content": content["content"], "rows": 1}),
-            "malformed",
-        ),
+        ("archive", json!({"content": content["content"], "rows": 1}), "malformed"),
         ("archive", stored, "not in the store"),
     ] {
         let mut answer = answer.clone();
@@ -260,10 +235,7 @@ fn unsafe_names_are_refused_before_they_are_written() {
         let files: Vec<(&str, &[u8])> = names.iter().map(|name| (*name, &b"x"[..])).collect();
         let parts = Parts::new(&files);
         let directory = tempfile::tempdir().unwrap();
-        assert_mismatch(
-            parts.inline(&parts.archive()).unwrap().unpack(None, directory.path()),
-            says,
-        );
+        assert_mismatch(parts.inline(&parts.archive()).unwrap().unpack(None, directory.path()), says);
         assert_eq!(directory.path().read_dir().unwrap().count(), 1, "only run.json");
     }
 }
@@ -289,9 +261,7 @@ fn unlisted_and_changed_entries_are_refused() {
 fn no_byte_of_a_header_or_of_the_padding_can_carry_data() {
     let parts = Parts::new(&[]);
     let honest = parts.archive();
-    let RunAnswer {
-        manifest, job, reader, ..
-    } = parts.inline(&honest).unwrap();
+    let RunAnswer { manifest, job, reader, .. } = parts.inline(&honest).unwrap();
     let read = |archive: &[u8]| ArchiveReader::new(archive, 4096).read(&manifest, &job, &reader, &mut Discard);
     assert!(read(&honest[..4096]).is_ok());
     // The header of stderr.txt follows the two blocks of run.json and the two blocks of stdout.txt.
@@ -353,16 +323,8 @@ fn stored_archive_is_decrypted_and_verified_in_pieces() {
 
 #[test]
 fn leaf_matches_an_independent_computation() {
-    let file = FileRecord {
-        name: "a b.csv".into(),
-        size: 2,
-        sha256: hex_digest(b"{}"),
-        salt: "5a".repeat(32),
-    };
-    assert_eq!(
-        file.leaf().unwrap(),
-        "f100285be23ac0b520dbc2cb26e52e3cbdecebabed4442e9a945caf5a0074371"
-    );
+    let file = FileRecord { name: "a b.csv".into(), size: 2, sha256: hex_digest(b"{}"), salt: "5a".repeat(32) };
+    assert_eq!(file.leaf().unwrap(), "f100285be23ac0b520dbc2cb26e52e3cbdecebabed4442e9a945caf5a0074371");
 }
 
 #[test]
@@ -402,18 +364,9 @@ fn reviewers_refuse_encrypted_files_that_the_job_does_not_declare() {
     };
     let undeclared = "names and sizes";
     assert_mismatch(read(|parts| parts.job["privateOutputs"] = json!({})), undeclared);
-    assert_mismatch(
-        read(|parts| parts.job["privateOutputs"]["model.bin"]["sizeKiB"] = 1.into()),
-        undeclared,
-    );
-    assert_mismatch(
-        read(|parts| parts.record["privateFiles"][0]["name"] = "../a".into()),
-        undeclared,
-    );
-    assert_mismatch(
-        read(|parts| parts.record["privateFiles"][0]["leaf"] = "0".into()),
-        "different files",
-    );
+    assert_mismatch(read(|parts| parts.job["privateOutputs"]["model.bin"]["sizeKiB"] = 1.into()), undeclared);
+    assert_mismatch(read(|parts| parts.record["privateFiles"][0]["name"] = "../a".into()), undeclared);
+    assert_mismatch(read(|parts| parts.record["privateFiles"][0]["leaf"] = "0".into()), "different files");
     assert_mismatch(read(|parts| parts.entries[3].1[500] ^= 1), "differs from the file");
     assert_mismatch(read(|parts| parts.entries[3].1.push(0)), "differs from the file");
 
@@ -426,10 +379,7 @@ fn reviewers_refuse_encrypted_files_that_the_job_does_not_declare() {
     };
     assert!(without_ciphertext(&[], "runner_error").is_ok());
     assert_mismatch(without_ciphertext(&[], "failed"), undeclared);
-    assert_mismatch(
-        without_ciphertext(&[("model.bin", b"a")], "runner_error"),
-        "not encrypted",
-    );
+    assert_mismatch(without_ciphertext(&[("model.bin", b"a")], "runner_error"), "not encrypted");
 }
 
 #[test]

@@ -50,11 +50,7 @@ impl Blocker {
     }
 
     fn new(code: &str, message: impl Into<String>) -> Self {
-        Self {
-            code: code.to_owned(),
-            by: Vec::new(),
-            message: message.into(),
-        }
+        Self { code: code.to_owned(), by: Vec::new(), message: message.into() }
     }
 
     fn from_reason(reason: &Reason) -> Self {
@@ -67,10 +63,7 @@ impl Blocker {
             "Consent to the {subject} was withdrawn by m[{}]. The run cannot continue without that consent.",
             by.join(",")
         );
-        Some(Self {
-            by,
-            ..Self::new(code, message)
-        })
+        Some(Self { by, ..Self::new(code, message) })
     }
 }
 
@@ -102,10 +95,7 @@ impl Obstacles {
         if open.is_empty() {
             return Ok(found);
         }
-        if open
-            .iter()
-            .any(|run| run.release_code.as_deref() == Some(ENVIRONMENT_MISMATCH))
-        {
+        if open.iter().any(|run| run.release_code.as_deref() == Some(ENVIRONMENT_MISMATCH)) {
             let is_executing = |run: &Question| {
                 run.state == QuestionState::Begun && run.blocked.is_none() && run.release_code.is_none()
             };
@@ -124,10 +114,8 @@ impl Obstacles {
         if open.iter().any(|question| {
             question.state == QuestionState::Asked || question.release_code.is_some() || question.blocked.is_some()
         }) {
-            (found.reports, found.runners) = tokio::join!(
-                runner_events(service, contract, "jobs-waiting"),
-                announcements(service, contract)
-            );
+            (found.reports, found.runners) =
+                tokio::join!(runner_events(service, contract, "jobs-waiting"), announcements(service, contract));
         }
         Ok(found)
     }
@@ -146,17 +134,16 @@ impl Obstacles {
         let is_queued = |report: &Blocker| {
             report.code == ENVIRONMENT_MISMATCH && self.is_busy && self.missing_runner(job).is_none()
         };
-        let refusal = self
-            .of_contract
-            .clone()
-            .or_else(|| self.of_jobs.get(&question.analysis)?.clone())
-            .or(refusal)
-            .or_else(|| {
-                let is_idle =
-                    question.state == QuestionState::Asked || question.release_code.is_some() || lost_runner.is_some();
-                let message = self.start_report(question, RUNNERS_UNAVAILABLE).filter(|_| is_idle)?;
-                Some(Blocker::new(RUNNERS_UNAVAILABLE, message))
-            });
+        let refusal =
+            self.of_contract.clone().or_else(|| self.of_jobs.get(&question.analysis)?.clone()).or(refusal).or_else(
+                || {
+                    let is_idle = question.state == QuestionState::Asked
+                        || question.release_code.is_some()
+                        || lost_runner.is_some();
+                    let message = self.start_report(question, RUNNERS_UNAVAILABLE).filter(|_| is_idle)?;
+                    Some(Blocker::new(RUNNERS_UNAVAILABLE, message))
+                },
+            );
         if question.release_code.as_deref() == Some(WORKER_LOST) {
             // Nobody needs to act. If too few runners are left, the next attempt reports that.
             return refusal;
@@ -164,10 +151,7 @@ impl Obstacles {
         refusal
             .or_else(|| self.reported_by_runner(question).filter(|report| !is_queued(report)))
             .or(lost_runner)
-            .or_else(|| {
-                self.missing_runner(job)
-                    .filter(|_| question.state == QuestionState::Asked)
-            })
+            .or_else(|| self.missing_runner(job).filter(|_| question.state == QuestionState::Asked))
     }
 
     /// Says what the runners of a Spark job are doing, unless its script is running.
@@ -269,12 +253,7 @@ mod tests {
             ("Begun", None, None, ""),
             ("Begun", Some("LeaseExpired"), None, "LeaseExpired"),
             ("Begun", Some("LeaseExpired"), Some("LimitReached"), "LimitReached"),
-            (
-                "Begun",
-                Some("TableKeyDeleted"),
-                Some("LimitReached"),
-                "TableKeyDeleted",
-            ),
+            ("Begun", Some("TableKeyDeleted"), Some("LimitReached"), "TableKeyDeleted"),
             ("Begun", Some("LeaseExpired"), Some(WORKER_LOST), ""),
             ("Begun", Some("TableKeyDeleted"), Some(WORKER_LOST), "TableKeyDeleted"),
             ("Begun", Some("LeaseExpired"), Some("WorkersMissing"), "WorkersMissing"),
@@ -287,13 +266,10 @@ mod tests {
     #[test]
     fn only_the_newest_report_on_starting_runners_counts() {
         let mut obstacles = Obstacles::default();
-        for (report, waiting, released) in [
-            (RUNNERS_UNAVAILABLE, RUNNERS_UNAVAILABLE, RUNNERS_UNAVAILABLE),
-            (RUNNERS_STARTING, "", WORKERS_MISSING),
-        ] {
-            obstacles
-                .reports
-                .push(from_value(json!({"run": "r", "code": report, "message": ""})).unwrap());
+        for (report, waiting, released) in
+            [(RUNNERS_UNAVAILABLE, RUNNERS_UNAVAILABLE, RUNNERS_UNAVAILABLE), (RUNNERS_STARTING, "", WORKERS_MISSING)]
+        {
+            obstacles.reports.push(from_value(json!({"run": "r", "code": report, "message": ""})).unwrap());
             assert_eq!(code(&obstacles, "Asked", None, None), waiting);
             assert_eq!(code(&obstacles, "Asked", None, Some(WORKERS_MISSING)), released);
             assert_eq!(code(&obstacles, "Begun", None, None), "");
@@ -306,10 +282,7 @@ mod tests {
         assert_eq!(code(&obstacles, "Asked", None, None), "");
         for (runner, expected) in [
             (json!({"languages": ["job_1"]}), RUNNER_MISSING),
-            (
-                json!({"languages": ["job_2"], "environment": environment("standard")}),
-                RUNNER_MISSING,
-            ),
+            (json!({"languages": ["job_2"], "environment": environment("standard")}), RUNNER_MISSING),
             (json!({"languages": ["job_2"], "environment": environment("ml")}), ""),
             (json!({"languages": ["job_1"]}), ""),
         ] {

@@ -14,10 +14,7 @@ pub const RUNNERS_UNAVAILABLE: &str = "RunnersUnavailable";
 pub(super) fn progress(question: &Question) -> Option<String> {
     let group = question.group.filter(|_| question.is_open())?;
     if group.joined < group.size {
-        Some(format!(
-            "The run is waiting for its group: {} of {} runners have joined.",
-            group.joined, group.size
-        ))
+        Some(format!("The run is waiting for its group: {} of {} runners have joined.", group.joined, group.size))
     } else if question.release_code.as_deref() == Some(WORKER_LOST) {
         Some("A runner was lost. The run starts again when enough runners are free, and counts only once.".into())
     } else {

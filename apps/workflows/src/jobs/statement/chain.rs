@@ -151,38 +151,22 @@ impl LinkedRecords {
             "the description and its salt do not match the result that was approved",
         )?;
         let description: Description = parse_part("the description", &file.description)?;
-        require(
-            description.result_id == step.result_id,
-            "the description belongs to another run than the approval",
-        )?;
+        require(description.result_id == step.result_id, "the description belongs to another run than the approval")?;
         let (question, answered): (AnsweredQuestion, _) = verify_record("the query", &file.question, service)?;
         require(
             question.state == "Answered" && digest_of(&file.question.record) == description.question,
             "the query is not the record in which this result was submitted",
         )?;
-        require(
-            digest_of(&file.document) == question.digest,
-            "the document is not the job that was run",
-        )?;
+        require(digest_of(&file.document) == question.digest, "the document is not the job that was run")?;
         let JobDocument { analysis } = parse_part("the document", &file.document)?;
-        require(
-            analysis.language == analysis.job.language(),
-            "the document is not a job",
-        )?;
+        require(analysis.language == analysis.job.language(), "the document is not a job")?;
         // A run that was abandoned without a group has no output file, and therefore no statement.
         let members = description.runner.group.as_ref().map(|group| group.members);
         require(
             members == analysis.job.group_size(),
             "the number of runners differs from the number that the job specifies",
         )?;
-        Ok(Self {
-            step,
-            released,
-            description,
-            question,
-            answered,
-            analysis,
-        })
+        Ok(Self { step, released, description, question, answered, analysis })
     }
 
     /// The service does not read the manifest, so its job and input versions are compared with the approval here.
@@ -252,18 +236,14 @@ fn verify_output(file: &FileRecord, manifest: &Manifest, job: &Job) -> Result<St
         None => manifest.files.get(..reviewed_count),
     };
     require(
-        file.leaf()
-            .is_some_and(|leaf| leaves.unwrap_or_default().contains(&leaf)),
+        file.leaf().is_some_and(|leaf| leaves.unwrap_or_default().contains(&leaf)),
         "the run did not produce a file with this name, size and digest",
     )?;
     Ok(StatedOutput {
         name: file.name.clone(),
         size: file.size,
         sha256: file.sha256.clone(),
-        recipient: job
-            .private_outputs
-            .get(&file.name)
-            .map(|output| output.recipient.clone()),
+        recipient: job.private_outputs.get(&file.name).map(|output| output.recipient.clone()),
     })
 }
 

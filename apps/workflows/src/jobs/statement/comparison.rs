@@ -20,10 +20,7 @@ impl StatedJob {
         }
         let mut first_difference = None;
         for source in self.possible_sources(path).map_err(|why| why.to_string())? {
-            let selection = FileSelection {
-                main: Some(source.clone()),
-                include: self.files.keys().cloned().collect(),
-            };
+            let selection = FileSelection { main: Some(source.clone()), include: self.files.keys().cloned().collect() };
             match Script::read_project(path, &selection).and_then(|script| self.compare_script(&script)) {
                 Ok(()) => return Ok(path.join(source)),
                 Err(why) => first_difference = first_difference.or(Some(why)),

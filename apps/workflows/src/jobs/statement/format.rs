@@ -102,9 +102,7 @@ impl StatementFile {
         let parsed = Self::deserialize(&json).map_err(|why| malformed("the statement", why))?;
         // Somebody who opens the file would take an additional field, at any depth, for part of what was verified.
         if serde_json::to_value(&parsed).ok() != Some(json) {
-            return Err(StatementError::mismatch(
-                "the statement contains a field that is not part of its format",
-            ));
+            return Err(StatementError::mismatch("the statement contains a field that is not part of its format"));
         }
         Ok(parsed)
     }
@@ -129,10 +127,7 @@ pub(super) fn parse_part<T: DeserializeOwned>(part: &str, text: &str) -> Result<
 }
 
 fn malformed(part: &str, why: impl std::fmt::Display) -> StatementError {
-    StatementError::Mismatch(format!(
-        "{part} is malformed: {}",
-        text_diff::one_line(&why.to_string())
-    ))
+    StatementError::Mismatch(format!("{part} is malformed: {}", text_diff::one_line(&why.to_string())))
 }
 
 fn list_files(names: &[String]) -> String {

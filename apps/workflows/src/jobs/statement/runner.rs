@@ -78,10 +78,7 @@ impl StatedRunner {
 
     pub(super) fn describe_platform(&self) -> String {
         if self.simulated && self.operator.is_none() {
-            return format!(
-                "{}, on a SIMULATED processor as far as this statement shows",
-                self.platform
-            );
+            return format!("{}, on a SIMULATED processor as far as this statement shows", self.platform);
         }
         self.platform.clone()
     }

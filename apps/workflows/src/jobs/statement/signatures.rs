@@ -41,10 +41,7 @@ impl ExpectedMessage {
                 return Err(invalid("is the second one from the same member"));
             }
         }
-        let approval = |member: &String| MemberApproval {
-            member_id: member.clone(),
-            signed: signers.contains(member),
-        };
+        let approval = |member: &String| MemberApproval { member_id: member.clone(), signed: signers.contains(member) };
         Ok(self.members.iter().map(approval).collect())
     }
 

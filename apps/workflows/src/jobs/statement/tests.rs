@@ -10,10 +10,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-const VALIDITY: Validity = Validity {
-    from: 1_700_000_000,
-    days: 1,
-};
+const VALIDITY: Validity = Validity { from: 1_700_000_000, days: 1 };
 
 struct Signer {
     key: SigningKey,
@@ -134,9 +131,7 @@ impl Consortium {
             "store": {"kind": "service"},
         });
         job.as_object_mut().unwrap().extend(self.project.clone());
-        let language = serde_json::from_value::<protocol::jobs::Job>(job.clone())
-            .unwrap()
-            .language();
+        let language = serde_json::from_value::<protocol::jobs::Job>(job.clone()).unwrap().language();
         json!({"analysis": {"language": language, "text": "print(1)\n", "job": job}}).to_string()
     }
 
@@ -149,12 +144,7 @@ impl Consortium {
 
     fn statement(&self, run: &Run) -> Value {
         let document = self.document();
-        let file = FileRecord {
-            name: run.file_name.into(),
-            size: 4,
-            sha256: digest("0.93"),
-            salt: digest(run.id),
-        };
+        let file = FileRecord { name: run.file_name.into(), size: 4, sha256: digest("0.93"), salt: digest(run.id) };
         let manifest = json!({
             "salt": "33".repeat(32), "job": digest(&document), "outcome": run.outcome,
             "inputs": {"patients": run.versions[0], "claims": run.versions[1]}, "files": ["44".repeat(32), file.leaf()],
@@ -229,13 +219,8 @@ fn variants(value: &Value) -> Vec<Value> {
         variants(child).into_iter().map(replace).collect::<Vec<_>>()
     };
     match value {
-        Value::Object(fields) => fields
-            .iter()
-            .flat_map(|(name, child)| with(format!("/{name}"), child))
-            .collect(),
-        Value::Array(items) => (items.iter().zip(0..))
-            .flat_map(|(child, at)| with(format!("/{at}"), child))
-            .collect(),
+        Value::Object(fields) => fields.iter().flat_map(|(name, child)| with(format!("/{name}"), child)).collect(),
+        Value::Array(items) => (items.iter().zip(0..)).flat_map(|(child, at)| with(format!("/{at}"), child)).collect(),
         Value::String(text) if text.starts_with('{') => {
             let inner = variants(&serde_json::from_str(text).unwrap());
             inner.iter().map(|variant| variant.to_string().into()).collect()
@@ -272,10 +257,7 @@ fn genuine_statement_verifies_and_shows_no_unproven_name() {
         ("/inputs/patients/owner", json!(consortium.ada.id())),
         ("/inputs/patients/version", json!("11".repeat(32))),
         ("/outcome", json!("succeeded")),
-        (
-            "/output",
-            json!({"name": "model.json", "size": 4, "sha256": digest("0.93")}),
-        ),
+        ("/output", json!({"name": "model.json", "size": 4, "sha256": digest("0.93")})),
         ("/runner/assurance", json!("attested")),
         ("/requestedBy", json!(consortium.birch.id())),
         ("/answerTransactionId", json!("2.40")),
@@ -318,14 +300,8 @@ fn parts_of_another_run_do_not_fit() {
     // After a recovery that loses a run, the same ID can be used again with other parameters.
     let before_rollback = of_other(|run| run.parameters = json!({"year": 1999}));
     for (other, parts) in [
-        (
-            &other_run,
-            &["question", "approval", "decisions", "description", "manifest", "file"][..],
-        ),
-        (
-            &other_contract,
-            &["ballots", "question", "approval", "decisions", "description"],
-        ),
+        (&other_run, &["question", "approval", "decisions", "description", "manifest", "file"][..]),
+        (&other_contract, &["ballots", "question", "approval", "decisions", "description"]),
         (&before_rollback, &["question", "approval", "decisions", "description"]),
     ] {
         // Try every combination of parts, except none and all of them.
@@ -335,10 +311,7 @@ fn parts_of_another_run_do_not_fit() {
                 spliced[part] = other[part].clone();
             }
             let outcome = consortium.verify(&spliced);
-            assert!(
-                matches!(outcome, Err(StatementError::Mismatch(_))),
-                "{parts:?} {chosen:b}"
-            );
+            assert!(matches!(outcome, Err(StatementError::Mismatch(_))), "{parts:?} {chosen:b}");
         }
     }
 }
@@ -346,16 +319,10 @@ fn parts_of_another_run_do_not_fit() {
 #[test]
 fn records_must_be_the_answer_and_the_last_approval() {
     let consortium = Consortium::new();
-    let pending = Run {
-        state: "Pending",
-        ..Run::default()
-    };
+    let pending = Run { state: "Pending", ..Run::default() };
     consortium.assert_mismatch(&consortium.statement(&pending), "not the step that released");
     let mut statement = consortium.statement(&Run::default());
-    let asked = statement["question"]["record"]
-        .as_str()
-        .unwrap()
-        .replace("Answered", "Asked");
+    let asked = statement["question"]["record"].as_str().unwrap().replace("Answered", "Asked");
     statement["question"] = consortium.with_receipt(&asked, "2.30");
     consortium.assert_mismatch(&statement, "not the record in which this result was submitted");
 }
@@ -396,15 +363,8 @@ fn member_with_a_new_certificate_is_shown_without_a_signature() {
     let mut file = StatementFile::parse(statement.to_string().as_bytes()).unwrap();
     chain::remove_unverifiable_signatures(&mut file, &consortium.service.certificate).unwrap();
     let verified = verify(file.to_text().unwrap().as_bytes(), &consortium.service.certificate).unwrap();
-    let unsigned = verified
-        .approvals
-        .iter()
-        .chain(&verified.reviews)
-        .filter(|member| !member.signed);
-    assert_eq!(
-        Vec::from_iter(unsigned.map(|member| member.member_id.clone())),
-        [consortium.ada.id()]
-    );
+    let unsigned = verified.approvals.iter().chain(&verified.reviews).filter(|member| !member.signed);
+    assert_eq!(Vec::from_iter(unsigned.map(|member| member.member_id.clone())), [consortium.ada.id()]);
 }
 
 #[test]
@@ -424,10 +384,7 @@ fn duplicate_and_unknown_fields_are_rejected() {
 #[test]
 fn file_name_cannot_be_read_as_a_size() {
     let consortium = Consortium::new();
-    let mut statement = consortium.statement(&Run {
-        file_name: "7 score",
-        ..Run::default()
-    });
+    let mut statement = consortium.statement(&Run { file_name: "7 score", ..Run::default() });
     statement["file"]["sha256"] = format!("{} 4", digest("0.93")).into();
     statement["file"]["size"] = 7.into();
     statement["file"]["name"] = "score".into();
@@ -459,10 +416,7 @@ fn runner_is_attested_only_if_its_evidence_identifies_software() {
         |run| run.runner["claims"] = json!({}),
         |run| run.runner["claims"]["x-ms-sevsnpvm-hostdata"] = client::protection::ALLOW_ALL_HOST_DATA[1].into(),
     ];
-    assert_eq!(
-        changes.map(|change| runner_after(change).assurance),
-        [Assurance::None; 5]
-    );
+    assert_eq!(changes.map(|change| runner_after(change).assurance), [Assurance::None; 5]);
     let hosted = runner_after(|run| run.operator = Some("Ada's IT"));
     assert_eq!(hosted.assurance, Assurance::TrustedHost);
     assert!(hosted.explanation[0].contains("Ada's IT"));
@@ -479,10 +433,7 @@ fn failure_is_shown_and_chosen_text_is_escaped() {
         run.operator = Some("\u{1b}]0;x\u{7}");
     });
     let text = text_of(&verified.unwrap());
-    assert!(
-        text.contains("\noutcome: time_limit. The script DID NOT SUCCEED"),
-        "{text}"
-    );
+    assert!(text.contains("\noutcome: time_limit. The script DID NOT SUCCEED"), "{text}");
     assert!(!text.contains("\noutcome: succeeded"), "{text}");
     assert!(text.chars().all(|c| c == '\n' || (' '..='~').contains(&c)), "{text}");
 }
@@ -491,9 +442,7 @@ fn failure_is_shown_and_chosen_text_is_escaped() {
 fn simulated_processor_is_reported() {
     let consortium = Consortium::new();
     for simulated in [true, false] {
-        let verified = consortium
-            .verify_run(|run| run.runner["simulated"] = simulated.into())
-            .unwrap();
+        let verified = consortium.verify_run(|run| run.runner["simulated"] = simulated.into()).unwrap();
         assert_eq!(json!(verified)["runner"]["simulated"], simulated);
         assert_eq!(text_of(&verified).contains("SIMULATED processor"), simulated);
     }
@@ -531,13 +480,7 @@ fn statement_covers_a_project_and_marks_its_private_output() {
     }
     assert_eq!(verified.output.recipient, Some(consortium.ada.id()));
     let text = text_of(&verified);
-    for part in [
-        "train.py",
-        &digest("AGE = 18\n"),
-        &"ee".repeat(32),
-        "xgboost 3.0.5",
-        "DID NOT READ",
-    ] {
+    for part in ["train.py", &digest("AGE = 18\n"), &"ee".repeat(32), "xgboost 3.0.5", "DID NOT READ"] {
         assert!(text.contains(part), "{part}: {text}");
     }
     for (old, new) in [("AGE = 18", "AGE = 19"), ("3.0.5", "3.0.6")] {
@@ -545,10 +488,7 @@ fn statement_covers_a_project_and_marks_its_private_output() {
         consortium.assert_mismatch(&changed, "not the job that was run");
     }
     // The last leaf belongs to the private output, so no reviewer has seen a file with that leaf.
-    let disguised = consortium.statement(&Run {
-        file_name: "metrics.json",
-        ..Run::default()
-    });
+    let disguised = consortium.statement(&Run { file_name: "metrics.json", ..Run::default() });
     consortium.assert_mismatch(&disguised, "did not produce");
 }
 
@@ -558,18 +498,12 @@ fn verifier_compares_every_file_of_a_project_or_notebook() {
     let root = directory.path();
     let write = |name: &str, text: &str| std::fs::write(root.join(name), text).unwrap();
     let cell = json!({"cell_type": "code", "source": ["print(1)"], "metadata": {}, "outputs": []});
-    write(
-        "My study.ipynb",
-        &json!({"nbformat": 4, "metadata": {}, "cells": [cell]}).to_string(),
-    );
+    write("My study.ipynb", &json!({"nbformat": 4, "metadata": {}, "cells": [cell]}).to_string());
     write("sample.csv", "not part of the job");
     let notebook = root.join("My study.ipynb");
     let mut job = Consortium::new().verify_run(|_| ()).unwrap().job;
     job.script = crate::jobs::Script::read(&notebook).unwrap().text;
-    assert_eq!(
-        [job.compare(&notebook), job.compare(root)],
-        [Ok(notebook.clone()), Ok(notebook.clone())]
-    );
+    assert_eq!([job.compare(&notebook), job.compare(root)], [Ok(notebook.clone()), Ok(notebook.clone())]);
 
     job.main = Some("My-study.py".into());
     job.files.insert("join.sql".into(), "SELECT 1\n".into());

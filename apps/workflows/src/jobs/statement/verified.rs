@@ -139,29 +139,17 @@ impl StatedJob {
     fn facts(&self) -> Vec<(&'static str, Vec<String>)> {
         let language = self.kind.title();
         let name = self.main.as_ref().map(|main| format!("{main}, ")).unwrap_or_default();
-        let mut facts = vec![(
-            "script",
-            vec![format!("{name}{language}, SHA-256 {}", self.script_sha256)],
-        )];
+        let mut facts = vec![("script", vec![format!("{name}{language}, SHA-256 {}", self.script_sha256)])];
         if !self.files.is_empty() {
             let digest = |text: &str| hex::encode(crypto::sha256(text.as_bytes()));
-            let files = self
-                .files
-                .iter()
-                .map(|(path, text)| format!("{path}, SHA-256 {}", digest(text)));
+            let files = self.files.iter().map(|(path, text)| format!("{path}, SHA-256 {}", digest(text)));
             facts.push(("other files", files.collect()));
         }
         if let Some(environment @ JobEnvironment { digest, packages }) = &self.environment {
             let name = environment_name(environment).unwrap_or("custom");
             facts.push(("environment", vec![format!("{name}, lock file with SHA-256 {digest}")]));
-            let pins: Vec<String> = packages
-                .iter()
-                .map(|(name, version)| format!("{name} {version}"))
-                .collect();
-            facts.push((
-                "packages",
-                pins.chunks(PACKAGES_PER_LINE).map(|line| line.join(", ")).collect(),
-            ));
+            let pins: Vec<String> = packages.iter().map(|(name, version)| format!("{name} {version}")).collect();
+            facts.push(("packages", pins.chunks(PACKAGES_PER_LINE).map(|line| line.join(", ")).collect()));
         }
         facts
     }
@@ -169,10 +157,7 @@ impl StatedJob {
 
 impl StatedOutput {
     fn describe(&self) -> Vec<String> {
-        let mut lines = vec![
-            format!("{:?}", self.name),
-            format!("SHA-256 {}, size {}", self.sha256, self.size),
-        ];
+        let mut lines = vec![format!("{:?}", self.name), format!("SHA-256 {}, size {}", self.sha256, self.size)];
         if let Some(recipient) = &self.recipient {
             lines.push(format!("This is a private output for member {recipient}."));
             lines.push("The other reviewers DID NOT READ this file.".to_owned());

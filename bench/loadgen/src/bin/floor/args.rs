@@ -102,8 +102,7 @@ impl fmt::Display for Args {
 }
 
 fn parsed<T: std::str::FromStr>(option: &str, text: &str) -> Result<T, String> {
-    text.parse()
-        .map_err(|_| format!("{option} does not take {text:?}, see floor --help"))
+    text.parse().map_err(|_| format!("{option} does not take {text:?}, see floor --help"))
 }
 
 #[cfg(test)]

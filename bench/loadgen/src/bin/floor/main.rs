@@ -62,10 +62,7 @@ fn run(args: &Args) -> Result<(), BoxError> {
         }
         None => (None, None),
     };
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(args.threads)
-        .enable_all()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(args.threads).enable_all().build()?;
     println!("floor: https://{} {args}", listener.local_addr()?);
     let app = router(args.answer(), log);
     let served = runtime.block_on(serve(listener, RustlsConfig::from_config(tls), app));

@@ -7,9 +7,7 @@ use roxmltree::Node;
 pub(super) fn write_canonical(element: Node<'_, '_>, signature: Node<'_, '_>, text: &mut String) {
     let source = element.document().input_text();
     let tag = source.get(element.range().start + 1..).unwrap_or_default();
-    let name = tag
-        .split(|c: char| c.is_ascii_whitespace() || matches!(c, '>' | '/'))
-        .next();
+    let name = tag.split(|c: char| c.is_ascii_whitespace() || matches!(c, '>' | '/')).next();
     let name = name.unwrap_or_default();
     text.push('<');
     text.push_str(name);
@@ -54,7 +52,5 @@ fn escape_text(text: &str) -> String {
 
 fn escape_attribute(text: &str) -> String {
     let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
-    text.replace('\t', "&#x9;")
-        .replace('\n', "&#xA;")
-        .replace('\r', "&#xD;")
+    text.replace('\t', "&#x9;").replace('\n', "&#xA;").replace('\r', "&#xD;")
 }

@@ -10,8 +10,7 @@ const FEED: &str = "uvm_endorsements-feed";
 
 fn effective_policy(kind: &str, voted: &Value, delegate: &Value) -> Result<Value, DelegationError> {
     let kind = EvidenceKind::named(kind).unwrap();
-    kind.delegated_policy(voted.as_object().unwrap(), delegate.as_object().unwrap())
-        .map(Value::from)
+    kind.delegated_policy(voted.as_object().unwrap(), delegate.as_object().unwrap()).map(Value::from)
 }
 
 #[test]
@@ -119,29 +118,17 @@ fn d55_delegate_cannot_drop_publisher_vouching_for_firmware() {
     let voted = json!({ISSUER: ["voted"]});
     let digests = json!({"tdx-mrtd": ["m"], "tdx-rtmr1": ["b"], "tdx-rtmr2": ["c"]});
     let own_release = json!({ISSUER: ["own"]});
-    assert_eq!(
-        effective_policy("tdx", &voted, &digests).unwrap()[ISSUER],
-        json!(["voted"])
-    );
-    assert!(matches!(
-        effective_policy("tdx", &voted, &own_release),
-        Err(DelegationError::Conflict { .. })
-    ));
+    assert_eq!(effective_policy("tdx", &voted, &digests).unwrap()[ISSUER], json!(["voted"]));
+    assert!(matches!(effective_policy("tdx", &voted, &own_release), Err(DelegationError::Conflict { .. })));
 
     let pinned = json!({ISSUER: ["voted"], "tdx-mrtd": ["m"]});
     assert_eq!(effective_policy("tdx", &pinned, &digests), Ok(digests.clone()));
-    assert_eq!(
-        effective_policy("tdx", &pinned, &own_release),
-        Ok(json!({ISSUER: ["own"], "tdx-mrtd": ["m"]}))
-    );
+    assert_eq!(effective_policy("tdx", &pinned, &own_release), Ok(json!({ISSUER: ["own"], "tdx-mrtd": ["m"]})));
 }
 
 #[test]
 fn d55_delegate_requires_voted_policy_for_its_evidence_kind() {
     let (voted, delegate) = (json!({HOST_DATA: ["a"]}), json!({"pcr4": ["b"]}));
-    assert_eq!(
-        effective_policy("snp-cvm", &voted, &delegate),
-        Err(DelegationError::KindNotVoted("snp-cvm"))
-    );
+    assert_eq!(effective_policy("snp-cvm", &voted, &delegate), Err(DelegationError::KindNotVoted("snp-cvm")));
     assert_eq!(effective_policy("snp-caci", &voted, &delegate), Ok(json!({})));
 }

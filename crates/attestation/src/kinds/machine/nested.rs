@@ -68,15 +68,10 @@ pub(in crate::kinds) fn parse(json: Value) -> Result<Box<dyn ParsedEvidence>> {
     let fields: NestedFields = deserialize_fields(json)?;
     let machine = super::parse(fields.vtpm)?;
     let gpus = fields.gpu.map(|gpu| Gpus::parse(gpu.evidences, fields.gpu_references));
-    match (
-        fields.user_data_document.filter(|text| !text.is_empty()),
-        gpus.transpose()?,
-    ) {
-        (Some(document), gpus) => Ok(Box::new(NestedCvm {
-            machine,
-            document: decode("userDataDocument", &document)?,
-            gpus,
-        })),
+    match (fields.user_data_document.filter(|text| !text.is_empty()), gpus.transpose()?) {
+        (Some(document), gpus) => {
+            Ok(Box::new(NestedCvm { machine, document: decode("userDataDocument", &document)?, gpus }))
+        }
         (None, None) => Ok(Box::new(machine)),
         (None, Some(_)) => Err(reject("`gpu` without `userDataDocument`")),
     }
@@ -99,14 +94,8 @@ impl NestedCvm {
         proven.identity = identity(proven.platform, &[proven.identity, sha256(&self.document)]);
         proven.claims.insert(GPU_COUNT.to_owned(), verified_count.into());
         // Azure refuses evidence that fails any part of the appraisal, so these claims are either all true or absent.
-        if proven
-            .claims
-            .get("machine-gpu-measres")
-            .is_some_and(|result| result == "success")
-        {
-            proven
-                .claims
-                .extend(APPRAISED_GPU_CLAIMS.map(|name| (name.to_owned(), true.into())));
+        if proven.claims.get("machine-gpu-measres").is_some_and(|result| result == "success") {
+            proven.claims.extend(APPRAISED_GPU_CLAIMS.map(|name| (name.to_owned(), true.into())));
         }
         Ok(proven)
     }
@@ -132,9 +121,7 @@ impl NestedCvm {
         }
         let report_data = decode("reportData", &document.report_data).map_err(|why| malformed(why.found))?;
         let length = report_data.len();
-        report_data
-            .try_into()
-            .map_err(|_| malformed(format!("{length} bytes of report data")))
+        report_data.try_into().map_err(|_| malformed(format!("{length} bytes of report data")))
     }
 }
 

@@ -28,9 +28,7 @@ fn policy_for(operators: &[(&SigningKey, &str)]) -> Map<String, Value> {
 }
 
 fn is_met(policy: &Map<String, Value>, claims: &Claims) -> bool {
-    Policy::from_json(&with_defaults(policy.clone()))
-        .unwrap()
-        .is_met(claims)
+    Policy::from_json(&with_defaults(policy.clone())).unwrap().is_met(claims)
 }
 
 #[test]
@@ -39,10 +37,7 @@ fn operator_signs_request_key_and_nonce() {
         let operator = SigningKey::generate(curve).unwrap();
         let proven = verify(&evidence(&operator, b"room", 1)).unwrap();
         assert_eq!(proven.platform, Platform::TrustedHost);
-        assert_eq!(
-            json!(proven.claims),
-            json!({ TrustedOperator::CLAIM: operator.public().id() })
-        );
+        assert_eq!(json!(proven.claims), json!({ TrustedOperator::CLAIM: operator.public().id() }));
         assert!(proven.bound.check_key_and_nonce(b"room", Some(&[1; 32])).is_ok());
         assert!(proven.bound.check_key_and_nonce(b"room", Some(&[2; 32])).is_err());
         assert!(proven.bound.check_key_and_nonce(b"other", Some(&[1; 32])).is_err());
@@ -84,10 +79,7 @@ fn policy_pairs_each_key_with_its_name_and_always_requires_nonce() {
     let mut policy = policy_for(&[(&uni, "Uni Basel"), (&lab, "Lab")]);
     let claims = |operator| verify(&evidence(operator, b"room", 1)).unwrap().claims;
     let name = |operator| TrustedOperator::signer_of(&policy, &claims(operator)).map(|signer| signer.name);
-    assert_eq!(
-        [name(&uni), name(&lab), name(&stranger)],
-        [Some("Uni Basel".into()), Some("Lab".into()), None]
-    );
+    assert_eq!([name(&uni), name(&lab), name(&stranger)], [Some("Uni Basel".into()), Some("Lab".into()), None]);
     assert!(is_met(&policy, &KIND.with_nonce(&claims(&lab))));
     assert!(!is_met(&policy, &KIND.with_nonce(&claims(&stranger))));
     assert!(!is_met(&policy, &claims(&lab)));
@@ -108,10 +100,7 @@ fn policy_pairs_each_key_with_its_name_and_always_requires_nonce() {
 fn delegates_cannot_be_trusted_hosts() {
     let policy = policy_for(&[(&key(), "Uni")]);
     for voted in [object(json!({ "x-ms-sevsnpvm-hostdata": ["ab"] })), policy.clone()] {
-        assert_eq!(
-            KIND.delegated_policy(&voted, &policy),
-            Err(DelegationError::TrustedHost)
-        );
+        assert_eq!(KIND.delegated_policy(&voted, &policy), Err(DelegationError::TrustedHost));
         assert_eq!(crate::policy::delegated(&voted, &policy), Map::new());
     }
 }

@@ -7,31 +7,21 @@ fn documents_follow_contract_workflow() {
     let (_scratch, _node, person) = with_contract();
     person.write("terms.json", &json!({"price": 1}));
     let first = person.run_json("document create terms --contract trial --file terms.json");
-    person
-        .run_line("document create terms --contract trial --file terms.json")
-        .expect_exit(5);
+    person.run_line("document create terms --contract trial --file terms.json").expect_exit(5);
     let version = first["version"].as_str().unwrap();
     person.write("terms.json", &json!({"price": 2}));
-    person
-        .run_line(&format!("document update terms --file terms.json --version {version}"))
-        .expect_exit(0);
-    let conflict = person
-        .run_line(&format!("document update terms --file terms.json --version {version}"))
-        .expect_exit(5);
+    person.run_line(&format!("document update terms --file terms.json --version {version}")).expect_exit(0);
+    let conflict =
+        person.run_line(&format!("document update terms --file terms.json --version {version}")).expect_exit(5);
     assert!(conflict.contains("cgs document update terms"), "{conflict}");
     person.run_line("document vote terms --accept").expect_exit(1);
-    person
-        .run_line(&format!("document propose terms --version {version}"))
-        .expect_exit(5);
+    person.run_line(&format!("document propose terms --version {version}")).expect_exit(5);
     person.run_json("document propose terms");
     let voted = person.run_json("document vote terms --accept");
     assert_eq!(voted["proposal"]["proposalState"], "Accepted");
     let shown = person.run_line("document show terms --file out.json").expect_exit(0);
     assert!(shown.contains("Accepted") && shown.contains("member0:"), "{shown}");
-    assert_eq!(
-        fs::read_to_string(person.directory.join("out.json")).unwrap(),
-        "{\n  \"price\": 2\n}\n"
-    );
+    assert_eq!(fs::read_to_string(person.directory.join("out.json")).unwrap(), "{\n  \"price\": 2\n}\n");
     assert_eq!(person.run_json("document list")[0]["id"], "terms");
 }
 
@@ -42,45 +32,25 @@ fn user_documents_have_their_own_approvers() {
     let create =
         "user-document create sales --contract trial --file sales.json --label type:dataset --approver member0";
     let first = person.run_json(create);
-    let update = format!(
-        "user-document update sales --file sales.json --version {}",
-        first["version"].as_str().unwrap()
-    );
+    let update =
+        format!("user-document update sales --file sales.json --version {}", first["version"].as_str().unwrap());
     person.run_line(&update).expect_exit(0);
     let shown = person.run_json("user-document show sales");
     assert_eq!(
         (&shown["labels"], &shown["approvers"][0]["approverIdType"]),
         (&json!({"type": "dataset"}), &json!("member"))
     );
-    assert_eq!(
-        person.run_json("user-document list --label type:dataset")[0]["id"],
-        "sales"
-    );
+    assert_eq!(person.run_json("user-document list --label type:dataset")[0]["id"], "sales");
     assert_eq!(person.run_json("user-document list --label type:other"), json!([]));
-    assert!(
-        person
-            .run_line("user-document list --label type")
-            .expect_exit(2)
-            .contains("NAME:VALUE")
-    );
+    assert!(person.run_line("user-document list --label type").expect_exit(2).contains("NAME:VALUE"));
     assert_eq!(person.run_json("user-document propose sales")["state"], "Open");
     assert_eq!(person.run_json("user-document withdraw sales")["state"], "Withdrawn");
     person.run_json("user-document propose sales");
-    assert_eq!(
-        person.run_json("user-document vote sales --accept")["state"],
-        "Accepted"
-    );
-    assert!(
-        person
-            .run_line("user-document show sales")
-            .expect_exit(0)
-            .contains("member0:     yes (signed)")
-    );
+    assert_eq!(person.run_json("user-document vote sales --accept")["state"], "Accepted");
+    assert!(person.run_line("user-document show sales").expect_exit(0).contains("member0:     yes (signed)"));
     let accepted = person.run_json("user-document show sales");
     assert_eq!(accepted["signedBy"], json!([accepted["finalVotes"][0]["approverId"]]));
-    person
-        .run_line("consent withdraw trial --document sales")
-        .expect_exit(0);
+    person.run_line("consent withdraw trial --document sales").expect_exit(0);
     assert_eq!(person.run_json("consent show trial --document sales")["consent"], false);
 }
 
@@ -89,13 +59,9 @@ fn user_document_vote_repeats_the_content_only_with_verbose() {
     let (_scratch, _node, person) = with_contract();
     person.write("sales.json", &json!({"rows": 1}));
     for (id, option) in [("brief", ""), ("full", " --verbose")] {
-        person.run_json(&format!(
-            "user-document create {id} --contract trial --file sales.json --approver member0"
-        ));
+        person.run_json(&format!("user-document create {id} --contract trial --file sales.json --approver member0"));
         person.run_json(&format!("user-document propose {id}"));
-        let said = person
-            .run_line(&format!("user-document vote {id} --accept{option}"))
-            .expect_exit(0);
+        let said = person.run_line(&format!("user-document vote {id} --accept{option}")).expect_exit(0);
         assert!(said.contains(&format!("voting on {id}")), "{said}");
         assert_eq!(said.contains("\"rows\": 1"), !option.is_empty(), "{said}");
     }

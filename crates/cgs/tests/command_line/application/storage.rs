@@ -18,31 +18,17 @@ fn only_encrypted_files_are_uploaded_and_grants_omit_a_folder() {
     person.run_json("data store share");
     let encrypted = person.run_line("data encrypt patients.csv").expect_exit(0);
     assert!(encrypted.contains("cgs data upload patients.csv.age"), "{encrypted}");
-    for refused in [
-        "patients.csv",
-        "forged.age",
-        "data.key",
-        "patients.csv.age --object ../outside",
-    ] {
+    for refused in ["patients.csv", "forged.age", "data.key", "patients.csv.age --object ../outside"] {
         person.run_line(&format!("data upload {refused}")).expect_exit(1);
     }
     assert_eq!(fs::read_dir(file("share")).unwrap().count(), 0);
     person.run_json("data upload patients.csv.age");
-    assert_eq!(
-        fs::read(file("share/patients.csv.age")).unwrap(),
-        fs::read(file("patients.csv.age")).unwrap()
-    );
+    assert_eq!(fs::read(file("share/patients.csv.age")).unwrap(), fs::read(file("patients.csv.age")).unwrap());
     let replaced = person.run_line("data upload patients.csv.age");
-    assert!(
-        replaced.code == 0 && replaced.err.contains("replaces it"),
-        "{replaced:?}"
-    );
+    assert!(replaced.code == 0 && replaced.err.contains("replaces it"), "{replaced:?}");
 
     let granted = person.run_json("data grant trial patients --allow-trusted-host");
-    assert_eq!(
-        (granted.get("store"), &granted["allowsTrustedHost"]),
-        (None, &json!(true))
-    );
+    assert_eq!((granted.get("store"), &granted["allowsTrustedHost"]), (None, &json!(true)));
     person.run_json("data encrypt patients.csv --to share/patients.tsv.age");
     let allowed = || person.online("me", async |service| service.trusted_host_secrets("trial").await);
     person.run_json("data grant trial patients");
@@ -88,10 +74,7 @@ fn setup_binds_cloud_roles_to_the_owner_and_the_software() {
             }},
         }])
     );
-    assert_eq!(
-        setup["aws"]["policy"]["Statement"][0]["Resource"],
-        json!(["arn:aws:s3:::ada-data/cgs/*"])
-    );
+    assert_eq!(setup["aws"]["policy"]["Statement"][0]["Resource"], json!(["arn:aws:s3:::ada-data/cgs/*"]));
     let azure = &setup["azure"];
     assert_eq!(azure["federatedCredentials"][0]["credential"]["subject"], subject);
     let release = azure["releasePolicy"]["anyOf"][0]["allOf"].as_array().unwrap();
@@ -114,10 +97,7 @@ fn setup_binds_cloud_roles_to_the_owner_and_the_software() {
         azure["federatedCredentials"][1]["credential"]["subject"],
         format!("urn:cgs:trusted-host:owner:{member}:trial")
     );
-    assert_eq!(
-        azure["roleAssignments"][0]["scope"],
-        "/blobServices/default/containers/tables"
-    );
+    assert_eq!(azure["roleAssignments"][0]["scope"], "/blobServices/default/containers/tables");
 
     person.run_json("data store s3://ada-data/cgs --endpoint https://minio.example:9000 --minio");
     let minio = person.run_json("data setup trial --allow-trusted-host")["minio"].take();
@@ -158,19 +138,14 @@ fn setup_remembers_its_key_service_and_is_undone_without_the_service() {
     person.run_json("data store s3://ada-data/cgs --endpoint https://minio.example --minio");
     let said = person.run_line("data setup trial --minio-alias ward").expect_exit(0);
     assert!(said.contains("warning: MinIO will need"), "{said}");
-    person
-        .run_line("data setup trial --remove --pin-software")
-        .expect_exit(2);
+    person.run_line("data setup trial --remove --pin-software").expect_exit(2);
     person.run_json("data setup trial --remove --vault https://vault.example --transit-key other");
     assert_eq!(remembered(), saved);
 
     node.kill();
     person.run_json(AWS_STORE);
     let script = person.run_line("data setup trial --remove").expect_exit(0);
-    assert!(
-        script.contains("vault policy delete") && script.contains("config reset ward"),
-        "{script}"
-    );
+    assert!(script.contains("vault policy delete") && script.contains("config reset ward"), "{script}");
     assert_eq!(remembered(), Value::Null);
     assert_eq!(person.run_line("data setup trial --remove").expect_exit(0), script);
 }
@@ -179,11 +154,7 @@ fn setup_remembers_its_key_service_and_is_undone_without_the_service() {
 fn setup_warns_of_an_issuer_that_aws_cannot_use() {
     let (_scratch, _node, person) = with_policy();
     person.run_json(AWS_STORE);
-    for (host, is_usable) in [
-        ("127.0.0.1", false),
-        ("tokens.example:8443", false),
-        ("tokens.example", true),
-    ] {
+    for (host, is_usable) in [("127.0.0.1", false), ("tokens.example:8443", false), ("tokens.example", true)] {
         person.decide(&format!("oidc issuer set https://{host}/cgs"));
         let said = person.run_line("data setup trial").expect_exit(0);
         assert_ne!(said.contains("AWS cannot use the issuer URL"), is_usable, "{said}");
@@ -195,12 +166,7 @@ fn role_can_use_only_the_kms_key_of_the_store() {
     let (_scratch, _node, person) = with_policy();
     person.decide("oidc issuer set https://tokens.example/cgs");
     let store = |value: &str| person.run_line(&AWS_STORE.replace("/cgs", &format!("/cgs?sse={value}")));
-    for invalid in [
-        "",
-        "aes",
-        "arn:aws:kms:eu-west-1:1:key/*",
-        "arn:aws:kms:eu-west-1:1:alias/data",
-    ] {
+    for invalid in ["", "aes", "arn:aws:kms:eu-west-1:1:key/*", "arn:aws:kms:eu-west-1:1:alias/data"] {
         assert!(store(invalid).expect_exit(2).contains("?sse=AES256"));
     }
     let key = "arn:aws:kms:eu-west-1:111122223333:key/1234";

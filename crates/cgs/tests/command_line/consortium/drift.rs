@@ -147,16 +147,11 @@ fn export(founder: &TestUser, name: &str) -> BTreeMap<OsString, Vec<u8>> {
 
 fn read_files(directory: &Path) -> BTreeMap<OsString, Vec<u8>> {
     let files = fs::read_dir(directory).unwrap().map(|file| file.unwrap());
-    files
-        .map(|file| (file.file_name(), fs::read(file.path()).unwrap()))
-        .collect()
+    files.map(|file| (file.file_name(), fs::read(file.path()).unwrap())).collect()
 }
 
 fn certificate(name: &str) -> Certificate {
-    let validity = Validity {
-        from: client::now() - 60,
-        days: 30,
-    };
+    let validity = Validity { from: client::now() - 60, days: 30 };
     self_signed(&SigningKey::generate(Curve::P256).unwrap(), name, &[], validity).unwrap()
 }
 
@@ -260,12 +255,7 @@ impl Consortium {
         }
         if !matches!(decision, DraftContract) {
             let contract = service.contract_json(&id).await?;
-            accept(
-                service,
-                "set_contract",
-                json!({ "contractId": id, "contract": contract }),
-            )
-            .await?;
+            accept(service, "set_contract", json!({ "contractId": id, "contract": contract })).await?;
         }
         if matches!(decision, AddContract) {
             self.contracts.push(id.clone());
@@ -277,17 +267,9 @@ impl Consortium {
         let at = self.below(self.contracts.len());
         let id = self.contracts[at].clone();
         let claims = json!({ HOST_DATA: [format!("{:064x}", self.counter)] });
-        let policy = |change: &str| {
-            (
-                "set_clean_room_policy".to_owned(),
-                json!({ "type": change, "claims": claims }),
-            )
-        };
+        let policy = |change: &str| ("set_clean_room_policy".to_owned(), json!({ "type": change, "claims": claims }));
         let (action, mut arguments) = match decision {
-            ExtendContract => (
-                "extend_contract".into(),
-                json!({ "validUntil": "2099-06-30T00:00:00Z" }),
-            ),
+            ExtendContract => ("extend_contract".into(), json!({ "validUntil": "2099-06-30T00:00:00Z" })),
             AddPolicyValue => policy("add"),
             ReplacePolicy => policy("replace"),
             ScheduleOrCancelPolicy if service.policy_status(&id).await?.next.is_some() => {
@@ -327,9 +309,7 @@ impl Consortium {
         let url = match decision {
             SetBundle => {
                 let bundle = json!({ "name": "roots", "cert_bundle": certificate("root").to_pem() });
-                return accept(service, "set_ca_cert_bundle", bundle)
-                    .await
-                    .map(|()| "https://".into());
+                return accept(service, "set_ca_cert_bundle", bundle).await.map(|()| "https://".into());
             }
             // Nothing listens on this port, so the issuer never has keys.
             AddRefreshedIssuer => format!("https://127.0.0.1:{}", free_port()),
@@ -348,10 +328,7 @@ impl Consortium {
         }
         let (action, mut arguments) = match decision {
             AddIssuer => ("set_jwt_issuer", json!({ "jwks": { "keys": [key] } })),
-            AddRefreshedIssuer => (
-                "set_jwt_issuer",
-                json!({ "auto_refresh": true, "ca_cert_bundle_name": "roots" }),
-            ),
+            AddRefreshedIssuer => ("set_jwt_issuer", json!({ "auto_refresh": true, "ca_cert_bundle_name": "roots" })),
             SetKeys => ("set_jwt_public_signing_keys", json!({ "jwks": { "keys": [key] } })),
             SetAudiences => ("set_jwt_issuer_audiences", json!({ "audiences": ["api://cgs"] })),
             _ => ("remove_jwt_issuer", json!({})),

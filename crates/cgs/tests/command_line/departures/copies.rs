@@ -59,9 +59,7 @@ fn sidecar_stores_nothing_on_other_copy() {
         Ok(())
     });
     let refusal = store("switched").unwrap_err();
-    let SidecarError::Service(ClientError::Forked { fork }) = &refusal else {
-        unreachable!("{refusal}")
-    };
+    let SidecarError::Service(ClientError::Forked { fork }) = &refusal else { unreachable!("{refusal}") };
     assert!(matches!(fork, Fork::OtherCopy { .. }), "{fork}");
     let stored = host.run_line("secret list trial").expect_exit(0);
     assert!(stored.contains("first") && !stored.contains("switched"), "{stored}");

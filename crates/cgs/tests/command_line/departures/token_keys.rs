@@ -53,10 +53,7 @@ fn strict_profile_stores_verified_keys_in_vault() {
     let from_issuer = format!("{SETUP} {VIRTUAL} --keys-from-issuer");
     owner.run_line(&from_issuer).expect_exit(13);
     let accepted = owner.run_json(&format!("{from_issuer} --accept sole-decryptor"));
-    assert_eq!(
-        accepted["vault"]["authConfig"]["oidc_discovery_url"],
-        "https://tokens.example/cgs"
-    );
+    assert_eq!(accepted["vault"]["authConfig"]["oidc_discovery_url"], "https://tokens.example/cgs");
 }
 
 #[test]
@@ -66,10 +63,7 @@ fn strict_profile_lets_clouds_fetch_only_keys_that_owner_hosts() {
     owner.run_json(STORE);
     let setup = format!("data setup trial {VIRTUAL}");
     let refused = owner.run_line(&setup).expect_exit(13);
-    assert!(
-        refused.contains("--host-keys") && !refused.contains("aws iam"),
-        "{refused}"
-    );
+    assert!(refused.contains("--host-keys") && !refused.contains("aws iam"), "{refused}");
     owner.run_json(&format!("{setup} --accept sole-decryptor"));
 
     owner.run_json(&format!("{setup} --host-keys site"));

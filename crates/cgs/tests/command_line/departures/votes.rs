@@ -31,10 +31,7 @@ fn join(name: &str, voters: &[&TestUser], adding: &str, activating: &str) -> Tes
     let keys = format!("--member-cert {name}_cert.pem --member-key {name}_privk.pem");
     for (person, line) in [
         (founder, format!("member invite {name} --file {name}.json")),
-        (
-            &member,
-            format!("login {name} --strict --invitation {name}.json {keys}"),
-        ),
+        (&member, format!("login {name} --strict --invitation {name}.json {keys}")),
         (&member, "service verify --accept virtual-platform".to_owned()),
         (&member, format!("member activate {activating}")),
     ] {
@@ -77,14 +74,8 @@ fn new_recovery_key_needs_acceptance_on_service_that_is_not_strict() {
     let birch = join("birch", &[&founder], "", "");
     write_keys("cedar", &founder.directory);
     let id = propose(&founder, "member add cedar --cert cedar_cert.pem");
-    assert_contains(
-        &vote(&founder, &id, "", 0),
-        &["warning: this proposal lets birch alone"],
-    );
-    assert_contains(
-        &vote(&birch, &id, "", 13),
-        &["lets member0 alone", "--accept sole-decryptor"],
-    );
+    assert_contains(&vote(&founder, &id, "", 0), &["warning: this proposal lets birch alone"]);
+    assert_contains(&vote(&birch, &id, "", 13), &["lets member0 alone", "--accept sole-decryptor"]);
     assert_contains(&vote(&birch, &id, "sole-decryptor", 0), &["is Accepted"]);
 }
 
@@ -100,10 +91,7 @@ fn key_that_is_registered_for_the_voter_must_be_its_own() {
         let keys = json!({"recovery_keys": [{"member_id": id, "encryption_pub_key": key}]});
         propose_removal(&founder, &cedar, keys)
     };
-    assert_contains(
-        &vote(&birch, &removal("dana"), "", 13),
-        &["receive your recovery share"],
-    );
+    assert_contains(&vote(&birch, &removal("dana"), "", 13), &["receive your recovery share"]);
     vote(&birch, &removal("birch"), "", 0);
 }
 
@@ -113,10 +101,7 @@ fn custom_rules_need_acceptance_in_votes_and_in_later_deposits() {
     let birch = join("birch", &[&founder], "", "");
     let amended = format!("{}\n// amended\n", sandbox::DEFAULT_CONSTITUTION);
     fs::write(founder.directory.join("amended.js"), amended).unwrap();
-    for line in [
-        "constitution propose amended.js",
-        "option enable autoapprove-constitution-proposal",
-    ] {
+    for line in ["constitution propose amended.js", "option enable autoapprove-constitution-proposal"] {
         let refused = birch.run_line(&format!("{line} --vote")).expect_exit(13);
         assert_contains(&refused, &["--accept custom-rules"]);
         assert_eq!(open_proposals(&founder), 0);

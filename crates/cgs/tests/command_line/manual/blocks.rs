@@ -22,13 +22,7 @@ impl<'a> BlockAnnotations<'a> {
         let mut words = info.split_whitespace();
         let language = words.next()?;
         let who = words.next().filter(|who| *who != "untyped")?;
-        let mut block = Self {
-            who,
-            setups: Vec::new(),
-            exit: 0,
-            stays: false,
-            file: None,
-        };
+        let mut block = Self { who, setups: Vec::new(), exit: 0, stays: false, file: None };
         for word in words {
             match word.split_once('=') {
                 Some(("with", functions)) => block.setups = functions.split(',').collect(),
@@ -38,10 +32,7 @@ impl<'a> BlockAnnotations<'a> {
                 _ => panic!("unknown word in ```{info}: {word}"),
             }
         }
-        assert!(
-            language == "sh" || block.file.is_some(),
-            "```{info}: which file has this text?"
-        );
+        assert!(language == "sh" || block.file.is_some(), "```{info}: which file has this text?");
         Some(block)
     }
 
@@ -56,9 +47,9 @@ impl<'a> BlockAnnotations<'a> {
         line(format_args!("as {}", who.replace('@', " ")));
         match self.file {
             Some(file) => line(format_args!("cat > {file} <<'END OF BLOCK'\n{text}END OF BLOCK")),
-            None if self.stays => line(format_args!(
-                "(\n{text}) > \"$world/stays-$((++started))\" 2>&1 &\nstays {place}"
-            )),
+            None if self.stays => {
+                line(format_args!("(\n{text}) > \"$world/stays-$((++started))\" 2>&1 &\nstays {place}"))
+            }
             None if *exit == 0 => line(format_args!("{text}")),
             // Use a subshell, because the shell ignores `set -e` in a command whose status is tested.
             None => line(format_args!("set +e\n(\nset -e\n{text})\nended $? {exit}\nset -e")),
@@ -77,12 +68,8 @@ pub(super) fn script(page: &str, text: &str) -> String {
             writeln!(prose, "{line}").unwrap();
             continue;
         };
-        let content = lines
-            .by_ref()
-            .map(|(_, line)| line.strip_prefix(indent).unwrap_or(line));
-        let content = content
-            .take_while(|line| *line != "```")
-            .fold(String::new(), |text, line| text + line + "\n");
+        let content = lines.by_ref().map(|(_, line)| line.strip_prefix(indent).unwrap_or(line));
+        let content = content.take_while(|line| *line != "```").fold(String::new(), |text, line| text + line + "\n");
         let place = format!("{page}:{}", number + 1);
         match BlockAnnotations::parse(info) {
             Some(block) => {
@@ -93,13 +80,8 @@ pub(super) fn script(page: &str, text: &str) -> String {
         }
     }
     for (place, exit) in exits.into_iter().filter(|(_, exit)| *exit != 0) {
-        let is_announced = [format!("exit code {exit}"), format!("| {exit} |")]
-            .iter()
-            .any(|text| prose.contains(text));
-        assert!(
-            is_announced,
-            "{place}: the page does not tell its readers of exit code {exit}"
-        );
+        let is_announced = [format!("exit code {exit}"), format!("| {exit} |")].iter().any(|text| prose.contains(text));
+        assert!(is_announced, "{place}: the page does not tell its readers of exit code {exit}");
     }
     script
 }

@@ -4,11 +4,7 @@
 //! has a separate home directory. The annotations after a block's language specify who runs it and what setup comes
 //! first (see `tests/README.md`).
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a panic is the failure report of a test"
-)]
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a panic is the failure report of a test")]
 
 mod blocks;
 
@@ -21,15 +17,7 @@ use std::{
 use crate::support::{CGS, ROOT_CERTIFICATES, write_keys};
 
 /// `unshare` options that run as root in new namespaces, where all processes are killed when the first process exits.
-const UNSHARE: [&str; 7] = [
-    "--user",
-    "--map-root-user",
-    "--net",
-    "--pid",
-    "--fork",
-    "--kill-child",
-    "--mount-proc",
-];
+const UNSHARE: [&str; 7] = ["--user", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"];
 /// Time limit for one page in seconds, allowing for a busy machine.
 const PAGE_TIMEOUT_SECS: &str = "180";
 /// Members of the services that are set up before a page starts.
@@ -87,19 +75,13 @@ pages! {
 }
 
 fn project() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../..")
-        .canonicalize()
-        .unwrap()
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
 }
 
 /// Runs a script in new namespaces, and returns whether it succeeded.
 fn run(script: &str, directory: &Path, said: &File) -> bool {
     let mut command = Command::new("unshare");
-    command
-        .args(UNSHARE)
-        .args(["timeout", PAGE_TIMEOUT_SECS, "bash", "-c", script])
-        .current_dir(directory);
+    command.args(UNSHARE).args(["timeout", PAGE_TIMEOUT_SECS, "bash", "-c", script]).current_dir(directory);
     let programs = Path::new(CGS).parent().unwrap().display();
     command.env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()));
     command
@@ -108,19 +90,10 @@ fn run(script: &str, directory: &Path, said: &File) -> bool {
         .env("HOME", directory)
         .env("SSL_CERT_FILE", ROOT_CERTIFICATES)
         .env("TMPDIR", directory);
-    for variable in [
-        "CGS_PROFILE",
-        "CGS_PROFILE_DIR",
-        "SSL_CERT_DIR",
-        "XDG_CONFIG_HOME",
-        "XDG_RUNTIME_DIR",
-    ] {
+    for variable in ["CGS_PROFILE", "CGS_PROFILE_DIR", "SSL_CERT_DIR", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR"] {
         command.env_remove(variable);
     }
-    command
-        .stdin(Stdio::null())
-        .stdout(said.try_clone().unwrap())
-        .stderr(said.try_clone().unwrap());
+    command.stdin(Stdio::null()).stdout(said.try_clone().unwrap()).stderr(said.try_clone().unwrap());
     command.status().is_ok_and(|status| status.success())
 }
 

@@ -27,9 +27,7 @@ struct Pilot {
 impl Pilot {
     fn follow(page: &str) -> Self {
         let mut pilot = Self {
-            homes: [PROVIDER, "ada", "birch"]
-                .map(|name| (name, Organisation::new()))
-                .into(),
+            homes: [PROVIDER, "ada", "birch"].map(|name| (name, Organisation::new())).into(),
             ..Self::default()
         };
         let page = page.replace("10.0.0.5:8080", &format!("127.0.0.1:{}", free_port()));
@@ -38,11 +36,7 @@ impl Pilot {
             let (info, text) = block.split_once('\n').unwrap();
             match info.split(' ').collect::<Vec<_>>()[..] {
                 [_, who, file] => {
-                    fs::write(
-                        pilot.homes[who].directory.join(file.strip_prefix("file=").unwrap()),
-                        text,
-                    )
-                    .unwrap();
+                    fs::write(pilot.homes[who].directory.join(file.strip_prefix("file=").unwrap()), text).unwrap();
                     pilot.commands += text.matches("cgs ").count();
                 }
                 ["sh", who] => {
@@ -76,10 +70,7 @@ impl Pilot {
     }
 
     fn type_command(&mut self, who: &str, command: &str) {
-        assert!(
-            !command.contains([';', '&', '|', '$']),
-            "more than one command: {command}"
-        );
+        assert!(!command.contains([';', '&', '|', '$']), "more than one command: {command}");
         let words: Vec<&str> = command.split_whitespace().collect();
         let answers = match words[1..] {
             ["member", "invite", ..] => words[3..].iter().map(|file| self.codes[*file].as_str()).collect(),
@@ -90,10 +81,7 @@ impl Pilot {
         };
         let said = self.homes[who].answer(command, &answers).expect_exit(0);
         println!("{who}$ {command}\n{said}");
-        if let Some(code) = said
-            .lines()
-            .find_map(|line| line.strip_prefix("code:")?.split_whitespace().next())
-        {
+        if let Some(code) = said.lines().find_map(|line| line.strip_prefix("code:")?.split_whitespace().next()) {
             self.codes.insert(format!("{who}.pem"), code.to_owned());
         }
         self.commands += 1;
@@ -102,11 +90,7 @@ impl Pilot {
 
     #[track_caller]
     fn expect(&self, command: &str, part: &str) {
-        let (_, said) = self
-            .transcript
-            .iter()
-            .find(|(typed, _)| typed.contains(command))
-            .unwrap();
+        let (_, said) = self.transcript.iter().find(|(typed, _)| typed.contains(command)).unwrap();
         assert!(said.contains(part), "{said}");
     }
 }
@@ -119,13 +103,8 @@ fn page() -> String {
 #[ignore = "needs curl"]
 fn pilot_takes_20_commands_6_files_and_4_waits() {
     let pilot = Pilot::follow(&page());
-    let Pilot {
-        commands, files, waits, ..
-    } = pilot;
-    assert!(
-        commands <= 20 && files <= 6 && waits <= 4,
-        "{commands} commands, {files} files, {waits} waits"
-    );
+    let Pilot { commands, files, waits, .. } = pilot;
+    assert!(commands <= 20 && files <= 6 && waits <= 4, "{commands} commands, {files} files, {waits} waits");
     pilot.expect("join ada-invitation.json", &pilot.codes["birch.pem"]);
     pilot.expect("contract vote", "Only that count leaves the clean room.");
     pilot.expect("contract vote", "no hardware protects the data");
@@ -137,16 +116,8 @@ fn pilot_takes_20_commands_6_files_and_4_waits() {
     let run = "room run pilot --trusted-host-key operator.key --data-dir . -- true";
     pilot.homes[PROVIDER].expect(run, 13, "✗ consent");
     pilot.homes[PROVIDER].expect("result open pilot count.txt", 4, "ContractDisabled");
-    assert!(
-        !pilot.homes[PROVIDER]
-            .run_json("result show pilot count.txt")
-            .to_string()
-            .contains("patients")
-    );
-    assert_eq!(
-        pilot.homes["ada"].run_line("audit report -o json").json(0)["agrees"],
-        true
-    );
+    assert!(!pilot.homes[PROVIDER].run_json("result show pilot count.txt").to_string().contains("patients"));
+    assert_eq!(pilot.homes["ada"].run_line("audit report -o json").json(0)["agrees"], true);
 }
 
 #[test]
@@ -163,17 +134,9 @@ fn partners_can_act_in_the_other_order() {
 fn inline_result_is_withheld_until_approved_and_can_be_rejected() {
     let pilot = Pilot::follow(page().split_once("## 5.").unwrap().0);
     let [helio, ada, birch] = [PROVIDER, "ada", "birch"].map(|name| &pilot.homes[name]);
-    let id = helio.run_json("result list pilot")[0]["id"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let id = helio.run_json("result list pilot")[0]["id"].as_str().unwrap().to_owned();
     helio.expect(&format!("result open pilot {id}"), 2, "you cannot read");
-    assert!(
-        !helio
-            .run_json(&format!("result show pilot {id}"))
-            .to_string()
-            .contains("patients")
-    );
+    assert!(!helio.run_json(&format!("result show pilot {id}")).to_string().contains("patients"));
     ada.expect("result open pilot count.txt", 1, "still pending");
     ada.expect("result approve pilot count.txt", 1, "you have not reviewed");
     let review = "cgs result review pilot count.txt";
@@ -197,11 +160,7 @@ fn vote_on_contract_with_policy_requires_reading_both() {
     ada.expect("contract vote pilot", 2, "--accept or --reject");
     ada.run_line("contract show pilot").expect_exit(0);
     ada.expect("contract vote pilot --accept", 1, "cgs proposal show");
-    assert!(
-        ada.answer("cgs contract vote pilot", &[""])
-            .expect_exit(0)
-            .contains("you have not voted")
-    );
+    assert!(ada.answer("cgs contract vote pilot", &[""]).expect_exit(0).contains("you have not voted"));
     ada.answer("cgs contract vote pilot", &["reject"]).expect_exit(0);
     assert_eq!(ada.run_json("contract show pilot")["state"], "Draft");
     pilot.homes[PROVIDER].run_json("contract propose pilot --trusted-host operator.key.pub --operator Other");

@@ -85,9 +85,7 @@ fn node_is_stopped_without_privileges_and_only_from_its_own_directory() {
         let unprivileged = "$([ $(id -u) != 0 ] || echo setpriv --bounding-set -sys_ptrace --inh-caps -sys_ptrace)";
         helio.paste(&format!("{unprivileged} cgs service {line} --output json"))
     };
-    helio
-        .paste("mkdir copy && cp service/node.json service/node.pid copy")
-        .expect_exit(0);
+    helio.paste("mkdir copy && cp service/node.json service/node.pid copy").expect_exit(0);
     run("stop copy").expect_exit(1);
     for (command, outcome) in [("start", r#""started": false"#), ("stop", r#""stopped": true"#)] {
         let said = run(command).expect_exit(0);
@@ -109,20 +107,14 @@ fn wrong_requests_codes_and_invitations_change_nothing() {
         ("ada.pem --file x.json".to_owned(), 1, "omit --file"),
         ("ada.pem ada.pem".to_owned(), 2, "one file for each"),
         (format!("ada.pem birch.pem --code {code}"), 2, "one --code for each"),
-        (
-            format!("ada.pem birch.pem --code {code} --code {code}"),
-            13,
-            "send it again",
-        ),
+        (format!("ada.pem birch.pem --code {code} --code {code}"), 13, "send it again"),
         (format!("mixed.pem --code {code}"), 13, "send it again"),
         (format!("bare.pem --code {code}"), 1, "no recovery key"),
         (format!("helio.pem --code {code}"), 1, "Rename the request file"),
     ] {
         helio.expect(&format!("member invite {arguments}"), exit, fix);
     }
-    helio
-        .answer("cgs member invite ada.pem", &[&other_code])
-        .expect_exit(13);
+    helio.answer("cgs member invite ada.pem", &[&other_code]).expect_exit(13);
     assert_eq!(helio.run_json("proposal list"), proposals);
 
     // The inviter registers Birch's recovery key for Ada.
@@ -135,11 +127,7 @@ fn wrong_requests_codes_and_invitations_change_nothing() {
     ada.expect("join ada.pem", 1, "cgs member invite");
     ada.expect("join ada.json", 2, TRUST);
     ada.expect(&format!("join ada.json {TRUST}"), 2, "--fingerprint");
-    ada.expect(
-        &format!("join ada.json {TRUST} --fingerprint {}", "0".repeat(64)),
-        13,
-        "Call the member",
-    );
+    ada.expect(&format!("join ada.json {TRUST} --fingerprint {}", "0".repeat(64)), 13, "Call the member");
     ada.expect(&format!("join ada.json {options}"), 13, "recovery key");
     assert!(!ada.profiles.join("ada").exists());
     helio.expect("service info", 0, "1 of 2 active");
@@ -155,8 +143,7 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     helio.run_json(&format!("member invite ada.pem --code {code}"));
     assert_eq!(helio.run_json("proposal list").as_array().unwrap().len(), 2);
     helio.send("ada-invitation.json", &ada);
-    ada.answer(&format!("cgs join ada-invitation.json {TRUST}"), &["y", "n"])
-        .expect_exit(1);
+    ada.answer(&format!("cgs join ada-invitation.json {TRUST}"), &["y", "n"]).expect_exit(1);
     assert!(!ada.profiles.join("ada").exists());
 
     // This is the state after an interruption that follows the activation.
@@ -170,12 +157,7 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     ada.expect(&format!("{join} --require-all-shares"), 13, "already active");
     assert!(ada.profiles.join("ada/strict.json").exists());
     assert_eq!(ada.paste("ls .config/cgs/.keys/*spare*").out.lines().count(), 1);
-    assert_eq!(
-        ada.online("ada", async |service| service.recoveries().await)
-            .rehearsals
-            .len(),
-        2
-    );
+    assert_eq!(ada.online("ada", async |service| service.recoveries().await).rehearsals.len(), 2);
 
     let (birch, own_code) = partner("birch", &helio);
     let invite = format!("member invite birch.pem --code {own_code}");
@@ -193,11 +175,7 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     // The inviter must be unable to take a partner's name, or to leave a partner out.
     let swapped = format!("{} --code helio={code}", join.replace("helio=", "ada="));
     birch.expect(&swapped, 13, "no --code matches");
-    birch.expect(
-        &format!("{join} --code ada={code} --code cedar={code}"),
-        13,
-        "no member cedar",
-    );
+    birch.expect(&format!("{join} --code ada={code} --code cedar={code}"), 13, "no member cedar");
     assert!(!birch.profiles.join("birch").exists());
     birch.expect(&join, 13, "could be decrypted without you by");
     for _ in 0..2 {
@@ -214,11 +192,7 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     ada.send("ada.pem", &second);
     second.run_json(&format!("member invite ada.pem --code {code}"));
     second.send("ada-invitation.json", &ada);
-    ada.expect(
-        &format!("--profile second join ada-invitation.json {options}"),
-        13,
-        "Use new keys",
-    );
+    ada.expect(&format!("--profile second join ada-invitation.json {options}"), 13, "Use new keys");
     assert!(!ada.profiles.join("second").exists());
 }
 
@@ -226,13 +200,8 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
 fn install_image(organisation: &Organisation) -> String {
     write_images(organisation);
     let digest = "$(openssl dgst -sha256 -r \"$(command -v cgs)\" | cut -c 1-64)";
-    organisation
-        .paste(&format!("sed -i s/{}/{digest}/ node.guest.json", "ab".repeat(32)))
-        .expect_exit(0);
-    organisation.run_json("deployment guest node.guest.json")["measurement"]
-        .as_str()
-        .unwrap()
-        .to_owned()
+    organisation.paste(&format!("sed -i s/{}/{digest}/ node.guest.json", "ab".repeat(32))).expect_exit(0);
+    organisation.run_json("deployment guest node.guest.json")["measurement"].as_str().unwrap().to_owned()
 }
 
 #[test]
@@ -243,9 +212,7 @@ fn only_the_start_of_the_node_differs_in_a_tee() {
     let port = free_port();
     let create = format!("{} --image node.guest.json", create_command(port));
     assert_eq!(helio.run_json(&create)["status"], "Configured");
-    helio
-        .run_line("node check service/node.json --untrusted-config")
-        .expect_exit(0);
+    helio.run_line("node check service/node.json --untrusted-config").expect_exit(0);
     helio.expect(&create, 3, "run this command again");
     let start = |copy: &str, is_strict: bool| {
         helio.paste(&format!("cp -r service {copy}")).expect_exit(0);
@@ -256,11 +223,7 @@ fn only_the_start_of_the_node_differs_in_a_tee() {
         node
     };
     let altered = start("altered", false);
-    helio.expect(
-        &format!("{create} --accept unproven-custody"),
-        13,
-        "unchanged configuration",
-    );
+    helio.expect(&format!("{create} --accept unproven-custody"), 13, "unchanged configuration");
     drop(altered);
     wait_until_free(port);
 
@@ -288,10 +251,7 @@ fn d156_machine_below_the_baseline_creates_no_key_until_the_risk_is_accepted() {
     node.spawn_in_guest(&["--measurement", &measurement]);
     assert_ne!(node.exit_code(), Some(0));
     let log = node.log();
-    assert!(
-        log.contains("AMD-SB-3059 (SNP firmware 27") && log.contains("--accept forgeable-evidence"),
-        "{log}"
-    );
+    assert!(log.contains("AMD-SB-3059 (SNP firmware 27") && log.contains("--accept forgeable-evidence"), "{log}");
     assert!(!node.directory.join("service_cert.pem").exists());
 
     let accepting = format!("{create} --accept forgeable-evidence");

@@ -19,10 +19,7 @@ pub(super) struct Organisation {
 impl Organisation {
     pub(super) fn new() -> Self {
         let home = tempfile::tempdir().unwrap();
-        Self {
-            user: TestUser::new(home.path(), ".config"),
-            _home: home,
-        }
+        Self { user: TestUser::new(home.path(), ".config"), _home: home }
     }
 
     /// Runs a shell command on a terminal, and types one line for each answer.
@@ -43,9 +40,7 @@ impl Organisation {
 
     pub(super) fn files(&self) -> Vec<String> {
         let entries = fs::read_dir(&self.directory).unwrap();
-        entries
-            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-            .collect()
+        entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
     }
 
     #[track_caller]

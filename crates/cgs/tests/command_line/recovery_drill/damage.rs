@@ -150,9 +150,7 @@ impl DamagedCopy {
 
     fn duplicate(&mut self, file: &Path) {
         let name = file.file_name().unwrap().to_str().unwrap();
-        let mut names = [" (copy)", ".bak", ".ignored", ".recovery"]
-            .map(|suffix| format!("{name}{suffix}"))
-            .to_vec();
+        let mut names = [" (copy)", ".bak", ".ignored", ".recovery"].map(|suffix| format!("{name}{suffix}")).to_vec();
         if let Some(chunk) = chunk_name(file) {
             let next = chunk.end.unwrap_or(chunk.start) + 1;
             names.extend([chunk.start, next].map(|start| ChunkName::open(start).to_string()));

@@ -14,8 +14,5 @@ fn strict_drill_fails_for_backup_of_another_service() {
     let record = own.founder.run_line(&format!("{foreign} --output json")).json(14);
     assert_eq!(record["isRecoverable"], false);
     let certificate = other.node.directory.join("service_cert.pem");
-    succeed(
-        &own.founder,
-        &[&format!("{foreign} --service-cert {}", certificate.display())],
-    );
+    succeed(&own.founder, &[&format!("{foreign} --service-cert {}", certificate.display())]);
 }

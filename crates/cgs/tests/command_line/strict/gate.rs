@@ -19,10 +19,7 @@ struct Deposit {
 impl Consortium {
     /// Has the founder create and accept the contract `study`, while it is the only member.
     pub(super) fn decide_study_alone(&self) {
-        succeed(
-            &self.founder,
-            &["contract create study --file text.json --budget privacy:8"],
-        );
+        succeed(&self.founder, &["contract create study --file text.json --budget privacy:8"]);
         self.founder.decide("contract propose study");
     }
 
@@ -38,10 +35,7 @@ impl Consortium {
         birch.write("secret.json", &json!({ "purpose": SECRET }));
         succeed(birch, &["data keygen"]);
         let key_file = fs::read_to_string(file("data.key")).unwrap();
-        let key = key_file
-            .lines()
-            .find(|line| line.starts_with("AGE-SECRET-KEY"))
-            .unwrap();
+        let key = key_file.lines().find(|line| line.starts_with("AGE-SECRET-KEY")).unwrap();
         let sealed = "--file text.json --sealed --party member0 --party birch";
         let version = founder.run_json(&format!("contract create memo {sealed}"))["version"].clone();
         succeed(founder, &[&format!("contract create minutes {sealed}")]);
@@ -55,10 +49,7 @@ impl Consortium {
             (&update, SECRET),
             ("EDITOR='cp secret.json' cgs contract edit minutes", SECRET),
         ]
-        .map(|(command, secret)| Deposit {
-            command: command.to_owned(),
-            secret: secret.to_owned(),
-        })
+        .map(|(command, secret)| Deposit { command: command.to_owned(), secret: secret.to_owned() })
         .into()
     }
 
@@ -85,14 +76,8 @@ impl Consortium {
         for deposit in deposits {
             let Deposit { command, secret } = deposit;
             let output = self.attempt(deposit, accepted);
-            assert!(
-                !self.recorder.has_seen(secret),
-                "{command} sent the secret: {output:#?}"
-            );
-            assert!(
-                output.code == code && output.err.contains(fix),
-                "{command}: {output:#?}"
-            );
+            assert!(!self.recorder.has_seen(secret), "{command} sent the secret: {output:#?}");
+            assert!(output.code == code && output.err.contains(fix), "{command}: {output:#?}");
             assert!(output.out.is_empty() && !output.err.contains(secret), "{output:#?}");
         }
         let documents = self.founder.run_json("user-document list");
@@ -161,9 +146,7 @@ fn unattested_program_stops_every_deposit() {
 fn automatic_approval_stops_every_deposit() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
-    consortium
-        .founder
-        .decide("option enable autoapprove-cleanroompolicy-proposal");
+    consortium.founder.decide("option enable autoapprove-cleanroompolicy-proposal");
     consortium.join("");
     consortium.assert_only_acceptance_lifts(&consortium.deposits(), Risk::CustomRules, 13);
 }
@@ -183,11 +166,7 @@ fn recovery_key_of_somebody_else_stops_every_deposit() {
     write_keys("other", &consortium.founder.directory);
     consortium.invite("--encryption-key other_enc_pubk.pem");
     consortium.log_in("");
-    let steps = [
-        "service verify --accept virtual-platform",
-        "member activate",
-        "profile strict",
-    ];
+    let steps = ["service verify --accept virtual-platform", "member activate", "profile strict"];
     succeed(&consortium.birch, &steps);
     consortium.assert_only_acceptance_lifts(&consortium.deposits(), Risk::SoleDecryptor, 13);
 }
@@ -197,9 +176,7 @@ fn stale_ca_key_stops_deposits_into_its_contract() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
     consortium.founder.decide("ca enable study");
-    consortium
-        .founder
-        .online("me", async |service| service.generate_authority_key("study").await);
+    consortium.founder.online("me", async |service| service.generate_authority_key("study").await);
     consortium.join("");
     let mut deposits = consortium.deposits();
     deposits.retain(|deposit| deposit.command.contains(" study "));
@@ -241,10 +218,7 @@ fn other_profiles_deposit_with_each_warning_once() {
     consortium.join_unverified("--no-recovery-share");
     for deposit in consortium.deposits() {
         let output = consortium.attempt(&deposit, &[]);
-        assert!(
-            output.code == 0 && consortium.recorder.has_seen(&deposit.secret),
-            "{output:#?}"
-        );
+        assert!(output.code == 0 && consortium.recorder.has_seen(&deposit.secret), "{output:#?}");
         for risk in [Risk::VirtualPlatform, Risk::SoleDecryptor] {
             assert!(output.err.contains(risk.name()), "{risk}: {output:#?}");
             assert!(!output.out.contains(risk.name()), "{output:#?}");
@@ -266,10 +240,7 @@ fn second_profile_inherits_only_signed_acceptances() {
             "--profile {profile} secret put study key --file text.json --accept existing-contract {options}"
         ))
     };
-    succeed(
-        birch,
-        &[&format!("login laptop --strict --invitation birch.json {BIRCH_KEYS}")],
-    );
+    succeed(birch, &[&format!("login laptop --strict --invitation birch.json {BIRCH_KEYS}")]);
     put("birch", "--accept sole-decryptor").expect_exit(0);
     for profile in ["birch", "laptop"] {
         let said = put(profile, "").expect_exit(13);
@@ -290,11 +261,7 @@ fn d126_vote_and_contract_name_the_member_that_reads_first() {
     let create = "contract create study --file text.json --party member0 --party birch \
                   --reviewer member0 --reviewer birch --recipient birch";
     succeed(&consortium.founder, &[create, "contract propose study --vote"]);
-    for line in [
-        "proposal show study",
-        "contract vote study --accept",
-        "contract show study",
-    ] {
+    for line in ["proposal show study", "contract vote study --accept", "contract show study"] {
         let said = consortium.birch.run_line(line).expect_exit(0);
         assert!(said.contains("If member0 hosts the nodes"), "{line}: {said}");
     }

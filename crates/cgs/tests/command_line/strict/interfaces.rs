@@ -63,11 +63,7 @@ impl Consortium {
             _ => self.submit(client, deposit, &name, [&members[0].id, &members[1].id]),
         };
         assert!(self.recorder.received() > 0, "{name}: {response:#?}");
-        let secret = if matches!(deposit, Deposit::Table | Deposit::Data) {
-            TABLE_KEY
-        } else {
-            SECRET
-        };
+        let secret = if matches!(deposit, Deposit::Table | Deposit::Data) { TABLE_KEY } else { SECRET };
         (response, self.recorder.has_seen(secret))
     }
 
@@ -75,10 +71,7 @@ impl Consortium {
         let form = client.get("/ui/drafts/new");
         let token = ("form_token", form.field("form_token"));
         match deposit {
-            Deposit::Key => client.upload(
-                "/ui/contracts/study/secrets",
-                &[token, ("name", name), ("value", SECRET)],
-            ),
+            Deposit::Key => client.upload("/ui/contracts/study/secrets", &[token, ("name", name), ("value", SECRET)]),
             Deposit::Data => {
                 let file = format!("@{}", self.founder.directory.join("text.json").display());
                 client.upload("/ui/contracts/study/data", &[token, ("name", name), ("file", &file)])
@@ -94,9 +87,7 @@ impl Consortium {
                 let file = self.birch.directory.join(format!("{name}.csv"));
                 fs::write(&file, format!("email,ward\n{}", rows.collect::<String>())).unwrap();
                 let file = format!("@{}", file.display());
-                let here = client
-                    .upload("/ui/contracts/study/tables", &[token, ("file", &file)])
-                    .location;
+                let here = client.upload("/ui/contracts/study/tables", &[token, ("file", &file)]).location;
                 let page = client.get(&here);
                 let preview = client.post(&format!("{here}/look"), &[token, ("seen", page.field("seen"))]);
                 client.post(&format!("{here}/describe"), &[token, ("seen", preview.field("seen"))])
@@ -128,10 +119,7 @@ impl Consortium {
                 let body: Value = serde_json::from_str(&response.text).unwrap();
                 assert_eq!(body["error"]["code"], "RiskNotAccepted", "{case}");
                 let risks = body["error"]["risks"].as_array().unwrap();
-                assert!(
-                    risk.map_or(risks.is_empty(), |risk| risks.contains(&risk.into())),
-                    "{case}"
-                );
+                assert!(risk.map_or(risks.is_empty(), |risk| risks.contains(&risk.into())), "{case}");
                 return;
             }
             let link = response.text.split_once("\">Review the risks").expect(&case).0;
@@ -239,10 +227,7 @@ fn transferable_key_stops_every_interface() {
     consortium.log_in("--strict");
     succeed(
         &consortium.birch,
-        &[
-            "service verify --accept unattested-program --accept sole-decryptor",
-            "member activate",
-        ],
+        &["service verify --accept unattested-program --accept sole-decryptor", "member activate"],
     );
     consortium.show_study();
     consortium.assert_only_acceptance_passes(ALL_DEPOSITS, "unproven-custody", "Service key");
@@ -350,18 +335,13 @@ fn portal_needs_two_signers_to_accept_risk_and_one_to_withdraw_consent() {
 
     let withdrawn = lea.post("/ui/contracts/study/consent", &[token, ("to", "off")]);
     assert_eq!(withdrawn.location, "/ui/contracts/study#consent", "{withdrawn:#?}");
-    let consent = consortium
-        .founder
-        .online("me", async |service| service.contract_consent("study").await);
+    let consent = consortium.founder.online("me", async |service| service.contract_consent("study").await);
     assert_eq!(consent.status.status, client::Switch::Disabled);
 }
 
 /// Submits the form for data keys, and returns whether the recorder saw the key.
 fn send_key(consortium: &Consortium, client: &Client, token: (&str, &str)) -> bool {
-    client.upload(
-        "/ui/contracts/study/secrets",
-        &[token, ("name", "key"), ("value", SECRET)],
-    );
+    client.upload("/ui/contracts/study/secrets", &[token, ("name", "key"), ("value", SECRET)]);
     consortium.recorder.has_seen(SECRET)
 }
 
@@ -375,9 +355,7 @@ fn agent_stays_strict_for_service_in_request_headers() {
     let endpoint = format!("x-ms-ccf-endpoint: {}", consortium.recorder.url);
     let headers = [endpoint.as_str(), &format!("x-ms-service-cert: {certificate}")];
     let secret = json!({ "value": SECRET });
-    let response = server
-        .client("lea")
-        .call("PUT", "/contracts/study/secrets/key", &secret, &headers);
+    let response = server.client("lea").call("PUT", "/contracts/study/secrets/key", &secret, &headers);
     assert!(response.text.contains("RiskNotAccepted"), "{response:#?}");
     assert!(!consortium.recorder.has_seen(SECRET));
 }
@@ -389,14 +367,8 @@ fn vote_that_lets_one_other_member_decrypt_needs_acceptance() {
     let proposed = consortium.founder.run_json("service set recovery-threshold 1 --vote");
     let id = proposed["proposal"]["proposalId"].as_str().unwrap();
     let ballot = format!("/proposals/{id}/ballots/vote_accept");
-    let refused = consortium
-        .serve(Interface::Agent)
-        .client("lea")
-        .call("POST", &ballot, &json!({}), &[]);
-    assert!(
-        refused.status == 403 && refused.text.contains("sole-decryptor"),
-        "{refused:#?}"
-    );
+    let refused = consortium.serve(Interface::Agent).client("lea").call("POST", &ballot, &json!({}), &[]);
+    assert!(refused.status == 403 && refused.text.contains("sole-decryptor"), "{refused:#?}");
 
     let server = consortium.serve(Interface::WebUi);
     let client = server.client("lea");
@@ -404,17 +376,11 @@ fn vote_that_lets_one_other_member_decrypt_needs_acceptance() {
     assert!(!client.get("/ui").text.contains(&format!("{address}/vote")));
     let page = client.get(&address);
     let [token, seen, basis] = ["form_token", "seen", "basis"].map(|name| (name, page.field(name)));
-    let vote = |accept| {
-        client.post(
-            &format!("{address}/vote"),
-            &[token, seen, basis, ("vote", "yes"), ("accept", accept)],
-        )
-    };
+    let vote =
+        |accept| client.post(&format!("{address}/vote"), &[token, seen, basis, ("vote", "yes"), ("accept", accept)]);
     assert_eq!(vote("").status, 409);
     assert_eq!(vote(page.field("accept")).location, address);
-    let decided = consortium
-        .founder
-        .online("me", async |service| service.proposal(id).await);
+    let decided = consortium.founder.online("me", async |service| service.proposal(id).await);
     assert_eq!(decided.state, "Accepted");
 }
 
@@ -434,15 +400,7 @@ fn user_of_strict_agent_reads_governance_and_passes_the_gate() {
     let client = server.client("user");
     let members = client.call("GET", "/members", &json!({}), &headers);
     assert_eq!(members.status, 200, "{members:#?}");
-    let refused = client.call(
-        "PUT",
-        "/contracts/study/secrets/key",
-        &json!({ "value": SECRET }),
-        &headers,
-    );
-    assert!(
-        refused.status == 403 && refused.text.contains("sole-decryptor"),
-        "{refused:#?}"
-    );
+    let refused = client.call("PUT", "/contracts/study/secrets/key", &json!({ "value": SECRET }), &headers);
+    assert!(refused.status == 403 && refused.text.contains("sole-decryptor"), "{refused:#?}");
     assert!(!founder.run_line("secret list study").expect_exit(0).contains("_key"));
 }

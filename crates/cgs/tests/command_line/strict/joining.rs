@@ -20,19 +20,14 @@ fn node_init_sets_strictness_only_on_request_and_explains_the_bound_key() {
     let init = |name: &str, option: &str| {
         let said = person.run_line(&format!("node init {name} {option}")).expect_exit(0);
         let text = fs::read_to_string(scratch.path().join(name).join("node.json")).unwrap();
-        (
-            serde_json::from_str::<Value>(&text).unwrap()["command"]["start"].clone(),
-            said,
-        )
+        (serde_json::from_str::<Value>(&text).unwrap()["command"]["start"].clone(), said)
     };
     let (start, said) = init("strict", "--strict");
     assert!(start["strict"] == true && start["members_only_governance"] == true);
     assert!(said.contains("service key will be bound"), "{said}");
     let (start, said) = init("plain", "");
     assert!(start.get("strict").is_none() && said.contains("--strict"), "{said}");
-    person
-        .run_line("node init more --strict --join 127.0.0.1:1")
-        .expect_exit(2);
+    person.run_line("node init more --strict --join 127.0.0.1:1").expect_exit(2);
 }
 
 #[test]
@@ -48,10 +43,7 @@ fn strict_member_joins_only_after_a_passed_verification_and_then_deposits() {
     assert_eq!(status(birch)["status"], "Accepted");
 
     let report = birch.run_json(VERIFY);
-    assert!(
-        report["custody"].is_object() && !report["quorums"].is_null(),
-        "{report:#}"
-    );
+    assert!(report["custody"].is_object() && !report["quorums"].is_null(), "{report:#}");
     let activated = birch.run_line("member activate --output json");
     assert!(activated.err.contains("copy of every data key"), "{activated:#?}");
     let activated = activated.json(0);
@@ -60,19 +52,11 @@ fn strict_member_joins_only_after_a_passed_verification_and_then_deposits() {
     let me = status(birch);
     assert!(me["status"] == "Active" && me["strict"] == true, "{me}");
 
-    succeed(
-        founder,
-        &["contract create study --file text.json --party member0 --party birch"],
-    );
+    succeed(founder, &["contract create study --file text.json --party member0 --party birch"]);
     founder.decide_with(birch, "study");
-    fs::write(
-        birch.directory.join("claims.json"),
-        json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]}).to_string(),
-    )
-    .unwrap();
-    let said = birch
-        .run_line("policy propose study --file claims.json --vote")
-        .expect_exit(0);
+    fs::write(birch.directory.join("claims.json"), json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]}).to_string())
+        .unwrap();
+    let said = birch.run_line("policy propose study --file claims.json --vote").expect_exit(0);
     assert!(said.contains("does not require fresh evidence"), "{said}");
     succeed(founder, &["proposal show", "proposal vote --accept"]);
     succeed(birch, &["secret put study key --file text.json"]);
@@ -93,9 +77,7 @@ fn strict_activation_refuses_a_recovery_key_of_somebody_else() {
     let [own, safe] = ["birch_enc_privk.pem", "safe.pem"].map(|file| birch.directory.join(file));
     fs::rename(own, safe).unwrap();
     succeed(birch, &[VERIFY]);
-    let said = birch
-        .run_line("member activate --encryption-key safe.pem --accept sole-decryptor")
-        .expect_exit(13);
+    let said = birch.run_line("member activate --encryption-key safe.pem --accept sole-decryptor").expect_exit(13);
     assert!(said.contains("recovery key"), "{said}");
     assert_eq!(status(birch)["status"], "Accepted");
     assert!(!birch.directory.join("birch_spare_privk.pem").exists());
@@ -105,11 +87,7 @@ fn strict_activation_refuses_a_recovery_key_of_somebody_else() {
 fn missing_recovery_key_is_confirmed_by_a_later_acknowledgement() {
     let consortium = Consortium::found();
     let birch = &consortium.birch;
-    fs::rename(
-        birch.directory.join("birch_enc_privk.pem"),
-        birch.directory.join("safe.pem"),
-    )
-    .unwrap();
+    fs::rename(birch.directory.join("birch_enc_privk.pem"), birch.directory.join("safe.pem")).unwrap();
     consortium.invite("");
     consortium.log_in("--strict");
     succeed(birch, &[VERIFY]);
@@ -117,10 +95,7 @@ fn missing_recovery_key_is_confirmed_by_a_later_acknowledgement() {
     succeed(birch, &[VERIFY]);
     let inbox = birch.run_json("inbox");
     assert_eq!(inbox[0]["kind"], "recoveryKey", "{inbox:#}");
-    assert!(
-        inbox[0]["next"].to_string().contains("service acknowledge"),
-        "{inbox:#}"
-    );
+    assert!(inbox[0]["next"].to_string().contains("service acknowledge"), "{inbox:#}");
     let acknowledged = birch.run_json("service acknowledge --encryption-key safe.pem");
     assert_eq!(acknowledged["recoveryKey"], "confirmed");
     assert_eq!(birch.run_json("inbox"), serde_json::json!([]));
@@ -161,10 +136,7 @@ fn only_a_strict_profile_is_warned_of_a_policy_file_without_a_nonce() {
             "cgs: 1\ncontracts:\n  {contract}:\n    file: text.json\n    party: member0\n    policy: policy.json\n"
         );
         fs::write(founder.directory.join("agreed/consortium.yaml"), text).unwrap();
-        founder
-            .run_line("apply agreed")
-            .expect_exit(0)
-            .contains("does not require fresh evidence")
+        founder.run_line("apply agreed").expect_exit(0).contains("does not require fresh evidence")
     };
     assert!(!is_warned("first", &claims));
     succeed(founder, &["profile strict"]);
@@ -196,12 +168,7 @@ fn spare_key_replaces_a_lost_signing_key_although_governance_is_members_only() {
     fs::remove_file(directory.join("birch_privk.pem")).unwrap();
     let birch = TestUser::new(directory, "profiles-new-laptop");
     let url = &consortium.node.url;
-    succeed(
-        &birch,
-        &[&format!(
-            "login birch --strict --url {url} --service-cert node/service_cert.pem"
-        )],
-    );
+    succeed(&birch, &[&format!("login birch --strict --url {url} --service-cert node/service_cert.pem")]);
     let assert_outsider = |line: &str| assert!(birch.run_line(line).expect_exit(4).contains("SignInNeeded"));
     assert_outsider("member list");
     assert_outsider("member renew --spare-key node/member0_privk.pem");
@@ -211,10 +178,7 @@ fn spare_key_replaces_a_lost_signing_key_although_governance_is_members_only() {
     let spare = replaced["spareKey"].as_str().unwrap();
     succeed(&birch, &[&format!("member renew --spare-key {spare}")]);
     let me = status(&birch);
-    assert!(
-        me["name"] == "birch" && me["status"] == "Active" && me["strict"] == true,
-        "{me}"
-    );
+    assert!(me["name"] == "birch" && me["status"] == "Active" && me["strict"] == true, "{me}");
 }
 
 #[test]
@@ -226,31 +190,13 @@ fn d92_recovery_key_of_a_strict_profile_serves_no_second_service() {
     let home = birch.directory.display();
     other.decide(&format!("member add birch --cert {home}/birch_cert.pem"));
     succeed(&other, &[&format!("member invite birch --file {home}/second.json")]);
-    succeed(
-        birch,
-        &[
-            &format!("login second --strict --invitation second.json {BIRCH_KEYS}"),
-            VERIFY,
-        ],
-    );
+    succeed(birch, &[&format!("login second --strict --invitation second.json {BIRCH_KEYS}"), VERIFY]);
     let said = birch.run_line("member activate").expect_exit(13);
     assert!(said.contains("the profile birch uses the same recovery key"), "{said}");
     succeed(birch, &["--profile birch member rehearse"]);
 
-    succeed(
-        birch,
-        &[
-            "profile remove second",
-            &format!("login plain --invitation second.json {BIRCH_KEYS}"),
-        ],
-    );
+    succeed(birch, &["profile remove second", &format!("login plain --invitation second.json {BIRCH_KEYS}")]);
     succeed(birch, &[VERIFY, "member activate"]);
-    fs::rename(
-        birch.directory.join("birch_enc_privk.pem"),
-        birch.directory.join("safe.pem"),
-    )
-    .unwrap();
-    birch
-        .run_line("member rehearse --encryption-key safe.pem")
-        .expect_exit(13);
+    fs::rename(birch.directory.join("birch_enc_privk.pem"), birch.directory.join("safe.pem")).unwrap();
+    birch.run_line("member rehearse --encryption-key safe.pem").expect_exit(13);
 }

@@ -23,25 +23,14 @@ fn d86_strict_proposal_is_rejected_by_another_service() {
     let submit_to_both = || {
         let request = MemberRequest::Proposal(r#"{"actions": [{"name": "trigger_ledger_chunk"}]}"#);
         let (path, body) = here.online("me", async |service| service.sign(request).await);
-        here.online("me", async |service| {
-            service.connection().post(&path, body.clone()).await
-        });
+        here.online("me", async |service| service.connection().post(&path, body.clone()).await);
         there.online("me", async |service| Ok(service.connection().post(&path, body).await))
     };
     submit_to_both().unwrap();
     succeed(&here, &["profile strict"]);
     let refused = submit_to_both().unwrap_err();
-    assert!(
-        matches!(&refused, ClientError::Refused { code, .. } if code == "ProposalFailedToValidate"),
-        "{refused}"
-    );
-    succeed(
-        &here,
-        &[
-            "ledger backup copy",
-            "audit report copy --service-cert node/service_cert.pem",
-        ],
-    );
+    assert!(matches!(&refused, ClientError::Refused { code, .. } if code == "ProposalFailedToValidate"), "{refused}");
+    succeed(&here, &["ledger backup copy", "audit report copy --service-cert node/service_cert.pem"]);
 }
 
 #[test]
@@ -50,25 +39,14 @@ fn web_ui_warns_a_strict_profile_of_a_policy_without_a_nonce() {
     me.write("trial.json", &json!({"purpose": "trial"}));
     succeed(
         &me,
-        &[
-            "contract create trial --file trial.json",
-            "contract propose trial",
-            "contract vote trial --accept",
-        ],
+        &["contract create trial --file trial.json", "contract propose trial", "contract vote trial --accept"],
     );
     let policy = json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]}).to_string();
     with_web_ui(&me, &["--profile", "me"], |address| {
         let browser = Browser::open(address);
         let form = browser.get("/ui/contracts/trial/agreement");
-        let preview = || {
-            browser.upload_with(
-                &form,
-                "/ui/propose/deployment",
-                &[("of", "trial")],
-                "policy.json",
-                &policy,
-            )
-        };
+        let preview =
+            || browser.upload_with(&form, "/ui/propose/deployment", &[("of", "trial")], "policy.json", &policy);
         assert!(!preview().contains("does not require fresh evidence"));
         succeed(&me, &["profile strict"]);
         let page = preview();

@@ -12,11 +12,7 @@ pub const HOST_DATA: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73
 
 /// Returns the path of a file in the recorded attestation test data.
 pub fn genuine(name: &str) -> String {
-    outside_samples::evidence(name)
-        .canonicalize()
-        .unwrap()
-        .display()
-        .to_string()
+    outside_samples::evidence(name).canonicalize().unwrap().display().to_string()
 }
 
 pub struct CleanRoom {
@@ -37,10 +33,7 @@ impl CleanRoom {
         let service = Connection::new(&node.url, Certificate::from_pem(&certificate).unwrap(), None).unwrap();
         Self {
             service,
-            runtime: tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .unwrap(),
+            runtime: tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap(),
             key: RsaKey::from_pem(text("privateKey")).unwrap(),
             public: STANDARD.encode(text("publicKey")),
             attestation: json!({
@@ -61,10 +54,7 @@ impl CleanRoom {
     /// Returns whether the parties currently consent to executing `contract`.
     pub fn may_run(&self, contract: &str) -> bool {
         let path = format!("/app/contracts/{contract}/runtimeoptions/execution/status");
-        self.send("POST", &path, json!({}))
-            .json::<Value>("the consent")
-            .unwrap()["status"]
-            == "enabled"
+        self.send("POST", &path, json!({})).json::<Value>("the consent").unwrap()["status"] == "enabled"
     }
 
     /// Requests a key release at `path`, and returns the HTTP status.

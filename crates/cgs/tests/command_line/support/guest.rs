@@ -49,12 +49,7 @@ pub(super) fn unseal(directory: &Path, state: &Path) -> Option<Vec<u8>> {
     let chip = ChipDirectory::open(&directory.join(CHIP)).unwrap();
     let tcb = chip.firmware().unwrap();
     let chip = chip.chip(tcb, ChipKey::Vcek).unwrap();
-    let kvm_guest = Claims {
-        host_data: [0; 32],
-        policy: 0x3_0000,
-        committed: tcb,
-        ..Claims::default()
-    };
+    let kvm_guest = Claims { host_data: [0; 32], policy: 0x3_0000, committed: tcb, ..Claims::default() };
     let request = KeyRequest {
         root: None,
         fields: KeyRequest::POLICY | KeyRequest::MEASUREMENT | KeyRequest::TCB,

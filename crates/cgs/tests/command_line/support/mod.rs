@@ -1,10 +1,6 @@
 //! Test support for running the `cgs` binary as a user would, and for starting nodes.
 
-#![allow(
-    dead_code,
-    unreachable_pub,
-    reason = "each test file is a crate and uses a part of this"
-)]
+#![allow(dead_code, unreachable_pub, reason = "each test file is a crate and uses a part of this")]
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -78,19 +74,12 @@ pub struct TestUser {
 impl TestUser {
     pub fn new(directory: &Path, configuration: &str) -> Self {
         let configuration = directory.join(configuration);
-        Self {
-            directory: directory.to_path_buf(),
-            profiles: configuration.join("cgs"),
-            configuration,
-        }
+        Self { directory: directory.to_path_buf(), profiles: configuration.join("cgs"), configuration }
     }
 
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(CGS);
-        command
-            .args(arguments)
-            .current_dir(&self.directory)
-            .stdin(Stdio::null());
+        command.args(arguments).current_dir(&self.directory).stdin(Stdio::null());
         self.set_environment(&mut command);
         command
     }
@@ -115,17 +104,10 @@ impl TestUser {
 
     /// Returns a shell that runs `line` with `cgs` on the `PATH`.
     pub fn shell(&self, line: &str) -> Command {
-        let path = format!(
-            "{}:{}",
-            Path::new(CGS).parent().unwrap().display(),
-            std::env::var("PATH").unwrap_or_default()
-        );
+        let path =
+            format!("{}:{}", Path::new(CGS).parent().unwrap().display(), std::env::var("PATH").unwrap_or_default());
         let mut shell = Command::new("sh");
-        shell
-            .args(["-c", line])
-            .current_dir(&self.directory)
-            .env("PATH", path)
-            .stdin(Stdio::null());
+        shell.args(["-c", line]).current_dir(&self.directory).env("PATH", path).stdin(Stdio::null());
         self.set_environment(&mut shell);
         shell
     }
@@ -164,9 +146,7 @@ impl TestUser {
             nodes: None,
             token_file: None,
         };
-        client::Profiles::in_directory(self.profiles.clone())
-            .save(name, &profile)
-            .unwrap();
+        client::Profiles::in_directory(self.profiles.clone()).save(name, &profile).unwrap();
     }
 
     /// Runs a proposing command with `--vote` and asserts that the proposal is accepted. This works only if the user's
@@ -183,11 +163,8 @@ impl TestUser {
         for person in [self, other] {
             person.run_line(&format!("contract show {contract}")).expect_exit(0);
         }
-        self.run_line(&format!("contract propose {contract} --vote"))
-            .expect_exit(0);
-        other
-            .run_line(&format!("contract vote {contract} --accept"))
-            .expect_exit(0);
+        self.run_line(&format!("contract propose {contract} --vote")).expect_exit(0);
+        other.run_line(&format!("contract vote {contract} --accept")).expect_exit(0);
     }
 
     /// Adds and activates a new member, and returns its test user.
@@ -199,13 +176,10 @@ impl TestUser {
 
     /// Invites, logs in and activates a member that has already been added.
     pub fn welcome(&self, name: &str) -> Self {
-        self.run_line(&format!("member invite {name} --file {name}.json"))
-            .expect_exit(0);
+        self.run_line(&format!("member invite {name} --file {name}.json")).expect_exit(0);
         let member = Self::new(&self.directory, &format!("profiles-{name}"));
         let keys = format!("--member-cert {name}_cert.pem --member-key {name}_privk.pem");
-        member
-            .run_line(&format!("login {name} --invitation {name}.json {keys}"))
-            .expect_exit(0);
+        member.run_line(&format!("login {name} --invitation {name}.json {keys}")).expect_exit(0);
         member.online(name, acknowledge);
         member
     }
@@ -213,10 +187,7 @@ impl TestUser {
     /// Runs `work` against a profile's service in-process, which takes a third of the time of running a command.
     pub fn online<T>(&self, profile: &str, work: impl AsyncFnOnce(&Service) -> client::Result<T>) -> T {
         let profiles = client::Profiles::in_directory(self.profiles.clone());
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let done = runtime.block_on(async {
             let service = Service::open(&profiles, profile, PinPolicy::Enforce).await?;
             let done = work(&service).await?;
@@ -257,25 +228,15 @@ impl Node {
         let port = free_port();
         let directory = scratch.join("node");
         let person = TestUser::new(scratch, "nobody");
-        person
-            .run_line(&format!("node init node --address 127.0.0.1:{port}"))
-            .expect_exit(0);
+        person.run_line(&format!("node init node --address 127.0.0.1:{port}")).expect_exit(0);
         write_keys("member0", &directory);
         any_admin_port(&directory.join("node.json"));
-        Self {
-            directory,
-            url: format!("https://127.0.0.1:{port}"),
-            child: None,
-        }
+        Self { directory, url: format!("https://127.0.0.1:{port}"), child: None }
     }
 
     /// Uses a directory that is already configured for a node at `address`.
     pub fn in_directory(directory: PathBuf, address: &str) -> Self {
-        Self {
-            directory,
-            url: format!("https://{address}"),
-            child: None,
-        }
+        Self { directory, url: format!("https://{address}"), child: None }
     }
 
     /// Starts a node that asks to join `first`'s service, without waiting for it to be admitted.
@@ -283,15 +244,9 @@ impl Node {
         let port = free_port();
         let directory = scratch.join(name);
         let init = format!("node init {name} --address 127.0.0.1:{port} --service-cert node/service_cert.pem");
-        TestUser::new(scratch, "nobody")
-            .run_line(&format!("{init} --join {}", first.url))
-            .expect_exit(0);
+        TestUser::new(scratch, "nobody").run_line(&format!("{init} --join {}", first.url)).expect_exit(0);
         any_admin_port(&directory.join("node.json"));
-        let mut node = Self {
-            directory,
-            url: format!("https://127.0.0.1:{port}"),
-            child: None,
-        };
+        let mut node = Self { directory, url: format!("https://127.0.0.1:{port}"), child: None };
         node.spawn();
         node
     }
@@ -312,18 +267,9 @@ impl Node {
     }
 
     fn spawn_with(&mut self, mut command: Command) -> u32 {
-        let log = fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(self.directory.join("node.log"))
-            .unwrap();
-        command
-            .args(["node", "--config", "node.json", "--stop-with-parent"])
-            .current_dir(&self.directory);
-        command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log);
+        let log = fs::OpenOptions::new().create(true).append(true).open(self.directory.join("node.log")).unwrap();
+        command.args(["node", "--config", "node.json", "--stop-with-parent"]).current_dir(&self.directory);
+        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         self.child.insert(command.spawn().unwrap()).id()
     }
 
@@ -343,11 +289,7 @@ impl Node {
         let started = Instant::now();
         while !self.reports(status) {
             let ended = self.child.as_mut().unwrap().try_wait().unwrap();
-            assert!(
-                ended.is_none() && started.elapsed() < START_TIMEOUT,
-                "{ended:?}\n{}",
-                self.log()
-            );
+            assert!(ended.is_none() && started.elapsed() < START_TIMEOUT, "{ended:?}\n{}", self.log());
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -412,9 +354,7 @@ pub fn write_keys(name: &str, directory: &Path) {
     if age(&keys).is_none_or(|age| age > limit) {
         // Renaming ensures that an interrupted run leaves no partial set.
         let scratch = tempfile::tempdir_in(&cache).unwrap();
-        TestUser::new(scratch.path(), "nobody")
-            .run_line(&format!("member keygen {name} --dir new"))
-            .expect_exit(0);
+        TestUser::new(scratch.path(), "nobody").run_line(&format!("member keygen {name} --dir new")).expect_exit(0);
         let _ = fs::rename(&keys, scratch.path().join("old"));
         fs::rename(scratch.path().join("new"), &keys).unwrap();
     }

@@ -64,11 +64,7 @@ impl Recorder {
             recording: Recording::default(),
         };
         let recording = route.recording.clone();
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .enable_all()
-            .build()
-            .unwrap();
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let url = format!("https://{}", listener.local_addr().unwrap());
@@ -78,11 +74,7 @@ impl Recorder {
                 tokio::spawn(route.clone().forward(stream));
             }
         });
-        Self {
-            url,
-            recording,
-            _runtime: runtime,
-        }
+        Self { url, recording, _runtime: runtime }
     }
 
     /// Returns whether a client has sent `secret` as it is, in hexadecimal, or in up to two layers of base64.
@@ -95,9 +87,7 @@ impl Recorder {
         }
         let contains = |sent: &[u8], form: &[u8]| sent.windows(form.len()).any(|window| window == form);
         let recording = self.recording.lock().unwrap();
-        recording
-            .iter()
-            .any(|sent| forms.iter().any(|form| contains(sent, form)))
+        recording.iter().any(|sent| forms.iter().any(|form| contains(sent, form)))
     }
 
     /// Returns the number of bytes that clients have sent since the last [`Self::clear`].
@@ -164,9 +154,7 @@ fn node_identity(directory: &Path) -> Value {
     let sealing_key =
         super::guest::unseal(directory, &state).unwrap_or_else(|| fs::read(state.join("sealing.key")).unwrap());
     let sealed = fs::read(state.join(FILE)).unwrap();
-    let opened = AesKey::from_bytes(sealing_key.try_into().unwrap())
-        .unwrap()
-        .open_blob(FILE.as_bytes(), &sealed);
+    let opened = AesKey::from_bytes(sealing_key.try_into().unwrap()).unwrap().open_blob(FILE.as_bytes(), &sealed);
     serde_json::from_slice(&opened.unwrap()).unwrap()
 }
 

@@ -32,10 +32,7 @@ pub fn stop_process_group(leader: &mut Child, signal: Signal) {
     let group = leader.id().to_string();
     let started = Instant::now();
     while has_live_thread(&group) {
-        assert!(
-            started.elapsed() < SCRIPT_TIMEOUT,
-            "process group {group} is still running"
-        );
+        assert!(started.elapsed() < SCRIPT_TIMEOUT, "process group {group} is still running");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
@@ -45,13 +42,11 @@ pub fn stop_process_group(leader: &mut Child, signal: Signal) {
 fn has_live_thread(group: &str) -> bool {
     let list = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
     let threads = list("/proc".into()).flat_map(|process| list(process.path().join("task")));
-    threads
-        .filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok())
-        .any(|stat| {
-            // proc_pid_stat(5): the state, parent and process group follow the parenthesised command name.
-            let fields: Vec<&str> = stat.rsplit(") ").next().unwrap().split(' ').collect();
-            matches!(fields[..], [state, _, found, ..] if found == group && !matches!(state, "Z" | "X"))
-        })
+    threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok()).any(|stat| {
+        // proc_pid_stat(5): the state, parent and process group follow the parenthesised command name.
+        let fields: Vec<&str> = stat.rsplit(") ").next().unwrap().split(' ').collect();
+        matches!(fields[..], [state, _, found, ..] if found == group && !matches!(state, "Z" | "X"))
+    })
 }
 
 impl Shell {
@@ -68,10 +63,7 @@ impl Shell {
 }
 
 pub fn project() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../..")
-        .canonicalize()
-        .unwrap()
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
 }
 
 /// Runs a bash script with `cgs` on the `PATH` and a separate home directory, and returns its output. Panics with the
@@ -81,19 +73,10 @@ pub fn run(script: &str, directory: &Path, home: &Path) -> String {
     let said = File::create(&log).unwrap();
     let programs = Path::new(super::CGS).parent().unwrap().display();
     let mut command = Command::new("bash");
-    command
-        .args(["-eu", "-c", script])
-        .current_dir(directory)
-        .process_group(0);
+    command.args(["-eu", "-c", script]).current_dir(directory).process_group(0);
     command.env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()));
-    command
-        .env("HOME", home)
-        .env("TMPDIR", home)
-        .env_remove("XDG_CONFIG_HOME");
-    command
-        .stdin(Stdio::null())
-        .stdout(said.try_clone().unwrap())
-        .stderr(said);
+    command.env("HOME", home).env("TMPDIR", home).env_remove("XDG_CONFIG_HOME");
+    command.stdin(Stdio::null()).stdout(said.try_clone().unwrap()).stderr(said);
     let mut shell = Shell(command.spawn().unwrap());
     let has_succeeded = shell.has_succeeded();
     let said = fs::read_to_string(log).unwrap();

@@ -56,17 +56,9 @@ pub struct Follow<'a, T> {
 
 #[derive(Debug)]
 enum StreamSource {
-    Events {
-        contract: String,
-        id: Option<String>,
-        scope: Option<String>,
-    },
-    Releases {
-        contract: String,
-    },
-    ResultSteps {
-        contract: String,
-    },
+    Events { contract: String, id: Option<String>, scope: Option<String> },
+    Releases { contract: String },
+    ResultSteps { contract: String },
 }
 
 impl StreamSource {
@@ -83,10 +75,7 @@ impl StreamSource {
     fn path(&self, behind: &str, from: u64, to: Option<u64>) -> Result<String> {
         match self {
             Self::Events { contract, id, scope } => {
-                let which = Events {
-                    id: id.as_deref(),
-                    scope: scope.as_deref(),
-                };
+                let which = Events { id: id.as_deref(), scope: scope.as_deref() };
                 events_path(contract, behind, which, Some(from), to)
             }
             Self::Releases { contract } => releases_path(contract, behind, Some(from), to),
@@ -107,15 +96,7 @@ impl Service {
         from: Option<u64>,
     ) -> Result<Follow<'_, Event>> {
         let [id, scope] = [which.id, which.scope].map(|part| part.map(str::to_owned));
-        self.follow(
-            StreamSource::Events {
-                contract: contract.to_owned(),
-                id,
-                scope,
-            },
-            from,
-        )
-        .await
+        self.follow(StreamSource::Events { contract: contract.to_owned(), id, scope }, from).await
     }
 
     /// Streams the key releases to a contract's clean rooms, starting at sequence number `from` or, by default, at the
@@ -147,13 +128,7 @@ impl Service {
     /// # Errors
     /// See [`Self::events`].
     pub async fn follow_result_steps(&self, contract: &str, from: Option<u64>) -> Result<Follow<'_, ResultStep>> {
-        self.follow(
-            StreamSource::ResultSteps {
-                contract: contract.to_owned(),
-            },
-            from,
-        )
-        .await
+        self.follow(StreamSource::ResultSteps { contract: contract.to_owned() }, from).await
     }
 
     async fn follow<T>(&self, source: StreamSource, from: Option<u64>) -> Result<Follow<'_, T>> {
@@ -164,15 +139,7 @@ impl Service {
             None => self.commit().await?.seqno + 1,
         };
         let stream = Some(Stream::open(self, &source.stream_path(next)?).await?);
-        Ok(Follow {
-            service: self,
-            source,
-            next,
-            last: None,
-            stream,
-            failures: 0,
-            entries: PhantomData,
-        })
+        Ok(Follow { service: self, source, next, last: None, stream, failures: 0, entries: PhantomData })
     }
 }
 
@@ -231,21 +198,13 @@ impl<T: DeserializeOwned> Follow<'_, T> {
             committed = self.service.commit().await?;
         }
         if committed.seqno >= *seqno {
-            let page: Value = self
-                .service
-                .get_when_available(&self.source.entry_path(*seqno)?, ENTRY)
-                .await?
-                .json(ENTRY)?;
+            let page: Value =
+                self.service.get_when_available(&self.source.entry_path(*seqno)?, ENTRY).await?.json(ENTRY)?;
             if page.pointer("/value/0") == Some(&last) {
                 return Ok(());
             }
         }
-        Err(ClientError::Forked {
-            fork: Fork::Lost {
-                seqno: *seqno,
-                committed,
-            },
-        })
+        Err(ClientError::Forked { fork: Fork::Lost { seqno: *seqno, committed } })
     }
 }
 
@@ -266,11 +225,7 @@ impl Stream {
     async fn open(service: &Service, path: &str) -> Result<Self> {
         let connection = service.connection();
         let incoming = connection.open_stream(path).await?;
-        Ok(Self {
-            incoming,
-            lines: EventParser::default(),
-            url: connection.url().to_owned(),
-        })
+        Ok(Self { incoming, lines: EventParser::default(), url: connection.url().to_owned() })
     }
 
     async fn next(&mut self) -> Result<StreamEvent> {
@@ -278,15 +233,11 @@ impl Stream {
             if let Some(next_event) = self.lines.take() {
                 return Ok(next_event);
             }
-            let lost = |why: &str| ClientError::Unreachable {
-                url: self.url.clone(),
-                why: why.to_owned(),
-            };
+            let lost = |why: &str| ClientError::Unreachable { url: self.url.clone(), why: why.to_owned() };
             let bytes = tokio::time::timeout(IDLE_TIMEOUT, self.incoming.next())
                 .await
                 .map_err(|_| lost("the node stopped sending data"))?;
-            self.lines
-                .feed(&bytes?.ok_or_else(|| lost("the node closed the connection"))?)?;
+            self.lines.feed(&bytes?.ok_or_else(|| lost("the node closed the connection"))?)?;
         }
     }
 }
@@ -310,10 +261,7 @@ impl EventParser {
             self.parse_line(line.trim_end_matches(['\r', '\n']));
         }
         if self.rest.len() + self.data.len() > MAX_EVENT_BYTES {
-            return Err(ClientError::TooLong {
-                path: "a stream event".into(),
-                limit: MAX_EVENT_BYTES,
-            });
+            return Err(ClientError::TooLong { path: "a stream event".into(), limit: MAX_EVENT_BYTES });
         }
         Ok(())
     }
@@ -348,13 +296,7 @@ impl EventParser {
 /// Converts the data of the event with which the service ends a stream into an error. The data is the body of the
 /// equivalent HTTP 403 response.
 fn end_event_error(data: String) -> ClientError {
-    Answer {
-        status: 403,
-        tx_id: None,
-        retry_after: None,
-        body: data.into(),
-    }
-    .refusal()
+    Answer { status: 403, tx_id: None, retry_after: None, body: data.into() }.refusal()
 }
 
 #[cfg(test)]

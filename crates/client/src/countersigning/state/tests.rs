@@ -13,11 +13,7 @@ impl Profile {
         let directory = tempfile::tempdir().unwrap();
         let file = StateFile::in_directory(directory.path());
         let key = file.add_lineage("c", &["c".into()]).unwrap();
-        Self {
-            _directory: directory,
-            file,
-            key,
-        }
+        Self { _directory: directory, file, key }
     }
 
     /// Returns a copy of the service with one link for each letter, in which the profile has signed `signed` links.
@@ -91,40 +87,24 @@ fn d153_copy_that_lacks_a_signed_link_is_refused_until_the_loss_is_accepted() {
     assert_eq!(profile.poll(profile.copy("nab", 1)), Some(Verdict::Signed));
     assert_eq!(profile.poll(profile.copy("nab", 3)), None);
     for other in ["n", "na", "nac", "nacd"] {
-        assert_eq!(
-            profile.poll(profile.copy(other, 1)),
-            Some(Verdict::Diverged { lost: 2 })
-        );
+        assert_eq!(profile.poll(profile.copy(other, 1)), Some(Verdict::Diverged { lost: 2 }));
     }
     let copy = |events, lost| {
-        [Divergence {
-            contract: "c".into(),
-            end: profile.copy(events, 1).links.pop().unwrap().position,
-            lost,
-        }]
+        [Divergence { contract: "c".into(), end: profile.copy(events, 1).links.pop().unwrap().position, lost }]
     };
     // The host shows a small loss, and then has an older copy answer the acceptance.
     assert!(!profile.file.review(&copy("na", 1), false).unwrap());
     assert!(!profile.file.review(&copy("nac", 2), true).unwrap());
     assert!(profile.file.review(&copy("nac", 2), true).unwrap());
-    assert!(matches!(
-        profile.poll(profile.copy("nz", 1)),
-        Some(Verdict::Diverged { .. })
-    ));
+    assert!(matches!(profile.poll(profile.copy("nz", 1)), Some(Verdict::Diverged { .. })));
     assert_eq!(profile.poll(profile.copy("nacd", 1)), Some(Verdict::Signed));
-    assert!(matches!(
-        profile.poll(profile.copy("nabxyz", 5)),
-        Some(Verdict::Diverged { .. })
-    ));
+    assert!(matches!(profile.poll(profile.copy("nabxyz", 5)), Some(Verdict::Diverged { .. })));
 }
 
 #[test]
 fn d153_local_withdrawal_stops_every_copy_that_lacks_it() {
     let profile = Profile::new();
-    let replaced = ChainStatus {
-        successors: vec!["d".into()],
-        ..profile.copy("n", 0)
-    };
+    let replaced = ChainStatus { successors: vec!["d".into()], ..profile.copy("n", 0) };
     profile.poll(replaced);
     let before = profile.file.read().unwrap();
     let withdrawal = AccessWithdrawal::secret("d", "key");
@@ -134,10 +114,7 @@ fn d153_local_withdrawal_stops_every_copy_that_lacks_it() {
     let state = profile.file.read().unwrap();
     assert!(state.enforces(&withdrawal) && !state.enforces(&AccessWithdrawal::contract("d")));
     assert_eq!(state.withdrawn_items()[0].contract_id, "c");
-    let ignoring = ChainStatus {
-        lacks_withdrawal: true,
-        ..profile.copy("na", 1)
-    };
+    let ignoring = ChainStatus { lacks_withdrawal: true, ..profile.copy("na", 1) };
     assert_eq!(profile.poll(ignoring), Some(Verdict::Withdrawn));
     assert_eq!(profile.poll(profile.copy("nw", 1)), Some(Verdict::Signed));
     assert!(profile.file.read().unwrap().enforces(&withdrawal));
@@ -166,10 +143,7 @@ fn d153_new_deposit_does_not_revive_a_deleted_key_in_another_copy() {
         profile.file.grant(&withdrawal, 1, Some((link, &copies))).unwrap();
         assert_eq!(profile.file.read().unwrap().enforces(&withdrawal), !is_lifted);
     }
-    assert_eq!(
-        profile.poll(profile.copy("nab", 2)),
-        Some(Verdict::Diverged { lost: 1 })
-    );
+    assert_eq!(profile.poll(profile.copy("nab", 2)), Some(Verdict::Diverged { lost: 1 }));
     assert_eq!(profile.poll(profile.copy("nadb", 2)), Some(Verdict::Signed));
 }
 
@@ -188,14 +162,8 @@ fn d153_expired_contract_gets_signatures_only_for_withdrawals() {
     let profile = Profile::new();
     profile.poll(profile.copy("n", 0));
     let state = profile.file.read().unwrap();
-    assert_eq!(
-        profile.answer(&state, profile.copy("naw", 1), 100),
-        Some(Verdict::Expired)
-    );
-    assert_eq!(
-        profile.answer(&state, profile.copy("nw", 1), 100),
-        Some(Verdict::Signed)
-    );
+    assert_eq!(profile.answer(&state, profile.copy("naw", 1), 100), Some(Verdict::Expired));
+    assert_eq!(profile.answer(&state, profile.copy("nw", 1), 100), Some(Verdict::Signed));
 }
 
 impl Profile {
@@ -207,12 +175,7 @@ impl Profile {
             panic!("{events} has not diverged");
         };
         let contract = "c".into();
-        (
-            lost,
-            self.file
-                .review(&[Divergence { contract, end, lost }], accepts)
-                .unwrap(),
-        )
+        (lost, self.file.review(&[Divergence { contract, end, lost }], accepts).unwrap())
     }
 }
 

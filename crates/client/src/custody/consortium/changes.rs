@@ -55,16 +55,10 @@ impl Change {
                     status: "Accepted".into(),
                 })
             }
-            "set_member_data" => Self::SetData {
-                id: id()?,
-                data: data(),
-            },
+            "set_member_data" => Self::SetData { id: id()?, data: data() },
             "remove_member" => {
                 let keys = argument("recovery_keys").and_then(Value::as_array);
-                Self::Remove {
-                    id: id()?,
-                    successors: keys.map(|keys| keys.iter().filter_map(successor).collect()),
-                }
+                Self::Remove { id: id()?, successors: keys.map(|keys| keys.iter().filter_map(successor).collect()) }
             }
             "set_recovery_threshold" | "set_service_configuration" => {
                 let threshold = argument("recovery_threshold")?;

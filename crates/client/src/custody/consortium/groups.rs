@@ -26,10 +26,7 @@ impl Consortium {
     fn find_quorums(&self, me: &str, proposals: &[Vec<Change>], is_new: impl Fn(&Combination) -> bool) -> QuorumList {
         let memberships = self.memberships(me, proposals);
         let (new, known): (Vec<_>, Vec<_>) = memberships.iter().partition(|(_, applied)| is_new(applied));
-        let known: Vec<Epoch> = known
-            .iter()
-            .map(|(membership, _)| membership.epoch_without(me))
-            .collect();
+        let known: Vec<Epoch> = known.iter().map(|(membership, _)| membership.epoch_without(me)).collect();
         let mut found: Vec<Epoch> = Vec::new();
         for (membership, _) in new {
             let epoch = membership.epoch_without(me);
@@ -52,19 +49,13 @@ impl Consortium {
             && let Some((before, applied)) = all.get(next).cloned()
         {
             next += 1;
-            let invited = before
-                .seats
-                .iter()
-                .filter(|seat| !seat.is_active && seat.share.is_some() && seat.id != me);
+            let invited = before.seats.iter().filter(|seat| !seat.is_active && seat.share.is_some() && seat.id != me);
             let activated = invited.map(|seat| {
                 let mut later = before.clone();
                 later.acknowledge(&seat.id, false, false);
                 (later, applied.clone())
             });
-            let open = proposals
-                .iter()
-                .enumerate()
-                .filter(|(position, _)| !applied.contains(position));
+            let open = proposals.iter().enumerate().filter(|(position, _)| !applied.contains(position));
             let decided = open
                 .map(|(position, changes)| (before.clone().after(changes), &applied | &Combination::from([position])));
             for outcome in activated.chain(decided) {
@@ -104,22 +95,10 @@ mod tests {
             (&["me", "ada"], vec![add("cedar")], "ada, cedar together"),
             (&["me all", "ada"], vec![add("cedar")], ""),
             (&["me all", "ada"], vec![invite("cedar", "Owner")], "cedar alone"),
-            (
-                &["me", "ada", "cedar invited"],
-                vec![invite("dan", "NonParticipant")],
-                "",
-            ),
+            (&["me", "ada", "cedar invited"], vec![invite("dan", "NonParticipant")], ""),
             (&["me", "ada", "cedar"], vec![add("dan")], ""),
-            (
-                &["me", "ada"],
-                vec![add("cedar"), add("dan")],
-                "ada, cedar together, or by ada, dan together",
-            ),
-            (
-                &["me", "ada", "cedar", "dan"],
-                vec![Change::SetThreshold(2)],
-                "any 2 of ada, cedar, dan",
-            ),
+            (&["me", "ada"], vec![add("cedar"), add("dan")], "ada, cedar together, or by ada, dan together"),
+            (&["me", "ada", "cedar", "dan"], vec![Change::SetThreshold(2)], "any 2 of ada, cedar, dan"),
         ] {
             let found = consortium(members).new_quorums_without("me", &[changes]);
             assert_eq!(describe(&found), expected, "{members:?}");
@@ -146,9 +125,7 @@ mod tests {
 
     #[test]
     fn incomplete_search_is_reported() {
-        let many = (0..12)
-            .map(|number| invite(&format!("m{number}"), "Participant"))
-            .collect();
+        let many = (0..12).map(|number| invite(&format!("m{number}"), "Participant")).collect();
         let found = consortium(&["me", "ada"]).new_quorums_without("me", &[many]);
         assert!(found.is_partial && describe(&found).ends_with("too many to list"));
     }

@@ -11,11 +11,7 @@ pub(super) fn consortium(members: &[&str]) -> Consortium {
             is_active: !is("invited"),
             is_counted: !is("operator"),
             is_operator: is("operator"),
-            share: (!is("shareless")).then(|| Holder {
-                member: id.clone(),
-                key: key.clone(),
-                owner: is("owner"),
-            }),
+            share: (!is("shareless")).then(|| Holder { member: id.clone(), key: key.clone(), owner: is("owner") }),
             confirmation: MemberConfirmation {
                 recovery_key: (!is("unconfirmed") && !is("invited")).then_some(key),
                 require_all_shares: is("all"),
@@ -66,10 +62,7 @@ fn every_quorum_that_needs_no_vote_of_the_depositor_counts() {
         (&["me", "ada", "cedar owner"], &[("cedar", OwnShare)]),
         (&["me unconfirmed", "ada"], &[("ada", UnconfirmedKeys)]),
         (&["me", "ada", "cedar unconfirmed"], &[("ada", UnconfirmedKeys)]),
-        (
-            &["me", "ada twin", "cedar twin"],
-            &[("ada", UnconfirmedKeys), ("cedar", UnconfirmedKeys)],
-        ),
+        (&["me", "ada twin", "cedar twin"], &[("ada", UnconfirmedKeys), ("cedar", UnconfirmedKeys)]),
         (&["me", "ada", "cedar invited"], &[("ada", MembershipChange)]),
         (&["me all", "ada invited owner"], &[("ada", MembershipChange)]),
         (&["me shareless", "ada", "op operator"], &[("ada", MembershipChange)]),
@@ -85,33 +78,19 @@ fn pending_change_lists_only_what_can_happen() {
     assert_eq!(change(&["me", "cedar invited"]), PendingChange::Activation);
     assert_eq!(change(&["me", "op operator"]), PendingChange::OperatorRemoval);
     assert_eq!(change(&["me", "cedar invited", "op operator"]), PendingChange::Both);
-    assert_eq!(
-        change(&["cedar invited", "op operator shareless"]),
-        PendingChange::Activation
-    );
+    assert_eq!(change(&["cedar invited", "op operator shareless"]), PendingChange::Activation);
 }
 
 #[test]
 fn explicit_threshold_neither_rises_nor_falls() {
-    let fixed = |members: &[&str], threshold| Consortium {
-        threshold,
-        threshold_follows: false,
-        ..consortium(members)
-    };
+    let fixed = |members: &[&str], threshold| Consortium { threshold, threshold_follows: false, ..consortium(members) };
     assert_decryptors(&fixed(&["me shareless", "ada", "op operator"], 2), Some("me"), &[]);
-    assert_decryptors(
-        &fixed(&["me", "ada invited"], 1),
-        Some("me"),
-        &[("ada", MembershipChange)],
-    );
+    assert_decryptors(&fixed(&["me", "ada invited"], 1), Some("me"), &[("ada", MembershipChange)]);
 }
 
 #[test]
 fn removal_counts_only_on_a_service_that_is_not_strict() {
-    let lax = |members: &[&str]| Consortium {
-        is_strict: false,
-        ..consortium(members)
-    };
+    let lax = |members: &[&str]| Consortium { is_strict: false, ..consortium(members) };
     assert_decryptors(&lax(&["me", "ada"]), Some("me"), &[("ada", Removal)]);
     assert_decryptors(&lax(&["me", "ada invited"]), Some("me"), &[("ada", Removal)]);
     assert_decryptors(&lax(&["me", "ada", "cedar"]), Some("me"), &[]);
@@ -132,10 +111,7 @@ fn activation_raises_the_threshold_and_confirms_the_key() {
     joined.acknowledge("me", true, false);
     assert_eq!((joined.epoch().threshold, joined.doubtful_keys()), (2, vec![]));
     demanding.acknowledge("me", false, true);
-    assert_eq!(
-        (demanding.epoch().threshold, demanding.doubtful_keys()),
-        (3, vec!["me"])
-    );
+    assert_eq!((demanding.epoch().threshold, demanding.doubtful_keys()), (3, vec!["me"]));
 }
 
 #[test]

@@ -42,14 +42,9 @@ impl SignatureTx {
         }
         check_tables(entry)?;
         let node = entry.public.map(tables::SIGNATURES).map(only_value).transpose()?;
-        let node = node
-            .map(|json| Ok::<_, LedgerError>((NodeSignature::from_json(json)?, json.clone())))
-            .transpose()?;
-        let cose = entry
-            .public
-            .map(tables::COSE_SIGNATURES)
-            .map(service_cose_signature)
-            .transpose()?;
+        let node =
+            node.map(|json| Ok::<_, LedgerError>((NodeSignature::from_json(json)?, json.clone()))).transpose()?;
+        let cose = entry.public.map(tables::COSE_SIGNATURES).map(service_cose_signature).transpose()?;
         let post_quantum = entry.public.get(tables::COSE_SIGNATURES, &POST_QUANTUM).flatten();
         let post_quantum = post_quantum.map(|json| cose_bytes(json)).transpose()?;
         let tree = entry.public.get(tables::TREE, &UNIT_KEY).flatten();
@@ -65,11 +60,9 @@ impl SignatureTx {
             max_conflict_version: entry.max_conflict_version,
         };
         match signature.node().map(NodeSignature::tx_id) {
-            Some(named) if named != entry.tx_id => Err(LedgerError::differs(
-                "transaction ID in the signature",
-                entry.tx_id,
-                named,
-            )),
+            Some(named) if named != entry.tx_id => {
+                Err(LedgerError::differs("transaction ID in the signature", entry.tx_id, named))
+            }
             _ => Ok(Some(signature)),
         }
     }
@@ -80,8 +73,7 @@ impl SignatureTx {
 
     /// Returns whether the node's signature reports a committed transaction, which only CCF 1 and 2 do.
     pub(super) fn reports_commit(&self) -> bool {
-        self.node()
-            .is_some_and(|node| (node.commit_seqno, node.commit_view) != (0, 0))
+        self.node().is_some_and(|node| (node.commit_seqno, node.commit_view) != (0, 0))
     }
 
     /// Checks that the unsigned parts of a ledger's last signature transaction use CCF's exact encoding, since no later
@@ -91,37 +83,23 @@ impl SignatureTx {
     /// report as committed. Otherwise, `earlier` is `None`.
     pub(super) fn check_encoding(&self, network: &LedgerSigners, earlier: Option<&[TxId]>) -> Result {
         if self.claims_digest != [0; 32] {
-            return Err(LedgerError::differs(
-                "claims digest of a signature",
-                "zeros",
-                hex::encode(self.claims_digest),
-            ));
+            return Err(LedgerError::differs("claims digest of a signature", "zeros", hex::encode(self.claims_digest)));
         }
         let before = self.tx_id.seqno.saturating_sub(1);
         if ![0, before].contains(&self.max_conflict_version) {
             let expected = format!("0 or {before}");
-            return Err(LedgerError::differs(
-                "max conflict version",
-                expected,
-                self.max_conflict_version,
-            ));
+            return Err(LedgerError::differs("max conflict version", expected, self.max_conflict_version));
         }
         if let Some((node, json)) = &self.node {
             self.check_node(node, json, earlier)?;
             network.check_own_certificate(node)?;
         }
-        self.cose
-            .iter()
-            .chain(&self.post_quantum)
-            .try_for_each(|cose| check_cose_form(cose))
+        self.cose.iter().chain(&self.post_quantum).try_for_each(|cose| check_cose_form(cose))
     }
 
     fn check_node(&self, node: &NodeSignature, json: &[u8], earlier: Option<&[TxId]>) -> Result {
         if node.to_json()? != json {
-            return Err(LedgerError::malformed(
-                tables::SIGNATURES,
-                "the encoding does not match CCF's",
-            ));
+            return Err(LedgerError::malformed(tables::SIGNATURES, "the encoding does not match CCF's"));
         }
         let is_plain = node.hashed_nonce.len() == 64 && node.hashed_nonce.bytes().all(|digit| digit == b'0');
         let committed = TxId::new(node.commit_view, node.commit_seqno);
@@ -149,17 +127,9 @@ impl SignatureTx {
 /// Checks that a signature transaction writes only to the signature and tree tables, and has no private domain.
 fn check_tables(entry: &Entry<'_>) -> Result {
     let expected = [tables::COSE_SIGNATURES, tables::SIGNATURES, tables::TREE];
-    let other = entry
-        .public
-        .maps()
-        .map(|(name, _)| name)
-        .find(|name| !expected.contains(name));
+    let other = entry.public.maps().map(|(name, _)| name).find(|name| !expected.contains(name));
     if let Some(other) = other.or((!entry.private.is_empty()).then_some("a private map")) {
-        return Err(LedgerError::differs(
-            "tables in a signature transaction",
-            expected.join(", "),
-            other,
-        ));
+        return Err(LedgerError::differs("tables in a signature transaction", expected.join(", "), other));
     }
     Ok(())
 }
@@ -167,11 +137,7 @@ fn check_tables(entry: &Entry<'_>) -> Result {
 /// Returns the value of a single-value table.
 fn only_value(writes: &MapWrites) -> Result<&Bytes> {
     if let Some(key) = writes.keys().find(|key| **key != UNIT_KEY.as_slice()) {
-        return Err(LedgerError::differs(
-            "key of the signature record",
-            "eight zeros",
-            hex::encode(key),
-        ));
+        return Err(LedgerError::differs("key of the signature record", "eight zeros", hex::encode(key)));
     }
     let value = writes.values().next().and_then(Option::as_ref);
     value.ok_or_else(|| LedgerError::malformed(tables::SIGNATURES, "the transaction removes a signature"))
@@ -180,11 +146,7 @@ fn only_value(writes: &MapWrites) -> Result<&Bytes> {
 fn service_cose_signature(writes: &MapWrites) -> Result<Vec<u8>> {
     let known = [UNIT_KEY.as_slice(), POST_QUANTUM.as_slice()];
     if let Some(key) = writes.keys().find(|key| !known.contains(&key.as_ref())) {
-        return Err(LedgerError::differs(
-            "key of the COSE signature record",
-            "eight zeros",
-            hex::encode(key),
-        ));
+        return Err(LedgerError::differs("key of the COSE signature record", "eight zeros", hex::encode(key)));
     }
     let json = writes.get(UNIT_KEY.as_slice()).and_then(Option::as_ref);
     cose_bytes(json.ok_or_else(|| LedgerError::malformed(tables::COSE_SIGNATURES, "the value is missing"))?)

@@ -17,14 +17,8 @@ use crate::proxy::{Proxy, settings::Target};
 
 /// Runtime that drives all tunnels, so that they also work for callers whose own runtime lasts for only one request.
 /// `None` if its thread could not be spawned.
-static RUNTIME: LazyLock<Option<Runtime>> = LazyLock::new(|| {
-    Builder::new_multi_thread()
-        .worker_threads(1)
-        .thread_name("cgs-proxy")
-        .enable_all()
-        .build()
-        .ok()
-});
+static RUNTIME: LazyLock<Option<Runtime>> =
+    LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).thread_name("cgs-proxy").enable_all().build().ok());
 
 /// A local socket that forwards each incoming connection through the proxy to a fixed server.
 #[derive(Debug)]
@@ -38,9 +32,7 @@ pub(crate) struct Tunnel {
 impl Tunnel {
     /// Binds the local socket. The proxy is not contacted until a client connects to the socket.
     pub(crate) fn open(proxy: Proxy, target: Target) -> io::Result<Self> {
-        let runtime = RUNTIME
-            .as_ref()
-            .ok_or_else(|| io::Error::other("failed to start a thread"))?;
+        let runtime = RUNTIME.as_ref().ok_or_else(|| io::Error::other("failed to start a thread"))?;
         let random = crypto::random_bytes::<16>().map_err(io::Error::other)?;
         let name = format!("cgs-proxy-{}", hex::encode(random));
         let listener = std_unix::UnixListener::bind_addr(&std_unix::SocketAddr::from_abstract_name(&name)?)?;
@@ -49,14 +41,8 @@ impl Tunnel {
         let listener = UnixListener::from_std(listener)?;
         drop(entered);
         let problem = Arc::new(Mutex::new(None));
-        let accepting = runtime
-            .spawn(accept(listener, Arc::new((proxy, target)), problem.clone()))
-            .abort_handle();
-        Ok(Self {
-            socket: format!("\0{name}"),
-            accepting,
-            problem,
-        })
+        let accepting = runtime.spawn(accept(listener, Arc::new((proxy, target)), problem.clone())).abort_handle();
+        Ok(Self { socket: format!("\0{name}"), accepting, problem })
     }
 
     /// Returns the socket path to configure in the HTTP client.

@@ -46,11 +46,7 @@ impl Release<'_> {
     /// Returns the private key as a JWK.
     pub(super) async fn send(&self, network: &Network) -> Result<Value> {
         let server = format!("the skr container at {}", network.skr_url());
-        let call = Call {
-            step: Step::KeyRelease,
-            server: &server,
-            secrets: &[self.token],
-        };
+        let call = Call { step: Step::KeyRelease, server: &server, secrets: &[self.token] };
         if self.token.is_empty() {
             // `skr` would sign in with the managed identity that the host assigned to the clean room.
             let detail = "Entra issued an empty access token";
@@ -95,10 +91,7 @@ impl Release<'_> {
             true => self.attestation.to_string(),
             false => self.key.vault.url(&self.key.path(Some(self.version))),
         };
-        let call = Call {
-            server: &server,
-            ..call
-        };
+        let call = Call { server: &server, ..call };
         let check_attestation = "Check the attestation provider's address, and that the clean room runs in a \
                                  confidential container group.";
         let Some(status) = upstream_status(message) else {
@@ -133,10 +126,7 @@ impl Release<'_> {
 fn message_of(reply: &Reply) -> String {
     let body = reply.json();
     let message = body.get("error").and_then(Value::as_str).unwrap_or_default();
-    message
-        .split_once(END_OF_LINKS)
-        .map_or(message, |(_, rest)| rest)
-        .into()
+    message.split_once(END_OF_LINKS).map_or(message, |(_, rest)| rest).into()
 }
 
 fn is_overloaded(reply: &Reply) -> bool {

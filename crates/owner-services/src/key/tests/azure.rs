@@ -56,13 +56,7 @@ impl Fixture {
         vault.assign_role(PRINCIPAL, "Key Vault Crypto Service Release User", "keys/kek");
         vault.assign_role(PRINCIPAL, "Key Vault Secrets User", "secrets/kek-data-keys");
         let skr = Skr::start(&vault, HOST_DATA);
-        Self {
-            tls,
-            issuer,
-            entra,
-            vault,
-            skr,
-        }
+        Self { tls, issuer, entra, vault, skr }
     }
 
     fn key(&self, name: &str) -> ReleasableKey {
@@ -82,9 +76,7 @@ impl Fixture {
     fn id_token(&self, subject: &str) -> String {
         let claims = json!({ "iss": self.issuer.url, "sub": subject, "aud": AZURE_AUDIENCE, "exp": now() + 300 });
         let parts = [json!({ "alg": "RS256", "kid": "1" }), claims];
-        let signed = parts
-            .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()))
-            .join(".");
+        let signed = parts.map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
         let signature = ISSUER_KEY.sign_pkcs1(signed.as_bytes()).unwrap();
         format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature))
     }
@@ -102,10 +94,7 @@ impl Fixture {
 async fn grant_keeps_its_key_and_secret_versions_after_rotation() {
     let azure = Fixture::new();
     let (first, first_keys) = key_file();
-    let grant = Grant {
-        key: Some(azure.wrap("kek", &first).await.unwrap()),
-        stored: None,
-    };
+    let grant = Grant { key: Some(azure.wrap("kek", &first).await.unwrap()), stored: None };
     let text = grant.write(&first, &crypto::dataset::GrantedFiles::Any).unwrap();
     assert!(!text.contains("AGE-SECRET-KEY"), "{}", *text);
     azure.vault.add_key("kek", release_policy(ATTESTATION_URL));
@@ -139,9 +128,7 @@ async fn secret_can_be_in_another_vault_and_must_be_for_a_managed_hsm() {
 async fn wrap_refuses_a_key_that_a_clean_room_could_not_obtain() {
     let azure = Fixture::new();
     azure.vault.add_key("fixed", None);
-    azure
-        .vault
-        .add_key("elsewhere", release_policy("https://attest.example"));
+    azure.vault.add_key("elsewhere", release_policy("https://attest.example"));
     azure.vault.state().keys.get_mut("kek").unwrap()[0].is_enabled = false;
     for (name, words) in [
         ("fixed", "not exportable"),
@@ -160,23 +147,14 @@ async fn other_subjects_and_altered_tokens_reach_no_vault() {
     let service = azure.wrap("kek", &key_file().0).await.unwrap();
     azure.vault.server.requests();
     let (own, other) = (azure.id_token(SUBJECT), azure.id_token("urn:cgs:owner:birch:trial"));
-    let altered = format!(
-        "{}.{}",
-        own.rsplit_once('.').unwrap().0,
-        other.rsplit_once('.').unwrap().1
-    );
+    let altered = format!("{}.{}", own.rsplit_once('.').unwrap().0, other.rsplit_once('.').unwrap().1);
     for (token, code) in [(other, "AADSTS70021"), (altered, "AADSTS700027")] {
         let result = service.unwrap(&azure.network(), &token).await;
         assert_fails(result, Step::KeySignIn, Cause::Refused, code);
     }
     azure.entra.server.requests();
     let in_tee = Network::for_clean_room(false).with_skr_port(azure.skr.port());
-    assert_fails(
-        service.unwrap(&in_tee, &own).await,
-        Step::Settings,
-        Cause::Invalid,
-        "loopback",
-    );
+    assert_fails(service.unwrap(&in_tee, &own).await, Step::Settings, Cause::Invalid, "loopback");
     for server in [&azure.entra.server, &azure.vault.server, &azure.skr.server] {
         assert!(server.requests().is_empty());
     }
@@ -192,12 +170,7 @@ async fn each_refusal_reports_its_step_and_fix() {
     azure.skr = Skr::start(&azure.vault, "bb");
     refused(&azure, Step::KeyRelease, "does not meet key release requirements").await;
     azure.vault.state().keys.get_mut("kek").unwrap()[0].is_enabled = false;
-    refused(
-        &azure,
-        Step::KeyRelease,
-        "disabled key. To allow access, enable the key",
-    )
-    .await;
+    refused(&azure, Step::KeyRelease, "disabled key. To allow access, enable the key").await;
     azure.vault.state().keys.clear();
     refused(&azure, Step::KeyRelease, "az keyvault key recover").await;
     azure.vault.state().roles.retain(|[_, _, scope]| scope != "keys/kek");
@@ -225,18 +198,8 @@ async fn outages_behind_skr_are_retried_and_are_not_refusals() {
         ..azure.key("kek")
     });
     let words = "skr cannot reach https://127.0.0.1:2";
-    assert_fails(
-        azure.unwrap(&service).await,
-        Step::KeyRelease,
-        Cause::Unavailable,
-        words,
-    );
+    assert_fails(azure.unwrap(&service).await, Step::KeyRelease, Cause::Unavailable, words);
 
     azure.skr.server = Server::start(|_| (404, json!({})));
-    assert_fails(
-        azure.unwrap(&service).await,
-        Step::KeyRelease,
-        Cause::Refused,
-        "SKR_PORT",
-    );
+    assert_fails(azure.unwrap(&service).await, Step::KeyRelease, Cause::Refused, "SKR_PORT");
 }

@@ -74,11 +74,7 @@ async fn unwrap_uses_the_namespace_drops_added_lines_and_revokes_its_token() {
     let tokens: Vec<_> = requests.iter().map(|request| request.header("x-vault-token")).collect();
     assert_eq!(tokens, ["", VAULT_TOKEN, VAULT_TOKEN]);
     assert_eq!(requests[2].line, "POST /v1/auth/token/revoke-self");
-    assert!(
-        requests
-            .iter()
-            .all(|request| request.header("x-vault-namespace") == "ada/research/")
-    );
+    assert!(requests.iter().all(|request| request.header("x-vault-namespace") == "ada/research/"));
 }
 
 #[tokio::test]
@@ -179,14 +175,6 @@ fn owner_token_comes_from_the_environment_before_the_file() {
     std::fs::write(home.path().join(".vault-token"), "file\n").unwrap();
     assert_eq!(*token(&[]).unwrap(), "file");
     assert_eq!(*token(&[("VAULT_TOKEN", ""), ("BAO_TOKEN", "bao")]).unwrap(), "bao");
-    assert_eq!(
-        *token(&[("VAULT_TOKEN", "vault"), ("BAO_TOKEN", "bao")]).unwrap(),
-        "vault"
-    );
-    assert_fails(
-        token(&[("VAULT_TOKEN", "a\nb")]),
-        Step::KeySignIn,
-        Cause::Invalid,
-        "invalid characters",
-    );
+    assert_eq!(*token(&[("VAULT_TOKEN", "vault"), ("BAO_TOKEN", "bao")]).unwrap(), "vault");
+    assert_fails(token(&[("VAULT_TOKEN", "a\nb")]), Step::KeySignIn, Cause::Invalid, "invalid characters");
 }

@@ -96,10 +96,7 @@ async fn upload(size: u64, bucket: MockBucket) -> (Result<u64>, Vec<u64>, Vec<Me
     let key = aws_credentials::credential("ASIA".into(), "secret".into(), Some("hunter2".into()));
     let session = OwnerSession {
         access: StoreAccess::new(&store, &Network::for_owner()).unwrap(),
-        credential: Credential::Aws {
-            key: Arc::new(key.unwrap()),
-            region: "home".into(),
-        },
+        credential: Credential::Aws { key: Arc::new(key.unwrap()), region: "home".into() },
     };
     let local = tempfile::NamedTempFile::new().unwrap();
     local.as_file().set_len(size).unwrap();
@@ -112,10 +109,7 @@ async fn upload(size: u64, bucket: MockBucket) -> (Result<u64>, Vec<u64>, Vec<Me
 }
 
 fn failing_with(status: u16, code: &'static str) -> MockBucket {
-    MockBucket {
-        errors: vec![(status, code)],
-        ..MockBucket::default()
-    }
+    MockBucket { errors: vec![(status, code)], ..MockBucket::default() }
 }
 
 #[tokio::test]
@@ -131,25 +125,15 @@ async fn refused_part_aborts_the_upload() {
     let (outcome, _, methods) = upload(PART_BYTES + 1, failing_with(400, "ExpiredToken")).await;
     let why = outcome.unwrap_err();
     assert_eq!((why.step, why.cause), (Step::Upload, Cause::Refused));
-    assert!(
-        why.to_string()
-            .contains("ExpiredToken: for …. Check your AWS access key"),
-        "{why}"
-    );
+    assert!(why.to_string().contains("ExpiredToken: for …. Check your AWS access key"), "{why}");
     assert!(methods.contains(&Method::DELETE) && !methods[1..].contains(&Method::POST));
 }
 
 #[tokio::test]
 async fn upload_fails_if_the_stored_size_differs() {
-    let bucket = MockBucket {
-        lost: 1,
-        ..MockBucket::default()
-    };
+    let bucket = MockBucket { lost: 1, ..MockBucket::default() };
     let (outcome, _, methods) = upload(100, bucket).await;
     let why = outcome.unwrap_err().to_string();
-    assert!(
-        why.contains("100 bytes were uploaded as a b.age, but s3://ada/in reports 99 bytes"),
-        "{why}"
-    );
+    assert!(why.contains("100 bytes were uploaded as a b.age, but s3://ada/in reports 99 bytes"), "{why}");
     assert_eq!(methods, ["PUT", "GET"]);
 }

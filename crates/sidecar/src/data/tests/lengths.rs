@@ -39,10 +39,7 @@ async fn storage_cannot_cut_data_short_by_understating_its_length() {
     let store = Store::new();
     let secret = store.grant(&GrantedFiles::Any);
     let mut wrong = Vec::new();
-    for (size, cuts) in [
-        (1000, &[0, 1, 1000][..]),
-        (2 * AGE_CHUNK + 100, &[0, 1, 100, 110, 116, AGE_CHUNK]),
-    ] {
+    for (size, cuts) in [(1000, &[0, 1, 1000][..]), (2 * AGE_CHUNK + 100, &[0, 1, 100, 110, 116, AGE_CHUNK])] {
         let file = Bytes::from(fs::read(store.put("rows", 1, &vec![7; size])).unwrap());
         for (missing, has_ranges) in cuts.iter().flat_map(|cut| [(*cut, true), (*cut, false)]) {
             let url = understating_server(file.clone(), missing, has_ranges).await;

@@ -49,28 +49,15 @@ async fn sign_in_or_authorise(State(sts): State<Arc<MockSts>>, request: Request,
     let header = |name| head.headers.get(name).map_or("", |value| value.to_str().unwrap());
     let error = |(status, code): (u16, &str)| {
         let signature = header("authorization").rsplit('=').next().unwrap();
-        let echo = [
-            form.rsplit('=').next().unwrap(),
-            header("x-amz-security-token"),
-            signature,
-        ]
-        .join(" ");
+        let echo = [form.rsplit('=').next().unwrap(), header("x-amz-security-token"), signature].join(" ");
         let body = format!("<Error><Code>{code}</Code><Message>You sent {echo}</Message></Error>");
-        (
-            StatusCode::from_u16(status).unwrap(),
-            [(header::RETRY_AFTER, "0")],
-            body,
-        )
-            .into_response()
+        (StatusCode::from_u16(status).unwrap(), [(header::RETRY_AFTER, "0")], body).into_response()
     };
     if let Some(planned) = sts.errors.lock().unwrap().pop() {
         return error(planned);
     }
     if head.method == "POST" {
-        assert!(
-            form.contains("&DurationSeconds=900&") && form.ends_with(ID_TOKEN),
-            "{form}"
-        );
+        assert!(form.contains("&DurationSeconds=900&") && form.ends_with(ID_TOKEN), "{form}");
         let number = *sts.session.lock().unwrap().insert(sts.id_tokens.load(Relaxed));
         let key = "<AccessKeyId>ASIA</AccessKeyId><SecretAccessKey>hunter2</SecretAccessKey>";
         return format!("<Credentials>{key}<SessionToken>session-{number}</SessionToken></Credentials>")
@@ -122,10 +109,7 @@ impl Bucket {
         let files = Store::new();
         let data: Vec<u8> = (0..251).cycle().take(600_000).collect();
         files.put("claims", 1, &data);
-        let storage = Arc::new(MockStorage {
-            folder: files.folder.path().to_owned(),
-            ..MockStorage::default()
-        });
+        let storage = Arc::new(MockStorage { folder: files.folder.path().to_owned(), ..MockStorage::default() });
         let sts = Arc::new(MockSts::default());
         let app = Router::new().fallback(serve).with_state(storage.clone());
         let (url, ca) = serve_with_tls(app.layer(from_fn_with_state(sts.clone(), sign_in_or_authorise))).await;
@@ -137,13 +121,7 @@ impl Bucket {
             ..StoreOptions::default()
         };
         let store = owner_services::Store::from_url("s3://claims", &options).unwrap();
-        Self {
-            files,
-            data,
-            storage,
-            sts,
-            store,
-        }
+        Self { files, data, storage, sts, store }
     }
 
     async fn open(&self, path: &str, granted: &GrantedFiles) -> Result<OpenData> {
@@ -233,11 +211,7 @@ async fn errors_name_the_step_and_omit_echoed_credentials() {
     bucket.sts.errors.lock().unwrap().push((403, "AccessDenied"));
     let role = owner_error(bucket.open("claims.age", &GrantedFiles::Any).await);
     assert_eq!((role.step, role.cause), (Step::StoreSignIn, Refused));
-    assert!(
-        role.to_string()
-            .contains("AccessDenied: You sent …. Check that the role arn:"),
-        "{role}"
-    );
+    assert!(role.to_string().contains("AccessDenied: You sent …. Check that the role arn:"), "{role}");
 
     let data = bucket.open("claims.age", &GrantedFiles::Any).await.unwrap();
     let sign_ins = bucket.sts.id_tokens.load(Relaxed);

@@ -49,9 +49,7 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
     if let Some(judged) = terms::evaluation_time(tx, &lineage, clock)?
         && time != Some(judged)
     {
-        return Ok(Some(
-            "the record has no timestamp, or is dated before the latest signed request".into(),
-        ));
+        return Ok(Some("the record has no timestamp, or is dated before the latest signed request".into()));
     }
     if let Some(option) = option
         && !option_status::has_consent(tx, contract, option, clock)?
@@ -79,9 +77,7 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
             match group_releases::charge(tx, &lineage, (kind, item), (&group.key, &group.grant), (clock, uptime)) {
                 Ok(Some((charge, expected))) if expected == group => Ok(charge),
                 Ok(_) => {
-                    return Ok(Some(
-                        "the release was not an input for a member of the recorded group".into(),
-                    ));
+                    return Ok(Some("the release was not an input for a member of the recorded group".into()));
                 }
                 Err(why) => Err(why),
             }
@@ -106,14 +102,9 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
 fn check_token_identity(tx: &mut Tx, contract: &str, release: &RecordedRelease<'_>) -> Result {
     unconfirmed_members::check_contract_identity(tx, contract)?;
     let own = terms::lineage(tx, contract)?;
-    let is_foreign = |subject: &&str| {
-        !own.iter()
-            .any(|id| id == subject || trusted_host_subject(id) == *subject)
-    };
+    let is_foreign = |subject: &&str| !own.iter().any(|id| id == subject || trusted_host_subject(id) == *subject);
     let foreign = release.subject.filter(is_foreign);
-    foreign.map_or(Ok(()), |subject| {
-        unconfirmed_members::check_foreign_subject(tx, subject)
-    })
+    foreign.map_or(Ok(()), |subject| unconfirmed_members::check_foreign_subject(tx, subject))
 }
 
 /// Checks that a token for a data owner's services has that owner's subject, and that no other token has such a subject.
@@ -159,16 +150,11 @@ pub(crate) fn policy_difference(tx: &mut Tx, contract: &str, record: &Value, clo
     }
     let judged_at = terms::time(tx, contract, clock)?;
     let (time, _) = terms::recorded_time(record);
-    let dated = release
-        .evidence_date
-        .filter(|_| time == Some(judged_at))
-        .map(|date| EvidenceAgeCheck { date, judged_at });
+    let dated =
+        release.evidence_date.filter(|_| time == Some(judged_at)).map(|date| EvidenceAgeCheck { date, judged_at });
     Ok(match dated {
         Some(dated) if matched.admits_age(dated)? => None,
-        Some(dated) => Some(format!(
-            "the evidence dated {} was older than the policy allows",
-            dated.date
-        )),
+        Some(dated) => Some(format!("the evidence dated {} was older than the policy allows", dated.date)),
         None => Some(
             "the policy limits the age of evidence, but the record has no evidence date or no valid timestamp".into(),
         ),
@@ -181,20 +167,14 @@ fn operator_difference(policy: &PolicyVersion, release: &RecordedRelease<'_>) ->
     let (kind, claims) = policy.parts();
     let recorded = release.trusted_host;
     if !kind.has(TrustedOperator::CLAIM) {
-        return recorded.map(|name| {
-            format!(
-                "the record names the operator {name}, but the policy is for {}",
-                kind.name
-            )
-        });
+        return recorded
+            .map(|name| format!("the record names the operator {name}, but the policy is for {}", kind.name));
     }
     let is_recorded = |operator: &TrustedOperator| recorded.is_some_and(|name| *name == *operator.name);
     if !TrustedOperator::listed_in(claims).iter().any(is_recorded) {
         return Some("the policy is for trusted hosts, but the record names none of its operators".into());
     }
-    let reserved = release
-        .kind
-        .filter(|item| ["certificate", "signature", "text"].contains(item));
+    let reserved = release.kind.filter(|item| ["certificate", "signature", "text"].contains(item));
     reserved.map(|item| format!("a trusted host received a {item}, which is reserved for attested clean rooms"))
 }
 
@@ -225,9 +205,7 @@ fn recorded_policy_version(
     let text = |name: &str| record.text(name).unwrap_or_default();
     let (_, clock) = terms::recorded_time(record);
     let current = admission::versions(tx, contract, text("policy"), rules, clock)?;
-    Ok(current
-        .into_iter()
-        .find(|candidate| candidate.id == text("policyVersion")))
+    Ok(current.into_iter().find(|candidate| candidate.id == text("policyVersion")))
 }
 
 /// Checks evidence claims against the policy that a record specifies, and returns the first unmet claim. Claims that
@@ -249,16 +227,10 @@ pub fn unmet_claim(
     };
     let (of, policy) = matched.parts();
     if of.name != kind.name {
-        return Ok(Some(format!(
-            "the evidence is of kind {}, but the policy is for {}",
-            kind.name, of.name
-        )));
+        return Ok(Some(format!("the evidence is of kind {}, but the policy is for {}", kind.name, of.name)));
     }
     let explained = explain(&[("", &parse_without_defaults(policy)?)], &kind.claims(claims, true));
-    let mut claims = explained
-        .alternatives
-        .into_iter()
-        .flat_map(|alternative| alternative.claims);
+    let mut claims = explained.alternatives.into_iter().flat_map(|alternative| alternative.claims);
     let unmet = claims
         .find(|claim| !claim.met && (claim.found.is_some() || ENDORSEMENT_CLAIMS.contains(&claim.claim.as_str())));
     Ok(unmet.map(|claim| match claim.found {
@@ -296,14 +268,8 @@ pub fn earlier_rules_gap(
     };
     let mut added = current.parts().1.clone();
     added.retain(|claim, values| earlier.parts().1.get(claim) != Some(values));
-    let explained = explain(
-        &[("", &parse_without_defaults(&added)?)],
-        proven.unwrap_or(&Claims::new()),
-    );
-    let claims = explained
-        .alternatives
-        .into_iter()
-        .flat_map(|alternative| alternative.claims);
+    let explained = explain(&[("", &parse_without_defaults(&added)?)], proven.unwrap_or(&Claims::new()));
+    let claims = explained.alternatives.into_iter().flat_map(|alternative| alternative.claims);
     let unmet = claims.filter(|claim| !claim.met && added.contains_key(&claim.claim));
     let mut unmet: Vec<String> = unmet.map(|claim| claim.claim).collect();
     unmet.sort();
@@ -331,43 +297,20 @@ mod tests {
         let mut tx = with_policy();
         assert!(tx.has(CONTRACTS, b"c"));
         let params = vec![("contractId", "c".to_owned()), ("option", "execution".to_owned())];
-        let request = Input {
-            params: params.clone(),
-            body: container().request().to_string().into(),
-            ..input("", "", "", b"")
-        };
-        run_attested(&mut tx, |tx, context| {
-            get_contract_option(tx, &Caller::anonymous(), &request, context)
-        })
-        .unwrap();
+        let request =
+            Input { params: params.clone(), body: container().request().to_string().into(), ..input("", "", "", b"") };
+        run_attested(&mut tx, |tx, context| get_contract_option(tx, &Caller::anonymous(), &request, context)).unwrap();
         let mut tx = commit(tx);
         let record: Value = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
         assert_eq!(inconsistency(&mut tx, "c", &record).unwrap(), None);
-        for (name, value, reason) in [
-            ("policy", "x/y", "but the version in force was"),
-            ("policyVersion", "ab", "but the version in force was"),
-        ] {
+        for (name, value, reason) in
+            [("policy", "x/y", "but the version in force was"), ("policyVersion", "ab", "but the version in force was")]
+        {
             let mut other = record.clone();
             other[name] = json!(value);
-            assert!(
-                inconsistency(&mut tx, "c", &other).unwrap().unwrap().contains(reason),
-                "{name}"
-            );
+            assert!(inconsistency(&mut tx, "c", &other).unwrap().unwrap().contains(reason), "{name}");
         }
-        disable_contract(
-            &mut tx,
-            &member("active"),
-            &Input {
-                params,
-                ..input("", "", "", b"")
-            },
-        )
-        .unwrap();
-        assert!(
-            inconsistency(&mut tx, "c", &record)
-                .unwrap()
-                .unwrap()
-                .contains("did not have consent")
-        );
+        disable_contract(&mut tx, &member("active"), &Input { params, ..input("", "", "", b"") }).unwrap();
+        assert!(inconsistency(&mut tx, "c", &record).unwrap().unwrap().contains("did not have consent"));
     }
 }

@@ -91,9 +91,6 @@ fn location(input: &Input) -> (String, Vec<u8>) {
 /// Any error from [`authorise`]; 400 `InvalidQueryParameterValue`, identifying the parameter; a ledger error.
 fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistory) -> Result<Output, HistoryError> {
     authorise(tx, caller)?;
-    let path = format!(
-        "/app/contracts/{}/releases",
-        encode_url_component(input.param("contractId"))
-    );
+    let path = format!("/app/contracts/{}/releases", encode_url_component(input.param("contractId")));
     respond_page(input, writes, |write| to_page_entry(RELEASES, write), &path, "")
 }

@@ -17,9 +17,7 @@ fn verify(caller: &Caller, body: &str) -> Result {
     let mut tx = with_policy();
     let input = input("", "", "", body.as_bytes());
     run_attested(&mut tx, |tx, context| {
-        AttestedRequest::read(caller, &input)?
-            .verify(tx, context, "c", None)
-            .map(|_| handler::Output::empty().into())
+        AttestedRequest::read(caller, &input)?.verify(tx, context, "c", None).map(|_| handler::Output::empty().into())
     })
     .map(drop)
 }
@@ -30,60 +28,27 @@ fn refusal(body: &Value) -> (u16, &'static str) {
 
 #[test]
 fn requests_without_evidence_are_refused() {
-    for body in [
-        "",
-        "null",
-        "{}",
-        "5",
-        r#"{"attestation":""}"#,
-        r#"{"attestation":null}"#,
-    ] {
-        assert_eq!(
-            refused(verify(&Caller::anonymous(), body)),
-            (400, "AttestationMissing"),
-            "{body}"
-        );
+    for body in ["", "null", "{}", "5", r#"{"attestation":""}"#, r#"{"attestation":null}"#] {
+        assert_eq!(refused(verify(&Caller::anonymous(), body)), (400, "AttestationMissing"), "{body}");
     }
-    assert_eq!(
-        refused(verify(&Caller::anonymous(), "{not json")),
-        (400, "InvalidInput")
-    );
+    assert_eq!(refused(verify(&Caller::anonymous(), "{not json")), (400, "InvalidInput"));
 }
 
 #[test]
 fn d12_invalid_credentials_without_evidence_return_401() {
     let why = ApiError::new(401, "InvalidAuthenticationInfo", "Invalid authentication credentials.");
-    let caller = Caller {
-        refused: Some(Box::new(why)),
-        ..Caller::anonymous()
-    };
+    let caller = Caller { refused: Some(Box::new(why)), ..Caller::anonymous() };
     for body in ["", "{}", "{not json"] {
-        assert_eq!(
-            refused(verify(&caller, body)),
-            (401, "InvalidAuthenticationInfo"),
-            "{body}"
-        );
+        assert_eq!(refused(verify(&caller, body)), (401, "InvalidAuthenticationInfo"), "{body}");
     }
-    assert_eq!(
-        refused(verify(&caller, r#"{"attestation":{}}"#)),
-        (400, "VerifySnpAttestationFailed")
-    );
-    assert_eq!(
-        verify(&caller, &container().request().to_string()),
-        Ok(()),
-        "valid evidence suffices"
-    );
+    assert_eq!(refused(verify(&caller, r#"{"attestation":{}}"#)), (400, "VerifySnpAttestationFailed"));
+    assert_eq!(verify(&caller, &container().request().to_string()), Ok(()), "valid evidence suffices");
 }
 
 #[test]
 fn valid_evidence_admits_clean_room() {
     for clean_room in [container(), machine()] {
-        assert_eq!(
-            verify(&Caller::anonymous(), &clean_room.request().to_string()),
-            Ok(()),
-            "{}",
-            clean_room.platform
-        );
+        assert_eq!(verify(&Caller::anonymous(), &clean_room.request().to_string()), Ok(()), "{}", clean_room.platform);
     }
 }
 
@@ -94,39 +59,17 @@ fn malformed_requests_are_refused_with_specific_codes() {
         change(&mut body);
         refusal(&body)
     };
-    assert_eq!(
-        changed(&|body| body["platform"] = "nope".into()),
-        (400, "UnsupportedPlatform")
-    );
+    assert_eq!(changed(&|body| body["platform"] = "nope".into()), (400, "UnsupportedPlatform"));
     assert_eq!(changed(&|body| body["platform"] = 5.into()), (400, "InvalidInput"));
-    assert_eq!(
-        changed(&|body| body["platform"] = "snp-cvm".into()),
-        (400, "VerifySnpAttestationFailed")
-    );
-    assert_eq!(
-        changed(&|body| body["attestation"]["evidence"] = "AAAA".into()),
-        (400, "VerifySnpAttestationFailed")
-    );
-    assert_eq!(
-        changed(&|body| body["encrypt"]["publicKey"] = "b3RoZXI=".into()),
-        (400, "ReportDataMismatch")
-    );
-    assert_eq!(
-        changed(&|body| drop(body["encrypt"].take())),
-        (400, "ReportDataMismatch")
-    );
-    assert_eq!(
-        changed(&|body| body["encrypt"]["publicKey"] = "?".into()),
-        (400, "InvalidInput")
-    );
+    assert_eq!(changed(&|body| body["platform"] = "snp-cvm".into()), (400, "VerifySnpAttestationFailed"));
+    assert_eq!(changed(&|body| body["attestation"]["evidence"] = "AAAA".into()), (400, "VerifySnpAttestationFailed"));
+    assert_eq!(changed(&|body| body["encrypt"]["publicKey"] = "b3RoZXI=".into()), (400, "ReportDataMismatch"));
+    assert_eq!(changed(&|body| drop(body["encrypt"].take())), (400, "ReportDataMismatch"));
+    assert_eq!(changed(&|body| body["encrypt"]["publicKey"] = "?".into()), (400, "InvalidInput"));
     assert_eq!(changed(&|body| body["nonce"] = "AAAA".into()), (400, "InvalidInput"));
     let why = verify(&Caller::anonymous(), r#"{"attestation":"text"}"#).unwrap_err();
     assert_eq!(why.message, "cannot read property 'replace' of undefined");
-    let why = verify(
-        &Caller::anonymous(),
-        r#"{"attestation":{"vtpm":{}},"platform":"snp-cvm"}"#,
-    )
-    .unwrap_err();
+    let why = verify(&Caller::anonymous(), r#"{"attestation":{"vtpm":{}},"platform":"snp-cvm"}"#).unwrap_err();
     assert!(why.message.starts_with("document.format"), "{why}");
 }
 
@@ -165,19 +108,14 @@ fn evidence_verification_is_cached_across_requests() {
         }
         let input = input("", "", "", body.to_string().as_bytes());
         let request = AttestedRequest::read(&Caller::anonymous(), &input).unwrap();
-        request
-            .verify_binding(tx, &context, "c", None, KeyBinding::Encryption)
-            .map(|_| ())
+        request.verify_binding(tx, &context, "c", None, KeyBinding::Encryption).map(|_| ())
     };
     let is_verified_again = |result| matches!(result, Err(HandlerError::Needs(Dependency::Evidence(..))));
     let body = container().request();
     let invalid = Document::from_json(b"{}").unwrap_err();
     assert!(is_verified_again(ask(&mut tx, &body, None)));
     assert!(ask(&mut tx, &body, Some(Err(invalid))).is_err());
-    assert!(
-        is_verified_again(ask(&mut tx, &body, None)),
-        "invalid evidence is not kept"
-    );
+    assert!(is_verified_again(ask(&mut tx, &body, None)), "invalid evidence is not kept");
 
     let document = Document::of_platform(Platform::SnpCaci, body["attestation"].clone()).unwrap();
     let proven = Verifier::new(1).verify(&document, &mut Trail::default()).unwrap();
@@ -187,10 +125,7 @@ fn evidence_verification_is_cached_across_requests() {
     // A cached verification result does not skip the key binding check, and is not used for a request with a nonce.
     let mut other_key = body.clone();
     other_key["encrypt"]["publicKey"] = STANDARD.encode("another key").into();
-    assert_eq!(
-        refused(unwrap_refusal(ask(&mut tx, &other_key, None))),
-        (400, "ReportDataMismatch")
-    );
+    assert_eq!(refused(unwrap_refusal(ask(&mut tx, &other_key, None))), (400, "ReportDataMismatch"));
     let mut fresh = body.clone();
     fresh["nonce"] = STANDARD.encode([5; 32]).into();
     assert!(is_verified_again(ask(&mut tx, &fresh, None)), "a nonce is used up");
@@ -217,10 +152,7 @@ fn verify_with(tx: &mut Tx, body: &Value, proven: Option<Proven>, binding: KeyBi
         panic!("the handler needs the evidence verified")
     };
     let proven = proven.map_or_else(|| document.verify(&mut Verifier::new(1), &mut Trail::default()), Ok);
-    context.supply(ResolvedDependency::Evidence(Ok(VerifiedEvidence {
-        outcome: proven.map(Arc::new),
-        nonce,
-    })));
+    context.supply(ResolvedDependency::Evidence(Ok(VerifiedEvidence { outcome: proven.map(Arc::new), nonce })));
     match request.verify_binding(tx, &context, "c", None, binding) {
         Ok(_) => Ok(()),
         Err(HandlerError::Refused(why)) => Err(why),
@@ -242,11 +174,7 @@ fn d28_evidence_must_bind_request_nonce() {
     }
     let without = container().request();
     let result = verify_with(&mut tx, &without, Some(bound_to([5; 32])), KeyBinding::Encryption);
-    assert_eq!(
-        refused(result),
-        (400, "ReportDataMismatch"),
-        "a bound nonce must be in the request"
-    );
+    assert_eq!(refused(result), (400, "ReportDataMismatch"), "a bound nonce must be in the request");
 }
 
 #[test]
@@ -285,11 +213,9 @@ fn d152_status_request_needs_its_key_if_the_clean_room_may_have_an_anchor() {
     let claims = bound_to([0; 32]).claims;
     let mut other_claims = claims.clone();
     other_claims.insert("x-ms-sevsnpvm-hostdata".into(), "ab".repeat(32).into());
-    for (contract, claims, expected) in [
-        ("c", &claims, &key_required),
-        ("other", &claims, &all_admitted),
-        ("c", &other_claims, &all_admitted),
-    ] {
+    for (contract, claims, expected) in
+        [("c", &claims, &key_required), ("other", &claims, &all_admitted), ("c", &other_claims, &all_admitted)]
+    {
         let mut tx = with_policy();
         let kind = Platform::SnpCaci.kind();
         RoomSoftware { contract, kind, claims }.record_anchor(&mut tx).unwrap();
@@ -308,16 +234,9 @@ fn d28_policy_can_require_nonce() {
     tx.put("public:ccf.gov.policies.cleanroom-c", "container-nonce-bound", "[true]");
     let mut body = container().request();
     let result = verify_with(&mut tx, &json!(body.clone()), None, KeyBinding::Encryption);
-    assert_eq!(
-        refused(result),
-        (400, "NonceMissing"),
-        "the code tells the client to retry with a nonce"
-    );
+    assert_eq!(refused(result), (400, "NonceMissing"), "the code tells the client to retry with a nonce");
     body["nonce"] = STANDARD.encode([5; 32]).into();
-    assert_eq!(
-        verify_with(&mut tx, &body, Some(bound_to([5; 32])), KeyBinding::Encryption),
-        Ok(())
-    );
+    assert_eq!(verify_with(&mut tx, &body, Some(bound_to([5; 32])), KeyBinding::Encryption), Ok(()));
 }
 
 #[test]
@@ -338,15 +257,8 @@ fn d27_policy_can_require_uvm_endorsement() {
     let mut body = container().request();
     body["attestation"].as_object_mut().unwrap().remove("uvm_endorsements");
     let mut tx = with_policy();
-    tx.put(
-        "public:ccf.gov.policies.cleanroom-c",
-        "uvm_endorsements-svn",
-        r#"["100"]"#,
-    );
+    tx.put("public:ccf.gov.policies.cleanroom-c", "uvm_endorsements-svn", r#"["100"]"#);
     let result = verify_with(&mut tx, &body, None, KeyBinding::Encryption);
     assert_eq!(refused(result), (400, "VerifySnpAttestationFailed"));
-    assert_eq!(
-        verify_with(&mut tx, &container().request(), None, KeyBinding::Encryption),
-        Ok(())
-    );
+    assert_eq!(verify_with(&mut tx, &container().request(), None, KeyBinding::Encryption), Ok(()));
 }

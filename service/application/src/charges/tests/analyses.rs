@@ -23,14 +23,8 @@ fn analysis_requires_approval_from_every_budget_owner() {
     assert_eq!(refused(run(&mut tx)), (403, "OwnerNotAsked"), "all parties own it");
     approve(&mut tx, "a", &["active", OTHER], &["active", OTHER]);
     let answer = run(&mut tx).unwrap();
-    assert_eq!(
-        answer["analysis"],
-        json!({"language": "sql", "text": "select 1", "smallestGroup": 10})
-    );
-    assert_eq!(
-        (&answer["parameters"], &answer["left"]),
-        (&parameters["parameters"], &json!({"privacy": 7500}))
-    );
+    assert_eq!(answer["analysis"], json!({"language": "sql", "text": "select 1", "smallestGroup": 10}));
+    assert_eq!((&answer["parameters"], &answer["left"]), (&parameters["parameters"], &json!({"privacy": 7500})));
 
     let asked = Input {
         params: vec![("documentId", "a".to_owned()), ("option", "execution".to_owned())],
@@ -85,10 +79,7 @@ fn run_requires_all_parameters_within_range() {
     let mut tx = with_budgets(&json!([{"name": "privacy", "most": 8000}]));
     approve(&mut tx, "a", &["active", OTHER], &["active", OTHER]);
     for (parameters, says) in [
-        (
-            json!({}),
-            "'top' must be a whole number from 1 to 50, but it is missing",
-        ),
+        (json!({}), "'top' must be a whole number from 1 to 50, but it is missing"),
         (json!({"top": 51}), "but it is 51"),
         (json!({"top": "5"}), "but it is \"5\""),
         (json!({"top": 5.5}), "but it is 5.5"),
@@ -103,17 +94,11 @@ fn run_requires_all_parameters_within_range() {
         "finalVotes":[{"approverId":"stranger","ballot":"accepted"}]}"#;
     tx.put(USER_DOCUMENT.accepted, "free", free);
     let free = send(&mut tx, NOW, Some("free"), &json!({}), None).unwrap_err();
-    assert!(
-        free.code == "OwnerNotAsked" && free.message.contains("m[active], m[other]"),
-        "{free}"
-    );
+    assert!(free.code == "OwnerNotAsked" && free.message.contains("m[active], m[other]"), "{free}");
     let unknown = send(&mut tx, NOW, Some("b"), &json!({}), None);
     assert_eq!(refused(unknown), (403, "UserDocumentNotAccepted"));
     tx.put(USER_DOCUMENT.accepted, "b", r#"{"contractId":"c","data":1}"#);
-    assert_eq!(
-        refused(send(&mut tx, NOW, Some("b"), &json!({}), None)),
-        (403, "NotAnAnalysis")
-    );
+    assert_eq!(refused(send(&mut tx, NOW, Some("b"), &json!({}), None)), (403, "NotAnAnalysis"));
 }
 
 #[test]
@@ -123,11 +108,7 @@ fn analysis_is_validated_when_drafted() {
         let approvers = json!([{"approverId": approver, "approverIdType": "member"}]);
         let analysis = json!({"language": "sql", "text": "select 1", "amounts": amounts});
         let draft = json!({"contractId": "c", "data": {"analysis": analysis}, "approvers": approvers}).to_string();
-        put_user_document(
-            &mut tx.clone(),
-            &member("active"),
-            (&input("documentId", "a", "", draft.as_bytes())).into(),
-        )
+        put_user_document(&mut tx.clone(), &member("active"), (&input("documentId", "a", "", draft.as_bytes())).into())
     };
     for (amounts, approver, says) in [
         (json!({"privcy": 1}), OTHER, "no budget 'privcy'"),

@@ -31,10 +31,8 @@ fn request_secret(tx: &mut Tx, room: &CleanRoom) -> Result<Value, &'static str> 
         params: vec![("contractId", "c".into()), ("secretName", "x_s".into())],
         ..input("", "", "", room.request().to_string().as_bytes())
     };
-    run_attested(tx, |tx, context| {
-        secrets::get_secret(tx, &Caller::anonymous(), &input, context)
-    })
-    .map_err(|why| why.code)?;
+    run_attested(tx, |tx, context| secrets::get_secret(tx, &Caller::anonymous(), &input, context))
+        .map_err(|why| why.code)?;
     Ok(serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap())
 }
 
@@ -47,10 +45,7 @@ fn store(tx: &mut Tx, claims: &Value, delegator: &Value) {
 }
 
 fn inactive(tx: &mut Tx) -> Value {
-    let input = Input {
-        params: request("", "", "").params,
-        ..input("", "", "inactive=true", b"")
-    };
+    let input = Input { params: request("", "", "").params, ..input("", "", "inactive=true", b"") };
     body(&list_delegates(tx, &member("accepted"), &input).unwrap())["inactive"].take()
 }
 
@@ -118,11 +113,7 @@ fn d54_delegation_without_recorded_endorsement_admits_no_clean_room() {
     let mut tx = with_policy();
     tx.put(POLICY, "pcr4", r#"["another image"]"#);
     let claims = json!({"pcr4": [machine().register(4)]});
-    store(
-        &mut tx,
-        &claims,
-        &json!({HOST_DATA: claims_of(&container())[HOST_DATA]}),
-    );
+    store(&mut tx, &claims, &json!({HOST_DATA: claims_of(&container())[HOST_DATA]}));
     assert_eq!(request_secret(&mut tx, &machine()), Err(REFUSED));
     assert_eq!(get(&mut tx, "secrets", "x_s"), claims);
     assert!(inactive(&mut tx)[0]["reason"].to_string().contains("UVM endorsement"));
@@ -151,14 +142,8 @@ fn d54_audit_applies_recorded_rules_and_flags_older_releases() {
         let required = "the current rules also require uvm_endorsements-did, uvm_endorsements-feed";
         assert_eq!(gap(&current, None), None);
         assert_eq!(gap(&earlier, Some(&endorsed)), None);
-        assert_eq!(
-            gap(&earlier, Some(&bare)),
-            Some(format!("{required}, which the evidence does not prove"))
-        );
-        assert_eq!(
-            gap(&earlier, None),
-            Some(format!("{required}, which the service did not check"))
-        );
+        assert_eq!(gap(&earlier, Some(&bare)), Some(format!("{required}, which the evidence does not prove")));
+        assert_eq!(gap(&earlier, None), Some(format!("{required}, which the service did not check")));
     }
 }
 

@@ -20,12 +20,7 @@ fn deleting_draft_frees_its_id() {
     assert_eq!(author, r#"{"draftId":"c","id":"active","idType":"member"}"#);
     let mut tx = commit(tx);
     assert_eq!(refused(delete(&mut tx, "active", "")), (404, "ContractNotFound"));
-    put_contract(
-        &mut tx,
-        &member("active"),
-        (&input("contractId", "c", "", br#"{"data":2}"#)).into(),
-    )
-    .unwrap();
+    put_contract(&mut tx, &member("active"), (&input("contractId", "c", "", br#"{"data":2}"#)).into()).unwrap();
 }
 
 #[test]
@@ -47,11 +42,7 @@ fn proposed_and_accepted_contracts_cannot_be_deleted() {
     let actions = json!({"actions": [{"name": "set_contract", "args": {"contractId": "c", "contract": {"data": 1}}}]});
     propose(&mut tx, "p", "Open", &actions.to_string());
     let why = delete(&mut tx, "active", "").unwrap_err();
-    assert_eq!(
-        (why.status, why.code, why.message.contains("proposal p ")),
-        (409, "ContractProposed", true),
-        "{why}"
-    );
+    assert_eq!((why.status, why.code, why.message.contains("proposal p ")), (409, "ContractProposed", true), "{why}");
     let mut tx = with_contract();
     tx.put(ACCEPTED_CONTRACTS, "c", r#"{"data":1}"#);
     assert_eq!(refused(delete(&mut tx, "active", "")), (405, "ContractAlreadyAccepted"));
@@ -71,19 +62,13 @@ fn only_parties_can_delete_draft_that_lists_parties() {
 /// and documents.
 #[test]
 fn contract_with_secrets_or_documents_cannot_be_deleted() {
-    for (table, named) in [
-        ("secrets-c", "secret 'x'"),
-        ("public:documents", "document 'x'"),
-        ("public:accepted_user_documents", "'x'"),
-    ] {
+    for (table, named) in
+        [("secrets-c", "secret 'x'"), ("public:documents", "document 'x'"), ("public:accepted_user_documents", "'x'")]
+    {
         let mut tx = with_contract();
         tx.put(table, "x", r#"{"contractId":"c","data":1}"#);
         let why = delete(&mut tx, "active", "").unwrap_err();
-        assert_eq!(
-            (why.status, why.code, why.message.contains(named)),
-            (409, "ContractInUse", true),
-            "{why}"
-        );
+        assert_eq!((why.status, why.code, why.message.contains(named)), (409, "ContractInUse", true), "{why}");
     }
     let mut tx = with_contract();
     tx.put("public:documents", "x", r#"{"contractId":"other","data":"c"}"#);
@@ -94,11 +79,7 @@ fn contract_with_secrets_or_documents_cannot_be_deleted() {
 fn selected_document_drafts_are_deleted_atomically_with_contract() {
     let documents = |tx: &mut Tx| {
         for (id, contract) in [("note-1", "c"), ("note-2", "c"), ("note-3", "other")] {
-            tx.put(
-                "public:documents",
-                id,
-                format!(r#"{{"contractId":"{contract}","data":1}}"#),
-            );
+            tx.put("public:documents", id, format!(r#"{{"contractId":"{contract}","data":1}}"#));
         }
     };
     let mut tx = with_contract();
@@ -113,10 +94,7 @@ fn selected_document_drafts_are_deleted_atomically_with_contract() {
         documents(&mut tx);
         tx.put(table, id, r#"{"contractId":"c","data":1}"#);
         let mut tx = commit(tx);
-        assert_eq!(
-            refused(delete(&mut tx, "active", "documents=note-")),
-            (409, "ContractInUse")
-        );
+        assert_eq!(refused(delete(&mut tx, "active", "documents=note-")), (409, "ContractInUse"));
         assert!(tx.writes().is_empty());
     }
 }
@@ -129,18 +107,12 @@ fn deleting_document_draft_requires_write_access() {
         tx.put(table, "d", r#"{"contractId":"c","data":1}"#);
     }
     let mut tx = commit(tx);
-    assert_eq!(
-        refused(delete_member_document(&mut tx, &user("u"), &request())),
-        (403, "CallerNotAuthorized")
-    );
+    assert_eq!(refused(delete_member_document(&mut tx, &user("u"), &request())), (403, "CallerNotAuthorized"));
     delete_member_document(&mut tx, &member("active"), &request()).unwrap();
     delete_user_document(&mut tx, &user("u"), &request()).unwrap();
     let mut tx = commit(tx);
     assert!(!tx.has(MEMBER_DOCUMENT.drafts, b"d") && !tx.has(USER_DOCUMENT.drafts, b"d"));
-    assert_eq!(
-        refused(delete_user_document(&mut tx, &user("u"), &request())),
-        (404, "UserDocumentNotFound")
-    );
+    assert_eq!(refused(delete_user_document(&mut tx, &user("u"), &request())), (404, "UserDocumentNotFound"));
     tx.put(MEMBER_DOCUMENT.accepted, "d", r#"{"contractId":"c","data":1}"#);
     assert_eq!(
         refused(delete_member_document(&mut tx, &member("active"), &request())),

@@ -26,11 +26,7 @@ fn service() -> Tx {
 }
 
 fn store(tx: &mut Tx, id: &str, value: &str) {
-    tx.put(
-        &secrets::table("c"),
-        id.to_owned(),
-        json!({ "value": value }).to_string(),
-    );
+    tx.put(&secrets::table("c"), id.to_owned(), json!({ "value": value }).to_string());
 }
 
 fn input(room: &CleanRoom, contract: &str, id: &str, query: &str) -> Input {
@@ -44,9 +40,7 @@ fn input(room: &CleanRoom, contract: &str, id: &str, query: &str) -> Input {
 
 fn access_at(now: u64, tx: &mut Tx, room: &CleanRoom, (contract, id): (&str, &str), query: &str) -> Result<Value> {
     let input = input(room, contract, id, query);
-    let outcome = run_attested_at(now, tx, |tx, context| {
-        access_grant(tx, &Caller::anonymous(), &input, context)
-    })?;
+    let outcome = run_attested_at(now, tx, |tx, context| access_grant(tx, &Caller::anonymous(), &input, context))?;
     Ok(serde_json::from_str(&room.unwrap_response(outcome)).unwrap())
 }
 
@@ -71,10 +65,7 @@ fn access_for_outputs_needs_permission_and_releases_no_key() {
     let mut tx = service();
     let line = BUCKET.replace("{},", r#"{},"jobOutputs":"https://store.example/job-outputs","#);
     store(&mut tx, "ada_open", &format!("{KEY_FILE}{VAULT}{line}"));
-    assert_eq!(
-        refused(access(&mut tx, "ada_both", "purpose=output")),
-        (403, "OutputsNotAllowed")
-    );
+    assert_eq!(refused(access(&mut tx, "ada_both", "purpose=output")), (403, "OutputsNotAllowed"));
     assert_eq!(last_record(&mut tx), None);
     let response = access(&mut tx, "ada_open", "purpose=output").unwrap();
     assert_eq!(response["grant"], line.trim_end());
@@ -95,14 +86,8 @@ fn the_service_sets_every_claim() {
     assert_eq!(key["aud"], "https://vault.example");
     assert_eq!((&key["iat"], &key["exp"]), (&json!(now - 60), &json!(now + 300)));
     assert_eq!(key["nbf"], key["iat"]);
-    assert_eq!(
-        (&key["cgs_contract"], &key["cgs_platform"]),
-        (&json!("c"), &json!("snp-caci"))
-    );
-    assert_eq!(
-        key["cgs_host_data"],
-        "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20"
-    );
+    assert_eq!((&key["cgs_contract"], &key["cgs_platform"]), (&json!("c"), &json!("snp-caci")));
+    assert_eq!(key["cgs_host_data"], "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20");
     assert_eq!(key["cgs_measurement"].as_str().unwrap().len(), 96);
     assert_eq!(key["cgs_transaction"], crate::testing::RELEASED_IN.to_string());
     assert!(key.get(AWS_TAGS).is_none() && key.get("cgs_operator").is_none());
@@ -138,10 +123,7 @@ fn the_public_record_names_the_access_but_no_address() {
         let response = access(&mut tx, "ada_both", query).unwrap();
         assert_eq!(response.get("storeToken").is_some(), query.is_empty());
         let record = last_record(&mut tx).unwrap();
-        assert_eq!(
-            (&record["kind"], &record["access"]),
-            (&json!("secret"), &json!(accessed))
-        );
+        assert_eq!((&record["kind"], &record["access"]), (&json!("secret"), &json!(accessed)));
         assert_eq!(record["subject"], "urn:cgs:owner:ada:c");
         assert!(!record.to_string().contains(".example") && !record.to_string().contains("amazonaws"));
     }
@@ -155,10 +137,7 @@ fn the_subject_survives_a_new_contract_version() {
     let policy = json!([machine().register(4)]).to_string();
     tx.put("public:ccf.gov.policies.cleanroom-d", "pcr4", policy);
     let token = claims(&access_at(NOW, &mut tx, &machine(), ("d", "ada_both"), "").unwrap()["keyToken"]);
-    assert_eq!(
-        (&token["sub"], &token["cgs_contract"]),
-        (&json!("urn:cgs:owner:ada:c"), &json!("d"))
-    );
+    assert_eq!((&token["sub"], &token["cgs_contract"]), (&json!("urn:cgs:owner:ada:c"), &json!("d")));
     let input = crate::testing::input("contractId", "d", "", b"");
     let identity = body(&get_owner_identity(&mut tx, &member("active"), &input).unwrap());
     assert_eq!(identity["subject"], "urn:cgs:owner:active:c");
@@ -200,20 +179,14 @@ fn the_ordinary_route_never_issues_an_owner_subject() {
     // A contract can otherwise always use its own ID.
     let id = "urn:cgs:owner:ada:c";
     tx.put(ACCEPTED_CONTRACTS, id, r#"{"data":1}"#);
-    assert_eq!(
-        refused(super::super::token::check_subject(&mut tx, id, id, NOW)),
-        (403, "SubjectNotAllowed")
-    );
+    assert_eq!(refused(super::super::token::check_subject(&mut tx, id, id, NOW)), (403, "SubjectNotAllowed"));
 }
 
 #[test]
 fn no_token_is_issued_while_an_older_node_could_issue_the_same_subject() {
     let mut tx = service();
     tx.remove(FORMAT, UNIT_KEY.to_vec());
-    assert_eq!(
-        refused(access(&mut tx, "ada_both", "")),
-        (405, "OwnerTokensNotAvailable")
-    );
+    assert_eq!(refused(access(&mut tx, "ada_both", "")), (405, "OwnerTokensNotAvailable"));
     assert_eq!(last_record(&mut tx), None);
 }
 
@@ -235,10 +208,7 @@ fn secrets_without_owner_services_are_neither_released_nor_recorded() {
         assert_eq!(refused(access(&mut tx, id, query)), (404, expected), "{id}");
     }
     assert_eq!(last_record(&mut tx), None);
-    assert_eq!(
-        refused(require_plain_secret("ada_wrapped", VAULT)),
-        (400, "GrantNeedsKeyService")
-    );
+    assert_eq!(refused(require_plain_secret("ada_wrapped", VAULT)), (400, "GrantNeedsKeyService"));
     assert!(require_plain_secret("ada_password", "cgs-key: hunter2").is_ok());
     assert!(require_plain_secret("ada_stored", &format!("{KEY_FILE}{BUCKET}")).is_ok());
 }
@@ -247,11 +217,7 @@ fn secrets_without_owner_services_are_neither_released_nor_recorded() {
 fn tokens_count_only_with_the_first_release_of_their_grant() {
     let mut tx = service();
     let limits = json!([{ "kind": "secret", "most": 1 }, { "kind": "token", "most": 1 }]);
-    tx.put(
-        CONTRACT_TERMS,
-        "c",
-        json!({ "terms": { "limits": limits } }).to_string(),
-    );
+    tx.put(CONTRACT_TERMS, "c", json!({ "terms": { "limits": limits } }).to_string());
     let proof = received(&access(&mut tx, "ada_both", "").unwrap()["grant"]);
     let mut later = |query: &str| access_at(NOW + HOUR, &mut tx, &container(), ("c", "ada_both"), query);
     assert_eq!(refused(later("")), (403, "LimitReached"));
@@ -261,25 +227,15 @@ fn tokens_count_only_with_the_first_release_of_their_grant() {
     let renewed = later(&format!("purpose=renew&{proof}")).unwrap();
     assert_eq!(renewed.as_object().unwrap().keys().collect::<Vec<_>>(), ["storeToken"]);
     let record = last_record(&mut tx).unwrap();
-    assert_eq!(
-        (&record["kind"], &record["access"]),
-        (&json!("owner-token"), &json!("data"))
-    );
+    assert_eq!((&record["kind"], &record["access"]), (&json!("owner-token"), &json!("data")));
 }
 
 #[test]
 fn no_token_is_renewed_after_the_contract_ends_or_the_grant_is_deleted() {
     let mut tx = service();
-    let renew = format!(
-        "purpose=renew&{}",
-        received(&access(&mut tx, "ada_both", "").unwrap()["grant"])
-    );
+    let renew = format!("purpose=renew&{}", received(&access(&mut tx, "ada_both", "").unwrap()["grant"]));
     let mut ended = tx.clone();
-    ended.put(
-        CONTRACT_TERMS,
-        "c",
-        r#"{"terms":{"validUntil":"2001-01-01T00:00:00Z"}}"#,
-    );
+    ended.put(CONTRACT_TERMS, "c", r#"{"terms":{"validUntil":"2001-01-01T00:00:00Z"}}"#);
     assert_eq!(refused(access(&mut ended, "ada_both", &renew)), (403, "ContractEnded"));
     tx.remove(&secrets::table("c"), "ada_both");
     assert_eq!(refused(access(&mut tx, "ada_both", &renew)), (404, "SecretNotFound"));

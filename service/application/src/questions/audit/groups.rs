@@ -47,9 +47,7 @@ fn replay_join(tx: &mut Tx, run: RunId<'_>, attempt: u64, seat: &Seat) -> Result
     let question = require_run(tx, contract, id, "groups")?;
     let (time, clock) = terms::recorded_time(&seat.room);
     if time != Some(terms::time(tx, contract, clock)?) {
-        return Ok(Some(
-            "the record has no timestamp, or is dated before the latest signed request".into(),
-        ));
+        return Ok(Some("the record has no timestamp, or is dated before the latest signed request".into()));
     }
     let now = seat.joined_at();
     require_open(id, &question, &now)?;

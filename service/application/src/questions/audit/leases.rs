@@ -35,9 +35,7 @@ fn replay(tx: &mut Tx, (contract, id): (&str, &str), after: &Lease, starts_run: 
     let run = require_run(tx, contract, id, "leases")?;
     let (time, clock) = terms::recorded_time(&after.room);
     if time != Some(terms::time(tx, contract, clock)?) {
-        return Ok(Some(
-            "the record has no timestamp, or is dated before the latest signed request".into(),
-        ));
+        return Ok(Some("the record has no timestamp, or is dated before the latest signed request".into()));
     }
     let now = after.written_at();
     require_open(id, &run, &now)?;
@@ -65,9 +63,7 @@ fn replay(tx: &mut Tx, (contract, id): (&str, &str), after: &Lease, starts_run: 
     };
     expected.room.clone_from(&after.room);
     if expected != *after {
-        return Ok(Some(
-            "the record contains changes that this step does not explain".into(),
-        ));
+        return Ok(Some("the record contains changes that this step does not explain".into()));
     }
     policy_difference(tx, contract, &after.room, clock)
 }

@@ -18,24 +18,15 @@ impl World {
             "contractId": "c", "data": {"table": {"data": format!("owner/{name}")}},
             "approvers": [{"approverId": owner, "approverIdType": "member"}],
         });
-        self.tx
-            .put(USER_DOCUMENT.accepted, format!("c.{name}"), record.to_string());
+        self.tx.put(USER_DOCUMENT.accepted, format!("c.{name}"), record.to_string());
         self.set_granted(owner, name, true);
     }
 
     /// If `item` is a document, grants or withdraws consent to it. Otherwise stores or deletes the key of the table
     /// `item`.
     pub(super) fn set_granted(&mut self, owner: &str, item: &str, is_granted: bool) {
-        let params = [
-            ("contractId", "c"),
-            ("documentId", item),
-            ("secretName", item),
-            ("option", "execution"),
-        ];
-        let request = Input {
-            params: params.map(|(name, value)| (name, value.to_owned())).into(),
-            ..Input::default()
-        };
+        let params = [("contractId", "c"), ("documentId", item), ("secretName", item), ("option", "execution")];
+        let request = Input { params: params.map(|(name, value)| (name, value.to_owned())).into(), ..Input::default() };
         let (tx, caller) = (&mut self.tx, member(owner));
         match (tx.has(USER_DOCUMENT.accepted, item.as_bytes()), is_granted) {
             (true, true) => enable_document(tx, &caller, &request).map(drop),
@@ -69,14 +60,8 @@ impl World {
         let payload =
             json!({"contractId": "c", "resultId": id, "commitment": result["commitment"], "decision": decision});
         let (key, payload) = (&self.ada.key, payload.to_string());
-        let signed = cose::sign_governance(
-            key,
-            &self.ada.id,
-            "result_decision",
-            1_796_000_000,
-            None,
-            payload.as_bytes(),
-        );
+        let signed =
+            cose::sign_governance(key, &self.ada.id, "result_decision", 1_796_000_000, None, payload.as_bytes());
         json!({"request": STANDARD.encode(signed.unwrap()), "share": STANDARD.encode(&opened[..44])})
     }
 
@@ -88,12 +73,9 @@ impl World {
 
 #[test]
 fn withdrawal_blocks_every_step_until_consent_is_restored() {
-    for (item, code) in [
-        ("counts", DISABLED),
-        ("c.patients", DISABLED),
-        ("c.patients.v2", DISABLED),
-        ("patients", "TableKeyDeleted"),
-    ] {
+    for (item, code) in
+        [("counts", DISABLED), ("c.patients", DISABLED), ("c.patients.v2", DISABLED), ("patients", "TableKeyDeleted")]
+    {
         let mut world = World::with_analysis(|_| json!({"amounts": {"privacy": 100}}));
         let [ada, birch] = [&world.ada, &world.birch].map(|person| person.id.clone());
         world.add_table("patients", &birch);
@@ -173,12 +155,7 @@ impl World {
     }
 
     pub(super) fn send_from<B, T>(&mut self, room: &CleanRoom, handler: Handler<B, T>, data: &Value) -> Result<Value> {
-        let output = self.call(
-            handler,
-            &Caller::anonymous(),
-            "q",
-            &room.signed_request(&data.to_string()),
-        )?;
+        let output = self.call(handler, &Caller::anonymous(), "q", &room.signed_request(&data.to_string()))?;
         Ok(body(output.output()))
     }
 
@@ -197,16 +174,9 @@ fn trusted_host_answers_only_questions_about_tables_allowed_for_it() {
     let host = world.admit_trusted_host();
     world.ask("q", 60).unwrap();
     let failure = json!({"code": "DataMissing"});
-    assert_eq!(
-        refused(world.send_from(&host, begin, &json!({}))),
-        NOT_ALLOWED,
-        "no table is known"
-    );
+    assert_eq!(refused(world.send_from(&host, begin, &json!({}))), NOT_ALLOWED, "no table is known");
     world.add_table("patients", &ada);
-    assert_eq!(
-        (world.open_questions(&host), world.open_questions(&container())),
-        (0, 1)
-    );
+    assert_eq!((world.open_questions(&host), world.open_questions(&container())), (0, 1));
     assert_eq!(refused(world.send_from(&host, begin, &json!({}))), NOT_ALLOWED);
     assert_eq!(refused(world.send_from(&host, fail, &failure)), NOT_ALLOWED);
     world.begin("q").unwrap();

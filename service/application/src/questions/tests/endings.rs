@@ -12,13 +12,8 @@ fn askers_list_restricts_questions_and_forbids_direct_runs() {
     let (ada, request) = world.sign_question(|world| &world.ada, "a", &json!({"youngest": 60}));
     let why = world.call(ask, &ada, "a", &request).unwrap_err();
     assert_eq!(why.code, "NotAsker");
-    assert!(
-        why.message.contains(&format!("Allowed members: m[{}]", world.birch.id)),
-        "{why}"
-    );
-    let sent = container()
-        .signed_request(r#"{"parameters":{"youngest":60}}"#)
-        .to_string();
+    assert!(why.message.contains(&format!("Allowed members: m[{}]", world.birch.id)), "{why}");
+    let sent = container().signed_request(r#"{"parameters":{"youngest":60}}"#).to_string();
     let run = Input {
         params: vec![("contractId", "c".to_owned()), ("documentId", "counts".to_owned())],
         ..input("", "", "", sent.as_bytes())
@@ -59,12 +54,7 @@ fn questions_cannot_start_or_be_answered_without_consent() {
     let contract = input("contractId", "c", "", b"");
     disable_contract(&mut world.tx, &ada, &contract).unwrap();
     world.tx = commit(world.tx.clone());
-    for refusal in [
-        world.ask("s", 60),
-        world.begin("q"),
-        world.begin("r"),
-        world.send(answer, "r", &content("1")),
-    ] {
+    for refusal in [world.ask("s", 60), world.begin("q"), world.begin("r"), world.send(answer, "r", &content("1"))] {
         assert_eq!(refused(refusal), (403, "ContractDisabled"));
     }
     enable_contract(&mut world.tx, &ada, &contract).unwrap();
@@ -126,8 +116,5 @@ fn started_question_expires_after_seven_days() {
     assert_eq!(world.states(), ["Begun"]);
     world.now += 1000;
     assert_eq!(world.states(), ["Expired"]);
-    assert_eq!(
-        refused(world.send(answer, "q", &content("1"))),
-        (409, "QuestionExpired")
-    );
+    assert_eq!(refused(world.send(answer, "q", &content("1"))), (409, "QuestionExpired"));
 }

@@ -40,10 +40,7 @@ impl World {
 
     /// Sends a read request as Birch, and returns the response with the number of entries that the handler read.
     fn read<T>(&self, handler: Reader<T>, query: &str) -> Result<(Value, usize)> {
-        let mut asked = Input {
-            now: self.now,
-            ..input("contractId", "c", query, b"")
-        };
+        let mut asked = Input { now: self.now, ..input("contractId", "c", query, b"") };
         asked.params.push(("questionId", "first".to_owned()));
         let mut tx = Tx::new(self.tx.base().clone());
         let output = handler(&mut tx, &member(&self.birch.id), &asked)?;
@@ -58,9 +55,7 @@ impl World {
             let (page, _) = self.read(handler, &query).unwrap();
             let listed = page["value"].as_array().unwrap().iter();
             ids.extend(listed.map(|record| record["id"].as_str().unwrap().to_owned()));
-            next = page["nextLink"]
-                .as_str()
-                .map(|link| link.split_once('?').unwrap().1.to_owned());
+            next = page["nextLink"].as_str().map(|link| link.split_once('?').unwrap().1.to_owned());
         }
         ids
     }
@@ -75,10 +70,8 @@ impl World {
             run_attested_at(self.now, &mut tx, |tx, context| handler(tx, &asked, context)).unwrap();
             tx
         };
-        let asking = run(
-            &|tx, asked, context| ask(tx, &caller, asked.into(), context).map(AttestedOutput::untyped),
-            &request,
-        );
+        let asking =
+            run(&|tx, asked, context| ask(tx, &caller, asked.into(), context).map(AttestedOutput::untyped), &request);
         let polling = run(
             &|tx, asked, context| {
                 list_open(tx, &Caller::anonymous(), asked.into(), context).map(AttestedOutput::untyped)
@@ -89,11 +82,7 @@ impl World {
         let step = audit::QuestionStep {
             contract: "c",
             id: "new",
-            written: asking
-                .writes()
-                .get(&table("c"), b"new")
-                .flatten()
-                .map(|record| &record[..]),
+            written: asking.writes().get(&table("c"), b"new").flatten().map(|record| &record[..]),
             charge: None,
             has_result: false,
             has_lease: false,
@@ -106,19 +95,10 @@ impl World {
             ("show", self.read(get_question, "").unwrap().1),
             ("inbox", self.read(get_inbox, "recent=true").unwrap().1),
         ];
-        for query in [
-            "limit=8",
-            "limit=8&order=newest&charged=true",
-            "state=open",
-            "ids=first",
-        ] {
+        for query in ["limit=8", "limit=8&order=newest&charged=true", "state=open", "ids=first"] {
             work.push((query, self.read(list_questions, query).unwrap().1));
         }
-        for query in [
-            "limit=8&order=newest",
-            "limit=8&order=newest&answers=false",
-            "state=open",
-        ] {
+        for query in ["limit=8&order=newest", "limit=8&order=newest&answers=false", "state=open"] {
             work.push((query, self.read(list_results, query).unwrap().1));
         }
         work
@@ -149,10 +129,7 @@ fn pages_add_up_to_the_whole_list() {
 
     let same = |youngest: u8| {
         let fingerprint = crypto::sha256(format!(r#"["counts",{{"youngest":{youngest}}}]"#).as_bytes());
-        world.all_pages(
-            list_questions,
-            &format!("limit=2&fingerprint={}", hex::encode(fingerprint)),
-        )
+        world.all_pages(list_questions, &format!("limit=2&fingerprint={}", hex::encode(fingerprint)))
     };
     assert_eq!((same(60).len(), same(61).len()), (5, 0));
     let (page, _) = world.read(list_questions, "limit=1&charged=true").unwrap();
@@ -162,14 +139,7 @@ fn pages_add_up_to_the_whole_list() {
     let results = ["answered-3", "answered-2", "answered-1", "answered-0", "first"];
     assert_eq!(world.all_pages(list_results, "limit=2&order=newest"), results);
     assert_eq!(world.all_pages(list_results, "state=open"), ["first"]);
-    for query in [
-        "limit=0",
-        "limit=1001",
-        "after=xy",
-        "order=up",
-        "state=closed",
-        "fingerprint=ab",
-    ] {
+    for query in ["limit=0", "limit=1001", "after=xy", "order=up", "state=closed", "fingerprint=ab"] {
         let refusal = refused(world.read(list_questions, query));
         assert_eq!(refusal, (400, "InvalidQueryParameterValue"), "{query}");
     }
@@ -192,21 +162,14 @@ fn files_are_listed_without_answers() {
 fn inbox_omits_older_results_only_on_request() {
     let world = World::with_history(52);
     let results = |query: &str| {
-        let mut items = world.read(get_inbox, query).unwrap().0["value"]
-            .as_array()
-            .unwrap()
-            .clone();
+        let mut items = world.read(get_inbox, query).unwrap().0["value"].as_array().unwrap().clone();
         items.retain(|item| item["kind"] == "result");
         items
     };
     assert_eq!(results("").len(), 52);
     let recent = results("recent=true");
     assert_eq!(recent.len(), 50);
-    assert!(
-        recent
-            .iter()
-            .all(|item| item["id"] != "answered-0" && item["id"] != "answered-1")
-    );
+    assert!(recent.iter().all(|item| item["id"] != "answered-0" && item["id"] != "answered-1"));
     let newest = recent.iter().find(|item| item["id"] == "answered-51").unwrap();
     let TxId { seqno, .. } = world.tx.base().tx_id();
     assert_eq!(newest["openableFrom"], seqno);
@@ -239,10 +202,7 @@ fn index_finds_exactly_the_open_questions() {
         }
     }
     let mut tx = commit(world.tx);
-    let same_boot = Uptime {
-        start: "ab".into(),
-        seconds: week,
-    };
+    let same_boot = Uptime { start: "ab".into(), seconds: week };
     for uptime in [None, Some(same_boot)] {
         let date = template.time;
         let now = Instant { date, uptime };

@@ -36,10 +36,7 @@ fn approver(id: &str) -> Value {
 }
 
 fn merged(mut first: Value, second: &Value) -> Value {
-    first
-        .as_object_mut()
-        .unwrap()
-        .extend(second.as_object().unwrap().clone());
+    first.as_object_mut().unwrap().extend(second.as_object().unwrap().clone());
     first
 }
 
@@ -89,10 +86,7 @@ impl World {
 
     /// Returns the run `r` as members see it.
     fn shown_run(&mut self) -> Value {
-        let request = Input {
-            now: self.now,
-            ..input("contractId", "c", "ids=r", b"")
-        };
+        let request = Input { now: self.now, ..input("contractId", "c", "ids=r", b"") };
         body(&list_questions(&mut self.tx, &member(ANALYST), &request).unwrap())["value"][0].take()
     }
 
@@ -126,8 +120,7 @@ impl World {
         let file = json!({"root": digit.repeat(64), "length": 7, "format": format, "digests": "AA"});
         let store = json!({ OUTPUTS_FIELD: STORE });
         let grant = format!("AGE-SECRET-KEY-1TEST\n{INPUT_LINE}{file}\n{STORE_LINE}{store}\n");
-        self.tx
-            .put("secrets-c", secret.to_owned(), json!({"value": grant}).to_string());
+        self.tx.put("secrets-c", secret.to_owned(), json!({"value": grant}).to_string());
         self.tx = commit(self.tx.clone());
     }
 
@@ -222,12 +215,7 @@ impl World {
             list_open(tx, &Caller::anonymous(), (&request).into(), context)
         });
         let listed = body(listed.unwrap().output());
-        listed["value"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|question| question["id"].clone())
-            .collect()
+        listed["value"].as_array().unwrap().iter().map(|question| question["id"].clone()).collect()
     }
 
     /// Moves Ada's place in the contract to the member `successor`, as `extend_contract` does.
@@ -258,30 +246,15 @@ fn invalid_job_is_refused_before_anybody_is_asked() {
         (job, "limits", json!([600, 2048, 64, 512, 128]), invalid),
         (job, "kind", json!({"python": null}), invalid),
         (terms, "needs", json!(1), invalid),
-        (
-            terms,
-            "recipients",
-            json!([{"id": ada, "idType": "member"}]),
-            "JobTermsChanged",
-        ),
+        (terms, "recipients", json!([{"id": ada, "idType": "member"}]), "JobTermsChanged"),
         (terms, "firstReviewers", json!([ada]), "JobTermsChanged"),
         (claims, "data", json!("visits"), "InputNotGranted"),
         (claims, "version", json!("c".repeat(64)), "InputReplaced"),
         (claims, "format", json!("tsv"), "InputReplaced"),
-        (
-            "/data/analysis/job/store",
-            "location",
-            json!("https://other.example/outputs"),
-            "InputReplaced",
-        ),
+        ("/data/analysis/job/store", "location", json!("https://other.example/outputs"), "InputReplaced"),
         ("", "approvers", json!([approver(&ada)]), "ApproversMismatch"),
         ("", "approvers", json!([approver(&ada), namesake]), "ApproversMismatch"),
-        (
-            "",
-            "approvers",
-            json!([approver(&ada), approver(&birch), approver(ANALYST)]),
-            "ApproversMismatch",
-        ),
+        ("", "approvers", json!([approver(&ada), approver(&birch), approver(ANALYST)]), "ApproversMismatch"),
         ("", "data", json!("not a job"), "DocumentIdReserved"),
     ] {
         let mut draft = world.job_draft();
@@ -329,10 +302,7 @@ fn proposal_repeats_the_checks_of_a_job_draft() {
     let mut draft = world.job_draft();
     let approvers = draft["approvers"].take();
     world.tx = commit(world.write_draft(&member(ANALYST), JOB, &draft).unwrap());
-    assert_eq!(
-        refused(world.propose_stored(&json!([approver(ANALYST)]))),
-        (400, "ApproversMismatch")
-    );
+    assert_eq!(refused(world.propose_stored(&json!([approver(ANALYST)]))), (400, "ApproversMismatch"));
     world.grant(&format!("{}_patients", world.ada.id), "c", "csv");
     assert_eq!(refused(world.propose_stored(&approvers)), REPLACED);
 }
@@ -428,16 +398,10 @@ fn audit_reports_run_that_is_hidden_from_the_count() {
 #[test]
 fn job_runs_only_on_request_and_waits_seven_days_for_a_runner() {
     let mut world = World::with_job(|job| job["runs"] = 1000.into());
-    let mut request = input(
-        "contractId",
-        "c",
-        "",
-        container().signed_request("{}").to_string().as_bytes(),
-    );
+    let mut request = input("contractId", "c", "", container().signed_request("{}").to_string().as_bytes());
     request.params.push(("documentId", JOB.to_owned()));
-    let unasked = run_attested_at(NOW, &mut world.tx, |tx, context| {
-        run_analysis(tx, &Caller::anonymous(), &request, context)
-    });
+    let unasked =
+        run_attested_at(NOW, &mut world.tx, |tx, context| run_analysis(tx, &Caller::anonymous(), &request, context));
     assert_eq!(refused(unasked), (403, "QuestionNeeded"));
 
     world.request_run("r").unwrap();
@@ -534,11 +498,7 @@ fn withdrawal_from_a_job_or_an_input_blocks_every_step() {
     world.begin("begun").unwrap();
 
     let consenting = world.tx.clone();
-    for (item, expected) in [
-        (JOB, DISABLED),
-        ("c.invoices", DISABLED),
-        ("claims", (403, "TableKeyDeleted")),
-    ] {
+    for (item, expected) in [(JOB, DISABLED), ("c.invoices", DISABLED), ("claims", (403, "TableKeyDeleted"))] {
         world.set_granted(&birch, item, false);
         for refusal in [
             refused(world.request_run("new")),
@@ -568,10 +528,7 @@ fn trusted_host_runs_a_job_only_if_every_input_allows_it() {
     let host = world.admit_trusted_host();
     world.request_run("q").unwrap();
     for secret in [format!("{ada}_patients"), format!("{birch}_claims")] {
-        assert_eq!(
-            refused(world.send_from(&host, begin, &json!({}))),
-            (403, "TrustedHostNotAllowed")
-        );
+        assert_eq!(refused(world.send_from(&host, begin, &json!({}))), (403, "TrustedHostNotAllowed"));
         world.change_record("secrets-c", &secret, |record| record["allowTrustedHost"] = true.into());
     }
     world.send_from(&host, begin, &json!({})).unwrap();
@@ -583,25 +540,13 @@ fn description_of_a_job_output_covers_its_manifest() {
     let mut world = World::with_job(|_| ());
     world.request_run("r").unwrap();
     world.begin("r").unwrap();
-    for text in [
-        "{}",
-        r#"{"manifest": {}}"#,
-        r#"["text"]"#,
-        r#"{"manifest": "a", "manifest": "b"}"#,
-    ] {
-        assert_eq!(
-            refused(world.send(answer, "r", &content(text))),
-            (400, "InvalidInput"),
-            "{text}"
-        );
+    for text in ["{}", r#"{"manifest": {}}"#, r#"["text"]"#, r#"{"manifest": "a", "manifest": "b"}"#] {
+        assert_eq!(refused(world.send(answer, "r", &content(text))), (400, "InvalidInput"), "{text}");
     }
     world.send(answer, "r", &output()).unwrap();
     let result = world.as_reviewer(results::get_result, "r", &json!({})).unwrap();
     let description: Value = serde_json::from_str(result["description"].as_str().unwrap()).unwrap();
-    assert_eq!(
-        description["manifest"],
-        hex::encode(crypto::sha256(br#"{"salt":"00"}"#))
-    );
+    assert_eq!(description["manifest"], hex::encode(crypto::sha256(br#"{"salt":"00"}"#)));
 
     let forged = json!({"name": "n", "digest": "ab".repeat(32), "size": 5, "summary": "", "manifest": "ab".repeat(32)});
     assert_eq!(refused(world.send(announce, "other", &forged)), (400, "InvalidInput"));

@@ -66,10 +66,7 @@ fn answers_leave_the_state_and_are_read_from_the_ledger() {
     world.complete("old-2");
     let before = ["old-1", "old-2"].map(|id| world.get_content(&ada, id).unwrap());
     let length = before[0].len();
-    assert!(
-        !has_content_in_memory(world.tx.base().clone()),
-        "an older node still needs them"
-    );
+    assert!(!has_content_in_memory(world.tx.base().clone()), "an older node still needs them");
 
     world.upgrade();
     world.complete("new");
@@ -80,10 +77,7 @@ fn answers_leave_the_state_and_are_read_from_the_ledger() {
         world.tx = world.ledger.commit(world.tx.clone());
     }
     assert_eq!(world.answers_in_state(length), 1);
-    assert_eq!(
-        ["old-1", "old-2"].map(|id| world.get_content(&ada, id).unwrap()),
-        before
-    );
+    assert_eq!(["old-1", "old-2"].map(|id| world.get_content(&ada, id).unwrap()), before);
     assert_eq!(world.get_content(&ada, "new").unwrap(), new);
 
     let rejection = world.decision("new", "reject");
@@ -102,14 +96,8 @@ fn only_approved_answers_outlive_a_replacement_and_only_for_their_original_reade
     assert_eq!(world.results_in_inbox(&birch), ["approved"]);
     assert!(!world.results_in_inbox(&ada).contains(&json!("pending")));
     assert!(world.results_in_inbox("active").is_empty());
-    assert_eq!(
-        refused(world.get_content("active", "approved")),
-        (403, "NotResultRecipient")
-    );
-    assert_eq!(
-        refused(world.get_content(&ada, "pending")),
-        (404, "ResultContentNotFound")
-    );
+    assert_eq!(refused(world.get_content("active", "approved")), (403, "NotResultRecipient"));
+    assert_eq!(refused(world.get_content(&ada, "pending")), (404, "ResultContentNotFound"));
     let review = world.as_reviewer(results::review, "pending", &json!({}));
     assert_eq!(refused(review), (403, "ContractEnded"));
 }
@@ -129,20 +117,10 @@ fn withdrawal_under_the_replacement_blocks_earlier_answers() {
         "approvers": [{"approverId": birch, "approverIdType": "member"}],
     });
     world.tx.put(USER_DOCUMENT.accepted, "next.patients", table.to_string());
-    let params = [
-        ("contractId", "next"),
-        ("documentId", "next.patients"),
-        ("option", "execution"),
-    ];
-    let pause = Input {
-        params: params.map(|(name, value)| (name, value.to_owned())).into(),
-        ..Input::default()
-    };
+    let params = [("contractId", "next"), ("documentId", "next.patients"), ("option", "execution")];
+    let pause = Input { params: params.map(|(name, value)| (name, value.to_owned())).into(), ..Input::default() };
     disable_document(&mut world.tx, &member(&birch), &pause).unwrap();
-    assert_eq!(
-        refused(world.open_as_recipient("approved")),
-        (403, "UserDocumentRuntimeOptionDisabled")
-    );
+    assert_eq!(refused(world.open_as_recipient("approved")), (403, "UserDocumentRuntimeOptionDisabled"));
 }
 
 #[test]

@@ -34,10 +34,7 @@ impl World {
     /// Drafts an analysis that charges the budget `privacy`, with additional fields.
     fn draft(&self, fields: &Value) -> Result<()> {
         let mut analysis = json!({"language": "sql", "text": "people", "amounts": {"privacy": 20}});
-        analysis
-            .as_object_mut()
-            .unwrap()
-            .extend(fields.as_object().unwrap().clone());
+        analysis.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
         let draft = json!({"contractId": "c", "data": {"analysis": analysis}}).to_string();
         let request = input("documentId", "new", "", draft.as_bytes());
         put_user_document(&mut self.tx.clone(), &member(&self.ada.id), (&request).into()).map(drop)
@@ -55,11 +52,9 @@ impl World {
 
 #[test]
 fn each_language_charges_only_its_own_unit() {
-    for (language, right, wrong) in [
-        ("people_1", None, Some("rho")),
-        ("people_2", Some("rho"), None),
-        ("people_3", Some("rho"), None),
-    ] {
+    for (language, right, wrong) in
+        [("people_1", None, Some("rho")), ("people_2", Some("rho"), None), ("people_3", Some("rho"), None)]
+    {
         let mut world = World::in_language(language);
         world.set_level("5");
         world.set_unit(right);
@@ -71,9 +66,7 @@ fn each_language_charges_only_its_own_unit() {
         assert_eq!(refused(world.draft(&json!({ "language": language }))), (400, MISMATCH));
         assert_eq!(refused(world.ask("other", 60)), (403, MISMATCH));
         assert_eq!(refused(world.begin("q")), (403, MISMATCH));
-        let run = container()
-            .signed_request(r#"{"parameters":{"youngest":60}}"#)
-            .to_string();
+        let run = container().signed_request(r#"{"parameters":{"youngest":60}}"#).to_string();
         let run = Input {
             params: vec![("contractId", "c".to_owned()), ("documentId", "counts".to_owned())],
             ..input("", "", "", run.as_bytes())
@@ -115,10 +108,7 @@ fn budget_keeps_its_unit_across_a_version_that_omits_it() {
     let under_older_rules = world.draft_successor("features budgets", &in_rho("new"));
     assert_eq!(refused(under_older_rules), (400, "TermsNotSupported"));
     world.set_level("1");
-    assert_eq!(
-        refused(world.draft_successor(RULES, &in_rho("new"))),
-        (400, "UpgradeIncomplete")
-    );
+    assert_eq!(refused(world.draft_successor(RULES, &in_rho("new"))), (400, "UpgradeIncomplete"));
 
     // Another constitution has accepted the change of unit.
     world.ask("q", 60).unwrap();

@@ -13,16 +13,10 @@ fn decisions_must_be_signed_for_this_result() {
     let share = world.share(|world| &world.hospital).0;
     let hospital = &world.hospital;
     let bank = &world.bank;
-    let impostor = TestMember {
-        id: hospital.id.clone(),
-        key: SigningKey::generate(Curve::P384).unwrap(),
-    };
+    let impostor = TestMember { id: hospital.id.clone(), key: SigningKey::generate(Curve::P384).unwrap() };
     let requests = [
         (signed(bank, "result_decision", &right), "does not identify member"),
-        (
-            signed(&impostor, "result_decision", &right),
-            "does not have a valid signature",
-        ),
+        (signed(&impostor, "result_decision", &right), "does not have a valid signature"),
         (signed(hospital, "ballot", &right), "does not have the type"),
         (
             signed(hospital, "result_decision", &payload("r2", &commitment, "approve")),
@@ -66,18 +60,9 @@ fn only_reviewers_can_decide() {
     let request = world.decision(|world| &world.bank, "reject");
     let bank = member(&world.bank.id.clone());
     assert_eq!(refused(world.call(reject, &bank, &request)), (403, "NotResultReviewer"));
-    assert_eq!(
-        refused(world.call(review, &bank, &json!({}))),
-        (403, "NotResultReviewer")
-    );
-    assert_eq!(
-        refused(world.call(review, &user("u1"), &json!({}))),
-        (403, "CallerNotAuthorized")
-    );
-    assert_eq!(
-        refused(world.call(review, &member("accepted"), &json!({}))),
-        (403, "CallerNotAuthorized")
-    );
+    assert_eq!(refused(world.call(review, &bank, &json!({}))), (403, "NotResultReviewer"));
+    assert_eq!(refused(world.call(review, &user("u1"), &json!({}))), (403, "CallerNotAuthorized"));
+    assert_eq!(refused(world.call(review, &member("accepted"), &json!({}))), (403, "CallerNotAuthorized"));
 }
 
 #[test]
@@ -85,18 +70,11 @@ fn terms_with_invalid_approval_threshold_release_nothing() {
     let mut world = World::new();
     let reviewer = world.hospital.id.clone();
     let recipients = json!([{"id": "u1", "idType": "user"}]);
-    for (reviewers, needs) in [
-        (json!([reviewer]), 0),
-        (json!([]), 0),
-        (json!([reviewer, reviewer]), 2),
-        (json!([reviewer]), 2),
-    ] {
+    for (reviewers, needs) in
+        [(json!([reviewer]), 0), (json!([]), 0), (json!([reviewer, reviewer]), 2), (json!([reviewer]), 2)]
+    {
         world.agree(&json!({"reviewers": reviewers, "needs": needs, "recipients": recipients}));
-        assert_eq!(
-            refused(world.announce_as("weights")),
-            (500, "InternalError"),
-            "{reviewers} {needs}"
-        );
+        assert_eq!(refused(world.announce_as("weights")), (500, "InternalError"), "{reviewers} {needs}");
     }
     world.tx.remove("public:ccf.gov.contract_terms", "c");
     world.commit();
@@ -121,12 +99,7 @@ fn stored_state_cannot_recover_key_before_last_approval() {
     assert!(!text.contains(&STANDARD.encode(&key)) && !text.contains(&hex::encode(&key)));
     world.approve(|world| &world.owner).unwrap();
     let stored = records::get(&mut world.tx, "results-c", b"r1").unwrap().unwrap();
-    let shares: Vec<Share> = stored["key"]["submitted"]
-        .as_object()
-        .unwrap()
-        .values()
-        .map(share)
-        .collect();
+    let shares: Vec<Share> = stored["key"]["submitted"].as_object().unwrap().values().map(share).collect();
     assert_eq!(combine(&shares).unwrap().unwrap(&wrapped).unwrap().as_bytes()[..], key);
 }
 

@@ -13,11 +13,7 @@ fn recipients_get_key_only_after_required_approvals() {
     let key = world.announce();
     let recipient = user("u1");
     assert_eq!(refused(world.open(&recipient, None)), (403, "ResultNotApproved"));
-    assert_eq!(
-        world.share(|world| &world.hospital).1,
-        key,
-        "a reviewer can read the file"
-    );
+    assert_eq!(world.share(|world| &world.hospital).1, key, "a reviewer can read the file");
     assert_eq!(world.approve(|world| &world.hospital).unwrap(), "Pending");
     assert_eq!(refused(world.open(&recipient, None)), (403, "ResultNotApproved"));
     assert_eq!(world.approve(|world| &world.owner).unwrap(), "Approved");
@@ -39,12 +35,7 @@ fn recipient_reviewer_gets_key_only_when_its_approval_is_last() {
     world.approve(|world| &world.hospital).unwrap();
     assert_eq!(world.open(&owner, Some(&share)).unwrap(), key);
     assert_eq!(refused(world.open(&owner, None)), (403, "ResultNotApproved"));
-    assert!(
-        world.show(&owner)["description"]
-            .as_str()
-            .unwrap()
-            .contains("adapter.bin")
-    );
+    assert!(world.show(&owner)["description"].as_str().unwrap().contains("adapter.bin"));
 }
 
 #[test]
@@ -53,25 +44,16 @@ fn rejection_is_final_and_deletes_key() {
     world.announce();
     world.approve(|world| &world.owner).unwrap();
     world.approve(|world| &world.hospital).unwrap();
-    assert_eq!(
-        refused(world.reject(|world| &world.hospital)),
-        (409, "ResultAlreadyDecided")
-    );
+    assert_eq!(refused(world.reject(|world| &world.hospital)), (409, "ResultAlreadyDecided"));
     let mut world = World::new();
     world.announce();
     world.approve(|world| &world.hospital).unwrap();
     assert_eq!(world.reject(|world| &world.owner).unwrap(), "Rejected");
     assert_eq!(refused(world.open(&user("u1"), None)), (403, "ResultNotApproved"));
     let stored = records::get(&mut world.tx, "results-c", b"r1").unwrap().unwrap();
-    assert_eq!(
-        (stored.get("key"), &stored["reasons"][&world.owner.id]),
-        (None, &json!("names patients"))
-    );
+    assert_eq!((stored.get("key"), &stored["reasons"][&world.owner.id]), (None, &json!("names patients")));
     let shown = world.show(&member(&world.hospital.id.clone()));
-    assert_eq!(
-        (&shown["rejectedBy"], &shown["reasons"]),
-        (&json!(world.owner.id), &stored["reasons"])
-    );
+    assert_eq!((&shown["rejectedBy"], &shown["reasons"]), (&json!(world.owner.id), &stored["reasons"]));
 }
 
 #[test]
@@ -96,16 +78,9 @@ fn descriptions_and_reasons_are_private() {
     let before = world.tx.base().clone();
     let key = STANDARD.encode(world.announce());
     world.reject(|world| &world.hospital).unwrap();
-    let changed: Vec<&str> = world
-        .tx
-        .base()
-        .map_names()
-        .filter(|map| world.tx.base().changed(map) != before.changed(map))
-        .collect();
-    assert!(
-        changed.contains(&"results-c") && changed.contains(&"public:cgs.results-c"),
-        "{changed:?}"
-    );
+    let changed: Vec<&str> =
+        world.tx.base().map_names().filter(|map| world.tx.base().changed(map) != before.changed(map)).collect();
+    assert!(changed.contains(&"results-c") && changed.contains(&"public:cgs.results-c"), "{changed:?}");
     for map in changed.into_iter().filter(|map| kv::is_public(map)) {
         for (_, stored) in world.tx.base().iter(map) {
             let text = String::from_utf8_lossy(&stored.value);
@@ -124,20 +99,14 @@ fn result_list_includes_name_only_for_permitted_readers() {
     let mut world = World::new();
     world.announce();
     let mut list = |caller: &Caller| {
-        let input = Input {
-            params: vec![("contractId", "c".to_owned())],
-            ..Input::default()
-        };
+        let input = Input { params: vec![("contractId", "c".to_owned())], ..Input::default() };
         body(&list_results(&mut world.tx, caller, &input).unwrap())["value"][0].clone()
     };
     let hospital = member(&world.hospital.id);
     let bank = member(&world.bank.id);
     assert_eq!(list(&hospital)["name"], "adapter.bin");
     let entry = list(&bank);
-    assert_eq!(
-        (&entry["id"], &entry["needs"], entry.get("name")),
-        (&json!("r1"), &json!(2), None)
-    );
+    assert_eq!((&entry["id"], &entry["needs"], entry.get("name")), (&json!("r1"), &json!(2), None));
 }
 
 #[test]
@@ -149,11 +118,7 @@ fn every_step_has_receipt_and_passes_audit() {
         run(world);
         let step = records::get(&mut world.tx, RESULT_STEPS, b"c").unwrap().unwrap();
         let table = format!("{RESULTS}c");
-        let written = world
-            .tx
-            .base()
-            .get(&table, b"r1")
-            .filter(|now| before.get(&table, b"r1") != Some(*now));
+        let written = world.tx.base().get(&table, b"r1").filter(|now| before.get(&table, b"r1") != Some(*now));
         let fault =
             audit::inconsistency(&mut Tx::new(before), "c", &step, written.map(|stored| &*stored.value)).unwrap();
         assert_eq!(fault, None, "{step}");
@@ -193,9 +158,7 @@ fn audit_reports_forged_approval() {
         "time": records::get(&mut world.tx, RESULT_STEPS, b"c").unwrap().unwrap()["time"],
     });
     let fault = |world: &mut World, record: &Value| {
-        audit::inconsistency(&mut world.tx, "c", &step, Some(record.to_string().as_bytes()))
-            .unwrap()
-            .unwrap()
+        audit::inconsistency(&mut world.tx, "c", &step, Some(record.to_string().as_bytes())).unwrap().unwrap()
     };
     let text = fault(&mut world, &forged);
     assert!(text.contains("is forged") && text.contains(&world.owner.id), "{text}");
@@ -221,10 +184,7 @@ fn d44_terms_specify_which_reviewer_gets_early_access() {
     let (share, none) = world.share(|world| &world.hospital);
     assert!(none.is_empty());
     let stuck = world.open(&hospital, Some(&share)).unwrap_err().message;
-    assert!(
-        stuck.contains("0 of 2") && stuck.contains("extend_contract with firstReviewers"),
-        "{stuck}"
-    );
+    assert!(stuck.contains("0 of 2") && stuck.contains("extend_contract with firstReviewers"), "{stuck}");
 
     results["firstReviewers"] = json!([world.hospital.id]);
     world.agree(&results);
@@ -235,10 +195,7 @@ fn d44_terms_specify_which_reviewer_gets_early_access() {
     assert!(world.show(&hospital)["description"].is_string());
     let owner = member(&world.owner.id);
     let (share, none) = world.share(|world| &world.owner);
-    assert!(
-        none.is_empty() && world.open(&owner, Some(&share)).is_err(),
-        "the other one still waits"
-    );
+    assert!(none.is_empty() && world.open(&owner, Some(&share)).is_err(), "the other one still waits");
     assert_eq!(world.approve(|world| &world.hospital).unwrap(), "Pending");
     assert_eq!(world.open(&owner, Some(&share)).unwrap(), key);
     assert_eq!(world.approve(|world| &world.owner).unwrap(), "Approved");

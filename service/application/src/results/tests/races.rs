@@ -16,15 +16,7 @@ fn concurrent(world: &World, step: impl FnOnce(&mut Tx)) -> Tx {
 
 fn withdraw(tx: &mut Tx, id: &str) {
     let params = vec![("contractId", "c".to_owned()), ("option", "execution".to_owned())];
-    disable_contract(
-        tx,
-        &member(id),
-        &Input {
-            params,
-            ..input("", "", "", b"")
-        },
-    )
-    .unwrap();
+    disable_contract(tx, &member(id), &Input { params, ..input("", "", "", b"") }).unwrap();
 }
 
 /// Returns whether `second` conflicts with `first` and would therefore be rerun.
@@ -80,8 +72,5 @@ fn approved_result_cannot_be_opened_after_withdrawal() {
     let id = world.bank.id.clone();
     withdraw(&mut world.tx, &id);
     world.commit();
-    assert_eq!(
-        refused(world.open(&crate::testing::user("u1"), None)),
-        (403, "ContractDisabled")
-    );
+    assert_eq!(refused(world.open(&crate::testing::user("u1"), None)), (403, "ContractDisabled"));
 }

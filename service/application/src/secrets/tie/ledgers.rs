@@ -25,10 +25,7 @@ pub(super) fn changed_without_owner(
     policy: &Map<String, Value>,
     tied: TxId,
 ) -> Result<bool> {
-    let name = DelegateName {
-        kind: "secrets",
-        id: release.id,
-    };
+    let name = DelegateName { kind: "secrets", id: release.id };
     let is_relevant = depends_on_ledgers(policy)
         || (release.is_delegated
             && depends_on_ledgers(&delegation::find(tx, release.contract, name, release.clock)?.claims));

@@ -61,15 +61,8 @@ pub(super) fn discard(
         let counted = votes.iter_mut().find(|vote| vote.proposal == recorded.proposal);
         // The first record may not name the policy before it, which is empty unless the depositor has read another.
         let empty = (history.current.is_none() && change.from.is_none()).then(|| claims_digest(&Claims::new()));
-        let initial = checked
-            .take()
-            .filter(|_| counted.is_some())
-            .into_iter()
-            .flatten()
-            .cloned();
-        history
-            .readable_until
-            .extend(initial.chain(empty).map(|digest| (digest, recorded.seqno)));
+        let initial = checked.take().filter(|_| counted.is_some()).into_iter().flatten().cloned();
+        history.readable_until.extend(initial.chain(empty).map(|digest| (digest, recorded.seqno)));
         history.advance(&edit, change, scheduled.first(), recorded.seqno);
         let Some(counted) = counted else { continue };
         if !history.is_as_voted(&edit, change, proposed.seqno, recorded.seqno) {
@@ -124,17 +117,13 @@ impl PolicyHistory {
 
     fn advance(&mut self, edit: &PolicyEdit, change: &VotedChange, scheduled: Option<&VotedChange>, seqno: u64) {
         let mut results = vec![Map::new(), edit.apply(&Map::new())];
-        let bases: BTreeSet<_> = [&self.current, &self.scheduled, &change.from]
-            .into_iter()
-            .flatten()
-            .cloned()
-            .collect();
+        let bases: BTreeSet<_> =
+            [&self.current, &self.scheduled, &change.from].into_iter().flatten().cloned().collect();
         for base in &bases {
             self.readable_until.insert(base.clone(), seqno);
             results.extend(self.claims.get(base).map(|claims| edit.apply(claims)));
         }
-        self.claims
-            .extend(results.into_iter().map(|claims| (claims_digest(&claims), claims)));
+        self.claims.extend(results.into_iter().map(|claims| (claims_digest(&claims), claims)));
         let has_unknown_base = bases.iter().any(|base| !self.claims.contains_key(base));
         if edit.is_ambiguous() || (has_unknown_base && may_weaken(edit, None)) {
             self.unknown_loss.get_or_insert(seqno);
@@ -163,10 +152,7 @@ impl PolicyHistory {
         }
         // A tie follows a change without `from` whatever preceded it, so that policy can justify nothing.
         let nothing = Claims::new();
-        let actual = change
-            .from
-            .as_ref()
-            .map_or(Some(&nothing), |from| self.claims.get(from));
+        let actual = change.from.as_ref().map_or(Some(&nothing), |from| self.claims.get(from));
         let applied = actual.map(|actual| (actual, edit.apply(actual)));
         let Some((actual, result)) = applied.filter(|(_, result)| claims_digest(result) == change.to) else {
             let has_known_loss = self.stricter.iter().any(|digest| self.claims.contains_key(digest));
@@ -188,9 +174,7 @@ impl PolicyHistory {
     /// earlier policy. The host can let a requirement or a kind of evidence go just before the proposal arrives.
     fn has_earlier_requirements(&self, edit: &PolicyEdit, widened: &Claims) -> bool {
         let mut stricter = self.stricter.iter().filter_map(|digest| self.claims.get(digest));
-        self.readable_until
-            .keys()
-            .all(|digest| self.claims.contains_key(digest))
+        self.readable_until.keys().all(|digest| self.claims.contains_key(digest))
             && stricter.all(|earlier| {
                 let admitted = kinds(earlier);
                 let mut expected = edit.apply(earlier);

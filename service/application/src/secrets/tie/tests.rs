@@ -67,16 +67,9 @@ fn pass(world: &mut DepositWorld, voter: &str, (id, text): &OpenProposal, time: 
     let before = world.tx.writes().clone();
     apply(&mut world.tx);
     let votes = BTreeMap::from([(OWNER.to_owned(), false), (voter.to_owned(), true)]);
-    let applied = AppliedProposal {
-        id,
-        text,
-        votes: &votes,
-        time,
-    };
+    let applied = AppliedProposal { id, text, votes: &votes, time };
     record_policy_votes(&mut world.tx, &before, applied);
-    world
-        .tx
-        .put(records::PROPOSALS_INFO, id.clone(), r#"{"state":"Accepted"}"#);
+    world.tx.put(records::PROPOSALS_INFO, id.clone(), r#"{"state":"Accepted"}"#);
     world.commit();
 }
 
@@ -84,9 +77,7 @@ fn add_host(world: &mut DepositWorld, voter: &str, contract: &str, host: &str) {
     let args = json!({ "contractId": contract, "type": "add", "claims": { HOST_DATA: host } });
     decide(world, voter, ("set_clean_room_policy", args), |tx| {
         let table = policy_table(contract);
-        let mut hosts = records::get(tx, &table, HOST_DATA.as_bytes())
-            .unwrap()
-            .unwrap_or(json!([]));
+        let mut hosts = records::get(tx, &table, HOST_DATA.as_bytes()).unwrap().unwrap_or(json!([]));
         hosts.as_array_mut().unwrap().push(host.into());
         tx.put(&table, HOST_DATA, hosts.to_string());
     });
@@ -116,19 +107,10 @@ fn schedule(world: &mut DepositWorld, voter: &str) {
 }
 
 fn accept(world: &mut DepositWorld, voter: &str, contract: &str, terms: &Value) {
-    decide(
-        world,
-        voter,
-        ("set_contract", json!({ "contractId": contract })),
-        |tx| {
-            tx.put(ACCEPTED_CONTRACTS, contract.to_owned(), r#"{"data":1}"#);
-            tx.put(
-                CONTRACT_TERMS,
-                contract.to_owned(),
-                json!({ "terms": terms }).to_string(),
-            );
-        },
-    );
+    decide(world, voter, ("set_contract", json!({ "contractId": contract })), |tx| {
+        tx.put(ACCEPTED_CONTRACTS, contract.to_owned(), r#"{"data":1}"#);
+        tx.put(CONTRACT_TERMS, contract.to_owned(), json!({ "terms": terms }).to_string());
+    });
 }
 
 fn extend(world: &mut DepositWorld, voter: &str, record: &Value) {
@@ -157,19 +139,11 @@ fn policy_change_without_the_owner_withholds_until_the_grant_is_repeated() {
     add_host(&mut world, FOUNDER, "c", "other");
     assert_eq!(release(&world, "c"), WITHHELD);
     let input = request("c", "active_k", &container().request());
-    let access = run_attested(&mut world.tx.clone(), |tx, context| {
-        access_grant(tx, &Caller::anonymous(), &input, context)
-    });
+    let access =
+        run_attested(&mut world.tx.clone(), |tx, context| access_grant(tx, &Caller::anonymous(), &input, context));
     assert_eq!(refused(access), (403, "PolicyNotApproved"));
     let listed = deposits::stored_by(&mut world.tx, OWNER, NOW).unwrap();
-    assert!(
-        listed[0]
-            .withheld
-            .as_ref()
-            .unwrap()
-            .message
-            .contains("repeat `cgs data grant`")
-    );
+    assert!(listed[0].withheld.as_ref().unwrap().message.contains("repeat `cgs data grant`"));
     world.put_tied("c");
     assert_eq!(release(&world, "c"), Ok(()));
 }
@@ -214,14 +188,9 @@ fn vote_before_the_deposit_or_on_another_matter_does_not_count() {
     replace_policy(&mut world, FOUNDER, &[GOOD, "retired"]);
     assert_eq!(release(&world, "c"), WITHHELD);
     world.put_tied("c");
-    decide(
-        &mut world,
-        OWNER,
-        ("set_deployment_info", json!({ "contractId": "c" })),
-        |tx| {
-            tx.put(&policy_table("c"), HOST_DATA, json!([GOOD, "hidden"]).to_string());
-        },
-    );
+    decide(&mut world, OWNER, ("set_deployment_info", json!({ "contractId": "c" })), |tx| {
+        tx.put(&policy_table("c"), HOST_DATA, json!([GOOD, "hidden"]).to_string());
+    });
     assert_eq!(release(&world, "c"), WITHHELD);
 }
 
@@ -241,11 +210,7 @@ fn scheduled_policy_needs_the_owners_vote_or_signature_once_it_applies() {
 fn extension_needs_the_owners_vote() {
     for (voter, expected) in [(OWNER, Ok(())), (FOUNDER, WITHHELD)] {
         let mut world = tied_world();
-        extend(
-            &mut world,
-            voter,
-            &json!({ "terms": { "validUntil": "2100-01-01T00:00:00Z" } }),
-        );
+        extend(&mut world, voter, &json!({ "terms": { "validUntil": "2100-01-01T00:00:00Z" } }));
         assert_eq!(release(&world, "c"), expected);
     }
 }
@@ -263,11 +228,9 @@ fn only_a_successor_that_the_owner_chose_votes_in_its_place() {
 
 #[test]
 fn replacement_contract_inherits_only_with_the_owners_vote_or_signature() {
-    for (contract_voter, policy_voter, expected) in [
-        (OWNER, OWNER, Ok(())),
-        (FOUNDER, OWNER, WITHHELD),
-        (OWNER, FOUNDER, WITHHELD),
-    ] {
+    for (contract_voter, policy_voter, expected) in
+        [(OWNER, OWNER, Ok(())), (FOUNDER, OWNER, WITHHELD), (OWNER, FOUNDER, WITHHELD)]
+    {
         let mut world = tied_world();
         accept(&mut world, contract_voter, "next", &json!({ "replaces": "c" }));
         add_host(&mut world, policy_voter, "next", GOOD);
@@ -347,11 +310,7 @@ fn ledger_change_needs_the_owners_vote_if_the_policy_depends_on_ledgers() {
         listed[0].withheld.is_some()
     };
     let issuer = attestation::EvidenceKind::of_policies().find_map(|kind| kind.release_claim("issuer"));
-    for (claim, depends) in [
-        (HOST_DATA, false),
-        ("uvm_endorsements-ledgers", true),
-        (&issuer.unwrap(), true),
-    ] {
+    for (claim, depends) in [(HOST_DATA, false), ("uvm_endorsements-ledgers", true), (&issuer.unwrap(), true)] {
         let mut world = world();
         set_policy(&mut world, OWNER, &json!({ claim: ["value"] }));
         set_ledger(&mut world, FOUNDER);

@@ -50,10 +50,7 @@ impl Consortium {
     fn upgrade(&mut self) {
         self.write(|tx| {
             tx.put(FORMAT, UNIT_KEY.to_vec(), "3");
-            let event = protocol::custody::CustodyEvent::Start {
-                strict: false,
-                upgraded: true,
-            };
+            let event = protocol::custody::CustodyEvent::Start { strict: false, upgraded: true };
             let nonce = String::new();
             protocol::custody::append(tx, &protocol::custody::CustodyRecord { event, nonce }).unwrap();
         });
@@ -87,11 +84,8 @@ impl Consortium {
 
     fn store(&mut self, owner: &str, body: &Value) {
         let request = secret_request("c", "key", body);
-        let stored = self.write(|tx| {
-            run_attested(tx, |tx, context| {
-                put_secret(tx, &member(owner), (&request).into(), context)
-            })
-        });
+        let stored =
+            self.write(|tx| run_attested(tx, |tx, context| put_secret(tx, &member(owner), (&request).into(), context)));
         stored.unwrap();
     }
 
@@ -127,15 +121,12 @@ impl Consortium {
     fn withdraw_from_document(&mut self, id: &str, approver: &str) {
         let mut request = input("documentId", id, "", b"");
         request.params.push(("option", EXECUTION.into()));
-        self.write(|tx| disable_document(tx, &member(approver), &request))
-            .unwrap();
+        self.write(|tx| disable_document(tx, &member(approver), &request)).unwrap();
     }
 
     fn can_use(&self, document: &str) -> bool {
         let outcome = require_document_consent(&mut self.0.clone(), "c", document);
-        outcome
-            .inspect_err(|why| assert_eq!(why.code, "UserDocumentRuntimeOptionDisabled"))
-            .is_ok()
+        outcome.inspect_err(|why| assert_eq!(why.code, "UserDocumentRuntimeOptionDisabled")).is_ok()
     }
 }
 
@@ -314,10 +305,8 @@ fn audit_reports_release_of_removed_owners_secret() {
     service.store("birch", &json!({"value": "v"}));
     let request = secret_request("c", "birch_key", &container().request());
     let mut releasing = service.0.clone();
-    run_attested(&mut releasing, |tx, context| {
-        get_secret(tx, &handler::Caller::anonymous(), &request, context)
-    })
-    .unwrap();
+    run_attested(&mut releasing, |tx, context| get_secret(tx, &handler::Caller::anonymous(), &request, context))
+        .unwrap();
     let record = records::get(&mut releasing, records::RELEASES, b"c").unwrap().unwrap();
     assert_eq!(inconsistency(&mut service.0.clone(), "c", &record).unwrap(), None);
     service.set_member("birch", None);

@@ -11,22 +11,13 @@ fn with_rules() -> Tx {
     for id in ["ada", "birch", "mallory"] {
         tx.put("public:ccf.gov.members.info", id, r#"{"status":"Active"}"#);
     }
-    tx.put(
-        "public:ccf.gov.members.info",
-        "host",
-        r#"{"status":"Active","member_data":{"isOperator":true}}"#,
-    );
+    tx.put("public:ccf.gov.members.info", "host", r#"{"status":"Active","member_data":{"isOperator":true}}"#);
     tx.put(CONSTITUTION, UNIT_KEY.to_vec(), r#""export function features () {}""#);
     commit(tx)
 }
 
 fn put(tx: &mut Tx, by: &str, draft: &Value) -> Result {
-    put_contract(
-        tx,
-        &member(by),
-        (&input("contractId", "c", "", draft.to_string().as_bytes())).into(),
-    )
-    .map(drop)
+    put_contract(tx, &member(by), (&input("contractId", "c", "", draft.to_string().as_bytes())).into()).map(drop)
 }
 
 #[test]
@@ -43,11 +34,7 @@ fn draft_stores_terms_alongside_text() {
     for none in [json!(null), json!({})] {
         let mut tx = with_rules();
         put(&mut tx, "ada", &json!({"data": "text", "terms": none})).unwrap();
-        assert_eq!(
-            tx.get(CONTRACTS, b"c").unwrap(),
-            r#"{"data":"text"}"#,
-            "as without terms"
-        );
+        assert_eq!(tx.get(CONTRACTS, b"c").unwrap(), r#"{"data":"text"}"#, "as without terms");
     }
 }
 
@@ -57,10 +44,7 @@ fn only_parties_can_change_draft_that_lists_parties() {
     let by = |parties: Value| json!({"data": 1, "terms": {"parties": parties}, "version": "2.3"});
     put(&mut tx, "ada", &by(json!(["ada", "birch"]))).unwrap();
     let mut tx = commit(tx);
-    for draft in [
-        by(json!(["ada", "birch", "mallory"])),
-        json!({"data": 1, "version": "2.3"}),
-    ] {
+    for draft in [by(json!(["ada", "birch", "mallory"])), json!({"data": 1, "version": "2.3"})] {
         assert_eq!(refused(put(&mut tx, "mallory", &draft)), (403, "NotParty"));
     }
     put(&mut tx, "birch", &by(json!(["birch"]))).unwrap();
@@ -83,11 +67,7 @@ fn d44_result_terms_require_reviewer_with_early_access() {
     }}});
     assert_eq!(refused(put(&mut with_rules(), "ada", &draft)), (400, "InvalidTerms"));
     draft["terms"]["results"]["firstReviewers"] = json!(["ada"]);
-    assert_eq!(
-        refused(put(&mut with_rules(), "ada", &draft)),
-        (400, "TermsNotSupported"),
-        "by earlier rules"
-    );
+    assert_eq!(refused(put(&mut with_rules(), "ada", &draft)), (400, "TermsNotSupported"), "by earlier rules");
     let mut tx = with_rules();
     tx.put(CONSTITUTION, UNIT_KEY.to_vec(), r#""features () {} firstReviewers""#);
     put(&mut tx, "ada", &draft).unwrap();
@@ -98,11 +78,7 @@ fn parties_must_be_voting_members() {
     for party in ["nobody", "host"] {
         let draft = json!({"data": 1, "terms": {"parties": ["ada", party]}});
         let why = put(&mut with_rules(), "ada", &draft).unwrap_err();
-        assert!(
-            why.message
-                .contains(&format!("terms.parties: {party} is not a voting member")),
-            "{why}"
-        );
+        assert!(why.message.contains(&format!("terms.parties: {party} is not a voting member")), "{why}");
     }
 }
 

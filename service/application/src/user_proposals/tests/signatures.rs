@@ -28,10 +28,7 @@ fn sign(key: &SigningKey, kind: &str, payload: &Value) -> String {
 impl World {
     fn at_level(level: &str) -> Self {
         let key = SigningKey::generate(Curve::P384).unwrap();
-        let days = Validity {
-            from: 1_700_000_000,
-            days: 1,
-        };
+        let days = Validity { from: 1_700_000_000, days: 1 };
         let certificate = self_signed(&key, "active", &[], days).unwrap();
         let mut tx = with_proposal();
         tx.put(records::MEMBERS_CERTS, "active", certificate.to_pem());
@@ -62,10 +59,7 @@ impl World {
 fn d59_accepted_document_lists_only_signed_approvals() {
     let mut world = World::at_level("2");
     let signed = world.genuine();
-    assert_eq!(
-        world.accept(&member("active"), &signed).unwrap()["signedBy"],
-        json!(["active"])
-    );
+    assert_eq!(world.accept(&member("active"), &signed).unwrap()["signedBy"], json!(["active"]));
     // A user's ballot stays unsigned, even with the signature of a member that has the same ID.
     assert_eq!(world.accept(&user("active"), &signed).unwrap()["state"], "Accepted");
     let info = world.record(PROPOSALS_INFO, "p");
@@ -78,20 +72,15 @@ fn d59_accepted_document_lists_only_signed_approvals() {
 fn d59_signature_must_cover_this_exact_vote() {
     let mut world = World::at_level("2");
     let other_key = SigningKey::generate(Curve::P384).unwrap();
-    let mut wrong = vec![
-        sign(&other_key, DocumentBallot::MESSAGE_TYPE, &payload()),
-        sign(&world.key, "ballot", &payload()),
-    ];
+    let mut wrong =
+        vec![sign(&other_key, DocumentBallot::MESSAGE_TYPE, &payload()), sign(&world.key, "ballot", &payload())];
     for field in ["contractId", "documentId", "proposalId", "digest", "ballot", "extra"] {
         let mut changed = payload();
         changed[field] = "rejected".into();
         wrong.push(sign(&world.key, DocumentBallot::MESSAGE_TYPE, &changed));
     }
     for request in wrong {
-        assert_eq!(
-            refused(world.accept(&member("active"), &request)),
-            (400, "BallotInvalid")
-        );
+        assert_eq!(refused(world.accept(&member("active"), &request)), (400, "BallotInvalid"));
     }
     assert_eq!(refused(world.accept(&member("active"), "%")), (400, "InvalidInput"));
     assert_eq!(status(&mut world.tx, "p").unwrap()["ballots"], json!([]));
@@ -101,10 +90,7 @@ fn d59_signature_must_cover_this_exact_vote() {
 fn ballot_is_stored_unsigned_until_all_nodes_are_upgraded() {
     let mut world = World::at_level("1");
     let status = world.accept(&member("active"), &world.genuine()).unwrap();
-    assert_eq!(
-        (status["ballots"][0]["ballot"].as_str(), status.get("signedBy")),
-        (Some("accepted"), None)
-    );
+    assert_eq!((status["ballots"][0]["ballot"].as_str(), status.get("signedBy")), (Some("accepted"), None));
 }
 
 #[test]
@@ -112,10 +98,7 @@ fn d59_audit_detects_forged_ballots_and_documents() {
     let mut world = World::at_level("2");
     world.accept(&member("active"), &world.genuine()).unwrap();
     let mut info = world.record(PROPOSALS_INFO, "p");
-    assert_eq!(
-        audit::ballot_inconsistency(&mut world.before(), "p", &info).unwrap(),
-        None
-    );
+    assert_eq!(audit::ballot_inconsistency(&mut world.before(), "p", &info).unwrap(), None);
     info["ballots"][0]["ballot"] = "rejected".into();
     let found = audit::ballot_inconsistency(&mut world.before(), "p", &info).unwrap();
     assert!(found.unwrap().contains("does not match the vote"));

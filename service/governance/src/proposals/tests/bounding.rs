@@ -45,10 +45,7 @@ fn ballots_are_limited_in_size() {
     let id = propose(&mut consortium, &engine);
     let error = vote(&mut consortium, &engine, &id, 0, &"x".repeat(33 << 10)).unwrap_err();
     assert_eq!((error.status, error.code), (400, "InvalidInput"));
-    assert_eq!(
-        error.message,
-        "The ballot is 33792 bytes long, but the limit is 32768 bytes"
-    );
+    assert_eq!(error.message, "The ballot is 33792 bytes long, but the limit is 32768 bytes");
 }
 
 #[test]
@@ -68,8 +65,5 @@ fn total_ballot_size_is_limited_per_member() {
             .map_err(|error| (error.status, error.code));
         (is_known_ballot(&mut consortium.tx(), &signed).unwrap(), room.is_ok())
     };
-    assert_eq!(
-        [check(5, 1), check(0, 1), check(5, 0)],
-        [(false, false), (true, true), (false, true)]
-    );
+    assert_eq!([check(5, 1), check(0, 1), check(5, 0)], [(false, false), (true, true), (false, true)]);
 }

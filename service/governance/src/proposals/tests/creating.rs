@@ -14,10 +14,7 @@ fn proposal_is_created_voted_on_and_accepted() {
     let expected = crypto::sha256_parts(&[&[100; 32], &crypto::sha256(&[7; 96])]);
     assert_eq!(id, hex::encode(expected));
     let first = vote(&mut consortium, &engine, &id, 0, "yes").unwrap();
-    assert_eq!(
-        (&first["ballotCount"], &first["proposalState"]),
-        (&json!(1), &json!("Open"))
-    );
+    assert_eq!((&first["ballotCount"], &first["proposalState"]), (&json!(1), &json!("Open")));
     assert!(first.get("finalVotes").is_none());
     let second = vote(&mut consortium, &engine, &id, 1, "yes").unwrap();
     let m0 = &consortium.member(0).id;
@@ -31,9 +28,7 @@ fn proposal_is_created_voted_on_and_accepted() {
     );
     assert_eq!(
         engine.take_executed_scripts(),
-        [
-            "validate", "resolve", "yes", "resolve", "yes", "yes", "resolve", "apply"
-        ]
+        ["validate", "resolve", "yes", "resolve", "yes", "yes", "resolve", "apply"]
     );
     let mut tx = consortium.tx();
     assert_eq!(actions(&mut tx, &id).unwrap().body, Body::Raw(PROPOSAL.into()));
@@ -71,23 +66,11 @@ fn validation_cannot_be_reused_for_other_proposal() {
 fn invalid_proposals_are_refused() {
     let invalid = json!({"valid": false, "description": "no_such_action: no such action"});
     let cases: [(Result<ScriptOutcome, ScriptError>, u16, &str); 5] = [
-        (
-            value(invalid),
-            400,
-            "Proposal failed to validate: no_such_action: no such action",
-        ),
+        (value(invalid), 400, "Proposal failed to validate: no_such_action: no such action"),
         (value(json!({"valid": 1})), 400, "Proposal failed to validate: "),
         (value(json!("yes")), 500, "Validation failed to return an object"),
-        (
-            Err(ScriptError::Busy { limit: 3 }),
-            503,
-            "the script queue is full (limit: 3); try again later",
-        ),
-        (
-            Err(ScriptError::Starved),
-            503,
-            "the machine is too busy to run scripts; try again later",
-        ),
+        (Err(ScriptError::Busy { limit: 3 }), 503, "the script queue is full (limit: 3); try again later"),
+        (Err(ScriptError::Starved), 503, "the machine is too busy to run scripts; try again later"),
     ];
     for (outcome, status, message) in cases {
         let mut consortium = Consortium::active(1);
@@ -99,10 +82,7 @@ fn invalid_proposals_are_refused() {
 
 #[test]
 fn d04_validate_exceptions_are_bad_requests() {
-    for outcome in [
-        Err(threw("TypeError: value is not iterable")),
-        Err(ScriptError::TimeLimit),
-    ] {
+    for outcome in [Err(threw("TypeError: value is not iterable")), Err(ScriptError::TimeLimit)] {
         let mut consortium = Consortium::active(1);
         let engine = ClosureEngine::unanimous().with("validate", move |_, _| outcome.clone());
         let error = propose_as(&mut consortium, &engine, 0, 100).unwrap_err();
@@ -144,27 +124,17 @@ fn ambiguous_proposals_are_refused() {
     let refusal = |value: &str| {
         let payload = format!(r#"{{"actions":[{{"name":"x","args":{value}}}]}}"#);
         let signed = consortium.signed(0, MessageType::Proposal, None, payload);
-        with_scripts(&engine, |scripts| validate(&mut consortium.tx(), &signed, scripts))
-            .err()
-            .map(|why| why.message)
+        with_scripts(&engine, |scripts| validate(&mut consortium.tx(), &signed, scripts)).err().map(|why| why.message)
     };
-    for value in [
-        "9007199254740993",
-        "18446744073709551615",
-        "-9007199254740993",
-        r#"{"a":[{"b":9007199254740993}]}"#,
-    ] {
+    for value in ["9007199254740993", "18446744073709551615", "-9007199254740993", r#"{"a":[{"b":9007199254740993}]}"#]
+    {
         let refusal = refusal(value).unwrap();
         assert!(
             refusal.contains("actions[0].args") && refusal.contains("write it as a string: "),
             "{value}: {refusal}"
         );
     }
-    for value in [
-        r#"{"data":1,"data":2}"#,
-        r#"{"a":1,"\u0061":1}"#,
-        r#"{"__proto__":1,"__proto__":2}"#,
-    ] {
+    for value in [r#"{"data":1,"data":2}"#, r#"{"a":1,"\u0061":1}"#, r#"{"__proto__":1,"__proto__":2}"#] {
         assert!(refusal(value).unwrap().contains("duplicate member"), "{value}");
     }
     for value in [
@@ -186,11 +156,7 @@ fn ambiguous_proposals_are_refused() {
 fn inexact_fractions_are_refused_on_submission() {
     let consortium = Consortium::active(1);
     let engine = ClosureEngine::unanimous();
-    for (value, is_kept) in [
-        ("9007199254740993.0", false),
-        ("12345678901234567.89", false),
-        ("1.50", true),
-    ] {
+    for (value, is_kept) in [("9007199254740993.0", false), ("12345678901234567.89", false), ("1.50", true)] {
         let payload = format!(r#"{{"actions":[{{"name":"x","args":{{"price":{value}}}}}]}}"#);
         let signed = consortium.signed(0, MessageType::Proposal, None, payload);
         with_scripts(&engine, |scripts| validate(&mut consortium.tx(), &signed, scripts)).unwrap();
@@ -206,10 +172,7 @@ fn resubmitted_proposal_is_rejected_as_replay() {
     let engine = ClosureEngine::unanimous();
     let id = propose(&mut consortium, &engine);
     let error = propose_as(&mut consortium, &engine, 0, 100).unwrap_err();
-    assert_eq!(
-        error.message,
-        format!("Proposal submission replay, already exists as proposal {id}")
-    );
+    assert_eq!(error.message, format!("Proposal submission replay, already exists as proposal {id}"));
 }
 
 #[test]
@@ -225,21 +188,12 @@ fn scripts_receive_ccf_arguments() {
     let resolve = &calls[3];
     let apply = &calls[4];
     assert_eq!(calls[0].arguments, [json!(PROPOSAL)]);
-    assert_eq!(
-        ballot.module_name,
-        format!("public:ccf.gov.proposals_info[{id}].ballots[m[{member}]]")
-    );
+    assert_eq!(ballot.module_name, format!("public:ccf.gov.proposals_info[{id}].ballots[m[{member}]]"));
     assert_eq!(ballot.arguments, [json!(PROPOSAL), json!(member)]);
     assert_eq!(resolve.module_name, "public:ccf.gov.constitution[0]");
     assert_eq!(
         resolve.arguments,
-        [
-            json!(PROPOSAL),
-            json!(member),
-            json!([{"member_id": member, "vote": true}]),
-            json!(id),
-            json!("before")
-        ]
+        [json!(PROPOSAL), json!(member), json!([{"member_id": member, "vote": true}]), json!(id), json!("before")]
     );
     assert_eq!(apply.arguments, [json!(PROPOSAL), json!(id)]);
 }
@@ -252,18 +206,10 @@ fn d39_script_time_comes_from_request_and_seed_from_proposal() {
     vote(&mut consortium, &engine, &id, 0, "yes").unwrap();
     let calls = engine.calls.lock().unwrap();
     let seed = hex::decode(&id).unwrap();
-    assert_eq!(
-        (calls[0].created_at_ms, &calls[0].seed),
-        (100_000, &crypto::sha256(&[7; 96]))
-    );
+    assert_eq!((calls[0].created_at_ms, &calls[0].seed), (100_000, &crypto::sha256(&[7; 96])));
     assert_eq!((calls[1].created_at_ms, &calls[1].seed[..]), (100_000, &seed[..]));
     for call in &calls[2..] {
-        assert_eq!(
-            (call.created_at_ms, &call.seed[..]),
-            (1_700_000_000_000, &seed[..]),
-            "{}",
-            call.function
-        );
+        assert_eq!((call.created_at_ms, &call.seed[..]), (1_700_000_000_000, &seed[..]), "{}", call.function);
     }
 }
 
@@ -274,20 +220,9 @@ fn accepted_proposal_is_applied_with_its_effects() {
         let id = call.arguments[1].as_str().unwrap();
         let info = tables.get(tables::PROPOSALS_INFO, id.as_bytes()).unwrap();
         let info: ProposalInfo = serde_json::from_slice(&info).unwrap();
-        assert_eq!(
-            (info.state, info.final_votes.unwrap().len()),
-            (ProposalState::Accepted, 1)
-        );
-        let write = TableWrite {
-            table: "public:ccf.gov.x".into(),
-            key: b"k".to_vec(),
-            value: Some(b"v".to_vec()),
-        };
-        Ok(ScriptOutcome {
-            value: Value::Null,
-            writes: vec![write],
-            effects: vec![Effect::ChunkLedger],
-        })
+        assert_eq!((info.state, info.final_votes.unwrap().len()), (ProposalState::Accepted, 1));
+        let write = TableWrite { table: "public:ccf.gov.x".into(), key: b"k".to_vec(), value: Some(b"v".to_vec()) };
+        Ok(ScriptOutcome { value: Value::Null, writes: vec![write], effects: vec![Effect::ChunkLedger] })
     });
     let id = propose(&mut consortium, &engine);
     let signed = consortium.signed(0, MessageType::Ballot, Some(&id), r#"{"ballot":"yes"}"#);

@@ -10,10 +10,7 @@ use crate::OPEN_PROPOSALS;
 
 fn indexed(consortium: &Consortium) -> BTreeSet<String> {
     let mut tx = consortium.tx();
-    tx.entries(OPEN_PROPOSALS)
-        .iter()
-        .map(|(id, _)| String::from_utf8(id.to_vec()).unwrap())
-        .collect()
+    tx.entries(OPEN_PROPOSALS).iter().map(|(id, _)| String::from_utf8(id.to_vec()).unwrap()).collect()
 }
 
 fn open(consortium: &Consortium) -> BTreeSet<String> {
@@ -35,19 +32,11 @@ fn drop_others(id: &str, tables: &mut dyn sandbox::Tables) -> Vec<TableWrite> {
         info.state = ProposalState::Dropped;
         Some(record_write(&key, Some(&json!(info).to_string())))
     };
-    tables
-        .entries(tables::PROPOSALS_INFO)
-        .into_iter()
-        .filter_map(write)
-        .collect()
+    tables.entries(tables::PROPOSALS_INFO).into_iter().filter_map(write).collect()
 }
 
 fn record_write(key: &[u8], record: Option<&str>) -> TableWrite {
-    TableWrite {
-        table: tables::PROPOSALS_INFO.into(),
-        key: key.to_vec(),
-        value: record.map(Into::into),
-    }
+    TableWrite { table: tables::PROPOSALS_INFO.into(), key: key.to_vec(), value: record.map(Into::into) }
 }
 
 /// Returns a mock constitution in which keywords in a proposal's text determine the outcome.
@@ -55,12 +44,8 @@ fn constitution() -> ClosureEngine {
     let says = |call: &sandbox::Call, word: &str| call.arguments[0].as_str().unwrap().contains(word);
     ClosureEngine::unanimous()
         .with("resolve", move |call, _| {
-            let votes: Vec<bool> = call.arguments[2]
-                .as_array()
-                .unwrap()
-                .iter()
-                .map(|vote| vote["vote"] == true)
-                .collect();
+            let votes: Vec<bool> =
+                call.arguments[2].as_array().unwrap().iter().map(|vote| vote["vote"] == true).collect();
             let rejected = says(call, "refused") || votes.contains(&false);
             let accepted = says(call, "at once") || votes.len() == 2;
             value(json!(if rejected {
@@ -78,30 +63,16 @@ fn constitution() -> ClosureEngine {
             };
             let fails = says(call, "fails");
             let effects = if fails { vec![Effect::RekeyLedger] } else { Vec::new() };
-            Ok(ScriptOutcome {
-                value: Value::Null,
-                writes,
-                effects,
-            })
+            Ok(ScriptOutcome { value: Value::Null, writes, effects })
         })
 }
 
 #[derive(Debug, Clone)]
 enum Step {
-    Create {
-        text: &'static str,
-    },
-    Vote {
-        proposal: prop::sample::Index,
-        member: usize,
-        ballot: &'static str,
-    },
-    Withdraw {
-        proposal: prop::sample::Index,
-    },
-    Reresolve {
-        proposal: prop::sample::Index,
-    },
+    Create { text: &'static str },
+    Vote { proposal: prop::sample::Index, member: usize, ballot: &'static str },
+    Withdraw { proposal: prop::sample::Index },
+    Reresolve { proposal: prop::sample::Index },
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -138,11 +109,7 @@ fn run_step(consortium: &mut Consortium, engine: &ClosureEngine, number: usize, 
             ids.push(propose_text(consortium, engine, at, text));
         }
         _ if ids.is_empty() => {}
-        Step::Vote {
-            proposal,
-            member,
-            ballot,
-        } => {
+        Step::Vote { proposal, member, ballot } => {
             let _ = vote(consortium, engine, chosen(proposal, ids), *member, ballot);
         }
         Step::Withdraw { proposal } => {
@@ -165,10 +132,7 @@ fn run_step(consortium: &mut Consortium, engine: &ClosureEngine, number: usize, 
 
 fn propose_text(consortium: &mut Consortium, engine: &ClosureEngine, created_at: i64, text: &str) -> String {
     let payload = json!({ "actions": [text] }).to_string();
-    let signed = SignedRequest {
-        created_at,
-        ..consortium.signed(0, MessageType::Proposal, None, payload)
-    };
+    let signed = SignedRequest { created_at, ..consortium.signed(0, MessageType::Proposal, None, payload) };
     let mut tx = consortium.tx();
     let decided = with_scripts(engine, |scripts| {
         let validated = validate(&mut consortium.tx(), &signed, scripts).unwrap();
@@ -200,16 +164,8 @@ fn apply_writes(is_open: bool, record: Option<&'static str>) -> (Consortium, Str
     let mut consortium = Consortium::active(1);
     let engine = ClosureEngine::unanimous().with("apply", move |call, tables| {
         let own = call.arguments[1].as_str().unwrap().as_bytes();
-        let (other, _) = tables
-            .entries(tables::PROPOSALS_INFO)
-            .into_iter()
-            .find(|(id, _)| id != own)
-            .unwrap();
-        Ok(ScriptOutcome {
-            value: Value::Null,
-            writes: vec![record_write(&other, record)],
-            effects: Vec::new(),
-        })
+        let (other, _) = tables.entries(tables::PROPOSALS_INFO).into_iter().find(|(id, _)| id != own).unwrap();
+        Ok(ScriptOutcome { value: Value::Null, writes: vec![record_write(&other, record)], effects: Vec::new() })
     });
     let other = propose(&mut consortium, &engine);
     if !is_open {
@@ -231,17 +187,8 @@ fn index_drops_records_removed_by_scripts() {
 fn d19_script_that_corrupts_proposal_record_fails() {
     let (consortium, other, decided) = apply_writes(true, Some(r#"{"state":"Opened"}"#));
     assert_eq!(decided["proposalState"], "Failed");
-    assert!(
-        decided["failure"]["reason"]
-            .as_str()
-            .unwrap()
-            .contains(tables::PROPOSALS_INFO),
-        "{decided}"
-    );
-    assert_eq!(
-        (stored_info(&consortium, &other).state, indexed(&consortium)),
-        (ProposalState::Open, [other].into())
-    );
+    assert!(decided["failure"]["reason"].as_str().unwrap().contains(tables::PROPOSALS_INFO), "{decided}");
+    assert_eq!((stored_info(&consortium, &other).state, indexed(&consortium)), (ProposalState::Open, [other].into()));
 }
 
 #[test]
@@ -267,10 +214,7 @@ fn surplus_index_entries_are_ignored() {
 fn index_entries_use_ccf_set_encoding() {
     let mut consortium = Consortium::active(1);
     let id = propose(&mut consortium, &ClosureEngine::unanimous());
-    assert_eq!(
-        consortium.tx().get(OPEN_PROPOSALS, id.as_bytes()).unwrap(),
-        UNIT_KEY.to_vec()
-    );
+    assert_eq!(consortium.tx().get(OPEN_PROPOSALS, id.as_bytes()).unwrap(), UNIT_KEY.to_vec());
 }
 
 /// Members write the proposal JSON themselves, so an ID may contain escape sequences.
@@ -278,10 +222,7 @@ fn index_entries_use_ccf_set_encoding() {
 fn open_proposals_are_found_by_subject() {
     let mut consortium = Consortium::active(3);
     let record = |state: ProposalState| {
-        let info = ProposalInfo {
-            state,
-            ..ProposalInfo::open("ada")
-        };
+        let info = ProposalInfo { state, ..ProposalInfo::open("ada") };
         json!(info).to_string()
     };
     let mut tx = consortium.tx();
@@ -291,11 +232,7 @@ fn open_proposals_are_found_by_subject() {
         ("escaped", action(r"tri\u0061l"), ProposalState::Open),
         ("other", action("trials"), ProposalState::Open),
         ("closed", action("trial"), ProposalState::Accepted),
-        (
-            "mentions",
-            action("x").replace("set_contract", "trial"),
-            ProposalState::Open,
-        ),
+        ("mentions", action("x").replace("set_contract", "trial"), ProposalState::Open),
     ] {
         tx.put(tables::PROPOSALS, id, text);
         tx.put(tables::PROPOSALS_INFO, id, record(state));
@@ -331,11 +268,7 @@ fn large_open_proposals_are_not_reparsed_for_each_decision() {
             r#"{{"actions":[{{"name":"set_contract","args":{{"contractId":"c{number}","contract":"{contract}"}}}}]}}"#
         );
         tx.put(tables::PROPOSALS, id.clone(), text);
-        tx.put(
-            tables::PROPOSALS_INFO,
-            id.clone(),
-            json!(ProposalInfo::open("ada")).to_string(),
-        );
+        tx.put(tables::PROPOSALS_INFO, id.clone(), json!(ProposalInfo::open("ada")).to_string());
         tx.put(OPEN_PROPOSALS, id, UNIT_KEY.to_vec());
     }
     consortium.commit(tx);
@@ -352,8 +285,5 @@ fn large_open_proposals_are_not_reparsed_for_each_decision() {
     let mut durations: Vec<_> = std::iter::repeat_with(time_search).take(10).collect();
     durations.sort_unstable();
     let later = 10 * durations[5];
-    assert!(
-        later < first,
-        "10 times in {later:?}, after {first:?} for the first time"
-    );
+    assert!(later < first, "10 times in {later:?}, after {first:?} for the first time");
 }

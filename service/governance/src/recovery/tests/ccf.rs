@@ -37,19 +37,14 @@ fn ledger() -> Vec<(TxId, WriteSet)> {
 /// Returns a transaction on the state just before `seqno`, and the writes that CCF recorded at `seqno`.
 fn before(ledger: &[(TxId, WriteSet)], seqno: usize) -> (Tx, &WriteSet) {
     let mut state = State::default();
-    ledger[..seqno - 1]
-        .iter()
-        .for_each(|(tx_id, writes)| state.apply(*tx_id, writes));
+    ledger[..seqno - 1].iter().for_each(|(tx_id, writes)| state.apply(*tx_id, writes));
     (Tx::new(state), &ledger[seqno - 1].1)
 }
 
 /// Asserts that `tx` writes the same value to a single-value table as CCF recorded.
 fn assert_same(tx: &Tx, recorded: &WriteSet, table: &str) {
     let text = |writes: &WriteSet| {
-        writes
-            .get(table, &UNIT_KEY)
-            .flatten()
-            .map(|value| String::from_utf8_lossy(value).into_owned())
+        writes.get(table, &UNIT_KEY).flatten().map(|value| String::from_utf8_lossy(value).into_owned())
     };
     let recorded = text(recorded);
     assert!(recorded.is_some(), "{table}");
@@ -61,12 +56,7 @@ fn decrypt_share(id: &str, sealed: &str) -> Zeroizing<Vec<u8>> {
     let read = |name: String| fs::read_to_string(folder().join("keys").join(name)).unwrap();
     let mut members = 0..3;
     let index = members
-        .find(|index| {
-            Certificate::from_pem(&read(format!("member{index}_cert.pem")))
-                .unwrap()
-                .id()
-                == id
-        })
+        .find(|index| Certificate::from_pem(&read(format!("member{index}_cert.pem"))).unwrap().id() == id)
         .unwrap();
     let sealed = BASE64_STANDARD.decode(sealed).unwrap();
     rsa_oaep_decrypt(&read(format!("member{index}_enc_privk.pem")), &sealed).unwrap()
@@ -103,11 +93,9 @@ fn first_recovery_transaction_matches_ccf() {
         tx_id: TxId::new(4, 29),
     };
     begin(&mut tx, &input).unwrap();
-    for table in [
-        tables::SERVICE_INFO,
-        tables::SERVICE_PREVIOUS_SERVICE_IDENTITY,
-        tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT,
-    ] {
+    for table in
+        [tables::SERVICE_INFO, tables::SERVICE_PREVIOUS_SERVICE_IDENTITY, tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT]
+    {
         assert_same(&tx, recorded, table);
     }
 }
@@ -131,20 +119,10 @@ fn submitted_shares_are_encrypted_as_in_ccf() {
     let ledger = ledger();
     let secrets = secrets(&ledger, 60);
     let (mut tx, recorded) = before(&ledger, 54);
-    let (id, stored) = recorded
-        .map(tables::ENCRYPTED_SUBMITTED_SHARES)
-        .unwrap()
-        .iter()
-        .next()
-        .unwrap();
+    let (id, stored) = recorded.map(tables::ENCRYPTED_SUBMITTED_SHARES).unwrap().iter().next().unwrap();
     let id = String::from_utf8_lossy(id).into_owned();
     let stored: String = serde_json::from_slice(stored.as_ref().unwrap()).unwrap();
-    let opened = secrets
-        .latest()
-        .unwrap()
-        .key()
-        .open_blob(b"", &BASE64_STANDARD.decode(stored).unwrap())
-        .unwrap();
+    let opened = secrets.latest().unwrap().key().open_blob(b"", &BASE64_STANDARD.decode(stored).unwrap()).unwrap();
     let issued = record(&mut tx, tables::RECOVERY_SHARES)["encrypted_shares"][&id].clone();
     assert_eq!(opened, decrypt_share(&id, issued.as_str().unwrap()));
 }
@@ -156,21 +134,9 @@ fn recovery_completion_matches_ccf() {
     let (mut tx, recorded) = before(&ledger, 60);
     let secrets = secrets(&ledger, 60);
     let Identity(service_key, _) = new_identity();
-    complete(
-        &mut tx,
-        &CompleteInput {
-            secrets: &secrets,
-            service_key,
-            share_seed: &[1; 32],
-            now: 1,
-        },
-    )
-    .unwrap();
+    complete(&mut tx, &CompleteInput { secrets: &secrets, service_key, share_seed: &[1; 32], now: 1 }).unwrap();
     assert_same(&tx, recorded, tables::SERVICE_INFO);
-    assert_eq!(
-        tx.writes().map(tables::ENCRYPTED_SUBMITTED_SHARES),
-        recorded.map(tables::ENCRYPTED_SUBMITTED_SHARES)
-    );
+    assert_eq!(tx.writes().map(tables::ENCRYPTED_SUBMITTED_SHARES), recorded.map(tables::ENCRYPTED_SUBMITTED_SHARES));
     let chain = |writes: &WriteSet| HistoricalSecret::in_writes(writes).unwrap().unwrap();
     let ours = chain(tx.writes());
     let theirs = chain(recorded);

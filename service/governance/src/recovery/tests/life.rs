@@ -45,27 +45,14 @@ fn service_can_be_recovered_twice() {
     commit(&mut consortium, tx, again.view);
     let latest = submit_two(&mut consortium, again);
     assert_eq!(latest, *new_secret(created.seqno).key());
-    finish(
-        &mut consortium,
-        again,
-        &third,
-        &[(1, secret.clone()), (created.seqno, latest)],
-    );
+    finish(&mut consortium, again, &third, &[(1, secret.clone()), (created.seqno, latest)]);
     let mut tx = consortium.tx();
     assert_eq!(service::record(&mut tx).unwrap().recovery_count, 2);
     let endorsement = record(&mut tx, tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT);
     assert_eq!(endorsement["endorsement_epoch_begin"], created.to_string());
     assert_eq!(endorsement["previous_version"], first_record.written.seqno);
-    let chain = |record: &kv::Versioned| {
-        (
-            record.written.seqno,
-            HistoricalSecret::from_json(&record.value).unwrap(),
-        )
-    };
-    let records = [
-        chain(&first_record),
-        chain(consortium.state.get(HISTORICAL, &UNIT_KEY).unwrap()),
-    ];
+    let chain = |record: &kv::Versioned| (record.written.seqno, HistoricalSecret::from_json(&record.value).unwrap());
+    let records = [chain(&first_record), chain(consortium.state.get(HISTORICAL, &UNIT_KEY).unwrap())];
     let secrets = decrypt_chain(new_secret(again.seqno).key().clone(), &records).unwrap();
     let versions: Vec<u64> = secrets.iter().map(Secret::version).collect();
     assert_eq!(versions, [1, created.seqno, again.seqno]);
@@ -96,16 +83,7 @@ fn confirmation_requires_state_digest_requested_after_recovery() {
     let sign_state = |consortium: &mut Consortium, view: u64| {
         let mut tx = consortium.tx();
         let payload = json!({ "stateDigest": ROOT }).to_string().into();
-        acknowledge(
-            &mut tx,
-            &SignedRequest {
-                payload,
-                ..testing::signed(&id)
-            },
-            &id,
-            &testing::context(),
-        )
-        .unwrap();
+        acknowledge(&mut tx, &SignedRequest { payload, ..testing::signed(&id) }, &id, &testing::context()).unwrap();
         let confirmed = tx.get(CONFIRMATIONS, id.as_bytes());
         commit(consortium, tx, view);
         confirmed.map(|record| String::from_utf8(record.to_vec()).unwrap())
@@ -118,34 +96,20 @@ fn confirmation_requires_state_digest_requested_after_recovery() {
     update(&mut consortium, 2);
     sign(&mut consortium, 2);
     let created = recover(&mut consortium, new_identity());
-    assert_eq!(
-        sign_state(&mut consortium, created.view),
-        None,
-        "the digest is from before the recovery"
-    );
+    assert_eq!(sign_state(&mut consortium, created.view), None, "the digest is from before the recovery");
     update(&mut consortium, created.view);
-    assert_eq!(
-        sign_state(&mut consortium, created.view),
-        Some(format!(r#"{{"createTransactionId":"{created}"}}"#))
-    );
+    assert_eq!(sign_state(&mut consortium, created.view), Some(format!(r#"{{"createTransactionId":"{created}"}}"#)));
     let mut tx = consortium.tx();
     tx.remove("public:ccf.gov.contract_terms", "c");
     tx.remove(CONFIRMATIONS, id.clone());
     commit(&mut consortium, tx, created.view);
     update(&mut consortium, created.view);
-    assert_eq!(
-        sign_state(&mut consortium, created.view),
-        None,
-        "ledgers without terms stay as they are"
-    );
+    assert_eq!(sign_state(&mut consortium, created.view), None, "ledgers without terms stay as they are");
     let mut tx = consortium.tx();
     tx.put("public:ccf.gov.transparency_ledgers", "ledger.example", "{}");
     commit(&mut consortium, tx, created.view);
     update(&mut consortium, created.view);
-    assert!(
-        sign_state(&mut consortium, created.view).is_some(),
-        "releases of software wait, too"
-    );
+    assert!(sign_state(&mut consortium, created.view).is_some(), "releases of software wait, too");
 }
 
 const HISTORICAL: &str = tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET;
@@ -155,26 +119,13 @@ fn first_transaction_replaces_nodes_and_keeps_other_records() {
     let mut consortium = open();
     let before = consortium.state.clone();
     recover(&mut consortium, new_identity());
-    let nodes: Vec<_> = consortium
-        .state
-        .iter(tables::NODES_INFO)
-        .map(|(id, _)| id.clone())
-        .collect();
+    let nodes: Vec<_> = consortium.state.iter(tables::NODES_INFO).map(|(id, _)| id.clone()).collect();
     assert_eq!(nodes, [format!("{:064x}", before.tx_id().seqno)]);
     assert_eq!(consortium.state.iter(tables::NODES_ENDORSED_CERTIFICATES).count(), 1);
     for (table, map) in before.maps() {
-        let replaced = [
-            tables::NODES_INFO,
-            tables::NODES_ENDORSED_CERTIFICATES,
-            tables::SERVICE_INFO,
-        ]
-        .contains(&table);
-        let kept = map.iter().all(|(key, one)| {
-            consortium
-                .state
-                .get(table, key)
-                .is_some_and(|now| now.value == one.value)
-        });
+        let replaced = [tables::NODES_INFO, tables::NODES_ENDORSED_CERTIFICATES, tables::SERVICE_INFO].contains(&table);
+        let kept =
+            map.iter().all(|(key, one)| consortium.state.get(table, key).is_some_and(|now| now.value == one.value));
         assert!(replaced || kept, "{table}");
     }
 }
@@ -189,10 +140,7 @@ fn recovery_does_not_weaken_join_policy() {
     sign(&mut consortium, 2);
     let mut input = begin_input(&consortium, new_identity());
     for cpuid in ["00a00f11", "00a10f11"] {
-        input
-            .node
-            .join_policy
-            .push((MINIMUM, cpuid.into(), b"of this machine".to_vec()));
+        input.node.join_policy.push((MINIMUM, cpuid.into(), b"of this machine".to_vec()));
     }
     let mut tx = consortium.tx();
     begin(&mut tx, &input).unwrap();
@@ -206,17 +154,11 @@ fn recovery_does_not_weaken_join_policy() {
 #[test]
 fn unrecoverable_ledger_is_rejected_with_reason() {
     let refusal = |consortium: &Consortium, identity: &Identity| {
-        begin(&mut consortium.tx(), &begin_input(consortium, identity))
-            .unwrap_err()
-            .to_string()
+        begin(&mut consortium.tx(), &begin_input(consortium, identity)).unwrap_err().to_string()
     };
     let new = new_identity();
     let founded = Consortium::active(1);
-    assert!(
-        refusal(&founded, new).contains("it was never opened"),
-        "{}",
-        refusal(&founded, new)
-    );
+    assert!(refusal(&founded, new).contains("it was never opened"), "{}", refusal(&founded, new));
     let mut unsigned = open();
     assert!(refusal(&unsigned, &Identity(identity("x").0, service_certificate().into())).contains("needs a new key"));
     let mut tx = unsigned.tx();
@@ -235,11 +177,7 @@ fn opening_requires_previous_and_next_identity() {
     recover(&mut consortium, new_identity());
     let old = service_certificate();
     let new = new_identity().1.as_str();
-    let refusal = |previous, next| {
-        transition(&mut consortium.tx(), previous, next)
-            .unwrap_err()
-            .to_string()
-    };
+    let refusal = |previous, next| transition(&mut consortium.tx(), previous, next).unwrap_err().to_string();
     assert!(refusal(None, new).starts_with("Recovery with service certificates requires both, a previous service"));
     assert!(refusal(Some(new), new).starts_with("Previous service identity does not match.\nActual:\n-----BEGIN"));
     assert!(refusal(Some(old), old).starts_with("Service identity mismatch: the next service identity"));
@@ -255,30 +193,15 @@ fn recovery_cannot_complete_early_or_with_wrong_secrets() {
     let mut recovering = open();
     let early = recover(&mut recovering, new_identity());
     let attempt = |consortium: &Consortium, versions: &[u64]| {
-        let keys = versions
-            .iter()
-            .map(|version| (*version, new_secret(*version).key().clone()));
+        let keys = versions.iter().map(|version| (*version, new_secret(*version).key().clone()));
         let secrets = LedgerSecrets::from_keys(keys).unwrap();
-        let input = CompleteInput {
-            secrets: &secrets,
-            service_key: &new_identity().0,
-            share_seed: &[1; 32],
-            now: 1,
-        };
+        let input = CompleteInput { secrets: &secrets, service_key: &new_identity().0, share_seed: &[1; 32], now: 1 };
         let mut tx = consortium.tx();
         complete(&mut tx, &input).map_err(|error| error.to_string())
     };
-    assert!(
-        attempt(&recovering, &[1, early.seqno])
-            .unwrap_err()
-            .starts_with("the service is Recovering: ")
-    );
+    assert!(attempt(&recovering, &[1, early.seqno]).unwrap_err().starts_with("the service is Recovering: "));
     for versions in [&[1][..], &[created.seqno], &[1, created.seqno + 1]] {
-        assert!(
-            attempt(&waiting, versions)
-                .unwrap_err()
-                .contains("secrets from before and after transaction")
-        );
+        assert!(attempt(&waiting, versions).unwrap_err().contains("secrets from before and after transaction"));
     }
     assert_eq!(attempt(&waiting, &[1, created.seqno]), Ok(()));
 }
@@ -307,10 +230,7 @@ fn shares_holders_and_threshold_are_frozen_during_recovery() {
         for member in &consortium.by_id()[..2] {
             tx.remove(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member.id.clone());
         }
-        assert!(matches!(
-            recovery_shares::check(&mut tx),
-            Err(GovernanceError::Shares(_))
-        ));
+        assert!(matches!(recovery_shares::check(&mut tx), Err(GovernanceError::Shares(_))));
     }
     let mut tx = waiting.tx();
     let id = waiting.member(0).id.clone();

@@ -12,10 +12,7 @@ fn rehearse_with(consortium: &Consortium, member: &str, share: &[u8]) -> (Tx, Re
         ..testing::signed(member)
     };
     let seed = crypto::random_bytes().unwrap();
-    let context = ServiceContext {
-        share_seed: &seed,
-        ..testing::context()
-    };
+    let context = ServiceContext { share_seed: &seed, ..testing::context() };
     let mut tx = consortium.tx();
     let answer = rehearse(&mut tx, &signed, member, &context);
     (tx, answer)

@@ -18,21 +18,13 @@ fn propose_and_vote(consortium: &mut Consortium, text: &str, created_at: i64) ->
     let payload = text.to_owned();
     let signature = created_at.to_be_bytes().to_vec();
     let signed = consortium.signed(0, MessageType::Proposal, None, payload);
-    let signed = SignedRequest {
-        created_at,
-        signature,
-        raw: b"signed proposal"[..].into(),
-        ..signed
-    };
+    let signed = SignedRequest { created_at, signature, raw: b"signed proposal"[..].into(), ..signed };
     let mut tx = consortium.tx();
     let decided = with_scripts(&engine, |scripts| {
         let validated = proposals::validate(&mut consortium.tx(), &signed, scripts).unwrap();
         proposals::create(&mut tx, &signed, &validated, &MERKLE_ROOT, scripts, &testing::context()).unwrap()
     });
-    let id = testing::body(&decided.output)["proposalId"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let id = testing::body(&decided.output)["proposalId"].as_str().unwrap().to_owned();
     commit(consortium, tx, view);
     let ballot = consortium.signed(1, MessageType::Ballot, Some(&id), r#"{"ballot":"yes"}"#);
     let mut tx = consortium.tx();
@@ -74,9 +66,5 @@ fn opening_requests_are_stored_with_proposal_root() {
     let withdrawal = consortium.signed(0, MessageType::Withdrawal, Some(&id), "");
     let mut tx = consortium.tx();
     proposals::withdraw(&mut tx, &withdrawal, &id).unwrap();
-    assert_eq!(
-        status(&mut tx).unwrap()["recoveries"][0]["requests"],
-        json!([]),
-        "it opens nothing any more"
-    );
+    assert_eq!(status(&mut tx).unwrap()["recoveries"][0]["requests"], json!([]), "it opens nothing any more");
 }

@@ -68,12 +68,7 @@ pub fn verify(token: &str, records: &mut Lookup<'_>, now: i64) -> Result<Token, 
             Ok(()) => {
                 let of_entra = is_entra(&record.issuer) && is_entra(&parsed.iss);
                 let UnverifiedToken { header, payload, .. } = parsed;
-                return Ok(Token {
-                    key_issuer: record.issuer,
-                    of_entra,
-                    header,
-                    payload,
-                });
+                return Ok(Token { key_issuer: record.issuer, of_entra, header, payload });
             }
             Err(why) => reason = why,
         }
@@ -93,10 +88,7 @@ fn check_with(record: &KeyRecord, token: &UnverifiedToken<'_>, now: i64) -> Resu
             return text;
         }
         let tenant = token.tid.as_deref().unwrap_or("none");
-        format!(
-            "{text}: the token was issued by {} (iss) for tenant {tenant} (tid)",
-            token.iss
-        )
+        format!("{text}: the token was issued by {} (iss) for tenant {tenant} (tid)", token.iss)
     })
 }
 
@@ -107,9 +99,7 @@ fn check_audience(issuer: &str, token: &UnverifiedToken<'_>, voted: Option<Bytes
     let voted: Vec<String> = serde_json::from_slice(&voted)
         .map_err(|why| format!("Cannot read the approved audiences for issuer {issuer}: {why}"))?;
     let is_voted = |audience: &Value| {
-        audience
-            .as_str()
-            .is_some_and(|claimed_audience| voted.iter().any(|other| other == claimed_audience))
+        audience.as_str().is_some_and(|claimed_audience| voted.iter().any(|other| other == claimed_audience))
     };
     let claimed = token.payload.get("aud").unwrap_or(&Value::Null);
     let accepted = match claimed {
@@ -135,15 +125,10 @@ fn check_audience(issuer: &str, token: &UnverifiedToken<'_>, voted: Option<Bytes
 
 fn check_times(token: &UnverifiedToken<'_>, now: i64) -> Result<(), String> {
     if let Some(nbf) = token.nbf.filter(|nbf| now < *nbf) {
-        return Err(format!(
-            "Current time {now} is before token's Not Before (nbf) claim optional({nbf})"
-        ));
+        return Err(format!("Current time {now} is before token's Not Before (nbf) claim optional({nbf})"));
     }
     if now >= token.exp {
-        return Err(format!(
-            "Current time {now} is after token's Expiration Time (exp) claim {}",
-            token.exp
-        ));
+        return Err(format!("Current time {now} is after token's Expiration Time (exp) claim {}", token.exp));
     }
     Ok(())
 }
@@ -266,9 +251,7 @@ fn read_header(header: &JsonObject) -> Result<(Scheme, String), String> {
 }
 
 fn require<'a>(object: &'a JsonObject, field: &str) -> Result<&'a Value, String> {
-    object
-        .get(field)
-        .ok_or_else(|| format!("At #/: Missing required field '{field}' in object: {}", sorted(object)))
+    object.get(field).ok_or_else(|| format!("At #/: Missing required field '{field}' in object: {}", sorted(object)))
 }
 
 /// Serialises a JSON object with its members sorted by name.
@@ -282,10 +265,7 @@ fn text(object: &JsonObject, field: &str) -> Result<Option<String>, String> {
     let Some(value) = object.get(field) else {
         return Ok(None);
     };
-    value
-        .as_str()
-        .map(|text| Some(text.to_owned()))
-        .ok_or_else(|| format!("At #/{field}: Not a string: {value}"))
+    value.as_str().map(|text| Some(text.to_owned())).ok_or_else(|| format!("At #/{field}: Not a string: {value}"))
 }
 
 /// Reads a NumericDate (RFC 7519 section 2), ignoring fractions of a second.
@@ -297,10 +277,7 @@ fn seconds(object: &JsonObject, field: &str) -> Result<Option<i64>, String> {
     };
     let seconds = value.as_f64().filter(|seconds| (0.0..=MAX_SECONDS).contains(seconds));
     let seconds = seconds.ok_or_else(|| format!("At #/{field}: Not a time in seconds: {value}"))?;
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "it is in the range of an i64, and fractions are ignored"
-    )]
+    #[expect(clippy::cast_possible_truncation, reason = "it is in the range of an i64, and fractions are ignored")]
     Ok(Some(seconds as i64))
 }
 
@@ -320,9 +297,7 @@ fn object(part: &str, text: &str) -> Result<JsonObject, String> {
 
 fn decode(part: &str, text: &str) -> Result<Vec<u8>, String> {
     let text = text.trim_end_matches('=');
-    BASE64_URL_SAFE_NO_PAD
-        .decode(text)
-        .map_err(|_| format!("Malformed JWT: the {part} is not base64url"))
+    BASE64_URL_SAFE_NO_PAD.decode(text).map_err(|_| format!("Malformed JWT: the {part} is not base64url"))
 }
 
 #[cfg(test)]

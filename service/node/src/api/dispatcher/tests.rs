@@ -57,10 +57,7 @@ impl Engine for MockScriptEngine {
                 value = "Accepted".into();
             }
             "apply" => {
-                let wanted = CertificateRequest::Network {
-                    valid_from: "261124034750Z".into(),
-                    days: 1,
-                };
+                let wanted = CertificateRequest::Network { valid_from: "261124034750Z".into(), days: 1 };
                 let made = tables.certificate(&wanted).unwrap().into_bytes();
                 writes.push(TableWrite {
                     table: RENEWED_CERTIFICATE_TABLE.into(),
@@ -70,11 +67,7 @@ impl Engine for MockScriptEngine {
             }
             _ => return Err(ScriptError::TimeLimit),
         }
-        Ok(ScriptOutcome {
-            value,
-            writes,
-            effects: Vec::new(),
-        })
+        Ok(ScriptOutcome { value, writes, effects: Vec::new() })
     }
 }
 
@@ -167,9 +160,7 @@ fn signer(identity: &Identity) -> Signer {
 }
 
 fn start_config(config: &Config) -> &Start {
-    let CommandKind::Start(start) = &config.command.kind else {
-        panic!("not a start")
-    };
+    let CommandKind::Start(start) = &config.command.kind else { panic!("not a start") };
     start
 }
 
@@ -213,11 +204,7 @@ async fn world_with(engine: Arc<dyn Engine>) -> World {
     let genesis = genesis(&config, &identity, &node, &names);
     replica.submit(PendingTransaction::new(genesis, [0; 32])).await.unwrap();
     let keystore = Keystore::open(Arc::new(disk::RealDisk), directory.path().to_owned()).unwrap();
-    let stored = StoredSecrets::new(
-        Arc::new(keystore),
-        (*replica.secrets()).clone(),
-        AesKey::generate().unwrap(),
-    );
+    let stored = StoredSecrets::new(Arc::new(keystore), (*replica.secrets()).clone(), AesKey::generate().unwrap());
     let secrets = LedgerSecretStore::new(replica.clone(), stored);
     let executor = Executor::new(replica, Arc::default());
     let decider = Decider {
@@ -232,27 +219,12 @@ async fn world_with(engine: Arc<dyn Engine>) -> World {
     let interface = Arc::new(HttpInterface::new(&config.network.rpc_interfaces[0]));
     let dispatcher = Dispatcher::new(service, vec![interface.clone()]);
     let service = identity.service_certificate.clone();
-    World {
-        dispatcher,
-        interface,
-        service,
-        member,
-        member_key,
-        directory,
-    }
+    World { dispatcher, interface, service, member, member_key, directory }
 }
 
 fn genesis(config: &Config, identity: &Identity, node: &NodeInfo, names: &[String]) -> Tx {
-    let genesis = Genesis::read(
-        config,
-        start_config(config),
-        identity,
-        node,
-        names,
-        node_record::join_policy(),
-        None,
-    )
-    .unwrap();
+    let genesis =
+        Genesis::read(config, start_config(config), identity, node, names, node_record::join_policy(), None).unwrap();
     genesis.transaction(TxId::new(2, 1), &node.build_digest).unwrap()
 }
 
@@ -264,19 +236,12 @@ impl World {
             uri: path.parse().unwrap(),
             headers,
             body: Bytes::copy_from_slice(body.as_ref()),
-            peer: Arc::new(Peer {
-                certificate,
-                interface: self.interface.clone(),
-            }),
+            peer: Arc::new(Peer { certificate, interface: self.interface.clone() }),
         };
         let (parts, body) = self.dispatcher.answer(request).await.into_parts();
         let body = body.collect().await.unwrap().to_bytes();
         let body = serde_json::from_slice(&body).unwrap_or(Value::Null);
-        Reply {
-            status: parts.status.as_u16(),
-            headers: parts.headers,
-            body,
-        }
+        Reply { status: parts.status.as_u16(), headers: parts.headers, body }
     }
 
     async fn request(&self, method: &str, path: &str) -> Reply {
@@ -303,8 +268,7 @@ impl World {
     }
 
     async fn activate(&self) {
-        self.set(tables::MEMBERS_INFO, self.member.id().as_bytes(), "status", "Active")
-            .await;
+        self.set(tables::MEMBERS_INFO, self.member.id().as_bytes(), "status", "Active").await;
     }
 }
 
@@ -321,13 +285,7 @@ async fn application_is_unavailable_until_service_opens() {
     assert_eq!(world.request("GET", "/node/ready/app").await.status, 204);
     let reply = world.request("GET", "/nope").await;
     assert_eq!(reply.body["error"]["message"], "Unknown path: /nope.");
-    assert!(
-        world
-            .request("GET", "/app/commit")
-            .await
-            .header("x-ms-ccf-transaction-id")
-            .is_some()
-    );
+    assert!(world.request("GET", "/app/commit").await.header("x-ms-ccf-transaction-id").is_some());
     world.set(tables::SERVICE_INFO, &UNIT_KEY, "status", "Recovering").await;
     assert_eq!(world.request("GET", "/app/commit").await.code(), "FrontendNotOpen");
 }
@@ -335,10 +293,7 @@ async fn application_is_unavailable_until_service_opens() {
 #[tokio::test]
 async fn d02_app_version_is_served_while_service_is_closed() {
     let reply = world().await.request("GET", "/app/version").await;
-    assert_eq!(
-        (reply.status, &reply.body["name"], &reply.body["buildDigest"]),
-        (200, &json!("cgs"), &json!("bd"))
-    );
+    assert_eq!((reply.status, &reply.body["name"], &reply.body["buildDigest"]), (200, &json!("cgs"), &json!("bd")));
 }
 
 #[tokio::test]
@@ -346,14 +301,10 @@ async fn d17_accepted_members_can_read_and_active_members_can_write() {
     let world = world().await;
     world.open().await;
     assert_eq!(world.request_as_member("GET", "/app/contracts", "").await.status, 200);
-    let reply = world
-        .request_as_member("PUT", "/app/contracts/c1", r#"{"data":1}"#)
-        .await;
+    let reply = world.request_as_member("PUT", "/app/contracts/c1", r#"{"data":1}"#).await;
     assert_eq!((reply.status, reply.header("x-ms-ccf-transaction-id")), (403, None));
     world.activate().await;
-    let put = world
-        .request_as_member("PUT", "/app/contracts/c1", r#"{"data":1}"#)
-        .await;
+    let put = world.request_as_member("PUT", "/app/contracts/c1", r#"{"data":1}"#).await;
     assert_eq!((put.status, put.header("content-length")), (200, Some("0")));
     let got = world.request_as_member("POST", "/app/contracts/c1", "ignored").await;
     assert_eq!((&got.body["data"], &got.body["id"]), (&json!(1), &json!("c1")));
@@ -376,10 +327,7 @@ async fn options_and_unsupported_methods_match_ccf_responses() {
         (reply.status, reply.code(), reply.header("allow")),
         (405, "UnsupportedHttpVerb", Some("OPTIONS, POST, PUT"))
     );
-    assert_eq!(
-        reply.body["error"]["message"],
-        "Allowed methods for '/contracts/1234' are: OPTIONS, POST, PUT."
-    );
+    assert_eq!(reply.body["error"]["message"], "Allowed methods for '/contracts/1234' are: OPTIONS, POST, PUT.");
     assert_eq!(world.request("BREW", "/node/commit").await.status, 405);
     assert_eq!(world.request("HEAD", "/node/version").await.status, 200);
     assert_eq!(world.request("HEAD", "/node/primary").await.status, 200);
@@ -407,43 +355,29 @@ async fn governance_requires_known_api_version_and_signature() {
     for latest in ["/gov/service/info", "/gov/service/info?api-version=latest"] {
         assert_eq!(world.request("GET", latest).await.body["status"], "Opening", "{latest}");
     }
-    let reply = world
-        .request("GET", "/gov/service/javascript-app?api-version=2023-06-01-preview")
-        .await;
+    let reply = world.request("GET", "/gov/service/javascript-app?api-version=2023-06-01-preview").await;
     assert_eq!(reply.code(), "UnsupportedApiVersionValue");
     let reply = world.request("GET", "/gov/service/info?api-version=2024-07-01").await;
     assert_eq!((reply.status, &reply.body["status"]), (200, &json!("Opening")));
     let path = "/gov/members/proposals:create?api-version=2024-07-01";
     let reply = world.send("POST", path, HeaderMap::new(), "{}", true).await;
     assert_eq!(reply.status, 401);
-    assert_eq!(
-        reply.body["error"]["details"][0]["message"],
-        "Missing content-type header"
-    );
+    assert_eq!(reply.body["error"]["details"][0]["message"], "Missing content-type header");
     let mut headers = HeaderMap::new();
     headers.insert("content-type", HeaderValue::from_static("application/cose"));
     assert_eq!(world.send("POST", path, headers, "{}", true).await.status, 400);
-    assert_eq!(
-        world.request("GET", "/gov/proposals/00").await.code(),
-        "ProposalNotFound"
-    );
+    assert_eq!(world.request("GET", "/gov/proposals/00").await.code(), "ProposalNotFound");
 }
 
 #[tokio::test]
 async fn transaction_status_and_receipt_are_served() {
     let world = world().await;
     let reply = world.request("GET", "/node/commit?view_history=true").await;
-    assert_eq!(
-        reply.body,
-        json!({"transaction_id": "2.2", "view_history": ["1.1", "2.1"]})
-    );
+    assert_eq!(reply.body, json!({"transaction_id": "2.2", "view_history": ["1.1", "2.1"]}));
     assert_eq!(reply.header("x-ms-ccf-transaction-id"), None);
     let reply = world.request("GET", "/node/tx?transaction_id=2.1").await;
     assert_eq!(reply.body, json!({"status": "Committed", "transaction_id": "2.1"}));
-    assert_eq!(
-        world.request("GET", "/gov/tx?transaction_id=1.1").await.body["status"],
-        "Invalid"
-    );
+    assert_eq!(world.request("GET", "/gov/tx?transaction_id=1.1").await.body["status"], "Invalid");
     assert_eq!(
         world.request("GET", "/gov/tx").await.body["error"]["message"],
         "Missing query parameter 'transaction_id'"
@@ -462,10 +396,7 @@ async fn transaction_status_and_receipt_are_served() {
 #[tokio::test]
 async fn proposal_previews_are_for_members_only() {
     let world = world().await;
-    let path = format!(
-        "/gov/members/proposals/{}/effect?api-version=2024-07-01",
-        "0".repeat(64)
-    );
+    let path = format!("/gov/members/proposals/{}/effect?api-version=2024-07-01", "0".repeat(64));
     let reply = world.request("GET", &path).await;
     assert_eq!((reply.status, reply.code()), (401, "InvalidAuthenticationInfo"));
     let reply = world.request_as_member("GET", &path, "").await;
@@ -477,42 +408,21 @@ async fn node_reports_its_state_and_network() {
     let world = world().await;
     let id = world.dispatcher.context.service.node().node_id.clone();
     let state = world.request("GET", "/node/state").await.body;
-    assert_eq!(
-        (&state["node_id"], &state["resume"]["mode"]),
-        (&json!(id), &json!("auto"))
-    );
+    assert_eq!((&state["node_id"], &state["resume"]["mode"]), (&json!(id), &json!("auto")));
     let network = world.request("GET", "/node/network").await.body;
     assert_eq!(network["primary_id"], id.as_str());
     assert_eq!(network["service_certificate"], world.service.to_pem());
-    for path in [
-        "/node/network/nodes/self",
-        "/node/network/nodes/primary",
-        &format!("/node/network/nodes/{id}"),
-    ] {
+    for path in ["/node/network/nodes/self", "/node/network/nodes/primary", &format!("/node/network/nodes/{id}")] {
         assert_eq!(world.request("GET", path).await.body["node_id"], id.as_str(), "{path}");
     }
-    assert_eq!(
-        world.request("GET", "/node/network/nodes/00").await.code(),
-        "ResourceNotFound"
-    );
+    assert_eq!(world.request("GET", "/node/network/nodes/00").await.code(), "ResourceNotFound");
     let quote = world.request("GET", "/node/quotes/self").await.body;
-    assert_eq!(
-        world.request("GET", "/node/quotes").await.body["quotes"],
-        json!([quote])
-    );
-    assert_eq!(
-        world.request("GET", "/node/attestations").await.body["attestations"],
-        json!([quote])
-    );
+    assert_eq!(world.request("GET", "/node/quotes").await.body["quotes"], json!([quote]));
+    assert_eq!(world.request("GET", "/node/attestations").await.body["attestations"], json!([quote]));
     let consensus = world.request("GET", "/node/consensus").await.body;
     assert_eq!(consensus["details"]["primary_id"], id.as_str());
     assert_eq!(world.request("GET", "/node/service/configuration").await.status, 200);
-    assert!(
-        world.request("GET", "/node/memory").await.body["current_allocated_heap_size"]
-            .as_u64()
-            .unwrap()
-            > 0
-    );
+    assert!(world.request("GET", "/node/memory").await.body["current_allocated_heap_size"].as_u64().unwrap() > 0);
     let paths = world.request("GET", "/node/api").await.body;
     assert!(paths["paths"]["/node/commit"]["get"].is_object());
 }

@@ -39,11 +39,7 @@ pub(crate) fn countersigners(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
         };
         if let Some(after) = query.after {
             let deadline = Instant::now() + POLL_WAIT;
-            context
-                .service
-                .executor()
-                .wait_for_change(CHAIN_LENGTHS, after, deadline)
-                .await;
+            context.service.executor().wait_for_change(CHAIN_LENGTHS, after, deadline).await;
         }
         let mut tx = context.committed_tx();
         let value = application::countersigning::status::chains(&mut tx, &request.caller, &query.withdrawals)?;

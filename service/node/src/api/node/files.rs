@@ -82,11 +82,7 @@ pub(crate) async fn serve_file(
     request: &HttpRequest,
 ) -> Result<HttpResponse> {
     let config = &context.service.node().config;
-    let permit = if endpoint.has_content() {
-        Some(context.downloads.admit(caller)?)
-    } else {
-        None
-    };
+    let permit = if endpoint.has_content() { Some(context.downloads.admit(caller)?) } else { None };
     let conditions = Conditions::from_request(&request.method, &request.headers);
     let directories = Directories {
         ledger: config.ledger.directory.clone(),
@@ -102,18 +98,13 @@ pub(crate) async fn serve_file(
         FileLookup::File(transfer) => Ok(transfer.respond(permit)),
         FileLookup::Name { status, path } => {
             let interfaces = &config.network.rpc_interfaces;
-            let own = interfaces
-                .iter()
-                .find(|interface| interface.name == request.peer.interface.name);
+            let own = interfaces.iter().find(|interface| interface.name == request.peer.interface.name);
             let address = own.map_or("", |interface| interface.address.published.as_str());
             let mut output = Output::new(status, Body::Empty);
             if status == TEMPORARY_REDIRECT {
                 output = output.with_header("cache-control", "no-store");
             }
-            Ok(respond(
-                output.with_header("location", format!("https://{address}/node/{path}")),
-                None,
-            ))
+            Ok(respond(output.with_header("location", format!("https://{address}/node/{path}")), None))
         }
     }
 }
@@ -141,11 +132,7 @@ struct Directories {
 /// Returns the ledger chunk path segment as the request spelt it. CCF used a hyphen instead of an underscore before
 /// version 7.0.
 fn chunk_path(path: &str) -> &'static str {
-    if path.starts_with("/node/ledger-chunk") {
-        "ledger-chunk"
-    } else {
-        "ledger_chunk"
-    }
+    if path.starts_with("/node/ledger-chunk") { "ledger-chunk" } else { "ledger_chunk" }
 }
 
 impl Directories {
@@ -169,22 +156,14 @@ impl Directories {
             Err(LedgerError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Vec::new(),
             snapshots => snapshots.map_err(|why| unreadable(&self.snapshots, &why))?,
         };
-        let latest = snapshots
-            .into_iter()
-            .rev()
-            .find(|name| name.committed && name.seqno > since);
+        let latest = snapshots.into_iter().rev().find(|name| name.committed && name.seqno > since);
         let latest = latest.ok_or_else(|| not_found(format!("This node has no committed snapshots since {since}")))?;
-        Ok(FileLookup::Name {
-            status: PERMANENT_REDIRECT,
-            path: format!("snapshot/{latest}"),
-        })
+        Ok(FileLookup::Name { status: PERMANENT_REDIRECT, path: format!("snapshot/{latest}") })
     }
 
     fn snapshot(&self, text: &str) -> Result<FileLookup<DownloadSource>> {
         let none = || not_found(format!("This node does not have a snapshot named {text}"));
-        let name = parse::<SnapshotName>(text)
-            .filter(|name| name.committed)
-            .ok_or_else(none)?;
+        let name = parse::<SnapshotName>(text).filter(|name| name.committed).ok_or_else(none)?;
         let file = open(&self.snapshots, &name)?.ok_or_else(none)?;
         DownloadSource::whole(file, SNAPSHOT_NAME_HEADER, &name).map(FileLookup::File)
     }
@@ -194,10 +173,7 @@ impl Directories {
         let holds = |name: &ChunkName| name.start <= since && name.end.is_none_or(|end| since <= end);
         let names: Vec<ChunkName> = names.iter().filter_map(|name| parse(name)).filter(holds).collect();
         if let Some(name) = names.iter().find(|name| is_complete(name)) {
-            return Ok(FileLookup::Name {
-                status: PERMANENT_REDIRECT,
-                path: format!("{}/{name}", self.chunks),
-            });
+            return Ok(FileLookup::Name { status: PERMANENT_REDIRECT, path: format!("{}/{name}", self.chunks) });
         }
         let written = names.iter().filter(|name| **name == ChunkName::open(name.start)).max();
         match written.filter(|_| include_prefix && since <= self.committed) {
@@ -208,9 +184,7 @@ impl Directories {
                     path: format!("{}/committed_prefix/{prefix}", self.chunks),
                 })
             }
-            None => Err(not_found(format!(
-                "This node has no ledger chunk including index {since}"
-            ))),
+            None => Err(not_found(format!("This node has no ledger chunk including index {since}"))),
         }
     }
 
@@ -235,18 +209,9 @@ impl Directories {
         })?;
         let none = || not_found(format!("This node cannot provide committed ledger prefix {text}"));
         let chunk = ChunkName::open(start);
-        let file = open(&self.ledger, &chunk)?
-            .filter(|_| last <= self.committed)
-            .ok_or_else(none)?;
-        let end = end_offset(chunk, &file, last)
-            .map_err(|why| unreadable(&self.ledger, &why))?
-            .ok_or_else(none)?;
-        Ok(FileLookup::File(DownloadSource::new(
-            file,
-            end,
-            CHUNK_NAME_HEADER,
-            text,
-        )))
+        let file = open(&self.ledger, &chunk)?.filter(|_| last <= self.committed).ok_or_else(none)?;
+        let end = end_offset(chunk, &file, last).map_err(|why| unreadable(&self.ledger, &why))?.ok_or_else(none)?;
+        Ok(FileLookup::File(DownloadSource::new(file, end, CHUNK_NAME_HEADER, text)))
     }
 }
 
@@ -293,10 +258,7 @@ pub(super) fn number_param(input: &Input, name: &str) -> Result<Option<u64>> {
 }
 
 fn flag_param(input: &Input, name: &str) -> Result<bool> {
-    input
-        .query
-        .get(name)
-        .map_or(Ok(false), |text| text.parse().map_err(|_| parse_error(text, name)))
+    input.query.get(name).map_or(Ok(false), |text| text.parse().map_err(|_| parse_error(text, name)))
 }
 
 fn parse_error(text: &str, name: &str) -> ApiError {

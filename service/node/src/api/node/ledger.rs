@@ -57,10 +57,7 @@ const COSE: &str = "application/cose";
 pub(crate) async fn receipt(context: &NodeContext, input: &Input, format: ReceiptFormat) -> HandlerResult {
     let entry = Some(input.param("entryId")).filter(|id| !id.is_empty());
     let id = parse_transaction_id(entry.or_else(|| input.query.get("transaction_id")))?;
-    Ok(ApiReply {
-        output: receipt_response(context, id, format).await?,
-        tx_id: Some(input.committed),
-    })
+    Ok(ApiReply { output: receipt_response(context, id, format).await?, tx_id: Some(input.committed) })
 }
 
 pub(super) fn status_name(status: Status) -> &'static str {
@@ -83,11 +80,7 @@ pub(super) async fn receipt_response(context: &NodeContext, id: TxId, format: Re
         check_recovered(context, id)?;
     }
     let service = context.service.clone();
-    match context
-        .service
-        .read_files(move || read_receipt(&service, id, format))
-        .await?
-    {
+    match context.service.read_files(move || read_receipt(&service, id, format)).await? {
         Ok(output) => output,
         Err(QueryError::Indexing(progress)) => Ok(match format {
             ReceiptFormat::Registration => retry_redirect(format!("/entries/{id}")),
@@ -107,10 +100,7 @@ fn check_recovered(context: &NodeContext, id: TxId) -> Result {
         return Ok(());
     }
     let first = service::record(&mut Tx::new(state))?.current_service_create_txid;
-    if first
-        .and_then(|first| first.parse::<TxId>().ok())
-        .is_none_or(|first| id.view >= first.view)
-    {
+    if first.and_then(|first| first.parse::<TxId>().ok()).is_none_or(|first| id.view >= first.view) {
         return Ok(());
     }
     let text = format!(
@@ -123,8 +113,7 @@ fn check_recovered(context: &NodeContext, id: TxId) -> Result {
 fn read_receipt(service: &NodeService, id: TxId, format: ReceiptFormat) -> Result<Result<Output>, QueryError> {
     let binary = |bytes: Vec<u8>, kind| Output::new(200, Body::Raw(bytes.into())).with_header("content-type", kind);
     let json = |text: serde_json::Result<String>| {
-        text.map(|text| Output::new(200, Body::Json(text)))
-            .map_err(ApiError::internal)
+        text.map(|text| Output::new(200, Body::Json(text))).map_err(ApiError::internal)
     };
     let replica = service.replica();
     Ok(match format {
@@ -158,11 +147,7 @@ fn read_receipt(service: &NodeService, id: TxId, format: ReceiptFormat) -> Resul
         ReceiptFormat::Entry => {
             let bytes = replica.entry(id)?;
             let is_public = ledger::entry::decode(&bytes)?.private.is_empty();
-            if is_public {
-                Ok(binary(bytes, "application/octet-stream"))
-            } else {
-                Err(private_entry_error(id))
-            }
+            if is_public { Ok(binary(bytes, "application/octet-stream")) } else { Err(private_entry_error(id)) }
         }
     })
 }
@@ -172,9 +157,7 @@ fn read_receipt(service: &NodeService, id: TxId, format: ReceiptFormat) -> Resul
 fn cose_receipt(service: &NodeService, id: TxId) -> Result<Result<Vec<u8>>, QueryError> {
     let receipt = service.replica().cose_receipt(id)?;
     let root = |last| signed_root(service, last).map_err(|why| unavailable(id, &why));
-    let endorsement = service
-        .endorsements()
-        .message(&service.committed().state, id.seqno, root);
+    let endorsement = service.endorsements().message(&service.committed().state, id.seqno, root);
     Ok(endorsement.and_then(|endorsement| match endorsement {
         None => Ok(receipt),
         Some(endorsement) => attach_to_cose(&receipt, SERVICE_ENDORSEMENTS, &[endorsement]).map_err(ApiError::internal),
@@ -219,10 +202,7 @@ pub(crate) async fn history(
     input: Input,
 ) -> HandlerResult {
     let writes = KeyWriteHistory::new(context.service.replica().clone(), (query.location)(&input));
-    run_ledger_query(context, caller, input, move |tx, caller, input| {
-        (query.respond)(tx, caller, input, &writes)
-    })
-    .await
+    run_ledger_query(context, caller, input, move |tx, caller, input| (query.respond)(tx, caller, input, &writes)).await
 }
 
 /// Handles a query that may read any committed transaction.
@@ -233,10 +213,7 @@ pub(crate) async fn query_ledger(
     input: Input,
 ) -> HandlerResult {
     let ledger = Ledger(context.service.replica().clone());
-    run_ledger_query(context, caller, input, move |tx, caller, input| {
-        handler(tx, caller, input, &ledger)
-    })
-    .await
+    run_ledger_query(context, caller, input, move |tx, caller, input| handler(tx, caller, input, &ledger)).await
 }
 
 /// Like [`query_ledger`], but waits for the index, because the route's clients do not expect status 202. Each attempt
@@ -268,28 +245,20 @@ async fn run_ledger_query(
     let state = context.service.state();
     let tx_id = state.tx_id();
     let caller = caller.clone();
-    let input = Input {
-        committed: tx_id,
-        ..input
-    };
+    let input = Input { committed: tx_id, ..input };
     let read = move || query(&mut Tx::new(state), &caller, &input);
     let output = match context.service.read_files(read).await? {
         Ok(output) => output,
         Err(HistoryError::NotIndexed { done, total }) => indexing_response(IndexProgress { done, total }),
         Err(HistoryError::Refused(why)) => return Err(why),
     };
-    Ok(ApiReply {
-        output,
-        tx_id: Some(tx_id),
-    })
+    Ok(ApiReply { output, tx_id: Some(tx_id) })
 }
 
 /// Returns the 302 response that asks a transparency ledger client to retry while the ledger is being indexed (SCRAPI,
 /// "registration is running").
 fn retry_redirect(location: String) -> Output {
-    Output::new(302, Body::Empty)
-        .with_header("location", location)
-        .with_header("retry-after", "1")
+    Output::new(302, Body::Empty).with_header("location", location).with_header("retry-after", "1")
 }
 
 /// Returns the 202 response that reports progress while the ledger is still being indexed (D22).
@@ -306,10 +275,7 @@ mod tests {
     fn uncommitted_transaction_errors_match_ccf() {
         let error = unavailable(TxId::new(2, 9), &QueryError::NotCommitted(Status::Unknown));
         assert_eq!((error.status, error.code), (404, "TransactionPendingOrUnknown"));
-        assert_eq!(
-            error.message,
-            "Only committed transactions can be queried. Transaction 2.9 is Unknown"
-        );
+        assert_eq!(error.message, "Only committed transactions can be queried. Transaction 2.9 is Unknown");
         assert_eq!(error.headers, [("cache-control", "no-cache".to_owned())]);
         let error = unavailable(TxId::new(1, 9), &QueryError::NotCommitted(Status::Invalid));
         assert_eq!((error.code, error.headers.len()), ("TransactionInvalid", 0));
@@ -318,13 +284,8 @@ mod tests {
     #[test]
     fn d22_indexing_in_progress_returns_202() {
         let output = indexing_response(IndexProgress { done: 3, total: 9 });
-        assert_eq!(
-            (output.status, &output.headers[..]),
-            (202, &[("retry-after", "1".to_owned())][..])
-        );
-        let Body::Json(text) = output.body else {
-            panic!("not JSON")
-        };
+        assert_eq!((output.status, &output.headers[..]), (202, &[("retry-after", "1".to_owned())][..]));
+        let Body::Json(text) = output.body else { panic!("not JSON") };
         assert_eq!(text, r#"{"indexing":{"done":3,"total":9}}"#);
     }
 }

@@ -93,10 +93,8 @@ pub(crate) fn nodes(context: &NodeContext, input: &Input) -> HandlerResult<Netwo
 /// `GET /node/network/removable_nodes`
 pub(crate) fn removable_nodes(context: &NodeContext, _: &Input) -> HandlerResult<NetworkNodes> {
     let tx = context.committed_tx();
-    let nodes = describe_nodes(context, &tx, |_, record| {
-        NodeRecord::new(record).status() == Some(NodeStatus::Left)
-    })
-    .collect();
+    let nodes =
+        describe_nodes(context, &tx, |_, record| NodeRecord::new(record).status() == Some(NodeStatus::Left)).collect();
     with_tx_id(json(&NetworkNodes { nodes }), &tx)
 }
 
@@ -141,12 +139,7 @@ pub(crate) fn consensus(context: &NodeContext, _: &Input) -> HandlerResult<Map<S
     let since = committed.changed(tables::NODES_INFO).seqno;
     let group = context.service.replica().group();
     let is_alone = group.members.len() <= 1;
-    let votes = |id: &str| {
-        group
-            .members
-            .get(id)
-            .map_or(is_alone && id == group.node_id, |member| member.is_voter)
-    };
+    let votes = |id: &str| group.members.get(id).map_or(is_alone && id == group.node_id, |member| member.is_voter);
     let voters = addresses(&committed, votes);
     let mut details = json!({
         "acks": acknowledgements(&group, &context.service.node().reachability),
@@ -158,24 +151,17 @@ pub(crate) fn consensus(context: &NodeContext, _: &Input) -> HandlerResult<Map<S
         "reconfiguration_type": "OneTransaction",
         "ticking": true,
     });
-    let learners = addresses(&committed, |id| {
-        group.members.get(id).is_some_and(|member| !member.is_voter)
-    });
-    let waiting: Vec<String> = membership::pending_change_reasons(&group, &committed)
-        .iter()
-        .map(ToString::to_string)
-        .collect();
+    let learners = addresses(&committed, |id| group.members.get(id).is_some_and(|member| !member.is_voter));
+    let waiting: Vec<String> =
+        membership::pending_change_reasons(&group, &committed).iter().map(ToString::to_string).collect();
     if let Some(members) = details.as_object_mut() {
         let more = [
             ("learners", !learners.is_empty(), json!(learners)),
             ("is_changing", membership::is_changing(&group, &committed), json!(true)),
             ("waiting", !waiting.is_empty(), json!(waiting)),
         ];
-        members.extend(
-            more.into_iter()
-                .filter(|(_, is_told, _)| *is_told)
-                .map(|(name, _, value)| (name.into(), value)),
-        );
+        members
+            .extend(more.into_iter().filter(|(_, is_told, _)| *is_told).map(|(name, _, value)| (name.into(), value)));
         if group.role == GroupRole::Leader && !is_alone {
             members.insert("has_quorum".into(), group.has_quorum.into());
         }
@@ -186,10 +172,7 @@ pub(crate) fn consensus(context: &NodeContext, _: &Input) -> HandlerResult<Map<S
 /// Returns each other node's replication lag and the time since it last responded to the primary, keyed by node ID.
 /// Also marks the nodes that cannot forward requests. Empty unless this node is the primary.
 fn acknowledgements(group: &GroupStatus, reachability: &Reachability) -> Map<String, Value> {
-    let others = group
-        .members
-        .iter()
-        .filter(|(id, _)| **id != group.node_id && group.role == GroupRole::Leader);
+    let others = group.members.iter().filter(|(id, _)| **id != group.node_id && group.role == GroupRole::Leader);
     let describe = |id: &str, member: &GroupMember| {
         let milliseconds = |silence: std::time::Duration| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
         let mut fields = Map::new();
@@ -260,11 +243,7 @@ impl<'a> NodeFilter<'a> {
             let message = "Query parameter 'status' is not a valid node status. Use Pending, Trusted or Retired.";
             return Err(ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, message));
         }
-        Ok(Self {
-            host: input.query.get("host"),
-            port: input.query.get("port"),
-            status,
-        })
+        Ok(Self { host: input.query.get("host"), port: input.query.get("port"), status })
     }
 
     fn matches(&self, node: &NetworkNode) -> bool {
@@ -309,18 +288,12 @@ pub(crate) async fn join(
         JoinEndpoint::Ledger => return super::handover::ledger_part(context, &key, input).await,
         JoinEndpoint::Request => {
             admission::check_public(&input.body)?;
-            context
-                .service
-                .register_node(&key, JoinRequest::parse(&input.body)?)
-                .await?;
+            context.service.register_node(&key, JoinRequest::parse(&input.body)?).await?;
         }
         JoinEndpoint::Status => {}
     }
     let (response, tx_id) = context.service.admission(&key).await?;
-    Ok(ApiReply {
-        output: json_output(&response).untyped(),
-        tx_id: Some(tx_id),
-    })
+    Ok(ApiReply { output: json_output(&response).untyped(), tx_id: Some(tx_id) })
 }
 
 /// Returns the public key of the client certificate, whose private key the caller proved to hold in the TLS handshake.
@@ -349,11 +322,8 @@ mod tests {
             status: "Trusted".into(),
         };
         let takes = |raw: &str| {
-            NodeFilter::from_input(&Input {
-                query: Query::parse(raw),
-                ..Input::default()
-            })
-            .map(|wanted| wanted.matches(&node))
+            NodeFilter::from_input(&Input { query: Query::parse(raw), ..Input::default() })
+                .map(|wanted| wanted.matches(&node))
         };
         for yes in ["", "host=h", "port=2", "host=i&port=2", "status=Trusted&host=h"] {
             assert_eq!(takes(yes), Ok(true), "{yes}");

@@ -32,10 +32,7 @@ pub(crate) struct NodeVersion {
 
 /// `GET /node/version`
 pub(crate) fn version(_: &NodeContext, _: &Input) -> HandlerResult<NodeVersion> {
-    without_tx_id(json(&NodeVersion {
-        ccf_version: CCF_VERSION,
-        is_unsafe: false,
-    }))
+    without_tx_id(json(&NodeVersion { ccf_version: CCF_VERSION, is_unsafe: false }))
 }
 
 /// The state of a node.
@@ -97,12 +94,7 @@ pub(crate) fn public_recoveries(context: &NodeContext, _: &Input) -> HandlerResu
     let mut tx = context.committed_tx();
     let mut status = recovery::status(&mut tx)?;
     let mut recoveries = status.get_mut("recoveries").map(Value::take).unwrap_or_default();
-    for record in recoveries
-        .as_array_mut()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_object_mut)
-    {
+    for record in recoveries.as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
         record.shift_remove("shares");
     }
     with_tx_id(Output::json(&json!({ "recoveries": recoveries })), &tx)
@@ -130,10 +122,9 @@ fn describe_resume(mode: ResumeMode, quote: &Quote, awaited: Vec<String>) -> Res
             "This node has no hardware protection. The host can read all data and roll the service back to an \
              earlier state.",
         ),
-        (_, true, _) => (
-            "snp",
-            "This node uses pre-recorded evidence whose private key is public, so the evidence proves nothing.",
-        ),
+        (_, true, _) => {
+            ("snp", "This node uses pre-recorded evidence whose private key is public, so the evidence proves nothing.")
+        }
         (.., ResumeMode::Auto) => (
             "snp",
             "The host can restart the service from an earlier state. Clients can only detect this with their pinned \
@@ -145,17 +136,11 @@ fn describe_resume(mode: ResumeMode, quote: &Quote, awaited: Vec<String>) -> Res
              no transaction is missing. If the node cannot unseal its keys, the members must recover the service \
              with their recovery shares.",
         ),
-        (.., ResumeMode::Recovery) => (
-            "snp",
-            "If the last node stops, the members must recover the service with their recovery shares.",
-        ),
+        (.., ResumeMode::Recovery) => {
+            ("snp", "If the last node stops, the members must recover the service with their recovery shares.")
+        }
     };
-    RestartMode {
-        mode,
-        platform,
-        warning,
-        awaited: Some(awaited).filter(|awaited| !awaited.is_empty()),
-    }
+    RestartMode { mode, platform, warning, awaited: Some(awaited).filter(|awaited| !awaited.is_empty()) }
 }
 
 /// A node's certificate.
@@ -168,9 +153,7 @@ pub(crate) struct NodeCertificate {
 /// `GET /node/self_signed_certificate`
 pub(crate) fn self_signed_certificate(context: &NodeContext, _: &Input) -> HandlerResult<NodeCertificate> {
     let certificates = context.service.node().certificates.current();
-    without_tx_id(json(&NodeCertificate {
-        self_signed_certificate: certificates.self_signed.to_pem(),
-    }))
+    without_tx_id(json(&NodeCertificate { self_signed_certificate: certificates.self_signed.to_pem() }))
 }
 
 /// A node's session statistics.
@@ -191,15 +174,8 @@ struct SessionCounts {
 pub(crate) fn metrics(context: &NodeContext, _: &Input) -> HandlerResult<Sessions> {
     let counts = context.interfaces.iter().map(|interface| interface.counts());
     let (active, peak) = counts.fold((0, 0), |sum, counts| (sum.0 + counts.active, sum.1 + counts.peak));
-    let interfaces = context
-        .interfaces
-        .iter()
-        .map(|interface| (interface.name.clone(), describe_sessions(interface)));
-    let sessions = SessionCounts {
-        active,
-        interfaces: interfaces.collect(),
-        peak,
-    };
+    let interfaces = context.interfaces.iter().map(|interface| (interface.name.clone(), describe_sessions(interface)));
+    let sessions = SessionCounts { active, interfaces: interfaces.collect(), peak };
     without_tx_id(json(&Sessions { sessions }))
 }
 
@@ -274,14 +250,8 @@ mod tests {
         let resume = |quote: Quote| json!(describe_resume(ResumeMode::Auto, &quote, Vec::new()));
         let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
         let quote = Quote::for_virtual_platform(key.public());
-        let protected = Quote {
-            format: "AMD_SEV_SNP_v1",
-            ..quote.clone()
-        };
-        let canned = resume(Quote {
-            is_canned: true,
-            ..protected.clone()
-        });
+        let protected = Quote { format: "AMD_SEV_SNP_v1", ..quote.clone() };
+        let canned = resume(Quote { is_canned: true, ..protected.clone() });
         assert!(canned["warning"].as_str().unwrap().contains("proves nothing"));
         for (mode, text) in [
             (ResumeMode::Auto, "earlier state"),
@@ -289,27 +259,18 @@ mod tests {
             (ResumeMode::Recovery, "recovery shares"),
         ] {
             let resume = json!(describe_resume(mode, &protected, vec!["ab".into()]));
-            assert_eq!(
-                (&resume["platform"], &resume["awaited"]),
-                (&json!("snp"), &json!(["ab"]))
-            );
+            assert_eq!((&resume["platform"], &resume["awaited"]), (&json!("snp"), &json!(["ab"])));
             assert!(resume["warning"].as_str().unwrap().contains(text), "{resume}");
         }
         let resume = resume(quote);
-        assert_eq!(
-            (&resume["mode"], &resume["platform"]),
-            (&json!("auto"), &json!("virtual"))
-        );
+        assert_eq!((&resume["mode"], &resume["platform"]), (&json!("auto"), &json!("virtual")));
         assert_eq!(resume.get("awaited"), None);
         assert!(resume["warning"].as_str().unwrap().contains("read all data"));
     }
 
     #[test]
     fn memory_is_read_in_bytes() {
-        assert_eq!(
-            parse_kilobyte_field("Name:\tx\nVmRSS:\t   12 kB\n", "VmRSS:"),
-            12 * 1024
-        );
+        assert_eq!(parse_kilobyte_field("Name:\tx\nVmRSS:\t   12 kB\n", "VmRSS:"), 12 * 1024);
         assert_eq!(parse_kilobyte_field("", "VmRSS:"), 0);
     }
 }

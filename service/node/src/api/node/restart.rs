@@ -26,10 +26,7 @@ async fn describe_restart(context: &NodeContext, input: &Input) -> HandlerResult
     };
     let mut tx = context.committed_tx();
     let mut body = Map::new();
-    body.insert(
-        "resume".into(),
-        resume::confirmation(&mut tx)?.map_or(Value::Null, describe_confirmation),
-    );
+    body.insert("resume".into(), resume::confirmation(&mut tx)?.map_or(Value::Null, describe_confirmation));
     body.extend(seen.map(|seen| ("seen".to_owned(), seen)));
     with_tx_id(json(&Value::from(body)).untyped(), &tx)
 }
@@ -46,30 +43,15 @@ pub(super) async fn seen_transaction(
     }
     let id = parse_transaction_id(seen)?;
     let receipt = receipt_response(context, id, ReceiptFormat::Json).await?;
-    let Output {
-        status: 200,
-        body: Body::Json(text),
-        ..
-    } = &receipt
-    else {
-        return Ok(Err(ApiReply {
-            output: receipt,
-            tx_id: Some(input.committed),
-        }));
+    let Output { status: 200, body: Body::Json(text), .. } = &receipt else {
+        return Ok(Err(ApiReply { output: receipt, tx_id: Some(input.committed) }));
     };
     let receipt: Value = serde_json::from_str(text).map_err(ApiError::internal)?;
     Ok(Ok(Some(json!({ "transactionId": id.to_string(), "receipt": receipt }))))
 }
 
 fn describe_confirmation(confirmation: Confirmation) -> Value {
-    let Confirmation {
-        counter,
-        statement,
-        awaited,
-        absent,
-        leaving,
-        signed,
-    } = confirmation;
+    let Confirmation { counter, statement, awaited, absent, leaving, signed } = confirmation;
     json!({
         "counter": counter, "statement": statement, "awaited": awaited, "absent": absent, "leaving": leaving,
         "signed": signed,

@@ -21,9 +21,7 @@ const CBOR: &str = "application/cbor";
 /// receipt's URL, or with the receipt itself if `waitForCommit=true`.
 pub(crate) fn register(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
     Box::pin(async move {
-        let WaitingRequest {
-            context, caller, input, ..
-        } = request;
+        let WaitingRequest { context, caller, input, .. } = request;
         let id = context.service.register_statement(&caller, input).await?;
         let location = format!("/entries/{id}");
         if input.query.get("waitForCommit") != Some("true") {
@@ -42,13 +40,8 @@ pub(crate) fn register(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
 /// with its receipt.
 pub(crate) fn decision(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
     Box::pin(async move {
-        let WaitingRequest {
-            context, caller, input, ..
-        } = request;
-        let id = context
-            .service
-            .register_decision_statement(&caller, input.param("proposalId"))
-            .await?;
+        let WaitingRequest { context, caller, input, .. } = request;
+        let id = context.service.register_decision_statement(&caller, input.param("proposalId")).await?;
         let statement = receipt_response(context, id, ReceiptFormat::Statement).await?;
         if statement.status != 200 {
             return Ok(see_other(format!("/entries/{id}/statement"), id));
@@ -67,10 +60,7 @@ fn see_other(location: String, id: TxId) -> ApiReply {
 }
 
 fn reply_for_transaction(output: Output, id: TxId) -> ApiReply {
-    ApiReply {
-        output,
-        tx_id: Some(id),
-    }
+    ApiReply { output, tx_id: Some(id) }
 }
 
 /// `GET /app/.well-known/scitt-keys`: returns the keys that verify receipts, including keys from before a disaster
@@ -84,20 +74,14 @@ pub(crate) fn key(context: &NodeContext, input: &Input) -> HandlerResult {
     let id = input.param("keyId");
     let keys = service_keys(context)?;
     let key = keys.iter().find(|key| key.id() == id);
-    let missing = || {
-        ApiError::not_found(
-            codes::RESOURCE_NOT_FOUND,
-            format!("The service has never signed with key {id}."),
-        )
-    };
+    let missing =
+        || ApiError::not_found(codes::RESOURCE_NOT_FOUND, format!("The service has never signed with key {id}."));
     cbor(cose::single_key(key.ok_or_else(missing)?))
 }
 
 /// `GET /app/jwks`: returns the keys that verify receipts as JSON Web Keys.
 pub(crate) fn json_keys(context: &NodeContext, _: &Input) -> HandlerResult {
-    let keys = service_keys(context)?
-        .into_iter()
-        .map(|key| LedgerKey::of(key).to_jwk());
+    let keys = service_keys(context)?.into_iter().map(|key| LedgerKey::of(key).to_jwk());
     without_tx_id(Output::json(&json!({ "keys": keys.collect::<Vec<Value>>() })))
 }
 

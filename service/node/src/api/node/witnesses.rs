@@ -63,14 +63,7 @@ fn sign_witnesses(context: &NodeContext, with_names: bool) -> HandlerResult<Witn
         list.insert("custody".into(), json!(custody));
     }
     let key = &context.service.identity().node_key;
-    let signed = sign_governance(
-        key,
-        &node.node_id,
-        "witnesses",
-        clock::now(),
-        None,
-        list.to_string().as_bytes(),
-    );
+    let signed = sign_governance(key, &node.node_id, "witnesses", clock::now(), None, list.to_string().as_bytes());
     let witnesses = Witnesses {
         certificate: certificates.endorsed.to_pem(),
         message: BASE64_STANDARD.encode(signed.map_err(ApiError::internal)?),
@@ -80,10 +73,7 @@ fn sign_witnesses(context: &NodeContext, with_names: bool) -> HandlerResult<Witn
 
 fn active_members(tx: &mut Tx, with_names: bool) -> Result<Vec<Value>, ApiError> {
     let mut active = Vec::new();
-    for (id, info) in members::all(tx)?
-        .into_iter()
-        .filter(|(_, info)| info.status == Status::Active)
-    {
+    for (id, info) in members::all(tx)?.into_iter().filter(|(_, info)| info.status == Status::Active) {
         let certificate = tx.get(tables::MEMBERS_CERTS, id.as_bytes()).unwrap_or_default();
         let has = |flag: &str| info.member_data.get(flag).is_some_and(protocol::is_truthy);
         let mut member = Map::new();
@@ -91,11 +81,7 @@ fn active_members(tx: &mut Tx, with_names: bool) -> Result<Vec<Value>, ApiError>
         member.insert("certificate".into(), String::from_utf8_lossy(&certificate).into());
         member.insert("isOperator".into(), has("isOperator").into());
         member.insert("isCounted".into(), info.is_counted().into());
-        member.extend(
-            info.name()
-                .filter(|_| with_names)
-                .map(|name| ("name".to_owned(), name.into())),
-        );
+        member.extend(info.name().filter(|_| with_names).map(|name| ("name".to_owned(), name.into())));
         active.push(member.into());
     }
     Ok(active)

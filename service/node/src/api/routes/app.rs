@@ -70,9 +70,7 @@ pub(super) fn write_body<B: DeserializeOwned + JsonSchema + 'static, T: Response
     path: &'static str,
     handler: TypedBodyHandler<B, T>,
 ) -> ApiRoute {
-    ApiRoute::with_typed_body(APP, verb, path, RouteHandler::Write, handler)
-        .auth(AUTHENTICATED)
-        .after_restart(Nobody)
+    ApiRoute::with_typed_body(APP, verb, path, RouteHandler::Write, handler).auth(AUTHENTICATED).after_restart(Nobody)
 }
 
 /// Creates a route that serves a key's paginated write history to authenticated callers.
@@ -97,14 +95,11 @@ fn ledger_route<T: ResponseSchema>(
     handler: TypedLedgerHandler<T>,
     kind: fn(LedgerHandler) -> RouteHandler,
 ) -> ApiRoute {
-    let handler = Box::leak(Box::new(
-        move |tx: &mut Tx, caller: &Caller, input: &Input, ledger: &dyn LedgerHistory| {
+    let handler =
+        Box::leak(Box::new(move |tx: &mut Tx, caller: &Caller, input: &Input, ledger: &dyn LedgerHistory| {
             handler(tx, caller, input, ledger).map(Output::untyped)
-        },
-    ));
-    ApiRoute::new(APP, Get, path, kind(handler))
-        .auth(AUTHENTICATED)
-        .responds::<T>()
+        }));
+    ApiRoute::new(APP, Get, path, kind(handler)).auth(AUTHENTICATED).responds::<T>()
 }
 
 /// Creates a route whose handler verifies a clean room's evidence or generates a key.
@@ -114,11 +109,10 @@ pub(super) fn attested<T: ResponseSchema>(
     handler: impl Fn(&mut Tx, &Caller, &Input, &mut AttestedContext) -> AttestedResult<T> + Send + Sync + 'static,
 ) -> ApiRoute {
     // Leaking the handler is fine, because the route table lives as long as the process.
-    let handler = Box::leak(Box::new(
-        move |tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext| {
+    let handler =
+        Box::leak(Box::new(move |tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext| {
             handler(tx, caller, input, context).map(AttestedOutput::untyped)
-        },
-    ));
+        }));
     let mut route = ApiRoute::new(APP, verb, path, RouteHandler::Attested(handler)).after_restart(Nobody);
     route.operation.response = Some(BodySchema::Of(T::schema));
     route
@@ -141,25 +135,13 @@ pub(super) fn attested_body<B: ResponseSchema, T: ResponseSchema>(
 fn dry_run() -> ApiRoute {
     let mut route = ApiRoute::new(APP, Post, "/proposals/dry-run", RouteHandler::Waiting(node::dry_run));
     route.operation.request = Some(BodySchema::Of(<DryRun as ResponseSchema>::schema));
-    route
-        .auth(AUTHENTICATED)
-        .guarantee(Guarantee::Preview)
-        .responds::<DryRunResult>()
+    route.auth(AUTHENTICATED).guarantee(Guarantee::Preview).responds::<DryRunResult>()
 }
 
 fn countersigners() -> ApiRoute {
-    let mut route = ApiRoute::new(
-        APP,
-        Post,
-        "/countersigners",
-        RouteHandler::Waiting(node::countersigners),
-    );
+    let mut route = ApiRoute::new(APP, Post, "/countersigners", RouteHandler::Waiting(node::countersigners));
     route.operation.request = Some(BodySchema::Of(<ChainQuery as ResponseSchema>::schema));
-    route
-        .auth(AUTHENTICATED)
-        .guarantee(Guarantee::Ledger)
-        .errors(&[404])
-        .responds::<node::Chains>()
+    route.auth(AUTHENTICATED).guarantee(Guarantee::Ledger).errors(&[404]).responds::<node::Chains>()
 }
 
 pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
@@ -186,51 +168,32 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         read_post("/contracts/{contractId}/deploymentinfo", contracts::get_info)
             .auth(&[])
             .summary("Returns a contract's approved deployment information."),
-        attested(
-            Post,
-            "/contracts/{contractId}/runtimeoptions/{option}/status",
-            runtime_options::get_contract_option,
-        )
-        .auth(OPTIONAL_AUTH)
-        .after_restart(Authenticated)
-        .optional_evidence()
-        .summary("Returns whether execution, logging or telemetry is enabled for a contract."),
-        write(
-            Post,
-            "/contracts/{contractId}/runtimeoptions/{option}/enable",
-            runtime_options::enable_contract,
-        )
-        .auth(MEMBERS)
-        .query(&["if_unchanged_since"])
-        .errors(&[409, 412])
-        .summary("Restores the caller's consent to execute a contract."),
-        write(
-            Post,
-            "/contracts/{contractId}/runtimeoptions/{option}/disable",
-            runtime_options::disable_contract,
-        )
-        .auth(MEMBERS)
-        .withdraws()
-        .summary("Withdraws the caller's consent to execute a contract."),
+        attested(Post, "/contracts/{contractId}/runtimeoptions/{option}/status", runtime_options::get_contract_option)
+            .auth(OPTIONAL_AUTH)
+            .after_restart(Authenticated)
+            .optional_evidence()
+            .summary("Returns whether execution, logging or telemetry is enabled for a contract."),
+        write(Post, "/contracts/{contractId}/runtimeoptions/{option}/enable", runtime_options::enable_contract)
+            .auth(MEMBERS)
+            .query(&["if_unchanged_since"])
+            .errors(&[409, 412])
+            .summary("Restores the caller's consent to execute a contract."),
+        write(Post, "/contracts/{contractId}/runtimeoptions/{option}/disable", runtime_options::disable_contract)
+            .auth(MEMBERS)
+            .withdraws()
+            .summary("Withdraws the caller's consent to execute a contract."),
         read_post("/runtimeoptions/{option}/status", runtime_options::get_service_option)
             .summary("Returns the status of a service-wide runtime option."),
         get("/contracts/{contractId}/secrets", secrets::list_secrets).summary("Lists the IDs of a contract's secrets."),
-        get(
-            "/contracts/{contractId}/releasepolicy",
-            release_policy::get_release_policy,
-        )
-        .summary("Returns the terms, policies and delegates under which a contract releases secrets."),
+        get("/contracts/{contractId}/releasepolicy", release_policy::get_release_policy)
+            .summary("Returns the terms, policies and delegates under which a contract releases secrets."),
         get("/deposits", deposits::list_deposits)
             .summary("Lists the secrets that the caller has stored, including replaced and deleted ones."),
         countersigners()
             .summary("Lists each contract's countersigners, and the disclosures that the caller must sign."),
-        write_body(
-            Post,
-            "/contracts/{contractId}/checkpoints",
-            countersigning::post_checkpoint,
-        )
-        .errors(&[409])
-        .summary("Records a countersigner's checkpoint, which releases whatever waits for it."),
+        write_body(Post, "/contracts/{contractId}/checkpoints", countersigning::post_checkpoint)
+            .errors(&[409])
+            .summary("Records a countersigner's checkpoint, which releases whatever waits for it."),
         get("/stale-keys", stale_keys::list_stale_keys)
             .summary("Lists the keys in use that a group which is no longer a recovery quorum could read."),
         get("/contracts/{contractId}/evidence", evidence::list_evidence).summary(
@@ -246,55 +209,34 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             .errors(&[409, 412])
             .with_proof()
             .summary("Stores a secret for a contract's clean rooms."),
-        attested(
-            Post,
-            "/contracts/{contractId}/secrets/{secretName}",
-            secrets::get_secret,
-        )
-        .key_release()
-        .summary("Releases the secret with the given ID to an attested clean room."),
+        attested(Post, "/contracts/{contractId}/secrets/{secretName}", secrets::get_secret)
+            .key_release()
+            .summary("Releases the secret with the given ID to an attested clean room."),
         read_post("/contracts/{contractId}/cleanroompolicy", contracts::get_policy)
             .summary("Returns a contract's attestation policy."),
-        attested_body(
-            Post,
-            "/contracts/{contractId}/cleanroompolicy/explain",
-            contracts::explain_policy,
-        )
-        .after_restart(Everyone)
-        .auth(AUTHENTICATED)
-        .summary("Explains, claim by claim, whether evidence satisfies the attestation policy."),
-        get(
-            "/contracts/{contractId}/cleanroompolicy/delegates",
-            delegates::list_delegates,
-        )
-        .query(&["inactive"])
-        .summary(
-            "Lists a contract's delegates, which are other workloads that its clean rooms have authorised to use a \
+        attested_body(Post, "/contracts/{contractId}/cleanroompolicy/explain", contracts::explain_policy)
+            .after_restart(Everyone)
+            .auth(AUTHENTICATED)
+            .summary("Explains, claim by claim, whether evidence satisfies the attestation policy."),
+        get("/contracts/{contractId}/cleanroompolicy/delegates", delegates::list_delegates)
+            .query(&["inactive"])
+            .summary(
+                "Lists a contract's delegates, which are other workloads that its clean rooms have authorised to use a \
              resource.",
-        ),
+            ),
         read_post(DELEGATE, delegates::get_delegate).summary("Returns a delegate's attestation policy."),
         attested_body(Put, DELEGATE, delegates::put_delegate)
             .with_proof()
             .summary("Authorises another clean room to use a secret or an identity."),
-        get(
-            "/contracts/{contractId}/memberdocuments",
-            documents::list_member_documents,
-        )
-        .query(&["page_limit", "after", "ids"])
-        .summary("Lists the IDs of member documents across all contracts."),
-        write_body(
-            Put,
-            "/contracts/{contractId}/memberdocuments/{documentId}",
-            documents::put_member_document,
-        )
-        .auth(MEMBERS)
-        .errors(DRAFT_ERRORS)
-        .summary("Creates or updates a member document draft."),
-        read_post(
-            "/contracts/{contractId}/memberdocuments/{documentId}",
-            documents::get_member_document,
-        )
-        .summary("Returns a member document in its accepted, proposed or draft form."),
+        get("/contracts/{contractId}/memberdocuments", documents::list_member_documents)
+            .query(&["page_limit", "after", "ids"])
+            .summary("Lists the IDs of member documents across all contracts."),
+        write_body(Put, "/contracts/{contractId}/memberdocuments/{documentId}", documents::put_member_document)
+            .auth(MEMBERS)
+            .errors(DRAFT_ERRORS)
+            .summary("Creates or updates a member document draft."),
+        read_post("/contracts/{contractId}/memberdocuments/{documentId}", documents::get_member_document)
+            .summary("Returns a member document in its accepted, proposed or draft form."),
         attested(
             Post,
             "/contracts/{contractId}/memberdocuments/accepted/{documentId}",
@@ -305,18 +247,11 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         get("/contracts/{contractId}/userdocuments", documents::list_user_documents)
             .query(&["labelSelector", "page_limit", "after", "ids"])
             .summary("Lists user documents across all contracts, optionally filtered by `labelSelector`."),
-        write_body(
-            Put,
-            "/contracts/{contractId}/userdocuments/{documentId}",
-            documents::put_user_document,
-        )
-        .errors(DRAFT_ERRORS)
-        .summary("Creates or updates a user document draft."),
-        read_post(
-            "/contracts/{contractId}/userdocuments/{documentId}",
-            documents::get_user_document,
-        )
-        .summary("Returns a user document in its accepted, proposed or draft form."),
+        write_body(Put, "/contracts/{contractId}/userdocuments/{documentId}", documents::put_user_document)
+            .errors(DRAFT_ERRORS)
+            .summary("Creates or updates a user document draft."),
+        read_post("/contracts/{contractId}/userdocuments/{documentId}", documents::get_user_document)
+            .summary("Returns a user document in its accepted, proposed or draft form."),
         attested(
             Post,
             "/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/status",
@@ -359,14 +294,10 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         ),
         read_post("/users/invitations/{invitationId}", invitations::get_invitation)
             .summary("Returns an invitation and its status."),
-        write(
-            Post,
-            "/users/invitations/{invitationId}/accept",
-            invitations::accept_invitation,
-        )
-        .auth(JWT)
-        .errors(&[409])
-        .summary("Accepts an invitation with the caller's token."),
+        write(Post, "/users/invitations/{invitationId}/accept", invitations::accept_invitation)
+            .auth(JWT)
+            .errors(&[409])
+            .summary("Accepts an invitation with the caller's token."),
         write_body(Put, "/users/proposals/{proposalId}", user_proposals::put_proposal)
             .errors(DRAFT_ERRORS)
             .summary("Proposes a user document to its approvers."),
@@ -377,13 +308,9 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         write(Post, "/users/proposals/{proposalId}/withdraw", user_proposals::withdraw)
             .errors(&[409])
             .summary("Withdraws a proposal."),
-        write_body(
-            Post,
-            "/users/proposals/{proposalId}/ballots/submit",
-            user_proposals::submit_ballot,
-        )
-        .errors(&[409])
-        .summary("Submits a ballot that accepts or rejects a proposal."),
+        write_body(Post, "/users/proposals/{proposalId}/ballots/submit", user_proposals::submit_ballot)
+            .errors(&[409])
+            .summary("Submits a ballot that accepts or rejects a proposal."),
         attested(Post, "/contracts/{contractId}/ca/generateSigningKey", ca::generate_key)
             .auth(MEMBERS)
             .errors(&[405])
@@ -419,13 +346,10 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             .errors(&[405])
             .public()
             .summary("Returns the JSON Web Key Set for verifying ID tokens."),
-        attested(Post, "/oidc/generateSigningKey", oidc::generate_key)
-            .auth(MEMBERS)
-            .errors(&[405])
-            .summary(
-                "Generates a token signing key after the members have voted for one. The key takes effect after the \
+        attested(Post, "/oidc/generateSigningKey", oidc::generate_key).auth(MEMBERS).errors(&[405]).summary(
+            "Generates a token signing key after the members have voted for one. The key takes effect after the \
                  delay that they approved.",
-            ),
+        ),
         write_body(Post, "/oidc/setIssuerUrl", oidc::set_issuer_url)
             .summary("Sets the token issuer URL for the caller's tenant."),
         read_post("/oidc/issuerInfo", oidc::get_issuer_info)
@@ -465,26 +389,16 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
                  duplicate.",
             ),
         history("/contracts/{contractId}/releases", &release::HISTORY).summary("Lists a contract's key releases."),
-        ApiRoute::new(
-            APP,
-            Get,
-            "/contracts/{contractId}/events/stream",
-            RouteHandler::Stream(&events::HISTORY),
-        )
-        .auth(AUTHENTICATED)
-        .query(&["id", "scope", "from_seqno", "Last-Event-ID"])
-        .content_type("text/event-stream")
-        .summary("Streams the audit events with a given ID, starting at `from_seqno` or after `Last-Event-ID`."),
-        ApiRoute::new(
-            APP,
-            Get,
-            "/contracts/{contractId}/releases/stream",
-            RouteHandler::Stream(&release::HISTORY),
-        )
-        .auth(AUTHENTICATED)
-        .query(&["from_seqno", "Last-Event-ID"])
-        .content_type("text/event-stream")
-        .summary("Streams a contract's key releases."),
+        ApiRoute::new(APP, Get, "/contracts/{contractId}/events/stream", RouteHandler::Stream(&events::HISTORY))
+            .auth(AUTHENTICATED)
+            .query(&["id", "scope", "from_seqno", "Last-Event-ID"])
+            .content_type("text/event-stream")
+            .summary("Streams the audit events with a given ID, starting at `from_seqno` or after `Last-Event-ID`."),
+        ApiRoute::new(APP, Get, "/contracts/{contractId}/releases/stream", RouteHandler::Stream(&release::HISTORY))
+            .auth(AUTHENTICATED)
+            .query(&["from_seqno", "Last-Event-ID"])
+            .content_type("text/event-stream")
+            .summary("Streams a contract's key releases."),
         history("/proposals/{proposalId}/historical", &proposals::HISTORY)
             .summary("Returns a proposal's state history."),
         dry_run().summary("Reports whether the service would refuse a sequence of proposals, without storing them."),
@@ -510,13 +424,10 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
                 "Lists recent activity, newest first, including proposals, ballots, drafts, consent changes, key \
                  releases, queries, results and events.",
             ),
-        ApiRoute::for_node_state(APP, "/nonce", node::nonce)
-            .on_primary()
-            .public()
-            .summary(
-                "Returns a base64-encoded 32-byte nonce for attestation evidence. The nonce can be used once and \
+        ApiRoute::for_node_state(APP, "/nonce", node::nonce).on_primary().public().summary(
+            "Returns a base64-encoded 32-byte nonce for attestation evidence. The nonce can be used once and \
                  expires after five minutes.",
-            ),
+        ),
         ApiRoute::for_node_state(APP, "/version", node::app_version)
             .served_while_closed()
             .public()

@@ -62,9 +62,8 @@ fn node<T: ResponseSchema>(path: &'static str, handler: TypedNodeHandler<T>) -> 
 
 type GovResult = Result<Output, ApiError>;
 
-pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
-    LazyLock::new(|| {
-        vec![
+pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
+    vec![
         signed("/members/proposals:create", Kind::Create)
             .responds::<Proposal>()
             .summary("Creates a proposal. The signed message type is `proposal`."),
@@ -85,12 +84,9 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
         signed("/members/proposals/{proposalId}:withdraw", Kind::Withdraw)
             .responds::<Proposal>()
             .summary("Withdraws a proposal. The proposer must sign the request with message type `withdrawal`."),
-        signed(
-            "/members/proposals/{proposalId}/ballots/{memberId}:submit",
-            Kind::Ballot,
-        )
-        .responds::<Proposal>()
-        .summary("Submits a ballot on a proposal. The signed message type is `ballot`."),
+        signed("/members/proposals/{proposalId}/ballots/{memberId}:submit", Kind::Ballot)
+            .responds::<Proposal>()
+            .summary("Submits a ballot on a proposal. The signed message type is `ballot`."),
         signed("/members/state-digests/{memberId}:update", Kind::StateDigestUpdate)
             .responds::<StateDigest>()
             .summary("Fetches the state digest to acknowledge. The signed message type is `state_digest`."),
@@ -104,20 +100,14 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
                 "Replaces a member's certificate and its recovery key. The request must \
                  be signed with the member's current key or spare key, using message type `certificate`.",
             ),
-        signed("/members/keys/{memberId}:spare", Kind::NameSpareKey)
-            .responds::<MemberKeys>()
-            .errors(&[409])
-            .summary(
-                "Sets a member's spare key. The request has message type `spare_key` and must be signed with the \
+        signed("/members/keys/{memberId}:spare", Kind::NameSpareKey).responds::<MemberKeys>().errors(&[409]).summary(
+            "Sets a member's spare key. The request has message type `spare_key` and must be signed with the \
                  current spare key, if there is one. If the current spare key is lost, set `isLost` and sign with \
                  the member's signing key instead. In that case, the new spare key takes effect after 30 days.",
-            ),
+        ),
         read("/members/keys", |tx, _, _| member_keys::list(tx))
             .summary("Lists the most recent key change for each member."),
-        read("/members/keys/{memberId}", |tx, _, input| {
-            member_keys::get(tx, input.param("memberId"))
-        })
-        .summary(
+        read("/members/keys/{memberId}", |tx, _, input| member_keys::get(tx, input.param("memberId"))).summary(
             "Returns a member's most recent key change. You can identify the member by its ID or by its certificate \
              fingerprint.",
         ),
@@ -126,10 +116,8 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
             .query(&["page_limit", "after", "order", "ids", "open"])
             .responds::<Proposals>()
             .summary("Lists all proposals."),
-        read("/members/proposals/{proposalId}", |tx, _, input| {
-            proposals::get(tx, input.param("proposalId"))
-        })
-        .summary("Returns a proposal."),
+        read("/members/proposals/{proposalId}", |tx, _, input| proposals::get(tx, input.param("proposalId")))
+            .summary("Returns a proposal."),
         read("/members/proposals/{proposalId}/actions", |tx, _, input| {
             proposals::actions(tx, input.param("proposalId"))
         })
@@ -148,10 +136,8 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
         read("/members/proposals/{proposalId}/ballots/{memberId}", ballot)
             .content_type("text/javascript")
             .summary("Returns a member's ballot."),
-        read("/members/state-digests/{memberId}", |tx, _, input| {
-            state_digests::read(tx, input.param("memberId"))
-        })
-        .summary("Returns a member's state digest."),
+        read("/members/state-digests/{memberId}", |tx, _, input| state_digests::read(tx, input.param("memberId")))
+            .summary("Returns a member's state digest."),
         read("/recovery/encrypted-shares/{memberId}", |tx, _, input| {
             recovery::encrypted_share(tx, input.param("memberId"))
         })
@@ -170,12 +156,10 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
             .no_content()
             .errors(&[409])
             .summary("Approves the key of a successor or of a recovery. The signed message type is `service_key`."),
-        signed("/resume/members/{memberId}:witness", Kind::Witness)
-            .responds::<Confirmations>()
-            .summary(
-                "Confirms that the ledger still contains every transaction that the member saw before a restart. The \
+        signed("/resume/members/{memberId}:witness", Kind::Witness).responds::<Confirmations>().summary(
+            "Confirms that the ledger still contains every transaction that the member saw before a restart. The \
                  signed message type is `resume`.",
-            ),
+        ),
         node("/service/info", node::service_info)
             .public()
             .summary("Returns the service's certificate, status and configuration."),
@@ -185,52 +169,36 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
             .summary("Returns the constitution's source code."),
         read("/service/members", |tx, _, _| members::list(tx)).summary("Lists the members."),
         read("/service/members/{memberId}", |tx, _, input| {
-            members::read(
-                tx,
-                input.param("memberId"),
-                input.query.get("contracts") == Some("true"),
-            )
+            members::read(tx, input.param("memberId"), input.query.get("contracts") == Some("true"))
         })
         .summary("Returns a member."),
         read("/service/users", |tx, _, _| governance::users::list_users(tx))
             .summary("Lists the users who authenticate with certificates."),
-        read("/service/users/{userId}", |tx, _, input| {
-            governance::users::read_user(tx, input.param("userId"))
-        })
-        .summary("Returns a user."),
-        read("/service/nodes", |tx, _, _| nodes::list(tx))
+        read("/service/users/{userId}", |tx, _, input| governance::users::read_user(tx, input.param("userId")))
+            .summary("Returns a user."),
+        read("/service/nodes", |tx, _, _| nodes::list(tx)).public().summary("Lists the nodes."),
+        read("/service/nodes/{nodeId}", |tx, _, input| nodes::read(tx, input.param("nodeId")))
             .public()
-            .summary("Lists the nodes."),
-        read("/service/nodes/{nodeId}", |tx, _, input| {
-            nodes::read(tx, input.param("nodeId"))
-        })
-        .public()
-        .summary("Returns a node."),
-        read("/service/private-keys", |tx, _, _| {
-            Ok(key_leak_scan::private_keys(tx.base()))
-        })
-        .auth(&[AuthnPolicy::MemberCert])
-        .summary(
-            "Lists public records that contain a private key. The response gives the table, record key, \
+            .summary("Returns a node."),
+        read("/service/private-keys", |tx, _, _| Ok(key_leak_scan::private_keys(tx.base())))
+            .auth(&[AuthnPolicy::MemberCert])
+            .summary(
+                "Lists public records that contain a private key. The response gives the table, record key, \
              transaction and encoding, but never the private key itself.",
-        ),
+            ),
         read("/service/join-policy", |tx, _, _| nodes::join_policy(tx))
             .public()
             .summary("Returns the attestation policy that joining nodes must satisfy."),
         read("/service/jwk", |tx, _, _| jwt::issuers(tx)).summary("Returns the token issuers and their keys."),
-        read("/service/javascript-app", |_, _, input| {
-            service::javascript_app(&input.query)
-        })
-        .since(ApiVersion::V1)
-        .query(&["case"])
-        .public()
-        .summary("Always returns an empty list, because the application is built into the attested node."),
-        read("/service/javascript-modules", |_, _, _| {
-            Ok(service::javascript_modules())
-        })
-        .since(ApiVersion::V1)
-        .public()
-        .summary("Always returns an empty list, because the application is built into the attested node."),
+        read("/service/javascript-app", |_, _, input| service::javascript_app(&input.query))
+            .since(ApiVersion::V1)
+            .query(&["case"])
+            .public()
+            .summary("Always returns an empty list, because the application is built into the attested node."),
+        read("/service/javascript-modules", |_, _, _| Ok(service::javascript_modules()))
+            .since(ApiVersion::V1)
+            .public()
+            .summary("Always returns an empty list, because the application is built into the attested node."),
         read("/service/javascript-modules/{moduleName}", javascript_module)
             .since(ApiVersion::V1)
             .public()
@@ -241,16 +209,12 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
         node("/service/transactions/{transactionId}", node::transaction)
             .public()
             .summary("Returns the status of a transaction."),
-        ApiRoute::with_typed_response(
-            GOV,
-            Get,
-            "/proposals/{proposalId}",
-            RouteHandler::Read,
-            |tx, _, input| proposals::classic(tx, input.param("proposalId")),
-        )
+        ApiRoute::with_typed_response(GOV, Get, "/proposals/{proposalId}", RouteHandler::Read, |tx, _, input| {
+            proposals::classic(tx, input.param("proposalId"))
+        })
         .summary("Returns a proposal with its ballots, in the format of CCF's classic API."),
     ]
-    });
+});
 
 fn ballot(tx: &mut Tx, _: &Caller, input: &Input) -> GovResult {
     proposals::ballot(tx, input.param("proposalId"), input.param("memberId"))
@@ -526,10 +490,7 @@ pub(super) static NODE_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
 pub(super) static COMMON_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     let receipt = |actors, path, format| ApiRoute::new(actors, Get, path, RouteHandler::Receipt(format));
     let description = |actors, handler| {
-        ApiRoute::for_node_state(actors, "/api", handler)
-            .json()
-            .public()
-            .summary("Returns this OpenAPI description.")
+        ApiRoute::for_node_state(actors, "/api", handler).json().public().summary("Returns this OpenAPI description.")
     };
     vec![
         ApiRoute::for_node_state(&Actor::ALL, "/commit", node::commit)

@@ -39,17 +39,10 @@ impl RouteTable {
     pub fn new(routes: impl Iterator<Item = &'static ApiRoute> + Clone) -> Self {
         let of = |actor: Actor| {
             let mut resources = Vec::new();
-            routes
-                .clone()
-                .filter(|route| route.actors.contains(&actor))
-                .for_each(|route| add(&mut resources, route));
+            routes.clone().filter(|route| route.actors.contains(&actor)).for_each(|route| add(&mut resources, route));
             index_by_segment_count(resources)
         };
-        Self {
-            app: of(Actor::App),
-            gov: of(Actor::Gov),
-            node: of(Actor::Node),
-        }
+        Self { app: of(Actor::App), gov: of(Actor::Gov), node: of(Actor::Node) }
     }
 
     fn index_for(&self, actor: Actor) -> &[Vec<Resource>] {
@@ -108,11 +101,7 @@ fn add(resources: &mut Vec<Resource>, route: &'static ApiRoute) {
 }
 
 fn index_by_segment_count(resources: Vec<Resource>) -> Vec<Vec<Resource>> {
-    let longest = resources
-        .iter()
-        .map(|resource| resource.segments.len())
-        .max()
-        .unwrap_or(0);
+    let longest = resources.iter().map(|resource| resource.segments.len()).max().unwrap_or(0);
     let mut arranged: Vec<Vec<Resource>> = (0..=longest).map(|_| Vec::new()).collect();
     for mut resource in resources {
         resource.routes.sort_by_key(|route| route.verb);
@@ -123,13 +112,8 @@ fn index_by_segment_count(resources: Vec<Resource>) -> Vec<Vec<Resource>> {
         }
     }
     for same_length in &mut arranged {
-        same_length.sort_by_key(|resource| {
-            resource
-                .segments
-                .iter()
-                .map(|segment| segment.specificity())
-                .collect::<Vec<_>>()
-        });
+        same_length
+            .sort_by_key(|resource| resource.segments.iter().map(|segment| segment.specificity()).collect::<Vec<_>>());
     }
     arranged
 }
@@ -179,9 +163,7 @@ impl Resource {
     }
 
     fn matches(&self, path: &[&str]) -> bool {
-        path.iter()
-            .zip(&self.segments)
-            .all(|(text, segment)| segment.value(text).is_some())
+        path.iter().zip(&self.segments).all(|(text, segment)| segment.value(text).is_some())
     }
 
     fn parameters(&self, path: &[&str]) -> Vec<(&'static str, String)> {

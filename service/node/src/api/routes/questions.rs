@@ -15,11 +15,8 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         get("/contracts/{contractId}/questions", questions::list_questions)
             .query(&["page_limit", "after", "order", "ids", "open", "fingerprint", "charged"])
             .summary("Lists a contract's queries and their status."),
-        get(
-            "/contracts/{contractId}/questions/{questionId}",
-            questions::get_question,
-        )
-        .summary("Returns a query and its status."),
+        get("/contracts/{contractId}/questions/{questionId}", questions::get_question)
+            .summary("Returns a query and its status."),
         attested_body(Post, "/contracts/{contractId}/questions", questions::list_open)
             .query(&["languages", "runner"])
             .with_proof()
@@ -31,88 +28,53 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
                 "Submits a signed query, which is a request to run an approved analysis with the given parameter \
                  values.",
             ),
-        attested_body(
-            Post,
-            "/contracts/{contractId}/questions/{questionId}/begin",
-            questions::begin,
-        )
-        .response("AnalysisRun")
-        .errors(&[409])
-        .with_proof()
-        .summary("Charges the budgets for a query exactly once, and returns the analysis with its parameter values."),
-        attested_body(
-            Post,
-            "/contracts/{contractId}/questions/{questionId}/fail",
-            questions::fail,
-        )
-        .errors(&[409])
-        .with_proof()
-        .summary("Reports why a clean room cannot start work on a query. No budget is charged."),
-        attested_body(
-            Post,
-            "/contracts/{contractId}/questions/{questionId}/answer",
-            questions::answer,
-        )
-        .errors(&[409])
-        .with_proof()
-        .summary(
-            "Submits the answer to a query that a clean room has started. The answer becomes a result, which the \
+        attested_body(Post, "/contracts/{contractId}/questions/{questionId}/begin", questions::begin)
+            .response("AnalysisRun")
+            .errors(&[409])
+            .with_proof()
+            .summary(
+                "Charges the budgets for a query exactly once, and returns the analysis with its parameter values.",
+            ),
+        attested_body(Post, "/contracts/{contractId}/questions/{questionId}/fail", questions::fail)
+            .errors(&[409])
+            .with_proof()
+            .summary("Reports why a clean room cannot start work on a query. No budget is charged."),
+        attested_body(Post, "/contracts/{contractId}/questions/{questionId}/answer", questions::answer)
+            .errors(&[409])
+            .with_proof()
+            .summary(
+                "Submits the answer to a query that a clean room has started. The answer becomes a result, which the \
              reviewers must approve.",
-        ),
-        attested_body(
-            Post,
-            "/contracts/{contractId}/questions/{questionId}/claim",
-            questions::claim,
-        )
-        .errors(&[409])
-        .with_proof()
-        .summary("Leases a job's run to a runner, which signs `{runner}`. No run is counted."),
-        attested_body(
-            Post,
-            "/contracts/{contractId}/questions/{questionId}/join",
-            questions::join,
-        )
-        .errors(&[409])
-        .with_proof()
-        .summary("Seats a runner in a Spark run's group. The runner signs `{runner, attempt, address, certificate}`."),
-        attested_body(
-            Post,
-            "/contracts/{contractId}/questions/{questionId}/renew",
-            questions::renew,
-        )
-        .errors(&[409])
-        .with_proof()
-        .summary("Checks consent to a run and extends its lease. The runner signs `{runner, attempt}`."),
-        attested_body(
-            Post,
-            "/contracts/{contractId}/questions/{questionId}/release",
-            questions::release,
-        )
-        .errors(&[409])
-        .with_proof()
-        .summary("Gives a leased run back. The runner signs `{runner, attempt, code?}`."),
-        attested_body(
-            Post,
-            "/contracts/{contractId}/questions/{questionId}/cancel",
-            questions::cancel,
-        )
-        .errors(&[409])
-        .auth(MEMBERS)
-        .summary("Cancels a job's run, at the signed request of its asker or of an input's owner."),
-        archived(
-            "/contracts/{contractId}/results/{resultId}/content",
-            results::get_content,
-        )
-        .summary("Returns the encrypted answer to a query."),
-        attested(
-            Get,
-            "/contracts/{contractId}/results/{resultId}/proof",
-            results::get_proof,
-        )
-        .auth(AUTHENTICATED)
-        .summary(
-            "Returns the records from which a recipient or reviewer assembles a statement about an approved run \
+            ),
+        attested_body(Post, "/contracts/{contractId}/questions/{questionId}/claim", questions::claim)
+            .errors(&[409])
+            .with_proof()
+            .summary("Leases a job's run to a runner, which signs `{runner}`. No run is counted."),
+        attested_body(Post, "/contracts/{contractId}/questions/{questionId}/join", questions::join)
+            .errors(&[409])
+            .with_proof()
+            .summary(
+                "Seats a runner in a Spark run's group. The runner signs `{runner, attempt, address, certificate}`.",
+            ),
+        attested_body(Post, "/contracts/{contractId}/questions/{questionId}/renew", questions::renew)
+            .errors(&[409])
+            .with_proof()
+            .summary("Checks consent to a run and extends its lease. The runner signs `{runner, attempt}`."),
+        attested_body(Post, "/contracts/{contractId}/questions/{questionId}/release", questions::release)
+            .errors(&[409])
+            .with_proof()
+            .summary("Gives a leased run back. The runner signs `{runner, attempt, code?}`."),
+        attested_body(Post, "/contracts/{contractId}/questions/{questionId}/cancel", questions::cancel)
+            .errors(&[409])
+            .auth(MEMBERS)
+            .summary("Cancels a job's run, at the signed request of its asker or of an input's owner."),
+        archived("/contracts/{contractId}/results/{resultId}/content", results::get_content)
+            .summary("Returns the encrypted answer to a query."),
+        attested(Get, "/contracts/{contractId}/results/{resultId}/proof", results::get_proof)
+            .auth(AUTHENTICATED)
+            .summary(
+                "Returns the records from which a recipient or reviewer assembles a statement about an approved run \
              of a job.",
-        ),
+            ),
     ]
 });

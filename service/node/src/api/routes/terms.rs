@@ -145,59 +145,39 @@ pub(super) static TEXT_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             .summary("Lists all versions of a contract draft, with their times and authors."),
         version("/contracts/{contractId}/versions/{version}", &changes::CONTRACT_VERSION)
             .summary("Returns a previous version of a contract draft."),
-        write(
-            Post,
-            "/contracts/{contractId}/memberdocuments/{documentId}/delete",
-            drafts::delete_member_document,
-        )
-        .auth(MEMBERS)
-        .query(&["version"])
-        .errors(DRAFT_ERRORS)
-        .summary("Removes a member document draft that was never accepted."),
-        history(
-            "/contracts/{contractId}/memberdocuments/{documentId}/versions",
-            &changes::MEMBER_DOCUMENT_VERSIONS,
-        )
-        .summary("Lists all versions of a member document draft, with their times and authors."),
+        write(Post, "/contracts/{contractId}/memberdocuments/{documentId}/delete", drafts::delete_member_document)
+            .auth(MEMBERS)
+            .query(&["version"])
+            .errors(DRAFT_ERRORS)
+            .summary("Removes a member document draft that was never accepted."),
+        history("/contracts/{contractId}/memberdocuments/{documentId}/versions", &changes::MEMBER_DOCUMENT_VERSIONS)
+            .summary("Lists all versions of a member document draft, with their times and authors."),
         version(
             "/contracts/{contractId}/memberdocuments/{documentId}/versions/{version}",
             &changes::MEMBER_DOCUMENT_VERSION,
         )
         .summary("Returns a previous version of a member document draft."),
-        write(
-            Post,
-            "/contracts/{contractId}/userdocuments/{documentId}/delete",
-            drafts::delete_user_document,
-        )
-        .query(&["version"])
-        .errors(DRAFT_ERRORS)
-        .summary("Removes a user document draft that was never accepted."),
-        history(
-            "/contracts/{contractId}/userdocuments/{documentId}/versions",
-            &changes::USER_DOCUMENT_VERSIONS,
-        )
-        .summary("Lists all versions of a user document draft, with their times and authors."),
+        write(Post, "/contracts/{contractId}/userdocuments/{documentId}/delete", drafts::delete_user_document)
+            .query(&["version"])
+            .errors(DRAFT_ERRORS)
+            .summary("Removes a user document draft that was never accepted."),
+        history("/contracts/{contractId}/userdocuments/{documentId}/versions", &changes::USER_DOCUMENT_VERSIONS)
+            .summary("Lists all versions of a user document draft, with their times and authors."),
         version(
             "/contracts/{contractId}/userdocuments/{documentId}/versions/{version}",
             &changes::USER_DOCUMENT_VERSION,
         )
         .summary("Returns a previous version of a user document draft."),
-        write(
-            Post,
-            "/contracts/{contractId}/secrets/{secretName}/delete",
-            secrets::delete_secret,
-        )
-        .withdraws()
-        .summary("Deletes a secret that the caller has stored."),
-        attested(
-            Post,
-            "/contracts/{contractId}/secrets/{secretName}/access",
-            oidc::access_grant,
-        )
-        .key_release()
-        .query(&["purpose", "received"])
-        .errors(&[405, 409])
-        .summary("Releases a data grant to a clean room, with the ID tokens for its owner's key service and storage."),
+        write(Post, "/contracts/{contractId}/secrets/{secretName}/delete", secrets::delete_secret)
+            .withdraws()
+            .summary("Deletes a secret that the caller has stored."),
+        attested(Post, "/contracts/{contractId}/secrets/{secretName}/access", oidc::access_grant)
+            .key_release()
+            .query(&["purpose", "received"])
+            .errors(&[405, 409])
+            .summary(
+                "Releases a data grant to a clean room, with the ID tokens for its owner's key service and storage.",
+            ),
         get("/contracts/{contractId}/inputs", secrets::list_inputs)
             .summary("Lists the data sets that the parties have granted, with the versions that jobs can read."),
         get("/contracts/{contractId}/ownerIdentity", oidc::get_owner_identity)

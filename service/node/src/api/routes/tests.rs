@@ -20,16 +20,7 @@ fn first_segment_selects_actor() {
     assert_eq!(Actor::split_path("/node/commit"), (Actor::Node, "/commit"));
     assert_eq!(Actor::split_path("/app/contracts/"), (Actor::App, "/contracts/"));
     assert_eq!(Actor::split_path("/gov/x"), (Actor::Gov, "/x"));
-    for whole in [
-        "/nope",
-        "/NODE/commit",
-        "//node/commit",
-        "/node%2Fcommit",
-        "/node",
-        "/nodes/x",
-        "*",
-        "",
-    ] {
+    for whole in ["/nope", "/NODE/commit", "//node/commit", "/node%2Fcommit", "/node", "/nodes/x", "*", ""] {
         assert_eq!(Actor::split_path(whole), (Actor::App, whole));
     }
 }
@@ -45,10 +36,7 @@ fn path_must_start_with_slash() {
 #[test]
 fn path_parameters_are_not_decoded() {
     let (path, params) = find(RouteMethod::Put, "/app/contracts/a%20b%2Fc").unwrap();
-    assert_eq!(
-        (path.as_str(), params),
-        ("/contracts/{contractId}", vec![("contractId", "a%20b%2Fc".to_owned())])
-    );
+    assert_eq!((path.as_str(), params), ("/contracts/{contractId}", vec![("contractId", "a%20b%2Fc".to_owned())]));
     assert!(find(RouteMethod::Put, "/app/contracts/").is_none());
     assert!(find(RouteMethod::Put, "/app/contracts/a/b").is_none());
     assert_eq!(find(RouteMethod::Get, "/contracts").unwrap().0, "/contracts");
@@ -59,21 +47,12 @@ fn literal_suffix_terminates_parameter() {
     let (path, params) = find(RouteMethod::Post, "/gov/members/proposals/p1:withdraw").unwrap();
     assert_eq!(
         (path.as_str(), params),
-        (
-            "/members/proposals/{proposalId}:withdraw",
-            vec![("proposalId", "p1".into())]
-        )
+        ("/members/proposals/{proposalId}:withdraw", vec![("proposalId", "p1".into())])
     );
     let (_, params) = find(RouteMethod::Post, "/gov/members/proposals/p1/ballots/m1:submit").unwrap();
     assert_eq!(params, [("proposalId", "p1".to_owned()), ("memberId", "m1".to_owned())]);
-    assert_eq!(
-        find(RouteMethod::Get, "/gov/members/proposals/p1").unwrap().0,
-        "/members/proposals/{proposalId}"
-    );
-    assert_eq!(
-        find(RouteMethod::Post, "/gov/members/proposals:create").unwrap().0,
-        "/members/proposals:create"
-    );
+    assert_eq!(find(RouteMethod::Get, "/gov/members/proposals/p1").unwrap().0, "/members/proposals/{proposalId}");
+    assert_eq!(find(RouteMethod::Post, "/gov/members/proposals:create").unwrap().0, "/members/proposals:create");
     assert!(find(RouteMethod::Post, "/gov/members/proposals/:withdraw").is_none());
 }
 
@@ -88,12 +67,8 @@ fn mutating_routes_are_marked_as_writes_for_any_handler() {
             RouteMatch::OtherMethods(_) | RouteMatch::Nothing => panic!("no route {path}"),
         }
     };
-    for path in [
-        "/app/entries",
-        "/app/proposals/p/statement",
-        "/node/snapshot:create",
-        "/gov/members/proposals:create",
-    ] {
+    for path in ["/app/entries", "/app/proposals/p/statement", "/node/snapshot:create", "/gov/members/proposals:create"]
+    {
         assert!(writes(RouteMethod::Post, path), "{path}");
     }
     assert!(writes(RouteMethod::Put, "/app/contracts/c"));
@@ -111,18 +86,9 @@ fn mutating_routes_are_marked_as_writes_for_any_handler() {
 
 #[test]
 fn literal_segments_take_precedence() {
-    assert_eq!(
-        find(RouteMethod::Get, "/node/network/nodes/self").unwrap().0,
-        "/network/nodes/self"
-    );
-    assert_eq!(
-        find(RouteMethod::Get, "/node/network/nodes/abc").unwrap().0,
-        "/network/nodes/{node_id}"
-    );
-    assert_eq!(
-        find(RouteMethod::Get, "/gov/service/transactions/commit").unwrap().0,
-        "/service/transactions/commit"
-    );
+    assert_eq!(find(RouteMethod::Get, "/node/network/nodes/self").unwrap().0, "/network/nodes/self");
+    assert_eq!(find(RouteMethod::Get, "/node/network/nodes/abc").unwrap().0, "/network/nodes/{node_id}");
+    assert_eq!(find(RouteMethod::Get, "/gov/service/transactions/commit").unwrap().0, "/service/transactions/commit");
 }
 
 #[test]
@@ -133,61 +99,28 @@ fn d29_deprecated_aliases_are_served() {
     let put = |path: &str| (RouteMethod::Put, path.replace("C/", &format!("{C}/")));
     for (old, new) in [
         (post("C/checkstatus/logging"), post("C/runtimeoptions/logging/status")),
-        (
-            post("C/consentcheck/execution"),
-            post("C/runtimeoptions/execution/status"),
-        ),
+        (post("C/consentcheck/execution"), post("C/runtimeoptions/execution/status")),
         (post("C/enable"), post("C/runtimeoptions/execution/enable")),
         (post("C/disable"), post("C/runtimeoptions/execution/disable")),
         (post("/runtimeoptions/checkstatus/o"), post("/runtimeoptions/o/status")),
-        (
-            post("C/userdocuments/d/consentcheck/o"),
-            post("C/userdocuments/d/runtimeoptions/o/status"),
-        ),
-        (
-            post("/userdocuments/d/checkstatus/o"),
-            post("C/userdocuments/d/runtimeoptions/o/status"),
-        ),
-        (
-            post("/userdocuments/d/runtimeoptions/o/enable"),
-            post("C/userdocuments/d/runtimeoptions/o/enable"),
-        ),
-        (
-            post("/userdocuments/d/runtimeoptions/o/disable"),
-            post("C/userdocuments/d/runtimeoptions/o/disable"),
-        ),
+        (post("C/userdocuments/d/consentcheck/o"), post("C/userdocuments/d/runtimeoptions/o/status")),
+        (post("/userdocuments/d/checkstatus/o"), post("C/userdocuments/d/runtimeoptions/o/status")),
+        (post("/userdocuments/d/runtimeoptions/o/enable"), post("C/userdocuments/d/runtimeoptions/o/enable")),
+        (post("/userdocuments/d/runtimeoptions/o/disable"), post("C/userdocuments/d/runtimeoptions/o/disable")),
         (post("C/users/isactive"), post("/users/identities/self/status")),
         (get("/memberdocuments"), get("C/memberdocuments")),
         (put("/memberdocuments/d"), put("C/memberdocuments/d")),
         (get("/memberdocuments/d"), post("C/memberdocuments/d")),
-        (
-            post("C/acceptedMemberDocuments/d"),
-            post("C/memberdocuments/accepted/d"),
-        ),
+        (post("C/acceptedMemberDocuments/d"), post("C/memberdocuments/accepted/d")),
         (get("/userdocuments"), get("C/userdocuments")),
         (put("/userdocuments/d"), put("C/userdocuments/d")),
         (get("/userdocuments/d"), post("C/userdocuments/d")),
         (post("C/acceptedUserDocuments/d"), post("C/userdocuments/accepted/d")),
-        (
-            get("C/secrets/s/cleanroompolicy"),
-            post("C/cleanroompolicy/delegates/secrets/s"),
-        ),
-        (
-            post("C/secrets/s/cleanroompolicy"),
-            put("C/cleanroompolicy/delegates/secrets/s"),
-        ),
-        (
-            get("C/oauth/federation/subjects/s/cleanroompolicy"),
-            post("C/cleanroompolicy/delegates/t/s"),
-        ),
-        (
-            post("C/oauth/federation/subjects/s/cleanroompolicy"),
-            put("C/cleanroompolicy/delegates/t/s"),
-        ),
-        (
-            get("C/cleanroompolicy/delegates/t/s"),
-            post("C/cleanroompolicy/delegates/t/s"),
-        ),
+        (get("C/secrets/s/cleanroompolicy"), post("C/cleanroompolicy/delegates/secrets/s")),
+        (post("C/secrets/s/cleanroompolicy"), put("C/cleanroompolicy/delegates/secrets/s")),
+        (get("C/oauth/federation/subjects/s/cleanroompolicy"), post("C/cleanroompolicy/delegates/t/s")),
+        (post("C/oauth/federation/subjects/s/cleanroompolicy"), put("C/cleanroompolicy/delegates/t/s")),
+        (get("C/cleanroompolicy/delegates/t/s"), post("C/cleanroompolicy/delegates/t/s")),
         (get("C/cleanroompolicy"), post("C/cleanroompolicy")),
         (get("C/deploymentspec"), post("C/deploymentspec")),
         (get("C/deploymentinfo"), post("C/deploymentinfo")),
@@ -218,12 +151,8 @@ fn d29_deprecated_aliases_are_served() {
 fn d31_only_reads_are_served_before_restart_is_confirmed() {
     let served = |caller: &Caller| {
         let changes = |route: &&ApiRoute| matches!(route.handler, RouteHandler::Write(_) | RouteHandler::Attested(_));
-        let served = all()
-            .filter(changes)
-            .filter(|route| !route.requires_restart_confirmation(caller));
-        served
-            .map(|route| format!("{} {}", route.verb.name(), route.path))
-            .collect::<Vec<_>>()
+        let served = all().filter(changes).filter(|route| !route.requires_restart_confirmation(caller));
+        served.map(|route| format!("{} {}", route.verb.name(), route.path)).collect::<Vec<_>>()
     };
     let reads = [
         "GET /contracts/{contractId}/terms",
@@ -236,10 +165,7 @@ fn d31_only_reads_are_served_before_restart_is_confirmed() {
     // rooms.
     let member = served(&Caller::identified(CallerPolicy::MemberCert, "m"));
     let more: Vec<_> = member.iter().filter(|route| !reads.contains(&route.as_str())).collect();
-    assert!(
-        more.iter().all(|route| route.starts_with("POST ")) && more.len() == 11,
-        "{more:?}"
-    );
+    assert!(more.iter().all(|route| route.starts_with("POST ")) && more.len() == 11, "{more:?}");
 }
 
 #[test]

@@ -53,27 +53,11 @@ struct EncodedResponse {
 }
 
 pub(super) fn encode_request(request: &HttpRequest) -> Result<Bytes> {
-    let certificate = request
-        .peer
-        .certificate
-        .as_ref()
-        .map(|certificate| hex::encode(&certificate.der));
-    let target = request
-        .uri
-        .path_and_query()
-        .map(ToString::to_string)
-        .unwrap_or_default();
+    let certificate = request.peer.certificate.as_ref().map(|certificate| hex::encode(&certificate.der));
+    let target = request.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
     let method = request.method.to_string();
     let headers = encode_headers(&request.headers, &CONNECTION_HEADERS);
-    encode(
-        &EncodedRequest {
-            method,
-            target,
-            headers,
-            certificate,
-        },
-        &request.body,
-    )
+    encode(&EncodedRequest { method, target, headers, certificate }, &request.body)
 }
 
 pub(super) fn decode_request(bytes: &Bytes) -> Result<(RequestHead, Bytes)> {
@@ -92,25 +76,13 @@ pub(super) fn decode_request(bytes: &Bytes) -> Result<(RequestHead, Bytes)> {
 }
 
 pub(super) fn encode_response(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Result<Bytes> {
-    encode(
-        &EncodedResponse {
-            status: status.as_u16(),
-            headers: encode_headers(headers, &[header::CONNECTION]),
-        },
-        body,
-    )
+    encode(&EncodedResponse { status: status.as_u16(), headers: encode_headers(headers, &[header::CONNECTION]) }, body)
 }
 
 pub(super) fn decode_response(bytes: &Bytes) -> Result<(ResponseHead, Bytes)> {
     let (head, body): (EncodedResponse, _) = decode(bytes)?;
     let status = StatusCode::from_u16(head.status).map_err(malformed)?;
-    Ok((
-        ResponseHead {
-            status,
-            headers: decode_headers(&head.headers)?,
-        },
-        body,
-    ))
+    Ok((ResponseHead { status, headers: decode_headers(&head.headers)? }, body))
 }
 
 fn encode(head: &impl Serialize, body: &[u8]) -> Result<Bytes> {
@@ -140,11 +112,7 @@ fn encode_headers(headers: &HeaderMap, excluded: &[HeaderName]) -> Headers {
 fn decode_headers(headers: &Headers) -> Result<HeaderMap> {
     let mut decoded = HeaderMap::with_capacity(headers.len());
     for (name, value) in headers {
-        let value: Vec<u8> = value
-            .chars()
-            .map(u8::try_from)
-            .collect::<Result<_, _>>()
-            .map_err(malformed)?;
+        let value: Vec<u8> = value.chars().map(u8::try_from).collect::<Result<_, _>>().map_err(malformed)?;
         let name: HeaderName = name.parse().map_err(malformed)?;
         decoded.append(name, HeaderValue::from_bytes(&value).map_err(malformed)?);
     }
@@ -167,38 +135,18 @@ mod tests {
     #[test]
     fn request_round_trip_keeps_content_and_client_certificate() {
         let key = SigningKey::generate(Curve::P384).unwrap();
-        let validity = issue::Validity {
-            from: 1_700_000_000,
-            days: 1,
-        };
+        let validity = issue::Validity { from: 1_700_000_000, days: 1 };
         let certificate = issue::self_signed(&key, "CN=member", &[], validity).unwrap();
         let certificate = Some(ClientCertificate::from_der(certificate.der()).unwrap());
         let mut headers = HeaderMap::new();
-        for (name, value) in [
-            ("x-a", &b"1"[..]),
-            ("x-a", b"\xe9 2"),
-            ("host", b"h"),
-            ("content-length", b"3"),
-        ] {
+        for (name, value) in [("x-a", &b"1"[..]), ("x-a", b"\xe9 2"), ("host", b"h"), ("content-length", b"3")] {
             headers.append(name, HeaderValue::from_bytes(value).unwrap());
         }
-        let peer = Arc::new(Peer {
-            certificate: certificate.clone(),
-            interface: super::super::interface(),
-        });
+        let peer = Arc::new(Peer { certificate: certificate.clone(), interface: super::super::interface() });
         let uri = Uri::from_static("https://h:1/app/contracts/%C3%A9?a=1&b");
-        let sent = HttpRequest {
-            method: Method::PUT,
-            uri,
-            headers,
-            body: Bytes::from_static(&[0, 255, 1]),
-            peer,
-        };
+        let sent = HttpRequest { method: Method::PUT, uri, headers, body: Bytes::from_static(&[0, 255, 1]), peer };
         let (head, body) = decode_request(&encode_request(&sent).unwrap()).unwrap();
-        assert_eq!(
-            (head.method, head.uri.to_string()),
-            (Method::PUT, "/app/contracts/%C3%A9?a=1&b".into())
-        );
+        assert_eq!((head.method, head.uri.to_string()), (Method::PUT, "/app/contracts/%C3%A9?a=1&b".into()));
         assert_eq!((head.certificate, &body[..]), (certificate, &[0, 255, 1][..]));
         let values: Vec<_> = head.headers.get_all("x-a").iter().map(HeaderValue::as_bytes).collect();
         assert_eq!((head.headers.len(), values), (2, vec![&b"1"[..], b"\xe9 2"]));
@@ -210,22 +158,13 @@ mod tests {
         headers.insert("x-ms-ccf-transaction-id", HeaderValue::from_static("2.17"));
         let sent = encode_response(StatusCode::CONFLICT, &headers, b"body").unwrap();
         let (head, body) = decode_response(&sent).unwrap();
-        assert_eq!(
-            (head.status, head.headers, &body[..]),
-            (StatusCode::CONFLICT, headers, &b"body"[..])
-        );
+        assert_eq!((head.status, head.headers, &body[..]), (StatusCode::CONFLICT, headers, &b"body"[..]));
     }
 
     #[test]
     fn malformed_messages_are_refused() {
         let good = encode_response(StatusCode::OK, &HeaderMap::new(), b"").unwrap();
-        for bad in [
-            &b""[..],
-            b"\0\0\0",
-            b"\xff\xff\xff\xff{}",
-            b"\0\0\0\x02{}",
-            good.split_at(good.len() - 1).0,
-        ] {
+        for bad in [&b""[..], b"\0\0\0", b"\xff\xff\xff\xff{}", b"\0\0\0\x02{}", good.split_at(good.len() - 1).0] {
             assert!(decode_response(&Bytes::copy_from_slice(bad)).is_err(), "{bad:?}");
         }
     }

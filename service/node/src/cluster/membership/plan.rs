@@ -87,10 +87,7 @@ impl fmt::Display for MembershipWaitReason {
                 f.write_str("this node is retired, but remains primary until another trusted node has the full ledger")
             }
             Self::Spare(node) => {
-                write!(
-                    f,
-                    "node {node} has a copy of the ledger and will become a voter when another node joins"
-                )
+                write!(f, "node {node} has a copy of the ledger and will become a voter when another node joins")
             }
         }
     }
@@ -122,17 +119,10 @@ type Members = BTreeMap<String, Member>;
 /// the Raft group.
 pub(crate) fn plan(own: &str, nodes: &Nodes, members: &Members) -> MembershipPlan {
     let mut waiting = Vec::new();
-    let voters: BTreeSet<String> = members
-        .iter()
-        .filter(|(_, one)| one.is_voter)
-        .map(|(id, _)| id.clone())
-        .collect();
+    let voters: BTreeSet<String> = members.iter().filter(|(_, one)| one.is_voter).map(|(id, _)| id.clone()).collect();
     let answering = count_responding(&voters, members);
     if !is_majority(answering, voters.len()) {
-        waiting.push(MembershipWaitReason::NoMajority {
-            answering,
-            voters: voters.len(),
-        });
+        waiting.push(MembershipWaitReason::NoMajority { answering, voters: voters.len() });
         return MembershipPlan { change: None, waiting };
     }
     let change = change_voters(own, nodes, members, &voters, &mut waiting)
@@ -160,20 +150,13 @@ fn change_voters(
     }
     let answering = count_responding(&next, members);
     if !is_majority(answering, next.len()) {
-        waiting.push(MembershipWaitReason::WouldBlock {
-            answering,
-            voters: next.len(),
-        });
+        waiting.push(MembershipWaitReason::WouldBlock { answering, voters: next.len() });
         return None;
     }
     if next.contains(own) {
         return Some(MembershipChange::SetVoters(next));
     }
-    let is_current = |id: &&String| {
-        members
-            .get(*id)
-            .is_some_and(|member| member.health == MemberHealth::Current)
-    };
+    let is_current = |id: &&String| members.get(*id).is_some_and(|member| member.health == MemberHealth::Current);
     if let Some(successor) = next.intersection(voters).find(is_current) {
         return Some(MembershipChange::HandOver(successor.clone()));
     }
@@ -197,26 +180,17 @@ fn next_voters(
     waiting: &mut Vec<MembershipWaitReason>,
 ) -> BTreeSet<String> {
     let mut eligible = Vec::new();
-    for (id, member) in members
-        .iter()
-        .filter(|(id, _)| nodes.get(*id) == Some(&NodeStatus::Trusted))
-    {
+    for (id, member) in members.iter().filter(|(id, _)| nodes.get(*id) == Some(&NodeStatus::Trusted)) {
         match (member.is_voter, member.health) {
             (false, MemberHealth::Behind) => waiting.push(MembershipWaitReason::Behind(id.clone())),
             (false, MemberHealth::Silent | MemberHealth::Lost) => {
                 waiting.push(MembershipWaitReason::Silent(id.clone()))
             }
-            (is_voter, health) => eligible.push(EligibleMember {
-                id: id.as_str(),
-                is_voter,
-                health,
-            }),
+            (is_voter, health) => eligible.push(EligibleMember { id: id.as_str(), is_voter, health }),
         }
     }
     let voters = choose_voters(own, &eligible);
-    let spare = eligible
-        .iter()
-        .filter(|member| !member.is_voter && !voters.contains(member.id));
+    let spare = eligible.iter().filter(|member| !member.is_voter && !voters.contains(member.id));
     waiting.extend(spare.map(|member| MembershipWaitReason::Spare(member.id.to_owned())));
     voters.into_iter().map(str::to_owned).collect()
 }
@@ -254,18 +228,11 @@ fn record_retired(nodes: &Nodes, members: &Members) -> Option<MembershipChange> 
 fn add(nodes: &Nodes, members: &Members) -> Option<MembershipChange> {
     let is_new =
         |(id, standing): &(&String, &NodeStatus)| **standing == NodeStatus::Trusted && !members.contains_key(*id);
-    nodes
-        .iter()
-        .find(is_new)
-        .map(|(id, _)| MembershipChange::Add(id.clone()))
+    nodes.iter().find(is_new).map(|(id, _)| MembershipChange::Add(id.clone()))
 }
 
 fn count_responding(voters: &BTreeSet<String>, members: &Members) -> usize {
-    let answers = |id: &&String| {
-        members
-            .get(*id)
-            .is_some_and(|member| member.health <= MemberHealth::Behind)
-    };
+    let answers = |id: &&String| members.get(*id).is_some_and(|member| member.health <= MemberHealth::Behind);
     voters.iter().filter(answers).count()
 }
 

@@ -14,19 +14,10 @@ fn node_statuses_are_read_from_ledger() {
         ("e", json!({ "status": "Lost" })),
         ("f", json!([])),
     ];
-    records
-        .iter()
-        .for_each(|(id, record)| tx.put(ledger::tables::NODES_INFO, *id, record.to_string()));
+    records.iter().for_each(|(id, record)| tx.put(ledger::tables::NODES_INFO, *id, record.to_string()));
     let mut state = State::default();
     state.apply(TxId::new(2, 1), tx.writes());
-    let expected = [
-        ("a", NodeStatus::Trusted),
-        ("b", NodeStatus::Pending),
-        ("c", NodeStatus::Retired),
-        ("d", NodeStatus::Left),
-    ];
-    assert_eq!(
-        node_statuses(&state),
-        expected.map(|(id, standing)| (id.to_owned(), standing)).into()
-    );
+    let expected =
+        [("a", NodeStatus::Trusted), ("b", NodeStatus::Pending), ("c", NodeStatus::Retired), ("d", NodeStatus::Left)];
+    assert_eq!(node_statuses(&state), expected.map(|(id, standing)| (id.to_owned(), standing)).into());
 }

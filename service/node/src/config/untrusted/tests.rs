@@ -67,10 +67,7 @@ fn settings_that_supply_code_or_evidence_are_refused_by_name() {
         ("attestation.snp_uvm_endorsements_file", json!("endorsement")),
         ("attestation.require_tee", json!(false)),
         ("attestation.tdx_collateral_url", json!("$SECRET")),
-        (
-            "attestation.snp_endorsements_servers.*.url",
-            json!("$SECRET.example:443"),
-        ),
+        ("attestation.snp_endorsements_servers.*.url", json!("$SECRET.example:443")),
         ("network.rpc_interfaces.*.endorsement.authority", json!("Unsecured")),
     ] {
         assert_eq!(refusal(setting, value).0, setting);
@@ -92,15 +89,9 @@ fn paths_cannot_leave_configuration_directory() {
 
 #[test]
 fn unlisted_setting_is_refused_even_if_parser_accepts_it() {
-    for config in [
-        json!({ "ledger": { "hook": "sh" } }),
-        json!({ "ledger": { "hook": {} } }),
-    ] {
+    for config in [json!({ "ledger": { "hook": "sh" } }), json!({ "ledger": { "hook": {} } })] {
         let why = check("", "", &config).unwrap_err();
-        assert!(
-            matches!(&why, ConfigError::Field { field, .. } if field == "ledger.hook"),
-            "{why}"
-        );
+        assert!(matches!(&why, ConfigError::Field { field, .. } if field == "ledger.hook"), "{why}");
     }
 }
 

@@ -56,11 +56,7 @@ impl UsedNonces {
 
 impl Nonces {
     pub(super) fn new(key: [u8; 32]) -> Self {
-        Self {
-            key: Zeroizing::new(key),
-            started: Instant::now(),
-            used: Mutex::default(),
-        }
+        Self { key: Zeroizing::new(key), started: Instant::now(), used: Mutex::default() }
     }
 
     pub(super) fn issue(&self) -> crypto::Result<[u8; 32]> {
@@ -81,21 +77,14 @@ impl Nonces {
 
     fn take_at(&self, nonce: &[u8; 32], now: u64) -> Result {
         let is_current = self.verified_expiry(nonce).is_some_and(|ends| ends > now);
-        if is_current && self.used.lock().insert(nonce, now) {
-            Ok(())
-        } else {
-            Err(unknown())
-        }
+        if is_current && self.used.lock().insert(nonce, now) { Ok(()) } else { Err(unknown()) }
     }
 
     fn nonce(&self, ends: u64, random: &[u8; 8]) -> [u8; 32] {
         let said = [ends.to_be_bytes(), *random].concat();
         let mac = hmac_sha256(&*self.key, &said);
         let mut nonce = [0; 32];
-        nonce
-            .iter_mut()
-            .zip(said.iter().chain(&mac))
-            .for_each(|(byte, from)| *byte = *from);
+        nonce.iter_mut().zip(said.iter().chain(&mac)).for_each(|(byte, from)| *byte = *from);
         nonce
     }
 
@@ -136,10 +125,7 @@ mod tests {
         assert_ne!(one, two);
         assert_eq!(nonces.take_at(&one, 0), Ok(()));
         assert_eq!(nonces.take_at(&one, 0).unwrap_err().code, "NonceUnknown");
-        assert_eq!(
-            nonces.take_at(&two, millis(NONCE_LIFETIME) + 1_000).unwrap_err().code,
-            "NonceUnknown"
-        );
+        assert_eq!(nonces.take_at(&two, millis(NONCE_LIFETIME) + 1_000).unwrap_err().code, "NonceUnknown");
         assert_eq!(nonces.take_at(&two, 1), Ok(()));
     }
 

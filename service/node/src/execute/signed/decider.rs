@@ -64,14 +64,12 @@ pub(super) struct Change {
 impl Change {
     pub(super) fn into_transaction(self, claims_digest: Digest) -> PendingTransaction {
         let transaction = PendingTransaction::new(self.tx, claims_digest).with_precedence();
-        self.effects
-            .iter()
-            .fold(transaction, |transaction, effect| match effect {
-                NodeEffect::ChunkLedger => transaction.with_chunk_after(),
-                NodeEffect::Snapshot => transaction.with_snapshot(),
-                NodeEffect::Rekey(_) => transaction.with_next_secret(self.next_secret.clone()),
-                _ => transaction,
-            })
+        self.effects.iter().fold(transaction, |transaction, effect| match effect {
+            NodeEffect::ChunkLedger => transaction.with_chunk_after(),
+            NodeEffect::Snapshot => transaction.with_snapshot(),
+            NodeEffect::Rekey(_) => transaction.with_next_secret(self.next_secret.clone()),
+            _ => transaction,
+        })
     }
 }
 
@@ -105,10 +103,7 @@ impl Decider {
         let mut scripts = self.scripts(&mut tx);
         let validated = admit(&mut tx, signed, &request.proposal, &request.personal_data, &mut scripts)?;
         proposals::check_numbers(signed)?;
-        Ok(ProposalValidation {
-            validated,
-            reads: tx.into_parts().0,
-        })
+        Ok(ProposalValidation { validated, reads: tx.into_parts().0 })
     }
 
     /// Returns the duration of an exclusive slot long enough to evaluate one request: the script budget in `state` plus
@@ -131,11 +126,7 @@ impl Decider {
             Ok((decided.effects, (decided.output, follow_up)))
         });
         let (change, (output, follow_up)) = decided.map_err(|error| (error, base.state.tx_id()))?;
-        Ok(Outcome {
-            change,
-            output,
-            follow_up,
-        })
+        Ok(Outcome { change, output, follow_up })
     }
 
     /// Runs `decide` in a transaction on `state`, with the node's secrets. `decide` returns its effects and a value.
@@ -148,11 +139,7 @@ impl Decider {
         let secrets = self.secrets_after(&state)?;
         let mut tx = Tx::new(state);
         let (effects, value) = decide(&mut tx, &self.context(&seed, &secrets))?;
-        let change = Change {
-            tx,
-            effects,
-            next_secret: secrets.next,
-        };
+        let change = Change { tx, effects, next_secret: secrets.next };
         Ok((change, value))
     }
 
@@ -168,10 +155,7 @@ impl Decider {
         let mut scripts = self.scripts(tx);
         let proposal = request.input.param("proposalId");
         let member = &member_keys::resolve_member_id(tx, request.input.param("memberId"));
-        let quiet = |output| DecidedRequest {
-            output,
-            effects: Vec::new(),
-        };
+        let quiet = |output| DecidedRequest { output, effects: Vec::new() };
         Ok(match request.kind {
             Kind::Create => {
                 let validated = revalidate_if_stale(valid, signed, request, &base.state, &mut scripts)?;
@@ -179,10 +163,7 @@ impl Decider {
                 request.personal_data.store(tx);
                 (decided, None)
             }
-            Kind::Ballot => (
-                proposals::submit_ballot(tx, signed, proposal, member, &mut scripts, context)?,
-                None,
-            ),
+            Kind::Ballot => (proposals::submit_ballot(tx, signed, proposal, member, &mut scripts, context)?, None),
             Kind::Withdraw => (quiet(proposals::withdraw(tx, signed, proposal)?), None),
             Kind::StateDigestUpdate => (quiet(state_digests::update(tx, signed, member)?), None),
             Kind::StateDigestAck => {
@@ -191,19 +172,13 @@ impl Decider {
             }
             Kind::RecoveryShare => {
                 let submitted = recovery::submit_share(tx, signed, member, context)?;
-                (
-                    quiet(submitted.output),
-                    submitted.ledger_secret.map(FollowUp::ReadPrivateTables),
-                )
+                (quiet(submitted.output), submitted.ledger_secret.map(FollowUp::ReadPrivateTables))
             }
             Kind::Rehearsal => (quiet(recovery::rehearse(tx, signed, member, context)?), None),
             Kind::ApproveKey => (quiet(handover::approve(tx, signed, member)?), None),
             Kind::Witness => {
                 let witnessed = resume::witness(tx, signed, member)?;
-                (
-                    quiet(witnessed.output),
-                    witnessed.completed.then_some(FollowUp::ResumeConfirmed),
-                )
+                (quiet(witnessed.output), witnessed.completed.then_some(FollowUp::ResumeConfirmed))
             }
             Kind::RenewCertificate => (member_keys::renew(tx, signed, member, context)?, None),
             Kind::NameSpareKey => (quiet(member_keys::set_spare_key(tx, signed, member)?), None),
@@ -246,14 +221,7 @@ impl Decider {
     pub(super) fn settle_custody(&self, state: State) -> Result<Option<PendingTransaction>> {
         let (change, ()) = self.change(state, |tx, context| {
             let is_due = custody::is_due(tx)?;
-            Ok((
-                if is_due {
-                    custody::settle(tx, context)?
-                } else {
-                    Vec::new()
-                },
-                (),
-            ))
+            Ok((if is_due { custody::settle(tx, context)? } else { Vec::new() }, ()))
         })?;
         Ok((!change.tx.is_read_only()).then(|| change.into_transaction([0; 32])))
     }
@@ -269,10 +237,7 @@ impl Decider {
     pub(super) fn preview(&self, state: State, proposal: &str, member: &str) -> Result<(Output, ReadSet)> {
         let mut tx = Tx::new(state);
         let mut scripts = self.scripts(&mut tx);
-        let viewer = Viewer {
-            member_id: member,
-            now: clock::now(),
-        };
+        let viewer = Viewer { member_id: member, now: clock::now() };
         let output =
             self.without_keys(|context| proposals::preview(&mut tx, proposal, viewer, &mut scripts, context))?;
         Ok((output, tx.into_parts().0))
@@ -283,22 +248,13 @@ impl Decider {
     pub(super) fn without_keys<T>(&self, run: impl FnOnce(&ServiceContext<'_>) -> Result<T>) -> Result<T> {
         let seed = share_seed()?;
         let none = || AesKey::generate().map_err(ApiError::internal);
-        let no_secrets = DecisionSecrets {
-            current: Secret::new(1, none()?),
-            next: none()?.into(),
-        };
+        let no_secrets = DecisionSecrets { current: Secret::new(1, none()?), next: none()?.into() };
         let stand_in = PlaceholderIssuer::new().map_err(ApiError::internal)?;
-        run(&ServiceContext {
-            issuer: &stand_in,
-            ..self.context(&seed, &no_secrets)
-        })
+        run(&ServiceContext { issuer: &stand_in, ..self.context(&seed, &no_secrets) })
     }
 
     pub(super) fn scripts(&self, tx: &mut Tx) -> Scripts<'_> {
-        Scripts {
-            engine: &*self.engine,
-            budget: script_budget(tx, self.budget),
-        }
+        Scripts { engine: &*self.engine, budget: script_budget(tx, self.budget) }
     }
 
     /// Returns the current and next ledger secrets, for evaluating a governance request against `base`.
@@ -403,10 +359,7 @@ pub(super) fn select_queue(request: &VerifiedGovernanceRequest, state: State, no
         Kind::Witness => resume::is_known(&mut tx, signed)?,
         Kind::RenewCertificate | Kind::NameSpareKey => member_keys::is_known(&mut tx, signed)?,
     };
-    Ok((
-        signed.member_id.clone(),
-        if is_known { ReplayClass::Known } else { ReplayClass::New },
-    ))
+    Ok((signed.member_id.clone(), if is_known { ReplayClass::Known } else { ReplayClass::New }))
 }
 
 fn share_seed() -> Result<[u8; 32]> {

@@ -27,20 +27,16 @@ impl StateDecision for RequestDecision {
         let request = self.request.clone();
         let valid = self.valid.clone();
         let committed = base.committed.clone();
-        Ok(
-            match blocking(move || decider.decide(&request, valid, &committed)).await? {
-                Ok(Outcome { change, output, .. }) if change.tx.is_read_only() => {
-                    let seen = change.tx.base().tx_id();
-                    DecisionResult::Read((output, None), seen)
-                }
-                Ok(Outcome {
-                    change,
-                    output,
-                    follow_up,
-                }) => DecisionResult::Write(change.into_transaction(output.claims_digest), (output, follow_up)),
-                Err((error, seen)) => DecisionResult::Refused(error, seen),
-            },
-        )
+        Ok(match blocking(move || decider.decide(&request, valid, &committed)).await? {
+            Ok(Outcome { change, output, .. }) if change.tx.is_read_only() => {
+                let seen = change.tx.base().tx_id();
+                DecisionResult::Read((output, None), seen)
+            }
+            Ok(Outcome { change, output, follow_up }) => {
+                DecisionResult::Write(change.into_transaction(output.claims_digest), (output, follow_up))
+            }
+            Err((error, seen)) => DecisionResult::Refused(error, seen),
+        })
     }
 }
 
@@ -80,10 +76,7 @@ impl StateDecision for SettleDecision {
         let decider = self.0.clone();
         let state = base.state.clone();
         let seen = state.tx_id();
-        Ok(write_or_read(
-            blocking(move || decider.settle_custody(state)).await??,
-            seen,
-        ))
+        Ok(write_or_read(blocking(move || decider.settle_custody(state)).await??, seen))
     }
 }
 
@@ -103,10 +96,7 @@ impl StateDecision for CompleteDecision {
         let state = base.state.clone();
         let tx = blocking(move || decider.complete_recovery(state, &secrets)).await??;
         let transaction = PendingTransaction::new(tx, [0; 32]).with_precedence();
-        Ok(DecisionResult::Write(
-            transaction.with_chunk_after().with_snapshot(),
-            (),
-        ))
+        Ok(DecisionResult::Write(transaction.with_chunk_after().with_snapshot(), ()))
     }
 }
 

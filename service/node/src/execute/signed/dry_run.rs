@@ -69,10 +69,7 @@ impl Governance {
             if error.status >= 500 && error.code != codes::SERVICE_RESUMING {
                 return Err(error);
             }
-            refusal = Some(Reason {
-                code: error.code.to_owned(),
-                message: error.message,
-            });
+            refusal = Some(Reason { code: error.code.to_owned(), message: error.message });
             break;
         }
         let output = Output::from_body(&DryRunResult { refusal })?.untyped();
@@ -119,14 +116,8 @@ fn check_steps(steps: &[DryRunStep]) -> Result {
 }
 
 fn run_step(decider: &Decider, tx: &mut Tx, caller: &str, step: &DryRunStep) -> Result {
-    let engine = CallerEngine {
-        engine: &*decider.engine,
-        caller,
-    };
-    let scripts = |tx: &mut Tx| Scripts {
-        engine: &engine,
-        ..decider.scripts(tx)
-    };
+    let engine = CallerEngine { engine: &*decider.engine, caller };
+    let scripts = |tx: &mut Tx| Scripts { engine: &engine, ..decider.scripts(tx) };
     decider.without_keys(|context| {
         let id = match step {
             DryRunStep::Propose { proposer, actions } => {
@@ -136,10 +127,7 @@ fn run_step(decider: &Decider, tx: &mut Tx, caller: &str, step: &DryRunStep) -> 
             DryRunStep::Accept(id) => id.clone(),
             DryRunStep::Activate(member) => return activate(tx, member),
         };
-        let viewer = Viewer {
-            member_id: caller,
-            now: context.now,
-        };
+        let viewer = Viewer { member_id: caller, now: context.now };
         let mut scripts = scripts(tx);
         proposals::assume_accepted(tx, &id, viewer, &mut scripts, context)
     })
@@ -179,10 +167,7 @@ fn propose(
 
 fn activate(tx: &mut Tx, member: &str) -> Result {
     if members::info(tx, member)?.is_none() {
-        return Err(ApiError::not_found(
-            codes::MEMBER_NOT_FOUND,
-            format!("Member m[{member}] does not exist."),
-        ));
+        return Err(ApiError::not_found(codes::MEMBER_NOT_FOUND, format!("Member m[{member}] does not exist.")));
     }
     state_digests::activate(tx, member)?;
     Ok(())

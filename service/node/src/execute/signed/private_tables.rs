@@ -53,20 +53,13 @@ fn last_before_recovery(state: State) -> governance::Result<u64> {
 
 impl PrivateTablesReader {
     pub(super) fn new(executor: Executor, decider: Arc<Decider>) -> Self {
-        Self {
-            executor,
-            decider,
-            progress: Mutex::default(),
-        }
+        Self { executor, decider, progress: Mutex::default() }
     }
 
     /// Returns the progress of reading the private tables, or `None` if they are not being read.
     pub(crate) fn progress(&self) -> Option<ReadProgress> {
         let progress = self.progress.lock();
-        progress.as_ref().map(|(total, done)| ReadProgress {
-            done: done.load(Relaxed),
-            total: *total,
-        })
+        progress.as_ref().map(|(total, done)| ReadProgress { done: done.load(Relaxed), total: *total })
     }
 
     fn set_progress(&self, progress: Option<(u64, Arc<AtomicU64>)>) {
@@ -113,10 +106,7 @@ impl PrivateTablesReader {
             return Ok(());
         }
         if status == Ok(ServiceStatus::Recovering) {
-            self.executor
-                .execute(Retries::HANDLER, SkipVote)
-                .await
-                .map_err(|why| why.message)?;
+            self.executor.execute(Retries::HANDLER, SkipVote).await.map_err(|why| why.message)?;
         }
         if !*is_adopted {
             let private = self.read(ledger_secret.clone(), progress).await?;
@@ -129,10 +119,7 @@ impl PrivateTablesReader {
             replica.adopt_private(private).await.map_err(|why| why.to_string())?;
             *is_adopted = true;
         }
-        let decision = CompleteDecision {
-            decider: self.decider.clone(),
-            secrets: replica.secrets(),
-        };
+        let decision = CompleteDecision { decider: self.decider.clone(), secrets: replica.secrets() };
         let completed = self.executor.execute(Retries::HANDLER, decision).await;
         completed.map(|((), _)| ()).map_err(|why| why.message)
     }
@@ -147,10 +134,7 @@ impl PrivateTablesReader {
             // Sending fails only if the receiver was dropped because the node is stopping.
             let _ = sender.send(read);
         };
-        std::thread::Builder::new()
-            .name("private-tables".into())
-            .spawn(read)
-            .map_err(|why| why.to_string())?;
+        std::thread::Builder::new().name("private-tables".into()).spawn(read).map_err(|why| why.to_string())?;
         let mut clock = interval_at(tokio::time::Instant::now() + LOG_INTERVAL, LOG_INTERVAL);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

@@ -62,9 +62,7 @@ fn affects_resolution(table: &str) -> bool {
         // A member's earlier votes count again once it has confirmed a restart.
         return table == protocol::tables::RESUME_WITNESSES;
     };
-    let mut own = protocol::shipped_actions()
-        .values()
-        .filter_map(|action| action.own_table.as_ref());
+    let mut own = protocol::shipped_actions().values().filter_map(|action| action.own_table.as_ref());
     !IRRELEVANT_TABLES.contains(&table) && !own.any(|table| table_name_matches(name, table))
 }
 
@@ -91,19 +89,13 @@ fn triggering_request(state: &State, seqno: u64) -> Option<(String, i64)> {
         _ => acknowledged.or(decided),
     }?;
     let message = Sign1::from_bytes(&BASE64_STANDARD.decode(message(record)?).ok()?).ok()?;
-    Some((
-        String::from_utf8_lossy(member).into_owned(),
-        message.int_header("ccf.gov.msg.created_at")?,
-    ))
+    Some((String::from_utf8_lossy(member).into_owned(), message.int_header("ccf.gov.msg.created_at")?))
 }
 
 /// Extracts the base64-encoded signed request from a `cose_history` or `members.acks` record.
 fn message(record: &Versioned) -> Option<String> {
     let record: Value = serde_json::from_slice(&record.value).ok()?;
-    record
-        .as_str()
-        .or_else(|| record.text("cose_sign1_req"))
-        .map(str::to_owned)
+    record.as_str().or_else(|| record.text("cose_sign1_req")).map(str::to_owned)
 }
 
 impl Governance {
@@ -220,10 +212,7 @@ impl PreviewCache {
     /// Returns a proposal's cached preview if it is still valid for `state`.
     pub(super) fn get(&self, proposal: &str, state: &State) -> Option<Output> {
         let known = self.known.lock();
-        known
-            .get(proposal)
-            .filter(|known| known.reads.check(state).is_ok())
-            .map(|known| known.output.clone())
+        known.get(proposal).filter(|known| known.reads.check(state).is_ok()).map(|known| known.output.clone())
     }
 
     /// Caches a preview with its read set.
@@ -235,13 +224,7 @@ impl PreviewCache {
         if known.len() >= MAX_CACHED_PREVIEWS {
             known.clear();
         }
-        known.insert(
-            proposal.to_owned(),
-            CachedProposalPreview {
-                output: output.clone(),
-                reads,
-            },
-        );
+        known.insert(proposal.to_owned(), CachedProposalPreview { output: output.clone(), reads });
     }
 }
 
@@ -256,9 +239,7 @@ mod tests {
     fn after(state: &State, writes: &[(&str, &str, String)]) -> State {
         let mut set = WriteSet::default();
         let mut state = state.clone();
-        writes
-            .iter()
-            .for_each(|(table, key, value)| set.put(table, (*key).to_owned(), value.clone()));
+        writes.iter().for_each(|(table, key, value)| set.put(table, (*key).to_owned(), value.clone()));
         state.apply(TxId::new(2, state.tx_id().seqno + 1), &set);
         state
     }
@@ -298,17 +279,10 @@ mod tests {
             |at: i64| BASE64_STANDARD.encode(cose::sign_governance(&key, "m", "ballot", at, None, b"{}").unwrap());
         let decided = |member, at| (tables::COSE_HISTORY, member, json!(signed(at)).to_string());
         let asked = (tables::MEMBERS_ACKS, "new", json!({ "state_digest": "00" }).to_string());
-        let acknowledged = (
-            tables::MEMBERS_ACKS,
-            "new",
-            json!({ "cose_sign1_req": signed(3) }).to_string(),
-        );
+        let acknowledged = (tables::MEMBERS_ACKS, "new", json!({ "cose_sign1_req": signed(3) }).to_string());
         assert_eq!(triggering_request(&State::default(), 0), None);
         // A ballot admits a new member, who acknowledges the service state later.
-        let taken_in = after(
-            &after(&State::default(), &[decided("ada", 1)]),
-            &[decided("birch", 2), asked],
-        );
+        let taken_in = after(&after(&State::default(), &[decided("ada", 1)]), &[decided("birch", 2), asked]);
         assert_eq!(triggering_request(&taken_in, 2), Some(("birch".into(), 2)));
         let active = after(&taken_in, &[acknowledged]);
         assert_eq!(triggering_request(&active, 3), Some(("new".into(), 3)));

@@ -44,17 +44,12 @@ impl WrappingKey {
     /// Asks the CPU to derive the wrapping key for `inputs`.
     pub(crate) fn derive(processor: &dyn DerivedKeys, inputs: KeyInputs) -> Result<Self, KeystoreError> {
         let key = processor.derive(inputs)?;
-        Ok(Self {
-            inputs,
-            key: AesKey::from_bytes(*key)?,
-        })
+        Ok(Self { inputs, key: AesKey::from_bytes(*key)? })
     }
 
     /// Encrypts `sealing_key` and stores it durably, replacing any previous sealing key.
     fn store(&self, disk: &dyn Disk, directory: &Path, sealing_key: &AesKey) -> Result<(), KeystoreError> {
-        let sealed = self
-            .key
-            .seal_blob(crypto::random_bytes()?, SEALED_KEY.as_bytes(), sealing_key.as_bytes())?;
+        let sealed = self.key.seal_blob(crypto::random_bytes()?, SEALED_KEY.as_bytes(), sealing_key.as_bytes())?;
         let KeyInputs { tcb, vmpl } = self.inputs;
         let stored = SealedKeyFile {
             format: FORMAT,
@@ -63,10 +58,7 @@ impl WrappingKey {
             vmpl,
         };
         let file = directory.join(SEALED_KEY);
-        let failed = |why: serde_json::Error| KeystoreError::Content {
-            file: file.clone(),
-            why: why.to_string(),
-        };
+        let failed = |why: serde_json::Error| KeystoreError::Content { file: file.clone(), why: why.to_string() };
         let text = serde_json::to_vec(&stored).map_err(failed)?;
         Ok(disk::write_atomically(disk, &file, &text)?)
     }
@@ -74,10 +66,7 @@ impl WrappingKey {
 
 impl SealedKeyFile {
     fn inputs(&self) -> Option<KeyInputs> {
-        Some(KeyInputs {
-            tcb: u64::from_str_radix(&self.tcb, 16).ok()?,
-            vmpl: self.vmpl,
-        })
+        Some(KeyInputs { tcb: u64::from_str_radix(&self.tcb, 16).ok()?, vmpl: self.vmpl })
     }
 
     /// Decrypts the sealing key.
@@ -115,15 +104,10 @@ impl Keystore {
     ) -> Result<Self, KeystoreError> {
         let file = directory.join(SEALED_KEY);
         if !disk.exists(&file)? {
-            return Err(KeystoreError::NoKey {
-                file: directory.join(IDENTITY),
-            });
+            return Err(KeystoreError::NoKey { file: directory.join(IDENTITY) });
         }
         let text = disk.read(&file)?;
-        let refused = |why: &str| KeystoreError::OtherGuest {
-            file: file.clone(),
-            why: why.to_owned(),
-        };
+        let refused = |why: &str| KeystoreError::OtherGuest { file: file.clone(), why: why.to_owned() };
         let damaged = || refused("the file is damaged");
         let FormatOnly { format } = serde_json::from_slice(&text).map_err(|_| damaged())?;
         if format != FORMAT {
@@ -136,20 +120,11 @@ impl Keystore {
         let vmpl = processor.vmpl()?;
         if inputs.vmpl != vmpl {
             let found = inputs.vmpl;
-            return Err(refused(&format!(
-                "the file is sealed for VMPL {found}, but this guest runs at VMPL {vmpl}"
-            )));
+            return Err(refused(&format!("the file is sealed for VMPL {found}, but this guest runs at VMPL {vmpl}")));
         }
         let wrapping = WrappingKey::derive(processor, inputs).map_err(|why| refused(&why.to_string()))?;
-        let key = stored
-            .open(&wrapping)
-            .ok_or_else(|| refused("the processor derived a different key"))?;
-        Ok(Self {
-            disk,
-            directory,
-            key,
-            derived_from: Some(inputs),
-        })
+        let key = stored.open(&wrapping).ok_or_else(|| refused("the processor derived a different key"))?;
+        Ok(Self { disk, directory, key, derived_from: Some(inputs) })
     }
 
     /// Replaces the sealing key if the firmware version has changed, because an attacker may have obtained the wrapping
@@ -163,10 +138,7 @@ impl Keystore {
         let Some(inputs) = self.derived_from else {
             return Ok(());
         };
-        let refused = |why| KeystoreError::NotResealed {
-            file: self.directory.join(SEALED_KEY),
-            why,
-        };
+        let refused = |why| KeystoreError::NotResealed { file: self.directory.join(SEALED_KEY), why };
         let wrapping = wrapping.ok_or_else(|| refused("the processor derived no suitable key"))?;
         if wrapping.inputs.vmpl != inputs.vmpl {
             return Err(refused("the attestation report has another VMPL than the file"));

@@ -43,20 +43,13 @@ struct Keys {
 
 impl Keys {
     fn new() -> Self {
-        let validity = Validity {
-            from: 1_700_000_000,
-            days: 1,
-        };
+        let validity = Validity { from: 1_700_000_000, days: 1 };
         let service = SigningKey::generate(Curve::P384).unwrap();
         let node = SigningKey::generate(Curve::P384).unwrap();
         let ca = issue::service_certificate(&service, "CCF Service", validity).unwrap();
         let certificate = issue::node_certificate(node.public(), "CCF Node", &[], validity, &service, &ca).unwrap();
         let der = |key: &SigningKey| key.to_pkcs8_der().unwrap().to_vec();
-        Self {
-            service: der(&service),
-            node: der(&node),
-            certificate: certificate.to_pem(),
-        }
+        Self { service: der(&service), node: der(&node), certificate: certificate.to_pem() }
     }
 
     fn signer(&self) -> Signer {
@@ -87,11 +80,7 @@ impl Keys {
         let fresh = secrets.latest().unwrap().key().clone();
         let mut tx = Tx::new(opened.state().clone());
         match secrets.for_seqno(last) {
-            None => tx.put(
-                tables::NODES_ENDORSED_CERTIFICATES,
-                self.node_id(),
-                self.certificate.clone(),
-            ),
+            None => tx.put(tables::NODES_ENDORSED_CERTIFICATES, self.node_id(), self.certificate.clone()),
             Some(previous) => put_record(&mut tx, previous, &fresh, Some(last + 1)),
         }
         let replica = opened.start(secrets, self.signer()).await?;
@@ -132,10 +121,7 @@ fn put_record(tx: &mut Tx, previous: &Secret, next: &AesKey, next_version: Optio
     let sealed = PreviousSecret::seal((previous.version(), previous.key()), next, iv, None).unwrap();
     // Read the secret chain, as real rekey decisions do, so that concurrent rekeys conflict.
     tx.written(TABLE, &UNIT_KEY);
-    let record = HistoricalSecret {
-        next_version,
-        previous_ledger_secret: Some(sealed),
-    };
+    let record = HistoricalSecret { next_version, previous_ledger_secret: Some(sealed) };
     tx.put(TABLE, UNIT_KEY.to_vec(), record.to_json().unwrap());
 }
 
@@ -201,11 +187,7 @@ async fn run_with_power_losses(seed: u64, ignored: Option<&'static str>) -> Resu
         disk.fail_after(5 + (seed * 7919 + life * 104_729) % 120);
         work(&keys, &disk, life, &mut answered).await;
         let killed = (seed + life) % 3 == 1;
-        disk = if killed {
-            disk.restart()
-        } else {
-            disk.crash(seed * 31 + life)
-        };
+        disk = if killed { disk.restart() } else { disk.crash(seed * 31 + life) };
         check(&disk, &answered).map_err(|why| format!("seed {seed}, life {life}: {why}"))?;
     }
     Ok(answered)
@@ -218,19 +200,12 @@ fn check(disk: &SimDisk, answered: &AcknowledgedWrites) -> Result<(), String> {
     let opened = opened.map_err(|why| explain(&keystore, why).to_string())?;
     let secrets = opened.secrets();
     for (at, secret) in &answered.rekeys {
-        if secrets
-            .of_version(at.seqno + 1)
-            .is_none_or(|found| found.key() != secret)
-        {
+        if secrets.of_version(at.seqno + 1).is_none_or(|found| found.key() != secret) {
             return Err(format!("the secret behind {at} is lost"));
         }
     }
     for (key, at) in &answered.writes {
-        if opened
-            .state()
-            .get("test.private", key.as_bytes())
-            .is_none_or(|found| found.written != *at)
-        {
+        if opened.state().get("test.private", key.as_bytes()).is_none_or(|found| found.written != *at) {
             return Err(format!("{key} at {at} is lost"));
         }
     }
@@ -238,11 +213,7 @@ fn check(disk: &SimDisk, answered: &AcknowledgedWrites) -> Result<(), String> {
 }
 
 fn run<T>(future: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .unwrap()
-        .block_on(future)
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
 
 #[test]
@@ -258,12 +229,7 @@ fn acknowledged_rekeys_survive_power_loss() {
         all
     });
     let enough = all.rekeys.len() > 3 * seeds.len() && all.writes.len() > 3 * seeds.len();
-    assert!(
-        enough,
-        "{} rekeys, {} writes: the disks fail too early",
-        all.rekeys.len(),
-        all.writes.len()
-    );
+    assert!(enough, "{} rekeys, {} writes: the disks fail too early", all.rekeys.len(), all.writes.len());
 }
 
 /// If a secret were used before it is durable, it could be lost along with every transaction after the rekey.
@@ -302,10 +268,7 @@ async fn rekey_attempts_share_one_prepared_secret() {
     let later = secrets.for_decision(&secrets.state()).unwrap();
     let placed = secrets.replica.secrets().contains(first.next.key());
     assert_eq!(placed, later.next.key() != first.next.key());
-    assert!(
-        seen.current.version() == 1,
-        "what is decided on an older state is about the secret of then"
-    );
+    assert!(seen.current.version() == 1, "what is decided on an older state is about the secret of then");
     // This rekey is based on the older state, so it can commit only if the first rekey did not.
     let outcome = secrets.replica.submit(rekey_transaction(&seen, base)).await;
     assert!(outcome.is_ok() != placed, "{outcome:?}");
@@ -323,10 +286,7 @@ async fn d64_ordered_secret_is_never_used_for_another_rekey() {
     let base = secrets.state();
     let discarded = secrets.for_decision(&base).unwrap();
     discarded.next.spend();
-    let outcome = secrets
-        .replica
-        .submit(rekey_transaction(&discarded, base.clone()))
-        .await;
+    let outcome = secrets.replica.submit(rekey_transaction(&discarded, base.clone())).await;
     assert!(matches!(outcome, Err(SubmitError::InvalidRekey)), "{outcome:?}");
 
     let fresh = secrets.for_decision(&base).unwrap();

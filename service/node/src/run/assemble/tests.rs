@@ -46,18 +46,11 @@ impl Engine for AcceptAllEngine {
                 let identity = |name: &str| proposal["actions"][0]["args"][name].as_str().map(str::to_owned);
                 let previous = identity("previous_service_identity");
                 let next = identity("next_service_identity");
-                effects.push(Effect::TransitionServiceToOpen {
-                    previous,
-                    next: next.unwrap(),
-                });
+                effects.push(Effect::TransitionServiceToOpen { previous, next: next.unwrap() });
             }
             _ => return Err(ScriptError::TimeLimit),
         }
-        Ok(ScriptOutcome {
-            value,
-            writes: Vec::new(),
-            effects,
-        })
+        Ok(ScriptOutcome { value, writes: Vec::new(), effects })
     }
 }
 
@@ -77,11 +70,7 @@ impl RunningTestNode {
         let ready = connect(started, Arc::new(AcceptAllEngine), config, now()).unwrap();
         let interface = Arc::new(HttpInterface::new(&config.network.rpc_interfaces[0]));
         let dispatcher = Dispatcher::new(ready.service.clone(), vec![interface.clone()]);
-        Self {
-            ready,
-            dispatcher,
-            interface,
-        }
+        Self { ready, dispatcher, interface }
     }
 
     async fn stop(self) {
@@ -112,21 +101,10 @@ impl RunningTestNode {
     ) -> (http::response::Parts, Vec<u8>) {
         let mut headers = http::HeaderMap::new();
         headers.insert("content-type", http::HeaderValue::from_static("application/cose"));
-        others
-            .iter()
-            .for_each(|(name, value)| drop(headers.insert(*name, value.parse().unwrap())));
-        let peer = Arc::new(Peer {
-            certificate,
-            interface: self.interface.clone(),
-        });
+        others.iter().for_each(|(name, value)| drop(headers.insert(*name, value.parse().unwrap())));
+        let peer = Arc::new(Peer { certificate, interface: self.interface.clone() });
         let uri = path.parse().unwrap();
-        let request = HttpRequest {
-            method: method.parse().unwrap(),
-            uri,
-            headers,
-            body: body.into(),
-            peer,
-        };
+        let request = HttpRequest { method: method.parse().unwrap(), uri, headers, body: body.into(), peer };
         let (parts, body) = self.dispatcher.answer(request).await.into_parts();
         (parts, body.collect().await.unwrap().to_bytes().to_vec())
     }
@@ -137,14 +115,8 @@ impl RunningTestNode {
 
     /// Sends a request signed by the test member, asserts that it succeeds and returns the response body.
     async fn send_signed(&self, fixture: &Fixture, kind: &str, path: &str, payload: &Value) -> Value {
-        let message = cose::sign_governance(
-            &fixture.member.0,
-            &id(fixture),
-            kind,
-            now(),
-            None,
-            payload.to_string().as_bytes(),
-        );
+        let message =
+            cose::sign_governance(&fixture.member.0, &id(fixture), kind, now(), None, payload.to_string().as_bytes());
         let message = message.unwrap();
         let path = format!("/gov/{path}?api-version=2024-07-01");
         let (mut status, mut body) = self.send("POST", &path, message.clone()).await;
@@ -162,16 +134,8 @@ impl RunningTestNode {
 
     async fn activate(&self, fixture: &Fixture) {
         let path = format!("members/state-digests/{}", id(fixture));
-        let digest = self
-            .send_signed(fixture, "state_digest", &format!("{path}:update"), &json!({}))
-            .await;
-        self.send_signed(
-            fixture,
-            "ack",
-            &format!("{path}:ack"),
-            &json!({"stateDigest": digest["stateDigest"]}),
-        )
-        .await;
+        let digest = self.send_signed(fixture, "state_digest", &format!("{path}:update"), &json!({})).await;
+        self.send_signed(fixture, "ack", &format!("{path}:ack"), &json!({"stateDigest": digest["stateDigest"]})).await;
     }
 
     /// Opens the service with a proposal from the test member. `previous` is the service certificate from before a
@@ -181,9 +145,7 @@ impl RunningTestNode {
         let arguments =
             json!({"previous_service_identity": previous.map(Certificate::to_pem), "next_service_identity": next});
         let proposal = json!({"actions": [{"name": "transition_service_to_open", "args": arguments}]});
-        let proposed = self
-            .send_signed(fixture, "proposal", "members/proposals:create", &proposal)
-            .await;
+        let proposed = self.send_signed(fixture, "proposal", "members/proposals:create", &proposal).await;
         assert_eq!(proposed["proposalState"], "Accepted", "{proposed}");
     }
 
@@ -197,31 +159,18 @@ impl RunningTestNode {
         let encrypted = self.get(&path).await.1["encryptedShare"].as_str().unwrap().to_owned();
         let share = rsa_oaep_decrypt(&fixture.member.1, &BASE64_STANDARD.decode(encrypted).unwrap()).unwrap();
         let path = format!("recovery/members/{}:recover", id(fixture));
-        self.send_signed(
-            fixture,
-            "recovery_share",
-            &path,
-            &json!({"share": BASE64_STANDARD.encode(&share)}),
-        )
-        .await
+        self.send_signed(fixture, "recovery_share", &path, &json!({"share": BASE64_STANDARD.encode(&share)})).await
     }
 
     async fn write(&self, map: &'static str, value: &'static str) -> TxId {
         let mut tx = Tx::new(self.ready.service.state());
         tx.put(map, "k", value);
-        self.ready
-            .service
-            .replica()
-            .submit(PendingTransaction::new(tx, [0; 32]))
-            .await
-            .unwrap()
+        self.ready.service.replica().submit(PendingTransaction::new(tx, [0; 32])).await.unwrap()
     }
 
     fn read(&self, map: &str) -> Option<String> {
         let state = self.ready.service.state();
-        state
-            .get(map, b"k")
-            .map(|stored| String::from_utf8(stored.value.to_vec()).unwrap())
+        state.get(map, b"k").map(|stored| String::from_utf8(stored.value.to_vec()).unwrap())
     }
 
     async fn receipt(&self, id: TxId) -> Receipt {
@@ -237,17 +186,12 @@ impl RunningTestNode {
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        panic!(
-            "the service did not open: {:?}",
-            self.get("/node/service/recoveries").await
-        );
+        panic!("the service did not open: {:?}", self.get("/node/service/recoveries").await);
     }
 }
 
 fn id(fixture: &Fixture) -> String {
-    Certificate::from_pem(&fs::read_to_string(fixture.path("member0.pem")).unwrap())
-        .unwrap()
-        .id()
+    Certificate::from_pem(&fs::read_to_string(fixture.path("member0.pem")).unwrap()).unwrap().id()
 }
 
 /// Deletes everything except the ledger, then recovers the service up to the point where it waits for recovery shares.
@@ -259,10 +203,7 @@ async fn recover_until_shares(fixture: &Fixture, earlier: &Certificate) -> Runni
     assert_eq!(node.get("/app/contracts").await.1["error"]["code"], "FrontendNotOpen");
     assert_ne!(node.certificate().await, *earlier);
     node.open(fixture, Some(earlier)).await;
-    assert_eq!(
-        node.get("/node/network").await.1["service_status"],
-        "WaitingForRecoveryShares"
-    );
+    assert_eq!(node.get("/node/network").await.1["service_status"], "WaitingForRecoveryShares");
     node
 }
 
@@ -297,23 +238,14 @@ async fn service_without_keys_is_recovered_with_shares() {
     assert_eq!(receipt.service_endorsements.len(), 1);
     assert_eq!(receipt::verify(&receipt, &second).unwrap().tx_id, Some(written));
     assert_eq!((&receipt.signature, &receipt.proof), (&pinned.signature, &pinned.proof));
-    let proof = node
-        .get(&format!("/node/service/continuity?transaction_id={written}"))
-        .await
-        .1;
-    serde_json::from_value::<Continuity>(proof)
-        .unwrap()
-        .verify(&pinned, &second)
-        .unwrap();
+    let proof = node.get(&format!("/node/service/continuity?transaction_id={written}")).await.1;
+    serde_json::from_value::<Continuity>(proof).unwrap().verify(&pinned, &second).unwrap();
     let changed = node.write(PRIVATE, "changed").await;
     node.stop().await;
 
     // Restart with `command.type` still set to `Recover`. The service must keep its certificate and data.
     let node = RunningTestNode::start(&fixture).await;
-    assert_eq!(
-        (node.certificate().await, node.read(PRIVATE).as_deref()),
-        (second.clone(), Some("changed"))
-    );
+    assert_eq!((node.certificate().await, node.read(PRIVATE).as_deref()), (second.clone(), Some("changed")));
     node.stop().await;
 
     fixture.config["command"]["recover"] = json!({});
@@ -325,18 +257,11 @@ async fn service_without_keys_is_recovered_with_shares() {
         let cose = node.bytes(&path).await;
         assert_eq!(receipt::verify_cose_receipt(&cose, &third).unwrap().tx_id, id);
         assert!(receipt::verify_cose_receipt(&cose, &first).is_ok() == (id == written));
-        assert_eq!(
-            receipt::verify(&node.receipt(id).await, &third).unwrap().tx_id,
-            Some(id)
-        );
+        assert_eq!(receipt::verify(&node.receipt(id).await, &third).unwrap().tx_id, Some(id));
     }
     let recoveries = node.get("/node/service/recoveries").await.1;
-    let identities: Vec<_> = recoveries["recoveries"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|recovery| &recovery["serviceIdentity"])
-        .collect();
+    let identities: Vec<_> =
+        recoveries["recoveries"].as_array().unwrap().iter().map(|recovery| &recovery["serviceIdentity"]).collect();
     assert_eq!(identities, [&json!(second.to_pem()), &json!(third.to_pem())]);
     node.stop().await;
 }
@@ -356,18 +281,10 @@ async fn recovery_continues_after_damaged_file_is_replaced() {
     let (status, refused) = node.get(&format!("/node/receipt?transaction_id={written}")).await;
     assert_eq!((status, &refused["error"]["code"]), (404, &json!("TransactionInvalid")));
     let text = refused["error"]["message"].as_str().unwrap();
-    assert!(
-        text.ends_with("cannot be retrieved until recovery is complete."),
-        "{text}"
-    );
+    assert!(text.ends_with("cannot be retrieved until recovery is complete."), "{text}");
 
-    let chunks = fs::read_dir(fixture.path("chunks/ledger"))
-        .unwrap()
-        .map(|file| file.unwrap().path());
-    let chunk = chunks
-        .into_iter()
-        .find(|file| file.to_str().unwrap().contains("ledger_1-"))
-        .unwrap();
+    let chunks = fs::read_dir(fixture.path("chunks/ledger")).unwrap().map(|file| file.unwrap().path());
+    let chunk = chunks.into_iter().find(|file| file.to_str().unwrap().contains("ledger_1-")).unwrap();
     fs::rename(&chunk, fixture.path("chunk")).unwrap();
     node.submit_share(&fixture).await;
     let reading_started = async {
@@ -375,9 +292,7 @@ async fn recovery_continues_after_damaged_file_is_replaced() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), reading_started)
-        .await
-        .unwrap();
+    tokio::time::timeout(Duration::from_secs(60), reading_started).await.unwrap();
     // The recovery must not finish while a ledger chunk that it needs is missing.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let state = node.get("/node/state").await.1;

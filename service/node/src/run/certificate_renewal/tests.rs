@@ -56,12 +56,7 @@ impl World {
             clocks,
             progress: Progress::default(),
         };
-        Self {
-            fixture,
-            replica: started.replica,
-            renewer,
-            lock: started.lock,
-        }
+        Self { fixture, replica: started.replica, renewer, lock: started.lock }
     }
 
     /// Restarts the node with its clock set to `now`.
@@ -80,8 +75,7 @@ impl World {
 
     async fn write_endorsed(&self, certificate: &str) {
         let id = self.renewer.node.node_id.clone();
-        self.write(|tx| tx.put(tables::NODES_ENDORSED_CERTIFICATES, id, certificate.to_owned()))
-            .await;
+        self.write(|tx| tx.put(tables::NODES_ENDORSED_CERTIFICATES, id, certificate.to_owned())).await;
     }
 
     async fn write_service(&self, certificate: &str) {
@@ -89,8 +83,7 @@ impl World {
         let mut record: Value =
             serde_json::from_slice(&state.get(tables::SERVICE_INFO, &UNIT_KEY).unwrap().value).unwrap();
         record["cert"] = certificate.into();
-        self.write(|tx| tx.put(tables::SERVICE_INFO, UNIT_KEY.to_vec(), record.to_string()))
-            .await;
+        self.write(|tx| tx.put(tables::SERVICE_INFO, UNIT_KEY.to_vec(), record.to_string())).await;
     }
 
     fn endorsed(&self, validity: Validity) -> Certificate {
@@ -111,23 +104,13 @@ impl World {
     async fn signing_certificate_pem(&self) -> Option<String> {
         let id = self.write(|tx| tx.put("public:x", "k", "v")).await;
         let replica = self.replica.clone();
-        let receipt = tokio::task::spawn_blocking(move || replica.receipt(id))
-            .await
-            .unwrap()
-            .unwrap();
-        serde_json::to_value(&receipt).unwrap()["cert"]
-            .as_str()
-            .map(str::to_owned)
+        let receipt = tokio::task::spawn_blocking(move || replica.receipt(id)).await.unwrap().unwrap();
+        serde_json::to_value(&receipt).unwrap()["cert"].as_str().map(str::to_owned)
     }
 
     fn certificate_in_ledger(&self) -> Certificate {
         let state = self.replica.state();
-        let stored = state
-            .get(
-                tables::NODES_ENDORSED_CERTIFICATES,
-                self.renewer.node.node_id.as_bytes(),
-            )
-            .unwrap();
+        let stored = state.get(tables::NODES_ENDORSED_CERTIFICATES, self.renewer.node.node_id.as_bytes()).unwrap();
         Certificate::from_pem(&String::from_utf8_lossy(&stored.value)).unwrap()
     }
 }
@@ -136,10 +119,7 @@ impl World {
 async fn d38_voted_node_certificate_is_presented_everywhere() {
     let mut world = World::new().await;
     world.renewer.apply_ledger();
-    let voted = world.endorsed(Validity {
-        from: NOW + DAY,
-        days: 200,
-    });
+    let voted = world.endorsed(Validity { from: NOW + DAY, days: 200 });
     let old = world.current();
     assert_eq!(world.signing_certificate_pem().await, Some(old.endorsed.to_pem()));
     world.write_endorsed(&voted.to_pem()).await;
@@ -161,15 +141,7 @@ async fn d38_voted_service_certificate_is_presented_and_survives_restart() {
     let mut world = World::new().await;
     world.renewer.apply_ledger();
     let key = &world.renewer.identity.service_key;
-    let voted = issue::service_certificate(
-        key,
-        "CCF Service",
-        Validity {
-            from: NOW + DAY,
-            days: 365,
-        },
-    )
-    .unwrap();
+    let voted = issue::service_certificate(key, "CCF Service", Validity { from: NOW + DAY, days: 365 }).unwrap();
     let keystore = fs::read(world.fixture.state("identity.sealed")).unwrap();
     world.write_service(&voted.to_pem()).await;
     world.renewer.apply_ledger();
@@ -194,14 +166,8 @@ async fn d38_certificates_for_other_keys_are_rejected() {
     let other = SigningKey::generate(Curve::P384).unwrap();
     let validity = Validity { from: NOW, days: 1 };
     let service = issue::service_certificate(&other, "CCF Service", validity).unwrap();
-    let stolen = issue::node_certificate(
-        world.renewer.identity.node_key.public(),
-        "x",
-        &[],
-        validity,
-        &other,
-        &service,
-    );
+    let stolen =
+        issue::node_certificate(world.renewer.identity.node_key.public(), "x", &[], validity, &other, &service);
     let own = issue::self_signed(&other, "CN=x", &[], validity).unwrap();
     for certificate in [stolen.unwrap().to_pem(), own.to_pem(), "nonsense".into()] {
         world.write_endorsed(&certificate).await;
@@ -229,29 +195,18 @@ async fn d38_node_renews_certificate_in_time_up_to_maximum_validity() {
     let now = NOW + 61 * DAY;
     world.renewer.check(now).await;
     let second = world.current().endorsed.clone();
-    assert_eq!(
-        (second.not_before(), second.not_after()),
-        (valid_from(now), valid_from(now) + 90 * DAY - 1)
-    );
+    assert_eq!((second.not_before(), second.not_after()), (valid_from(now), valid_from(now) + 90 * DAY - 1));
     assert_eq!(world.certificate_in_ledger(), second);
     assert_eq!(world.signing_certificate_pem().await, Some(second.to_pem()));
     second.verify_issued_by(&world.current().service).unwrap();
 
     // Renew again long after the certificate has expired, with a shorter maximum validity period.
-    let settings = ServiceConfiguration {
-        maximum_node_certificate_validity_days: Some(10),
-        ..Default::default()
-    };
-    world
-        .write(|tx| tx.put(tables::SERVICE_CONFIG, UNIT_KEY.to_vec(), json!(settings).to_string()))
-        .await;
+    let settings = ServiceConfiguration { maximum_node_certificate_validity_days: Some(10), ..Default::default() };
+    world.write(|tx| tx.put(tables::SERVICE_CONFIG, UNIT_KEY.to_vec(), json!(settings).to_string())).await;
     let now = NOW + 400 * DAY;
     world.renewer.check(now).await;
     let third = world.current().endorsed.clone();
-    assert_eq!(
-        (third.not_before(), third.not_after()),
-        (valid_from(now), valid_from(now) + 10 * DAY - 1)
-    );
+    assert_eq!((third.not_before(), third.not_after()), (valid_from(now), valid_from(now) + 10 * DAY - 1));
 }
 
 #[tokio::test]
@@ -291,10 +246,7 @@ async fn d38_primary_renews_certificates_of_other_trusted_nodes() {
     world.renewer.check(now).await;
     let renewed = stored(&world, &trusted.0);
     renewed.verify_issued_by(&service).unwrap();
-    assert_eq!(
-        (renewed.not_before(), renewed.not_after()),
-        (valid_from(now), valid_from(now) + 30 * DAY - 1)
-    );
+    assert_eq!((renewed.not_before(), renewed.not_after()), (valid_from(now), valid_from(now) + 30 * DAY - 1));
     assert_eq!(renewed.public_key().unwrap(), trusted.2.public_key().unwrap());
     assert_eq!(stored(&world, &retired.0), retired.2);
 }
@@ -306,10 +258,7 @@ async fn d38_certificate_renewed_by_members_is_not_renewed_again() {
     let voted = world.endorsed(Validity { from: now, days: 300 });
     world.write_endorsed(&voted.to_pem()).await;
     world.renewer.check(now).await;
-    assert_eq!(
-        (world.current().endorsed.clone(), world.certificate_in_ledger()),
-        (voted.clone(), voted)
-    );
+    assert_eq!((world.current().endorsed.clone(), world.certificate_in_ledger()), (voted.clone(), voted));
 }
 
 /// Covers a machine that boots with a wrong clock, which is corrected soon after.
@@ -321,27 +270,15 @@ async fn d38_restart_keeps_valid_certificate() {
     assert_eq!(world.current(), founded);
     assert_eq!(world.certificate_in_ledger(), founded.endorsed);
     let world = world.restart_at(NOW + 61 * DAY).await;
-    assert_eq!(
-        world.current().endorsed.not_before(),
-        valid_from(NOW + 61 * DAY),
-        "it was due"
-    );
+    assert_eq!(world.current().endorsed.not_before(), valid_from(NOW + 61 * DAY), "it was due");
     let mut world = world.restart_at(NOW).await;
-    assert_eq!(
-        world.current().endorsed.not_before(),
-        valid_from(NOW),
-        "it was of the future"
-    );
+    assert_eq!(world.current().endorsed.not_before(), valid_from(NOW), "it was of the future");
 
     let voted = world.endorsed(Validity { from: NOW, days: 200 });
     world.write_endorsed(&voted.to_pem()).await;
     world.fixture.config["node_certificate"]["subject_alt_names"] = json!(["dNSName:another"]);
     let world = world.restart_at(NOW + DAY).await;
-    assert_eq!(
-        world.current().endorsed.not_before(),
-        valid_from(NOW + DAY),
-        "the node has another name"
-    );
+    assert_eq!(world.current().endorsed.not_before(), valid_from(NOW + DAY), "the node has another name");
 }
 
 #[tokio::test]
@@ -400,19 +337,14 @@ async fn d38_node_renews_certificate_during_recovery() {
     let now = NOW + 61 * DAY;
     world.renewer.check(now).await;
     assert_eq!(world.certificate_in_ledger().not_before(), valid_from(now));
-    assert_eq!(
-        world.signing_certificate_pem().await,
-        Some(world.certificate_in_ledger().to_pem())
-    );
+    assert_eq!(world.signing_certificate_pem().await, Some(world.certificate_in_ledger().to_pem()));
 }
 
 #[tokio::test]
 async fn d38_retired_node_does_not_renew_certificate() {
     let mut world = World::new().await;
     let id = world.renewer.node.node_id.clone();
-    world
-        .write(|tx| tx.put(tables::NODES_INFO, id, r#"{"status":"Retired"}"#))
-        .await;
+    world.write(|tx| tx.put(tables::NODES_INFO, id, r#"{"status":"Retired"}"#)).await;
     let before = world.certificate_in_ledger();
     world.renewer.check(NOW + 400 * DAY).await;
     assert_eq!(world.certificate_in_ledger(), before);
@@ -433,10 +365,7 @@ async fn d38_service_resumes_after_certificates_expire() {
     );
     let warnings = world.current().warnings(now);
     assert_eq!(warnings.len(), 1, "{warnings:?}");
-    assert!(
-        warnings[0].starts_with("the service's certificate expired on 2026-06-15, "),
-        "{warnings:?}"
-    );
+    assert!(warnings[0].starts_with("the service's certificate expired on 2026-06-15, "), "{warnings:?}");
     assert!(warnings[0].contains("set_service_certificate_validity"), "{warnings:?}");
 }
 
@@ -445,21 +374,12 @@ async fn d38_expiry_warnings_are_issued_in_time() {
     let world = World::new().await;
     let shown = world.current();
     let day = |days: i64| NOW + days * DAY;
-    let named = |now: i64| -> Vec<bool> {
-        shown
-            .warnings(now)
-            .iter()
-            .map(|warning| warning.contains("this node"))
-            .collect()
-    };
+    let named =
+        |now: i64| -> Vec<bool> { shown.warnings(now).iter().map(|warning| warning.contains("this node")).collect() };
     assert_eq!(named(day(59)), Vec::<bool>::new());
     assert_eq!(named(day(61)), [true]);
     assert_eq!(named(day(336)), [false, true]);
-    assert!(
-        shown.warnings(day(61))[0].contains("in 28 days"),
-        "{:?}",
-        shown.warnings(day(61))
-    );
+    assert!(shown.warnings(day(61))[0].contains("in 28 days"), "{:?}", shown.warnings(day(61)));
     assert!(shown.warnings(day(90) - 7200)[0].contains("in less than a day"));
     let [service, node] = shown.warnings(day(-1)).try_into().unwrap();
     assert!(
@@ -475,36 +395,23 @@ fn accepts(root: &Certificate, chain: &[Vec<u8>], now: i64) -> bool {
     let mut roots = RootCertStore::empty();
     roots.add(der(&root.der().to_vec())).unwrap();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
-        .build()
-        .unwrap();
+    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
     let issuers: Vec<_> = chain.iter().skip(1).map(der).collect();
     let name = ServerName::try_from("127.0.0.1").unwrap();
     let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(u64::try_from(now).unwrap()));
-    verifier
-        .verify_server_cert(&der(&chain[0]), &issuers, &name, &[], now)
-        .is_ok()
+    verifier.verify_server_cert(&der(&chain[0]), &issuers, &name, &[], now).is_ok()
 }
 
 #[tokio::test]
 async fn pods_trusting_only_pod_ca_accept_node_after_renewal() {
     let mut world = World::new().await;
     world.renewer.apply_ledger();
-    assert_eq!(
-        world.renewer.endorsed.chain().len(),
-        0,
-        "nothing is new, and nothing follows"
-    );
+    assert_eq!(world.renewer.endorsed.chain().len(), 0, "nothing is new, and nothing follows");
     let key = SigningKey::generate(Curve::P384).unwrap();
-    let period = issue::Period {
-        from: NOW - DAY,
-        until: NOW + 7000 * DAY,
-    };
+    let period = issue::Period { from: NOW - DAY, until: NOW + 7000 * DAY };
     let authority = issue::authority_of_services(&key, "Pods", period, &[1; 16]).unwrap();
     let record = json!({ "privateKey": *key.to_pem().unwrap(), "caCert": authority.to_pem() });
-    world
-        .write(|tx| tx.put(key_broker::AUTHORITY, UNIT_KEY.to_vec(), record.to_string()))
-        .await;
+    world.write(|tx| tx.put(key_broker::AUTHORITY, UNIT_KEY.to_vec(), record.to_string())).await;
     world.renewer.apply_ledger();
     let first = world.renewer.endorsed.chain();
     assert_eq!(first.len(), 2);
@@ -519,14 +426,7 @@ async fn pods_trusting_only_pod_ca_accept_node_after_renewal() {
     world.renewer.apply_ledger();
     let chain = world.renewer.endorsed.chain();
     assert!(accepts(&authority, &chain, later) && accepts(&renewed, &chain, later));
-    assert!(
-        !accepts(&authority, &first, later),
-        "it lasts as long as that of the node"
-    );
+    assert!(!accepts(&authority, &first, later), "it lasts as long as that of the node");
     world.renewer.apply_ledger();
-    assert_eq!(
-        world.renewer.endorsed.chain(),
-        chain,
-        "without a change nothing is signed again"
-    );
+    assert_eq!(world.renewer.endorsed.chain(), chain, "without a change nothing is signed again");
 }

@@ -38,11 +38,7 @@ pub(super) async fn fetch_issuer_keys(issuer: &str, documents: &impl Documents) 
         match keys_at(&other, documents).await {
             Ok((_, more)) => merge_key_sets(&mut keys, &more),
             Err(Failure { why, .. }) => {
-                tracing::warn!(
-                    issuer,
-                    why,
-                    "failed to fetch the keys for the issuer's other token version"
-                );
+                tracing::warn!(issuer, why, "failed to fetch the keys for the issuer's other token version");
             }
         }
     }
@@ -52,11 +48,7 @@ pub(super) async fn fetch_issuer_keys(issuer: &str, documents: &impl Documents) 
 async fn keys_at(issuer: &str, documents: &impl Documents) -> Result<(String, Value), Failure> {
     let document = documents.get(&document_url(issuer)?, HostOrigin::ByMembers).await?;
     let found = read(issuer, &document)?;
-    let chosen = if same_host(issuer, &found.jwks_uri)? {
-        HostOrigin::ByMembers
-    } else {
-        HostOrigin::ByIssuer
-    };
+    let chosen = if same_host(issuer, &found.jwks_uri)? { HostOrigin::ByMembers } else { HostOrigin::ByIssuer };
     let keys = documents.get(&found.jwks_uri, chosen).await?;
     Ok((found.issuer, keys))
 }
@@ -78,10 +70,7 @@ fn document_url(issuer: &str) -> Result<String, String> {
     if !issuer.starts_with("https://") || issuer.contains(['?', '#']) {
         return Err("the issuer must be an https URL without a query or fragment".into());
     }
-    Ok(format!(
-        "{}/.well-known/openid-configuration",
-        issuer.trim_end_matches('/')
-    ))
+    Ok(format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/')))
 }
 
 /// Parses a discovery document. The document must belong to the issuer `asked`, and its `jwks_uri` must be an https
@@ -93,14 +82,9 @@ fn read(asked: &str, document: &Value) -> Result<OidcDiscoveryMetadata, String> 
     }
     let jwks_uri = text(document, "jwks_uri")?;
     if !jwks_uri.starts_with("https://") {
-        return Err(format!(
-            "jwks_uri in the discovery document is not an https URL: {jwks_uri:?}"
-        ));
+        return Err(format!("jwks_uri in the discovery document is not an https URL: {jwks_uri:?}"));
     }
-    Ok(OidcDiscoveryMetadata {
-        issuer: issuer.to_owned(),
-        jwks_uri: jwks_uri.to_owned(),
-    })
+    Ok(OidcDiscoveryMetadata { issuer: issuer.to_owned(), jwks_uri: jwks_uri.to_owned() })
 }
 
 /// Reads a string field from a discovery document. The length is limited because the value may be logged.
@@ -124,10 +108,7 @@ mod tests {
 
     impl Documents for MockDocuments {
         async fn get(&self, url: &str, _: HostOrigin) -> Result<Value, Failure> {
-            self.0
-                .get(url)
-                .cloned()
-                .ok_or_else(|| format!("{url}: status 404 Not Found").into())
+            self.0.get(url).cloned().ok_or_else(|| format!("{url}: status 404 Not Found").into())
         }
     }
 
@@ -161,62 +142,31 @@ mod tests {
     }
 
     fn kids(set: &Value) -> Vec<&str> {
-        set["keys"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|key| key["kid"].as_str().unwrap())
-            .collect()
+        set["keys"].as_array().unwrap().iter().map(|key| key["kid"].as_str().unwrap()).collect()
     }
 
     #[tokio::test]
     async fn keys_for_both_entra_token_versions_are_found_from_either_url() {
-        let (name, keys) = fetch_issuer_keys("https://login.microsoftonline.com/t1/v2.0", &entra())
-            .await
-            .unwrap();
+        let (name, keys) = fetch_issuer_keys("https://login.microsoftonline.com/t1/v2.0", &entra()).await.unwrap();
         assert_eq!(
             (name.as_str(), kids(&keys)),
-            (
-                "https://login.microsoftonline.com/t1/v2.0",
-                vec!["both", "second", "first"]
-            )
+            ("https://login.microsoftonline.com/t1/v2.0", vec!["both", "second", "first"])
         );
-        let (name, keys) = fetch_issuer_keys("https://login.microsoftonline.com/t1", &entra())
-            .await
-            .unwrap();
-        assert_eq!(
-            (name.as_str(), kids(&keys)),
-            ("https://sts.windows.net/t1/", vec!["both", "first", "second"])
-        );
+        let (name, keys) = fetch_issuer_keys("https://login.microsoftonline.com/t1", &entra()).await.unwrap();
+        assert_eq!((name.as_str(), kids(&keys)), ("https://sts.windows.net/t1/", vec!["both", "first", "second"]));
         let mut only_second = entra();
-        only_second
-            .0
-            .remove("https://login.microsoftonline.com/common/discovery/keys");
-        let (_, keys) = fetch_issuer_keys("https://login.microsoftonline.com/t1/v2.0", &only_second)
-            .await
-            .unwrap();
+        only_second.0.remove("https://login.microsoftonline.com/common/discovery/keys");
+        let (_, keys) = fetch_issuer_keys("https://login.microsoftonline.com/t1/v2.0", &only_second).await.unwrap();
         assert_eq!(kids(&keys), ["both", "second"]);
-        assert!(
-            fetch_issuer_keys("https://login.microsoftonline.com/t1", &only_second)
-                .await
-                .is_err()
-        );
+        assert!(fetch_issuer_keys("https://login.microsoftonline.com/t1", &only_second).await.is_err());
     }
 
     #[test]
     fn discovery_url_is_derived_from_issuer() {
         for issuer in ["https://idp.example.com/x", "https://idp.example.com/x/"] {
-            assert_eq!(
-                document_url(issuer).unwrap(),
-                "https://idp.example.com/x/.well-known/openid-configuration"
-            );
+            assert_eq!(document_url(issuer).unwrap(), "https://idp.example.com/x/.well-known/openid-configuration");
         }
-        for issuer in [
-            "http://idp.example.com",
-            "idp.example.com",
-            "https://a?b",
-            "https://a#b",
-        ] {
+        for issuer in ["http://idp.example.com", "idp.example.com", "https://a?b", "https://a#b"] {
             assert!(document_url(issuer).is_err(), "{issuer}");
         }
     }
@@ -224,10 +174,8 @@ mod tests {
     #[test]
     fn discovery_document_must_match_issuer() {
         let issuer = "https://idp.example.com/x/";
-        let found = read(
-            issuer,
-            &json!({"issuer": "https://idp.example.com/x", "jwks_uri": "https://keys.example.net/k"}),
-        );
+        let found =
+            read(issuer, &json!({"issuer": "https://idp.example.com/x", "jwks_uri": "https://keys.example.net/k"}));
         assert_eq!(
             found.unwrap(),
             OidcDiscoveryMetadata {
@@ -237,10 +185,7 @@ mod tests {
         );
         let refused = |document: Value| read(issuer, &document).unwrap_err();
         let other = json!({"issuer": "https://idp.example.com/y", "jwks_uri": "https://a"});
-        assert_eq!(
-            refused(other),
-            r#"the discovery document is for a different issuer: "https://idp.example.com/y""#
-        );
+        assert_eq!(refused(other), r#"the discovery document is for a different issuer: "https://idp.example.com/y""#);
         let plain = json!({"issuer": issuer, "jwks_uri": "http://idp.example.com/k"});
         assert!(refused(plain).starts_with("jwks_uri in the discovery document is not an https URL"));
         assert!(refused(json!({"issuer": issuer})).starts_with("jwks_uri in the discovery document must be a string"));

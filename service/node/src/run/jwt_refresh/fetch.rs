@@ -85,10 +85,7 @@ impl Fetcher {
         let mut tls = builder.with_root_certificates(roots).with_no_client_auth();
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
         tls.resumption = Resumption::disabled();
-        Ok(Self {
-            tls: Arc::new(tls),
-            timeout: FETCH_TIMEOUT,
-        })
+        Ok(Self { tls: Arc::new(tls), timeout: FETCH_TIMEOUT })
     }
 
     /// Fetches the JSON document at an https URL. Error messages include the URL but none of the response content.
@@ -98,10 +95,7 @@ impl Fetcher {
             Ok(fetched) => fetched,
             Err(_) => Err(format!("no complete response within {:?}", self.timeout).into()),
         };
-        let body = fetched.map_err(|failure| Failure {
-            why: format!("{url}: {}", failure.why),
-            ..failure
-        })?;
+        let body = fetched.map_err(|failure| Failure { why: format!("{url}: {}", failure.why), ..failure })?;
         from_unique_json(&body).map_err(|why| format!("{url}: the response is not valid JSON: {why}").into())
     }
 
@@ -109,33 +103,20 @@ impl Fetcher {
         let stream = self.connect(target, chosen).await?;
         let mut client = http1::Builder::new();
         client.max_buf_size(MAX_HEAD);
-        let (mut sender, connection) = client
-            .handshake(TokioIo::new(stream))
-            .await
-            .map_err(|why| root_cause(&why))?;
+        let (mut sender, connection) = client.handshake(TokioIo::new(stream)).await.map_err(|why| root_cause(&why))?;
         // The connection runs in a `JoinSet`, so that dropping this future also closes the connection.
         let mut driver = JoinSet::new();
         driver.spawn(connection);
-        let response = sender
-            .send_request(target.request()?)
-            .await
-            .map_err(|why| root_cause(&why))?;
+        let response = sender.send_request(target.request()?).await.map_err(|why| root_cause(&why))?;
         read(response).await
     }
 
     async fn connect(&self, target: &Target, chosen: HostOrigin) -> Result<TlsStream<TcpStream>, String> {
-        let found = lookup_host((target.host.as_str(), target.port))
-            .await
-            .map_err(|why| root_cause(&why))?;
+        let found = lookup_host((target.host.as_str(), target.port)).await.map_err(|why| root_cause(&why))?;
         let addresses = allowed_addresses(&target.host, chosen, found)?;
-        let stream = net::dial::connect_to_any(&addresses)
-            .await
-            .map_err(|why| root_cause(&why))?;
+        let stream = net::dial::connect_to_any(&addresses).await.map_err(|why| root_cause(&why))?;
         let connector = TlsConnector::from(self.tls.clone());
-        connector
-            .connect(target.name.clone(), stream)
-            .await
-            .map_err(|why| explain(&why.to_string()))
+        connector.connect(target.name.clone(), stream).await.map_err(|why| explain(&why.to_string()))
     }
 }
 
@@ -174,9 +155,7 @@ async fn read(response: Response<Incoming>) -> Result<Bytes, Failure> {
 
 /// Returns whether two https URLs have the same host.
 pub(super) fn same_host(one: &str, other: &str) -> Result<bool, String> {
-    Ok(Target::from_url(one)?
-        .host
-        .eq_ignore_ascii_case(&Target::from_url(other)?.host))
+    Ok(Target::from_url(one)?.host.eq_ignore_ascii_case(&Target::from_url(other)?.host))
 }
 
 /// A parsed https URL: the host and port to connect to, the TLS server name and the request URI.
@@ -190,17 +169,11 @@ struct Target {
 impl Target {
     fn from_url(url: &str) -> Result<Self, String> {
         let wrong = |why: &str| format!("{url:?} is not a usable https URL: {why}");
-        let uri: Uri = url
-            .parse()
-            .map_err(|why: http::uri::InvalidUri| wrong(&why.to_string()))?;
+        let uri: Uri = url.parse().map_err(|why: http::uri::InvalidUri| wrong(&why.to_string()))?;
         let authority = uri.authority().filter(|_| uri.scheme_str() == Some("https"));
         let authority = authority.filter(|authority| !authority.as_str().contains('@'));
         let authority = authority.ok_or_else(|| wrong("it must start with https://host"))?;
-        let host = authority
-            .host()
-            .trim_start_matches('[')
-            .trim_end_matches(']')
-            .to_owned();
+        let host = authority.host().trim_start_matches('[').trim_end_matches(']').to_owned();
         let port = authority.port_u16().unwrap_or(443);
         let name = ServerName::try_from(host.clone()).map_err(|why| wrong(&why.to_string()))?;
         Ok(Self { uri, host, port, name })
@@ -208,10 +181,7 @@ impl Target {
 
     fn request(&self) -> Result<Request<Empty<Bytes>>, String> {
         let path = self.uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str);
-        let host = self
-            .uri
-            .authority()
-            .map_or(self.host.as_str(), http::uri::Authority::as_str);
+        let host = self.uri.authority().map_or(self.host.as_str(), http::uri::Authority::as_str);
         let request = Request::get(path)
             .header(header::HOST, host)
             .header(header::ACCEPT, ACCEPTED)

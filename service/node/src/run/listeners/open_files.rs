@@ -21,10 +21,7 @@ pub(crate) fn raise_file_limit(network: &Network) -> Result<(), ConfigError> {
     if limit.current.is_none_or(|current| current >= needed) {
         return Ok(());
     }
-    let wanted = Rlimit {
-        current: Some(needed),
-        maximum: limit.maximum,
-    };
+    let wanted = Rlimit { current: Some(needed), maximum: limit.maximum };
     let allowed = limit.maximum.is_none_or(|maximum| maximum >= needed);
     if allowed && setrlimit(Resource::Nofile, wanted).is_ok() {
         return Ok(());
@@ -34,23 +31,11 @@ pub(crate) fn raise_file_limit(network: &Network) -> Result<(), ConfigError> {
         "requires {needed} open files, including the other interfaces and the ledger, but this process is limited to \
          {maximum}. Lower the setting or raise the limit (`ulimit -n`, LimitNOFILE)"
     );
-    let name = network
-        .rpc_interfaces
-        .first()
-        .map(|interface| interface.name.as_str())
-        .unwrap_or_default();
-    Err(ConfigError::invalid_setting(
-        &format!("network.rpc_interfaces.{name}.max_open_sessions_hard"),
-        &why,
-    ))
+    let name = network.rpc_interfaces.first().map(|interface| interface.name.as_str()).unwrap_or_default();
+    Err(ConfigError::invalid_setting(&format!("network.rpc_interfaces.{name}.max_open_sessions_hard"), &why))
 }
 
 fn required_file_count(network: &Network) -> u64 {
-    let sessions = network
-        .rpc_interfaces
-        .iter()
-        .map(|interface| interface.max_open_sessions_hard);
-    sessions
-        .map(|most| u64::try_from(most).unwrap_or(u64::MAX))
-        .fold(RESERVED_FILES, u64::saturating_add)
+    let sessions = network.rpc_interfaces.iter().map(|interface| interface.max_open_sessions_hard);
+    sessions.map(|most| u64::try_from(most).unwrap_or(u64::MAX)).fold(RESERVED_FILES, u64::saturating_add)
 }

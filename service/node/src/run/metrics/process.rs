@@ -44,9 +44,8 @@ impl Collector for Process {
             )?;
             page.gauge("process_threads", "Threads", threads)?;
         }
-        let booted = read("/proc/stat")
-            .lines()
-            .find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok());
+        let booted =
+            read("/proc/stat").lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok());
         if let (Some(booted), Some(started)) = (booted, field(&stat, 22)) {
             let help = "Process start time in Unix seconds";
             page.gauge("process_start_time_seconds", help, booted + started / TICKS_PER_SECOND)?;
@@ -80,19 +79,10 @@ mod tests {
 
     #[test]
     fn proc_files_are_parsed() {
-        assert_eq!(
-            parse_kilobyte_field("Name:\tx\nVmRSS:\t  12 kB\n", "VmRSS:"),
-            Some(12 * 1024)
-        );
-        assert_eq!(
-            parse_max_open_files("Limit  Soft\nMax open files            1024   4096  files\n"),
-            Some(1024)
-        );
+        assert_eq!(parse_kilobyte_field("Name:\tx\nVmRSS:\t  12 kB\n", "VmRSS:"), Some(12 * 1024));
+        assert_eq!(parse_max_open_files("Limit  Soft\nMax open files            1024   4096  files\n"), Some(1024));
         let stat = "17 (a) b) S 1 17 17 0 -1 4194304 100 0 0 0 250 50 0 0 20 0 9 0 12345 1000 77";
         assert_eq!((field(stat, 14), field(stat, 15)), (Some(250.0), Some(50.0)));
-        assert_eq!(
-            (field(stat, 20), field(stat, 22), field(stat, 99)),
-            (Some(9.0), Some(12345.0), None)
-        );
+        assert_eq!((field(stat, 20), field(stat, 22), field(stat, 99)), (Some(9.0), Some(12345.0), None));
     }
 }

@@ -73,21 +73,9 @@ impl Scrape {
         ];
         page.gauges("cgs_service_status", "1 for the current service status", all)?;
         self.recovery(page)?;
-        page.gauge(
-            "cgs_view",
-            "The view in which this node orders transactions",
-            self.service.view(),
-        )?;
-        page.gauge(
-            "cgs_committed_seqno",
-            "The last committed seqno, including signature transactions",
-            last.seqno,
-        )?;
-        page.counter(
-            "cgs_resumes",
-            "Number of service restarts recorded in the ledger",
-            resumes,
-        )?;
+        page.gauge("cgs_view", "The view in which this node orders transactions", self.service.view())?;
+        page.gauge("cgs_committed_seqno", "The last committed seqno, including signature transactions", last.seqno)?;
+        page.counter("cgs_resumes", "Number of service restarts recorded in the ledger", resumes)?;
         let awaited = resume::expected(&mut Tx::new(self.service.state())).unwrap_or_default();
         let help = "Members who have not yet confirmed the last restart; key releases are blocked until they do";
         page.gauge("cgs_resume_awaited", help, awaited.len())
@@ -103,11 +91,7 @@ impl Scrape {
         let progress = self.service.private_tables_progress();
         let (done, total) = progress.map_or((0, 0), |progress| (progress.done, progress.total));
         let help = "Progress in reading private tables during a recovery, in transactions; 0 at other times";
-        page.gauges(
-            "cgs_recovery_transactions",
-            help,
-            [([("state", "read")], done), ([("state", "all")], total)],
-        )
+        page.gauges("cgs_recovery_transactions", help, [([("state", "read")], done), ([("state", "all")], total)])
     }
 
     fn backlog(&self, page: &mut Page<'_>) -> fmt::Result {
@@ -122,35 +106,21 @@ impl Scrape {
     fn group(&self, page: &mut Page<'_>) -> fmt::Result {
         let group = self.service.replica().group();
         let is_leader = primary::is_this_node(&self.service);
-        page.gauge(
-            "cgs_node_primary",
-            "1 if this node is the primary",
-            u64::from(is_leader),
-        )?;
+        page.gauge("cgs_node_primary", "1 if this node is the primary", u64::from(is_leader))?;
         let has_primary = u64::from(primary::is_available(&self.service));
         page.gauge(HAS_PRIMARY.0, HAS_PRIMARY.1, has_primary)?;
         let (voters, learners) = group.members.values().partition::<Vec<_>, _>(|member| member.is_voter);
-        let series = [
-            ([("role", "voter")], voters.len()),
-            ([("role", "learner")], learners.len()),
-        ];
+        let series = [([("role", "voter")], voters.len()), ([("role", "learner")], learners.len())];
         page.gauges("cgs_group_members", "Number of cluster nodes, by role", series)?;
-        let others = group
-            .members
-            .iter()
-            .filter(|(id, _)| is_leader && **id != group.node_id);
+        let others = group.members.iter().filter(|(id, _)| is_leader && **id != group.node_id);
         let others: Vec<_> = others.map(|(id, member)| ([("node", id.as_str())], member)).collect();
-        let lag = others
-            .iter()
-            .filter_map(|(labels, member)| Some((*labels, member.lag?)));
+        let lag = others.iter().filter_map(|(labels, member)| Some((*labels, member.lag?)));
         page.gauges(
             "cgs_group_lag_entries",
             "Number of log entries by which a node lags behind; reported by the primary",
             lag,
         )?;
-        let silence = others
-            .iter()
-            .filter_map(|(labels, member)| Some((*labels, member.silence?.as_secs_f64())));
+        let silence = others.iter().filter_map(|(labels, member)| Some((*labels, member.silence?.as_secs_f64())));
         let help = "Seconds since a node last responded; reported by the primary";
         page.gauges("cgs_group_silence_seconds", help, silence)
     }
@@ -178,18 +148,11 @@ impl Scrape {
         let Ok(files) = fs::read_dir(&self.service.node().config.ledger.directory) else {
             return Ok(());
         };
-        let is_chunk = |file: &fs::DirEntry| {
-            file.file_name()
-                .to_str()
-                .is_some_and(|name| name.parse::<ChunkName>().is_ok())
-        };
+        let is_chunk =
+            |file: &fs::DirEntry| file.file_name().to_str().is_some_and(|name| name.parse::<ChunkName>().is_ok());
         let chunks = files.filter_map(Result::ok).filter(is_chunk);
         let sizes: Vec<u64> = chunks.filter_map(|file| Some(file.metadata().ok()?.len())).collect();
-        page.gauge(
-            "cgs_ledger_bytes",
-            "Total size of all chunk files",
-            sizes.iter().sum::<u64>(),
-        )?;
+        page.gauge("cgs_ledger_bytes", "Total size of all chunk files", sizes.iter().sum::<u64>())?;
         page.gauge("cgs_ledger_chunks", "Number of chunk files", sizes.len())
     }
 
@@ -206,11 +169,7 @@ impl Scrape {
     fn snapshots(&self, page: &mut Page<'_>) -> fmt::Result {
         let status = self.service.replica().snapshot_status();
         let last = status.last.map_or(0, |name| name.seqno);
-        page.gauge(
-            "cgs_snapshot_last_seqno",
-            "The seqno of the last complete snapshot, or 0 if there is none",
-            last,
-        )?;
+        page.gauge("cgs_snapshot_last_seqno", "The seqno of the last complete snapshot, or 0 if there is none", last)?;
         page.gauge("cgs_snapshot_bytes", "Size of the last complete snapshot", status.bytes)?;
         let seconds = status.took.map_or(0.0, |took| took.as_secs_f64());
         page.gauge(
@@ -231,10 +190,7 @@ impl Scrape {
         let help = "Always 1; service_key is the SHA-256 hash of the service's public key";
         page.gauges("cgs_service_info", help, [([("service_key", key.as_str())], 1_u64)])?;
         let now = (self.now)();
-        let both = [
-            ([("certificate", "service")], &shown.service),
-            ([("certificate", "node")], &shown.endorsed),
-        ];
+        let both = [([("certificate", "service")], &shown.service), ([("certificate", "node")], &shown.endorsed)];
         let ends = both.map(|(labels, certificate)| (labels, certificate.not_after()));
         let help = "Certificate expiry time in Unix seconds";
         page.gauges("cgs_certificate_expiry_timestamp_seconds", help, ends)?;
@@ -252,16 +208,8 @@ impl Scrape {
             interfaces.map(move |interface| ([("interface", interface.name.as_str())], count(&interface.counts())))
         };
         page.gauges("cgs_sessions", "Number of open sessions", each(|counts| counts.active))?;
-        page.gauges(
-            "cgs_sessions_peak",
-            "Peak number of concurrent sessions",
-            each(|counts| counts.peak),
-        )?;
-        page.counters(
-            "cgs_sessions_opened",
-            "Total number of sessions opened",
-            each(|counts| counts.opened),
-        )?;
+        page.gauges("cgs_sessions_peak", "Peak number of concurrent sessions", each(|counts| counts.peak))?;
+        page.counters("cgs_sessions_opened", "Total number of sessions opened", each(|counts| counts.opened))?;
         page.counters(
             "cgs_session_errors",
             "Connections and requests rejected by the HTTP server, by kind",

@@ -68,11 +68,7 @@ impl Busy {
         let more = Duration::from_secs(u64::try_from(answer.len() / SLOW_CLIENT_BYTES_PER_SECOND).unwrap_or(u64::MAX));
         let until = tokio::time::Instant::now() + READ_TIMEOUT + more;
         self.0.unread.lock().push(until);
-        Bytes::from_owner(UnreadResponseBody {
-            answer,
-            until,
-            activity: self.0.clone(),
-        })
+        Bytes::from_owner(UnreadResponseBody { answer, until, activity: self.0.clone() })
     }
 }
 
@@ -164,27 +160,12 @@ impl Sessions {
             // The server is stopping, so signal the session to close as soon as it starts.
             let _ = send.send(());
         } else {
-            let entry = OpenSession {
-                activity: activity.clone(),
-                end: send,
-                seen: 0,
-                since: Instant::now(),
-            };
+            let entry = OpenSession { activity: activity.clone(), end: send, seen: 0, since: Instant::now() };
             open.sessions.insert(id, entry);
         }
         let surplus = interface.is_surplus(&permit);
-        let place = SessionRegistration {
-            id,
-            sessions: self.clone(),
-            interface: interface.clone(),
-            _permit: permit,
-        };
-        Some(Session {
-            activity,
-            end,
-            surplus,
-            place,
-        })
+        let place = SessionRegistration { id, sessions: self.clone(), interface: interface.clone(), _permit: permit };
+        Some(Session { activity, end, surplus, place })
     }
 
     /// Closes sessions that have had no request for `timeout`, and sessions whose clients have missed a read deadline.
@@ -192,11 +173,8 @@ impl Sessions {
     pub(super) fn end_idle(&self, timeout: Duration) {
         let now = Instant::now();
         let mut open = self.open.lock();
-        let idle: Vec<u64> = open
-            .sessions
-            .iter_mut()
-            .filter_map(|(id, entry)| entry.idle(now, timeout).then_some(*id))
-            .collect();
+        let idle: Vec<u64> =
+            open.sessions.iter_mut().filter_map(|(id, entry)| entry.idle(now, timeout).then_some(*id)).collect();
         for id in idle {
             if let Some(entry) = open.sessions.remove(&id) {
                 // Sending fails if the session has already closed.

@@ -51,10 +51,7 @@ async fn collect(
     limit: u64,
     memory: &Limiter,
 ) -> Result<(Bytes, Option<Permit>), BodyReadError> {
-    let mut held = BodyMemory {
-        limiter: memory,
-        permit: None,
-    };
+    let mut held = BodyMemory { limiter: memory, permit: None };
     let Some(first) = next(&mut body).await? else {
         return Ok((Bytes::new(), None));
     };
@@ -84,20 +81,13 @@ async fn next(body: &mut Pin<&mut Incoming>) -> Result<Option<Bytes>, BodyReadEr
 }
 
 fn check_size(bytes: usize, limit: u64) -> Result<(), BodyReadError> {
-    if u64::try_from(bytes).unwrap_or(u64::MAX) > limit {
-        Err(BodyReadError::TooLarge)
-    } else {
-        Ok(())
-    }
+    if u64::try_from(bytes).unwrap_or(u64::MAX) > limit { Err(BodyReadError::TooLarge) } else { Ok(()) }
 }
 
 /// Returns the initial capacity of a request body's buffer: the size of the `first` frame plus the announced remaining
 /// length. The latter is capped at `BodyMemory::STEP`, the size that needs no memory permit.
 fn capacity(body: &Pin<&mut Incoming>, first: usize) -> usize {
-    first
-        + usize::try_from(body.size_hint().lower())
-            .unwrap_or(0)
-            .min(BodyMemory::STEP)
+    first + usize::try_from(body.size_hint().lower()).unwrap_or(0).min(BodyMemory::STEP)
 }
 
 /// The memory reservation for a request body. It grows as data arrives, so a client that announces a large body but
@@ -133,10 +123,7 @@ mod tests {
     #[test]
     fn body_reserves_memory_only_for_received_bytes() {
         let limiter = Limiter::new(Limit::bytes("bodies", 64 << 10));
-        let mut body = BodyMemory {
-            limiter: &limiter,
-            permit: None,
-        };
+        let mut body = BodyMemory { limiter: &limiter, permit: None };
         body.grow_to(16 << 10).unwrap();
         drop(limiter.admit_bytes(64 << 10).expect("a small body holds none"));
         body.grow_to((16 << 10) + 1).unwrap();

@@ -82,10 +82,7 @@ pub(super) async fn run<H: HttpHandler>(
 
 fn client_certificate(stream: &TlsStream<TcpStream>) -> crypto::Result<Option<ClientCertificate>> {
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-    chain
-        .first()
-        .map(|certificate| ClientCertificate::from_der(certificate))
-        .transpose()
+    chain.first().map(|certificate| ClientCertificate::from_der(certificate)).transpose()
 }
 
 /// Detects the HTTP version and serves the connection. `http2` is the ALPN result, if there was one.
@@ -99,12 +96,7 @@ async fn serve<S, H>(
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     H: HttpHandler,
 {
-    let Session {
-        activity,
-        mut end,
-        surplus,
-        place,
-    } = session;
+    let Session { activity, mut end, surplus, place } = session;
     let interface = place.interface.clone();
     let opening = match http2 {
         Some(true) => DetectedProtocol::Http2(Bytes::new()),
@@ -231,11 +223,7 @@ impl<H: HttpHandler> SessionHandler<H> {
         };
         // A response to `HEAD` has the same headers as for `GET`, but no body. In HTTP/2, a body would be a protocol
         // error.
-        let response = if is_head {
-            response.map(|_| HttpResponseBody::whole(Bytes::new()))
-        } else {
-            response
-        };
+        let response = if is_head { response.map(|_| HttpResponseBody::whole(Bytes::new())) } else { response };
         Ok(response.map(|answer| answer.attach_to(busy)))
     }
 
@@ -251,22 +239,12 @@ impl<H: HttpHandler> SessionHandler<H> {
             .inspect_err(|_| increment(&interface.refused.header_too_large))?;
         let head = admit_headers(&parts, &interface.request_memory).map_err(|why| self.body_error(&why.into()))?;
         let limit = interface.limits.max_body_size.bytes;
-        let (body, room) = body::read(body, limit, &interface.request_memory)
-            .await
-            .map_err(|why| self.body_error(&why))?;
+        let (body, room) =
+            body::read(body, limit, &interface.request_memory).await.map_err(|why| self.body_error(&why))?;
         let method = parts.method;
         let uri = parts.uri;
         let headers = parts.headers;
-        Ok((
-            HttpRequest {
-                method,
-                uri,
-                headers,
-                body,
-                peer: self.peer.clone(),
-            },
-            [head, room],
-        ))
+        Ok((HttpRequest { method, uri, headers, body, peer: self.peer.clone() }, [head, room]))
     }
 
     fn body_error(&self, why: &BodyReadError) -> ApiError {
@@ -293,11 +271,7 @@ impl<H: HttpHandler> SessionHandler<H> {
     /// Builds an error response that also closes an HTTP/1.1 connection, because the rest of the request has not been
     /// read.
     fn refuse_and_close(&self, error: ApiError, version: Version, form: ErrorForm) -> HttpResponse {
-        let error = if version >= Version::HTTP_2 {
-            error
-        } else {
-            error.with_header("connection", "close")
-        };
+        let error = if version >= Version::HTTP_2 { error } else { error.with_header("connection", "close") };
         error_response(&self.peer.interface, &error, form)
     }
 }
@@ -308,24 +282,16 @@ impl<H: HttpHandler> SessionHandler<H> {
 /// Returns 431, with the same messages as Azure CGS.
 fn check_headers(headers: &HeaderMap, limits: &HttpLimits) -> Result {
     if headers.len() > limits.max_headers_count {
-        return Err(too_large(format!(
-            "Too many headers (max number allowed: {})",
-            limits.max_headers_count
-        )));
+        return Err(too_large(format!("Too many headers (max number allowed: {})", limits.max_headers_count)));
     }
     let most = limits.max_header_size.bytes;
     for (name, value) in headers {
-        let (part, bytes) = if name.as_str().len() > value.len() {
-            ("key", name.as_str().len())
-        } else {
-            ("value", value.len())
-        };
+        let (part, bytes) =
+            if name.as_str().len() > value.len() { ("key", name.as_str().len()) } else { ("value", value.len()) };
         if u64::try_from(bytes).unwrap_or(u64::MAX) > most {
             let text = &limits.max_header_size.text;
             let name = name.as_str();
-            return Err(too_large(format!(
-                "Header {part} for '{name}' is too large (max size allowed: {text})"
-            )));
+            return Err(too_large(format!("Header {part} for '{name}' is too large (max size allowed: {text})")));
         }
     }
     Ok(())
@@ -334,17 +300,11 @@ fn check_headers(headers: &HeaderMap, limits: &HttpLimits) -> Result {
 /// Reserves memory for a request head until the response is sent. A head of ordinary size needs no permit.
 fn admit_headers(head: &Parts, memory: &Limiter) -> Result<Option<Permit>, LimitExceeded> {
     let target = head.uri.path_and_query().map_or(0, |target| target.as_str().len());
-    let bytes: usize = head
-        .headers
-        .iter()
-        .map(|(name, value)| name.as_str().len() + value.len())
-        .sum();
+    let bytes: usize = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
     if target + bytes <= UNRESERVED_BYTES {
         return Ok(None);
     }
-    memory
-        .admit_bytes(u64::try_from(target + bytes).unwrap_or(u64::MAX))
-        .map(Some)
+    memory.admit_bytes(u64::try_from(target + bytes).unwrap_or(u64::MAX)).map(Some)
 }
 
 fn too_large(message: String) -> ApiError {

@@ -101,10 +101,7 @@ pub(super) async fn read<S: AsyncRead + Unpin>(stream: &mut S) -> DetectedProtoc
 /// Detects the protocol from the first bytes, or returns `None` if more bytes are needed.
 fn detect(bytes: &[u8]) -> Option<fn(Bytes) -> DetectedProtocol> {
     // RFC 9112 section 2.2 allows empty lines before a request. Limit them, because a client could send them forever.
-    let start = bytes
-        .iter()
-        .take(MAX_EMPTY_BYTES + 1)
-        .position(|byte| !matches!(byte, b'\r' | b'\n'));
+    let start = bytes.iter().take(MAX_EMPTY_BYTES + 1).position(|byte| !matches!(byte, b'\r' | b'\n'));
     let Some(start) = start else {
         return (bytes.len() > MAX_EMPTY_BYTES).then_some(DetectedProtocol::Other);
     };
@@ -114,11 +111,9 @@ fn detect(bytes: &[u8]) -> Option<fn(Bytes) -> DetectedProtocol> {
     }
     match line.iter().position(|byte| *byte == b' ') {
         Some(_) if HTTP2.starts_with(line) => None,
-        Some(end) => Some(if METHODS.contains(&line.get(..end)?) {
-            DetectedProtocol::Http1
-        } else {
-            DetectedProtocol::Other
-        }),
+        Some(end) => {
+            Some(if METHODS.contains(&line.get(..end)?) { DetectedProtocol::Http1 } else { DetectedProtocol::Other })
+        }
         None if line.len() < MAX_METHOD_BYTES => None,
         None => Some(DetectedProtocol::Other),
     }
@@ -169,14 +164,7 @@ struct LingerState {
 impl<S> SessionStream<S> {
     /// Creates a stream that yields `prefix` before reading from `inner`.
     pub(super) fn new(inner: S, prefix: Bytes, activity: Arc<Activity>) -> Self {
-        Self {
-            inner,
-            prefix,
-            activity,
-            ended: false,
-            notices_end: false,
-            lingering: None,
-        }
+        Self { inner, prefix, activity, ended: false, notices_end: false, lingering: None }
     }
 
     /// Makes endless responses stop as soon as the client closes its side of the connection.
@@ -184,10 +172,7 @@ impl<S> SessionStream<S> {
     /// This is needed only for HTTP/1.1, where the connection reads nothing during a response because a client may
     /// half-close after its request. HTTP/2 connections read continuously.
     pub(super) fn with_close_detection(self) -> Self {
-        Self {
-            notices_end: true,
-            ..self
-        }
+        Self { notices_end: true, ..self }
     }
 }
 
@@ -262,10 +247,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for SessionStream<S> {
             }
         }
         let deadline = || Box::pin(tokio::time::sleep(LINGER_TIME));
-        let lingering = this.lingering.get_or_insert_with(|| LingerState {
-            left: LINGER_BYTES,
-            deadline: deadline(),
-        });
+        let lingering = this.lingering.get_or_insert_with(|| LingerState { left: LINGER_BYTES, deadline: deadline() });
         if lingering.deadline.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Ok(()));
         }
@@ -301,11 +283,7 @@ mod tests {
     #[tokio::test]
     async fn http_is_distinguished_from_other_protocols() {
         for good in ["GET / HTTP/1.1\r\n\r\n", "\r\nPUT /x HTTP/1.0\r\n", "UNSUBSCRIBE /"] {
-            assert_eq!(
-                opening(good.as_bytes()).await,
-                DetectedProtocol::Http1(good.into()),
-                "{good}"
-            );
+            assert_eq!(opening(good.as_bytes()).await, DetectedProtocol::Http1(good.into()), "{good}");
         }
         for bad in [
             "hello world\r\n\r\n",
@@ -315,11 +293,7 @@ mod tests {
             "GETTINGLONGERANDLONGER",
             "PRI",
         ] {
-            assert_eq!(
-                opening(bad.as_bytes()).await,
-                DetectedProtocol::Other(bad.into()),
-                "{bad}"
-            );
+            assert_eq!(opening(bad.as_bytes()).await, DetectedProtocol::Other(bad.into()), "{bad}");
         }
         assert_eq!(
             opening(b"PRI * HTTP/2.0\r\n\r\nSM").await,
@@ -331,14 +305,9 @@ mod tests {
     #[tokio::test]
     async fn leading_empty_lines_are_limited() {
         let many = "\r\n".repeat(1 << 20);
-        let DetectedProtocol::Other(bytes) = opening(many.as_bytes()).await else {
-            panic!("taken for HTTP")
-        };
+        let DetectedProtocol::Other(bytes) = opening(many.as_bytes()).await else { panic!("taken for HTTP") };
         assert!(bytes.len() <= 8 << 10, "{} bytes were read", bytes.len());
         let few = ["\r\n".repeat(MAX_EMPTY_BYTES / 2), "GET / HTTP/1.1\r\n".into()].concat();
-        assert_eq!(
-            opening(few.as_bytes()).await,
-            DetectedProtocol::Http1(few.clone().into())
-        );
+        assert_eq!(opening(few.as_bytes()).await, DetectedProtocol::Http1(few.clone().into()));
     }
 }

@@ -69,10 +69,7 @@ pub fn respond_within(
 fn hold(permit: Option<Permit>, response: HttpResponse) -> HttpResponse {
     let Some(permit) = permit else { return response };
     response.map(|body| {
-        HttpResponseBody::whole(Bytes::from_owner(BytesWithPermit {
-            bytes: body.into_whole(),
-            _permit: permit,
-        }))
+        HttpResponseBody::whole(Bytes::from_owner(BytesWithPermit { bytes: body.into_whole(), _permit: permit }))
     })
 }
 
@@ -100,12 +97,8 @@ fn length(body: &Body) -> usize {
 #[must_use]
 pub fn stream(events: mpsc::Receiver<Bytes>) -> HttpResponse {
     let mut response = HttpResponse::new(HttpResponseBody::endless(events));
-    response
-        .headers_mut()
-        .insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    response
-        .headers_mut()
-        .insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     response
 }
 
@@ -131,10 +124,7 @@ pub struct ErrorForm {
 
 impl ErrorForm {
     /// The default JSON error format, used by all endpoints that do not implement a third-party protocol.
-    pub const JSON: Self = Self {
-        content_type: "application/json",
-        body: |error| error.body().into(),
-    };
+    pub const JSON: Self = Self { content_type: "application/json", body: |error| error.body().into() };
 }
 
 /// Builds an error response in the given format. The message may echo parts of the request, so a large error counts
@@ -167,10 +157,7 @@ fn build(
     tx_id: Option<TxId>,
 ) -> HttpResponse {
     let length = body.len();
-    let mut response = with_status(
-        StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
-        body,
-    );
+    let mut response = with_status(StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), body);
     let headers = response.headers_mut();
     headers.reserve(3 + extra.len());
     insert(headers, extra, |name| name < "content-length");
@@ -258,28 +245,16 @@ mod tests {
             .with_header("retry-after", "3")
             .with_header("cache-control", "no-cache");
         let response = respond(output, Some(TxId::new(2, 17)));
-        let expected = [
-            "cache-control",
-            "content-length",
-            "content-type",
-            "retry-after",
-            "x-ms-ccf-transaction-id",
-        ];
+        let expected = ["cache-control", "content-length", "content-type", "retry-after", "x-ms-ccf-transaction-id"];
         assert_eq!(names(&response), expected);
         assert_eq!(response.headers()["x-ms-ccf-transaction-id"], "2.17");
         assert_eq!(response.headers()["content-length"], "5");
-        assert_eq!(
-            response.extensions().get::<ReasonPhrase>().unwrap().as_bytes(),
-            b"ACCEPTED"
-        );
+        assert_eq!(response.extensions().get::<ReasonPhrase>().unwrap().as_bytes(), b"ACCEPTED");
     }
 
     #[test]
     fn no_content_responses_have_no_content_length() {
-        assert_eq!(
-            names(&respond(Output::no_content(), Some(TxId::new(2, 17)))),
-            ["x-ms-ccf-transaction-id"]
-        );
+        assert_eq!(names(&respond(Output::no_content(), Some(TxId::new(2, 17)))), ["x-ms-ccf-transaction-id"]);
         assert!(names(&empty(204, &[])).is_empty());
         assert_eq!(names(&respond(Output::empty(), None)), ["content-length"]);
     }
@@ -289,10 +264,7 @@ mod tests {
         let error = ApiError::new(405, "UnsupportedHttpVerb", "no").with_header("allow", "OPTIONS, GET");
         let response = error_response(&HttpInterface::new(&settings()), &error, ErrorForm::JSON);
         assert_eq!(names(&response), ["allow", "content-length", "content-type"]);
-        assert_eq!(
-            response.extensions().get::<ReasonPhrase>().unwrap().as_bytes(),
-            b"METHOD_NOT_ALLOWED"
-        );
+        assert_eq!(response.extensions().get::<ReasonPhrase>().unwrap().as_bytes(), b"METHOD_NOT_ALLOWED");
         assert!(respond(Output::empty(), None).extensions().is_empty());
     }
 

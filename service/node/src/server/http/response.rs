@@ -36,22 +36,14 @@ impl HttpResponseBody {
     /// fills up and blocks the sender.
     #[must_use]
     pub fn streamed(pieces: mpsc::Receiver<Bytes>) -> Self {
-        Self(ResponseBodyKind::Pieces {
-            pieces,
-            is_endless: false,
-            _request: None,
-        })
+        Self(ResponseBodyKind::Pieces { pieces, is_endless: false, _request: None })
     }
 
     /// Creates a streamed body with no natural end. The stream ends as soon as the client closes its side of the
     /// connection.
     #[must_use]
     pub fn endless(pieces: mpsc::Receiver<Bytes>) -> Self {
-        Self(ResponseBodyKind::Pieces {
-            pieces,
-            is_endless: true,
-            _request: None,
-        })
+        Self(ResponseBodyKind::Pieces { pieces, is_endless: true, _request: None })
     }
 
     /// Ties the body to its request. The session does not count as idle while a stream is open, and the client must
@@ -62,11 +54,7 @@ impl HttpResponseBody {
                 if is_endless {
                     request.mark_streaming();
                 }
-                Self(ResponseBodyKind::Pieces {
-                    pieces,
-                    is_endless,
-                    _request: Some(request),
-                })
+                Self(ResponseBodyKind::Pieces { pieces, is_endless, _request: Some(request) })
             }
             ResponseBodyKind::Whole(full) => {
                 Self::whole(request.finish_with_body(full.into_inner().unwrap_or_default()))
@@ -90,9 +78,9 @@ impl Body for HttpResponseBody {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         match &mut self.0 {
             ResponseBodyKind::Whole(full) => Pin::new(full).poll_frame(cx),
-            ResponseBodyKind::Pieces { pieces, .. } => pieces
-                .poll_recv(cx)
-                .map(|piece| piece.map(|bytes| Ok(Frame::data(bytes)))),
+            ResponseBodyKind::Pieces { pieces, .. } => {
+                pieces.poll_recv(cx).map(|piece| piece.map(|bytes| Ok(Frame::data(bytes))))
+            }
         }
     }
 

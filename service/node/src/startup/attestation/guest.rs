@@ -98,12 +98,7 @@ impl Guest {
         if chain_file.is_some() {
             reports = reports.with_host_certificates();
         }
-        Ok(Some(Self {
-            source: Arc::new(reports),
-            processor: Some(Arc::new(GuestDevice)),
-            given: None,
-            chain_file,
-        }))
+        Ok(Some(Self { source: Arc::new(reports), processor: Some(Arc::new(GuestDevice)), given: None, chain_file }))
     }
 
     /// Stores the PEM `chain` for the next start. A failure is only logged, because the chain can be fetched again.
@@ -123,18 +118,10 @@ impl Guest {
         );
         let canned = Canned::read(file).map_err(NodeError::evidence)?;
         let key = SigningKey::from_pem(canned.private_key_pem()).map_err(|why| {
-            NodeError::evidence(format!(
-                "{}: the key cannot be used as a node key: {why}",
-                file.display()
-            ))
+            NodeError::evidence(format!("{}: the key cannot be used as a node key: {why}", file.display()))
         })?;
         let bound = canned.public_key_pem().as_bytes().to_vec();
-        Ok(Self {
-            source: Arc::new(canned),
-            processor: None,
-            given: Some(Arc::new((key, bound))),
-            chain_file: None,
-        })
+        Ok(Self { source: Arc::new(canned), processor: None, given: Some(Arc::new((key, bound))), chain_file: None })
     }
 
     /// Returns whether this guest uses recorded evidence, whose private key is published.
@@ -196,10 +183,7 @@ fn certificates_with_defaults(config: &Attestation, defaults: Vec<Online>) -> Re
                  THIM"
             ))
         })?;
-        Ok(Server {
-            online,
-            retries: server.retries,
-        })
+        Ok(Server { online, retries: server.retries })
     };
     let servers = match config.snp_endorsements_servers.as_slice() {
         [] => Server::with_default_retries(defaults),
@@ -249,11 +233,7 @@ fn read_base64_file(setting: &str, file: Option<&Path>) -> Result<Option<Vec<u8>
     let file = PathBuf::from(expand_env_prefix(&file.to_string_lossy())?);
     let text = files::text(&setting, &file)?;
     let bytes = BASE64_STANDARD.decode(text.trim());
-    bytes.map(Some).map_err(|why| NodeError::File {
-        setting,
-        file,
-        why: format!("is not valid base64: {why}"),
-    })
+    bytes.map(Some).map_err(|why| NodeError::File { setting, file, why: format!("is not valid base64: {why}") })
 }
 
 /// Expands a leading environment variable as CCF does, for example in `$UVM_SECURITY_CONTEXT_DIR/host-amd-cert-base64`.
@@ -261,12 +241,8 @@ fn expand_env_prefix(text: &str) -> Result<String> {
     let Some(rest) = text.strip_prefix('$') else {
         return Ok(text.to_owned());
     };
-    let end = rest
-        .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-        .unwrap_or(rest.len());
+    let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
     let (name, rest) = rest.split_at(end);
     let value = std::env::var(name);
-    value
-        .map(|value| value + rest)
-        .map_err(|_| NodeError::evidence(format!("{text}: ${name} is not set")))
+    value.map(|value| value + rest).map_err(|_| NodeError::evidence(format!("{text}: ${name} is not set")))
 }

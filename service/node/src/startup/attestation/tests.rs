@@ -9,19 +9,14 @@ use super::*;
 use crate::startup::tests::{Fixture, NOW, open_service};
 
 fn data(name: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-        .join("../../tests/data/attestation")
-        .join(name)
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation").join(name)
 }
 
 /// Returns a fixture that is configured with the given recorded evidence and additional attestation settings.
 fn with_evidence(evidence: &str, more: Value) -> Fixture {
     let mut fixture = Fixture::new();
     fixture.config["attestation"] = json!({"insecure_evidence_file": data(evidence)});
-    fixture.config["attestation"]
-        .as_object_mut()
-        .unwrap()
-        .extend(more.as_object().cloned().unwrap());
+    fixture.config["attestation"].as_object_mut().unwrap().extend(more.as_object().cloned().unwrap());
     fixture
 }
 
@@ -34,10 +29,7 @@ async fn attested(fixture: &Fixture) -> Result<Option<AttestedNodeKey>, NodeErro
 }
 
 fn published() -> PublicKey {
-    SigningKey::from_pem(&std::fs::read_to_string(data("caci/signing/priv_key.pem")).unwrap())
-        .unwrap()
-        .public()
-        .clone()
+    SigningKey::from_pem(&std::fs::read_to_string(data("caci/signing/priv_key.pem")).unwrap()).unwrap().public().clone()
 }
 
 #[tokio::test]
@@ -51,19 +43,12 @@ async fn evidence_binds_node_key_and_defines_join_policy() {
         .iter()
         .map(|(table, key, value)| {
             let key = String::from_utf8(key.clone()).unwrap();
-            (
-                table.trim_start_matches("public:ccf.gov.nodes.snp."),
-                key,
-                serde_json::from_slice(value).unwrap(),
-            )
+            (table.trim_start_matches("public:ccf.gov.nodes.snp."), key, serde_json::from_slice(value).unwrap())
         })
         .collect();
     let host_data = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20".to_owned();
     assert_eq!(policy[0], ("host_data", host_data, "".into()));
-    assert_eq!(
-        (policy[1].0, &policy[1].2),
-        ("uvm_endorsements", &json!({"ContainerPlat-AMD-UVM": {"svn": "103"}}))
-    );
+    assert_eq!((policy[1].0, &policy[1].2), ("uvm_endorsements", &json!({"ContainerPlat-AMD-UVM": {"svn": "103"}})));
     let tcb = json!({"boot_loader": 4, "hexstring": "db18000000000004", "microcode": 219, "snp": 24, "tee": 0});
     assert_eq!(policy[2], ("tcb_versions", "00a00f11".into(), tcb));
     assert_eq!(policy.len(), 3);
@@ -78,15 +63,10 @@ async fn virtual_node_has_no_evidence() {
 fn endorsement_servers_use_ccf_config_format() {
     let servers =
         json!([{}, {"type": "AMD", "url": "cache:8443", "max_retries_count": 0, "max_client_response_size": "1MB"}]);
-    let fixture = with_evidence(
-        "caci/signing/attestation.json",
-        json!({ "snp_endorsements_servers": servers }),
-    );
+    let fixture = with_evidence("caci/signing/attestation.json", json!({ "snp_endorsements_servers": servers }));
     let config = Config::parse(&fixture.config.to_string()).unwrap();
     let read = config.attestation.snp_endorsements_servers.iter();
-    let read: Vec<_> = read
-        .map(|server| (server.kind.as_str(), server.url.as_deref(), server.retries))
-        .collect();
+    let read: Vec<_> = read.map(|server| (server.kind.as_str(), server.url.as_deref(), server.retries)).collect();
     assert_eq!(read, [("Azure", None, 10), ("AMD", Some("cache:8443"), 0)]);
 }
 
@@ -107,38 +87,15 @@ async fn tee_node_does_not_start_without_valid_evidence() {
             json!({"require_tee": true}),
             "attestation.require_tee forbids attestation.insecure_evidence_file",
         ),
-        (
-            "caci/encryption/attestation.json",
-            json!({}),
-            "the key cannot be used as a node key",
-        ),
-        (
-            "caci/signing/attestation.json",
-            with_policy,
-            "does not match the policy that the host was given",
-        ),
-        (
-            "caci/signing/attestation.json",
-            no_device,
-            "attestation.snp_security_policy_file requires an SEV-SNP guest",
-        ),
-        (
-            "caci/signing/attestation.json",
-            other_server,
-            "unknown server type \"Other\". Use AMD, Azure or THIM",
-        ),
-        (
-            "caci/signing/attestation.json",
-            agent,
-            "http://127.0.0.1:1/attest/combined is unreachable",
-        ),
+        ("caci/encryption/attestation.json", json!({}), "the key cannot be used as a node key"),
+        ("caci/signing/attestation.json", with_policy, "does not match the policy that the host was given"),
+        ("caci/signing/attestation.json", no_device, "attestation.snp_security_policy_file requires an SEV-SNP guest"),
+        ("caci/signing/attestation.json", other_server, "unknown server type \"Other\". Use AMD, Azure or THIM"),
+        ("caci/signing/attestation.json", agent, "http://127.0.0.1:1/attest/combined is unreachable"),
     ] {
         let fixture = with_evidence(evidence, more);
         let why = fixture.start_at(NOW).await.map(drop).unwrap_err().to_string();
-        assert!(
-            why.contains(expected) && why.contains("cannot start because attestation failed"),
-            "{why}"
-        );
+        assert!(why.contains(expected) && why.contains("cannot start because attestation failed"), "{why}");
         assert!(!fixture.state("identity.sealed").exists(), "{expected}");
     }
 }
@@ -159,10 +116,7 @@ async fn d31_tee_node_without_derived_keys_stores_no_key_and_cannot_resume() {
     let mut fixture = fixture;
     fixture.config["attestation"] = json!({});
     let why = fixture.start_at(NOW).await.map(drop).unwrap_err().to_string();
-    assert!(
-        why.contains("identity.sealed") && why.contains("a backup will not help"),
-        "{why}"
-    );
+    assert!(why.contains("identity.sealed") && why.contains("a backup will not help"), "{why}");
 }
 
 #[tokio::test]
@@ -178,10 +132,7 @@ async fn tee_node_without_derived_keys_returns_through_recovery() {
     // recovery.
     for _ in 0..2 {
         let started = fixture.start_at(NOW).await.unwrap();
-        assert_eq!(
-            (started.node.startup_seqno, started.node.quote.format),
-            (last.seqno, "AMD_SEV_SNP_v1")
-        );
+        assert_eq!((started.node.startup_seqno, started.node.quote.format), (last.seqno, "AMD_SEV_SNP_v1"));
         started.replica.stop().await.unwrap();
         assert!(!fixture.state("sealing.key").exists());
     }

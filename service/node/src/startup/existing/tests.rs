@@ -31,11 +31,7 @@ impl Machine {
         let mut text = config::example("127.0.0.1:1", &[]);
         let mut new_service = false;
         change(&mut text, &mut new_service);
-        let config = Config {
-            file: Some(file.into()),
-            new_service,
-            ..Config::parse(&text.to_string()).unwrap()
-        };
+        let config = Config { file: Some(file.into()), new_service, ..Config::parse(&text.to_string()).unwrap() };
         check_working_directory(&RealDisk, &config, &self.path(here)).map_err(|why| why.to_string())
     }
 }
@@ -60,31 +56,21 @@ fn wrong_working_directory_for_existing_service_is_rejected() {
         let absolute = machine.path("s/node.json");
         assert!(machine.check("", absolute.to_str().unwrap(), |_, _| ()).is_err());
         symlink(&absolute, machine.path("other/node.json")).unwrap();
-        assert!(
-            machine.check("other", "node.json", |_, _| ()).is_err(),
-            "the configuration is a link"
-        );
+        assert!(machine.check("other", "node.json", |_, _| ()).is_err(), "the configuration is a link");
     }
 }
 
 #[test]
 fn first_start_allowed_from_any_directory() {
     let machine = Machine::new("ledger/lost+found/x");
-    for (here, file) in [
-        ("s", "node.json"),
-        ("other", "../s/node.json"),
-        ("", "s/node.json"),
-        ("", "/dev/stdin"),
-    ] {
+    for (here, file) in [("s", "node.json"), ("other", "../s/node.json"), ("", "s/node.json"), ("", "/dev/stdin")] {
         machine.check(here, file, |_, _| ()).unwrap();
     }
     let machine = Machine::new(KEYS);
     machine.check("s", "node.json", |_, _| ()).unwrap();
     machine.check("s", "./node.json", |_, _| ()).unwrap();
     machine.check("s", "../s/node.json", |_, _| ()).unwrap();
-    machine
-        .check("other", "../s/node.json", |_, new_service| *new_service = true)
-        .unwrap();
+    machine.check("other", "../s/node.json", |_, new_service| *new_service = true).unwrap();
     // Absolute paths do not depend on the working directory.
     let directory = |name: &str| json!({ "directory": machine.path("data").join(name) });
     machine
@@ -103,11 +89,6 @@ fn first_start_allowed_from_any_directory() {
 fn directory_with_space_is_quoted_in_suggested_command() {
     let machine = Machine::new(KEYS);
     fs::rename(machine.path("s"), machine.path("my service")).unwrap();
-    let why = machine
-        .check("other", "../my service/node.json", |_, _| ())
-        .unwrap_err();
-    assert!(
-        why.contains(&format!("`cd '{}' && cgs node", machine.path("my service").display())),
-        "{why}"
-    );
+    let why = machine.check("other", "../my service/node.json", |_, _| ()).unwrap_err();
+    assert!(why.contains(&format!("`cd '{}' && cgs node", machine.path("my service").display())), "{why}");
 }

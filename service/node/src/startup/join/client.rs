@@ -57,10 +57,7 @@ pub(super) enum Failure {
 
 impl Failure {
     fn refused(why: impl ToString) -> Self {
-        Self::Refused {
-            code: String::new(),
-            why: why.to_string(),
-        }
+        Self::Refused { code: String::new(), why: why.to_string() }
     }
 
     fn unavailable(why: impl ToString) -> Self {
@@ -123,11 +120,7 @@ impl Client {
         };
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
         tls.resumption = Resumption::disabled();
-        Ok(Self {
-            tls: TlsConnector::from(Arc::new(tls)),
-            address: address.to_owned(),
-            follows_redirects,
-        })
+        Ok(Self { tls: TlsConnector::from(Arc::new(tls)), address: address.to_owned(), follows_redirects })
     }
 
     pub(super) fn address(&self) -> &str {
@@ -144,11 +137,7 @@ impl Client {
         if !matches!(timeout(ATTEMPT_TIMEOUT, self.connect()).await, Ok(Ok(_))) {
             return false;
         }
-        let answer = timeout(
-            BROADCAST_TIMEOUT / 3,
-            self.send::<Value>(Method::GET, "/node/version", None),
-        )
-        .await;
+        let answer = timeout(BROADCAST_TIMEOUT / 3, self.send::<Value>(Method::GET, "/node/version", None)).await;
         !matches!(answer, Ok(Err(Failure::Refused { code, .. })) if code == protocol::codes::SERVICE_HANDED_OVER)
     }
 
@@ -165,9 +154,7 @@ impl Client {
             let (status, location, answer) = match timeout(ATTEMPT_TIMEOUT, exchange).await {
                 Ok(exchanged) => exchanged?,
                 Err(_) => {
-                    return Err(Failure::unavailable(format!(
-                        "no complete response within {ATTEMPT_TIMEOUT:?}"
-                    )));
+                    return Err(Failure::unavailable(format!("no complete response within {ATTEMPT_TIMEOUT:?}")));
                 }
             };
             if !status.is_redirection() {
@@ -175,9 +162,7 @@ impl Client {
             }
             let primary = location.as_deref().and_then(|location| authority(location, path));
             let primary = primary.ok_or_else(|| {
-                Failure::refused(format!(
-                    "received status {status} without an HTTPS address to redirect to"
-                ))
+                Failure::refused(format!("received status {status} without an HTTPS address to redirect to"))
             })?;
             if !self.follows_redirects {
                 let why = format!(
@@ -193,9 +178,8 @@ impl Client {
 
     async fn exchange(&self, method: &Method, path: &str, body: Bytes) -> Result<(StatusCode, Option<String>, Bytes)> {
         let stream = self.connect().await?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|why| Failure::unavailable(root_cause(&why)))?;
+        let (mut sender, connection) =
+            http1::handshake(TokioIo::new(stream)).await.map_err(|why| Failure::unavailable(root_cause(&why)))?;
         // The connection runs in a `JoinSet`, so that dropping this future also closes the connection.
         let mut driver = JoinSet::new();
         driver.spawn(connection);
@@ -207,10 +191,7 @@ impl Client {
             .header(header::CONNECTION, "close")
             .body(Full::new(body))
             .map_err(Failure::refused)?;
-        let response = sender
-            .send_request(request)
-            .await
-            .map_err(|why| Failure::unavailable(root_cause(&why)))?;
+        let response = sender.send_request(request).await.map_err(|why| Failure::unavailable(root_cause(&why)))?;
         collect(response).await
     }
 
@@ -238,23 +219,14 @@ impl Client {
 /// unnecessary to authenticate the node.
 pub(super) async fn fetch_certificate(address: &str, key: &str) -> Result<Option<Certificate>, NodeError> {
     let mut client = Client::with_check(address, false, None, |_| Ok(()))?;
-    let network: Value = client
-        .send(Method::GET, "/node/network", None)
-        .await
-        .unwrap_or_default();
-    let certificate = network
-        .get("service_certificate")
-        .and_then(Value::as_str)
-        .and_then(|pem| Certificate::from_pem(pem).ok());
+    let network: Value = client.send(Method::GET, "/node/network", None).await.unwrap_or_default();
+    let certificate =
+        network.get("service_certificate").and_then(Value::as_str).and_then(|pem| Certificate::from_pem(pem).ok());
     Ok(certificate.filter(|certificate| certificate.public_key().is_ok_and(|found| found.id() == key)))
 }
 
 async fn collect(response: Response<Incoming>) -> Result<(StatusCode, Option<String>, Bytes)> {
-    let location = response
-        .headers()
-        .get(header::LOCATION)
-        .and_then(|value| value.to_str().ok())
-        .map(str::to_owned);
+    let location = response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
     let status = response.status();
     let body = Limited::new(response.into_body(), MAX_BODY).collect().await;
     let body = body.map_err(|why| Failure::unavailable(format!("the response is incomplete: {why}")))?;
@@ -267,38 +239,21 @@ fn read<T: DeserializeOwned>(status: StatusCode, body: &[u8]) -> Result<T> {
         return serde_json::from_slice(body).map_err(|_| Failure::refused("the response is invalid"));
     }
     let error: Value = serde_json::from_slice(body).unwrap_or_default();
-    let text = |name: &str| {
-        error
-            .pointer(&format!("/error/{name}"))
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-    };
+    let text = |name: &str| error.pointer(&format!("/error/{name}")).and_then(Value::as_str).unwrap_or_default();
     let why = match text("message") {
         "" => format!("status {status}"),
-        message => message
-            .chars()
-            .filter(|letter| !letter.is_control())
-            .take(1000)
-            .collect(),
+        message => message.chars().filter(|letter| !letter.is_control()).take(1000).collect(),
     };
     let is_busy =
         status.is_server_error() || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
-    Err(if is_busy {
-        Failure::Unavailable(why)
-    } else {
-        Failure::Refused {
-            code: text("code").to_owned(),
-            why,
-        }
-    })
+    Err(if is_busy { Failure::Unavailable(why) } else { Failure::Refused { code: text("code").to_owned(), why } })
 }
 
 /// Returns the `host:port` from a redirect location, provided that it is an https URL with the same path.
 fn authority(location: &str, path: &str) -> Option<String> {
     let uri: http::Uri = location.parse().ok()?;
-    let authority = uri
-        .authority()
-        .filter(|_| uri.scheme_str() == Some("https") && Some(uri.path()) == path.split('?').next())?;
+    let authority =
+        uri.authority().filter(|_| uri.scheme_str() == Some("https") && Some(uri.path()) == path.split('?').next())?;
     Some(format!("{}:{}", authority.host(), authority.port_u16().unwrap_or(443)))
 }
 
@@ -308,9 +263,7 @@ fn authority(location: &str, path: &str) -> Option<String> {
 pub(super) fn published_except(state: &State, own: &str) -> Vec<String> {
     let others = directory::records(state).filter(|(id, _)| id != own);
     let present = others.filter(|(_, record)| NodeRecord::new(record).status() != Some(NodeStatus::Left));
-    present
-        .flat_map(|(_, record)| published_in(&record).collect::<Vec<_>>())
-        .collect()
+    present.flat_map(|(_, record)| published_in(&record).collect::<Vec<_>>()).collect()
 }
 
 /// Returns the published client-facing addresses of all nodes in `state`, except for nodes that have left.
@@ -323,10 +276,7 @@ pub fn published_addresses(state: &State) -> Vec<String> {
 pub(super) fn published_in(record: &Value) -> impl Iterator<Item = String> {
     let interfaces = NodeRecord::new(record).rpc_interfaces.and_then(Value::as_object);
     let published = |interface: &Value| Some(NodeInterface::new(interface).published_address?.to_owned());
-    interfaces
-        .into_iter()
-        .flat_map(|interfaces| interfaces.values())
-        .filter_map(published)
+    interfaces.into_iter().flat_map(|interfaces| interfaces.values()).filter_map(published)
 }
 
 // Discovery of a service's running nodes, for a machine that has no usable keys.
@@ -392,12 +342,7 @@ mod tests {
         let to = |location: &str| authority(location, "/node/join");
         assert_eq!(to("https://node2:8080/node/join").as_deref(), Some("node2:8080"));
         assert_eq!(to("https://node2/node/join").as_deref(), Some("node2:443"));
-        for wrong in [
-            "http://node2:8080/node/join",
-            "https://node2:8080/other",
-            "/node/join",
-            "",
-        ] {
+        for wrong in ["http://node2:8080/node/join", "https://node2:8080/other", "/node/join", ""] {
             assert_eq!(to(wrong), None, "{wrong}");
         }
     }
@@ -405,16 +350,10 @@ mod tests {
     #[test]
     fn only_temporary_errors_are_retryable() {
         let body = br#"{"error":{"code":"InvalidQuote","message":"no \u001b[1m"}}"#;
-        let refused = Failure::Refused {
-            code: "InvalidQuote".into(),
-            why: "no [1m".into(),
-        };
+        let refused = Failure::Refused { code: "InvalidQuote".into(), why: "no [1m".into() };
         assert_eq!(read::<Value>(StatusCode::UNAUTHORIZED, body), Err(refused));
         for status in [StatusCode::SERVICE_UNAVAILABLE, StatusCode::TOO_MANY_REQUESTS] {
-            assert_eq!(
-                read::<Value>(status, b""),
-                Err(Failure::Unavailable(format!("status {status}")))
-            );
+            assert_eq!(read::<Value>(status, b""), Err(Failure::Unavailable(format!("status {status}"))));
         }
         assert_eq!(read::<Value>(StatusCode::OK, br#"{"a":1}"#).unwrap()["a"], 1);
     }

@@ -24,14 +24,7 @@ pub(super) async fn follow(plan: Plan<'_>, machine: Machine, keys: Keys, build_d
     let disk = machine.disk.clone();
     let config = plan.config;
     let state = &plan.config.state_directory;
-    let Keys {
-        identity,
-        encryption_key,
-        secrets,
-        settings: ServiceSettings { resume, claims },
-        peers,
-        since,
-    } = keys;
+    let Keys { identity, encryption_key, secrets, settings: ServiceSettings { resume, claims }, peers, since } = keys;
     directories::create_private(&*disk, state)?;
     let lock = disk.lock(&state.join("lock"))?;
     directories::create_parents(&*disk, &config.ledger.directory)?;
@@ -54,9 +47,7 @@ pub(super) async fn follow(plan: Plan<'_>, machine: Machine, keys: Keys, build_d
     replication::fetch_ledger(&options, transport.clone(), ids, &log_progress()).await?;
     let certificate = identity.service_certificate.clone();
     let opened = tokio::task::spawn_blocking(move || open_fetched(options, &secrets, Some(opener), &certificate));
-    let opened = opened
-        .await
-        .map_err(|why| NodeError::Runtime(std::io::Error::other(why)))??;
+    let opened = opened.await.map_err(|why| NodeError::Runtime(std::io::Error::other(why)))??;
 
     files::write_outputs(config, &identity)?;
     let ready = ReadyNode {

@@ -51,12 +51,7 @@ pub(crate) async fn check_still_trusted(config: &Config, identity: &Identity, st
     for address in addresses(config, identity, state) {
         let key = Some((&identity.node_key, &identity.self_signed));
         let mut client = Client::new(&address, true, &identity.service_certificate, key)?;
-        questions.spawn(async move {
-            client
-                .send::<JoinResponse>(Method::GET, JOIN_PATH, None)
-                .await
-                .map(drop)
-        });
+        questions.spawn(async move { client.send::<JoinResponse>(Method::GET, JOIN_PATH, None).await.map(drop) });
     }
     let standing = first_accepted_result(questions, BROADCAST_TIMEOUT, |answer| match answer {
         Ok(()) => Some(Ok(())),
@@ -109,9 +104,7 @@ pub(crate) async fn send_record(
         });
     }
     let mut last = "no other node is known".to_owned();
-    let taken = first_accepted_result(attempts, RECORD_TIMEOUT, |attempt| {
-        attempt.map_err(|why| last = why).ok()
-    });
+    let taken = first_accepted_result(attempts, RECORD_TIMEOUT, |attempt| attempt.map_err(|why| last = why).ok());
     match taken.await {
         Ok(taken) => taken.ok_or(last),
         Err(_) => Err("no other node responded in time".into()),
@@ -254,11 +247,7 @@ pub(super) fn previous_node_role(plan: &Plan<'_>, machine: &Machine) -> Result<P
         origin.is_some_and(|origin| origin.is_handover() && origin.node == identity.node_key.public().id());
     match replication::open(options, &secrets, next.as_slice()) {
         Ok(ledger) if ledger.is_only_voter(&identity.node_key.public().id()) => {
-            Ok(PreviousNodeRole::Last(Box::new(IntactServiceState {
-                keystore,
-                identity,
-                ledger,
-            })))
+            Ok(PreviousNodeRole::Last(Box::new(IntactServiceState { keystore, identity, ledger })))
         }
         Ok(_) => Ok(PreviousNodeRole::Replaceable),
         Err(ReplicationError::RecoveryUnfinished { .. }) if is_successor => Err(NodeError::SuccessorInterrupted),
@@ -274,11 +263,7 @@ pub(super) fn previous_node_role(plan: &Plan<'_>, machine: &Machine) -> Result<P
                     tracing::warn!(%why, "ignoring the previous node's files and joining as a new node");
                     Ok(PreviousNodeRole::Replaceable)
                 }
-                Err(_) => Ok(PreviousNodeRole::Unknown(explain_ledger_error(
-                    why,
-                    &keystore,
-                    plan.config,
-                ))),
+                Err(_) => Ok(PreviousNodeRole::Unknown(explain_ledger_error(why, &keystore, plan.config))),
             }
         }
     }
@@ -293,19 +278,13 @@ fn leftover(disk: &dyn Disk, config: &Config) -> Result<Option<PathBuf>> {
         return Ok(Some(ledger.clone()));
     }
     let names = |directory: &PathBuf| {
-        if disk.exists(directory)? {
-            disk.list(directory)
-        } else {
-            Ok(Vec::new())
-        }
+        if disk.exists(directory)? { disk.list(directory) } else { Ok(Vec::new()) }
     };
     let is_key = |name: &String| name == "identity.sealed" || Keystore::comes_after_identity(name);
     if let Some(name) = names(state)?.into_iter().find(is_key) {
         return Ok(Some(state.join(name)));
     }
-    let snapshot = names(snapshots)?
-        .into_iter()
-        .find(|name| name.parse::<SnapshotName>().is_ok());
+    let snapshot = names(snapshots)?.into_iter().find(|name| name.parse::<SnapshotName>().is_ok());
     Ok(snapshot.map(|name| snapshots.join(name)))
 }
 
@@ -324,11 +303,7 @@ pub(super) fn set_aside(config: &Config, lock: impl Sized) -> Result {
 }
 
 fn rename_directories(config: &Config) -> Result {
-    let directories = [
-        &config.ledger.directory,
-        &config.state_directory,
-        &config.snapshots.directory,
-    ];
+    let directories = [&config.ledger.directory, &config.state_directory, &config.snapshots.directory];
     let mut renamed: Vec<(&Path, PathBuf)> = Vec::new();
     for directory in directories.into_iter().filter(|directory| directory.exists()) {
         let mut aside = OsString::from(directory);
@@ -344,10 +319,7 @@ fn rename_directories(config: &Config) -> Result {
                 // original failure is reported.
                 let _ = std::fs::rename(aside, directory);
             }
-            return Err(NodeError::SetAside {
-                directory: directory.clone(),
-                why,
-            });
+            return Err(NodeError::SetAside { directory: directory.clone(), why });
         }
         tracing::info!(from = %directory.display(), to = %aside.display(), "moved the previous node's files aside");
         renamed.push((directory, aside));
@@ -383,10 +355,7 @@ mod tests {
 
         set_aside(&config, BlockingLock(path("state.earlier"))).unwrap();
         for name in ["ledger", "state"] {
-            assert!(
-                !path(name).exists() && path(&format!("{name}.earlier")).is_dir(),
-                "{name}"
-            );
+            assert!(!path(name).exists() && path(&format!("{name}.earlier")).is_dir(), "{name}");
         }
     }
 }

@@ -90,10 +90,7 @@ pub(crate) struct Interface {
 
 impl Interface {
     pub(crate) fn from_address(address: &Address) -> Self {
-        Self {
-            bind_address: address.bind.clone(),
-            published_address: address.published.clone(),
-        }
+        Self { bind_address: address.bind.clone(), published_address: address.published.clone() }
     }
 }
 
@@ -111,11 +108,7 @@ pub(crate) struct QuoteInfo {
 
 impl From<QuoteInfo> for SnpEvidence {
     fn from(info: QuoteInfo) -> Self {
-        Self {
-            quote: info.quote,
-            endorsements: info.endorsements,
-            uvm_endorsements: info.uvm_endorsements,
-        }
+        Self { quote: info.quote, endorsements: info.endorsements, uvm_endorsements: info.uvm_endorsements }
     }
 }
 
@@ -210,32 +203,19 @@ impl JoinRequest {
     }
 
     fn check(&self) -> Result {
-        let Addresses {
-            node_to_node_interface,
-            rpc_interfaces,
-        } = &self.node_info_network;
+        let Addresses { node_to_node_interface, rpc_interfaces } = &self.node_info_network;
         if rpc_interfaces.len() > MAX_INTERFACES {
-            return Err(invalid(format!(
-                "rpc_interfaces: at most {MAX_INTERFACES} interfaces are allowed"
-            )));
+            return Err(invalid(format!("rpc_interfaces: at most {MAX_INTERFACES} interfaces are allowed")));
         }
         check_interface("node_to_node_interface", node_to_node_interface)?;
         for (name, interface) in rpc_interfaces {
             if name.len() > MAX_ADDRESS {
-                return Err(invalid(format!(
-                    "rpc_interfaces: a name exceeds the limit of {MAX_ADDRESS} bytes"
-                )));
+                return Err(invalid(format!("rpc_interfaces: a name exceeds the limit of {MAX_ADDRESS} bytes")));
             }
             check_interface("rpc_interfaces", interface)?;
         }
-        if self
-            .node_data
-            .as_ref()
-            .is_some_and(|data| data.to_string().len() > MAX_NODE_DATA)
-        {
-            return Err(invalid(format!(
-                "node_data: exceeds the limit of {MAX_NODE_DATA} bytes"
-            )));
+        if self.node_data.as_ref().is_some_and(|data| data.to_string().len() > MAX_NODE_DATA) {
+            return Err(invalid(format!("node_data: exceeds the limit of {MAX_NODE_DATA} bytes")));
         }
         check_encryption_key(&self.public_encryption_key)
             .map_err(|why| invalid(format!("public_encryption_key: {why}")))
@@ -249,14 +229,9 @@ impl JoinRequest {
         let Some(text) = &self.code_transparent_statement else {
             return Ok(None);
         };
-        let decoded = BASE64_STANDARD
-            .decode(text)
-            .ok()
-            .filter(|bytes| bytes.len() <= MAX_STATEMENT);
+        let decoded = BASE64_STANDARD.decode(text).ok().filter(|bytes| bytes.len() <= MAX_STATEMENT);
         let invalid = || {
-            invalid(format!(
-                "code_transparent_statement: must be base64 that decodes to at most {MAX_STATEMENT} bytes"
-            ))
+            invalid(format!("code_transparent_statement: must be base64 that decodes to at most {MAX_STATEMENT} bytes"))
         };
         decoded.map(Some).ok_or_else(invalid)
     }
@@ -267,20 +242,16 @@ impl JoinRequest {
     /// Returns 400 `InvalidInput` if the nonce is not 32 bytes of base64.
     pub(crate) fn nonce(&self) -> Result<Option<[u8; 32]>> {
         let Some(text) = &self.nonce else { return Ok(None) };
-        let invalid = || {
-            invalid(format!(
-                "nonce: must be the base64-encoded 32-byte value returned by GET {NONCE_PATH}"
-            ))
-        };
+        let invalid =
+            || invalid(format!("nonce: must be the base64-encoded 32-byte value returned by GET {NONCE_PATH}"));
         nonce(text).map(Some).ok_or_else(invalid)
     }
 }
 
 fn check_interface(name: &str, interface: &Interface) -> Result {
-    for (member, address) in [
-        ("bind_address", &interface.bind_address),
-        ("published_address", &interface.published_address),
-    ] {
+    for (member, address) in
+        [("bind_address", &interface.bind_address), ("published_address", &interface.published_address)]
+    {
         let is_valid = |(host, port): (&str, &str)| !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0);
         let is_plain = address.len() <= MAX_ADDRESS && address.bytes().all(|byte| byte.is_ascii_graphic());
         if !is_plain || !address.rsplit_once(':').is_some_and(is_valid) {
@@ -317,14 +288,8 @@ pub(crate) mod tests {
         let (public, _) = crypto::wrap::generate_rsa_pair().unwrap();
         let good = request(&public);
         JoinRequest::parse(good.to_string().as_bytes()).unwrap();
-        let many: Value = (0..17)
-            .map(|at| {
-                (
-                    at.to_string(),
-                    good["node_info_network"]["node_to_node_interface"].clone(),
-                )
-            })
-            .collect();
+        let many: Value =
+            (0..17).map(|at| (at.to_string(), good["node_info_network"]["node_to_node_interface"].clone())).collect();
         let long = format!("{}:1", "x".repeat(300));
         for (pointer, value, expected) in [
             ("/quote_info", json!(1), "QuoteInfo"),
@@ -334,31 +299,15 @@ pub(crate) mod tests {
                 json!("node"),
                 "published_address: must have the form host:port",
             ),
-            (
-                "/node_info_network/node_to_node_interface/published_address",
-                json!("node:0"),
-                "published_address",
-            ),
-            (
-                "/node_info_network/node_to_node_interface/bind_address",
-                json!("a\u{1b}[1m:1"),
-                "bind_address",
-            ),
-            (
-                "/node_info_network/rpc_interfaces/primary/bind_address",
-                json!(long),
-                "rpc_interfaces.bind_address",
-            ),
+            ("/node_info_network/node_to_node_interface/published_address", json!("node:0"), "published_address"),
+            ("/node_info_network/node_to_node_interface/bind_address", json!("a\u{1b}[1m:1"), "bind_address"),
+            ("/node_info_network/rpc_interfaces/primary/bind_address", json!(long), "rpc_interfaces.bind_address"),
             ("/node_info_network/rpc_interfaces", many, "at most 16"),
         ] {
             let mut bad = good.clone();
             *bad.pointer_mut(pointer).unwrap() = value;
             let why = JoinRequest::parse(bad.to_string().as_bytes()).unwrap_err();
-            assert!(
-                why.code == "InvalidInput" && why.message.contains(expected),
-                "{}",
-                why.message
-            );
+            assert!(why.code == "InvalidInput" && why.message.contains(expected), "{}", why.message);
         }
         let nonce = |value: Value| {
             let mut request = good.clone();
@@ -367,20 +316,10 @@ pub(crate) mod tests {
         };
         assert_eq!(nonce(Value::Null), Ok(None));
         assert_eq!(nonce(json!(BASE64_STANDARD.encode([7; 32]))), Ok(Some([7; 32])));
-        assert!(
-            nonce(json!("AAAA"))
-                .unwrap_err()
-                .message
-                .contains("nonce: must be the base64-encoded 32-byte value")
-        );
+        assert!(nonce(json!("AAAA")).unwrap_err().message.contains("nonce: must be the base64-encoded 32-byte value"));
         let mut large = good;
         large["node_data"] = json!("x".repeat(MAX_NODE_DATA));
-        assert!(
-            JoinRequest::parse(large.to_string().as_bytes())
-                .unwrap_err()
-                .message
-                .contains("node_data")
-        );
+        assert!(JoinRequest::parse(large.to_string().as_bytes()).unwrap_err().message.contains("node_data"));
         assert!(JoinRequest::parse(b"{").unwrap_err().message.contains("invalid"));
     }
 }

@@ -50,24 +50,15 @@ pub(crate) async fn start(
         replaced = Some(held);
     }
     // A node that has already taken over, and has since lost its Raft log, joins like any other.
-    let admission = if command.successor && !applicant.is_replacement {
-        None
-    } else {
-        applicant.join(living, None).await?
-    };
+    let admission =
+        if command.successor && !applicant.is_replacement { None } else { applicant.join(living, None).await? };
     let Some(Admission { attested, keys }) = admission else {
         return Box::pin(successor::start(plan, &applicant, machine, build_digest)).await;
     };
     if let Some(held) = replaced {
         member::set_aside(config, held)?;
     }
-    follow(
-        Plan { attested, ..plan },
-        machine,
-        keys,
-        build_digest.await.unwrap_or_default(),
-    )
-    .await
+    follow(Plan { attested, ..plan }, machine, keys, build_digest.await.unwrap_or_default()).await
 }
 
 /// Waits for another node of the service that can admit this node in place of the previous node, and returns its

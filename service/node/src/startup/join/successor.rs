@@ -53,28 +53,14 @@ pub(super) async fn start(
     let config = plan.config;
     let disk = machine.disk.clone();
     if applicant.is_replacement {
-        return Err(NodeError::JoinOver {
-            found: config.state_directory.clone(),
-        });
+        return Err(NodeError::JoinOver { found: config.state_directory.clone() });
     }
     directories::create_private(&*disk, &config.state_directory)?;
     let lock = disk.lock(&config.state_directory.join("lock"))?;
-    let Candidate {
-        key,
-        self_signed,
-        attested,
-        request,
-        ..
-    } = applicant.candidate(None, None).await?;
+    let Candidate { key, self_signed, attested, request, .. } = applicant.candidate(None, None).await?;
     plan.attested = attested;
-    let previous = Predecessor {
-        key: applicant.service.public_key()?.id(),
-        root: None,
-        binding: None,
-    };
-    let service_key = NewKey::generate()?
-        .with_origin(plan.attester(), key.public(), Some(previous))
-        .await?;
+    let previous = Predecessor { key: applicant.service.public_key()?.id(), root: None, binding: None };
+    let service_key = NewKey::generate()?.with_origin(plan.attester(), key.public(), Some(previous)).await?;
     let targets = Targets::new(applicant.command, None);
     let mut session = Session {
         applicant,
@@ -88,22 +74,13 @@ pub(super) async fn start(
         log: ProgressLog::default(),
         copy: LedgerCopy::create(&disk, config.ledger.directory.clone())?,
     };
-    let origin = service_key
-        .origin
-        .clone()
-        .ok_or_else(|| session.failure("the new key has no origin"))?;
+    let origin = service_key.origin.clone().ok_or_else(|| session.failure("the new key has no origin"))?;
     // Everything that can fail without the final ledger is tried while the service is still running.
     let build_digest = build_digest.await.unwrap_or_default();
     directories::create_parents(&*disk, &config.snapshots.directory)?;
     create::service_data(config)?;
     let keystore = plan.new_keystore(&disk)?;
-    let outcome = session
-        .negotiate(OfferRequest {
-            node: json!(request),
-            key: origin,
-            ready: false,
-        })
-        .await?;
+    let outcome = session.negotiate(OfferRequest { node: json!(request), key: origin, ready: false }).await?;
     let secret = match outcome {
         Outcome::TakeOver(secret) => secret,
         Outcome::Join(successor) => {
@@ -120,9 +97,7 @@ pub(super) async fn start(
     let keys = NewKeys::new(service_key, key)?;
     let ledger = recover::read_ledger(&plan, machine, &keys)?;
     let limits = governance::service::configuration(&mut Tx::new(ledger.committed().state))?;
-    let allowed = limits
-        .maximum_service_certificate_validity_days
-        .and_then(|days| u32::try_from(days).ok());
+    let allowed = limits.maximum_service_certificate_validity_days.and_then(|days| u32::try_from(days).ok());
     let command = Recover {
         previous_service_identity_file: None,
         initial_service_certificate_validity_days: allowed.unwrap_or(CERTIFICATE_DAYS).min(CERTIFICATE_DAYS),
@@ -132,23 +107,12 @@ pub(super) async fn start(
     if let Err(why) = files::write_outputs(config, &prepared.identity) {
         tracing::warn!(%why, "failed to write an output file; continuing, because the previous nodes have stopped");
     }
-    let started = write(
-        &plan,
-        prepared,
-        ReadLedger::Recovered(Box::new(ledger)),
-        secrets,
-        keystore,
-        lock,
-    )
-    .await?;
+    let started = write(&plan, prepared, ReadLedger::Recovered(Box::new(ledger)), secrets, keystore, lock).await?;
     tracing::info!(
         service = started.identity.service_certificate.id(),
         "continued the ledger with a new service certificate"
     );
-    Ok(StartedNode {
-        inherited_secret: Some(secret),
-        ..started
-    })
+    Ok(StartedNode { inherited_secret: Some(secret), ..started })
 }
 
 /// How a node's wait ends.
@@ -177,8 +141,7 @@ impl Session<'_> {
                 Some(OfferResponse::Waiting { why }) => {
                     offer.ready = false;
                     let node = &offer.key.origin.node;
-                    self.log
-                        .note(&format!("node {node} waits as a successor, because {why}"));
+                    self.log.note(&format!("node {node} waits as a successor, because {why}"));
                     sleep(OFFER_INTERVAL).await;
                 }
                 Some(OfferResponse::Join(successor)) => return Ok(Outcome::Join(successor)),
@@ -189,10 +152,8 @@ impl Session<'_> {
                         sleep(OFFER_INTERVAL).await;
                         continue;
                     }
-                    let options = Options {
-                        ledger_directory: self.copy.staging(),
-                        ..recover::options(self.applicant.config)
-                    };
+                    let options =
+                        Options { ledger_directory: self.copy.staging(), ..recover::options(self.applicant.config) };
                     replication::recover(options, None)?;
                     tracing::info!("verified the copy; asking the service for its final transaction");
                     offer.ready = true;
@@ -226,10 +187,7 @@ impl Session<'_> {
             let path = format!("{LEDGER_PATH}?since={first}&offset={}", file.len()?);
             let part: LedgerPart = self.send(Method::GET, &path, None).await?.unwrap_or_default();
             let Some(last) = part.last else { return Ok(false) };
-            let bytes = BASE64_STANDARD
-                .decode(part.bytes)
-                .ok()
-                .filter(|bytes| !bytes.is_empty() && last >= first);
+            let bytes = BASE64_STANDARD.decode(part.bytes).ok().filter(|bytes| !bytes.is_empty() && last >= first);
             file.append(&bytes.ok_or_else(|| self.failure("the service sent an invalid ledger chunk"))?)?;
             if file.len()? >= part.size {
                 file.sync_all("copied ledger chunk")?;
@@ -262,10 +220,7 @@ impl Session<'_> {
     }
 
     fn failure(&self, why: &str) -> NodeError {
-        NodeError::Join {
-            address: self.client.address().to_owned(),
-            why: why.to_owned(),
-        }
+        NodeError::Join { address: self.client.address().to_owned(), why: why.to_owned() }
     }
 }
 
@@ -281,12 +236,7 @@ struct LedgerCopy {
 
 impl LedgerCopy {
     fn create(disk: &Arc<dyn Disk>, directory: PathBuf) -> Result<Self> {
-        let copy = Self {
-            disk: disk.clone(),
-            directory,
-            names: Vec::new(),
-            next: 1,
-        };
+        let copy = Self { disk: disk.clone(), directory, names: Vec::new(), next: 1 };
         directories::create_private(&**disk, &copy.staging())?;
         copy.clear_staging()?;
         Ok(copy)
@@ -315,8 +265,7 @@ impl LedgerCopy {
                 source,
             })?;
         }
-        self.disk
-            .sync_dir(&self.directory, "names of the copied ledger chunks")?;
+        self.disk.sync_dir(&self.directory, "names of the copied ledger chunks")?;
         self.discard()
     }
 

@@ -54,9 +54,7 @@ pub fn dry_run_recovery(files: RecoveryFiles<'_>) -> Result<RecoveryDryRun> {
     files.snapshots.clone_into(&mut config.snapshots.directory);
     config.snapshots.read_only_directory = files.read_only_snapshots.map(Path::to_owned);
     // A new machine has no state directory yet, which any path that does not exist represents.
-    config.state_directory = files
-        .state
-        .map_or_else(|| files.ledger.join("no-state"), Path::to_owned);
+    config.state_directory = files.state.map_or_else(|| files.ledger.join("no-state"), Path::to_owned);
     let config = Arc::new(config);
     let plan = Plan {
         config: &config,
@@ -82,19 +80,10 @@ pub fn dry_run_recovery(files: RecoveryFiles<'_>) -> Result<RecoveryDryRun> {
     // A bound key is recovered in a TEE, which this machine need not have, so assume the previous key's program.
     let previous = governance::binding::origin(&mut Tx::new(committed.state.clone()))?;
     if let Some(mut assumed) = previous.filter(|previous| previous.origin.binding.is_some()) {
-        let unbound = new_keys
-            .service
-            .describe(new_keys.node.public(), Some(predecessor(&committed.state)?));
-        assumed.origin = Origin {
-            binding: assumed.origin.binding,
-            ..unbound
-        };
+        let unbound = new_keys.service.describe(new_keys.node.public(), Some(predecessor(&committed.state)?));
+        assumed.origin = Origin { binding: assumed.origin.binding, ..unbound };
         new_keys.service.origin = Some(assumed);
     }
     let refusal = prepare(&plan, &command, &ledger, new_keys, String::new()).err();
-    Ok(RecoveryDryRun {
-        state: committed.state,
-        root: committed.root,
-        refusal,
-    })
+    Ok(RecoveryDryRun { state: committed.state, root: committed.root, refusal })
 }

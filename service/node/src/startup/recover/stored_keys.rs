@@ -66,21 +66,14 @@ impl StoredKeys {
             Err(why @ ReplicationError::RecoveryUnfinished { .. }) => Ok(Self::lost(why)),
             Err(why) => Ok(Self::Misfit { service, why }),
             Ok(ledger) => match restart_obstacle(&ledger, &identity, state)? {
-                None => Ok(Self::Intact(Box::new(IntactServiceState {
-                    keystore,
-                    identity,
-                    ledger,
-                }))),
+                None => Ok(Self::Intact(Box::new(IntactServiceState { keystore, identity, ledger }))),
                 Some(why) => Ok(Self::lost(why)),
             },
         }
     }
 
     fn lost(why: impl ToString) -> Self {
-        tracing::info!(
-            why = why.to_string(),
-            "the service cannot restart from its keys; starting a recovery"
-        );
+        tracing::info!(why = why.to_string(), "the service cannot restart from its keys; starting a recovery");
         Self::Lost
     }
 
@@ -100,10 +93,7 @@ impl StoredKeys {
             tracing::info!(%why, "the stored keys cannot open the ledger; starting a recovery");
             return Ok(());
         }
-        Err(NodeError::KeysRemain {
-            state: state.to_owned(),
-            why: why.to_string(),
-        })
+        Err(NodeError::KeysRemain { state: state.to_owned(), why: why.to_string() })
     }
 }
 

@@ -28,33 +28,19 @@ async fn check_reports_start_effect_and_changes_nothing() {
     assert_eq!(fixture.check_config(), Ok(StartEffect::Recover));
     fixture.config["command"]["type"] = json!("Join");
     fixture.config["command"]["join"] = json!({ "target_rpc_address": "127.0.0.1:1" });
-    assert_eq!(
-        fixture.check_config(),
-        Ok(StartEffect::Join),
-        "it replaces an earlier node of the same service"
-    );
+    assert_eq!(fixture.check_config(), Ok(StartEffect::Join), "it replaces an earlier node of the same service");
     let certificate = fixture.path("service_cert.pem");
     let other = fixture.path("member0.pem");
     let service = fs::read(&certificate).unwrap();
     fs::copy(other, &certificate).unwrap();
-    assert!(
-        fixture
-            .check_config()
-            .unwrap_err()
-            .contains("was left by a previous node")
-    );
+    assert!(fixture.check_config().unwrap_err().contains("was left by a previous node"));
     fs::write(certificate, service).unwrap();
     for directory in [fixture.state(""), fixture.path("chunks")] {
         fixture.remove(&directory);
     }
     assert_eq!(fixture.check_config(), Ok(StartEffect::Join));
     fixture.remove(&fixture.path("service_cert.pem"));
-    assert!(
-        fixture
-            .check_config()
-            .unwrap_err()
-            .contains("command.service_certificate_file")
-    );
+    assert!(fixture.check_config().unwrap_err().contains("command.service_certificate_file"));
 }
 
 #[test]
@@ -65,12 +51,7 @@ fn check_rejects_what_startup_rejects() {
     fixture.config["command"]["start"]["constitution_files"] = json!([file]);
     assert!(fixture.check_config().unwrap_err().contains("refused"));
     fixture.remove(&file);
-    assert!(
-        fixture
-            .check_config()
-            .unwrap_err()
-            .starts_with("command.start.constitution_files[0]")
-    );
+    assert!(fixture.check_config().unwrap_err().starts_with("command.start.constitution_files[0]"));
     fixture.config["command"]["start"]["constitution_files"] = json!([]);
     fixture.config["command"]["start"]["service_configuration"]["recovery_threshold"] = json!(5);
     assert!(fixture.check_config().is_err());
@@ -89,10 +70,7 @@ async fn require_tee_refuses_every_start_without_tee() {
         for command in ["Join", "Recover", "Start"] {
             fixture.config["command"]["type"] = json!(command);
             let why = fixture.start_error().await;
-            assert!(
-                why.contains("attestation.require_tee") && why.contains("`modprobe sev-guest`"),
-                "{why}"
-            );
+            assert!(why.contains("attestation.require_tee") && why.contains("`modprobe sev-guest`"), "{why}");
             assert_eq!(fixture.check_config(), Err(why));
         }
     }

@@ -20,13 +20,7 @@ async fn emptied_service_is_not_replaced_without_new_service_flag() {
     let founded = fixture.run().await;
     fixture.empty();
     let why = fixture.start_error().await;
-    for part in [
-        "service_cert.pem",
-        "chunks/ledger",
-        "data/ledger.state",
-        "not mounted",
-        "--new-service`",
-    ] {
+    for part in ["service_cert.pem", "chunks/ledger", "data/ledger.state", "not mounted", "--new-service`"] {
         assert!(why.contains(part), "{part} is not in: {why}");
     }
     // The start is also refused if the working directory is not the directory that holds the configuration and the old
@@ -34,14 +28,8 @@ async fn emptied_service_is_not_replaced_without_new_service_flag() {
     let mut moved = fixture.config.clone();
     moved["command"]["service_certificate_file"] = json!("service_cert.pem");
     let file = Some(fixture.path("node.json"));
-    let config = Config {
-        file,
-        ..Config::parse(&moved.to_string()).unwrap()
-    };
-    assert!(matches!(
-        refuse_leftovers(&RealDisk, &config),
-        Err(NodeError::Emptied { .. })
-    ));
+    let config = Config { file, ..Config::parse(&moved.to_string()).unwrap() };
+    assert!(matches!(refuse_leftovers(&RealDisk, &config), Err(NodeError::Emptied { .. })));
 
     fixture.new_service = true;
     let second = fixture.run().await;
@@ -72,10 +60,7 @@ async fn startup_rejects_orphaned_snapshots() {
     for new_service in [false, true] {
         fixture.new_service = new_service;
         let why = fixture.start_error().await;
-        assert!(
-            why.contains("snapshot_5_6.committed is a snapshot of a previous service"),
-            "{why}"
-        );
+        assert!(why.contains("snapshot_5_6.committed is a snapshot of a previous service"), "{why}");
     }
     fixture.new_service = false;
     fs::rename(&snapshot, fixture.path("snapshots/snapshot_5_6.committed.bak")).unwrap();
@@ -94,18 +79,11 @@ async fn service_next_to_configured_files_is_detected() {
     config["ledger"]["directory"] = json!("chunks/ledger");
     config["node_state"]["directory"] = json!("data/ledger.state");
     let check = |config: &Value, here: &Path| {
-        let config = Config {
-            file: Some(file.clone()),
-            ..Config::parse(&config.to_string()).unwrap()
-        };
+        let config = Config { file: Some(file.clone()), ..Config::parse(&config.to_string()).unwrap() };
         check_working_directory(&RealDisk, &config, here).map_err(|why| why.to_string())
     };
     let why = check(&config, Path::new("/")).unwrap_err();
-    let next = format!(
-        "`cd {} && cgs node --config {}`",
-        fixture.root.path().display(),
-        file.display()
-    );
+    let next = format!("`cd {} && cgs node --config {}`", fixture.root.path().display(), file.display());
     assert!(why.contains(&next), "{why}");
     check(&config, fixture.root.path()).unwrap();
     check(&config, elsewhere.path()).unwrap();

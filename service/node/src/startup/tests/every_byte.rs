@@ -74,18 +74,11 @@ impl File {
         let places: BTreeSet<usize> = if self.bytes.len() <= SMALL {
             (0..self.bytes.len()).collect()
         } else {
-            let edges = self
-                .frames
-                .iter()
-                .flat_map(|frame| [frame.place.start, frame.place.end]);
+            let edges = self.frames.iter().flat_map(|frame| [frame.place.start, frame.place.end]);
             let around = edges.flat_map(|edge| edge.saturating_sub(3)..edge + 60);
             let ends = (0..64).chain(self.bytes.len() - 64..self.bytes.len());
             let between = (0..self.bytes.len()).step_by(self.bytes.len() / SPREAD);
-            around
-                .chain(ends)
-                .chain(between)
-                .filter(|at| *at < self.bytes.len())
-                .collect()
+            around.chain(ends).chain(between).filter(|at| *at < self.bytes.len()).collect()
         };
         let flips = places.iter().map(|at| Change::Flip(*at));
         let changes = flips.chain(places.iter().map(|at| Change::Cut(*at)));
@@ -135,10 +128,7 @@ fn frames(bytes: &[u8]) -> Vec<Frame> {
         let length = u32::from_le_bytes(bytes[at + 4..at + 8].try_into().unwrap()) as usize;
         let place = at..at + 56 + length + 36;
         at = place.end;
-        frames.push(Frame {
-            is_batch: bytes[place.start + 56] == 3,
-            place,
-        });
+        frames.push(Frame { is_batch: bytes[place.start + 56] == 3, place });
     }
     frames
 }
@@ -154,19 +144,12 @@ fn scene() -> (SimDisk, Clients) {
     let disk = disk.restart();
     let attempt = disk.copy();
     NODE.run_process(&attempt, &mut clients.clone(), &[]).unwrap();
-    let frame = attempt
-        .trace()
-        .iter()
-        .rposition(|(what, _)| *what == "frame of the raft log")
-        .unwrap();
+    let frame = attempt.trace().iter().rposition(|(what, _)| *what == "frame of the raft log").unwrap();
     disk.fail_after(frame as u64 - 1);
     NODE.run_process(&disk, &mut clients, &[]).unwrap_err();
     let disk = disk.restart();
     for unfinished in ["covered.tmp", "log/segment-0000000000000099.log.new"] {
-        disk.create_new(&Path::new(STATE).join(unfinished))
-            .unwrap()
-            .append(b"half of it")
-            .unwrap();
+        disk.create_new(&Path::new(STATE).join(unfinished)).unwrap().append(b"half of it").unwrap();
     }
     (disk, clients)
 }
@@ -213,32 +196,16 @@ fn start(
 #[test]
 fn startup_detects_every_modified_byte_unless_listed_as_harmless() {
     let scene = scene();
-    let read = |directory: &str| {
-        files(&scene.0, Path::new(directory))
-            .into_iter()
-            .map(|path| File::read(&scene.0, path))
-    };
+    let read =
+        |directory: &str| files(&scene.0, Path::new(directory)).into_iter().map(|path| File::read(&scene.0, path));
     let files: Vec<_> = read(LEDGER).chain(read(STATE)).collect();
-    let last = files
-        .iter()
-        .filter(|file| !file.frames.is_empty())
-        .map(|file| &file.path)
-        .max()
-        .unwrap();
-    let all: Vec<_> = files
-        .iter()
-        .flat_map(|file| file.changes().into_iter().map(move |change| (file, change)))
-        .collect();
+    let last = files.iter().filter(|file| !file.frames.is_empty()).map(|file| &file.path).max().unwrap();
+    let all: Vec<_> =
+        files.iter().flat_map(|file| file.changes().into_iter().map(move |change| (file, change))).collect();
     println!("{} changes of {} files", all.len(), files.len());
     let results = for_all(&all, |(file, change)| start(&scene, file, *change, file.path == *last));
     let wrong: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).collect();
-    assert!(
-        wrong.is_empty(),
-        "{} of {}: {:#?}",
-        wrong.len(),
-        all.len(),
-        &wrong[..wrong.len().min(60)]
-    );
+    assert!(wrong.is_empty(), "{} of {}: {:#?}", wrong.len(), all.len(), &wrong[..wrong.len().min(60)]);
     let listed: BTreeSet<_> = results.iter().filter_map(|result| *result.as_ref().unwrap()).collect();
     assert_eq!(listed.len(), 7, "{listed:?}");
 }
@@ -258,8 +225,5 @@ fn modified_last_entry_of_completed_chunk_is_detected() {
     let results = for_all(&changes, |change| start(&scene, &file, *change, false));
     let wrong: Vec<_> = results.into_iter().filter_map(Result::err).collect();
     assert!(wrong.is_empty(), "{wrong:#?}");
-    assert!(
-        NODE.run_process(&scene.0, &mut scene.1.clone(), &[]).is_ok(),
-        "as it was, it is accepted"
-    );
+    assert!(NODE.run_process(&scene.0, &mut scene.1.clone(), &[]).is_ok(), "as it was, it is accepted");
 }

@@ -10,16 +10,8 @@ use super::simulated::{Clients, Node, SimulatedProcessFailure, Write, for_all, o
 /// Number of random disk states that are tried for each power loss.
 const OUTCOMES_PER_CRASH: u64 = 3;
 
-const FIRST: [Write; 3] = [
-    ("a", |write| write),
-    ("b", |write| write.with_snapshot()),
-    ("c", |write| write),
-];
-const SECOND: [Write; 3] = [
-    ("d", |write| write.with_chunk_after()),
-    ("e", |write| write),
-    ("f", |write| write),
-];
+const FIRST: [Write; 3] = [("a", |write| write), ("b", |write| write.with_snapshot()), ("c", |write| write)];
+const SECOND: [Write; 3] = [("d", |write| write.with_chunk_after()), ("e", |write| write), ("f", |write| write)];
 
 static NODE: LazyLock<Node> = LazyLock::new(Node::new);
 
@@ -40,12 +32,7 @@ fn scenes() -> Vec<Scene> {
     for writes in [&FIRST[..], &SECOND[..], &[]] {
         let before = (disk.copy(), clients.clone());
         NODE.run_process(&disk, &mut clients, writes).unwrap();
-        scenes.push(Scene {
-            disk: before.0,
-            clients: before.1,
-            writes,
-            operations: disk.operations(),
-        });
+        scenes.push(Scene { disk: before.0, clients: before.1, writes, operations: disk.operations() });
         disk = disk.restart();
     }
     scenes
@@ -73,9 +60,7 @@ fn crash(scene: &Scene, operation: u64, omitted: Option<&'static str>) -> Result
         if let Err(SimulatedProcessFailure::Stopped(why)) =
             told(NODE.run_process(&left, &mut clients, &[("last", |write| write)]))?
         {
-            return Err(format!(
-                "before operation {operation}, seed {seed}: a good disk is refused: {why}"
-            ));
+            return Err(format!("before operation {operation}, seed {seed}: a good disk is refused: {why}"));
         }
     }
     Ok(())
@@ -83,10 +68,7 @@ fn crash(scene: &Scene, operation: u64, omitted: Option<&'static str>) -> Result
 
 /// Returns every pair of scene and disk operation.
 fn places(scenes: &[Scene]) -> Vec<(&Scene, u64)> {
-    scenes
-        .iter()
-        .flat_map(|scene| (0..scene.operations).map(move |at| (scene, at)))
-        .collect()
+    scenes.iter().flat_map(|scene| (0..scene.operations).map(move |at| (scene, at))).collect()
 }
 
 #[test]
@@ -95,10 +77,8 @@ fn startup_survives_power_loss_at_every_disk_operation() {
     let all = places(&scenes);
     assert!(all.len() > 150, "{} operations", all.len());
     let tried: Vec<_> = all.iter().step_by(one_in(20)).collect();
-    let wrong: Vec<_> = for_all(&tried, |(scene, at)| crash(scene, *at, None))
-        .into_iter()
-        .filter_map(Result::err)
-        .collect();
+    let wrong: Vec<_> =
+        for_all(&tried, |(scene, at)| crash(scene, *at, None)).into_iter().filter_map(Result::err).collect();
     assert!(wrong.is_empty(), "{} of {}: {wrong:#?}", wrong.len(), tried.len());
 }
 
@@ -109,11 +89,7 @@ fn every_sync_during_startup_is_necessary() {
     // Try the last disk operations of each run first, because the later the power fails, the more likely it is that a
     // missing sync loses data.
     all.sort_by_key(|(scene, at)| scene.operations - at);
-    for what in [
-        "content of a replaced file",
-        "name of a replaced file",
-        "name of a directory above the ledger",
-    ] {
+    for what in ["content of a replaced file", "name of a replaced file", "name of a directory above the ledger"] {
         let is_noticed = all
             .chunks(4)
             .any(|some| for_all(some, |(scene, at)| crash(scene, *at, Some(what)).is_err()).contains(&true));

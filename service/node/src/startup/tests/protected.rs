@@ -24,10 +24,7 @@ pub(crate) struct Guest {
 
 impl Guest {
     pub(crate) fn new() -> Self {
-        Self {
-            chip: Arc::new(Chip::new().unwrap()),
-            claims: Claims::default(),
-        }
+        Self { chip: Arc::new(Chip::new().unwrap()), claims: Claims::default() }
     }
 
     /// Returns the same guest with a different version of the security processor's firmware.
@@ -57,27 +54,14 @@ impl Guest {
     /// Returns the guest as a node sees it with direct access to evidence and derived keys.
     pub(crate) fn direct_access(&self) -> Option<attestation::Guest> {
         let guest = Arc::new(self.clone());
-        Some(attestation::Guest {
-            source: guest.clone(),
-            processor: Some(guest),
-            given: None,
-            chain_file: None,
-        })
+        Some(attestation::Guest { source: guest.clone(), processor: Some(guest), given: None, chain_file: None })
     }
 }
 
 impl Source for Guest {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
-        let report = self
-            .chip
-            .report(&self.claims, &report_data_of(public_key_pem, nonce))
-            .unwrap();
-        let evidence = Caci {
-            report,
-            chain: self.chip.chain(),
-            uvm_endorsements: None,
-            endorsed_tcb: None,
-        };
+        let report = self.chip.report(&self.claims, &report_data_of(public_key_pem, nonce)).unwrap();
+        let evidence = Caci { report, chain: self.chip.chain(), uvm_endorsements: None, endorsed_tcb: None };
         Box::pin(std::future::ready(Ok(Document::Caci(evidence))))
     }
 }
@@ -88,10 +72,7 @@ struct Agent(Guest);
 impl Source for Agent {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
         if nonce.is_some() {
-            let refused = EvidenceError::NoNonce {
-                place: "the agent".into(),
-                why: "it binds the key alone",
-            };
+            let refused = EvidenceError::NoNonce { place: "the agent".into(), why: "it binds the key alone" };
             return Box::pin(std::future::ready(Err(refused)));
         }
         self.0.evidence(public_key_pem, None)
@@ -108,9 +89,7 @@ impl DerivedKeys for Guest {
             tcb: inputs.tcb.to_le_bytes(),
         };
         let key = self.chip.derive_key(&self.claims, &request);
-        key.map(Zeroizing::new).map_err(|refusal| EvidenceError::DerivedKey {
-            why: format!("{refusal:?}"),
-        })
+        key.map(Zeroizing::new).map_err(|refusal| EvidenceError::DerivedKey { why: format!("{refusal:?}") })
     }
 
     fn vmpl(&self) -> evidence::Result<u32> {
@@ -120,10 +99,7 @@ impl DerivedKeys for Guest {
 
 impl Fixture {
     fn in_guest(guest: &Guest) -> Self {
-        Self {
-            guest: guest.direct_access(),
-            ..Self::new()
-        }
+        Self { guest: guest.direct_access(), ..Self::new() }
     }
 }
 
@@ -140,50 +116,21 @@ async fn d31_tee_node_restarts_with_same_keys_and_new_evidence() {
     let service = first.identity.service_key.public().clone();
     drop(first);
     assert!(!fixture.state("sealing.key").exists());
-    for (path, content) in fixture
-        .image()
-        .into_iter()
-        .filter_map(|(path, content)| Some((path, content?)))
-    {
+    for (path, content) in fixture.image().into_iter().filter_map(|(path, content)| Some((path, content?))) {
         let has = |needle: &[u8]| content.windows(needle.len()).any(|window| window == needle);
         assert!(!has(&scalar) && !has(b"PRIVATE KEY"), "{}", path.display());
     }
 
     let again = fixture.start().await.unwrap();
-    assert_eq!(
-        (&again.node.node_id, again.identity.service_key.public()),
-        (&id, &service)
-    );
+    assert_eq!((&again.node.node_id, again.identity.service_key.public()), (&id, &service));
     assert_eq!(again.node.resume, ResumeMode::Witnessed);
-    let record = again
-        .replica
-        .committed()
-        .state
-        .get(tables::NODES_INFO, id.as_bytes())
-        .unwrap()
-        .value
-        .clone();
+    let record = again.replica.committed().state.get(tables::NODES_INFO, id.as_bytes()).unwrap().value.clone();
     let record: Value = serde_json::from_slice(&record).unwrap();
-    let recorded = BASE64_STANDARD
-        .decode(record["quote_info"]["quote"].as_str().unwrap())
-        .unwrap();
-    assert!(
-        recorded == again.node.quote.raw && recorded != quote,
-        "the ledger has the evidence of this start"
-    );
-    let evidence = Caci {
-        report: recorded,
-        chain: guest.chip.chain(),
-        uvm_endorsements: None,
-        endorsed_tcb: None,
-    };
-    let proven = Verifier::new(0)
-        .verify(&Document::Caci(evidence), &mut Trail::new())
-        .unwrap();
-    assert_eq!(
-        proven.bound.check_key(again.identity.node_key.public().spki_der()),
-        Ok(())
-    );
+    let recorded = BASE64_STANDARD.decode(record["quote_info"]["quote"].as_str().unwrap()).unwrap();
+    assert!(recorded == again.node.quote.raw && recorded != quote, "the ledger has the evidence of this start");
+    let evidence = Caci { report: recorded, chain: guest.chip.chain(), uvm_endorsements: None, endorsed_tcb: None };
+    let proven = Verifier::new(0).verify(&Document::Caci(evidence), &mut Trail::new()).unwrap();
+    assert_eq!(proven.bound.check_key(again.identity.node_key.public().spki_der()), Ok(()));
     again.replica.stop().await.unwrap();
 }
 
@@ -207,21 +154,13 @@ async fn only_same_guest_on_same_cpu_can_unseal_keys() {
     for (change, other) in &others {
         fixture.guest = other.direct_access();
         let why = fixture.start_error().await;
-        assert!(
-            why.contains(SEALED_KEY) && why.contains("this guest cannot unseal its keys"),
-            "{change}: {why}"
-        );
+        assert!(why.contains(SEALED_KEY) && why.contains("this guest cannot unseal its keys"), "{change}: {why}");
         assert!(why.contains("`command.type` to Recover"), "{why}");
     }
     // A plaintext sealing key planted by the host must be ignored.
     fixture.guest = others[0].1.direct_access();
     fs::write(fixture.state("sealing.key"), [7; 32]).unwrap();
-    assert!(
-        fixture
-            .start_error()
-            .await
-            .contains("this guest cannot unseal its keys")
-    );
+    assert!(fixture.start_error().await.contains("this guest cannot unseal its keys"));
     fixture.remove(&fixture.state("sealing.key"));
 
     fixture.guest = guest.direct_access();
@@ -309,12 +248,7 @@ async fn keys_are_resealed_after_firmware_update() {
     let after = fs::read_to_string(fixture.state(SEALED_KEY)).unwrap();
     assert!(after.contains("db19000000000004"), "{after}");
     fixture.guest = guest.direct_access();
-    assert!(
-        fixture
-            .start_error()
-            .await
-            .contains("failed to derive a key for this guest")
-    );
+    assert!(fixture.start_error().await.contains("failed to derive a key for this guest"));
 }
 
 #[tokio::test]
@@ -339,12 +273,7 @@ async fn sealing_key_from_before_firmware_update_opens_no_later_file() {
     assert!(is_sealed(old_keystore.encryption_key().map(drop)));
     let kept = open(&updated, &fixture).encryption_key().unwrap().unwrap();
     assert_eq!(kept.public, pair.public);
-    assert!(
-        !fixture
-            .image()
-            .keys()
-            .any(|path| path.extension() == Some("new".as_ref()))
-    );
+    assert!(!fixture.image().keys().any(|path| path.extension() == Some("new".as_ref())));
 
     fs::write(fixture.state(SEALED_KEY), old_file).unwrap();
     assert!(fixture.start_error().await.contains("cannot decrypt the file"));
@@ -369,10 +298,7 @@ fn sealing_key_for_less_privileged_vmpl_is_refused() {
     Keystore::sealed(Arc::new(RealDisk), directory.path().into(), &wrapping).unwrap();
     let unseal = |guest: &Guest| Keystore::unseal(Arc::new(RealDisk), directory.path().into(), guest).map(drop);
     let why = unseal(&guest).unwrap_err().to_string();
-    assert!(
-        why.contains("sealed for VMPL 3, but this guest runs at VMPL 0"),
-        "{why}"
-    );
+    assert!(why.contains("sealed for VMPL 3, but this guest runs at VMPL 0"), "{why}");
     unseal(&guest.changed(|guest| guest.claims.vmpl = 3)).unwrap();
 }
 
@@ -427,23 +353,11 @@ async fn corrupt_sealing_key_is_rejected_by_name() {
         let why = fixture.start_error().await;
         assert!(why.contains(SEALED_KEY), "byte {at}: {why}");
     }
-    let later = String::from_utf8(good.clone())
-        .unwrap()
-        .replace("\"format\":1", "\"format\":2");
+    let later = String::from_utf8(good.clone()).unwrap().replace("\"format\":1", "\"format\":2");
     fs::write(&file, later).unwrap();
-    assert!(
-        fixture
-            .start_error()
-            .await
-            .contains("uses format 2, but this cgs version supports format 1")
-    );
+    assert!(fixture.start_error().await.contains("uses format 2, but this cgs version supports format 1"));
     fixture.remove(&file);
-    assert!(
-        fixture
-            .start_error()
-            .await
-            .contains("only existed in the memory of a previous SEV-SNP node")
-    );
+    assert!(fixture.start_error().await.contains("only existed in the memory of a previous SEV-SNP node"));
     fs::write(&file, good).unwrap();
     assert_eq!(fixture.run().await, service);
 }
@@ -458,9 +372,7 @@ fn tee_restart_survives_power_loss_at_every_disk_operation() {
     after.guest = guest.with_firmware(0x19).direct_access();
     let disk = SimDisk::new();
     let mut clients = Clients::default();
-    before
-        .run_process(&disk, &mut clients, &[("a", |write| write)])
-        .unwrap();
+    before.run_process(&disk, &mut clients, &[("a", |write| write)]).unwrap();
     let disk = disk.restart();
     let whole = disk.copy();
     after.run_process(&whole, &mut clients.clone(), &[]).unwrap();
@@ -472,11 +384,7 @@ fn tee_restart_survives_power_loss_at_every_disk_operation() {
         if let Err(SimulatedProcessFailure::Lost(lost)) = after.run_process(&interrupted, &mut clients.clone(), &[]) {
             return Err(format!("before operation {operation}: {lost}"));
         }
-        let next = after.run_process(
-            &interrupted.crash(*operation),
-            &mut clients.clone(),
-            &[("last", |write| write)],
-        );
+        let next = after.run_process(&interrupted.crash(*operation), &mut clients.clone(), &[("last", |write| write)]);
         next.map_err(|end| format!("before operation {operation}: the next start: {end:?}"))
     });
     let wrong: Vec<_> = wrong.into_iter().filter_map(Result::err).collect();
@@ -487,20 +395,9 @@ fn tee_restart_survives_power_loss_at_every_disk_operation() {
 async fn d80_joining_node_accepts_only_a_key_that_its_own_program_generated() {
     let config = config::Config::parse(&Fixture::new().config.to_string()).unwrap();
     let guest = Guest::new();
-    let attest = async |guest: &Guest| {
-        guest
-            .direct_access()
-            .unwrap()
-            .attest(&config, None, None)
-            .await
-            .unwrap()
-    };
+    let attest = async |guest: &Guest| guest.direct_access().unwrap().attest(&config, None, None).await.unwrap();
     let founder = attest(&guest).await;
-    let attester = new_key::Attester {
-        guest: &guest.direct_access().unwrap(),
-        node: &founder,
-        config: &config,
-    };
+    let attester = new_key::Attester { guest: &guest.direct_access().unwrap(), node: &founder, config: &config };
     let node_key = founder.node_key().unwrap();
     let key = new_key::NewKey::generate().unwrap();
     let key = key.with_origin(Some(attester), node_key.public(), None).await.unwrap();

@@ -72,10 +72,7 @@ async fn service_with_intact_keys_is_restarted_instead_of_recovered() {
     let log = fixture.state("log");
     fs::rename(&log, fixture.path("log")).unwrap();
     let why = fixture.start_error().await;
-    assert!(
-        why.contains("previous_service_identity_file") && why.contains("Raft log"),
-        "{why}"
-    );
+    assert!(why.contains("previous_service_identity_file") && why.contains("Raft log"), "{why}");
     fixture.set_recover(Some(&earlier));
     let output = fixture.config["command"]["service_certificate_file"].take();
     fixture.config["command"]["service_certificate_file"] = json!(fixture.path("absent/service_cert.pem"));
@@ -123,12 +120,7 @@ fn scene() -> (SimDisk, Clients) {
     let mut clients = Clients::default();
     NODE.open(&disk, &mut clients);
     let disk = disk.restart();
-    NODE.run_process(
-        &disk,
-        &mut clients,
-        &[("a", |write| write.with_chunk_after()), ("b", |write| write)],
-    )
-    .unwrap();
+    NODE.run_process(&disk, &mut clients, &[("a", |write| write.with_chunk_after()), ("b", |write| write)]).unwrap();
     let disk = disk.restart();
     disk.remove(&Path::new(STATE).join("sealing.key")).unwrap();
     // Add an encryption key file, as if another node had asked to join. Without the sealing key, the file can no longer
@@ -147,17 +139,11 @@ fn interrupt((disk, clients): &(SimDisk, Clients), operation: u64) -> Result<(),
         return Err(format!("before operation {operation}: {lost}"));
     }
     for seed in 0..3 {
-        let left = if seed == 0 {
-            interrupted.copy().restart()
-        } else {
-            interrupted.copy().crash(operation + seed)
-        };
+        let left = if seed == 0 { interrupted.copy().restart() } else { interrupted.copy().crash(operation + seed) };
         match NODE.run_process(&left.copy(), &mut clients.clone(), &[]) {
             Err(SimulatedProcessFailure::Stopped(why)) if why.contains("Recover") => {}
             other => {
-                return Err(format!(
-                    "before operation {operation}, seed {seed}: an ordinary start: {other:?}"
-                ));
+                return Err(format!("before operation {operation}, seed {seed}: an ordinary start: {other:?}"));
             }
         }
         let next = RECOVERING.run_process(&left, &mut clients.clone(), &[("last", |write| write)]);
@@ -173,9 +159,7 @@ fn recovery_survives_power_loss_at_every_disk_operation() {
     RECOVERING.run_process(&whole, &mut scene.1.clone(), &[]).unwrap();
     let operations: Vec<u64> = (0..whole.operations()).step_by(one_in(3)).collect();
     assert!(operations.len() > 15, "{} operations", operations.len());
-    let wrong: Vec<_> = for_all(&operations, |operation| interrupt(&scene, *operation))
-        .into_iter()
-        .filter_map(Result::err)
-        .collect();
+    let wrong: Vec<_> =
+        for_all(&operations, |operation| interrupt(&scene, *operation)).into_iter().filter_map(Result::err).collect();
     assert!(wrong.is_empty(), "{} of {}: {wrong:#?}", wrong.len(), operations.len());
 }

@@ -70,11 +70,7 @@ impl Node {
         // a previous service when a test uses another simulated disk.
         fixture.config["command"]["service_certificate_file"] = json!("/dev/null");
         let config = Arc::new(Config::parse(&fixture.config.to_string()).unwrap());
-        Self {
-            config,
-            guest: None,
-            _place: fixture,
-        }
+        Self { config, guest: None, _place: fixture }
     }
 
     /// Runs one node process, which starts, performs `writes` and stops.
@@ -104,10 +100,7 @@ impl Node {
         runtime().block_on(async {
             let started = self.write(disk, clients, writes).await.unwrap();
             let raft = started.replica.raft().wait(Some(Duration::from_secs(10)));
-            let is_cut = raft.metrics(
-                |now| now.purged.is_some() && now.purged == now.last_applied,
-                "the log is cut",
-            );
+            let is_cut = raft.metrics(|now| now.purged.is_some() && now.purged == now.last_applied, "the log is cut");
             is_cut.await.unwrap();
             started.replica.stop().await.unwrap();
         });
@@ -120,16 +113,11 @@ impl Node {
         writes: &[Write],
     ) -> Result<StartedNode, SimulatedProcessFailure> {
         let disk = Arc::new(disk.clone());
-        let machine = Machine {
-            disk,
-            segment_bytes: 16 << 10,
-            background: Background::Inline,
-            guest: self.guest.clone(),
-        };
+        let machine =
+            Machine { disk, segment_bytes: 16 << 10, background: Background::Inline, guest: self.guest.clone() };
         let digest = tokio::task::spawn_blocking(String::new);
-        let started = start(machine, &self.config, &|_| Ok(()), digest, Links::default(), NOW)
-            .await
-            .map_err(stopped)?;
+        let started =
+            start(machine, &self.config, &|_| Ok(()), digest, Links::default(), NOW).await.map_err(stopped)?;
         clients.check(&started).map_err(SimulatedProcessFailure::Lost)?;
         for (key, kind) in writes {
             let mut tx = Tx::new(started.replica.state());
@@ -142,10 +130,7 @@ impl Node {
 }
 
 fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .unwrap()
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
 }
 
 impl Clients {
@@ -161,12 +146,8 @@ impl Clients {
             return Err("another service is in the fixture of this one".into());
         }
         let committed = started.replica.committed();
-        let is_there = |key: &str, written| {
-            committed
-                .state
-                .get(MAP, key.as_bytes())
-                .is_some_and(|found| found.written == written)
-        };
+        let is_there =
+            |key: &str, written| committed.state.get(MAP, key.as_bytes()).is_some_and(|found| found.written == written);
         match self.answered.iter().find(|(key, written)| !is_there(key, *written)) {
             Some((key, written)) => Err(format!("{key} was answered with {written} and is lost")),
             None => Ok(()),
@@ -175,30 +156,14 @@ impl Clients {
 }
 
 pub(super) fn files(disk: &dyn Disk, directory: &Path) -> Vec<PathBuf> {
-    let paths = disk
-        .list(directory)
-        .unwrap()
-        .into_iter()
-        .map(|name| directory.join(name));
-    paths
-        .flat_map(|path| {
-            if disk.list(&path).is_ok() {
-                files(disk, &path)
-            } else {
-                vec![path]
-            }
-        })
-        .collect()
+    let paths = disk.list(directory).unwrap().into_iter().map(|name| directory.join(name));
+    paths.flat_map(|path| if disk.list(&path).is_ok() { files(disk, &path) } else { vec![path] }).collect()
 }
 
 /// Returns the step size with which an exhaustive test samples its cases. That is `many` by default, or 1 (every case)
 /// if `EVERY_PLACE=1`, which `cargo xtask seeds` sets.
 pub(crate) fn one_in(many: usize) -> usize {
-    if std::env::var_os("EVERY_PLACE").is_some() {
-        1
-    } else {
-        many
-    }
+    if std::env::var_os("EVERY_PLACE").is_some() { 1 } else { many }
 }
 
 /// Runs `work` for every item in parallel on all CPUs, and returns the results in arbitrary order.

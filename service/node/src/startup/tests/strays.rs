@@ -10,11 +10,7 @@ impl Fixture {
         let started = self.start().await.unwrap();
         let mut tx = Tx::new(started.replica.state());
         tx.put("public:test.values", "k", "v");
-        started
-            .replica
-            .submit(PendingTransaction::new(tx, [0; 32]).with_chunk_after())
-            .await
-            .unwrap();
+        started.replica.submit(PendingTransaction::new(tx, [0; 32]).with_chunk_after()).await.unwrap();
         started.replica.stop().await.unwrap();
         let names = RealDisk.list(&self.path(LEDGER)).unwrap();
         names.into_iter().find(|name| name.ends_with(".committed")).unwrap()
@@ -54,11 +50,7 @@ async fn chunk_copies_in_ledger_directory_are_left_alone() {
     }
     assert_eq!(fixture.run().await, founded);
     for copy in &copies {
-        assert_eq!(
-            fs::read(fixture.path(LEDGER).join(copy)).unwrap(),
-            whole[..whole.len() / 2],
-            "{copy}"
-        );
+        assert_eq!(fs::read(fixture.path(LEDGER).join(copy)).unwrap(), whole[..whole.len() / 2], "{copy}");
     }
 }
 
@@ -71,10 +63,7 @@ async fn renamed_chunk_is_reported_by_name() {
     fs::rename(&chunk, &renamed).unwrap();
     let why = fixture.start_error().await;
     assert!(why.contains(renamed.file_name().unwrap().to_str().unwrap()), "{why}");
-    assert!(
-        why.contains("under its original name") && !why.contains("copy"),
-        "{why}"
-    );
+    assert!(why.contains("under its original name") && !why.contains("copy"), "{why}");
     fs::remove_file(&renamed).unwrap();
     assert!(fixture.start_error().await.contains("chunk"));
 }

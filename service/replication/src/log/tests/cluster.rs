@@ -33,10 +33,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, _: &BasicNode) -> Peer {
-        Peer {
-            network: self.clone(),
-            id: target,
-        }
+        Peer { network: self.clone(), id: target }
     }
 }
 
@@ -93,9 +90,7 @@ async fn start(id: u64, dir: PathBuf, network: &Network, machine: Machine) -> No
     };
     let (log, _) = SegmentLog::open(Arc::new(RealDisk), dir, options(16 * 1024)).unwrap();
     let config = Arc::new(config.validate().unwrap());
-    let raft = Raft::new(id, config, network.clone(), log, machine.clone())
-        .await
-        .unwrap();
+    let raft = Raft::new(id, config, network.clone(), log, machine.clone()).await.unwrap();
     network.0.lock().unwrap().insert(id, raft.clone());
     Node { raft, machine }
 }
@@ -138,9 +133,7 @@ fn distinct(machine: &Machine) -> Vec<Batch> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_batches_survive_leader_loss() {
-    tokio::time::timeout(Duration::from_secs(60), lose_the_leader())
-        .await
-        .unwrap();
+    tokio::time::timeout(Duration::from_secs(60), lose_the_leader()).await.unwrap();
 }
 
 async fn lose_the_leader() {
@@ -180,9 +173,6 @@ async fn lose_the_leader() {
         node.raft.shutdown().await.unwrap();
         let (log, opened) = SegmentLog::open(Arc::new(RealDisk), dir(id), options(16 * 1024)).unwrap();
         assert_eq!(opened.torn_frame, None);
-        assert!(
-            opened.segments < 12 && log.purged().is_some(),
-            "purged segments are removed: {opened:?}"
-        );
+        assert!(opened.segments < 12 && log.purged().is_some(), "purged segments are removed: {opened:?}");
     }
 }

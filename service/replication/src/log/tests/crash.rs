@@ -17,11 +17,7 @@ struct LogContents {
 
 impl LogContents {
     fn from_log(log: &SegmentLog) -> Self {
-        Self {
-            vote: log.vote(),
-            purged: log.purged(),
-            entries: log.entries().collect(),
-        }
+        Self { vote: log.vote(), purged: log.purged(), entries: log.entries().collect() }
     }
 
     fn last(&self) -> Option<LogId> {
@@ -104,19 +100,11 @@ fn run(seed: u64, ignored: Option<&'static str>) -> Result<BTreeSet<&'static str
     if let Some(what) = ignored {
         disk.ignore_syncs(what);
     }
-    let nothing = LogContents {
-        vote: None,
-        purged: None,
-        entries: Vec::new(),
-    };
+    let nothing = LogContents { vote: None, purged: None, entries: Vec::new() };
     let mut allowed = [nothing.clone(), nothing];
     for _ in 0..6 {
         // Some crashes happen while the log is being opened.
-        disk.fail_after(if random.u64(..4) == 0 {
-            random.u64(..12)
-        } else {
-            random.u64(..150)
-        });
+        disk.fail_after(if random.u64(..4) == 0 { random.u64(..12) } else { random.u64(..150) });
         let opened = open(&disk, 2048);
         if let Ok((mut log, _)) = opened {
             let seen = LogContents::from_log(&log);
@@ -128,11 +116,7 @@ fn run(seed: u64, ignored: Option<&'static str>) -> Result<BTreeSet<&'static str
             return Err(format!("seed {seed}: {}", opened.err().unwrap()));
         }
         // Simulate either a killed process or a power loss.
-        disk = if random.u64(..3) == 0 {
-            disk.restart()
-        } else {
-            disk.crash(random.u64(..))
-        };
+        disk = if random.u64(..3) == 0 { disk.restart() } else { disk.crash(random.u64(..)) };
     }
     Ok(disk.syncs_seen())
 }

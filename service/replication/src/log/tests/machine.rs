@@ -56,10 +56,7 @@ impl State {
 
     fn current(&self) -> Option<Snapshot<TypeConfig>> {
         let (meta, bytes) = self.snapshot.clone()?;
-        Some(Snapshot {
-            meta,
-            snapshot: Box::new(Cursor::new(bytes)),
-        })
+        Some(Snapshot { meta, snapshot: Box::new(Cursor::new(bytes)) })
     }
 }
 

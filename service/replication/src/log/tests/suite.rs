@@ -23,9 +23,7 @@ struct ReopeningLog {
 impl ReopeningLog {
     fn log(&self) -> SegmentLog {
         // Small segments, so that the suite often crosses segment boundaries.
-        SegmentLog::open(Arc::new(RealDisk), self.dir.clone(), options(700))
-            .unwrap()
-            .0
+        SegmentLog::open(Arc::new(RealDisk), self.dir.clone(), options(700)).unwrap().0
     }
 }
 
@@ -83,9 +81,7 @@ struct ReopeningLogBuilder;
 impl StoreBuilder<TypeConfig, ReopeningLog, Machine, TempDir> for ReopeningLogBuilder {
     async fn build(&self) -> Result<(TempDir, ReopeningLog, Machine), StorageError<u64>> {
         let root = tempfile::tempdir().unwrap();
-        let log = ReopeningLog {
-            dir: root.path().join("log"),
-        };
+        let log = ReopeningLog { dir: root.path().join("log") };
         Ok((root, log, Machine::default()))
     }
 }
@@ -95,10 +91,7 @@ struct SegmentLogBuilder;
 impl StoreBuilder<TypeConfig, SegmentLog, Machine, TempDir> for SegmentLogBuilder {
     async fn build(&self) -> Result<(TempDir, SegmentLog, Machine), StorageError<u64>> {
         let root = tempfile::tempdir().unwrap();
-        let log = ReopeningLog {
-            dir: root.path().join("log"),
-        }
-        .log();
+        let log = ReopeningLog { dir: root.path().join("log") }.log();
         Ok((root, log, Machine::default()))
     }
 }

@@ -12,8 +12,7 @@ fn log() -> SimDisk {
     let (mut log, _) = open(&disk, SEGMENT).unwrap();
     log.set_vote(Vote::new(1, 1)).unwrap();
     for index in 0..8 {
-        log.append_entries(vec![entry(1, index, vec![index as u8 + 1; 70])])
-            .unwrap();
+        log.append_entries(vec![entry(1, index, vec![index as u8 + 1; 70])]).unwrap();
     }
     disk
 }
@@ -31,9 +30,7 @@ fn change(disk: &SimDisk, number: u64, edit: impl FnOnce(&mut Vec<u8>)) {
 
 /// Returns the offsets of all frames.
 fn frames(bytes: &[u8]) -> Vec<usize> {
-    (0..bytes.len())
-        .filter(|at| bytes[*at..].starts_with(b"cgsF"))
-        .collect()
+    (0..bytes.len()).filter(|at| bytes[*at..].starts_with(b"cgsF")).collect()
 }
 
 fn open_error(disk: &SimDisk) -> String {
@@ -55,10 +52,7 @@ fn every_flipped_bit_is_rejected_or_truncates_the_last_frame() {
                 match open(&disk, SEGMENT) {
                     Err(_) => {}
                     Ok((log, opened)) => {
-                        assert!(
-                            number == last && at >= last_frame,
-                            "segment {number}, byte {at}, bit {bit}"
-                        );
+                        assert!(number == last && at >= last_frame, "segment {number}, byte {at}, bit {bit}");
                         assert!(opened.torn_frame.is_some());
                         assert!(opened.entries >= 7);
                         assert_eq!(indexes(&log), (0..opened.entries as u64).collect::<Vec<_>>());
@@ -103,9 +97,7 @@ fn frames_cannot_be_dropped_repeated_or_reordered() {
             let end = bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1;
             starts.push(end.next_multiple_of(8));
             let mut edited = bytes[..starts[0]].to_vec();
-            order
-                .iter()
-                .for_each(|frame| edited.extend(&bytes[starts[*frame]..starts[*frame + 1]]));
+            order.iter().for_each(|frame| edited.extend(&bytes[starts[*frame]..starts[*frame + 1]]));
             edited.resize(bytes.len(), 0);
             *bytes = edited;
         });
@@ -113,13 +105,7 @@ fn frames_cannot_be_dropped_repeated_or_reordered() {
     };
     assert_eq!(splice(&[0, 1, 2, 3]), Ok(()), "the frames there are");
     let order = "frames were removed, repeated or reordered";
-    for frames in [
-        vec![0, 2, 3],
-        vec![0, 1, 1, 2, 3],
-        vec![0, 2, 1, 3],
-        vec![0, 1, 2],
-        vec![0],
-    ] {
+    for frames in [vec![0, 2, 3], vec![0, 1, 1, 2, 3], vec![0, 2, 1, 3], vec![0, 1, 2], vec![0]] {
         let refused = splice(&frames).unwrap_err();
         assert!(
             refused.contains(order) || refused.contains("does not follow the previous segment"),
@@ -141,10 +127,7 @@ fn frames_embedded_in_batch_do_not_hide_torn_frame() {
         content.extend(vec![0xaa; shift]);
         content.extend(&forged);
     }
-    let other = frame::ChainPosition {
-        number: 10_000,
-        mac: [0; 32],
-    };
+    let other = frame::ChainPosition { number: 10_000, mac: [0; 32] };
     let mut with_other_key = Vec::new();
     frame::start(&mut with_other_key);
     with_other_key.extend(b"records");
@@ -188,19 +171,13 @@ fn missing_segment_is_reported() {
     let disk = log();
     disk.remove(&path(2)).unwrap();
     let refused = open_error(&disk);
-    assert!(
-        refused.starts_with("/log/segment-0000000000000002.log is missing after log entry "),
-        "{refused}"
-    );
+    assert!(refused.starts_with("/log/segment-0000000000000002.log is missing after log entry "), "{refused}");
 
     let disk = log();
     disk.remove(&path(1)).unwrap();
     let refused = open_error(&disk);
     assert!(refused.starts_with("log entries 0 to "), "{refused}");
-    assert!(
-        refused.contains("before /log/segment-0000000000000002.log were removed"),
-        "{refused}"
-    );
+    assert!(refused.contains("before /log/segment-0000000000000002.log were removed"), "{refused}");
 }
 
 #[test]
@@ -244,10 +221,7 @@ fn rejected_log_is_not_modified() {
     change(&disk, 2, |bytes| bytes[100] ^= 1);
     let all = |disk: &SimDisk| -> Vec<Vec<u8>> {
         let names = disk.list(Path::new("/log")).unwrap();
-        names
-            .iter()
-            .map(|name| disk.read(&Path::new("/log").join(name)).unwrap())
-            .collect()
+        names.iter().map(|name| disk.read(&Path::new("/log").join(name)).unwrap()).collect()
     };
     let before = all(&disk);
     open_error(&disk);
@@ -258,8 +232,7 @@ fn rejected_log_is_not_modified() {
 fn unrelated_files_are_ignored() {
     let disk = log();
     disk.create_new(Path::new("/log/notes.txt")).unwrap();
-    disk.create_new(Path::new("/log/segment-0000000000000099.log.new"))
-        .unwrap();
+    disk.create_new(Path::new("/log/segment-0000000000000099.log.new")).unwrap();
     assert_eq!(open(&disk, SEGMENT).unwrap().1.entries, 8);
     assert!(disk.exists(Path::new("/log/notes.txt")).unwrap());
 }

@@ -33,9 +33,7 @@ fn put(disk: &SimDisk, name: &str, bytes: &[u8]) {
 fn error(keys: &Keys, disk: &Arc<SimDisk>, previous: Option<&Keys>) -> ReplicationError {
     let previous = previous.map(Keys::service_certificate);
     let options = keys.successor().options(disk.clone(), DIRECTORY, CHUNK);
-    replication::recover(options, previous)
-        .map(|recovered| recovered.last())
-        .unwrap_err()
+    replication::recover(options, previous).map(|recovered| recovered.last()).unwrap_err()
 }
 
 /// Runs a full recovery and checks all writes up to the recovered end. Returns the last recovered transaction and the
@@ -43,16 +41,8 @@ fn error(keys: &Keys, disk: &Arc<SimDisk>, previous: Option<&Keys>) -> Replicati
 async fn recover_and_check(world: &World, disk: &Arc<SimDisk>) -> (TxId, Option<replication::DiscardedTail>) {
     let mut next = world.keys.successor();
     let previous = world.keys.service_certificate();
-    let recovering = next
-        .recover(disk.clone(), DIRECTORY, CHUNK, Some(previous))
-        .await
-        .unwrap();
-    next.complete(
-        &recovering.replica,
-        &latest(&world.keys.secrets.up_to(recovering.last.seqno)),
-    )
-    .await
-    .unwrap();
+    let recovering = next.recover(disk.clone(), DIRECTORY, CHUNK, Some(previous)).await.unwrap();
+    next.complete(&recovering.replica, &latest(&world.keys.secrets.up_to(recovering.last.seqno))).await.unwrap();
     world.check_up_to(&recovering.replica.committed().state, recovering.last);
     recovering.replica.stop().await.unwrap();
     next.secrets = (*recovering.replica.secrets()).clone();
@@ -66,15 +56,10 @@ async fn forge(world: &World, disk: &Arc<SimDisk>, complete: bool) {
     let mut secrets = world.keys.secrets.clone();
     let chunk_size = if complete { CHUNK } else { u64::MAX };
     let opened = open(world.keys.options(disk.clone(), DIRECTORY, chunk_size), &secrets, &[]).unwrap();
-    secrets
-        .push(opened.last().seqno + 1, crypto::AesKey::generate().unwrap())
-        .unwrap();
+    secrets.push(opened.last().seqno + 1, crypto::AesKey::generate().unwrap()).unwrap();
     let replica = opened.start(secrets, forger.signer()).await.unwrap();
     let forged = write(replica.committed().state.clone(), "forged", b"v");
-    replica
-        .submit(if complete { forged.with_chunk_after() } else { forged })
-        .await
-        .unwrap();
+    replica.submit(if complete { forged.with_chunk_after() } else { forged }).await.unwrap();
     replica.stop().await.unwrap();
 }
 
@@ -92,9 +77,7 @@ async fn forged_continuation_is_discarded_or_rejected() {
     forge(&world, &disk, true).await;
     let mut complete: Vec<ChunkName> = names(&disk).iter().map(|name| name.parse().unwrap()).collect();
     complete.sort();
-    let [.., before, forged] = complete[..] else {
-        panic!("{complete:?}")
-    };
+    let [.., before, forged] = complete[..] else { panic!("{complete:?}") };
     match error(&world.keys, &disk, None) {
         ReplicationError::Unrecoverable { file, last, .. } => {
             assert_eq!((file, Some(last.seqno)), (forged.to_string(), before.end));
@@ -102,13 +85,8 @@ async fn forged_continuation_is_discarded_or_rejected() {
         other => panic!("{other}"),
     }
     // Apply the remedies that the error messages suggest.
-    disk.rename(&path(forged), &path(ChunkName::open(forged.start)))
-        .unwrap();
-    assert!(
-        error(&world.keys, &disk, None)
-            .to_string()
-            .contains("remove /node/ledger.state/covered")
-    );
+    disk.rename(&path(forged), &path(ChunkName::open(forged.start))).unwrap();
+    assert!(error(&world.keys, &disk, None).to_string().contains("remove /node/ledger.state/covered"));
     disk.remove(Path::new("/node/ledger.state/covered")).unwrap();
     let (last, discarded) = recover_and_check(&world, &disk).await;
     assert_eq!((last, discarded.is_some()), (state.tx_id(), true));
@@ -120,12 +98,8 @@ async fn unfinished_recovery_is_discarded() {
     let state = world.stop().await;
     let mut unfinished = world.keys.successor();
     let recovering = unfinished.recover(world.disk(), DIRECTORY, CHUNK, None).await.unwrap();
-    let in_recovery = |disk: &SimDisk| {
-        names(disk)
-            .into_iter()
-            .filter(|name| name.ends_with(".recovery"))
-            .collect::<Vec<_>>()
-    };
+    let in_recovery =
+        |disk: &SimDisk| names(disk).into_iter().filter(|name| name.ends_with(".recovery")).collect::<Vec<_>>();
     let log_only = world.disk_copy();
     log_only.remove(&path(&in_recovery(&log_only)[0])).unwrap();
     let mut tx = kv::Tx::new(recovering.replica.committed().state.clone());
@@ -143,11 +117,7 @@ async fn unfinished_recovery_is_discarded() {
         let (last, discarded) = recover_and_check(&world, &disk).await;
         assert_eq!(last, state.tx_id());
         assert!(discarded.unwrap().last.unwrap().seqno > last.seqno);
-        assert!(
-            names(&disk).iter().all(|name| !name.ends_with(".recovery")),
-            "{:?}",
-            names(&disk)
-        );
+        assert!(names(&disk).iter().all(|name| !name.ends_with(".recovery")), "{:?}", names(&disk));
     }
 }
 
@@ -159,20 +129,14 @@ async fn ledger_with_other_service_key_is_rejected() {
     let why = error(&world.keys, &world.disk(), Some(&other)).to_string();
     let ours = world.keys.service_certificate().id();
     let theirs = other.service_certificate().id();
-    assert!(
-        why.contains(&format!("belongs to the service with key {ours}")) && why.contains(&theirs),
-        "{why}"
-    );
+    assert!(why.contains(&format!("belongs to the service with key {ours}")) && why.contains(&theirs), "{why}");
 }
 
 #[tokio::test]
 async fn missing_chunk_file_is_reported() {
     let mut world = World::new().await;
     world.stop().await;
-    let complete: Vec<String> = names(&world.disk)
-        .into_iter()
-        .filter(|name| name.ends_with(".committed"))
-        .collect();
+    let complete: Vec<String> = names(&world.disk).into_iter().filter(|name| name.ends_with(".committed")).collect();
     assert!(complete.len() >= 2);
     let mut in_order: Vec<ChunkName> = complete.iter().map(|name| name.parse().unwrap()).collect();
     in_order.sort();
@@ -185,17 +149,11 @@ async fn missing_chunk_file_is_reported() {
     assert!(first.contains("no chunk file begins at seqno 1"), "{first}");
     let last = in_order.last().unwrap();
     let missing = without(&[last.to_string()]);
-    assert!(
-        missing.contains(&format!("expected ledger_{}…", last.start)),
-        "{missing}"
-    );
+    assert!(missing.contains(&format!("expected ledger_{}…", last.start)), "{missing}");
     // If the last complete chunk and the open chunk are both missing, only the lost node's checkpoint shows that the
     // ledger used to be longer.
     let missing = without(&[last.to_string(), ChunkName::open(last.end.unwrap() + 1).to_string()]);
-    assert!(
-        missing.contains(&format!("previously reached seqno {}", last.end.unwrap())),
-        "{missing}"
-    );
+    assert!(missing.contains(&format!("previously reached seqno {}", last.end.unwrap())), "{missing}");
 }
 
 #[tokio::test]
@@ -259,11 +217,7 @@ async fn torn_open_chunk_is_truncated_at_last_signature() {
             put(&disk, name, &bytes);
             let (last, discarded) = recover_and_check(&world, &disk).await;
             assert_eq!(last.seqno, expected, "{at} of {}", good.len());
-            assert!(
-                discarded.is_some() || !is_garbage,
-                "{at} of {}: what was dropped is not reported",
-                good.len()
-            );
+            assert!(discarded.is_some() || !is_garbage, "{at} of {}: what was dropped is not reported", good.len());
         }
     }
 }

@@ -18,14 +18,8 @@ const STRIDE: u64 = 7;
 
 /// Recovers the ledger and opens the new service. Returns the last transaction if nothing failed.
 async fn run(world: &World, next: &mut Keys, disk: &SimDisk) -> Option<TxId> {
-    let recovering = next
-        .recover(Arc::new(disk.clone()), DIRECTORY, CHUNK, None)
-        .await
-        .ok()?;
-    let opened = next
-        .complete(&recovering.replica, &latest(&world.keys.secrets))
-        .await
-        .ok();
+    let recovering = next.recover(Arc::new(disk.clone()), DIRECTORY, CHUNK, None).await.ok()?;
+    let opened = next.complete(&recovering.replica, &latest(&world.keys.secrets)).await.ok();
     let stopped = recovering.replica.stop().await;
     next.secrets = (*recovering.replica.secrets()).clone();
     opened.filter(|_| stopped.is_ok())
@@ -42,40 +36,23 @@ async fn survive(world: &World, interrupted: &Keys, disk: SimDisk, opened: Optio
     }
     let is_open = restarted.is_ok();
     if opened.is_some() && !is_open {
-        return Err(format!(
-            "the open service does not restart: {}",
-            restarted.err().unwrap()
-        ));
+        return Err(format!("the open service does not restart: {}", restarted.err().unwrap()));
     }
     drop(restarted);
     // Recover again, this time without the node's keys.
     let mut last = world.keys.successor();
     let found = recover(last.options(disk.clone(), DIRECTORY, CHUNK), None).map_err(|why| why.to_string())?;
     if opened.is_some_and(|opened| found.last().seqno < opened.seqno) {
-        return Err(format!(
-            "the recovery was answered with {opened:?}, but the ledger ends at {}",
-            found.last()
-        ));
+        return Err(format!("the recovery was answered with {opened:?}, but the ledger ends at {}", found.last()));
     }
     drop(found);
-    let secrets = if is_open {
-        &interrupted.secrets
-    } else {
-        &world.keys.secrets
-    };
-    let recovering = last
-        .recover(disk.clone(), DIRECTORY, CHUNK, None)
-        .await
-        .map_err(|why| why.to_string())?;
+    let secrets = if is_open { &interrupted.secrets } else { &world.keys.secrets };
+    let recovering = last.recover(disk.clone(), DIRECTORY, CHUNK, None).await.map_err(|why| why.to_string())?;
     last.complete(&recovering.replica, &latest(secrets)).await?;
     world.check(&recovering.replica.committed().state);
     recovering.replica.stop().await?;
     last.secrets = (*recovering.replica.secrets()).clone();
-    world.check(
-        last.open(disk, DIRECTORY, CHUNK)
-            .map_err(|why| why.to_string())?
-            .state(),
-    );
+    world.check(last.open(disk, DIRECTORY, CHUNK).map_err(|why| why.to_string())?.state());
     Ok(is_open)
 }
 
@@ -93,11 +70,7 @@ async fn crash_at_any_recovery_operation_loses_nothing() {
         let mut next = world.keys.successor();
         let opened = run(&world, &mut next, &disk).await;
         let step = whole.trace()[operation as usize].clone();
-        for left in [
-            disk.copy(),
-            disk.copy().crash(operation),
-            disk.copy().crash(operation + 1000),
-        ] {
+        for left in [disk.copy(), disk.copy().crash(operation), disk.copy().crash(operation + 1000)] {
             match survive(&world, &next, left, opened).await {
                 Ok(true) => open += 1,
                 Ok(false) => unfinished += 1,

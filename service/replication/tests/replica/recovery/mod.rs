@@ -27,10 +27,8 @@ async fn recovered_service_has_all_tables_and_receipts() {
     // Only the chunk files survive.
     let disk = world.ledger_files();
     let mut next = world.keys.successor();
-    let recovering = next
-        .recover(disk.clone(), DIRECTORY, CHUNK, Some(world.keys.service_certificate()))
-        .await
-        .unwrap();
+    let recovering =
+        next.recover(disk.clone(), DIRECTORY, CHUNK, Some(world.keys.service_certificate())).await.unwrap();
     let replica = recovering.replica;
     assert_eq!((recovering.last, recovering.discarded), (state.tx_id(), None));
     assert_eq!(replica.missing_private(), Some(state.tx_id()));
@@ -39,52 +37,25 @@ async fn recovered_service_has_all_tables_and_receipts() {
     assert!(recovered.maps().all(|(name, _)| kv::is_public(name)));
     let changed = |name: &str| name.starts_with("public:test.") && recovered.changed(name) == state.changed(name);
     assert!(
-        state
-            .maps()
-            .filter(public)
-            .filter(|(name, _)| name.starts_with("public:test."))
-            .all(|(name, _)| changed(name))
+        state.maps().filter(public).filter(|(name, _)| name.starts_with("public:test.")).all(|(name, _)| changed(name))
     );
 
     // Transactions that use private tables are rejected until those tables are restored.
     let refused = replica.submit(write(recovered.clone(), "early", b"v")).await;
     assert!(matches!(refused, Err(SubmitError::PrivateMissing)), "{refused:?}");
     assert!(replica.receipt(world.writes[0].1).is_err());
-    let wrong = replica
-        .read_private(latest(&next.secrets), &|_| {})
-        .map(drop)
-        .unwrap_err();
+    let wrong = replica.read_private(latest(&next.secrets), &|_| {}).map(drop).unwrap_err();
     assert!(wrong.to_string().contains("secret"), "{wrong}");
-    assert!(
-        disk.list(Path::new(LEDGER))
-            .unwrap()
-            .iter()
-            .any(|name| name.ends_with(".recovery"))
-    );
+    assert!(disk.list(Path::new(LEDGER)).unwrap().iter().any(|name| name.ends_with(".recovery")));
 
     next.complete(&replica, &latest(&world.keys.secrets)).await.unwrap();
     assert_eq!(replica.missing_private(), None);
     world.check(&replica.committed().state);
-    assert!(
-        disk.list(Path::new(LEDGER))
-            .unwrap()
-            .iter()
-            .all(|name| !name.ends_with(".recovery"))
-    );
-    assert_eq!(
-        replica.receipt(world.writes[0].1).unwrap(),
-        kept,
-        "the same receipt as from the earlier service"
-    );
-    let at = replica
-        .submit(write(replica.committed().state.clone(), "after", b"v"))
-        .await
-        .unwrap();
+    assert!(disk.list(Path::new(LEDGER)).unwrap().iter().all(|name| !name.ends_with(".recovery")));
+    assert_eq!(replica.receipt(world.writes[0].1).unwrap(), kept, "the same receipt as from the earlier service");
+    let at = replica.submit(write(replica.committed().state.clone(), "after", b"v")).await.unwrap();
     assert!(has(&replica.committed().state, "after", b"v", at));
-    assert_eq!(
-        last_record(&replica.committed().state).next_version,
-        Some(recovering.last.seqno + 1)
-    );
+    assert_eq!(last_record(&replica.committed().state).next_version, Some(recovering.last.seqno + 1));
     replica.stop().await.unwrap();
     verify(&*disk, LEDGER, next.service_certificate(), &next.secrets).unwrap();
 }
@@ -97,9 +68,7 @@ async fn recovered_service_restarts_and_recovers_again() {
     for round in 0..3 {
         let mut next = previous.successor();
         next.snapshots = (round > 0).then_some(1_000_000);
-        let recovering = next
-            .recover(world.disk(), DIRECTORY, CHUNK, Some(previous.service_certificate()))
-            .await;
+        let recovering = next.recover(world.disk(), DIRECTORY, CHUNK, Some(previous.service_certificate())).await;
         let replica = recovering.unwrap().replica;
         next.complete(&replica, &latest(&previous.secrets)).await.unwrap();
         replica.wait_for_snapshots().await;
@@ -135,14 +104,8 @@ async fn raft_log_is_recovered_without_its_key() {
         }
         let mut next = world.keys.successor();
         let recovering = next.recover(disk.clone(), DIRECTORY, CHUNK, None).await.unwrap();
-        assert_eq!(
-            (recovering.last, recovering.discarded),
-            (state.tx_id(), None),
-            "{damage:?}"
-        );
-        next.complete(&recovering.replica, &latest(&world.keys.secrets))
-            .await
-            .unwrap();
+        assert_eq!((recovering.last, recovering.discarded), (state.tx_id(), None), "{damage:?}");
+        next.complete(&recovering.replica, &latest(&world.keys.secrets)).await.unwrap();
         world.check(&recovering.replica.committed().state);
         recovering.replica.stop().await.unwrap();
     }
@@ -154,23 +117,14 @@ async fn normal_startup_rejects_unfinished_recovery() {
     world.stop().await;
     let mut next = world.keys.successor();
     let recovering = next.recover(world.disk(), DIRECTORY, CHUNK, None).await.unwrap();
-    let private = recovering
-        .replica
-        .read_private(latest(&world.keys.secrets), &|_| {})
-        .unwrap();
+    let private = recovering.replica.read_private(latest(&world.keys.secrets), &|_| {}).unwrap();
     let all = private.secrets().clone();
     recovering.replica.adopt_private(private).await.unwrap();
     recovering.replica.stop().await.unwrap();
     let since = recovering.last.seqno + 1;
     for secrets in [next.secrets.clone(), all] {
         next.secrets = secrets;
-        let why = next
-            .open(world.disk(), DIRECTORY, CHUNK)
-            .map(|opened| opened.last())
-            .unwrap_err();
-        assert!(
-            matches!(why, ReplicationError::RecoveryUnfinished { since: found } if found == since),
-            "{why}"
-        );
+        let why = next.open(world.disk(), DIRECTORY, CHUNK).map(|opened| opened.last()).unwrap_err();
+        assert!(matches!(why, ReplicationError::RecoveryUnfinished { since: found } if found == since), "{why}");
     }
 }

@@ -39,14 +39,8 @@ async fn recover(world: &World, disk: &std::sync::Arc<SimDisk>) -> (Keys, TxId) 
     let replica = recovering.replica;
     let mut tx = kv::Tx::new(replica.committed().state.clone());
     tx.put("public:test", "k", "v");
-    replica
-        .submit(replication::PendingTransaction::new(tx, [0; 32]).with_snapshot())
-        .await
-        .unwrap();
-    assert!(
-        !replica.snapshot_status().writing,
-        "no snapshot without the private tables"
-    );
+    replica.submit(replication::PendingTransaction::new(tx, [0; 32]).with_snapshot()).await.unwrap();
+    assert!(!replica.snapshot_status().writing, "no snapshot without the private tables");
     next.complete(&replica, &latest(&world.keys.secrets)).await.unwrap();
     assert_eq!(replica.wait_for_snapshots().await.taken, 1);
     world.check_up_to(&replica.committed().state, recovering.last);
@@ -68,10 +62,7 @@ async fn restart_accepts_snapshot_from_previous_identity() {
     disk.remove(&Path::new(SNAPSHOTS).join(&names[0])).unwrap();
     let opened = next.open(disk.clone(), DIRECTORY, CHUNK).unwrap();
     assert_eq!(opened.snapshot().unwrap().seqno, at.seqno + 1);
-    assert_eq!(
-        (opened.committed().root, opened.state()),
-        (whole.committed().root, whole.state())
-    );
+    assert_eq!((opened.committed().root, opened.state()), (whole.committed().root, whole.state()));
     drop((whole, opened));
     let replica = next.start(disk, DIRECTORY, CHUNK).await.unwrap();
     world.check(&replica.committed().state);
@@ -88,10 +79,7 @@ async fn snapshot_without_evidence_is_ignored_after_recovery() {
     disk.create_dir(Path::new(SNAPSHOTS)).unwrap();
     for name in snapshots(&world.disk) {
         let path = Path::new(SNAPSHOTS).join(name);
-        disk.create_new(&path)
-            .unwrap()
-            .append(&world.disk.read(&path).unwrap())
-            .unwrap();
+        disk.create_new(&path).unwrap().append(&world.disk.read(&path).unwrap()).unwrap();
     }
     let open = world.open_chunk();
     disk.remove(&open).unwrap();
@@ -103,9 +91,7 @@ async fn snapshot_without_evidence_is_ignored_after_recovery() {
 
     // If the ledger also lacks the transactions that the snapshot covers, it has been rolled back.
     let chunk = older.list(Path::new(LEDGER)).unwrap().into_iter();
-    let chunk = chunk
-        .max_by_key(|name| name.parse::<ledger::chunk::ChunkName>().unwrap())
-        .unwrap();
+    let chunk = chunk.max_by_key(|name| name.parse::<ledger::chunk::ChunkName>().unwrap()).unwrap();
     older.remove(&Path::new(LEDGER).join(chunk)).unwrap();
     let refused = replication::recover(world.keys.successor().options(older, DIRECTORY, CHUNK), None);
     let why = refused.map(|recovered| recovered.last()).unwrap_err();

@@ -40,21 +40,13 @@ impl World {
         let mut keys = Keys::new();
         let replica = keys.start(Arc::new(disk.clone()), DIRECTORY, CHUNK).await.unwrap();
         keys.open_service(&replica).await;
-        let mut world = Self {
-            disk,
-            keys,
-            replica,
-            writes: Vec::new(),
-        };
+        let mut world = Self { disk, keys, replica, writes: Vec::new() };
         world.fill("first").await;
         world.stop().await;
         world.replica = world.keys.start(world.disk(), DIRECTORY, CHUNK).await.unwrap();
         world.fill("second").await;
         let names = world.disk.list(Path::new(LEDGER)).unwrap();
-        assert!(
-            names.len() > 2 && names.iter().any(|name| !name.ends_with(".committed")),
-            "{names:?}"
-        );
+        assert!(names.len() > 2 && names.iter().any(|name| !name.ends_with(".committed")), "{names:?}");
         world
     }
 
@@ -71,10 +63,7 @@ impl World {
 
     /// Writes a public and a private value.
     pub(crate) async fn write(&mut self, replica: &Replica, key: &str) {
-        let at = replica
-            .submit(write(replica.committed().state.clone(), key, key.as_bytes()))
-            .await
-            .unwrap();
+        let at = replica.submit(write(replica.committed().state.clone(), key, key.as_bytes())).await.unwrap();
         self.writes.push((key.to_owned(), at));
     }
 
@@ -114,10 +103,7 @@ impl World {
         disk.create_dir(Path::new(LEDGER)).unwrap();
         for name in self.disk.list(Path::new(LEDGER)).unwrap() {
             let path = Path::new(LEDGER).join(name);
-            disk.create_new(&path)
-                .unwrap()
-                .append(&self.disk.read(&path).unwrap())
-                .unwrap();
+            disk.create_new(&path).unwrap().append(&self.disk.read(&path).unwrap()).unwrap();
         }
         Arc::new(disk)
     }

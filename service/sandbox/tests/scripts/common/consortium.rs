@@ -18,10 +18,7 @@ pub struct Consortium {
 impl Consortium {
     /// Creates an open service with a recovery threshold of 1 and no members.
     pub fn new() -> Self {
-        let mut new = Self {
-            pool: pool(),
-            tables: MemoryTables::default(),
-        };
+        let mut new = Self { pool: pool(), tables: MemoryTables::default() };
         new.put_singleton("service.config", &json!({"recovery_threshold": 1}));
         new
     }
@@ -49,11 +46,7 @@ impl Consortium {
     /// Sets a join policy for the virtual platform.
     pub fn join_policy(&mut self, measurement: &str, host_data: &str) {
         self.put("nodes.virtual.measurements", measurement, &json!("AllowedToJoin"));
-        self.tables.put(
-            "public:ccf.gov.nodes.virtual.host_data",
-            host_data.as_bytes(),
-            &SINGLETON_KEY,
-        );
+        self.tables.put("public:ccf.gov.nodes.virtual.host_data", host_data.as_bytes(), &SINGLETON_KEY);
     }
 
     pub fn service(&mut self, status: &str, cert: &str) {
@@ -69,11 +62,8 @@ impl Consortium {
     pub fn record(&mut self, id: &str, actions: &Value, state: &str) {
         self.put("proposals", id, &json!({"actions": actions}));
         let mut votes = json!({"a": true});
-        for removed in actions
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|action| action["args"]["member_id"].as_str())
+        for removed in
+            actions.as_array().into_iter().flatten().filter_map(|action| action["args"]["member_id"].as_str())
         {
             votes[removed] = json!(true);
         }
@@ -86,24 +76,15 @@ impl Consortium {
 
     /// Adds a proposal to the service's index of open proposals.
     pub fn index(&mut self, id: &str) {
-        self.tables
-            .put("public:ccf.internal.cgs_open_proposals", id.as_bytes(), &SINGLETON_KEY);
+        self.tables.put("public:ccf.internal.cgs_open_proposals", id.as_bytes(), &SINGLETON_KEY);
     }
 
     pub fn put(&mut self, table: &str, id: &str, record: &Value) {
-        self.tables.put(
-            &format!("public:ccf.gov.{table}"),
-            id.as_bytes(),
-            record.to_string().as_bytes(),
-        );
+        self.tables.put(&format!("public:ccf.gov.{table}"), id.as_bytes(), record.to_string().as_bytes());
     }
 
     pub fn put_singleton(&mut self, table: &str, record: &Value) {
-        self.tables.put(
-            &format!("public:ccf.gov.{table}"),
-            &SINGLETON_KEY,
-            record.to_string().as_bytes(),
-        );
+        self.tables.put(&format!("public:ccf.gov.{table}"), &SINGLETON_KEY, record.to_string().as_bytes());
     }
 
     pub fn raw(&self, table: &str, id: &[u8]) -> Option<String> {
@@ -112,21 +93,16 @@ impl Consortium {
     }
 
     pub fn get(&self, table: &str, id: &str) -> Value {
-        self.raw(table, id.as_bytes())
-            .map_or(Value::Null, |text| serde_json::from_str(&text).unwrap())
+        self.raw(table, id.as_bytes()).map_or(Value::Null, |text| serde_json::from_str(&text).unwrap())
     }
 
     pub fn get_singleton(&self, table: &str) -> Value {
-        self.raw(table, &SINGLETON_KEY)
-            .map_or(Value::Null, |text| serde_json::from_str(&text).unwrap())
+        self.raw(table, &SINGLETON_KEY).map_or(Value::Null, |text| serde_json::from_str(&text).unwrap())
     }
 
     /// Runs `validate` on a serialised proposal. Returns the error description, or `None` if the proposal is valid.
     pub fn validate_text(&mut self, proposal: &str) -> Option<String> {
-        let answer = self
-            .run("validate", vec![json!(proposal)], Context::ReadOnly)
-            .unwrap()
-            .value;
+        let answer = self.run("validate", vec![json!(proposal)], Context::ReadOnly).unwrap().value;
         let description = answer["description"].as_str().unwrap().to_owned();
         (answer["valid"] != json!(true)).then_some(description)
     }
@@ -138,9 +114,7 @@ impl Consortium {
     /// Validates a single action and returns its error message, without the prefix and stack trace.
     pub fn validation_error(&mut self, name: &str, args: Value) -> Option<String> {
         let description = self.validate(&json!([{"name": name, "args": args}]))?;
-        let text = description
-            .strip_prefix(&format!("{name} at position 0 failed validation: "))
-            .expect(&description);
+        let text = description.strip_prefix(&format!("{name} at position 0 failed validation: ")).expect(&description);
         Some(text.split('\n').next().unwrap().to_owned())
     }
 
@@ -178,12 +152,7 @@ impl Consortium {
             seed: [1; 32],
             limits: RuntimeLimits::BASE,
         };
-        self.pool.run(
-            "test",
-            &call,
-            &mut CertificateEchoTables(&mut self.tables),
-            &mut Budget::default(),
-        )
+        self.pool.run("test", &call, &mut CertificateEchoTables(&mut self.tables), &mut Budget::default())
     }
 }
 
@@ -221,19 +190,13 @@ pub fn contract(id: &str) -> Value {
 }
 
 pub fn document(id: &str) -> Value {
-    action(
-        "set_member_document",
-        json!({"documentId": id, "document": {"data": 1, "contractId": "c"}}),
-    )
+    action("set_member_document", json!({"documentId": id, "document": {"data": 1, "contractId": "c"}}))
 }
 
 /// Creates a self-signed certificate and returns its PEM encoding and ID.
 pub fn certificate() -> (String, String) {
     let key = crypto::SigningKey::generate(crypto::Curve::P384).unwrap();
-    let validity = crypto::issue::Validity {
-        from: 1_700_000_000,
-        days: 90,
-    };
+    let validity = crypto::issue::Validity { from: 1_700_000_000, days: 90 };
     let certificate = crypto::issue::self_signed(&key, "x", &[], validity).unwrap();
     (certificate.to_pem(), certificate.id())
 }

@@ -68,10 +68,7 @@ pub struct MemoryTables(pub BTreeMap<String, BTreeMap<Vec<u8>, Vec<u8>>>);
 
 impl MemoryTables {
     pub fn put(&mut self, table: &str, key: &[u8], value: &[u8]) {
-        self.0
-            .entry(table.to_owned())
-            .or_default()
-            .insert(key.to_vec(), value.to_vec());
+        self.0.entry(table.to_owned()).or_default().insert(key.to_vec(), value.to_vec());
     }
 
     /// Applies a script's writes.
@@ -92,12 +89,7 @@ impl Tables for MemoryTables {
     }
 
     fn entries(&mut self, table: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
-        self.0
-            .get(table)
-            .into_iter()
-            .flatten()
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect()
+        self.0.get(table).into_iter().flatten().map(|(key, value)| (key.clone(), value.clone())).collect()
     }
 
     fn written(&mut self, table: &str, key: &[u8]) -> Option<u64> {

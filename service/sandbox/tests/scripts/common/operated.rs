@@ -20,11 +20,7 @@ pub const STATES: [&str; 4] = ["Opening", "Open", "Recovering", "WaitingForRecov
 pub fn consortium_with_operator() -> Consortium {
     let mut consortium = Consortium::new();
     consortium.put_singleton("service.config", &json!({"recovery_threshold": 2}));
-    consortium.put(
-        "nodes.snp.uvm_endorsements",
-        "did:known",
-        &json!({"feed": {"svn": "100"}}),
-    );
+    consortium.put("nodes.snp.uvm_endorsements", "did:known", &json!({"feed": {"svn": "100"}}));
     consortium.put("nodes.snp.tcb_versions", CPU, &json!({"hexstring": "d315000000000004"}));
     consortium.put("tls.ca_cert_bundles", "bundle", &json!("PEM"));
     let issuer = json!({"issuer": "https://i", "auto_refresh": true, "ca_cert_bundle_name": "bundle"});
@@ -41,10 +37,7 @@ pub fn consortium_with_operator() -> Consortium {
 }
 
 pub fn tcb(cpuid: &str, version: &str) -> Value {
-    action(
-        "set_snp_minimum_tcb_version_hex",
-        json!({"cpuid": cpuid, "tcb_version": version}),
-    )
+    action("set_snp_minimum_tcb_version_hex", json!({"cpuid": cpuid, "tcb_version": version}))
 }
 
 pub fn uvm(did: &str, feed: &str, svn: &str) -> Value {
@@ -85,10 +78,7 @@ pub fn issuer(changes: Value) -> Value {
 }
 
 pub fn admit(id: &str) -> Value {
-    action(
-        "transition_node_to_trusted",
-        json!({"node_id": id, "valid_from": "260101000000Z"}),
-    )
+    action("transition_node_to_trusted", json!({"node_id": id, "valid_from": "260101000000Z"}))
 }
 
 /// A test case: an action, and whether an operator can pass it without a vote before and after the consortium is
@@ -102,18 +92,9 @@ pub fn maintenance_cases() -> Vec<Case> {
         ("trigger_ledger_chunk", Value::Null),
         ("trigger_snapshot", Value::Null),
         ("remove_node", json!({"node_id": TRUSTED})),
-        (
-            "set_node_data",
-            json!({"node_id": NODE, "node_data": {"isOperator": true}}),
-        ),
-        (
-            "set_node_certificate_validity",
-            json!({"node_id": TRUSTED, "valid_from": "260101000000Z"}),
-        ),
-        (
-            "set_service_certificate_validity",
-            json!({"valid_from": "260101000000Z", "validity_period_days": 365}),
-        ),
+        ("set_node_data", json!({"node_id": NODE, "node_data": {"isOperator": true}})),
+        ("set_node_certificate_validity", json!({"node_id": TRUSTED, "valid_from": "260101000000Z"})),
+        ("set_service_certificate_validity", json!({"valid_from": "260101000000Z", "validity_period_days": 365})),
         ("remove_ca_cert_bundle", json!({"name": "bundle"})),
         ("remove_jwt_issuer", json!({"issuer": "https://i"})),
         ("remove_member", json!({"member_id": "o"})),
@@ -134,39 +115,21 @@ pub fn trust_extension_cases() -> Vec<Case> {
         ("add_node_code", json!({"code_id": "ab"})),
         ("add_executor_node_code", json!({"executor_code_id": "ab"})),
         ("add_virtual_measurement", json!({"measurement": "ab"})),
-        (
-            "set_jwt_public_signing_keys",
-            json!({"issuer": "https://i", "jwks": {"keys": []}}),
-        ),
+        ("set_jwt_public_signing_keys", json!({"issuer": "https://i", "jwks": {"keys": []}})),
         ("set_constitution", json!({"constitution": "x"})),
-        (
-            "set_cgs_runtime_options",
-            json!({"option": "autoapprove-constitution-proposal", "status": "enabled"}),
-        ),
+        ("set_cgs_runtime_options", json!({"option": "autoapprove-constitution-proposal", "status": "enabled"})),
         ("set_js_app", json!({"bundle": {}})),
-        (
-            "set_js_runtime_options",
-            json!({"max_heap_bytes": 1, "max_stack_bytes": 1, "max_execution_time_ms": 1}),
-        ),
+        ("set_js_runtime_options", json!({"max_heap_bytes": 1, "max_stack_bytes": 1, "max_execution_time_ms": 1})),
         ("set_service_configuration", json!({"recovery_threshold": 2})),
-        (
-            "set_all_nodes_certificate_validity",
-            json!({"valid_from": "260101000000Z"}),
-        ),
+        ("set_all_nodes_certificate_validity", json!({"valid_from": "260101000000Z"})),
         ("trigger_ledger_rekey", Value::Null),
         ("trigger_recovery_shares_refresh", Value::Null),
         ("remove_member", json!({"member_id": "r"})),
         ("remove_member", json!({"member_id": "c"})),
         ("remove_member", json!({"member_id": "unknown"})),
         ("set_user", json!({"cert": "x"})),
-        (
-            "set_user_identity",
-            json!({"id": "u", "accountType": "microsoft", "data": {"tenantId": "t"}}),
-        ),
-        (
-            "set_clean_room_policy",
-            json!({"contractId": "c", "type": "add", "claims": {}}),
-        ),
+        ("set_user_identity", json!({"id": "u", "accountType": "microsoft", "data": {"tenantId": "t"}})),
+        ("set_clean_room_policy", json!({"contractId": "c", "type": "add", "claims": {}})),
         ("enable_ca", json!({"contractId": "c"})),
         ("enable_oidc_issuer", json!({"kid": "k"})),
         ("set_oidc_issuer_url", json!({"issuer_url": "https://x"})),
@@ -176,11 +139,7 @@ pub fn trust_extension_cases() -> Vec<Case> {
         ("__proto__", json!({})),
     ];
     let mut cases: Vec<_> = never.map(|(name, args)| (action(name, args), false, false)).into();
-    cases.push((
-        action("remove_snp_minimum_tcb_version", json!({"cpuid": CPU})),
-        true,
-        false,
-    ));
+    cases.push((action("remove_snp_minimum_tcb_version", json!({"cpuid": CPU})), true, false));
     let audiences = json!({"issuer": "https://i", "audiences": ["api://cgs"]});
     cases.push((action("set_jwt_issuer_audiences", audiences), true, false));
     cases
@@ -236,10 +195,7 @@ pub fn token_cases() -> Vec<Case> {
         (issuer(json!({"issuer": "https://other"})), false),
         (issuer(json!({"issuer": "https://i/"})), false),
         (issuer(json!({"issuer": "constructor"})), false),
-        (
-            issuer(json!({"issuer": "__proto__", "auto_refresh": null, "ca_cert_bundle_name": null})),
-            false,
-        ),
+        (issuer(json!({"issuer": "__proto__", "auto_refresh": null, "ca_cert_bundle_name": null})), false),
     ]
     .map(|(action, after)| (action, true, after))
     .into()
@@ -249,11 +205,7 @@ pub fn role_cases() -> Vec<Case> {
     vec![
         (member(json!({"isOperator": true})), true, false),
         (member(json!({"isOperator": 1})), true, false),
-        (
-            member(json!({"isOperator": true, "cgsRoles": {"cgsOperator": "true"}})),
-            true,
-            false,
-        ),
+        (member(json!({"isOperator": true, "cgsRoles": {"cgsOperator": "true"}})), true, false),
         (member(json!({"isRecoveryOperator": true})), false, false),
         (member(json!({"cgsRoles": {"cgsOperator": "true"}})), false, false),
         (member(json!({"isOperator": false})), false, false),
@@ -262,11 +214,7 @@ pub fn role_cases() -> Vec<Case> {
         (member(Value::Null), false, false),
         (action("set_member", json!({"cert": certificate().0})), false, false),
         (member_data("o", json!({"isOperator": true})), false, false),
-        (
-            member_data("o", json!({"isOperator": true, "cgsRoles": {"cgsOperator": "true"}})),
-            false,
-            false,
-        ),
+        (member_data("o", json!({"isOperator": true, "cgsRoles": {"cgsOperator": "true"}})), false, false),
         (member_data("c", json!({"isOperator": true})), false, false),
         (member_data("c", json!({"isRecoveryOperator": true})), false, false),
     ]
@@ -282,13 +230,6 @@ pub fn admission_cases() -> Vec<Case> {
 }
 
 pub fn cases() -> Vec<Case> {
-    [
-        maintenance_cases(),
-        trust_extension_cases(),
-        minimum_cases(),
-        token_cases(),
-        role_cases(),
-        admission_cases(),
-    ]
-    .concat()
+    [maintenance_cases(), trust_extension_cases(), minimum_cases(), token_cases(), role_cases(), admission_cases()]
+        .concat()
 }

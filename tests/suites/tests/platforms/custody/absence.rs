@@ -25,27 +25,16 @@ fn d148_absent_member_blocks_only_its_own_secrets_contracts_and_votes() -> Resul
         let own_key = format!("/secrets/{absent}_key");
         let store = async |strict: &StrictService<'_>| {
             let api = strict.service.node.api(Some(&strict.service.consortium.members[2]))?;
-            api.put("/app/contracts/c/secrets/key", &json!({"value": "the key"}))
-                .await
+            api.put("/app/contracts/c/secrets/key", &json!({"value": "the key"})).await
         };
         store(&strict).await?.expect_status(200)?;
         let file = host.directory.join("proposal.json");
-        std::fs::write(
-            &file,
-            json!({"actions": [action("trigger_snapshot", &json!(null))]}).to_string(),
-        )?;
+        std::fs::write(&file, json!({"actions": [action("trigger_snapshot", &json!(null))]}).to_string())?;
         strict.member(2, &["proposal", "create", file.to_str().unwrap(), "--vote"])?;
         strict.everyone(&["member", "list"])?;
         let start = |contract| {
             let options = ["--contract", contract];
-            Sidecar::spawn_in(
-                &host.launcher(CLEAN_ROOM),
-                &strict.service.node,
-                contract,
-                &options,
-                &[],
-            )?
-            .ready()
+            Sidecar::spawn_in(&host.launcher(CLEAN_ROOM), &strict.service.node, contract, &options, &[])?.ready()
         };
         let (room, joint) = (start("c")?, start("all")?);
 
@@ -56,20 +45,12 @@ fn d148_absent_member_blocks_only_its_own_secrets_contracts_and_votes() -> Resul
             assert_released(&room, &key);
         }
         assert_refused(&room, &own_key, RESUMING, &absent);
-        assert_refused(
-            &room,
-            "/oauth/token?aud=vault&tenantId=t&sub=lost",
-            RESUMING,
-            "The subject",
-        );
+        assert_refused(&room, "/oauth/token?aud=vault&tenantId=t&sub=lost", RESUMING, "The subject");
         assert_refused(&joint, &key, RESUMING, &absent);
         store(&strict).await?.expect_status(503)?;
 
         let is_open = async || {
-            let proposals = strict
-                .service
-                .get(&format!("/gov/members/proposals?{API_VERSION}"))
-                .await;
+            let proposals = strict.service.get(&format!("/gov/members/proposals?{API_VERSION}")).await;
             proposals.unwrap().to_string().contains(r#""Open""#)
         };
         for member in 0..2 {

@@ -20,22 +20,13 @@ use crate::sidecar::place::Sidecar;
 pub fn save_anchor(strict: &mut StrictService<'_>) -> Result<PathBuf> {
     let name = strict.service.unique("anchor");
     let file = strict.service.directory.join(name);
-    std::fs::write(
-        &file,
-        strict.member(0, &["service", "certificate", "--anchor", "--contract", "c"])?,
-    )?;
+    std::fs::write(&file, strict.member(0, &["service", "certificate", "--anchor", "--contract", "c"])?)?;
     Ok(file)
 }
 
 /// Starts a clean room that is configured with the address of `node`.
 pub fn start_room(host: &Host, node: &Node, anchor: &std::path::Path) -> Result<Sidecar> {
-    let options = [
-        "--strict",
-        "--contract",
-        "c",
-        "--service-cert",
-        anchor.to_str().unwrap(),
-    ];
+    let options = ["--strict", "--contract", "c", "--service-cert", anchor.to_str().unwrap()];
     let name = format!("room-{}", suites::reserve_port()?);
     Sidecar::spawn_in(&host.launcher(CLEAN_ROOM), node, &name, &options, &[])?.listening()
 }
@@ -48,10 +39,7 @@ pub fn assert_released(room: &Sidecar, key: &str) {
 #[track_caller]
 pub fn assert_refused(room: &Sidecar, key: &str, (status, code): (u16, &str), reason: &str) {
     let refusal = room.post(key).unwrap().json(status).unwrap();
-    assert!(
-        refusal["error"]["code"] == code && refusal.to_string().contains(reason),
-        "{refusal}"
-    );
+    assert!(refusal["error"]["code"] == code && refusal.to_string().contains(reason), "{refusal}");
 }
 
 /// Sends the status requests that the holder of an old service key could obtain from an anchored clean room. Returns each
@@ -104,37 +92,20 @@ fn d149_successor_from_an_old_disk_is_refused_by_running_and_new_rooms() -> Resu
         let joined = strict.service.consortium.members[1].id.clone();
 
         // The founder alone could lead this room away, so it receives nothing once there is another party.
-        assert_refused(
-            &start_room(&host, &strict.service.node, &founders_anchor)?,
-            &key,
-            ANCHOR_REFUSED,
-            &joined,
-        );
+        assert_refused(&start_room(&host, &strict.service.node, &founders_anchor)?, &key, ANCHOR_REFUSED, &joined);
         let anchor = save_anchor(&mut strict)?;
         let running = start_room(&host, &strict.service.node, &anchor)?;
         assert_released(&running, &key);
 
         strict.service.node.kill()?;
-        let settings = suites::Settings {
-            port: strict.service.node.port(),
-            ..suites::Settings::on_free_port()?
-        };
+        let settings = suites::Settings { port: strict.service.node.port(), ..suites::Settings::on_free_port()? };
         let mut copy = Node::from_directory(&old_disk, settings);
         copy.set_launcher(strict.launcher(OLD));
         copy.start().await?;
-        strict
-            .cgs("earlier", &["member", "confirm-restart"])?
-            .expect_success("cgs member confirm-restart")?;
-        assert_refused(
-            &start_room(&host, &copy, &anchor)?,
-            &key,
-            (502, "ServiceRolledBack"),
-            "",
-        );
+        strict.cgs("earlier", &["member", "confirm-restart"])?.expect_success("cgs member confirm-restart")?;
+        assert_refused(&start_room(&host, &copy, &anchor)?, &key, (502, "ServiceRolledBack"), "");
 
-        let alone = Consortium {
-            members: vec![strict.service.consortium.members.remove(0)],
-        };
+        let alone = Consortium { members: vec![strict.service.consortium.members.remove(0)] };
         let program = OtherProgram {
             measurement: strict.images[UNTRUSTED].measurement.clone(),
             launcher: strict.launcher(UNTRUSTED),
@@ -212,15 +183,8 @@ fn d149_room_waits_for_each_signer_and_receives_only_their_secrets() -> Result<(
         assert_eq!(delegated.json(403)?["error"]["code"], "AnchorRefused");
         let outsider = &strict.service.consortium.members[2];
         let api = strict.service.node.api(Some(outsider))?;
-        api.put("/app/contracts/c/secrets/key", &json!({"value": "the key"}))
-            .await?
-            .expect_status(200)?;
-        assert_refused(
-            &room,
-            &format!("/secrets/{}_key", outsider.id),
-            ANCHOR_REFUSED,
-            "owner of secret",
-        );
+        api.put("/app/contracts/c/secrets/key", &json!({"value": "the key"})).await?.expect_status(200)?;
+        assert_refused(&room, &format!("/secrets/{}_key", outsider.id), ANCHOR_REFUSED, "owner of secret");
 
         strict.member(1, &["member", "spare-key", "--dir", host.directory.to_str().unwrap()])?;
         strict.member(1, &["member", "renew"])?;

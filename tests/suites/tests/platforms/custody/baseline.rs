@@ -49,10 +49,7 @@ fn d156_any_patched_machine_joins_and_recovers_but_no_other() -> Result<()> {
         let _successor = strict.successor(OLD)?;
         strict.everyone(&["member", "rehearse"])?;
         let refused = strict.cgs("founder", &["node", "replace", &strict.address()])?;
-        assert!(
-            refused.code == 13 && refused.stderr.contains("AMD-SB-3015"),
-            "{refused:?}"
-        );
+        assert!(refused.code == 13 && refused.stderr.contains("AMD-SB-3015"), "{refused:?}");
         let refusal = strict.reboot().await.unwrap_err().to_string();
         assert!(refusal.contains("now exposed to AMD-SB-3015"), "{refusal}");
         start_recovery(&mut strict).await?;
@@ -75,10 +72,7 @@ fn d156_missing_fix_is_named_and_accepted_once() -> Result<()> {
             "{verdict}"
         );
         let refused = strict.cgs("founder", &DEPOSIT)?;
-        assert!(
-            refused.code == 12 && refused.stderr.contains("--accept forgeable-evidence"),
-            "{refused:?}"
-        );
+        assert!(refused.code == 12 && refused.stderr.contains("--accept forgeable-evidence"), "{refused:?}");
         strict.everyone(&["service", "verify", "--accept", "forgeable-evidence"])?;
         let room = start_clean_room(&host, &strict)?;
         assert_eq!(room.post(&key)?.json(200)?["value"], "the key");
@@ -122,11 +116,7 @@ fn d156_ledger_cannot_claim_a_baseline_that_the_program_has_not_attested() -> Re
         // This is the record that a node of 0.2 writes.
         let undated = history_after(&|baseline| *baseline = Value::Null)?;
         assert_eq!(undated.custody(), KeyCustody::Bound);
-        assert!(
-            undated
-                .missing_fixes()
-                .is_some_and(|flaws| flaws.contains("AMD-SB-3020"))
-        );
+        assert!(undated.missing_fixes().is_some_and(|flaws| flaws.contains("AMD-SB-3020")));
         Ok(())
     })
 }

@@ -36,14 +36,9 @@ fn d80_old_disk_gives_another_program_neither_the_key_nor_the_later_members() ->
         assert_eq!(strict.verify(&invited)?.0, 0);
 
         // The founder replaces the service with its old disk, at the address that the invited member knows.
-        let alone = Consortium {
-            members: vec![KeyFolder::existing(&host.directory).member("founder")?],
-        };
+        let alone = Consortium { members: vec![KeyFolder::existing(&host.directory).member("founder")?] };
         strict.service.node.kill()?;
-        std::fs::copy(
-            strict.service.node.directory().join("node.json"),
-            disk.directory().join("node.json"),
-        )?;
+        std::fs::copy(strict.service.node.directory().join("node.json"), disk.directory().join("node.json"))?;
         disk = suites::Node::from_directory(disk.directory(), strict.service.node.settings().clone());
         disk.set_launcher(strict.launcher(OLD));
         disk.start().await?;
@@ -64,10 +59,7 @@ fn d80_old_disk_gives_another_program_neither_the_key_nor_the_later_members() ->
         .await;
         let _previous = strict.hand_over(NEW).await?;
         let refused = strict.cgs(&invited, &["secret", "put", "c", "key", "--value", "secret"])?;
-        assert!(
-            refused.code != 0 && refused.stderr.contains("only 1 of the 2 voting members"),
-            "{refused:?}"
-        );
+        assert!(refused.code != 0 && refused.stderr.contains("only 1 of the 2 voting members"), "{refused:?}");
         Ok(())
     })
 }
@@ -79,12 +71,7 @@ fn d80_constitution_cannot_redirect_a_key_certificate_or_ledger_secret() -> Resu
         let strict = StrictService::found(&host).await?;
         let service = &strict.service;
         let node = service.get("/node/network/nodes/self").await?["node_id"].take();
-        service
-            .pass(&[action(
-                "set_constitution",
-                &json!({"constitution": HOSTILE_CONSTITUTION}),
-            )])
-            .await?;
+        service.pass(&[action("set_constitution", &json!({"constitution": HOSTILE_CONSTITUTION}))]).await?;
         let write =
             |to: &Value, fields: Value| action("write_node", &json!({"from": node, "to": to, "fields": fields}));
         service.pass(&[write(&node, json!({"node_data": "allowed"}))]).await?;
@@ -93,37 +80,17 @@ fn d80_constitution_cannot_redirect_a_key_certificate_or_ledger_secret() -> Resu
         let request = rcgen::CertificateParams::default().serialize_request(&key)?.pem()?;
         for (attempt, reason) in [
             (write(&json!("ab".repeat(32)), json!({})), "add a node"),
-            (
-                write(&node, json!({"encryption_pub_key": key.public_key_pem()})),
-                "change its keys",
-            ),
-            (
-                write(&node, json!({"public_key": key.public_key_pem()})),
-                "change its keys",
-            ),
-            (
-                write(&node, json!({"certificate_signing_request": request})),
-                "change its keys",
-            ),
+            (write(&node, json!({"encryption_pub_key": key.public_key_pem()})), "change its keys"),
+            (write(&node, json!({"public_key": key.public_key_pem()})), "change its keys"),
+            (write(&node, json!({"certificate_signing_request": request})), "change its keys"),
             (action("certify", &json!({"request": request})), "certify a key"),
-            (
-                action("clear", &json!({"table": "public:cgs.origins"})),
-                "public:cgs.origins",
-            ),
+            (action("clear", &json!({"table": "public:cgs.origins"})), "public:cgs.origins"),
         ] {
-            let refused = service
-                .pass(std::slice::from_ref(&attempt))
-                .await
-                .unwrap_err()
-                .to_string();
+            let refused = service.pass(std::slice::from_ref(&attempt)).await.unwrap_err().to_string();
             assert!(refused.contains(reason), "{attempt}: {refused}");
         }
         for (code, report) in strict.audit(&service.node.ledger(), &service.node.service_certificate(), &[OLD])? {
-            assert_eq!(
-                (code, &report["custody"]["serviceKey"]),
-                (0, &json!("bound")),
-                "{report}"
-            );
+            assert_eq!((code, &report["custody"]["serviceKey"]), (0, &json!("bound")), "{report}");
         }
         Ok(())
     })
@@ -135,18 +102,12 @@ fn d80_older_firmware_neither_joins_nor_takes_over() -> Result<()> {
     isolated(async |host| {
         let mut strict = StrictService::found(&host).await?;
         let any = json!({"cpuid": "00a10f11", "tcb_version": "0000000000000000"});
-        strict
-            .service
-            .pass(&[action("set_snp_minimum_tcb_version_hex", &any)])
-            .await?;
+        strict.service.pass(&[action("set_snp_minimum_tcb_version_hex", &any)]).await?;
         host.chip.install_firmware(BELOW_BASELINE)?;
         let _older = strict.successor(OLD)?;
         strict.everyone(&["member", "rehearse"])?;
         let refused = strict.cgs("founder", &["node", "replace", &strict.address()])?;
-        assert!(
-            refused.code == 13 && refused.stderr.contains("AMD-SB-3027"),
-            "{refused:?}"
-        );
+        assert!(refused.code == 13 && refused.stderr.contains("AMD-SB-3027"), "{refused:?}");
         Ok(())
     })
 }
@@ -157,10 +118,8 @@ fn d80_no_history_admits_another_program_or_quorum() -> Result<()> {
     isolated(async |host| {
         let guest = "kvm --certificates chain";
         let measurement = "66".repeat(48);
-        let other = OtherProgram {
-            launcher: host.launcher(&format!("{guest} --measurement {measurement}")),
-            measurement,
-        };
+        let other =
+            OtherProgram { launcher: host.launcher(&format!("{guest} --measurement {measurement}")), measurement };
         run_histories("bound-custody", &host.launcher(guest), Some(&other)).await
     })
 }
@@ -171,14 +130,8 @@ fn d83_evidence_without_a_nonce_receives_no_bound_key() -> Result<()> {
     isolated(async |host| {
         // The simulated attestation agent runs on Milan.
         let strict = StrictService::found_on(&host, Family::Milan).await?;
-        let settings = Settings {
-            attestation: Some(strict.images[OLD].boot()?),
-            ..Settings::on_free_port()?
-        };
-        let mut node = strict
-            .service
-            .node
-            .prepare_newcomer(&host.directory.join("with-agent"), settings)?;
+        let settings = Settings { attestation: Some(strict.images[OLD].boot()?), ..Settings::on_free_port()? };
+        let mut node = strict.service.node.prepare_newcomer(&host.directory.join("with-agent"), settings)?;
         let refused = node.start().await.unwrap_err().to_string();
         assert!(refused.contains("needs evidence with the service's nonce"), "{refused}");
         Ok(())
@@ -193,24 +146,15 @@ fn replacing_a_spare_key_replaces_the_ledger_secret() -> Result<()> {
         let [first, second] = ["first", "second"].map(|name| host.directory.join(name).display().to_string());
         strict.everyone(&["member", "spare-key", "--dir", &first])?;
         let before = strict.service.events().await?.len();
-        let spare = std::fs::read_dir(&first)?
-            .next()
-            .ok_or("no spare key")??
-            .path()
-            .display()
-            .to_string();
+        let spare = std::fs::read_dir(&first)?.next().ok_or("no spare key")??.path().display().to_string();
         strict.everyone(&["member", "spare-key", "--spare-key", &spare, "--dir", &second])?;
-        let event = wait_for(&strict.service.node, async || {
-            strict.service.events().await.ok()?.get(before).cloned()
-        })
-        .await;
+        let event =
+            wait_for(&strict.service.node, async || strict.service.events().await.ok()?.get(before).cloned()).await;
         assert_eq!(event["kind"], "epoch");
         strict.everyone(&["member", "renew"])?;
-        for (code, report) in strict.audit(
-            &strict.service.node.ledger(),
-            &strict.service.node.service_certificate(),
-            &[OLD],
-        )? {
+        for (code, report) in
+            strict.audit(&strict.service.node.ledger(), &strict.service.node.service_certificate(), &[OLD])?
+        {
             assert_eq!(code, 0, "{report}");
         }
         Ok(())
@@ -230,9 +174,7 @@ fn d91_operator_cannot_fix_the_threshold() -> Result<()> {
         service.acknowledge(&operator, json!({})).await?.expect_status(204)?;
 
         let fix = [action("set_recovery_threshold", &json!({"recovery_threshold": 1}))];
-        let alone = Consortium {
-            members: vec![operator],
-        };
+        let alone = Consortium { members: vec![operator] };
         let refused = alone.pass(&service.api()?, &fix).await.unwrap_err().to_string();
         assert!(refused.contains("only a majority"), "{refused}");
         assert_eq!(service.get("/node/custody").await?["thresholdFollows"], true);

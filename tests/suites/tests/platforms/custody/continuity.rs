@@ -26,29 +26,18 @@ impl Workloads {
         let directory = directory.join("workloads");
         fs::create_dir(&directory)?;
         let rows: Vec<String> = (0..3000).map(|number| format!("p{number},heart")).collect();
-        fs::write(
-            directory.join("patients.csv"),
-            format!("patient,ward\n{}\n", rows.join("\n")),
-        )?;
+        fs::write(directory.join("patients.csv"), format!("patient,ward\n{}\n", rows.join("\n")))?;
         fs::write(directory.join("count.sql"), "SELECT count(*) AS n FROM patients")?;
         fs::write(directory.join("study.md"), "Only totals leave the clean room.")?;
-        let mut workloads = Self {
-            directory,
-            profiles,
-            rooms: Vec::new(),
-        };
+        let mut workloads = Self { directory, profiles, rooms: Vec::new() };
         for (purpose, options) in [("jobs", ""), ("queries", "--person patient")] {
             workloads.run(&format!(
                 "contract propose {purpose} --file study.md --for {purpose} --owner {owner} --host-here --vote"
             ))?;
-            workloads.run(&format!(
-                "data provide {purpose} patients.csv --allow-trusted-host {options}"
-            ))?;
+            workloads.run(&format!("data provide {purpose} patients.csv --allow-trusted-host {options}"))?;
             let log = File::create(workloads.directory.join(format!("{purpose}.log")))?;
             let mut room = workloads.command(&format!("room run {purpose}"));
-            workloads
-                .rooms
-                .push(ChildGuard(room.stdout(log.try_clone()?).stderr(log).spawn()?));
+            workloads.rooms.push(ChildGuard(room.stdout(log.try_clone()?).stderr(log).spawn()?));
             // The first start installs libraries, which can take minutes on a busy machine.
             let is_ready = (0..10).any(|_| wait_for_text(|| workloads.log(purpose), "ready for").is_ok());
             assert!(is_ready, "{}", workloads.log(purpose));
@@ -60,16 +49,10 @@ impl Workloads {
 
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new(cgs_binary());
-        command
-            .arg("--profile-dir")
-            .arg(&self.profiles)
-            .args(line.split_whitespace());
+        command.arg("--profile-dir").arg(&self.profiles).args(line.split_whitespace());
         command.current_dir(&self.directory).stdin(Stdio::null());
         let sandbox = PathBuf::from(std::env::var_os("CGS_BWRAP").unwrap_or_default()).with_file_name("");
-        command.env(
-            "PATH",
-            format!("{}:{}", std::env::var("PATH").unwrap(), sandbox.display()),
-        );
+        command.env("PATH", format!("{}:{}", std::env::var("PATH").unwrap(), sandbox.display()));
         // The Python tests install into `target/data` under a lock that cgs does not take.
         command.env("XDG_DATA_HOME", repository().join("target/continuity-data"));
         command
@@ -77,13 +60,7 @@ impl Workloads {
 
     fn run(&self, line: &str) -> Result<String> {
         let output = run(&mut self.command(line))?;
-        assert_eq!(
-            output.code,
-            0,
-            "{line}: {output:?}\n{}\n{}",
-            self.log("jobs"),
-            self.log("queries")
-        );
+        assert_eq!(output.code, 0, "{line}: {output:?}\n{}\n{}", self.log("jobs"), self.log("queries"));
         Ok(output.stdout + &output.stderr)
     }
 
@@ -103,18 +80,12 @@ impl Workloads {
 
 /// Makes cgs install the workloads' libraries, which it cannot download in the test's network namespace.
 fn install_libraries() -> Result<()> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?
-        .block_on(async {
-            let service = Founded::open("continuity-libraries", &RecoveryKey::generate()?).await?;
-            let profiles = service.directory.join("profiles");
-            service
-                .node
-                .log_in(&profiles, "founder", service.consortium.first(), &[])?
-                .expect_success("cgs login")?;
-            Workloads::start(&service.directory, profiles, &service.consortium.first().id).map(drop)
-        })
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let service = Founded::open("continuity-libraries", &RecoveryKey::generate()?).await?;
+        let profiles = service.directory.join("profiles");
+        service.node.log_in(&profiles, "founder", service.consortium.first(), &[])?.expect_success("cgs login")?;
+        Workloads::start(&service.directory, profiles, &service.consortium.first().id).map(drop)
+    })
 }
 
 /// Reboots the node. The founder and the second member's agent confirm that, while the third member is away.
@@ -141,21 +112,11 @@ fn d149_clean_rooms_and_agents_outlive_a_reboot_a_handover_and_a_recovery() -> R
         let key = deposit_for_parties(&strict, "c").await?;
         strict.add_member().await?;
         strict.trust_only(&[OLD])?;
-        let mut workloads = Workloads::start(
-            &host.directory,
-            strict.profiles("founder"),
-            &strict.service.consortium.first().id,
-        )?;
+        let mut workloads =
+            Workloads::start(&host.directory, strict.profiles("founder"), &strict.service.consortium.first().id)?;
         let name = strict.service.consortium.members[1].name.clone();
         let profiles = strict.profiles(&name);
-        let options = [
-            "--profile-dir",
-            profiles.to_str().unwrap(),
-            "--profile",
-            &name,
-            "--watch-interval",
-            "5",
-        ];
+        let options = ["--profile-dir", profiles.to_str().unwrap(), "--profile", &name, "--watch-interval", "5"];
         let agent = Agent::start(&host.directory.join("agent"), &options, &[])?;
         let anchor = save_anchor(&mut strict)?;
         let sidecar = start_room(&host, &strict.service.node, &anchor)?;
@@ -171,10 +132,8 @@ fn d149_clean_rooms_and_agents_outlive_a_reboot_a_handover_and_a_recovery() -> R
 
         strict.member(2, &["member", "confirm-restart"])?;
         strict.member(1, &["member", "renew"])?;
-        wait_for(&strict.service.node, async || {
-            agent.ask("GET", "/contracts", None).ok()?.expect_status(200).ok()
-        })
-        .await;
+        wait_for(&strict.service.node, async || agent.ask("GET", "/contracts", None).ok()?.expect_status(200).ok())
+            .await;
         let first = upgrade(&mut strict, &[])?;
         strict.member(2, &["member", "list"])?;
         let backup = strict.service.copy_disk()?;
@@ -184,16 +143,8 @@ fn d149_clean_rooms_and_agents_outlive_a_reboot_a_handover_and_a_recovery() -> R
         // The backup lacks a restart, runs and key releases that the agent and all clean rooms have seen.
         let lost = &mut strict.service.node;
         lost.kill()?;
-        let settings = Settings {
-            port: lost.port(),
-            ..Settings::on_free_port()?
-        };
-        *lost = Node::for_recovery(
-            &host.directory.join("recovered"),
-            &backup.ledger(),
-            &lost.identity()?,
-            settings,
-        )?;
+        let settings = Settings { port: lost.port(), ..Settings::on_free_port()? };
+        *lost = Node::for_recovery(&host.directory.join("recovered"), &backup.ledger(), &lost.identity()?, settings)?;
         strict.service.node.set_launcher(strict.launcher(NEW));
         strict.service.node.start().await?;
         strict.everyone(&["member", "recover", "--accept-rollback"])?;

@@ -15,14 +15,7 @@ use crate::platforms::{host::isolated, joining::wait_for};
 async fn write(strict: &StrictService<'_>, node: &Node, name: &str) -> Result<()> {
     let api = node.api(Some(strict.service.consortium.first()))?;
     let path = format!("/app/contracts/c/secrets/{name}");
-    wait_for(node, async || {
-        api.put(&path, &json!({"value": "text"}))
-            .await
-            .ok()?
-            .expect_status(200)
-            .ok()
-    })
-    .await;
+    wait_for(node, async || api.put(&path, &json!({"value": "text"})).await.ok()?.expect_status(200).ok()).await;
     Ok(())
 }
 
@@ -57,10 +50,7 @@ fn d90_every_primary_encrypts_with_its_own_secret() -> Result<()> {
         strict.service.node.start().await?;
 
         for step in [Node::kill, Node::spawn] {
-            backups
-                .iter_mut()
-                .chain([&mut strict.service.node])
-                .try_for_each(step)?;
+            backups.iter_mut().chain([&mut strict.service.node]).try_for_each(step)?;
         }
         strict.service.node.wait_until_responding().await?;
         strict.everyone(&["member", "confirm-restart"])?;
@@ -71,11 +61,7 @@ fn d90_every_primary_encrypts_with_its_own_secret() -> Result<()> {
             if views.insert(entry.tx_id.view) {
                 let record = HistoricalSecret::in_writes(&entry.public)?;
                 assert_eq!(record.and_then(|record| record.next_version), Some(entry.tx_id.seqno));
-                assert!(
-                    entry.public.map("public:cgs.custody").is_some(),
-                    "the chain does not record {}",
-                    entry.tx_id
-                );
+                assert!(entry.public.map("public:cgs.custody").is_some(), "the chain does not record {}", entry.tx_id);
             }
         }
         assert!(views.len() >= 3, "{views:?}");
@@ -87,12 +73,7 @@ fn d90_every_primary_encrypts_with_its_own_secret() -> Result<()> {
         strict.everyone(&["member", "recover"])?;
         suites::wait_until_recovered(&strict.service.node).await?;
         let stored = strict.service.get("/app/contracts/c/secrets").await?.to_string();
-        assert!(
-            ["first", "after-failover", "after-restart"]
-                .iter()
-                .all(|name| stored.contains(name)),
-            "{stored}"
-        );
+        assert!(["first", "after-failover", "after-restart"].iter().all(|name| stored.contains(name)), "{stored}");
         strict.assert_keys(&[OLD], &["bound", "bound"])
     })
 }

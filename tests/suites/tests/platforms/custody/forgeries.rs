@@ -19,20 +19,11 @@ fn replace_origin(genesis: &mut WriteSet, forge: impl Fn(AttestedOrigin) -> Opti
             event => Some(event),
         };
         if let Some(event) = event {
-            custody::append(
-                &mut tx,
-                &CustodyRecord {
-                    event,
-                    nonce: "00".repeat(16),
-                },
-            )?;
+            custody::append(&mut tx, &CustodyRecord { event, nonce: "00".repeat(16) })?;
         }
     }
     let mut forged = tx.writes().clone();
-    for (table, writes) in genesis
-        .maps()
-        .filter(|(table, _)| ![CUSTODY, CUSTODY_TIP, ORIGINS].contains(table))
-    {
+    for (table, writes) in genesis.maps().filter(|(table, _)| ![CUSTODY, CUSTODY_TIP, ORIGINS].contains(table)) {
         for (key, value) in writes {
             forged.put(table, key.clone(), value.clone().unwrap_or_default());
         }
@@ -60,25 +51,12 @@ fn d80_forged_origins_convince_neither_clients_nor_audits() -> Result<()> {
             key.clone_into(&mut genuine.origin.service_key);
             genuine
         };
-        let with_evidence = |genuine, key: &str, evidence| {
-            Some(AttestedOrigin {
-                evidence,
-                ..renamed(genuine, key)
-            })
-        };
+        let with_evidence = |genuine, key: &str, evidence| Some(AttestedOrigin { evidence, ..renamed(genuine, key) });
         let forgeries: [(&str, Forgery<'_>, &str); 5] = [
             ("copied", &|genuine, _| Some(genuine), "invalid"),
             ("renamed", &|genuine, key| Some(renamed(genuine, key)), "invalid"),
-            (
-                "node-evidence",
-                &|genuine, key| with_evidence(genuine, key, Some(node_evidence.clone())),
-                "invalid",
-            ),
-            (
-                "no-evidence",
-                &|genuine, key| with_evidence(genuine, key, None),
-                "invalid",
-            ),
+            ("node-evidence", &|genuine, key| with_evidence(genuine, key, Some(node_evidence.clone())), "invalid"),
+            ("no-evidence", &|genuine, key| with_evidence(genuine, key, None), "invalid"),
             ("missing", &|_, _| None, "transferable"),
         ];
         for (name, forgery, expected) in forgeries {
@@ -87,10 +65,7 @@ fn d80_forged_origins_convince_neither_clients_nor_audits() -> Result<()> {
                     replace_origin(genesis, |genuine| forgery(genuine, key))?;
                     let history = KeyHistory::verify(&chain_of(genesis)?, key, &TrustedPrograms::default());
                     assert_eq!(json!(history.custody()), expected, "{name}");
-                    assert!(
-                        expected != "invalid" || history.keys()[0].text.contains("entry 2"),
-                        "{history:?}"
-                    );
+                    assert!(expected != "invalid" || history.keys()[0].text.contains("entry 2"), "{history:?}");
                     Ok(())
                 })?;
             for (code, report) in strict.audit(&ledger, &certificate, &[OLD])? {
@@ -117,10 +92,7 @@ fn recovery_discards_writes_that_were_added_to_the_last_signature() -> Result<()
         let last = entries.pop().ok_or("the ledger is empty")?;
         let mut tables = last.public_tables()?;
         let table = "public:ccf.gov.nodes.snp.measurements";
-        tables
-            .entry(table.into())
-            .or_default()
-            .insert(vec![b'6'; 96], Some(br#""AllowedToJoin""#.to_vec()));
+        tables.entry(table.into()).or_default().insert(vec![b'6'; 96], Some(br#""AllowedToJoin""#.to_vec()));
         let mut forged: Vec<Vec<u8>> = entries.into_iter().map(|entry| entry.bytes).collect();
         forged.push(forge::entry_with(&last, &tables, None));
         forge::write_with_same_chunks(&original, &node.ledger(), &forged)?;
@@ -129,10 +101,7 @@ fn recovery_discards_writes_that_were_added_to_the_last_signature() -> Result<()
         node.start().await?;
         node.wait_for_log("discarded the unsigned end")?;
         let api = node.api(Some(strict.service.consortium.first()))?;
-        let policy = api
-            .get(&format!("/gov/service/join-policy?{}", suites::API_VERSION))
-            .await?
-            .json()?;
+        let policy = api.get(&format!("/gov/service/join-policy?{}", suites::API_VERSION)).await?.json()?;
         assert_eq!(policy["snp"]["measurements"], json!([strict.images[OLD].measurement]));
         Ok(())
     })

@@ -20,22 +20,14 @@ pub async fn deposit_key(strict: &StrictService<'_>) -> Result<String> {
 
 /// Like [`deposit_key`], under a contract whose parties are the current members.
 pub async fn deposit_for_parties(strict: &StrictService<'_>, id: &str) -> Result<String> {
-    let parties: Vec<_> = strict
-        .service
-        .consortium
-        .members
-        .iter()
-        .map(|member| &member.id)
-        .collect();
+    let parties: Vec<_> = strict.service.consortium.members.iter().map(|member| &member.id).collect();
     deposit_under(strict, id, json!({"data": "text", "terms": {"parties": parties}})).await
 }
 
 async fn deposit_under(strict: &StrictService<'_>, id: &str, contract: Value) -> Result<String> {
     let service = &strict.service;
     let api = service.api()?;
-    api.put(&format!("/app/contracts/{id}"), &contract)
-        .await?
-        .expect_status(200)?;
+    api.put(&format!("/app/contracts/{id}"), &contract).await?.expect_status(200)?;
     let contract = json!({"contractId": id, "contract": contract});
     service.pass(&[action("set_contract", &contract)]).await?;
     let claims = json!({
@@ -46,16 +38,8 @@ async fn deposit_under(strict: &StrictService<'_>, id: &str, contract: Value) ->
     });
     let policy = json!({"contractId": id, "type": "add", "claims": claims});
     service.pass(&[action("set_clean_room_policy", &policy)]).await?;
-    let stored = api
-        .put(
-            &format!("/app/contracts/{id}/secrets/key"),
-            &json!({"value": "the key"}),
-        )
-        .await?;
-    Ok(format!(
-        "/secrets/{}",
-        stored.expect_status(200)?.json()?["secretId"].as_str().ok_or("no ID")?
-    ))
+    let stored = api.put(&format!("/app/contracts/{id}/secrets/key"), &json!({"value": "the key"})).await?;
+    Ok(format!("/secrets/{}", stored.expect_status(200)?.json()?["secretId"].as_str().ok_or("no ID")?))
 }
 
 /// Starts a clean room that requires the nodes to run one of the trusted images.
@@ -65,17 +49,9 @@ pub fn start_clean_room(host: &Host, strict: &StrictService<'_>) -> Result<Sidec
 
 /// Like [`start_clean_room`], but does not wait for the clean room.
 pub fn spawn_clean_room(host: &Host, strict: &StrictService<'_>) -> Result<Sidecar> {
-    let measurements = [OLD, NEW]
-        .map(|image| strict.images[image].measurement.as_str())
-        .join(",");
+    let measurements = [OLD, NEW].map(|image| strict.images[image].measurement.as_str()).join(",");
     let options = ["--contract", "c", "--expect-measurement", &measurements];
-    Sidecar::spawn_in(
-        &host.launcher(CLEAN_ROOM),
-        &strict.service.node,
-        "sidecar",
-        &options,
-        &[],
-    )
+    Sidecar::spawn_in(&host.launcher(CLEAN_ROOM), &strict.service.node, "sidecar", &options, &[])
 }
 
 pub async fn add_node(strict: &mut StrictService<'_>, image: usize) -> Result<Node> {
@@ -109,23 +85,16 @@ fn d81_cluster_hands_over_and_its_profiles_and_sidecars_follow() -> Result<()> {
         for node in [&previous, &backup] {
             let api = node.api(Some(strict.service.consortium.first()))?;
             api.post("/app/contracts/c").await?.expect_status(410)?;
-            api.put("/app/contracts/d", &json!({"data": "text"}))
-                .await?
-                .expect_status(410)?;
+            api.put("/app/contracts/d", &json!({"data": "text"})).await?.expect_status(410)?;
         }
         // The host's `--expect-measurement` cannot lead an attested clean room to another program (D122).
         assert_refuses_program(&sidecar, &strict.images[NEW].measurement)?;
         // A clean room without a TEE reaches the successor, which then refuses its recorded evidence.
-        assert_eq!(
-            unattested.post(&key)?.json(400)?["error"]["code"],
-            "VerifySnpAttestationFailed"
-        );
+        assert_eq!(unattested.post(&key)?.json(400)?["error"]["code"], "VerifySnpAttestationFailed");
         unattested.wait_for_log("has a new certificate")?;
         let replacement = start_clean_room(&host, &strict)?;
         assert_eq!(replacement.post(&key)?.json(200)?["value"], "the key");
-        strict
-            .cgs("absent", &["contract", "show", "c"])?
-            .expect_success("cgs contract show")?;
+        strict.cgs("absent", &["contract", "show", "c"])?.expect_success("cgs contract show")?;
         strict.assert_keys(&[OLD, NEW], &["bound", "bound"])?;
         strict.assert_keys(&[NEW], &["unproven", "bound"])?;
 
@@ -154,10 +123,7 @@ fn d81_successor_receives_nothing_until_every_voter_trusts_its_program() -> Resu
         let replace = ["node", "replace", &strict.address()];
         strict.log_in("founder", 0, &[OLD, UNTRUSTED])?;
         let unrehearsed = strict.cgs("founder", &replace)?;
-        assert!(
-            unrehearsed.code != 0 && unrehearsed.stderr.contains("member rehearse"),
-            "{unrehearsed:?}"
-        );
+        assert!(unrehearsed.code != 0 && unrehearsed.stderr.contains("member rehearse"), "{unrehearsed:?}");
         strict.everyone(&["member", "rehearse"])?;
 
         let _approving = super::interruption::start_approval(&strict, &successor)?;
@@ -168,19 +134,10 @@ fn d81_successor_receives_nothing_until_every_voter_trusts_its_program() -> Resu
         })
         .await;
         let refused = strict.cgs(&invited.name, &replace)?;
-        assert!(
-            refused.code == 13 && refused.stderr.contains(&strict.images[UNTRUSTED].measurement),
-            "{refused:?}"
-        );
+        assert!(refused.code == 13 && refused.stderr.contains(&strict.images[UNTRUSTED].measurement), "{refused:?}");
         assert_eq!(strict.service.node.status().await?, "Open");
         assert_eq!(std::fs::read_dir(successor.ledger().join("handover.tmp"))?.count(), 0);
-        strict
-            .service
-            .api()?
-            .get("/node/handover/ledger")
-            .await?
-            .expect_status(409)
-            .map(drop)
+        strict.service.api()?.get("/node/handover/ledger").await?.expect_status(409).map(drop)
     })
 }
 
@@ -190,10 +147,7 @@ fn d81_handover_makes_a_service_strict_but_does_not_prove_its_past() -> Result<(
     isolated(async |host| {
         let mut strict = StrictService::found(&host).await?;
         let keys = KeyFolder::with_share_holders(&host.directory.join("keys"), 3)?;
-        let settings = Settings {
-            recovery_threshold: 2,
-            ..Settings::on_free_port()?
-        };
+        let settings = Settings { recovery_threshold: 2, ..Settings::on_free_port()? };
         let mut node = Node::prepare(&host.directory.join("earlier"), keys.path(), settings)?;
         node.set_launcher(strict.launcher(OLD));
         node.start().await?;
@@ -204,17 +158,9 @@ fn d81_handover_makes_a_service_strict_but_does_not_prove_its_past() -> Result<(
             strict.log_in(&member.name, index, &[OLD])?;
         }
         strict.assert_keys(&[OLD], &["transferable"])?;
-        strict
-            .service
-            .api()?
-            .put("/app/contracts/c", &json!({"data": "text"}))
-            .await?
-            .expect_status(200)?;
+        strict.service.api()?.put("/app/contracts/c", &json!({"data": "text"})).await?.expect_status(200)?;
         let refused = strict.cgs("member0", &["secret", "put", "c", "key", "--value", "secret"])?;
-        assert!(
-            refused.code != 0 && refused.stderr.contains("unproven-custody"),
-            "{refused:?}"
-        );
+        assert!(refused.code != 0 && refused.stderr.contains("unproven-custody"), "{refused:?}");
 
         let mut successor = strict.newcomer(OLD, true)?;
         successor.spawn()?;
@@ -228,10 +174,7 @@ fn d81_handover_makes_a_service_strict_but_does_not_prove_its_past() -> Result<(
         strict.service.node = successor;
         strict.assert_keys(&[OLD], &["transferable", "bound"])?;
         let anonymous = strict.service.node.api(None)?;
-        anonymous
-            .get(&format!("/gov/service/members?{}", suites::API_VERSION))
-            .await?
-            .expect_status(401)?;
+        anonymous.get(&format!("/gov/service/members?{}", suites::API_VERSION)).await?.expect_status(401)?;
         Ok(())
     })
 }

@@ -57,19 +57,11 @@ async fn kill_at_each_step(host: &Host, victim: Victim) -> Result<()> {
         strict.everyone(&["member", "rehearse"])?;
         let mut successor = strict.newcomer(OLD, true)?;
         successor.spawn_with(Stdio::null(), Stdio::piped())?;
-        let process = if victim == Victim::Successor {
-            successor.pid()
-        } else {
-            strict.service.node.pid()
-        };
+        let process = if victim == Victim::Successor { successor.pid() } else { strict.service.node.pid() };
         let killed = kill_at(step, &mut successor, process.ok_or("the node is not running")?)?;
         wait_for(&successor, async || {
             let listed = strict.service.get("/node/handover").await.ok()?;
-            listed["successors"]
-                .as_array()?
-                .iter()
-                .any(|found| found["offer"]["url"] == successor.url())
-                .then_some(())
+            listed["successors"].as_array()?.iter().any(|found| found["offer"]["url"] == successor.url()).then_some(())
         })
         .await;
         let approval = start_approval(&strict, &successor)?;
@@ -87,23 +79,12 @@ async fn kill_at_each_step(host: &Host, victim: Victim) -> Result<()> {
         assert!(acknowledged.len() > before, "nothing was written before {step:?}");
 
         println!("{step}: {}", restore(&mut strict, successor).await?);
-        let stored = strict
-            .service
-            .api()?
-            .get("/app/contracts/c/secrets")
-            .await?
-            .expect_status(200)?;
+        let stored = strict.service.api()?.get("/app/contracts/c/secrets").await?.expect_status(200)?;
         let stored = String::from_utf8_lossy(&stored.body);
         let lost: Vec<_> = acknowledged.iter().filter(|name| !stored.contains(*name)).collect();
         assert!(lost.is_empty(), "{step}: lost {lost:?}");
     }
-    let keys = strict
-        .service
-        .events()
-        .await?
-        .iter()
-        .filter(|event| event["kind"] == "origin")
-        .count();
+    let keys = strict.service.events().await?.iter().filter(|event| event["kind"] == "origin").count();
     assert!(keys > 4, "only {keys} keys were generated");
     strict.assert_keys(&[OLD], &vec!["bound"; keys])
 }
@@ -112,13 +93,7 @@ async fn kill_at_each_step(host: &Host, victim: Victim) -> Result<()> {
 pub fn start_approval(strict: &StrictService<'_>, successor: &Node) -> Result<ChildGuard> {
     let mut command = Command::new(cgs_binary());
     command.arg("--profile-dir").arg(strict.profiles("founder"));
-    command.args([
-        "node",
-        "replace",
-        &strict.address(),
-        "--with",
-        &successor.url().replace("https://", ""),
-    ]);
+    command.args(["node", "replace", &strict.address(), "--with", &successor.url().replace("https://", "")]);
     Ok(ChildGuard(command.spawn()?))
 }
 
@@ -145,9 +120,7 @@ fn kill_at(step: &'static str, successor: &mut Node, process: u32) -> Result<one
 async fn write_secrets(api: &Api, round: usize, acknowledged: &mut Vec<String>) {
     for number in 0..u32::MAX {
         let name = format!("round-{round}-{number}-end");
-        let written = api
-            .put(&format!("/app/contracts/c/secrets/{name}"), &json!({"value": "text"}))
-            .await;
+        let written = api.put(&format!("/app/contracts/c/secrets/{name}"), &json!({"value": "text"})).await;
         acknowledged.extend(written.is_ok_and(|response| response.status == 200).then_some(name));
         // Each write has its own signature, which the audits must verify.
         sleep(Duration::from_millis(10)).await;

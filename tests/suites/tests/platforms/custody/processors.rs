@@ -72,10 +72,7 @@ fn d114_d123_bound_service_refuses_clean_rooms_on_milan_or_old_firmware() -> Res
         let strict = StrictService::found(&host).await?;
         let key = deposit_key(&strict).await?;
         strict.everyone(&DEPOSIT)?;
-        assert_eq!(
-            start_clean_room(&host, &strict)?.post(&key)?.json(200)?["value"],
-            "the key"
-        );
+        assert_eq!(start_clean_room(&host, &strict)?.post(&key)?.json(200)?["value"], "the key");
 
         let assert_rejected = |reason: &str| -> Result<()> {
             let sidecar = spawn_clean_room(&host, &strict)?.listening()?;
@@ -103,10 +100,7 @@ fn d114_service_on_milan_needs_one_acceptance() -> Result<()> {
         let mut strict = StrictService::found_on(&host, Family::Milan).await?;
         let key = deposit_key(&strict).await?;
         let verified = strict.cgs("founder", &["service", "verify"])?;
-        assert!(
-            verified.stdout.contains("verdict: verified, but the evidence of Milan"),
-            "{verified:?}"
-        );
+        assert!(verified.stdout.contains("verdict: verified, but the evidence of Milan"), "{verified:?}");
         let refused = strict.cgs("founder", &DEPOSIT)?;
         assert!(refused.code == 12 && refused.stderr.contains(ADVICE), "{refused:?}");
         let node = &strict.service.node;
@@ -116,10 +110,7 @@ fn d114_service_on_milan_needs_one_acceptance() -> Result<()> {
             Ok([own, strict.recompute(&node.ledger(), &options)?])
         })?;
         for audit in audits {
-            assert!(
-                audit.code == 0 && audit.stdout.contains("Milan processors"),
-                "{audit:?}"
-            );
+            assert!(audit.code == 0 && audit.stdout.contains("Milan processors"), "{audit:?}");
         }
 
         strict.everyone(&["service", "verify", "--accept", "forgeable-evidence"])?;
@@ -167,10 +158,7 @@ fn d114_milan_stays_admitted_by_setting_and_through_a_recovery() -> Result<()> {
         strict.everyone(&["member", "recover"])?;
 
         host.chip.set_family(Family::Milan)?;
-        assert_eq!(
-            start_clean_room(&host, &strict)?.post(&key)?.json(200)?["value"],
-            "the key"
-        );
+        assert_eq!(start_clean_room(&host, &strict)?.post(&key)?.json(200)?["value"], "the key");
         Ok(())
     })
 }
@@ -203,26 +191,14 @@ fn d116_deposit_under_an_unrestricted_verifier_needs_acceptance() -> Result<()> 
         let accept = ["--accept", "unrestricted-verifier"];
         let assert_blocked = |command: &[&str]| -> Result<()> {
             let refused = strict.cgs("founder", &[command, &["--accept", "forgeable-evidence"]].concat())?;
-            assert!(
-                refused.code == 13 && refused.stderr.contains(&accept.join(" ")),
-                "{refused:?}"
-            );
+            assert!(refused.code == 13 && refused.stderr.contains(&accept.join(" ")), "{refused:?}");
             Ok(())
         };
         // A vote would extend the existing deposit to the new policy.
         let file = host.directory.join("wider.json");
         std::fs::write(&file, json!({"hwmodel": ["GCP_AMD_SEV"]}).to_string())?;
         let file = file.display().to_string();
-        assert_blocked(&[
-            "policy",
-            "propose",
-            "c",
-            "--kind",
-            "verifier-token",
-            "--file",
-            &file,
-            "--vote",
-        ])?;
+        assert_blocked(&["policy", "propose", "c", "--kind", "verifier-token", "--file", &file, "--vote"])?;
 
         // An acceptance does not extend to a later, wider policy.
         for hardware in ["GCP_AMD_SEV", "GCP_SHIELDED_VM"] {

@@ -18,22 +18,14 @@ fn d82_members_follow_and_give_shares_only_to_a_program_that_they_trust() -> Res
         let certificate = std::fs::read_to_string(&operator.certificate_file)?;
         let service = &strict.service;
         service
-            .pass(&[action(
-                "set_member",
-                &json!({"cert": certificate, "member_data": {"isOperator": true}}),
-            )])
+            .pass(&[action("set_member", &json!({"cert": certificate, "member_data": {"isOperator": true}}))])
             .await?;
         service.acknowledge(&operator, json!({})).await?.expect_status(204)?;
         strict.everyone(&["service", "verify"])?;
         strict.log_in("absent", 1, &[OLD, NEW])?;
         let earlier = strict.service.node.identity()?;
 
-        let refused = strict
-            .recovering_node(Vec::new())?
-            .start()
-            .await
-            .unwrap_err()
-            .to_string();
+        let refused = strict.recovering_node(Vec::new())?.start().await.unwrap_err().to_string();
         assert!(refused.contains("must run on SEV-SNP"), "{refused}");
 
         let mut hostile = strict.recovering_node(strict.launcher(UNTRUSTED))?;
@@ -46,19 +38,14 @@ fn d82_members_follow_and_give_shares_only_to_a_program_that_they_trust() -> Res
         // The operator opens the recovery alone, as it can in CCF. That convinces no client, and admits no program.
         strict.service.node = strict.recovering_node(strict.launcher(NEW))?;
         strict.service.node.start().await?;
-        let alone = suites::Consortium {
-            members: vec![operator],
-        };
+        let alone = suites::Consortium { members: vec![operator] };
         alone.approve_recovery(&strict.service.node, &earlier).await?;
         let pinned = || std::fs::read_to_string(strict.profiles("absent").join("absent/profile.json"));
         let before = pinned()?;
         assert_ne!(strict.cgs("absent", &["member", "list"])?.code, 0);
         assert_eq!(pinned()?, before);
         let admits_new = async || -> Result<bool> {
-            let policy = strict
-                .service
-                .get(&format!("/gov/service/join-policy?{API_VERSION}"))
-                .await?;
+            let policy = strict.service.get(&format!("/gov/service/join-policy?{API_VERSION}")).await?;
             Ok(policy.to_string().contains(&strict.images[NEW].measurement))
         };
         assert!(!admits_new().await?);
@@ -66,9 +53,7 @@ fn d82_members_follow_and_give_shares_only_to_a_program_that_they_trust() -> Res
         strict.everyone(&["member", "recover"])?;
         suites::wait_until_recovered(&strict.service.node).await?;
         assert!(admits_new().await?);
-        strict
-            .cgs("absent", &["member", "list"])?
-            .expect_success("cgs member list")?;
+        strict.cgs("absent", &["member", "list"])?.expect_success("cgs member list")?;
         assert_ne!(pinned()?, before);
         let (node, images) = (&strict.service.node, strict.options(&[OLD, NEW]));
         let own =
@@ -163,9 +148,7 @@ fn clean_room_with_fresh_evidence_learns_that_a_member_has_not_confirmed() -> Re
 
         let sidecar = start_clean_room(&host, &strict)?;
         assert_eq!(sidecar.post(&key)?.json(503)?["error"]["code"], "RecoveryNotConfirmed");
-        strict
-            .cgs(&late.name, &["member", "recover"])?
-            .expect_success("cgs member recover")?;
+        strict.cgs(&late.name, &["member", "recover"])?.expect_success("cgs member recover")?;
         assert_eq!(sidecar.post(&key)?.json(200)?["value"], "the key");
         Ok(())
     })
@@ -182,10 +165,7 @@ fn receipt_from_the_recovering_node_does_not_vouch_for_its_ledger() -> Result<()
         strict.cgs("new", &["service", "verify"])?;
         assert!(strict.profiles("new").join("new/pin.json").exists());
         let refused = strict.cgs("new", &["member", "recover"])?;
-        assert!(
-            refused.code == 1 && refused.stderr.contains("--accept-rollback"),
-            "{refused:?}"
-        );
+        assert!(refused.code == 1 && refused.stderr.contains("--accept-rollback"), "{refused:?}");
         assert_eq!(strict.service.node.status().await?, "Recovering");
         Ok(())
     })

@@ -38,10 +38,7 @@ impl<'a> StrictService<'a> {
     pub async fn found_on(host: &'a Host, family: Family) -> Result<Self> {
         host.chip.set_family(family)?;
         let create = |version| Image::create(&host.directory, version);
-        let mut images = ["1.0.0", "2.0.0", "6.6.6"]
-            .into_iter()
-            .map(create)
-            .collect::<Result<Vec<_>>>()?;
+        let mut images = ["1.0.0", "2.0.0", "6.6.6"].into_iter().map(create).collect::<Result<Vec<_>>>()?;
         let key = RecoveryKey::generate()?;
         let service =
             Founded::start_in(host.directory.clone(), &key, launcher(host, &images[OLD]), "witnessed").await?;
@@ -50,12 +47,7 @@ impl<'a> StrictService<'a> {
             image.list_binary_of(&service.node).await?;
         }
         copy_independent_audit(&host.directory.join("audit"), family)?;
-        let strict = Self {
-            host,
-            service,
-            images,
-            founder_key: key,
-        };
+        let strict = Self { host, service, images, founder_key: key };
         strict.set_up_last_member(&strict.founder_key)?;
         Ok(strict)
     }
@@ -77,9 +69,7 @@ impl<'a> StrictService<'a> {
     pub fn log_in(&self, profile: &str, member: usize, images: &[usize]) -> Result<()> {
         self.log_in_only(profile, member, images)?;
         // A profile learns the members with its first request.
-        self.cgs(profile, &["member", "list"])?
-            .expect_success("cgs member list")
-            .map(drop)
+        self.cgs(profile, &["member", "list"])?.expect_success("cgs member list").map(drop)
     }
 
     /// Replaces each member's profile with one that trusts `images`.
@@ -95,10 +85,7 @@ impl<'a> StrictService<'a> {
     pub fn log_in_only(&self, profile: &str, member: usize, images: &[usize]) -> Result<()> {
         let options = [self.options(images), vec!["--strict"]].concat();
         let member = &self.service.consortium.members[member];
-        let login = self
-            .service
-            .node
-            .log_in(&self.profiles(profile), profile, member, &options)?;
+        let login = self.service.node.log_in(&self.profiles(profile), profile, member, &options)?;
         login.expect_success("cgs login").map(drop)
     }
 
@@ -126,19 +113,12 @@ impl<'a> StrictService<'a> {
     /// Runs a command in every member's profile at the same time, and requires it to succeed.
     pub fn everyone(&self, arguments: &[&str]) -> Result<()> {
         std::thread::scope(|scope| {
-            let profiles = self
-                .service
-                .consortium
-                .members
-                .iter()
-                .map(|member| self.profiles(&member.name));
+            let profiles = self.service.consortium.members.iter().map(|member| self.profiles(&member.name));
             let run = |profiles: PathBuf| {
                 scope.spawn(move || cgs(&profiles, arguments)?.expect_success(&arguments.join(" ")))
             };
             let running: Vec<_> = profiles.map(run).collect();
-            running
-                .into_iter()
-                .try_for_each(|thread| thread.join().unwrap().map(drop))
+            running.into_iter().try_for_each(|thread| thread.join().unwrap().map(drop))
         })
     }
 
@@ -158,10 +138,7 @@ impl<'a> StrictService<'a> {
     /// Prepares a node that boots `image` and contacts the service.
     pub fn newcomer(&mut self, image: usize, successor: bool) -> Result<Node> {
         let directory = self.host.directory.join(self.service.unique("node"));
-        let settings = Settings {
-            successor,
-            ..Settings::on_free_port()?
-        };
+        let settings = Settings { successor, ..Settings::on_free_port()? };
         let mut node = self.service.node.prepare_newcomer(&directory, settings)?;
         node.set_launcher(self.launcher(image));
         Ok(node)
@@ -190,10 +167,7 @@ impl<'a> StrictService<'a> {
         let directory = self.service.directory.join(name);
         let lost = &mut self.service.node;
         lost.kill()?;
-        let settings = Settings {
-            port: lost.port(),
-            ..Settings::on_free_port()?
-        };
+        let settings = Settings { port: lost.port(), ..Settings::on_free_port()? };
         let mut node = Node::for_recovery(&directory, &lost.ledger(), &lost.identity()?, settings)?;
         node.set_launcher(launcher);
         Ok(node)
@@ -227,13 +201,7 @@ impl<'a> StrictService<'a> {
         assert_eq!(key_custody(&verified), expected, "{verified}");
         assert_eq!(code, if is_proven { 0 } else { 12 }, "{verified}");
         let findings = verified["findings"].to_string();
-        for limit in [
-            "physical access",
-            "AMD-SB-3034",
-            "copy of the service",
-            "second machine",
-            "Spark",
-        ] {
+        for limit in ["physical access", "AMD-SB-3034", "copy of the service", "second machine", "Spark"] {
             assert!(findings.contains(limit), "{limit}: {findings}");
         }
         let node = &self.service.node;

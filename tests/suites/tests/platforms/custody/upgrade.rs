@@ -20,15 +20,9 @@ pub fn start_waiting(strict: &mut StrictService<'_>, image: usize) -> Result<Nod
 pub fn approve(strict: &StrictService<'_>, member: usize, more: &[&str]) -> Result<String> {
     let options = [&["review"], &strict.options(&[NEW])[..], more].concat();
     let items: Value = serde_json::from_str(&strict.member(member, &[&options[..], &["--output", "json"]].concat())?)?;
-    assert_eq!(
-        (items.as_array().map(Vec::len), &items[0]["kind"]),
-        (Some(1), &json!("upgrade"))
-    );
+    assert_eq!((items.as_array().map(Vec::len), &items[0]["kind"]), (Some(1), &json!("upgrade")));
     let [item, digest] = ["item", "digest"].map(|field| items[0][field].as_str().unwrap());
-    strict.member(
-        member,
-        &[&options[..], &[item, "--approve", "--digest", digest]].concat(),
-    )
+    strict.member(member, &[&options[..], &[item, "--approve", "--digest", digest]].concat())
 }
 
 /// Upgrades a single node, and returns the old node. The last member adds `options`.
@@ -52,25 +46,14 @@ fn d150_three_members_upgrade_three_nodes_despite_an_election() -> Result<()> {
         wait_for_three_voters(&strict).await;
         strict.trust_only(&[OLD])?;
         let _outsider = start_waiting(&mut strict, UNTRUSTED)?;
-        let mut nodes = (0..3)
-            .map(|_| start_waiting(&mut strict, NEW))
-            .collect::<Result<Vec<_>>>()?;
+        let mut nodes = (0..3).map(|_| start_waiting(&mut strict, NEW)).collect::<Result<Vec<_>>>()?;
         assert!(!strict.member(1, &["inbox"])?.contains("upgrade"));
 
         assert!(approve(&strict, 0, &[])?.contains("still waits for"));
-        assert_eq!(
-            strict
-                .member(1, &["inbox"])?
-                .matches("an upgrade of the service")
-                .count(),
-            1
-        );
+        assert_eq!(strict.member(1, &["inbox"])?.matches("an upgrade of the service").count(), 1);
         assert!(strict.member(0, &["status"])?.contains("to approve the upgrade"));
         let untrusted = strict.member(1, &["review"])?;
-        assert!(
-            untrusted.contains("--image") && !untrusted.contains("to approve:"),
-            "{untrusted}"
-        );
+        assert!(untrusted.contains("--image") && !untrusted.contains("to approve:"), "{untrusted}");
 
         // The first member has not approved this node, although the others will.
         let late = start_waiting(&mut strict, NEW)?;
@@ -92,14 +75,8 @@ fn d150_three_members_upgrade_three_nodes_despite_an_election() -> Result<()> {
         late.wait_for_log("has handed over")?;
         let _previous = std::mem::replace(&mut strict.service.node, nodes.pop().unwrap());
         wait_for_three_voters(&strict).await;
-        strict.member(
-            0,
-            &["service", "backup", host.directory.join("backup").to_str().unwrap()],
-        )?;
-        let policy = strict
-            .service
-            .get(&format!("/gov/service/join-policy?{API_VERSION}"))
-            .await?;
+        strict.member(0, &["service", "backup", host.directory.join("backup").to_str().unwrap()])?;
+        let policy = strict.service.get(&format!("/gov/service/join-policy?{API_VERSION}")).await?;
         assert_eq!(policy["snp"]["measurements"], json!([strict.images[NEW].measurement]));
         strict.everyone(&["service", "verify"])?;
 

@@ -101,9 +101,8 @@ fn decide_sharing(args: &JobTableArgs, table: &ImportedTable, current: &CurrentD
 
 fn ask(question: &Question, context: &Context) -> Result<ColumnChoice> {
     let listed = question.choices.iter().zip(1..);
-    let listed: String = listed
-        .map(|((choice, meaning), number)| format!("\n  {number}. {meaning} ({choice})"))
-        .collect();
+    let listed: String =
+        listed.map(|((choice, meaning), number)| format!("\n  {number}. {meaning} ({choice})")).collect();
     context.note(format!("{}{listed}", describe_question(question)));
     let answer = confirmation::ask_line("type a number or a choice, or press Enter to stop:")?.unwrap_or_default();
     let index = answer.parse::<usize>().ok().and_then(|number| number.checked_sub(1));

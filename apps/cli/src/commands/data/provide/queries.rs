@@ -158,11 +158,8 @@ async fn suggest(
              first run `cgs review {contract}`. To describe it anew, pass --person COLUMN"
         ));
     }
-    let options = ReadOptions {
-        person: args.queries.person.clone(),
-        sheet: args.sheet.clone(),
-        encoding: args.encoding.clone(),
-    };
+    let options =
+        ReadOptions { person: args.queries.person.clone(), sheet: args.sheet.clone(), encoding: args.encoding.clone() };
     let (description, found) = table::suggest(contract, name, original, options, session).await?;
     // The privacy guarantee depends on this column, and it cannot be corrected later.
     let person = description.person.header();
@@ -194,9 +191,7 @@ async fn convert(
         let wider = table::suggest_wider(&description, original).await?;
         if wider != description {
             let changes = column_lines(&wider, Some(&description));
-            context.note(format!(
-                "warning: the file has values outside the description, which could become:{changes}"
-            ));
+            context.note(format!("warning: the file has values outside the description, which could become:{changes}"));
             match confirmation::ask("widen the description?")? {
                 Some(true) => checked = CheckedTable::new(wider, original.clone(), leaves_out).await?,
                 Some(false) => {}
@@ -215,10 +210,7 @@ fn describe(table: &Table, published: Option<&Table>) -> String {
     };
     let heading = match published {
         Some(_) => "changes to the description:".to_owned(),
-        None => format!(
-            "description: {rows} for each person, identified by {:?}",
-            table.person.header()
-        ),
+        None => format!("description: {rows} for each person, identified by {:?}", table.person.header()),
     };
     heading + &column_lines(table, published)
 }

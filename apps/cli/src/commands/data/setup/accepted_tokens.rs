@@ -26,10 +26,7 @@ impl AcceptedTokens {
         subjects.extend(allows_trusted_host.then(|| identity.trusted_host_subject.clone()));
         // Other members choose these values. Shell quoting alone is not enough, because IAM expands `${…}` in a policy
         // and MinIO looks for `name=` inside the value of a setting.
-        let is_plain = |text: &str| {
-            text.chars()
-                .all(|c| c.is_ascii_alphanumeric() || "-._~/:%[]".contains(c))
-        };
+        let is_plain = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "-._~/:%[]".contains(c));
         if !issuer.starts_with("https://") || issuer.ends_with('/') || !is_plain(issuer) {
             return Err(usage!(
                 "the issuer URL {issuer:?} cannot be used safely in a configuration. Propose an HTTPS URL without \

@@ -15,13 +15,7 @@ use super::{
 const NO_PAGER: &str = "export AWS_PAGER=";
 
 pub(super) fn section(store: &S3Store, allows_outputs: bool, tokens: &AcceptedTokens) -> Result<Section> {
-    let IamNames {
-        partition,
-        path,
-        role,
-        provider,
-        provider_arn,
-    } = IamNames::parse(store, tokens)?;
+    let IamNames { partition, path, role, provider, provider_arn } = IamNames::parse(store, tokens)?;
 
     let mut required = Map::from_iter([
         (format!("{provider}:aud"), json!(AWS_AUDIENCE)),
@@ -36,10 +30,8 @@ pub(super) fn section(store: &S3Store, allows_outputs: bool, tokens: &AcceptedTo
         "Action": ["sts:AssumeRoleWithWebIdentity", "sts:TagSession"],
         "Condition": { "StringEquals": required },
     });
-    let mut statements: Vec<Value> = access_statements(store, partition, allows_outputs)?
-        .into_iter()
-        .map(Value::from)
-        .collect();
+    let mut statements: Vec<Value> =
+        access_statements(store, partition, allows_outputs)?.into_iter().map(Value::from).collect();
     statements.extend(kms_statement(store, allows_outputs));
     let permissions = json!({ "Version": POLICY_VERSION, "Statement": statements });
 
@@ -88,10 +80,7 @@ pub(super) fn section(store: &S3Store, allows_outputs: bool, tokens: &AcceptedTo
     ));
     section.field("providerArn", provider_arn);
     section.field("roleArn", store.role.as_str());
-    section.field(
-        "trustPolicy",
-        json!({ "Version": POLICY_VERSION, "Statement": [statement] }),
-    );
+    section.field("trustPolicy", json!({ "Version": POLICY_VERSION, "Statement": [statement] }));
     section.field("policyName", tokens.name.as_str());
     section.field("policy", permissions);
     Ok(section)
@@ -110,10 +99,7 @@ pub(super) fn removal(store: &S3Store, tokens: &AcceptedTokens) -> Result<Sectio
     section.command(NO_PAGER.into());
     section.command(find("list-roles", &format!("Roles[?RoleName=='{role}'].Arn")));
     let commands = [
-        find(
-            &format!("list-role-policies {role_name}"),
-            &format!("PolicyNames[?@=='{name}']"),
-        ),
+        find(&format!("list-role-policies {role_name}"), &format!("PolicyNames[?@=='{name}']")),
         format!("[ -z \"$found\" ] || aws iam delete-role-policy {role_name} --policy-name {name}"),
         find_other_statements(&role_name, tokens),
         branch(
@@ -129,10 +115,7 @@ pub(super) fn removal(store: &S3Store, tokens: &AcceptedTokens) -> Result<Sectio
     let users = format!("Roles[?contains(to_string(AssumeRolePolicyDocument), '{provider_arn}')].Arn");
     section.command(find("list-roles", &users));
     let commands = [
-        find(
-            "list-open-id-connect-providers",
-            &format!("OpenIDConnectProviderList[?Arn=='{provider_arn}'].Arn"),
-        ),
+        find("list-open-id-connect-providers", &format!("OpenIDConnectProviderList[?Arn=='{provider_arn}'].Arn")),
         "[ -z \"$found\" ] || aws iam delete-open-id-connect-provider --open-id-connect-provider-arn \"$found\"".into(),
     ];
     section.command(branch("[ -z \"$found\" ]", &commands, &[]));
@@ -161,19 +144,10 @@ impl<'a> IamNames<'a> {
         let ["arn", partition, "iam", _, account, resource] = parts.as_slice() else {
             return Err(invalid());
         };
-        let (path, role) = resource
-            .strip_prefix("role")
-            .and_then(|path| path.rsplit_once('/'))
-            .ok_or_else(invalid)?;
+        let (path, role) = resource.strip_prefix("role").and_then(|path| path.rsplit_once('/')).ok_or_else(invalid)?;
         let provider = tokens.issuer.trim_start_matches("https://");
         let provider_arn = format!("arn:{partition}:iam::{account}:oidc-provider/{provider}");
-        Ok(Self {
-            partition,
-            path,
-            role,
-            provider,
-            provider_arn,
-        })
+        Ok(Self { partition, path, role, provider, provider_arn })
     }
 }
 
@@ -193,21 +167,13 @@ fn kms_statement(store: &S3Store, allows_outputs: bool) -> Option<Value> {
 /// that admit only this contract. IAM can return a list of one value as that value.
 fn find_other_statements(role_name: &str, tokens: &AcceptedTokens) -> String {
     let [subject, trusted_host] = &tokens.possible_subjects;
-    let own = [
-        json!(subject),
-        json!([subject]),
-        json!([subject, trusted_host]),
-        json!([trusted_host, subject]),
-    ];
+    let own = [json!(subject), json!([subject]), json!([subject, trusted_host]), json!([trusted_host, subject])];
     let is_own = own.map(|value| format!("@ == `{value}`")).join(" ||\n        ");
     let others = format!(
         "[Role.AssumeRolePolicyDocument.Statement][] |\n    [?Effect == `\"Deny\"` || !(values(Condition.StringEquals \
          || `{{}}`)[?\n        {is_own}])] |\n    join(`\",\"`, map(&to_string(@), @))"
     );
-    format!(
-        "others=$(aws iam get-role {role_name} --output text {})",
-        query(&others)
-    )
+    format!("others=$(aws iam get-role {role_name} --output text {})", query(&others))
 }
 
 /// Returns a command that fails if a statement in `others` also applies to this contract. Such a statement would defeat
@@ -215,18 +181,11 @@ fn find_other_statements(role_name: &str, tokens: &AcceptedTokens) -> String {
 fn refuse_edited_statement(tokens: &AcceptedTokens) -> String {
     let [subject, _] = &tokens.possible_subjects;
     let problem = format!("An edited statement in the trust policy lists {subject}. Remove that subject.");
-    format!(
-        "! {} ||\n    {}",
-        contains("others", &format!("\"{subject}\"")),
-        fail(&problem)
-    )
+    format!("! {} ||\n    {}", contains("others", &format!("\"{subject}\"")), fail(&problem))
 }
 
 fn update_trust(role_name: &str, statements: &str) -> String {
-    format!(
-        "aws iam update-assume-role-policy {role_name} \\\n    --policy-document {}",
-        trust_policy(statements)
-    )
+    format!("aws iam update-assume-role-policy {role_name} \\\n    --policy-document {}", trust_policy(statements))
 }
 
 /// Returns a shell word for a trust policy, in which the shell expands `statements`.

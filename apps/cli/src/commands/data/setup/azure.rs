@@ -43,11 +43,7 @@ impl<'a> AzureSetup<'a> {
         self.trust_issuer(&key.application);
         let vault = vault_name(&key.key);
         let name = key.name()?;
-        let place = if key.is_managed_hsm() {
-            "--hsm-name"
-        } else {
-            "--vault-name"
-        };
+        let place = if key.is_managed_hsm() { "--hsm-name" } else { "--vault-name" };
         let policy = release_policy(key.attestation.base(), host_data, &self.tokens.pins.measurements);
         self.section.comment(
             "Create the key-encryption key. Azure releases it only to containers with the listed host data.\n\
@@ -61,8 +57,7 @@ impl<'a> AzureSetup<'a> {
         ));
         self.section.field("releasePolicy", policy);
 
-        self.section
-            .comment("Let the identity request the release of that key, and read the wrapped data keys.");
+        self.section.comment("Let the identity request the release of that key, and read the wrapped data keys.");
         for assignment in &assignments {
             self.assign(&key.application, assignment);
         }
@@ -72,8 +67,7 @@ impl<'a> AzureSetup<'a> {
     pub(super) fn add_store(&mut self, store: &BlobStore) {
         self.trust_issuer(&store.application);
         self.section.ignores_pins = Some("Microsoft Entra");
-        self.section
-            .comment("Let the identity read the container with your encrypted files.");
+        self.section.comment("Let the identity read the container with your encrypted files.");
         self.assign(&store.application, &RoleAssignment::for_reading(store));
     }
 
@@ -134,19 +128,15 @@ impl<'a> AzureSetup<'a> {
     }
 
     fn require_rbac(&mut self, assignments: &[RoleAssignment<'_>]) {
-        self.section
-            .comment("Azure: a key vault with access policies would accept the roles below, but ignore them.");
-        let in_vaults = assignments
-            .iter()
-            .filter(|assignment| assignment.kind == ResourceKind::KeyVault);
+        self.section.comment("Azure: a key vault with access policies would accept the roles below, but ignore them.");
+        let in_vaults = assignments.iter().filter(|assignment| assignment.kind == ResourceKind::KeyVault);
         for vault in in_vaults.map(|assignment| assignment.resource).collect::<BTreeSet<_>>() {
             self.section.command(format!(
                 "rbac=$(az keyvault show --name {} --query properties.enableRbacAuthorization --output tsv)",
                 words(&[vault])
             ));
             let problem = format!("The key vault {vault} uses access policies. Use a vault with Azure RBAC.");
-            self.section
-                .command(format!("[ \"$rbac\" = true ] ||\n    {}", fail(&problem)));
+            self.section.command(format!("[ \"$rbac\" = true ] ||\n    {}", fail(&problem)));
         }
     }
 
@@ -192,18 +182,12 @@ fn release_policy(authority: &str, host_data: &BTreeSet<String>, measurements: &
         ];
         let measurement = measurement.map(|digest| ("x-ms-sevsnpvm-launchmeasurement", digest.as_str()));
         let claims = claims.into_iter().chain(measurement);
-        let conditions: Vec<Value> = claims
-            .map(|(claim, value)| json!({ "claim": claim, "equals": value }))
-            .collect();
+        let conditions: Vec<Value> = claims.map(|(claim, value)| json!({ "claim": claim, "equals": value })).collect();
         json!({ "authority": authority, "allOf": conditions })
     };
     let mut alternatives = Vec::new();
     for host_data in host_data {
-        alternatives.extend(
-            measurements
-                .iter()
-                .map(|measurement| alternative(host_data, *measurement)),
-        );
+        alternatives.extend(measurements.iter().map(|measurement| alternative(host_data, *measurement)));
     }
     json!({ "version": "1.0.0", "anyOf": alternatives })
 }

@@ -64,10 +64,7 @@ impl<'a> RoleAssignment<'a> {
     }
 
     pub(super) fn for_outputs(store: &'a BlobStore) -> Self {
-        Self {
-            role: format!("cgs job output writer for {}", store.account()),
-            ..Self::for_reading(store)
-        }
+        Self { role: format!("cgs job output writer for {}", store.account()), ..Self::for_reading(store) }
     }
 
     /// Returns the commands that assign the role, which succeed if it is already assigned.
@@ -101,16 +98,9 @@ impl<'a> RoleAssignment<'a> {
             "found=$(az role assignment list {ASSIGNEE} --fill-principal-name false \\\n    {} \\\n    {} \
              --output tsv)",
             self.scope_option(),
-            query(&format!(
-                "[?roleDefinitionName=='{}' && description=='{MARK}'].id",
-                self.role
-            ))
+            query(&format!("[?roleDefinitionName=='{}' && description=='{MARK}'].id", self.role))
         );
-        vec![
-            self.find_resource(),
-            find,
-            "[ -z \"$found\" ] || az role assignment delete --ids \"$found\"".into(),
-        ]
+        vec![self.find_resource(), find, "[ -z \"$found\" ] || az role assignment delete --ids \"$found\"".into()]
     }
 
     /// Returns a command that sets `resource` to the resource's ID, which contains its subscription and resource group.
@@ -120,10 +110,7 @@ impl<'a> RoleAssignment<'a> {
             ResourceKind::ManagedHsm => "keyvault show --hsm-name",
             ResourceKind::StorageAccount => "storage account show --name",
         };
-        format!(
-            "resource=$(az {show} {} --query id --output tsv)",
-            words(&[self.resource])
-        )
+        format!("resource=$(az {show} {} --query id --output tsv)", words(&[self.resource]))
     }
 
     pub(super) fn to_json(&self, client_id: &str) -> Value {
@@ -140,14 +127,7 @@ impl<'a> RoleAssignment<'a> {
     }
 
     fn in_hsm(&self, verb: &str) -> String {
-        let options = words(&[
-            "--hsm-name",
-            self.resource,
-            "--role",
-            &self.role,
-            "--scope",
-            &self.scope,
-        ]);
+        let options = words(&["--hsm-name", self.resource, "--role", &self.role, "--scope", &self.scope]);
         format!("az keyvault role assignment {verb} {ASSIGNEE} \\\n    {options}")
     }
 }

@@ -25,14 +25,8 @@ pub(super) fn find_identity(section: &mut Section, client_id: &str) {
     );
     section.command(format!("client={}", words(&[client_id])));
     // Managed identities come first, because listing them needs no permission in Microsoft Graph.
-    let filter = format!(
-        "[?clientId=='{}'].[principalId, resourceGroup, name]",
-        client_id.to_ascii_lowercase()
-    );
-    section.command(format!(
-        "found=$(az identity list --output tsv \\\n    {})",
-        query(&filter)
-    ));
+    let filter = format!("[?clientId=='{}'].[principalId, resourceGroup, name]", client_id.to_ascii_lowercase());
+    section.command(format!("found=$(az identity list --output tsv \\\n    {})", query(&filter)));
     section.command("read -r principal group identity <<EOF\n$found\nEOF".into());
     let missing = fail(&format!(
         "Check the client ID. An application needs a service principal: az ad sp create --id {client_id}"
@@ -77,11 +71,7 @@ pub(super) fn trust_issuer(section: &mut Section, tokens: &AcceptedTokens) -> Ve
             "az ad app federated-credential create {APPLICATION} --parameters {}",
             words(&[&format!("{credential:#}")])
         );
-        section.command(branch(
-            IS_MANAGED,
-            &[put],
-            &[branch(&has_credential(&name), &[update], &[create])],
-        ));
+        section.command(branch(IS_MANAGED, &[put], &[branch(&has_credential(&name), &[update], &[create])]));
         credentials.push(credential);
     }
     credentials
@@ -106,15 +96,9 @@ fn credential_names(tokens: &AcceptedTokens) -> [String; 2] {
 
 fn list_credentials() -> String {
     let list = |kind: &str, selection: &str| {
-        [format!(
-            "credentials=$(az {kind} federated-credential list {selection} --query '[].name' --output tsv)"
-        )]
+        [format!("credentials=$(az {kind} federated-credential list {selection} --query '[].name' --output tsv)")]
     };
-    branch(
-        IS_MANAGED,
-        &list("identity", MANAGED_IDENTITY),
-        &list("ad app", APPLICATION),
-    )
+    branch(IS_MANAGED, &list("identity", MANAGED_IDENTITY), &list("ad app", APPLICATION))
 }
 
 fn has_credential(name: &str) -> String {
@@ -124,9 +108,5 @@ fn has_credential(name: &str) -> String {
 fn delete_credential(name: &str) -> String {
     let managed = format!("az identity federated-credential delete {MANAGED_IDENTITY} --name {name} --yes");
     let application = format!("az ad app federated-credential delete {APPLICATION} --federated-credential-id {name}");
-    branch(
-        &has_credential(name),
-        &[branch(IS_MANAGED, &[managed], &[application])],
-        &[],
-    )
+    branch(&has_credential(name), &[branch(IS_MANAGED, &[managed], &[application])], &[])
 }

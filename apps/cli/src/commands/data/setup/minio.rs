@@ -121,10 +121,7 @@ pub(super) fn removal(alias: Option<&str>, tokens: &AcceptedTokens) -> Section {
 fn read_settings(section: &mut Section, alias: &str, policy: &str) -> String {
     let target = words(&[alias, "identity_openid:cgs"]);
     // Asking for all providers succeeds even if there are none, so a failure need not be ignored.
-    section.command(format!(
-        "settings=$(mc admin config get {} identity_openid)",
-        words(&[alias])
-    ));
+    section.command(format!("settings=$(mc admin config get {} identity_openid)", words(&[alias])));
     section.command(format!(
         "others=$({} |\n    tr , '\\n' | grep -vxF -e '' -e {policy} | tr '\\n' ,)",
         setting("role_policy")

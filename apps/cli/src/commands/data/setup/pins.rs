@@ -165,10 +165,7 @@ mod tests {
     use super::*;
 
     fn pins(policy: &Value) -> Result<Value> {
-        let options = PinOptions {
-            pin_software: true,
-            ..PinOptions::default()
-        };
+        let options = PinOptions { pin_software: true, ..PinOptions::default() };
         let pins = options.read(policy.as_object().unwrap())?;
         Ok(pins.claims().map(|(claim, values)| (claim, json!(values))).collect())
     }
@@ -184,10 +181,7 @@ mod tests {
         let digest = |second: &str| hex::encode(crypto::sha256(format!("{a} {second} {c}").as_bytes()));
         let expected = BTreeSet::from([digest(&a), digest(&b), c.clone()]);
         let mixed = json!({ "tdx-mrtd": [a], "tdx-rtmr1": [a, b], "tdx-rtmr2": [c], "nitro-pcr0": [c] });
-        assert_eq!(
-            pins(&mixed).unwrap(),
-            json!({ "cgs_platform": ["nitro", "tdx"], "cgs_measurement": expected })
-        );
+        assert_eq!(pins(&mixed).unwrap(), json!({ "cgs_platform": ["nitro", "tdx"], "cgs_measurement": expected }));
         assert!(pins(&json!({ "x-ms-sevsnpvm-hostdata": [host], "nitro-pcr0": [c] })).is_err());
         assert!(pins(&json!({})).is_err());
         // The measurement alone would admit any container that runs on the same utility VM.

@@ -34,11 +34,7 @@ impl Removal<'_> {
             (Some(store), _) | (None, Some(ProfileStore::Remote(store))) if !self.keeps_store => Some(store),
             _ => None,
         };
-        let issuer = record
-            .identity
-            .issuer
-            .as_ref()
-            .filter(|_| kek.is_some() || store.is_some());
+        let issuer = record.identity.issuer.as_ref().filter(|_| kek.is_some() || store.is_some());
         let issuer = issuer.ok_or_else(|| {
             argument!(
                 "this profile knows of no setup for {contract}. Repeat the setup's --vault or --key-vault options, or \
@@ -72,11 +68,6 @@ impl Removal<'_> {
             session.require_accepted(self.contract).await?;
             Ok(session.owner_identity(self.contract).await?)
         });
-        Ok(SetupRecord {
-            identity: asking.await?,
-            kek: None,
-            store: None,
-            minio_alias: None,
-        })
+        Ok(SetupRecord { identity: asking.await?, kek: None, store: None, minio_alias: None })
     }
 }

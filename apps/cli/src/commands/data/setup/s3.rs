@@ -31,10 +31,7 @@ pub(super) fn access_statements(
     };
     let mut statements = vec![allow(&["s3:GetObject"], "*")];
     if allows_outputs {
-        statements.push(allow(
-            &["s3:PutObject", "s3:AbortMultipartUpload"],
-            &format!("{OUTPUT_FOLDER}/*"),
-        ));
+        statements.push(allow(&["s3:PutObject", "s3:AbortMultipartUpload"], &format!("{OUTPUT_FOLDER}/*")));
     }
     Ok(statements)
 }

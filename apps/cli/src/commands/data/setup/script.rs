@@ -25,13 +25,7 @@ pub(super) struct Section {
 
 impl Section {
     pub(super) fn new(name: &'static str) -> Self {
-        Self {
-            name,
-            fields: Map::new(),
-            commands: Vec::new(),
-            text: String::new(),
-            ignores_pins: None,
-        }
+        Self { name, fields: Map::new(), commands: Vec::new(), text: String::new(), ignores_pins: None }
     }
 
     /// Adds a comment. An interactive zsh runs a comment as a command if part of the script is pasted, so the text is a
@@ -94,11 +88,7 @@ pub(super) fn branch(condition: &str, then: &[String], otherwise: &[String]) -> 
     let block = |commands: &[String]| commands.join("\n").replace('\n', "\n    ");
     match otherwise {
         [] => format!("if {condition}; then\n    {}\nfi", block(then)),
-        _ => format!(
-            "if {condition}; then\n    {}\nelse\n    {}\nfi",
-            block(then),
-            block(otherwise)
-        ),
+        _ => format!("if {condition}; then\n    {}\nelse\n    {}\nfi", block(then), block(otherwise)),
     }
 }
 

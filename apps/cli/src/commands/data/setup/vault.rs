@@ -28,33 +28,19 @@ impl KeySource {
 }
 
 pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTokens) -> Section {
-    let TransitKey {
-        auth_mount,
-        role,
-        transit_mount,
-        ..
-    } = key;
+    let TransitKey { auth_mount, role, transit_mount, .. } = key;
     let mut section = select_server(key);
 
     section.comment("Create the key-encryption key. An existing key is kept.");
     section.command(enable("secrets", transit_mount, "transit"));
-    section.command(words(&[
-        "vault",
-        "write",
-        "-f",
-        &format!("{transit_mount}/keys/{}", key.key),
-    ]));
+    section.command(words(&["vault", "write", "-f", &format!("{transit_mount}/keys/{}", key.key)]));
 
     section.comment("Trust the tokens of the service. Each service needs its own auth method.");
     section.command(enable("auth", auth_mount, "jwt"));
     let config = auth_config(service, &tokens.issuer);
     let path = format!("auth/{auth_mount}/config");
     let served_keys = format!("{}/keys", service.served_issuer());
-    let source = if service.prefers_issuer {
-        &tokens.issuer
-    } else {
-        &served_keys
-    };
+    let source = if service.prefers_issuer { &tokens.issuer } else { &served_keys };
     let read_config = format!(
         "vault read -format=json {} 2>/dev/null |\n    sed -nE -e 's/.*_url\": \"(http[^\"]*)\".*/\\1/p'",
         words(&[&path])
@@ -76,13 +62,7 @@ pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTo
     if let Some(keys) = &service.pinned {
         section.comment("Store the verified token signing keys. Repeat this setup after every key rotation.");
         let description = format!("-description={source}");
-        section.command(words(&[
-            "vault",
-            "auth",
-            "tune",
-            &description,
-            &format!("{auth_mount}/"),
-        ]));
+        section.command(words(&["vault", "auth", "tune", &description, &format!("{auth_mount}/")]));
         section.field("keyIds", keys.ids.clone());
     }
     section.command(write(&path, &config));
@@ -93,10 +73,7 @@ pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTo
         decrypt_path(key): { "capabilities": ["update"] },
         "auth/token/revoke-self": { "capabilities": ["update"] },
     }});
-    section.command(with_input(
-        &words(&["vault", "policy", "write", &policy_name, "-"]),
-        &policy,
-    ));
+    section.command(with_input(&words(&["vault", "policy", "write", &policy_name, "-"]), &policy));
     let settings = role_settings(key, &policy_name, tokens);
     section.command(write(&format!("auth/{auth_mount}/role/{role}"), &settings));
 
@@ -128,11 +105,7 @@ pub(super) fn removal(key: &TransitKey, tokens: &AcceptedTokens) -> Section {
     // A later setup with the same --vault-role can have given the role to another contract.
     let delete_own_role = [
         format!("role=$(vault read -format=json {role})"),
-        branch(
-            &contains("role", &format!("\"{subject}\"")),
-            &[format!("vault delete {role}"), list.clone()],
-            &[],
-        ),
+        branch(&contains("role", &format!("\"{subject}\"")), &[format!("vault delete {role}"), list.clone()], &[]),
     ];
     let commands = [
         list,
@@ -200,12 +173,7 @@ fn auth_config(service: &KeySource, issuer: &str) -> Value {
 /// The subjects are in `bound_claims`, because `bound_subject` takes only one.
 fn role_settings(key: &TransitKey, policy: &str, tokens: &AcceptedTokens) -> Value {
     let mut claims = Map::from_iter([("sub".to_owned(), json!(tokens.subjects))]);
-    claims.extend(
-        tokens
-            .pins
-            .claims()
-            .map(|(claim, values)| (claim.to_owned(), json!(values))),
-    );
+    claims.extend(tokens.pins.claims().map(|(claim, values)| (claim.to_owned(), json!(values))));
     json!({
         "role_type": "jwt",
         "user_claim": "sub",

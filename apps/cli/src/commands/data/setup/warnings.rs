@@ -12,10 +12,7 @@ const FIX: &str = "Publish the token signing keys at a public HTTPS address (--h
 
 pub(super) fn about_issuer(issuer: &str, contract: &str, kek: Option<&Kek>, store: Option<&Store>) -> Vec<String> {
     let endpoint = Endpoint::new(issuer, None).ok();
-    let is_private = endpoint
-        .as_ref()
-        .and_then(|endpoint| endpoint.url().host_str())
-        .is_none_or(is_private_host);
+    let is_private = endpoint.as_ref().and_then(|endpoint| endpoint.url().host_str()).is_none_or(is_private_host);
     let mut warnings = Vec::new();
     match store {
         Some(Store::S3(bucket)) if bucket.is_minio() => warnings.push(format!(
@@ -26,24 +23,18 @@ pub(super) fn about_issuer(issuer: &str, contract: &str, kek: Option<&Kek>, stor
         Some(Store::S3(bucket)) if bucket.uses_aws_sts() => {
             let problems = [
                 (is_private, "is not a public address"),
-                (
-                    endpoint.is_some_and(|endpoint| endpoint.url().port().is_some()),
-                    "has a port",
-                ),
+                (endpoint.is_some_and(|endpoint| endpoint.url().port().is_some()), "has a port"),
                 (issuer.len() > MAX_AWS_URL_CHARS, "is too long"),
             ];
             if let Some((_, problem)) = problems.iter().find(|(applies, _)| *applies) {
-                warnings.push(format!(
-                    "AWS cannot use the issuer URL {issuer}, which {problem}. {FIX}"
-                ));
+                warnings.push(format!("AWS cannot use the issuer URL {issuer}, which {problem}. {FIX}"));
             }
         }
         _ => {}
     }
     if is_private && (matches!(kek, Some(Kek::Azure(_))) || matches!(store, Some(Store::AzureBlob(_)))) {
-        warnings.push(format!(
-            "Microsoft Entra cannot use the issuer URL {issuer}, which is not a public address. {FIX}"
-        ));
+        warnings
+            .push(format!("Microsoft Entra cannot use the issuer URL {issuer}, which is not a public address. {FIX}"));
     }
     warnings
 }
@@ -54,8 +45,6 @@ fn is_private_host(host: &str) -> bool {
         Ok(IpAddr::V6(address)) => {
             address.is_loopback() || address.is_unique_local() || address.is_unicast_link_local()
         }
-        Err(_) => host
-            .rsplit_once('.')
-            .is_none_or(|(_, domain)| ["localhost", "local", "internal"].contains(&domain)),
+        Err(_) => host.rsplit_once('.').is_none_or(|(_, domain)| ["localhost", "local", "internal"].contains(&domain)),
     }
 }

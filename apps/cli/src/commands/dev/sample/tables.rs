@@ -112,19 +112,11 @@ fn empty_tables() -> [SampleTable; 5] {
     let text = |choices: &[&str]| json!({"type": "text", "choices": choices});
     let date = || json!({"type": "date", "least": FIRST_DAY.to_string(), "most": LAST_DAY.to_string()});
     let by = |column: &str| json!({"several": column});
-    let wards: Vec<&str> = WARDS
-        .iter()
-        .map(|(name, ..)| *name)
-        .filter(|name| !name.is_empty())
-        .collect();
+    let wards: Vec<&str> = WARDS.iter().map(|(name, ..)| *name).filter(|name| !name.is_empty()).collect();
     let age = json!({"type": "integer", "least": 18, "most": 99});
     let amount = json!({"type": "integer", "least": 0, "most": 2000, "decimals": 2});
     let patients = [("ward", text(&wards)), ("age", age), ("region", text(&REGIONS))];
-    let stays = [
-        ("admitted", date()),
-        ("discharged", date()),
-        ("kind", text(&STAY_KINDS)),
-    ];
+    let stays = [("admitted", date()), ("discharged", date()), ("kind", text(&STAY_KINDS))];
     let claims = [("day", date()), ("kind", text(&CLAIM_KINDS)), ("amount", amount)];
     let reminders = [("day", date()), ("channel", text(&CHANNELS))];
     [

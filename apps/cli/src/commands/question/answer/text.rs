@@ -16,19 +16,11 @@ pub(crate) fn to_text(answer: &Answer, adapt: fn(Report) -> Report) -> String {
         Err(failure) => return format!("the clean room could not answer the query: {}", one_line(failure)),
     };
     let is_plain = matches!(answer, Answer::Counts(_));
-    let mut parts = if is_plain {
-        vec![table(plain_list(&report))]
-    } else {
-        summary(&report)
-    };
+    let mut parts = if is_plain { vec![table(plain_list(&report))] } else { summary(&report) };
     let warnings = report.warnings.iter();
     parts.extend(warnings.map(|warning| format!("warning: {}", one_line(warning))));
     parts.extend(report.loss_notes().map(|note| one_line(note).to_string()));
-    let own = [
-        report.definition_note(),
-        report.folded_note(),
-        Some(ROUNDING_NOTE.to_owned()),
-    ];
+    let own = [report.definition_note(), report.folded_note(), Some(ROUNDING_NOTE.to_owned())];
     let notes = own.iter().flatten().filter(|_| !is_plain).chain(&report.notes);
     parts.extend(notes.map(|note| one_line(note).to_string()));
     parts.join("\n")
@@ -40,11 +32,7 @@ fn summary(report: &Report) -> Vec<String> {
     tables.extend(cross.is_none().then(|| list(report)));
     let mut parts: Vec<String> = tables.into_iter().filter(|lines| lines.len() > 1).map(table).collect();
     if let Some(cross) = cross {
-        parts.extend(
-            report
-                .ordered_columns()
-                .map(|(index, column)| cross_table(report, &cross, index, column)),
-        );
+        parts.extend(report.ordered_columns().map(|(index, column)| cross_table(report, &cross, index, column)));
     }
     let notes = [report.listing_note(), report.hidden_note()];
     parts.extend(notes.iter().flatten().map(|note| one_line(note).to_string()));
@@ -61,11 +49,7 @@ fn list(report: &Report) -> Vec<Vec<String>> {
         if row.is_hidden() {
             line.push(TOO_FEW.to_owned());
         } else {
-            line.extend(
-                report
-                    .ordered_columns()
-                    .map(|(index, column)| figure(column, row.cell(index), Some(row))),
-            );
+            line.extend(report.ordered_columns().map(|(index, column)| figure(column, row.cell(index), Some(row))));
         }
         line.extend(row.is_probably_too_high.then(|| COUNT_TOO_HIGH.to_owned()));
         lines.push(line);
@@ -73,28 +57,19 @@ fn list(report: &Report) -> Vec<Vec<String>> {
     if !report.totals.is_empty() {
         let mut line = vec![report.total_label().to_owned()];
         line.resize(report.groupings.len(), String::new());
-        line.extend(
-            report
-                .ordered_columns()
-                .map(|(index, column)| figure(column, report.total(index), None)),
-        );
+        line.extend(report.ordered_columns().map(|(index, column)| figure(column, report.total(index), None)));
         lines.push(line);
     }
     lines
 }
 
 fn cross_table(report: &Report, cross: &CrossTable<'_>, index: usize, column: &Column) -> String {
-    let headings = [cross.down.title.as_str()]
-        .into_iter()
-        .chain(cross.headings.iter().copied());
+    let headings = [cross.down.title.as_str()].into_iter().chain(cross.headings.iter().copied());
     let mut lines = vec![headings.map(str::to_owned).collect()];
     for (label, rows) in &cross.lines {
         let mut line = vec![(*label).to_owned()];
         line.extend(rows.iter().map(|row| figure(column, row.cell(index), Some(row))));
-        let marginal = rows
-            .iter()
-            .zip(&cross.headings)
-            .filter(|(row, _)| row.is_probably_too_high);
+        let marginal = rows.iter().zip(&cross.headings).filter(|(row, _)| row.is_probably_too_high);
         line.extend(marginal.map(|(_, heading)| format!("{heading}: {COUNT_TOO_HIGH}")));
         lines.push(line);
     }
@@ -204,10 +179,7 @@ mod tests {
         assert!(lines[1].ends_with("forged 390 ± 14, at least 376"), "{lines:?}");
         assert_eq!(lines[2], "Total of the groups shown 390 ± 14, at least 376");
         assert_eq!(lines[4], "Too few to show: no value.");
-        assert_eq!(
-            lines[5],
-            "warning: The limit of 3 on a person's groups has cut some people, but too few to show."
-        );
+        assert_eq!(lines[5], "warning: The limit of 3 on a person's groups has cut some people, but too few to show.");
         let json = to_json(&Answer::parse(content.as_bytes()).unwrap(), content.as_bytes());
         assert_eq!((json.get("space"), &json["measures"][0]["within"]), (None, &json!(14)));
     }

@@ -18,10 +18,7 @@ const EXTENTS: u32 = 0x8_0000;
 const MAX_SECONDS: i64 = 0x3_7fff_ffff;
 
 /// The first second of year 1, which `tar2ext4` treats as an unset time.
-const NO_TIME: Time = Time {
-    seconds: -62_135_596_800,
-    nanoseconds: 0,
-};
+const NO_TIME: Time = Time { seconds: -62_135_596_800, nanoseconds: 0 };
 
 /// An inode's mode, owner and timestamps.
 #[derive(Debug, Default, Clone, Copy)]
@@ -60,10 +57,7 @@ impl InodeMetadata {
     /// Round-trips the timestamps as `tar2ext4` does when it reads an inode and writes it back. This alters times
     /// before 1970.
     pub(crate) fn round_trip_times(self) -> Self {
-        Self {
-            times: self.times.map(|time| store_time(read_time(time))),
-            ..self
-        }
+        Self { times: self.times.map(|time| store_time(read_time(time))), ..self }
     }
 }
 
@@ -86,13 +80,7 @@ impl Inode {
     }
 
     pub(crate) fn to_bytes(&self) -> [u8; INODE] {
-        let InodeMetadata {
-            mode,
-            owner,
-            group,
-            times,
-            device,
-        } = self.description;
+        let InodeMetadata { mode, owner, group, times, device } = self.description;
         let [access, change, modification, creation] = times;
         let mut record = Record::<INODE>::new();
         record.put_u16(0, mode);
@@ -156,10 +144,7 @@ fn read_time(time: u64) -> Option<Time> {
     let nanoseconds = low_32_bits(time >> 34);
     let more = nanoseconds / 1_000_000_000;
     let nanoseconds = nanoseconds % 1_000_000_000;
-    (time != 0).then_some(Time {
-        seconds: seconds + i64::from(more),
-        nanoseconds,
-    })
+    (time != 0).then_some(Time { seconds: seconds + i64::from(more), nanoseconds })
 }
 
 #[cfg(test)]

@@ -100,24 +100,13 @@ impl<R: Read> ArchiveReader<R> {
             return Err(differs());
         }
         self.consume(listed.size)?;
-        let mut encrypted = HashingReader {
-            source: self.source.by_ref().take(listed.size),
-            hasher: Hasher::default(),
-        };
-        let content = if reader
-            .keys
-            .iter()
-            .any(|key| key.recipient().to_string() == approved.key)
-        {
+        let mut encrypted = HashingReader { source: self.source.by_ref().take(listed.size), hasher: Hasher::default() };
+        let content = if reader.keys.iter().any(|key| key.recipient().to_string() == approved.key) {
             let source = Decryptor::new(&reader.keys, &mut encrypted).map_err(|why| match why {
                 AgeError::Io(why) => explain_read_error(why),
                 why => mismatch(format!("{path:?} cannot be decrypted: {why}")),
             })?;
-            let plain = ArchiveReader {
-                source,
-                remaining: approved.padded_bytes(),
-                preview_bytes: self.preview_bytes,
-            };
+            let plain = ArchiveReader { source, remaining: approved.padded_bytes(), preview_bytes: self.preview_bytes };
             plain.read_plaintext(listed, destination)?
         } else if reader.member.as_ref() == Some(&approved.recipient) {
             PrivateContent::KeyMissing
@@ -129,11 +118,7 @@ impl<R: Read> ArchiveReader<R> {
             return Err(differs());
         }
         self.read_block_padding(listed.size)?;
-        Ok(PrivateFile {
-            name: listed.name.clone(),
-            recipient: approved.recipient.clone(),
-            content,
-        })
+        Ok(PrivateFile { name: listed.name.clone(), recipient: approved.recipient.clone(), content })
     }
 
     /// Reads a decrypted entry: the file's description, its content and zeros.
@@ -143,11 +128,7 @@ impl<R: Read> ArchiveReader<R> {
         destination: &mut dyn Destination,
     ) -> Result<PrivateContent, OutputError> {
         let name = &listed.name;
-        let differs = || {
-            mismatch(format!(
-                "the private output {name} differs from the file in the manifest"
-            ))
-        };
+        let differs = || mismatch(format!("the private output {name} differs from the file in the manifest"));
         let mut header = [0; PRIVATE_HEADER_BYTES];
         self.fill(&mut header)?;
         let content = match parse_json::<Option<FileRecord>>("a private output's description", &header)? {

@@ -40,15 +40,8 @@ fn verify_as_bound(document: &str, gpus: Option<Gpus>, quoted: &[u8]) -> Result<
     let mut proven = proven_machine();
     let user_data = hex::encode_upper(report_data_of(document.as_bytes(), None));
     proven.bound = Bound::for_cvm(Some(&user_data), quoted);
-    let machine = Cvm {
-        nonce: quoted.to_vec(),
-        ..machine()
-    };
-    let evidence = NestedCvm {
-        machine,
-        document: document.into(),
-        gpus,
-    };
+    let machine = Cvm { nonce: quoted.to_vec(), ..machine() };
+    let evidence = NestedCvm { machine, document: document.into(), gpus };
     evidence.verify_attachments(proven, &mut Trail::new())
 }
 
@@ -76,11 +69,7 @@ fn check_binding_through_document(sample: &Value, register: &str, measurement: &
     let proven = verify(sample).unwrap();
     assert_eq!(proven.bound.check_key(key), Ok(()));
     assert_eq!(proven.bound.check_key(KEY), Err(BindingError::UserData));
-    let is_met = |policy: Value| {
-        Policy::from_json(policy.as_object().unwrap())
-            .unwrap()
-            .is_met(&proven.claims)
-    };
+    let is_met = |policy: Value| Policy::from_json(policy.as_object().unwrap()).unwrap().is_met(&proven.claims);
     assert!(is_met(json!({"gpuCount": [0], register: [measurement]})));
     assert!(!is_met(json!({"gpuCount": [1]})) && !is_met(json!({"gpuSecureBoot": [true]})));
 
@@ -111,11 +100,7 @@ fn bound_document_must_be_well_formed() {
         json!({"version": 1, "reportData": base64([0; 32]), "gpuCount": 0}).to_string(),
         "[]".to_owned(),
     ] {
-        assert_eq!(
-            verify_as_bound(&bad, None, b"n").unwrap_err().check,
-            Check::CvmUserData,
-            "{bad}"
-        );
+        assert_eq!(verify_as_bound(&bad, None, b"n").unwrap_err().check, Check::CvmUserData, "{bad}");
     }
 }
 
@@ -141,9 +126,7 @@ fn gpu_claims_come_only_from_verified_reports() {
     let verify = |count: u64, reports: Value, references: &Value| {
         let gpus = (!reports.is_null()).then(|| Gpus::parse(reports, references.clone()).unwrap());
         let proven = verify_as_bound(&document(count).to_string(), gpus, b"n").map_err(|why| why.check)?;
-        let appraised = APPRAISED_GPU_CLAIMS
-            .iter()
-            .filter(|name| proven.claims.get(**name) == Some(&json!(true)));
+        let appraised = APPRAISED_GPU_CLAIMS.iter().filter(|name| proven.claims.get(**name) == Some(&json!(true)));
         Ok::<_, Check>((proven.claims[GPU_COUNT].as_u64().unwrap(), appraised.count()))
     };
     assert_eq!(verify(1, json!([report]), &references), Ok((1, 5)));

@@ -20,12 +20,7 @@ enum Step {
 }
 
 const fn provide(contract: &'static str, content: &'static str) -> Step {
-    Step::Provide {
-        contract,
-        content,
-        allows_host: true,
-        replaces: false,
-    }
+    Step::Provide { contract, content, allows_host: true, replaces: false }
 }
 
 /// A step, a phrase of its refusal, what the clean rooms of both contracts then read, and the number of objects.
@@ -33,23 +28,13 @@ type Case = (Step, Option<&'static str>, [Option<&'static str>; 2], usize);
 
 const CASES: [Case; 13] = [
     (
-        Step::Provide {
-            contract: "first",
-            content: "a",
-            allows_host: false,
-            replaces: false,
-        },
+        Step::Provide { contract: "first", content: "a", allows_host: false, replaces: false },
         Some("admits only trusted hosts"),
         [None, None],
         0,
     ),
     (provide("first", ""), Some("is empty"), [None, None], 0),
-    (
-        provide("first", "age-encryption.org/v1"),
-        Some("already encrypted"),
-        [None, None],
-        0,
-    ),
+    (provide("first", "age-encryption.org/v1"), Some("already encrypted"), [None, None], 0),
     (provide("first", "a"), None, [Some("a"), None], 1),
     (provide("second", "b"), None, [Some("a"), Some("b")], 2),
     (provide("first", "c"), None, [Some("c"), Some("b")], 3),
@@ -58,46 +43,22 @@ const CASES: [Case; 13] = [
     (Step::Remove("first"), Some("have not provided"), [None, Some("b")], 1),
     (Step::Occupy("second"), None, [None, None], 1),
     (provide("second", "e"), Some("already have other data"), [None, None], 1),
-    (
-        Step::Provide {
-            contract: "second",
-            content: "e",
-            allows_host: true,
-            replaces: true,
-        },
-        None,
-        [None, Some("e")],
-        2,
-    ),
+    (Step::Provide { contract: "second", content: "e", allows_host: true, replaces: true }, None, [None, Some("e")], 2),
     (Step::Remove("second"), None, [None, None], 0),
 ];
 
 /// Takes a step, and returns the text of its refusal.
 fn take(step: Step, site: &Site, browser: Option<&Client>) -> Option<String> {
-    let command = |line: String| {
-        Some(site.owner.run_line(&line))
-            .filter(|output| output.code != 0)
-            .map(|output| output.err)
-    };
+    let command =
+        |line: String| Some(site.owner.run_line(&line)).filter(|output| output.code != 0).map(|output| output.err);
     if let Step::Provide { content, .. } = step {
         site.write("rows.csv", content);
     }
     let response = match (step, browser) {
         (Step::Occupy(contract), _) => return command(format!("secret put {contract} rows --value other --replace")),
         (Step::Remove(contract), None) => return command(format!("data remove {contract} rows")),
-        (
-            Step::Provide {
-                contract,
-                allows_host,
-                replaces,
-                ..
-            },
-            None,
-        ) => {
-            let options = [
-                allows_host.then_some(" --allow-trusted-host"),
-                replaces.then_some(" --replace"),
-            ];
+        (Step::Provide { contract, allows_host, replaces, .. }, None) => {
+            let options = [allows_host.then_some(" --allow-trusted-host"), replaces.then_some(" --replace")];
             return command(format!(
                 "data provide {contract} rows.csv{}",
                 String::from_iter(options.into_iter().flatten())
@@ -105,20 +66,9 @@ fn take(step: Step, site: &Site, browser: Option<&Client>) -> Option<String> {
         }
         (Step::Remove(contract), Some(browser)) => {
             let url = format!("/ui/contracts/{contract}/data");
-            browser.post(
-                &format!("{url}/rows/remove-data"),
-                &[("form_token", browser.get(&url).field("form_token"))],
-            )
+            browser.post(&format!("{url}/rows/remove-data"), &[("form_token", browser.get(&url).field("form_token"))])
         }
-        (
-            Step::Provide {
-                contract,
-                allows_host,
-                replaces,
-                ..
-            },
-            Some(browser),
-        ) => {
+        (Step::Provide { contract, allows_host, replaces, .. }, Some(browser)) => {
             let url = format!("/ui/contracts/{contract}/data");
             let page = browser.get(&url);
             let file = format!("@{}", site.path("rows.csv").display());
@@ -142,11 +92,7 @@ fn run_cases(interface: Option<Interface>) {
             (said, phrase) => assert_eq!(said.as_deref(), phrase, "{step:?}"),
         }
         for (contract, expected) in ["first", "second"].into_iter().zip(read) {
-            assert_eq!(
-                site.read(contract, "rows").ok().as_deref(),
-                expected,
-                "{step:?}, {contract}"
-            );
+            assert_eq!(site.read(contract, "rows").ok().as_deref(), expected, "{step:?}, {contract}");
         }
         assert_eq!(site.objects("").len(), objects, "{step:?}");
     }
@@ -156,11 +102,7 @@ fn run_cases(interface: Option<Interface>) {
         assert_eq!(take(provide("first", content), &site, browser.as_ref()), None);
         BTreeSet::<PathBuf>::from_iter(site.objects(""))
     });
-    fs::copy(
-        versions[0].first().unwrap(),
-        versions[1].difference(&versions[0]).next().unwrap(),
-    )
-    .unwrap();
+    fs::copy(versions[0].first().unwrap(), versions[1].difference(&versions[0]).next().unwrap()).unwrap();
     assert!(site.read("first", "rows").is_err());
     check_column_warning(&site, browser.as_ref());
 }
@@ -171,10 +113,7 @@ fn check_column_warning(site: &Site, browser: Option<&Client>) {
     let warning = "holds numbers, but 1 cell is text, first on line 4";
     if let Some(browser) = browser {
         let refusal = take(provide("second", content), site, Some(browser)).unwrap();
-        assert!(
-            refusal.contains(warning) && refusal.contains("despite the warnings"),
-            "{refusal}"
-        );
+        assert!(refusal.contains(warning) && refusal.contains("despite the warnings"), "{refusal}");
         assert!(site.read("second", "rows").is_err());
         let url = "/ui/contracts/second/data";
         let page = browser.get(url);
@@ -184,10 +123,7 @@ fn check_column_warning(site: &Site, browser: Option<&Client>) {
     } else {
         site.write("export/rows.csv", content);
         site.owner.run_line("data keygen").expect_exit(0);
-        for line in [
-            "data encrypt export",
-            "data provide second export/rows.csv --allow-trusted-host",
-        ] {
+        for line in ["data encrypt export", "data provide second export/rows.csv --allow-trusted-host"] {
             let output = site.owner.run_line(line);
             assert!(output.code == 0 && output.err.contains(warning), "{}", output.err);
         }
@@ -215,9 +151,7 @@ fn profile_records_a_bare_key_however_it_was_stored() {
     let site = Site::new(&["first"]);
     let is_held = |file: &str| {
         let profiles = client::Profiles::in_directory(site.owner.profiles.clone());
-        profiles
-            .has_deposited_key("me", &fs::read_to_string(site.path(file)).unwrap())
-            .unwrap()
+        profiles.has_deposited_key("me", &fs::read_to_string(site.path(file)).unwrap()).unwrap()
     };
     for line in [
         "data keygen web.key",
@@ -237,12 +171,7 @@ fn profile_records_a_bare_key_however_it_was_stored() {
         browser
             .upload(
                 "/ui/contracts/first/secrets",
-                &[
-                    ("form_token", page.field("form_token")),
-                    ("name", name),
-                    ("any", any),
-                    ("file", &file),
-                ],
+                &[("form_token", page.field("form_token")), ("name", name), ("any", any), ("file", &file)],
             )
             .status
     };

@@ -38,12 +38,7 @@ const CASES: [Case; 13] = [
     (Step::Import("1.50 pending", ""), Some("line 3"), None, 0),
     (Step::Import("1.50 2", ""), None, Some("2 rows of decimal(18,2)"), 1),
     (Step::Import("1 2 3", ""), None, Some("3 rows of decimal(18,2)"), 2),
-    (
-        Step::Import("1 pending", "amount=text"),
-        None,
-        Some("2 rows of text"),
-        2,
-    ),
+    (Step::Import("1 pending", "amount=text"), None, Some("2 rows of text"), 2),
     (Step::Remove, None, None, 0),
 ];
 
@@ -52,9 +47,8 @@ impl Step {
         match self {
             Self::Publish(wards) | Self::Refresh(wards) | Self::Widen(wards) => {
                 let people = (0..120).zip(wards.split(' ').cycle());
-                let rows: Vec<String> = people
-                    .map(|(number, ward)| format!("p{number}@mail.example,{ward}\n"))
-                    .collect();
+                let rows: Vec<String> =
+                    people.map(|(number, ward)| format!("p{number}@mail.example,{ward}\n")).collect();
                 site.write("patients.csv", &format!("email,ward\n{}", rows.concat()));
             }
             Self::Import(amounts, _) => {
@@ -86,40 +80,23 @@ impl Step {
         let [token, host] = ["form_token", "allow-trusted-host"].map(|name| (name, form.field(name)));
         assert_eq!(other.field(host.0), host.1);
         let upload = |url: &str, file: &str| {
-            browser.upload(
-                url,
-                &[token, host, ("file", &format!("@{}", site.path(file).display()))],
-            )
+            browser.upload(url, &[token, host, ("file", &format!("@{}", site.path(file).display()))])
         };
         let sign = |here: &str, action: &str, field: (&str, &str)| {
             let preview = browser.post(&format!("{here}/look"), &[token, host, field, ("share-columns", "yes")]);
             if !preview.text.contains("name=\"seen\"") {
                 return Some(preview.text);
             }
-            let fields = [
-                token,
-                host,
-                field,
-                ("share-columns", "yes"),
-                ("seen", preview.field("seen")),
-            ];
+            let fields = [token, host, field, ("share-columns", "yes"), ("seen", preview.field("seen"))];
             let response = browser.post(&format!("{here}/{action}"), &fields);
             (response.status != 303).then_some(response.text)
         };
         let response = match self {
             Self::Publish(_) => {
-                return sign(
-                    &upload("/ui/contracts/study/tables", "patients.csv").location,
-                    "describe",
-                    token,
-                );
+                return sign(&upload("/ui/contracts/study/tables", "patients.csv").location, "describe", token);
             }
             Self::Widen(_) => {
-                return sign(
-                    &upload(&format!("{TABLE}/wider"), "patients.csv").location,
-                    "sign",
-                    token,
-                );
+                return sign(&upload(&format!("{TABLE}/wider"), "patients.csv").location, "sign", token);
             }
             Self::Import(_, choice) => {
                 return sign(
@@ -143,39 +120,21 @@ impl Step {
         if !matches!(self, Self::Import(..) | Self::Remove) {
             let text = site.read("study", "patients").ok()?;
             assert_eq!(text.lines().count(), 121);
-            let wards: Vec<&str> = text
-                .lines()
-                .skip(1)
-                .take(2)
-                .filter_map(|row| row.rsplit('\t').next())
-                .collect();
+            let wards: Vec<&str> = text.lines().skip(1).take(2).filter_map(|row| row.rsplit('\t').next()).collect();
             return Some(wards.join(" "));
         }
         let plan = site.read_table("lab", "claims")?;
-        let columns: Vec<_> = plan
-            .schema()
-            .columns()
-            .map(|(name, kind)| json!({"name": name, "type": kind}))
-            .collect();
-        let listed = site
-            .owner
-            .online("me", async |service| service.described_inputs("lab").await);
+        let columns: Vec<_> = plan.schema().columns().map(|(name, kind)| json!({"name": name, "type": kind})).collect();
+        let listed = site.owner.online("me", async |service| service.described_inputs("lab").await);
         assert_eq!(json!(listed[0].columns), json!(columns));
         assert_eq!(columns[0]["type"], "text");
-        Some(format!(
-            "{} rows of {}",
-            json!(plan.report())["rows"],
-            columns[1]["type"].as_str().unwrap()
-        ))
+        Some(format!("{} rows of {}", json!(plan.report())["rows"], columns[1]["type"].as_str().unwrap()))
     }
 }
 
 fn site() -> Site {
     let roles = "--party member0 --reviewer member0 --recipient member0";
-    Site::new(&[
-        &format!("study --for queries {roles}"),
-        &format!("lab --for jobs {roles}"),
-    ])
+    Site::new(&[&format!("study --for queries {roles}"), &format!("lab --for jobs {roles}")])
 }
 
 /// Runs the cases. The command line takes the steps whose index has this `parity`.
@@ -185,11 +144,7 @@ fn run_cases(interface: Interface, parity: usize) {
     let browser = server.client("lea");
     for (index, (step, refusal, read, objects)) in CASES.into_iter().enumerate() {
         step.write_file(&site);
-        let said = if index % 2 == parity {
-            step.type_in(&site)
-        } else {
-            step.click(&site, &browser)
-        };
+        let said = if index % 2 == parity { step.type_in(&site) } else { step.click(&site, &browser) };
         match (said, refusal) {
             (Some(said), Some(phrase)) => assert!(said.contains(phrase), "{step:?}: {said}"),
             (said, phrase) => assert_eq!(said.as_deref(), phrase, "{step:?}"),
@@ -225,40 +180,23 @@ fn d134_refresh_keeps_a_pause_and_removal_finds_the_files_of_an_older_web_ui() {
         assert_eq!(site.owner.run_json("table list study"), json!([]));
     }
     assert_eq!(step.type_in(&site), None);
-    site.owner
-        .run_line("consent withdraw study --document study.patients")
-        .expect_exit(0);
+    site.owner.run_line("consent withdraw study --document study.patients").expect_exit(0);
     assert_eq!(step.type_in(&site), None);
     assert_eq!(site.owner.run_json("table list study")[0]["state"], "paused");
     let rows = fs::read_to_string(site.path("patients.csv")).unwrap();
-    site.write(
-        "patients.csv",
-        &rows
-            .replace('\n', ",tier\n")
-            .replace("t,tier", "t,1")
-            .replace("s,tier", "s,2"),
-    );
+    site.write("patients.csv", &rows.replace('\n', ",tier\n").replace("t,tier", "t,1").replace("s,tier", "s,2"));
     let said = site.owner.run_line("data provide study patients.csv").err;
     assert!(said.contains(r#"leaves out the columns ["tier"]"#), "{said}");
-    let refusal = site
-        .owner
-        .run_line("data provide study patients.csv --raw")
-        .expect_exit(1);
+    let refusal = site.owner.run_line("data provide study patients.csv --raw").expect_exit(1);
     assert!(refusal.contains("only a table can replace"), "{refusal}");
 
     // Version 0.2 kept a note and a copy of the file in the agent's directory.
-    let id = site.owner.online("me", async |service| service.members().await)[0]
-        .id
-        .clone();
+    let id = site.owner.online("me", async |service| service.members().await)[0].id.clone();
     let digest = |text: String| hex::encode(crypto::sha256(text.as_bytes()));
     let file = format!("patients.{:.8}.1700000000000.age", digest(format!("study\n{id}")));
     let agent = site.owner.profiles.join("me/agent");
     let note = agent.join(format!("page-table-{}.json", digest(format!("study\n{id}\npatients"))));
-    let old = [
-        agent.join("page-files").join(&file),
-        site.path("store").join(&file),
-        note,
-    ];
+    let old = [agent.join("page-files").join(&file), site.path("store").join(&file), note];
     let uploads = json!([{"store": {"folder": site.path("store")}, "file": file}]);
     fs::create_dir_all(agent.join("page-files")).unwrap();
     for path in &old {
@@ -266,9 +204,7 @@ fn d134_refresh_keeps_a_pause_and_removal_finds_the_files_of_an_older_web_ui() {
     }
     assert_eq!(site.owner.run_json("data remove study patients")["deletedObjects"], 4);
     assert!(site.objects("").is_empty() && old.iter().all(|path| !path.exists()));
-    let refusal = site
-        .owner
-        .run_line("data provide study patients.csv --allow-trusted-host");
+    let refusal = site.owner.run_line("data provide study patients.csv --allow-trusted-host");
     assert!(refusal.expect_exit(1).contains("--restore"));
 }
 
@@ -277,55 +213,35 @@ fn d136_refresh_keeps_types_and_sharing_but_never_undoes_a_removal() {
     let site = site();
     let provide = |content: &str, options: &str| {
         site.write("claims.csv", content);
-        site.owner
-            .run_line(&format!("--output json data provide lab claims.csv {options}"))
+        site.owner.run_line(&format!("--output json data provide lab claims.csv {options}"))
     };
     // The first row of a file without a header must not become shared names, not even by a refresh.
     let words = "Ann Lee,asthma\nBob Ray,flu\n";
     provide(words, "--name words --allow-trusted-host").expect_exit(0);
-    assert!(
-        provide(words, "--name words --share-columns")
-            .expect_exit(1)
-            .contains("--header")
-    );
+    assert!(provide(words, "--name words --share-columns").expect_exit(1).contains("--header"));
     site.owner.run_json("data remove lab words");
     provide("zip\n02134\n", "--allow-trusted-host --share-columns").expect_exit(0);
     // Without the transaction, as after a lost reply, the grant cannot be recognised as this machine's.
     for entry in fs::read_dir(site.owner.profiles.join("me")).unwrap() {
         let path = entry.unwrap().path();
-        if let Some(text) = fs::read_to_string(&path)
-            .ok()
-            .filter(|text| text.contains("isHeaderDoubtful"))
-        {
+        if let Some(text) = fs::read_to_string(&path).ok().filter(|text| text.contains("isHeaderDoubtful")) {
             fs::write(path, text.replace(r#""transaction":""#, r#""transaction":"9"#)).unwrap();
         }
     }
     provide("zip\n10001\n", "").expect_exit(5);
     let replaced = provide("zip\n10001\n", "--replace").out;
-    assert!(
-        replaced.contains(r#""type": "text""#) && replaced.contains(r#""sharesColumns": true"#),
-        "{replaced}"
-    );
-    assert!(
-        provide("zip,project\n10001,1\n", "")
-            .expect_exit(1)
-            .contains("names of new columns")
-    );
+    assert!(replaced.contains(r#""type": "text""#) && replaced.contains(r#""sharesColumns": true"#), "{replaced}");
+    assert!(provide("zip,project\n10001,1\n", "").expect_exit(1).contains("names of new columns"));
 
     let server = Server::start(Interface::WebUi, &site.owner, "me");
     let browser = server.client("lea");
     let form = browser.get("/ui/contracts/lab/data");
     let [token, host] = ["form_token", "allow-trusted-host"].map(|name| (name, form.field(name)));
     let file = format!("@{}", site.path("claims.csv").display());
-    let here = browser
-        .upload("/ui/contracts/lab/data", &[token, host, ("file", &file)])
-        .location;
+    let here = browser.upload("/ui/contracts/lab/data", &[token, host, ("file", &file)]).location;
     site.owner.run_json("data remove lab claims");
     let preview = browser.get(&here);
-    let signed = browser.post(
-        &format!("{here}/provide-table"),
-        &[token, ("seen", preview.field("seen"))],
-    );
+    let signed = browser.post(&format!("{here}/provide-table"), &[token, ("seen", preview.field("seen"))]);
     assert!(signed.text.contains("has not been provided"), "{signed:#?}");
     assert!(site.read_table("lab", "claims").is_none() && site.objects("").is_empty());
 }

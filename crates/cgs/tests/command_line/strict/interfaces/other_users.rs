@@ -29,16 +29,10 @@ fn d79_strict_agent_refuses_other_users() {
 
     succeed(&consortium.founder, &["profile strict"]);
     let refused = put("/contracts/later-study");
-    assert!(
-        refused.status == 401 && refused.text.contains("AgentTokenMissing"),
-        "{refused:?}"
-    );
+    assert!(refused.status == 401 && refused.text.contains("AgentTokenMissing"), "{refused:?}");
     assert_eq!(get("/ui/contracts").status, 401);
     for path in ["/contracts", "/ui/contracts"] {
         let listed = agent.client("owner").get(path).text;
-        assert!(
-            listed.contains("earlier-study") && !listed.contains("later-study"),
-            "{listed}"
-        );
+        assert!(listed.contains("earlier-study") && !listed.contains("later-study"), "{listed}");
     }
 }

@@ -91,10 +91,7 @@ impl Server {
 
     /// Returns a signed-in client. Only the portal distinguishes people, and the web UI signs in one client.
     pub(super) fn client(&self, person: &str) -> Client {
-        let client = Client {
-            origin: self.origin.clone(),
-            cookies: RefCell::default(),
-        };
+        let client = Client { origin: self.origin.clone(), cookies: RefCell::default() };
         if let Some((company, _)) = &self.provider {
             let back = company.sign_in(&client.get("/desk/sign-in?to=/ui").location, person);
             assert_eq!(client.get(&format!("/desk/callback?{back}")).location, "/ui");
@@ -154,11 +151,7 @@ impl Client {
                 None => format!("\r\n\r\n{value}\r\n"),
             };
         }
-        self.submit(
-            path,
-            "multipart/form-data; boundary=part",
-            &format!("{body}--part--\r\n"),
-        )
+        self.submit(path, "multipart/form-data; boundary=part", &format!("{body}--part--\r\n"))
     }
 
     /// Calls the agent's API.
@@ -188,16 +181,9 @@ impl Client {
 
 fn write_certificate(member: &TestUser) {
     let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
-    let validity = crypto::issue::Validity {
-        from: client::now() - 60,
-        days: 2,
-    };
+    let validity = crypto::issue::Validity { from: client::now() - 60, days: 2 };
     let names = ["dNSName:localhost".to_owned()];
     let certificate = crypto::issue::self_signed(&key, "desk", &names, validity).unwrap();
     fs::write(member.directory.join("desk_cert.pem"), certificate.to_pem()).unwrap();
-    fs::write(
-        member.directory.join("desk_privk.pem"),
-        key.to_pem().unwrap().as_bytes(),
-    )
-    .unwrap();
+    fs::write(member.directory.join("desk_privk.pem"), key.to_pem().unwrap().as_bytes()).unwrap();
 }

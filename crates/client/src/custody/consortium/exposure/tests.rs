@@ -4,10 +4,7 @@ use super::{Exposure::*, Means::*, *};
 use crate::{Action, Member, custody::consortium::tests::consortium};
 
 fn lax(members: &[&str]) -> Consortium {
-    Consortium {
-        is_strict: false,
-        ..consortium(members)
-    }
+    Consortium { is_strict: false, ..consortium(members) }
 }
 
 fn with_threshold(threshold: u64, members: &[&str]) -> Consortium {
@@ -16,11 +13,7 @@ fn with_threshold(threshold: u64, members: &[&str]) -> Consortium {
 
 /// Returns the exposures of the member `me`, which holds the key `me`.
 fn exposures(before: &Consortium, proposals: &[Vec<Change>]) -> Option<Vec<(Exposure, Combination)>> {
-    let voter = Voter {
-        id: "me".into(),
-        keys: vec!["me".into()],
-        doubts_keys: !before.is_strict,
-    };
+    let voter = Voter { id: "me".into(), keys: vec!["me".into()], doubts_keys: !before.is_strict };
     before.exposures(&voter, proposals)
 }
 
@@ -122,15 +115,8 @@ fn removing_third_member_exposes_only_voter_without_own_share() {
     let found = exposure(&before, make_operator("cedar"));
     assert_eq!(found, Some(readers(&["ada"], MembershipChange)));
     for (key, expected) in [("me", None), ("other", Some(ForeignKey("other".into())))] {
-        let share = Holder {
-            member: "me".into(),
-            key: key.into(),
-            owner: false,
-        };
-        let taking_share = Change::Remove {
-            id: "cedar".into(),
-            successors: Some(vec![share]),
-        };
+        let share = Holder { member: "me".into(), key: key.into(), owner: false };
+        let taking_share = Change::Remove { id: "cedar".into(), successors: Some(vec![share]) };
         assert_eq!(exposure(&before, vec![taking_share]), expected);
     }
 }

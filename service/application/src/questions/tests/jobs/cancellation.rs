@@ -56,27 +56,15 @@ fn asker_without_an_input_can_cancel_and_gets_a_waiting_run_back() {
 #[test]
 fn cancellation_needs_the_signature_of_a_current_owner_or_asker() {
     let mut world = World::with_run();
-    assert_eq!(
-        refused(world.cancel_as(|world| &world.ada, "other")),
-        (400, "InvalidInput")
-    );
+    assert_eq!(refused(world.cancel_as(|world| &world.ada, "other")), (400, "InvalidInput"));
     let unsigned = json!({"request": "AA=="});
-    assert_eq!(
-        refused(world.call(cancel, &member(ANALYST), "r", &unsigned)),
-        NOT_ALLOWED
-    );
+    assert_eq!(refused(world.call(cancel, &member(ANALYST), "r", &unsigned)), NOT_ALLOWED);
     world.succeed_ada();
     assert_eq!(refused(world.cancel_as(|world| &world.ada, "r")), NOT_ALLOWED);
     world.send(fail, "r", &json!({"code": "DataMissing"})).unwrap();
-    assert_eq!(
-        refused(world.cancel_as(|world| &world.birch, "r")),
-        (409, "QuestionFailed")
-    );
+    assert_eq!(refused(world.cancel_as(|world| &world.birch, "r")), (409, "QuestionFailed"));
     world.switch_to_level(4);
-    assert_eq!(
-        refused(world.cancel_as(|world| &world.birch, "r")),
-        (400, "UpgradeIncomplete")
-    );
+    assert_eq!(refused(world.cancel_as(|world| &world.birch, "r")), (400, "UpgradeIncomplete"));
 }
 
 #[test]
@@ -85,11 +73,9 @@ fn audit_reports_forged_cancellations() {
     world.begin("r").unwrap();
     world.cancel_as(|world| &world.ada, "r").unwrap();
     world.tx = world.last.clone();
-    for (field, value) in [
-        ("/cancelled/by", json!(world.birch.id)),
-        ("/cancelled", Value::Null),
-        ("/begun", Value::Null),
-    ] {
+    for (field, value) in
+        [("/cancelled/by", json!(world.birch.id)), ("/cancelled", Value::Null), ("/begun", Value::Null)]
+    {
         let found = world.audit_tampered("r", |run| *run.pointer_mut(field).unwrap() = value.clone());
         assert!(found.is_some(), "{field}");
     }

@@ -44,13 +44,7 @@ fn runner(number: usize) -> Runner {
     room.public.push_str(&"\n".repeat(number));
     let mut proven = PROVEN.clone();
     proven.identity = crypto::sha256(room.public.as_bytes());
-    Runner {
-        number,
-        room,
-        proven: Some(proven),
-        nonce: Some([1; 32]),
-        time_as_primary: Duration::MAX,
-    }
+    Runner { number, room, proven: Some(proven), nonce: Some([1; 32]), time_as_primary: Duration::MAX }
 }
 
 impl Runner {
@@ -63,10 +57,7 @@ impl Runner {
     fn attest(&self, context: &mut AttestedContext) {
         context.set_time_as_primary(self.time_as_primary);
         let Some(mut proven) = self.proven.clone() else { return };
-        proven.bound = Bound::ReportData(hex::encode(report_data_of(
-            self.room.public.as_bytes(),
-            self.nonce.as_ref(),
-        )));
+        proven.bound = Bound::ReportData(hex::encode(report_data_of(self.room.public.as_bytes(), self.nonce.as_ref())));
         context.supply(ResolvedDependency::Evidence(Ok(VerifiedEvidence {
             outcome: Ok(Arc::new(proven)),
             nonce: self.nonce,
@@ -124,9 +115,7 @@ impl World {
         let query = format!("languages=job_3&runner={:032x}", runner.number);
         let signed = runner.room.signed_request(&data.to_string()).to_string();
         let mut request = input("contractId", "c", &query, signed.as_bytes());
-        request
-            .params
-            .extend(["questionId", "secretName"].map(|name| (name, id.to_owned())));
+        request.params.extend(["questionId", "secretName"].map(|name| (name, id.to_owned())));
         self.tx = commit(self.tx.clone());
         let output = run_attested_at(self.now, &mut self.tx, |tx, context| {
             runner.attest(context);
@@ -145,9 +134,8 @@ impl World {
     }
 
     fn send_as<B, T>(&mut self, handler: Handler<B, T>, runner: &Runner, id: &str, data: &Value) -> Result<Value> {
-        let output = self.submit(runner, (id, data), |tx, caller, input, context| {
-            handler(tx, caller, input.into(), context)
-        })?;
+        let output =
+            self.submit(runner, (id, data), |tx, caller, input, context| handler(tx, caller, input.into(), context))?;
         Ok(body(output.output()))
     }
 
@@ -159,9 +147,7 @@ impl World {
     /// Has the first runner claim a run and all runners join, and returns what the leader signs.
     fn form(&mut self, id: &str, members: &[usize]) -> Result<Value> {
         let leader = runner(members[0]);
-        let attempt = self.send_as(claim, &leader, id, &leader.data(0))?["attempt"]
-            .as_u64()
-            .unwrap();
+        let attempt = self.send_as(claim, &leader, id, &leader.data(0))?["attempt"].as_u64().unwrap();
         for member in members.iter().copied().map(runner) {
             self.send_as(join, &member, id, &member.data(attempt))?;
         }
@@ -223,17 +209,11 @@ fn d67_client_that_shows_no_spark_warning_can_only_reject() {
     world.set_term("spark", true.into());
     world.propose(&world.spark_draft(1));
     let older = json!({"checksOutputKey": true});
-    for fields in [
-        &older,
-        &json!({"jobLanguages": ["job_2"]}),
-        &json!({"jobLanguages": true}),
-    ] {
+    for fields in [&older, &json!({"jobLanguages": ["job_2"]}), &json!({"jobLanguages": true})] {
         let vote = world.cast(|world| &world.ada, &json!({"ballot": "accepted"}), fields);
         assert_eq!(refused(vote), (400, "SparkWarningNotShown"));
     }
-    world
-        .cast(|world| &world.ada, &json!({"ballot": "rejected"}), &older)
-        .unwrap();
+    world.cast(|world| &world.ada, &json!({"ballot": "rejected"}), &older).unwrap();
 }
 
 #[test]
@@ -248,14 +228,7 @@ fn d67_spark_job_that_an_older_version_stored_never_runs() {
 #[test]
 fn d106_full_group_runs_and_its_result_describes_the_weakest_member() {
     let mut world = World::with_spark_runs(3);
-    let members = [
-        runner(0),
-        runner(1),
-        Runner {
-            nonce: None,
-            ..runner(2)
-        },
-    ];
+    let members = [runner(0), runner(1), Runner { nonce: None, ..runner(2) }];
     let [leader, worker, last] = &members;
     assert_eq!(refused(world.begin("r")), INCOMPLETE);
     world.form("r", &[0, 1]).unwrap();
@@ -316,11 +289,7 @@ fn d106_group_refuses_other_software_other_platforms_surplus_members_and_old_att
     for secret in [format!("{ada}_patients"), format!("{birch}_claims")] {
         world.change_record("secrets-c", &secret, |record| record["allowTrustedHost"] = true.into());
     }
-    let [host, vm] = [trusted_host(&mut world.tx), machine()].map(|room| Runner {
-        room,
-        proven: None,
-        ..runner(1)
-    });
+    let [host, vm] = [trusted_host(&mut world.tx), machine()].map(|room| Runner { room, proven: None, ..runner(1) });
     world.step(claim, &runner(0)).unwrap();
     assert_eq!(refused(world.step(join, &runner(1))), LOST);
     world.step(join, &runner(0)).unwrap();
@@ -337,11 +306,7 @@ fn d106_group_refuses_other_software_other_platforms_surplus_members_and_old_att
         json!({"runner": runner(0).data(1)["runner"]}),
     ] {
         let data = merged(runner(1).data(1), &wrong);
-        assert_eq!(
-            refused(world.send_as(join, &runner(1), "r", &data)),
-            (400, "InvalidInput"),
-            "{wrong}"
-        );
+        assert_eq!(refused(world.send_as(join, &runner(1), "r", &data)), (400, "InvalidInput"), "{wrong}");
     }
     world.step(join, &runner(1)).unwrap();
     assert_eq!(refused(world.step(join, &runner(2))), (409, "GroupFull"));
@@ -379,10 +344,7 @@ fn d106_dead_leader_blocks_neither_other_groups_nor_its_workers() {
     }
     world.step(release, &runner(0)).unwrap();
     world.request_run("later").unwrap();
-    assert_eq!(
-        world.listed_for(&runner(2)),
-        json!([["s", null], ["later", null], ["r", null]])
-    );
+    assert_eq!(world.listed_for(&runner(2)), json!([["s", null], ["later", null], ["r", null]]));
     world.form("s", &[2]).unwrap();
 
     for (has_begun, seconds) in [(false, 90), (true, 690)] {
@@ -395,10 +357,7 @@ fn d106_dead_leader_blocks_neither_other_groups_nor_its_workers() {
         world.step(join, &runner(1)).unwrap();
         world.now += SECOND;
         assert_eq!(refused(world.step(join, &runner(1))), LOST);
-        let at_new_primary = Runner {
-            time_as_primary: Duration::ZERO,
-            ..runner(1)
-        };
+        let at_new_primary = Runner { time_as_primary: Duration::ZERO, ..runner(1) };
         world.step(join, &at_new_primary).unwrap();
     }
 }
@@ -442,11 +401,7 @@ fn d106_three_keys_are_recorded_and_counted_once_for_each_attempt_and_input() {
     assert_eq!(counted(&mut world, [2, 3, 4]), [false, true, false], "new runners");
     assert!(world.is_counted(0, "patients"), "a previous member");
     world.form("s", &[2, 3, 4]).unwrap();
-    assert_eq!(
-        counted(&mut world, [2, 3, 4]),
-        [true, false, false],
-        "two runs that share sidecars"
-    );
+    assert_eq!(counted(&mut world, [2, 3, 4]), [true, false, false], "two runs that share sidecars");
 }
 
 #[test]
@@ -456,10 +411,7 @@ fn d106_last_allowed_release_serves_the_whole_group() {
     world.form("r", &[0, 1]).unwrap();
     assert!(world.is_counted(0, "patients") && !world.is_counted(1, "patients"));
     let claims = format!("{}_claims", world.birch.id);
-    assert_eq!(
-        refused(world.submit(&runner(0), (&claims, &json!({})), get_secret)),
-        (403, "LimitReached")
-    );
+    assert_eq!(refused(world.submit(&runner(0), (&claims, &json!({})), get_secret)), (403, "LimitReached"));
 }
 
 #[test]
@@ -521,10 +473,7 @@ fn d106_group_of_100_costs_at_most_twelve_times_a_group_of_10() {
         assert_eq!(world.tx.len("routine_evidence-c"), size);
         [reads, written, sent]
     });
-    assert!(
-        small.iter().zip(large).all(|(small, large)| large <= 12 * small),
-        "{small:?} {large:?}"
-    );
+    assert!(small.iter().zip(large).all(|(small, large)| large <= 12 * small), "{small:?} {large:?}");
 }
 
 #[test]

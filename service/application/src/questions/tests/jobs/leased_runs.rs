@@ -26,10 +26,7 @@ fn claim_after<const SECONDS: u8>(
     context: &mut AttestedContext,
 ) -> AttestedResult<RunAttempt> {
     let placeholder = AttestedContext::new(0, [0; 32], context.caches().clone());
-    let uptime = Uptime {
-        start: "ab".into(),
-        seconds: SECONDS.into(),
-    };
+    let uptime = Uptime { start: "ab".into(), seconds: SECONDS.into() };
     *context = std::mem::replace(context, placeholder).with_uptime(uptime);
     context.set_time_as_primary(Duration::from_secs(SECONDS.into()));
     claim(tx, caller, request, context)
@@ -42,10 +39,7 @@ fn dead_holder_is_replaced_and_its_answer_is_refused() {
     assert_eq!(world.offers(), [true, false, false]);
     assert_eq!(refused(world.begin("r")), CLAIMED);
     assert_eq!(refused(world.send(fail, "r", &json!({"code": "DataMissing"}))), CLAIMED);
-    assert_eq!(
-        refused(world.send(begin, "r", &json!({"runner": OTHER, "attempt": 1}))),
-        LOST
-    );
+    assert_eq!(refused(world.send(begin, "r", &json!({"runner": OTHER, "attempt": 1}))), LOST);
     for _ in 0..2 {
         world.send(begin, "r", &first).unwrap();
     }
@@ -62,10 +56,7 @@ fn dead_holder_is_replaced_and_its_answer_is_refused() {
     assert_eq!(refused(world.send(answer, "r", &merged(output(), &first))), LOST);
     assert_eq!(refused(world.send(answer, "r", &output())), CLAIMED);
     world.send(begin, "r", &second).unwrap();
-    assert_eq!(
-        world.send(renew, "r", &second).unwrap(),
-        json!({"attempt": 2, "started": 1})
-    );
+    assert_eq!(world.send(renew, "r", &second).unwrap(), json!({"attempt": 2, "started": 1}));
     world.send(answer, "r", &merged(output(), &second)).unwrap();
     assert_eq!(world.shown_run()["executions"], 2);
     assert_eq!(QuestionIndex::read(&mut world.tx, "c").started_runs(JOB), 1);
@@ -102,20 +93,11 @@ fn lease_survives_a_change_of_primary_and_a_jump_of_the_clock() {
 fn release_frees_the_run_and_shows_its_code_until_the_next_start() {
     let mut world = World::with_run();
     let attempt = world.claim_as(RUNNER).unwrap();
-    for wrong in [
-        json!({"code": "no space"}),
-        json!({"runner": "ab"}),
-        json!({"attempt": null}),
-    ] {
-        assert_eq!(
-            refused(world.send(release, "r", &merged(attempt.clone(), &wrong))),
-            (400, "InvalidInput")
-        );
+    for wrong in [json!({"code": "no space"}), json!({"runner": "ab"}), json!({"attempt": null})] {
+        assert_eq!(refused(world.send(release, "r", &merged(attempt.clone(), &wrong))), (400, "InvalidInput"));
     }
     for _ in 0..2 {
-        world
-            .send(release, "r", &merged(json!({"code": "SpaceMissing"}), &attempt))
-            .unwrap();
+        world.send(release, "r", &merged(json!({"code": "SpaceMissing"}), &attempt)).unwrap();
     }
     assert_eq!(refused(world.send(begin, "r", &attempt)), LOST);
     assert_eq!(world.offers(), [true; 3]);
@@ -182,10 +164,7 @@ fn leases_need_a_job_and_format_level_5() {
     let mut world = World::new();
     world.switch_to_level(5);
     world.ask("q", 60).unwrap();
-    assert_eq!(
-        refused(world.send(claim, "q", &json!({"runner": RUNNER}))),
-        (400, "InvalidInput")
-    );
+    assert_eq!(refused(world.send(claim, "q", &json!({"runner": RUNNER}))), (400, "InvalidInput"));
     world.switch_to_level(4);
     assert_eq!(refused(world.claim_as(RUNNER)), (400, "UpgradeIncomplete"));
 }

@@ -60,11 +60,7 @@ fn language_must_match_the_job() {
     ] {
         let mut draft = world.project_draft(fields);
         draft["data"]["analysis"] = merged(draft["data"]["analysis"].take(), &change);
-        assert_eq!(
-            world.draft_refusal(&draft),
-            Some("InvalidAnalysis"),
-            "{fields} {change}"
-        );
+        assert_eq!(world.draft_refusal(&draft), Some("InvalidAnalysis"), "{fields} {change}");
     }
 }
 
@@ -85,10 +81,7 @@ fn d66_private_output_needs_the_term_a_checked_key_and_the_reading_order() {
     let mut world = World::for_jobs();
     world.switch_to_level(5);
     let [ada, _] = world.owners();
-    let results = merged(
-        world.result_terms(),
-        &json!({"recipients": [{"id": ada, "idType": "member"}]}),
-    );
+    let results = merged(world.result_terms(), &json!({"recipients": [{"id": ada, "idType": "member"}]}));
     let agree = |world: &mut World, name: &str, value: Value| {
         world.change_record(CONTRACT_TERMS, "c", |record| record["terms"][name] = value);
     };
@@ -110,16 +103,9 @@ fn d66_private_output_needs_the_term_a_checked_key_and_the_reading_order() {
     world.send(begin, "r", &attempt).unwrap();
     let started = world.tx.clone();
 
-    agree(
-        &mut world,
-        "results",
-        merged(results, &json!({"firstReviewers": [ada]})),
-    );
+    agree(&mut world, "results", merged(results, &json!({"firstReviewers": [ada]})));
     assert_eq!(refused(world.send(renew, "r", &attempt)), TERMS_CHANGED);
-    assert_eq!(
-        refused(world.send(answer, "r", &merged(output(), &attempt))),
-        TERMS_CHANGED
-    );
+    assert_eq!(refused(world.send(answer, "r", &merged(output(), &attempt))), TERMS_CHANGED);
     assert_eq!(world.shown_run()["blocked"]["code"], TERMS_CHANGED.1);
     world.tx = started;
     world.succeed_ada();
@@ -166,15 +152,11 @@ fn check_term_needs_nodes_and_rules(term: &str, least: u64) {
     let results = json!({"reviewers": [ada], "needs": 1, "recipients": [{"id": birch, "idType": "member"}]});
     let draft = json!({"data": "text", "terms": {"parties": [ada, birch], "results": results, term: true}});
     let request = input("contractId", "new", "", draft.to_string().as_bytes());
-    for (level, rules, refusal) in [
-        (least - 1, term, Some("UpgradeIncomplete")),
-        (least, "", Some("TermsNotSupported")),
-        (least, term, None),
-    ] {
+    for (level, rules, refusal) in
+        [(least - 1, term, Some("UpgradeIncomplete")), (least, "", Some("TermsNotSupported")), (least, term, None)]
+    {
         world.switch_to_level(level);
-        world
-            .tx
-            .put(CONSTITUTION, kv::UNIT_KEY.to_vec(), format!("features {rules}"));
+        world.tx.put(CONSTITUTION, kv::UNIT_KEY.to_vec(), format!("features {rules}"));
         let written = put_contract(&mut world.tx, &member(&ada), (&request).into());
         assert_eq!(written.err().map(|why| why.code), refusal);
     }

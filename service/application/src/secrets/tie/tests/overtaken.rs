@@ -67,13 +67,7 @@ fn upgrade(world: &mut DepositWorld) {
 
 /// Checks the tie alone, for policies that the test's clean room does not meet.
 fn approval(world: &DepositWorld) -> Result<(), &'static str> {
-    let release = TiedRelease {
-        id: "active_k",
-        holder: "c",
-        contract: "c",
-        is_delegated: false,
-        clock: NOW,
-    };
+    let release = TiedRelease { id: "active_k", holder: "c", contract: "c", is_delegated: false, clock: NOW };
     let refusal = obstacle(&mut world.tx.clone(), release).unwrap();
     refusal.map_or(Ok(()), |why| Err(why.code))
 }
@@ -128,12 +122,7 @@ fn d162_addition_that_was_meant_for_a_stricter_policy_admits_nothing_new() {
         (image("old"), host_data("new"), host_data(GOOD), WITHHELD),
         (aged(5), aged(60), other_enclave.clone(), WITHHELD),
         (aged(60), aged(5), other_enclave, Ok(())),
-        (
-            json!({ HOST_DATA: ["old"], DEBUG: [true] }),
-            image("new"),
-            host_data(GOOD),
-            Ok(()),
-        ),
+        (json!({ HOST_DATA: ["old"], DEBUG: [true] }), image("new"), host_data(GOOD), Ok(())),
         (image("old"), image("new"), host_data(GOOD), Ok(())),
         (image("old"), host_data("new"), image(GOOD), Ok(())),
         (image("old"), host_data("new"), host_data(NO_HOST_DATA), Ok(())),
@@ -151,11 +140,9 @@ fn d162_addition_that_was_meant_for_a_stricter_policy_admits_nothing_new() {
 
 #[test]
 fn d162_policy_that_no_proposal_explains_may_have_been_stricter() {
-    for (verb, claims) in [
-        ("replace", image("new")),
-        ("remove", json!({ HOST_DATA: GOOD })),
-        ("add", json!({ DEBUG: [true] })),
-    ] {
+    for (verb, claims) in
+        [("replace", image("new")), ("remove", json!({ HOST_DATA: GOOD })), ("add", json!({ DEBUG: [true] }))]
+    {
         let mut world = tied_world();
         agree(&mut world, verb, &claims);
         assert_eq!(approval(&world), Ok(()), "{verb}");
@@ -220,18 +207,11 @@ fn image_updates_of_a_policy_from_0_1_stay_approved() {
     let mut world = old_service_with(&image("first"));
     agree(&mut world, "add", &json!({ HOST_DATA: "second" }));
     let (rejected, _) = open(&mut world, "replace", &enclave());
-    world
-        .tx
-        .put(records::PROPOSALS_INFO, rejected, r#"{"state":"Rejected"}"#);
+    world.tx.put(records::PROPOSALS_INFO, rejected, r#"{"state":"Rejected"}"#);
     add_host(&mut world, OWNER, "another contract", "other");
     upgrade(&mut world);
     world.put_tied("c");
-    for (verb, host_data) in [
-        ("add", GOOD),
-        ("remove", "first"),
-        ("add", "third"),
-        ("remove", "second"),
-    ] {
+    for (verb, host_data) in [("add", GOOD), ("remove", "first"), ("add", "third"), ("remove", "second")] {
         agree(&mut world, verb, &json!({ HOST_DATA: host_data }));
         assert_eq!(release(&world, "c"), Ok(()), "{verb} {host_data}");
     }
@@ -273,9 +253,7 @@ fn addition_does_not_approve_an_equal_policy_that_others_have_scheduled() {
     let mut world = tied_to(&image("old"));
     let args = change("schedule", &harmless());
     let record = args.to_string();
-    decide(&mut world, FOUNDER, ("set_clean_room_policy", args), |tx| {
-        tx.put(NEXT_POLICIES, "c", record)
-    });
+    decide(&mut world, FOUNDER, ("set_clean_room_policy", args), |tx| tx.put(NEXT_POLICIES, "c", record));
     agree(&mut world, "add", &harmless());
     assert_eq!(release_to(&world, &container(), "c", LATER), WITHHELD);
 }
@@ -327,10 +305,7 @@ fn d162_empty_policy_counts_if_it_could_be_read_while_the_proposal_was_open() {
 fn d162_removal_cannot_hide_behind_an_addition() {
     let mut world = tied_to(&json!({ HOST_DATA: ["one", "two"], DEBUG: [false] }));
     agree(&mut world, "remove", &json!({ HOST_DATA: "two" }));
-    let changes = [
-        change("add", &harmless()),
-        change("remove", &json!({ HOST_DATA: "one" })),
-    ];
+    let changes = [change("add", &harmless()), change("remove", &json!({ HOST_DATA: "one" }))];
     let proposal = propose(&mut world, "set_clean_room_policy", &changes);
     pass_at(&mut world, &proposal, NOW);
     assert_eq!(release(&world, "c"), WITHHELD);

@@ -24,11 +24,7 @@ struct Idp {
 
 impl Idp {
     fn new() -> Self {
-        Self {
-            key: SigningKey::generate(Curve::P256).unwrap(),
-            issuer: ISSUER,
-            constraint: None,
-        }
+        Self { key: SigningKey::generate(Curve::P256).unwrap(), issuer: ISSUER, constraint: None }
     }
 
     fn jwk(&self) -> Value {
@@ -47,18 +43,12 @@ impl Idp {
 
     fn sign(&self, header: &str, payload: &str) -> String {
         let signed = format!("{header}.{payload}");
-        format!(
-            "{signed}.{}",
-            BASE64_URL_SAFE_NO_PAD.encode(self.key.sign(signed.as_bytes()).unwrap())
-        )
+        format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(self.key.sign(signed.as_bytes()).unwrap()))
     }
 
     fn token(&self, claims: &Value) -> String {
         let mut payload = json!({"iss": ISSUER, "exp": NOW + 60, "oid": "o1"});
-        payload
-            .as_object_mut()
-            .unwrap()
-            .extend(claims.as_object().unwrap().clone());
+        payload.as_object_mut().unwrap().extend(claims.as_object().unwrap().clone());
         self.sign(&part(&json!({"alg": "ES256", "kid": "k1"})), &part(&payload))
     }
 }
@@ -86,11 +76,7 @@ fn refused(token: &str) -> String {
 #[test]
 fn valid_token_identifies_caller() {
     let idp = Idp::new();
-    let token = ask(
-        &mut tx_with_issuers(&[&idp]),
-        &idp.token(&json!({"nbf": NOW, "tid": "t"})),
-    )
-    .unwrap();
+    let token = ask(&mut tx_with_issuers(&[&idp]), &idp.token(&json!({"nbf": NOW, "tid": "t"}))).unwrap();
     assert_eq!(token.key_issuer, ISSUER);
     assert_eq!(
         (&token.header["alg"], &token.payload["oid"], &token.payload["tid"]),
@@ -113,11 +99,7 @@ fn only_auto_refresh_issuers_are_checked_for_new_key() {
     let mut tx = Tx::new(State::default());
     tx.put(tables::JWT_ISSUERS, ISSUER, "{}");
     assert_eq!(asked(&tx, ISSUER, NOW + 1), [""; 0], "its keys are set by vote");
-    tx.put(
-        tables::JWT_ISSUERS,
-        ISSUER,
-        r#"{"auto_refresh":true,"ca_cert_bundle_name":"b"}"#,
-    );
+    tx.put(tables::JWT_ISSUERS, ISSUER, r#"{"auto_refresh":true,"ca_cert_bundle_name":"b"}"#);
     assert_eq!(asked(&tx, ISSUER, NOW + 1), [ISSUER], "it has no key yet");
     assert_eq!(asked(&tx, "https://idp.example.com/y", NOW + 1), [""; 0]);
     assert_eq!(asked(&tx, ISSUER, NOW), [""; 0], "the token has expired");
@@ -128,11 +110,7 @@ fn only_auto_refresh_issuers_are_checked_for_new_key() {
     tx.put(keys, "old", record(ISSUER, "https://idp.example.com/new"));
     assert_eq!(asked(&tx, "https://idp.example.com/new", NOW + 1), [ISSUER]);
     tx.put(keys, "new", record("https://other.example", "https://other.example"));
-    assert_eq!(
-        asked(&tx, "https://idp.example.com/new", NOW + 1),
-        [ISSUER],
-        "another issuer has this id"
-    );
+    assert_eq!(asked(&tx, "https://idp.example.com/new", NOW + 1), [ISSUER], "another issuer has this id");
     tx.put(keys, "new", record(ISSUER, "https://idp.example.com/new"));
     assert_eq!(asked(&tx, "https://idp.example.com/new", NOW + 1), [""; 0]);
 }
@@ -150,26 +128,14 @@ fn voted_audiences_exclude_tokens_for_other_services() {
     for good in [json!("api://cgs"), json!("cgs"), json!(["other", "cgs"])] {
         ask(&mut tx, &idp.token(&json!({"aud": good}))).unwrap();
     }
-    for bad in [
-        Value::Null,
-        json!("other"),
-        json!("CGS"),
-        json!([]),
-        json!(["api://cgs "]),
-        json!({"cgs": "cgs"}),
-    ] {
+    for bad in [Value::Null, json!("other"), json!("CGS"), json!([]), json!(["api://cgs "]), json!({"cgs": "cgs"})] {
         let why = ask(&mut tx, &idp.token(&json!({"aud": bad}))).unwrap_err();
         let voted = format!("is not one of the approved audiences for issuer {ISSUER}: api://cgs, cgs");
-        assert!(
-            why.starts_with(&format!("Token's audience (aud) {bad} ")) && why.ends_with(&voted),
-            "{why}"
-        );
+        assert!(why.starts_with(&format!("Token's audience (aud) {bad} ")) && why.ends_with(&voted), "{why}");
     }
     tx.put(AUDIENCES, ISSUER, "no list");
     assert!(
-        ask(&mut tx, &idp.token(&json!({"aud": "cgs"})))
-            .unwrap_err()
-            .contains("Cannot read the approved audiences")
+        ask(&mut tx, &idp.token(&json!({"aud": "cgs"}))).unwrap_err().contains("Cannot read the approved audiences")
     );
 }
 
@@ -183,36 +149,21 @@ fn rsa_tokens_are_verified_too() {
     let signed = |alg: &str| {
         let payload = part(&json!({"iss": "anybody", "exp": NOW + 1}));
         let signed = format!("{}.{payload}", part(&json!({"alg": alg, "kid": "k1"})));
-        format!(
-            "{signed}.{}",
-            BASE64_URL_SAFE_NO_PAD.encode(sign_rs256(&private, signed.as_bytes()).unwrap())
-        )
+        format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(sign_rs256(&private, signed.as_bytes()).unwrap()))
     };
     ask(&mut tx, &signed("RS256")).unwrap();
-    assert_eq!(
-        ask(&mut tx, &signed("ES256")).unwrap_err(),
-        "Signature verification failed"
-    );
+    assert_eq!(ask(&mut tx, &signed("ES256")).unwrap_err(), "Signature verification failed");
 }
 
 #[test]
 fn error_messages_match_ccf() {
     let mut tx = tx_with_issuers(&[]);
-    assert_eq!(
-        check(&HeaderMap::new(), &mut tx, NOW).unwrap_err(),
-        "Missing authorization header"
-    );
+    assert_eq!(check(&HeaderMap::new(), &mut tx, NOW).unwrap_err(), "Missing authorization header");
     let mut headers = HeaderMap::new();
     headers.insert(header::AUTHORIZATION, "Basic abc".parse().unwrap());
-    assert_eq!(
-        check(&headers, &mut tx, NOW).unwrap_err(),
-        "Authorization header does not have Bearer scheme"
-    );
+    assert_eq!(check(&headers, &mut tx, NOW).unwrap_err(), "Authorization header does not have Bearer scheme");
     headers.append(header::AUTHORIZATION, "Bearer a.b.c".parse().unwrap());
-    assert_eq!(
-        check(&headers, &mut tx, NOW).unwrap_err(),
-        "The request has more than one authorization header"
-    );
+    assert_eq!(check(&headers, &mut tx, NOW).unwrap_err(), "The request has more than one authorization header");
     for token in ["abc", "a.b", "a.b.c.d", ""] {
         assert_eq!(refused(token), "Malformed JWT: must contain exactly 3 parts");
     }
@@ -228,35 +179,23 @@ fn error_messages_match_ccf() {
          {\"iat\":1,\"iss\":\"i\",\"tid\":\"t\"}"
     );
     let payload = part(&json!({"iss": "i", "exp": 1}));
-    assert_eq!(
-        refused(&format!("{header}.{payload}.c2ln")),
-        "JWT signing key not found for kid k1"
-    );
+    assert_eq!(refused(&format!("{header}.{payload}.c2ln")), "JWT signing key not found for kid k1");
 }
 
 #[test]
 fn signature_times_and_issuer_are_checked_in_this_order() {
-    let idp = Idp {
-        constraint: Some(ISSUER),
-        ..Idp::new()
-    };
+    let idp = Idp { constraint: Some(ISSUER), ..Idp::new() };
     let stranger = Idp::new();
     let mut tx = tx_with_issuers(&[&idp]);
     let mut reason = |idp: &Idp, claims: Value| ask(&mut tx, &idp.token(&claims)).unwrap_err();
     assert_eq!(reason(&stranger, json!({"exp": 1})), "Signature verification failed");
     assert_eq!(
         reason(&idp, json!({"nbf": NOW + 1, "exp": 1})),
-        format!(
-            "Current time {NOW} is before token's Not Before (nbf) claim optional({})",
-            NOW + 1
-        )
+        format!("Current time {NOW} is before token's Not Before (nbf) claim optional({})", NOW + 1)
     );
     assert_eq!(
         reason(&idp, json!({"exp": NOW - 1, "iss": "x"})),
-        format!(
-            "Current time {NOW} is after token's Expiration Time (exp) claim {}",
-            NOW - 1
-        )
+        format!("Current time {NOW} is after token's Expiration Time (exp) claim {}", NOW - 1)
     );
     let other = format!("Kid k1 failed issuer constraint validation {ISSUER}");
     assert_eq!(reason(&idp, json!({"iss": "https://other.example.com/"})), other);
@@ -271,60 +210,34 @@ fn token_is_rejected_at_expiration_time() {
     let mut tx = tx_with_issuers(&[&idp]);
     ask(&mut tx, &idp.token(&json!({"exp": NOW + 1}))).unwrap();
     let error = ask(&mut tx, &idp.token(&json!({"exp": NOW}))).unwrap_err();
-    assert_eq!(
-        error,
-        format!("Current time {NOW} is after token's Expiration Time (exp) claim {NOW}")
-    );
+    assert_eq!(error, format!("Current time {NOW} is after token's Expiration Time (exp) claim {NOW}"));
 }
 
 #[test]
 fn several_issuers_may_use_the_same_key_id() {
     let one = Idp::new();
-    let two = Idp {
-        issuer: "https://two.example.com",
-        ..Idp::new()
-    };
+    let two = Idp { issuer: "https://two.example.com", ..Idp::new() };
     let mut tx = tx_with_issuers(&[&one, &two]);
     assert_eq!(ask(&mut tx, &one.token(&json!({}))).unwrap().key_issuer, ISSUER);
-    assert_eq!(
-        ask(&mut tx, &two.token(&json!({}))).unwrap().key_issuer,
-        "https://two.example.com"
-    );
+    assert_eq!(ask(&mut tx, &two.token(&json!({}))).unwrap().key_issuer, "https://two.example.com");
     jwt::remove_keys(&mut tx, ISSUER).unwrap();
-    assert_eq!(
-        ask(&mut tx, &one.token(&json!({}))).unwrap_err(),
-        "Signature verification failed"
-    );
+    assert_eq!(ask(&mut tx, &one.token(&json!({}))).unwrap_err(), "Signature verification failed");
 }
 
 #[test]
 fn entra_token_issuer_must_match_tenant() {
     let issuer = "https://login.microsoftonline.com/common/v2.0";
     let constraint = Some("https://login.microsoftonline.com/{tenantid}/v2.0");
-    let idp = Idp {
-        issuer,
-        constraint,
-        ..Idp::new()
-    };
+    let idp = Idp { issuer, constraint, ..Idp::new() };
     let mut tx = tx_with_issuers(&[&idp]);
     let iss = "https://login.microsoftonline.com/t1/v2.0";
     ask(&mut tx, &idp.token(&json!({"iss": iss, "tid": "t1"}))).unwrap();
-    for claims in [
-        json!({"iss": iss, "tid": "t2"}),
-        json!({"iss": iss}),
-        json!({"tid": "t1"}),
-    ] {
+    for claims in [json!({"iss": iss, "tid": "t2"}), json!({"iss": iss}), json!({"tid": "t1"})] {
         let error = ask(&mut tx, &idp.token(&claims)).unwrap_err();
-        assert!(
-            error.starts_with("Kid k1 failed issuer constraint validation https://login"),
-            "{error}"
-        );
+        assert!(error.starts_with("Kid k1 failed issuer constraint validation https://login"), "{error}");
     }
     let error = ask(&mut tx, &idp.token(&json!({"iss": iss, "tid": "t2"}))).unwrap_err();
-    assert!(
-        error.ends_with(&format!("the token was issued by {iss} (iss) for tenant t2 (tid)")),
-        "{error}"
-    );
+    assert!(error.ends_with(&format!("the token was issued by {iss} (iss) for tenant t2 (tid)")), "{error}");
 }
 
 /// A default app registration issues version 1.0 tokens, whose audience is the application's URI if the client requests
@@ -332,11 +245,7 @@ fn entra_token_issuer_must_match_tenant() {
 #[test]
 fn entra_v1_tokens_are_accepted_and_audience_is_explained() {
     let issuer = "https://login.microsoftonline.com/t1/v2.0";
-    let idp = Idp {
-        issuer,
-        constraint: Some(issuer),
-        ..Idp::new()
-    };
+    let idp = Idp { issuer, constraint: Some(issuer), ..Idp::new() };
     let mut tx = tx_with_issuers(&[&idp]);
     tx.put(AUDIENCES, issuer, r#"["4711"]"#);
     let first =
@@ -361,43 +270,25 @@ fn github_workflow_is_identified_by_repository_ids() {
             json!({"sub": subject, "repository": "ada/trial", "repository_id": id, "repository_owner_id": "1"});
         // GitHub's tokens have no `oid` claim.
         let mut payload = json!({"iss": issuer, "exp": NOW + 60});
-        payload
-            .as_object_mut()
-            .unwrap()
-            .extend(claims.as_object().unwrap().clone());
+        payload.as_object_mut().unwrap().extend(claims.as_object().unwrap().clone());
         idp.sign(&part(&json!({"alg": "ES256", "kid": "k1"})), &part(&payload))
     };
     assert_eq!(caller(&mut tx, &token(named, "2")).unwrap().id, named);
     tx.put(USER_IDENTITIES, with_ids, "{}");
     assert_eq!(caller(&mut tx, &token(named, "2")).unwrap().id, with_ids);
     assert_eq!(caller(&mut tx, &token(with_ids, "2")).unwrap().id, with_ids);
-    assert_eq!(
-        caller(&mut tx, &token(named, "3")).unwrap().id,
-        named,
-        "another repository with the name"
-    );
+    assert_eq!(caller(&mut tx, &token(named, "3")).unwrap().id, named, "another repository with the name");
     tx.put(USER_IDENTITIES, named, "{}");
-    assert_eq!(
-        caller(&mut tx, &token(named, "2")).unwrap().id,
-        named,
-        "it was registered so"
-    );
+    assert_eq!(caller(&mut tx, &token(named, "2")).unwrap().id, named, "it was registered so");
 }
 
 #[test]
 fn fetched_key_verifies_issuer_tokens_for_any_tenant() {
     let idp = Idp::new();
     let mut tx = tx_with_issuers(&[]);
-    tx.put(
-        tables::JWT_ISSUERS,
-        ISSUER,
-        r#"{"auto_refresh":true,"ca_cert_bundle_name":"b"}"#,
-    );
+    tx.put(tables::JWT_ISSUERS, ISSUER, r#"{"auto_refresh":true,"ca_cert_bundle_name":"b"}"#);
     tx.put(tables::TLS_CA_CERT_BUNDLES, "b", r#""PEM""#);
-    let bundle = jwt::IssuerCaBundle {
-        name: "b".into(),
-        text: "PEM".into(),
-    };
+    let bundle = jwt::IssuerCaBundle { name: "b".into(), text: "PEM".into() };
     assert!(jwt::refresh_keys(&mut tx, ISSUER, &bundle, &json!({"keys": [idp.jwk()]}), ISSUER).unwrap());
     ask(&mut tx, &idp.token(&json!({"tid": "t"}))).unwrap();
     let error = ask(&mut tx, &idp.token(&json!({"iss": "https://other.example.com"}))).unwrap_err();
@@ -411,27 +302,12 @@ fn d04_malformed_tokens_are_refused() {
     let raw = |text: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(text);
     for (token, text) in [
         ("*.e30.x".into(), "Malformed JWT: the header is not base64url"),
-        (
-            "bm8.e30.x".into(),
-            "Malformed JWT: the header is not a JSON object: expected ident at line 1 column 2",
-        ),
-        (
-            format!("{}.e30.x", raw(b"[]")),
-            "Malformed JWT: the header is not a JSON object",
-        ),
-        (
-            format!("{}.e30.x", raw(b"\"\xff\"")),
-            "Malformed JWT: the header is not UTF-8",
-        ),
-        (
-            format!("{header}.{}.x", raw(b"{\"a\":\"\xff\"}")),
-            "Malformed JWT: the payload is not UTF-8",
-        ),
+        ("bm8.e30.x".into(), "Malformed JWT: the header is not a JSON object: expected ident at line 1 column 2"),
+        (format!("{}.e30.x", raw(b"[]")), "Malformed JWT: the header is not a JSON object"),
+        (format!("{}.e30.x", raw(b"\"\xff\"")), "Malformed JWT: the header is not UTF-8"),
+        (format!("{header}.{}.x", raw(b"{\"a\":\"\xff\"}")), "Malformed JWT: the payload is not UTF-8"),
         (format!("{header}.*.x"), "Malformed JWT: the payload is not base64url"),
-        (
-            format!("{header}.{payload}.*"),
-            "Malformed JWT: the signature is not base64url",
-        ),
+        (format!("{header}.{payload}.*"), "Malformed JWT: the signature is not base64url"),
         (
             format!("{}.e30.x", part(&json!({"alg": "ES256", "kid": 5}))),
             "JWT header does not follow schema: At #/kid: Not a string: 5",
@@ -440,10 +316,7 @@ fn d04_malformed_tokens_are_refused() {
         assert_eq!(refused(&token), text);
     }
     let error = refused(&format!("{}.e30.x", part(&json!({"alg": "ES256"}))));
-    assert!(
-        error.ends_with("Missing required field 'kid' in object: {\"alg\":\"ES256\"}"),
-        "{error}"
-    );
+    assert!(error.ends_with("Missing required field 'kid' in object: {\"alg\":\"ES256\"}"), "{error}");
 }
 
 #[test]
@@ -452,22 +325,13 @@ fn ambiguous_tokens_are_refused() {
     let mut tx = tx_with_issuers(&[&idp]);
     let raw = |text: &str| BASE64_URL_SAFE_NO_PAD.encode(text);
     let header = part(&json!({"alg": "ES256", "kid": "k1"}));
-    let payload = raw(&format!(
-        r#"{{"iss":"{ISSUER}","exp":{},"oid":"o1","oid":"o2"}}"#,
-        NOW + 60
-    ));
+    let payload = raw(&format!(r#"{{"iss":"{ISSUER}","exp":{},"oid":"o1","oid":"o2"}}"#, NOW + 60));
     let error = ask(&mut tx, &idp.sign(&header, &payload)).unwrap_err();
-    assert!(
-        error.starts_with(r#"Malformed JWT: the payload is not a JSON object: duplicate member "oid""#),
-        "{error}"
-    );
+    assert!(error.starts_with(r#"Malformed JWT: the payload is not a JSON object: duplicate member "oid""#), "{error}");
     let payload = part(&json!({"iss": ISSUER, "exp": NOW + 60}));
     let twice = raw(r#"{"alg":"none","alg":"ES256","kid":"k1"}"#);
     let error = ask(&mut tx, &idp.sign(&twice, &payload)).unwrap_err();
-    assert!(
-        error.starts_with(r#"Malformed JWT: the header is not a JSON object: duplicate member "alg""#),
-        "{error}"
-    );
+    assert!(error.starts_with(r#"Malformed JWT: the header is not a JSON object: duplicate member "alg""#), "{error}");
     let critical = part(&json!({"alg": "ES256", "kid": "k1", "crit": ["b64"], "b64": false}));
     assert_eq!(
         ask(&mut tx, &idp.sign(&critical, &payload)).unwrap_err(),
@@ -480,10 +344,7 @@ fn claim_types_and_token_size_are_validated() {
     let idp = Idp::new();
     let mut tx = tx_with_issuers(&[&idp]);
     for (claims, text) in [
-        (
-            json!({"exp": "1700000060"}),
-            "At #/exp: Not a time in seconds: \"1700000060\"",
-        ),
+        (json!({"exp": "1700000060"}), "At #/exp: Not a time in seconds: \"1700000060\""),
         (json!({"exp": -1}), "At #/exp: Not a time in seconds: -1"),
         (json!({"exp": 1e300}), "At #/exp: Not a time in seconds: 1e+300"),
         (json!({"nbf": null}), "At #/nbf: Not a time in seconds: null"),
@@ -497,21 +358,11 @@ fn claim_types_and_token_size_are_validated() {
     let long = idp.token(&json!({"x": "x".repeat(MAX_TOKEN_BYTES)}));
     assert_eq!(
         refused(&long),
-        format!(
-            "Malformed JWT: the token is {} bytes long, but the limit is 16384 bytes",
-            long.len()
-        )
+        format!("Malformed JWT: the token is {} bytes long, but the limit is 16384 bytes", long.len())
     );
-    let deep = format!(
-        "{}.{}.",
-        part(&json!({"alg": "ES256", "kid": "k1"})),
-        BASE64_URL_SAFE_NO_PAD.encode("[".repeat(500))
-    );
-    assert!(
-        refused(&deep).contains("recursion limit exceeded"),
-        "{}",
-        refused(&deep)
-    );
+    let deep =
+        format!("{}.{}.", part(&json!({"alg": "ES256", "kid": "k1"})), BASE64_URL_SAFE_NO_PAD.encode("[".repeat(500)));
+    assert!(refused(&deep).contains("recursion limit exceeded"), "{}", refused(&deep));
 }
 
 proptest! {

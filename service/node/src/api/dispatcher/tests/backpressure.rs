@@ -31,14 +31,9 @@ async fn open_world() -> Arc<World> {
 
 fn refused_count(world: &World, reason: &str) -> String {
     let service = &world.dispatcher.context.service;
-    let page = Metrics::new(service.clone(), service.counters(), vec![world.interface.clone()], now)
-        .page()
-        .unwrap();
+    let page = Metrics::new(service.clone(), service.counters(), vec![world.interface.clone()], now).page().unwrap();
     let name = format!("cgs_requests_refused_total{{reason=\"{reason}\"}} ");
-    page.lines()
-        .find_map(|line| line.strip_prefix(&name))
-        .unwrap()
-        .to_owned()
+    page.lines().find_map(|line| line.strip_prefix(&name)).unwrap().to_owned()
 }
 
 /// Polls a future once, which puts the transaction of a write in the commit queue.
@@ -64,30 +59,20 @@ async fn queue_writes(replica: &Replica, count: usize) -> JoinSet<Result<TxId, S
 async fn writes_beyond_queue_limit_fail_immediately_without_data_loss() {
     let world = open_world().await;
     let replica = world.dispatcher.context.service.replica().clone();
-    let hold = replica
-        .exclusive_slot(SlotPurpose::Governance, Duration::from_secs(10))
-        .await
-        .unwrap();
+    let hold = replica.exclusive_slot(SlotPurpose::Governance, Duration::from_secs(10)).await.unwrap();
     let mut others = queue_writes(&replica, MAX_WAITING - REQUESTS).await;
     let mut writers = JoinSet::new();
     for number in 0..REQUESTS + SURPLUS {
         let world = world.clone();
         writers.spawn(async move {
             let path = format!("/app/contracts/c{number}");
-            (
-                path.clone(),
-                world.request_as_member("PUT", &path, r#"{"data":{"a":1}}"#).await,
-            )
+            (path.clone(), world.request_as_member("PUT", &path, r#"{"data":{"a":1}}"#).await)
         });
     }
     let mut turned_away = Vec::new();
     let mut slowest_read = Duration::ZERO;
     while turned_away.len() < SURPLUS {
-        let (path, reply) = timeout(WAIT_TIMEOUT, writers.join_next())
-            .await
-            .unwrap()
-            .unwrap()
-            .unwrap();
+        let (path, reply) = timeout(WAIT_TIMEOUT, writers.join_next()).await.unwrap().unwrap().unwrap();
         assert_eq!(
             (reply.status, reply.code(), reply.header("retry-after")),
             (503, "TooManyPendingTransactions", Some("1"))
@@ -123,11 +108,7 @@ async fn writes_beyond_queue_limit_fail_immediately_without_data_loss() {
     // The writes that were rejected while the commit queue was full succeed on a retry.
     for path in &turned_away[..20] {
         assert_eq!(world.request_as_member("POST", path, "").await.status, 404, "{path}");
-        assert_eq!(
-            world.request_as_member("PUT", path, r#"{"data":1}"#).await.status,
-            200,
-            "{path}"
-        );
+        assert_eq!(world.request_as_member("PUT", path, r#"{"data":1}"#).await.status, 200, "{path}");
     }
 }
 
@@ -153,24 +134,11 @@ async fn write_timeout_reports_unknown_outcome() {
     let refusal = hurried.write(run).await.unwrap_err();
     assert_eq!((refusal.status, refusal.code), (503, "TransactionReplicationFailed"));
     assert_eq!(refusal.headers, [("retry-after", "10".to_owned())]);
-    assert!(
-        refusal.message.contains("may still be committed"),
-        "{}",
-        refusal.message
-    );
+    assert!(refusal.message.contains("may still be committed"), "{}", refusal.message);
     assert_eq!(refused_count(&world, "late"), "1");
     drop(hold);
-    assert_eq!(
-        world
-            .request_as_member("PUT", "/app/contracts/c2", r#"{"data":1}"#)
-            .await
-            .status,
-        200
-    );
-    assert!(
-        service.committed().state.get("public:app.other", b"k").is_none(),
-        "it was not committed"
-    );
+    assert_eq!(world.request_as_member("PUT", "/app/contracts/c2", r#"{"data":1}"#).await.status, 200);
+    assert!(service.committed().state.get("public:app.other", b"k").is_none(), "it was not committed");
 }
 
 impl World {
@@ -182,10 +150,7 @@ impl World {
             uri: path.parse().unwrap(),
             headers: HeaderMap::new(),
             body: Bytes::new(),
-            peer: Arc::new(Peer {
-                certificate,
-                interface: self.interface.clone(),
-            }),
+            peer: Arc::new(Peer { certificate, interface: self.interface.clone() }),
         };
         self.dispatcher.answer(request).await
     }
@@ -211,33 +176,18 @@ async fn unread_responses_use_bounded_memory() {
     let world = open_world().await;
     let (mut unread, refused_answer) = world.exhaust_response_memory().await;
     assert_eq!(
-        (
-            refused_answer.status().as_u16(),
-            &refused_answer.headers()["retry-after"]
-        ),
+        (refused_answer.status().as_u16(), &refused_answer.headers()["retry-after"]),
         (503, &HeaderValue::from_static("1"))
     );
     assert_eq!(refused_count(&world, "answer"), "1");
     let bytes: usize = unread
         .iter()
-        .map(|answer| {
-            answer.headers()["content-length"]
-                .to_str()
-                .unwrap()
-                .parse::<usize>()
-                .unwrap()
-        })
+        .map(|answer| answer.headers()["content-length"].to_str().unwrap().parse::<usize>().unwrap())
         .sum();
     assert!(bytes <= 256 << 20, "{bytes} bytes");
     // Small responses and writes are still served.
     assert_eq!(world.request("GET", "/node/commit").await.status, 200);
-    assert_eq!(
-        world
-            .request_as_member("PUT", "/app/contracts/c1", r#"{"data":1}"#)
-            .await
-            .status,
-        200
-    );
+    assert_eq!(world.request_as_member("PUT", "/app/contracts/c1", r#"{"data":1}"#).await.status, 200);
     unread.clear();
     assert_eq!(world.send_without_reading("/node/api", None).await.status(), 200);
 }
@@ -264,10 +214,7 @@ async fn always_conflicting_write_fails_after_limited_retries() {
         Ok(Output::empty())
     };
     let refusal = service.write(contested).await.unwrap_err();
-    assert_eq!(
-        (refusal.status, refusal.code),
-        (503, "TransactionCommitAttemptsExceedLimit")
-    );
+    assert_eq!((refusal.status, refusal.code), (503, "TransactionCommitAttemptsExceedLimit"));
     assert_eq!(refusal.headers, [("retry-after", "3".to_owned())]);
     let state = service.state();
     assert_eq!(state.get("public:app.other", b"k").unwrap().value, "30");
@@ -280,22 +227,13 @@ async fn d112_full_queue_admits_one_withdrawal_for_each_caller() {
     let service = &world.dispatcher.context.service;
     accept_contract(&Executor::new(service.replica().clone(), Arc::default()), 9).await;
     let execution = "/app/contracts/c/runtimeoptions/execution";
-    let send = async |action: &str| {
-        world
-            .request_as_member("POST", &format!("{execution}/{action}"), "")
-            .await
-    };
-    let hold = service
-        .replica()
-        .exclusive_slot(SlotPurpose::Governance, Duration::from_secs(10))
-        .await
-        .unwrap();
+    let send = async |action: &str| world.request_as_member("POST", &format!("{execution}/{action}"), "").await;
+    let hold = service.replica().exclusive_slot(SlotPurpose::Governance, Duration::from_secs(10)).await.unwrap();
     let _others = queue_writes(service.replica(), MAX_WAITING).await;
     // Each purpose has its own capacity, which a request keeps using after its client has disconnected.
-    for (purpose, limit) in [
-        (SlotPurpose::ContendedWrite, PENDING_CONTENDED),
-        (SlotPurpose::Governance, PENDING_GOVERNANCE),
-    ] {
+    for (purpose, limit) in
+        [(SlotPurpose::ContendedWrite, PENDING_CONTENDED), (SlotPurpose::Governance, PENDING_GOVERNANCE)]
+    {
         let request = || tokio::task::unconstrained(service.replica().exclusive_slot(purpose, WAIT_TIMEOUT));
         let held = usize::from(purpose == SlotPurpose::Governance);
         for _ in held..limit.slots {
@@ -347,13 +285,7 @@ async fn number_of_event_streams_is_limited() {
     let service = &world.dispatcher.context.service;
     let user = |number: usize| {
         let key = SigningKey::generate(Curve::P384).unwrap();
-        issue::self_signed(
-            &key,
-            &format!("CN=user{number}"),
-            &[],
-            issue::Validity { from: now(), days: 1 },
-        )
-        .unwrap()
+        issue::self_signed(&key, &format!("CN=user{number}"), &[], issue::Validity { from: now(), days: 1 }).unwrap()
     };
     let users: Vec<Certificate> = (0..8).map(user).collect();
     let register = |tx: &mut Tx| {
@@ -374,11 +306,7 @@ async fn number_of_event_streams_is_limited() {
         assert_eq!(reply, (503, &HeaderValue::from_static("10")), "the limit of one caller");
     }
     let member = Some(&world.member);
-    assert_eq!(
-        world.send_without_reading(STREAM, member).await.status(),
-        503,
-        "there are 256"
-    );
+    assert_eq!(world.send_without_reading(STREAM, member).await.status(), 503, "there are 256");
     assert_eq!(refused_count(&world, "stream"), "9");
     open.clear();
     // Retry until the dropped streams notice that their clients have disconnected and release their slots.
@@ -398,19 +326,9 @@ async fn unread_events_use_bounded_memory() {
     };
     world.dispatcher.context.service.write(write).await.unwrap();
     let (unread, _) = world.exhaust_response_memory().await;
-    let mut stream = world
-        .send_without_reading(&format!("{STREAM}?from_seqno=1"), Some(&world.member))
-        .await
-        .into_body();
-    let mut next = async || {
-        timeout(WAIT_TIMEOUT, stream.frame())
-            .await
-            .unwrap()
-            .unwrap()
-            .unwrap()
-            .into_data()
-            .unwrap()
-    };
+    let mut stream =
+        world.send_without_reading(&format!("{STREAM}?from_seqno=1"), Some(&world.member)).await.into_body();
+    let mut next = async || timeout(WAIT_TIMEOUT, stream.frame()).await.unwrap().unwrap().unwrap().into_data().unwrap();
     assert_eq!(next().await, ": following\n\n");
     for _ in 0..2 {
         assert_eq!(next().await, ": \n\n", "the client hears that the connection lives");

@@ -31,12 +31,7 @@ impl World {
     /// Returns the protected COSE headers for a governance request of type `kind` from the test member.
     fn header(&self, kind: &str) -> Vec<(Cbor, Cbor)> {
         let kid = Cbor::Bytes(self.member.id().into_bytes());
-        let mut header = vec![
-            (1.into(), (-35).into()),
-            (4.into(), kid),
-            text(TYPE, kind),
-            text(CREATED_AT, now()),
-        ];
+        let mut header = vec![(1.into(), (-35).into()), (4.into(), kid), text(TYPE, kind), text(CREATED_AT, now())];
         if kind == "ballot" || kind == "withdrawal" {
             header.push(text(PROPOSAL_ID, ID));
         }
@@ -47,12 +42,7 @@ impl World {
     fn sign(&self, protected: &[u8], unprotected: Vec<(Cbor, Cbor)>, payload: &[u8]) -> Vec<u8> {
         let protected = Cbor::Bytes(protected.to_vec());
         let payload = Cbor::Bytes(payload.to_vec());
-        let covered = Cbor::Array(vec![
-            "Signature1".into(),
-            protected.clone(),
-            Cbor::Bytes(vec![]),
-            payload.clone(),
-        ]);
+        let covered = Cbor::Array(vec!["Signature1".into(), protected.clone(), Cbor::Bytes(vec![]), payload.clone()]);
         let signature = Cbor::Bytes(self.member_key.sign(&encode(&covered)).unwrap());
         let parts = vec![protected, Cbor::Map(unprotected), payload, signature];
         encode(&Cbor::Tag(18, Box::new(Cbor::Array(parts))))
@@ -98,20 +88,9 @@ impl World {
             };
             let shown = reply.body.to_string();
             assert!((400..500).contains(&reply.status), "{says}: {} {shown}", reply.status);
-            assert!(
-                shown.replace("\\\"", "\"").contains(says),
-                "{path}: {says:?} is not in {shown:.500}"
-            );
-            assert!(
-                shown.len() < 1000,
-                "{says}: {bytes} bytes are answered with {}",
-                shown.len()
-            );
-            assert!(
-                started.elapsed() < Duration::from_secs(20),
-                "{says}: it took {:?}",
-                started.elapsed()
-            );
+            assert!(shown.replace("\\\"", "\"").contains(says), "{path}: {says:?} is not in {shown:.500}");
+            assert!(shown.len() < 1000, "{says}: {bytes} bytes are answered with {}", shown.len());
+            assert!(started.elapsed() < Duration::from_secs(20), "{says}: it took {:?}", started.elapsed());
         }
         assert_eq!(self.seqno(), before, "something was written");
     }
@@ -153,41 +132,17 @@ async fn oversized_or_malformed_envelopes_are_rejected() {
             world.sign(&plain(), vec![text("x", long.as_str())], b"{}"),
             "the unprotected header is 9006 bytes long, but the limit is 8192 bytes",
         ),
-        (
-            encode(&Cbor::Tag(18, Box::new(vec![Cbor::Null; 500_000].into()))),
-            "payload and signature",
-        ),
-        (
-            world.proposal_with_header("x", deep.clone()),
-            "at most 16 levels of nesting",
-        ),
-        (
-            world.sign(&plain(), vec![text("x", deep)], b"{}"),
-            "nested more than 16 levels deep",
-        ),
+        (encode(&Cbor::Tag(18, Box::new(vec![Cbor::Null; 500_000].into()))), "payload and signature"),
+        (world.proposal_with_header("x", deep.clone()), "at most 16 levels of nesting"),
+        (world.sign(&plain(), vec![text("x", deep)], b"{}"), "nested more than 16 levels deep"),
         (vec![0x81; 1 << 20], "not tagged"),
-        (
-            [vec![0xd2], vec![0x81; 1 << 20]].concat(),
-            "nested more than 16 levels deep",
-        ),
+        ([vec![0xd2], vec![0x81; 1 << 20]].concat(), "nested more than 16 levels deep"),
         (vec![0xc1; 1 << 20], "not tagged"),
-        (
-            world.proposal_with_header(4, Cbor::Bytes(b"other".to_vec())),
-            "duplicate label 4 in the headers",
-        ),
-        (
-            world.proposal_with_header(TYPE, "ballot"),
-            "duplicate label \"ccf.gov.msg.type\" in the headers",
-        ),
-        (
-            world.sign(&plain(), vec![(1.into(), (-7).into())], b"{}"),
-            "duplicate label 1 in the headers",
-        ),
+        (world.proposal_with_header(4, Cbor::Bytes(b"other".to_vec())), "duplicate label 4 in the headers"),
+        (world.proposal_with_header(TYPE, "ballot"), "duplicate label \"ccf.gov.msg.type\" in the headers"),
+        (world.sign(&plain(), vec![(1.into(), (-7).into())], b"{}"), "duplicate label 1 in the headers"),
         (not_text(plain()), "must be a CBOR map with UTF-8 strings"),
-        (
-            world.sign(&encode(&Cbor::Map(raw_kid)), Vec::new(), b"{}"),
-            "kid must be a UTF-8 member ID",
-        ),
+        (world.sign(&encode(&Cbor::Map(raw_kid)), Vec::new(), b"{}"), "kid must be a UTF-8 member ID"),
     ];
     world.assert_rejects(CREATE, cases).await;
 }
@@ -196,77 +151,38 @@ async fn oversized_or_malformed_envelopes_are_rejected() {
 async fn oversized_or_malformed_signed_payloads_are_rejected() {
     let world = world_with_open_proposal().await;
     let cases = vec![
-        (
-            vec![b' '; (2 << 20) + 1],
-            "The signed proposal is 2097153 bytes long, but the limit is 2097152 bytes",
-        ),
+        (vec![b' '; (2 << 20) + 1], "The signed proposal is 2097153 bytes long, but the limit is 2097152 bytes"),
         (nested(200).into(), "recursion limit exceeded"),
-        (
-            br#"{"actions":[{"name":"a","args":{"id":1,"\u0069d":2}}]}"#.to_vec(),
-            r#"duplicate member "id""#,
-        ),
+        (br#"{"actions":[{"name":"a","args":{"id":1,"\u0069d":2}}]}"#.to_vec(), r#"duplicate member "id""#),
         (b"{\"actions\":\"\xff\"}".to_vec(), "The proposal is not valid UTF-8"),
         (br#"{"a":"\ud800"}"#.to_vec(), "the JSON is not interoperable"),
     ];
     let signed = |kind, cases: Vec<(Vec<u8>, &'static str)>| {
-        cases
-            .into_iter()
-            .map(|(payload, says)| (world.signed(kind, payload), says))
-            .collect::<Vec<_>>()
+        cases.into_iter().map(|(payload, says)| (world.signed(kind, payload), says)).collect::<Vec<_>>()
     };
     world.assert_rejects(CREATE, signed("proposal", cases)).await;
     let ballot = |text: &str| json!({ "ballot": text }).to_string().into_bytes();
     let cases = vec![
-        (
-            vec![b' '; (256 << 10) + 1],
-            "The signed ballot is 262145 bytes long, but the limit is 262144 bytes",
-        ),
-        (
-            ballot(&"x".repeat(40_000)),
-            "The ballot is 40000 bytes long, but the limit is 32768 bytes",
-        ),
+        (vec![b' '; (256 << 10) + 1], "The signed ballot is 262145 bytes long, but the limit is 262144 bytes"),
+        (ballot(&"x".repeat(40_000)), "The ballot is 40000 bytes long, but the limit is 32768 bytes"),
         (nested(200).into(), "recursion limit exceeded"),
-        (
-            br#"{"ballot":"yes","ballot":"no"}"#.to_vec(),
-            r#"duplicate member "ballot""#,
-        ),
+        (br#"{"ballot":"yes","ballot":"no"}"#.to_vec(), r#"duplicate member "ballot""#),
         (b"{\"ballot\":\"\xff\"}".to_vec(), "invalid unicode code point"),
     ];
     let path = world.member_path(&format!("proposals/{ID}/ballots/MEMBER:submit"));
     world.assert_rejects(&path, signed("ballot", cases)).await;
     let large = vec![b' '; 4097];
-    let cases = vec![(
-        large.clone(),
-        "The signed withdrawal is 4097 bytes long, but the limit is 4096 bytes",
-    )];
-    world
-        .assert_rejects(
-            &world.member_path(&format!("proposals/{ID}:withdraw")),
-            signed("withdrawal", cases),
-        )
-        .await;
-    let cases = vec![(
-        large.clone(),
-        "The signed state_digest is 4097 bytes long, but the limit is 4096 bytes",
-    )];
-    world
-        .assert_rejects(
-            &world.member_path("state-digests/MEMBER:update"),
-            signed("state_digest", cases),
-        )
-        .await;
+    let cases = vec![(large.clone(), "The signed withdrawal is 4097 bytes long, but the limit is 4096 bytes")];
+    world.assert_rejects(&world.member_path(&format!("proposals/{ID}:withdraw")), signed("withdrawal", cases)).await;
+    let cases = vec![(large.clone(), "The signed state_digest is 4097 bytes long, but the limit is 4096 bytes")];
+    world.assert_rejects(&world.member_path("state-digests/MEMBER:update"), signed("state_digest", cases)).await;
     let cases = vec![
         (large, "The signed ack is 4097 bytes long, but the limit is 4096 bytes"),
         (nested(200).into(), "recursion limit exceeded"),
-        (
-            br#"{"stateDigest":"a","stateDigest":"b"}"#.to_vec(),
-            r#"duplicate member "stateDigest""#,
-        ),
+        (br#"{"stateDigest":"a","stateDigest":"b"}"#.to_vec(), r#"duplicate member "stateDigest""#),
         (b"{\"stateDigest\":\"\xff\"}".to_vec(), "invalid unicode code point"),
     ];
-    world
-        .assert_rejects(&world.member_path("state-digests/MEMBER:ack"), signed("ack", cases))
-        .await;
+    world.assert_rejects(&world.member_path("state-digests/MEMBER:ack"), signed("ack", cases)).await;
 }
 
 #[tokio::test]
@@ -276,21 +192,14 @@ async fn malformed_documents_and_queries_are_rejected() {
         (nested(200).into_bytes(), "recursion limit exceeded"),
         (br#"{"data":1,"data":2}"#.to_vec(), r#"duplicate member "data""#),
         (b"{\"data\":\"\xff\"}".to_vec(), "invalid unicode code point"),
-        (
-            format!(r#"{{"{0}":1,"{0}":2}}"#, "x".repeat(500_000)).into_bytes(),
-            "duplicate member \"xxx",
-        ),
+        (format!(r#"{{"{0}":1,"{0}":2}}"#, "x".repeat(500_000)).into_bytes(), "duplicate member \"xxx"),
     ];
     world.assert_rejects("/app/contracts/c1", cases).await;
     // If a query parameter is repeated, the last value wins, as in Azure CGS. Invalid UTF-8 is decoded lossily, so it
     // matches no API version.
-    let reply = world
-        .request("GET", "/gov/service/info?api-version=nope&api-version=2024-07-01")
-        .await;
+    let reply = world.request("GET", "/gov/service/info?api-version=nope&api-version=2024-07-01").await;
     assert_eq!(reply.status, 200);
-    let reply = world
-        .request("GET", "/gov/service/info?api-version=2024-07-01%ff")
-        .await;
+    let reply = world.request("GET", "/gov/service/info?api-version=2024-07-01%ff").await;
     assert_eq!((reply.status, reply.code()), (400, "UnsupportedApiVersionValue"));
 }
 
@@ -298,11 +207,7 @@ async fn malformed_documents_and_queries_are_rejected() {
 async fn exclusive_slot_lasts_as_long_as_script_budget() {
     let world = world_with_open_proposal().await;
     let raise = |tx: &mut Tx| {
-        tx.put(
-            tables::JS_RUNTIME_OPTIONS,
-            UNIT_KEY.to_vec(),
-            r#"{"max_execution_time_ms":5000}"#,
-        );
+        tx.put(tables::JS_RUNTIME_OPTIONS, UNIT_KEY.to_vec(), r#"{"max_execution_time_ms":5000}"#);
         Ok(Output::empty())
     };
     world.dispatcher.context.service.write(raise).await.unwrap();
@@ -322,12 +227,7 @@ async fn exclusive_slot_lasts_as_long_as_script_budget() {
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
-    assert_eq!(
-        (reply.status, &reply.body["proposalState"]),
-        (200, &json!("Accepted")),
-        "{}",
-        reply.body
-    );
+    assert_eq!((reply.status, &reply.body["proposalState"]), (200, &json!("Accepted")), "{}", reply.body);
 }
 
 /// Anyone with a copy of the ledger can replay signed requests any number of times, so a replay must have no effect.
@@ -356,11 +256,7 @@ impl Engine for NeverResolvingEngine {
             }
             _ => true.into(),
         };
-        Ok(ScriptOutcome {
-            value,
-            writes: Vec::new(),
-            effects: Vec::new(),
-        })
+        Ok(ScriptOutcome { value, writes: Vec::new(), effects: Vec::new() })
     }
 }
 
@@ -412,21 +308,10 @@ async fn concurrent_ballots_share_one_quota() {
         header.push(text(PROPOSAL_ID, id.as_str()));
         let payload = json!({ "ballot": "x".repeat(32 << 10) }).to_string();
         let ballot = world.sign(&encode(&Cbor::Map(header)), Vec::new(), payload.as_bytes());
-        let (world, path) = (
-            world.clone(),
-            world.member_path(&format!("proposals/{id}/ballots/MEMBER:submit")),
-        );
+        let (world, path) = (world.clone(), world.member_path(&format!("proposals/{id}/ballots/MEMBER:submit")));
         ballots.spawn(async move { world.post(&path, ballot).await });
     }
     let reply = ballots.join_all().await;
-    assert_eq!(
-        reply.iter().filter(|reply| reply.status == 200).count(),
-        31,
-        "1 MiB, and what JSON adds"
-    );
-    assert!(
-        reply
-            .iter()
-            .all(|reply| reply.status == 200 || reply.code() == "TooManyOpenProposals")
-    );
+    assert_eq!(reply.iter().filter(|reply| reply.status == 200).count(), 31, "1 MiB, and what JSON adds");
+    assert!(reply.iter().all(|reply| reply.status == 200 || reply.code() == "TooManyOpenProposals"));
 }

@@ -10,17 +10,8 @@ async fn unsupported_features_return_empty_responses() {
     let world = world().await;
     let limits = world.request("GET", "/node/js_metrics").await;
     assert!(limits.header("x-ms-ccf-transaction-id").is_some());
-    assert_eq!(
-        (&limits.body["bytecode_used"], &limits.body["bytecode_size"]),
-        (&json!(false), &json!(0))
-    );
-    assert_eq!(
-        (
-            &limits.body["max_execution_time"],
-            limits.body.as_object().unwrap().len()
-        ),
-        (&json!(1000), 6)
-    );
+    assert_eq!((&limits.body["bytecode_used"], &limits.body["bytecode_size"]), (&json!(false), &json!(0)));
+    assert_eq!((&limits.body["max_execution_time"], limits.body.as_object().unwrap().len()), (&json!(1000), 6));
     assert_eq!(world.request("GET", "/node/index/strategies").await.body, json!([]));
     // CCF uses these endpoints only for node-to-node communication.
     for path in ["/node/create", "/node/network/nodes/set_retired_committed"] {
@@ -57,26 +48,14 @@ async fn fully_retired_node_can_be_removed() {
     let reply = world.request("DELETE", &format!("/node/network/nodes/{id}")).await;
     assert_eq!((reply.status, &reply.body), (200, &json!(true)));
     assert!(reply.header("x-ms-ccf-transaction-id").is_some());
-    assert_eq!(
-        world.request("GET", "/node/network/removable_nodes").await.body,
-        json!({"nodes": []})
-    );
-    assert_eq!(
-        world.request("GET", &format!("/node/network/nodes/{id}")).await.status,
-        404
-    );
+    assert_eq!(world.request("GET", "/node/network/removable_nodes").await.body, json!({"nodes": []}));
+    assert_eq!(world.request("GET", &format!("/node/network/nodes/{id}")).await.status, 404);
 }
 
 #[tokio::test]
 async fn requests_are_counted_by_actor_and_status() {
     let world = world().await;
-    for path in [
-        "/node/commit",
-        "/node/commit",
-        "/node/nope",
-        "/gov/nope",
-        "/app/contracts",
-    ] {
+    for path in ["/node/commit", "/node/commit", "/node/nope", "/gov/nope", "/app/contracts"] {
         world.request("GET", path).await;
     }
     let service = &world.dispatcher.context.service;
@@ -129,14 +108,8 @@ async fn active_member_list_is_signed_by_node() {
     assert_eq!(members().await, json!([]), "the member is not active yet");
     world.activate().await;
     let [member] = members().await.as_array().unwrap().clone().try_into().unwrap();
-    assert_eq!(
-        (&member["id"], &member["certificate"]),
-        (&json!(world.member.id()), &json!(world.member.to_pem()))
-    );
-    assert_eq!(
-        (&member["isOperator"], &member["isCounted"]),
-        (&json!(false), &json!(true))
-    );
+    assert_eq!((&member["id"], &member["certificate"]), (&json!(world.member.id()), &json!(world.member.to_pem())));
+    assert_eq!((&member["isOperator"], &member["isCounted"]), (&json!(false), &json!(true)));
 }
 
 #[tokio::test]
@@ -151,11 +124,7 @@ async fn d51_member_names_and_recovery_drills_are_hidden_from_outsiders() {
         let key = tx.get(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, id.as_bytes()).unwrap();
         let rehearsal = json!({ "at": 7, "key": hex::encode(crypto::sha256(&key)), "request": "" });
         tx.put(governance::recovery::REHEARSALS, id.clone(), rehearsal.to_string());
-        tx.put(
-            governance::OPTIONS_OF_SERVICE,
-            governance::MEMBERS_ONLY,
-            r#"{"status":"enabled"}"#,
-        );
+        tx.put(governance::OPTIONS_OF_SERVICE, governance::MEMBERS_ONLY, r#"{"status":"enabled"}"#);
         Ok(Output::empty())
     };
     world.dispatcher.context.service.write(write).await.unwrap();
@@ -166,18 +135,12 @@ async fn d51_member_names_and_recovery_drills_are_hidden_from_outsiders() {
     };
 
     let path = "/node/service/witnesses";
-    assert_eq!(
-        signed_member(world.request_as_member("GET", path, "").await)["name"],
-        "ada"
-    );
+    assert_eq!(signed_member(world.request_as_member("GET", path, "").await)["name"], "ada");
     let public = signed_member(world.request("GET", path).await);
     assert_eq!((&public["id"], public.get("name")), (&json!(id), None));
 
     let path = "/node/service/recoveries";
-    assert_eq!(
-        world.request_as_member("GET", path, "").await.body["rehearsals"][&id],
-        7
-    );
+    assert_eq!(world.request_as_member("GET", path, "").await.body["rehearsals"][&id], 7);
     assert_eq!(world.request("GET", path).await.body, json!({ "recoveries": [] }));
 }
 

@@ -35,14 +35,8 @@ async fn previewed_certificates_are_not_signed_by_service() {
     let made = Certificate::from_pem(write["after"].as_str().unwrap()).unwrap();
     // The previewed certificate keeps the service's public key, because a service record with a different key would be
     // rejected.
-    assert_eq!(
-        (made.subject(), made.public_key()),
-        (world.service.subject(), world.service.public_key())
-    );
-    assert!(
-        made.verify_issued_by(&world.service).is_err(),
-        "it is signed with the key of the service"
-    );
+    assert_eq!((made.subject(), made.public_key()), (world.service.subject(), world.service.public_key()));
+    assert!(made.verify_issued_by(&world.service).is_err(), "it is signed with the key of the service");
 }
 
 /// A slow mock script engine that records the number of calls and the peak number of concurrent calls.
@@ -77,22 +71,13 @@ async fn open_proposals_are_reevaluated_at_startup() {
     propose(&world).await;
     let state = || {
         let committed = world.dispatcher.context.service.committed();
-        let record = committed
-            .state
-            .get(tables::PROPOSALS_INFO, ID.as_bytes())
-            .unwrap()
-            .value
-            .clone();
+        let record = committed.state.get(tables::PROPOSALS_INFO, ID.as_bytes()).unwrap().value.clone();
         serde_json::from_slice::<Value>(&record).unwrap()["state"].clone()
     };
     assert_eq!(state(), "Open");
     let member = world.member.id();
     let ballot = crypto::cose::sign_governance(&world.member_key, &member, "ballot", now(), Some(ID), b"{}").unwrap();
-    let recorded = json!(base64::Engine::encode(
-        &base64::engine::general_purpose::STANDARD,
-        ballot
-    ))
-    .to_string();
+    let recorded = json!(base64::Engine::encode(&base64::engine::general_purpose::STANDARD, ballot)).to_string();
     let change = move |tx: &mut Tx| {
         tx.put(tables::COSE_HISTORY, member.clone(), recorded.clone());
         tx.put(governance::OPEN_PROPOSALS, ID, UNIT_KEY.to_vec());
@@ -112,15 +97,9 @@ async fn cancelled_request_holds_slot_until_scripts_finish() {
     let path = format!("/gov/members/proposals/{ID}/effect?api-version=2024-07-01");
     for _ in 0..5 {
         let asked = world.request_as_member("GET", &path, "");
-        assert!(
-            tokio::time::timeout(Duration::from_millis(15), asked).await.is_err(),
-            "it was answered at once"
-        );
+        assert!(tokio::time::timeout(Duration::from_millis(15), asked).await.is_err(), "it was answered at once");
     }
     assert_eq!(world.request_as_member("GET", &path, "").await.status, 200);
     assert_eq!(engine.most.load(SeqCst), 1, "they ran side by side");
-    assert!(
-        engine.calls.load(SeqCst) < 6,
-        "the result of a cancelled request is cached"
-    );
+    assert!(engine.calls.load(SeqCst) < 6, "the result of a cancelled request is cached");
 }

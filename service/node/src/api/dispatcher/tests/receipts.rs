@@ -8,24 +8,12 @@ use super::*;
 
 async fn fetch_bytes(world: &World, path: &str, member: bool) -> (Option<String>, Bytes) {
     let certificate = member.then(|| ClientCertificate::from_der(world.member.der()).unwrap());
-    let peer = Arc::new(Peer {
-        certificate,
-        interface: world.interface.clone(),
-    });
+    let peer = Arc::new(Peer { certificate, interface: world.interface.clone() });
     let method = Method::GET;
     let uri = path.parse().unwrap();
-    let request = HttpRequest {
-        method,
-        uri,
-        headers: HeaderMap::new(),
-        body: Bytes::new(),
-        peer,
-    };
+    let request = HttpRequest { method, uri, headers: HeaderMap::new(), body: Bytes::new(), peer };
     let (parts, body) = world.dispatcher.answer(request).await.into_parts();
-    let kind = parts
-        .headers
-        .get("content-type")
-        .map(|kind| kind.to_str().unwrap().to_owned());
+    let kind = parts.headers.get("content-type").map(|kind| kind.to_str().unwrap().to_owned());
     (kind, body.collect().await.unwrap().to_bytes())
 }
 
@@ -38,10 +26,7 @@ async fn cose_receipt_is_public_and_entry_is_served_to_members() {
         let verified = verify_cose_receipt(&receipt, &world.service).unwrap();
         let json = world.request("GET", "/node/receipt?transaction_id=2.1").await.body;
         let json: Receipt = serde_json::from_value(json).unwrap();
-        assert_eq!(
-            (verified.tx_id, json.components().unwrap()),
-            (TxId::new(2, 1), cose_components(&receipt).ok())
-        );
+        assert_eq!((verified.tx_id, json.components().unwrap()), (TxId::new(2, 1), cose_components(&receipt).ok()));
 
         // Ledger entries are served even before the service opens, so that members can verify its genesis transaction.
         let (kind, entry) = fetch_bytes(&world, "/app/receipt/entry?transaction_id=2.1", true).await;
@@ -59,50 +44,21 @@ async fn cose_receipt_is_public_and_entry_is_served_to_members() {
 #[tokio::test]
 async fn missing_receipts_return_specific_errors() {
     let world = world().await;
-    assert_eq!(
-        world
-            .request("GET", "/app/receipt/entry?transaction_id=2.1")
-            .await
-            .status,
-        401
-    );
+    assert_eq!(world.request("GET", "/app/receipt/entry?transaction_id=2.1").await.status, 401);
     for path in ["/node/receipt/cose", "/app/receipt/entry"] {
-        assert_eq!(
-            world.request_as_member("GET", path, "").await.code(),
-            "TransactionInvalid",
-            "{path}"
-        );
-        let unknown = world
-            .request_as_member("GET", &format!("{path}?transaction_id=2.99"), "")
-            .await;
-        assert_eq!(
-            (unknown.status, unknown.code()),
-            (404, "TransactionPendingOrUnknown"),
-            "{path}"
-        );
+        assert_eq!(world.request_as_member("GET", path, "").await.code(), "TransactionInvalid", "{path}");
+        let unknown = world.request_as_member("GET", &format!("{path}?transaction_id=2.99"), "").await;
+        assert_eq!((unknown.status, unknown.code()), (404, "TransactionPendingOrUnknown"), "{path}");
     }
     let write = |tx: &mut Tx| {
         tx.put("secrets", "key", "value");
         Ok(Output::empty())
     };
     let private = world.dispatcher.context.service.write(write).await.unwrap().tx_id;
-    let reply = world
-        .request_as_member("GET", &format!("/app/receipt/entry?transaction_id={private}"), "")
-        .await;
+    let reply = world.request_as_member("GET", &format!("/app/receipt/entry?transaction_id={private}"), "").await;
     assert_eq!((reply.status, reply.code()), (403, "PrivateTransaction"));
-    assert!(
-        reply.body["error"]["message"]
-            .as_str()
-            .unwrap()
-            .contains(&private.to_string())
-    );
-    assert_eq!(
-        world
-            .request("GET", &format!("/node/receipt?transaction_id={private}"))
-            .await
-            .status,
-        200
-    );
+    assert!(reply.body["error"]["message"].as_str().unwrap().contains(&private.to_string()));
+    assert_eq!(world.request("GET", &format!("/node/receipt?transaction_id={private}")).await.status, 200);
 }
 
 /// Registration is limited because anyone can submit an admitted publisher's statements, and each statement stays in
@@ -118,11 +74,7 @@ async fn statement_registration_is_limited_per_publisher() {
     };
     world.dispatcher.context.service.write(admit).await.unwrap();
     let sign = |svn: u64| {
-        let release = Release {
-            feed: "helio/room",
-            svn,
-            digest: &[7; 32],
-        };
+        let release = Release { feed: "helio/room", svn, digest: &[7; 32] };
         publisher.sign(release).unwrap()
     };
     let register = |statement: Vec<u8>, by_member: bool| {

@@ -27,14 +27,7 @@ async fn stopped_service() -> (Fixture, TxId) {
 
 /// Restarts the stopped service. The caller must hold on to the returned directory lock.
 async fn restart_service(fixture: &Fixture) -> (World, disk::Lock) {
-    let StartedNode {
-        replica,
-        identity,
-        node,
-        secrets,
-        lock,
-        ..
-    } = fixture.start_at(NOW).await.unwrap();
+    let StartedNode { replica, identity, node, secrets, lock, .. } = fixture.start_at(NOW).await.unwrap();
     let executor = Executor::new(replica, Arc::default());
     let decider = Decider {
         engine: Arc::new(MockScriptEngine),
@@ -95,90 +88,41 @@ async fn d31_clean_rooms_wait_until_members_confirm_restart() {
 
     // Until the restart is confirmed, clean rooms receive no secrets or information, and application writes are
     // rejected.
-    for path in [
-        SECRET,
-        CONSENT,
-        "/app/contracts/c/consentcheck/execution",
-        "/app/contracts/c/text",
-    ] {
+    for path in [SECRET, CONSENT, "/app/contracts/c/consentcheck/execution", "/app/contracts/c/text"] {
         let reply = world.request_as_clean_room(path).await;
         assert_eq!((reply.status, reply.code()), (503, "ServiceResuming"), "{path}");
         assert_eq!(reply.header("retry-after"), Some("5"));
     }
-    let put = world
-        .request_as_member("PUT", "/app/contracts/d", r#"{"data":1}"#)
-        .await;
+    let put = world.request_as_member("PUT", "/app/contracts/d", r#"{"data":1}"#).await;
     assert_eq!((put.status, put.code()), (503, "ServiceResuming"));
     // Only authenticated callers learn that the service is waiting for the members to confirm the restart.
     assert_eq!(world.request("PUT", "/app/contracts/d").await.status, 401);
     // Reads, governance and the `/node` endpoints remain available.
     assert_eq!(world.request_as_member("POST", CONSENT, "").await.status, 200);
-    assert_eq!(
-        world
-            .request_as_member("GET", "/app/contracts/c/terms", "")
-            .await
-            .status,
-        200
-    );
+    assert_eq!(world.request_as_member("GET", "/app/contracts/c/terms", "").await.status, 200);
     assert_eq!(world.request_as_member("GET", "/app/contracts", "").await.status, 200);
     assert_ne!(world.request("GET", "/app/oidc/keys").await.status, 503);
-    assert_eq!(
-        world
-            .request("GET", "/gov/service/info?api-version=2024-07-01")
-            .await
-            .status,
-        200
-    );
-    assert_eq!(
-        world.request("GET", "/node/state").await.body["resume"]["awaited"],
-        json!([member])
-    );
+    assert_eq!(world.request("GET", "/gov/service/info?api-version=2024-07-01").await.status, 200);
+    assert_eq!(world.request("GET", "/node/state").await.body["resume"]["awaited"], json!([member]));
 
     // A single response contains both the resume statement and a receipt for the last transaction that the member saw.
-    let shown = world
-        .request("GET", &format!("/node/service/resume?seen={last}"))
-        .await
-        .body;
-    assert_eq!(
-        (&shown["resume"]["awaited"], &shown["resume"]["signed"]),
-        (&json!([member]), &json!([]))
-    );
+    let shown = world.request("GET", &format!("/node/service/resume?seen={last}")).await.body;
+    assert_eq!((&shown["resume"]["awaited"], &shown["resume"]["signed"]), (&json!([member]), &json!([])));
     assert_eq!(shown["resume"]["counter"], 1);
     let receipt = serde_json::from_value(shown["seen"]["receipt"].clone()).unwrap();
-    assert_eq!(
-        ledger::receipt::verify(&receipt, &world.service).unwrap().tx_id,
-        Some(last)
-    );
+    assert_eq!(ledger::receipt::verify(&receipt, &world.service).unwrap().tx_id, Some(last));
     let unknown = world.request("GET", "/node/service/resume?seen=2.9999").await;
     assert_eq!((unknown.status, unknown.code()), (404, "TransactionInvalid"));
-    assert_eq!(
-        world.request("GET", "/node/service/resume?seen=x").await.code(),
-        "TransactionInvalid"
-    );
+    assert_eq!(world.request("GET", "/node/service/resume?seen=x").await.code(), "TransactionInvalid");
 
     let statement = world.statement().await;
     let reply = world.witness(&statement).await;
-    assert_eq!(
-        (reply.status, &reply.body),
-        (200, &json!({ "awaited": [], "signed": [member] }))
-    );
+    assert_eq!((reply.status, &reply.body), (200, &json!({ "awaited": [], "signed": [member] })));
     let committed = world.committed();
-    assert_eq!(
-        (world.witness(&statement).await.status, world.committed()),
-        (200, committed)
-    );
+    assert_eq!((world.witness(&statement).await.status, world.committed()), (200, committed));
     assert_eq!(world.request_as_clean_room(SECRET).await.status, 200);
-    assert_eq!(
-        world
-            .request_as_member("PUT", "/app/contracts/d", r#"{"data":1}"#)
-            .await
-            .status,
-        200
-    );
-    assert_eq!(
-        world.request("GET", "/node/state").await.body["resume"].get("awaited"),
-        None
-    );
+    assert_eq!(world.request_as_member("PUT", "/app/contracts/d", r#"{"data":1}"#).await.status, 200);
+    assert_eq!(world.request("GET", "/node/state").await.body["resume"].get("awaited"), None);
     world.stop().await;
 }
 

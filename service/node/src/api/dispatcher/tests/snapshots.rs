@@ -28,14 +28,6 @@ async fn snapshot_requests_require_interface_that_allows_them() {
     };
     tokio::time::timeout(Duration::from_secs(30), written).await.unwrap();
     // The snapshot request modified no table, and the ledger must still verify.
-    let options = Options {
-        service: Some(&world.service),
-        ..Options::default()
-    };
-    assert!(
-        verify_directory(&world.directory.path().join("ledger"), options)
-            .unwrap()
-            .signatures
-            > 0
-    );
+    let options = Options { service: Some(&world.service), ..Options::default() };
+    assert!(verify_directory(&world.directory.path().join("ledger"), options).unwrap().signatures > 0);
 }

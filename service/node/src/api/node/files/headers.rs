@@ -20,11 +20,7 @@ pub(super) struct Conditions {
 
 impl Conditions {
     pub(super) fn from_request(method: &Method, headers: &HeaderMap) -> Self {
-        let text = |name: &str| {
-            headers
-                .get(name)
-                .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
-        };
+        let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
         Self {
             is_head: *method == Method::HEAD,
             range: text(header::RANGE.as_str()),
@@ -39,11 +35,7 @@ impl Conditions {
     /// # Errors
     /// Returns 400 `InvalidHeaderValue` for an invalid header, or 500 if the file cannot be read.
     pub(super) fn apply(&self, source: DownloadSource) -> Result<Transfer> {
-        let range = self
-            .range
-            .as_deref()
-            .map(|text| parse_range(text, source.length))
-            .transpose()?;
+        let range = self.range.as_deref().map(|text| parse_range(text, source.length)).transpose()?;
         let part = range.clone().unwrap_or(0..source.length);
         let mut output = Output::new(if range.is_some() { 206 } else { 200 }, Body::Empty);
         output = output.with_header("accept-ranges", "bytes");
@@ -55,35 +47,17 @@ impl Conditions {
         output = output.with_header("content-type", "application/octet-stream");
         let digest = source.digest(part.clone())?;
         output = output.with_header("etag", format!("\"{}\"", format_digest_field(&digest)));
-        if self
-            .none_match
-            .as_ref()
-            .is_some_and(|known| etag_matches(known, &digest))
-        {
+        if self.none_match.as_ref().is_some_and(|known| etag_matches(known, &digest)) {
             output.status = 304;
-            return Ok(Transfer {
-                output,
-                source,
-                part,
-                has_body: false,
-            });
+            return Ok(Transfer { output, source, part, has_body: false });
         }
         if self.wants_digest {
-            let whole = if range.is_some() {
-                source.digest(0..source.length)?
-            } else {
-                digest
-            };
+            let whole = if range.is_some() { source.digest(0..source.length)? } else { digest };
             output = output.with_header("repr-digest", format_digest_field(&whole));
         }
         let (name, value) = &source.name;
         output = output.with_header(name, value.as_str());
-        Ok(Transfer {
-            output,
-            source,
-            part,
-            has_body: !self.is_head,
-        })
+        Ok(Transfer { output, source, part, has_body: !self.is_head })
     }
 }
 
@@ -95,14 +69,8 @@ fn format_digest_field(digest: &Digest) -> String {
 /// Returns whether a list of entity tags contains a tag that matches `digest`. Both tag formats that CCF has used are
 /// accepted.
 fn etag_matches(list: &str, digest: &Digest) -> bool {
-    let ours = [
-        format_digest_field(digest),
-        format!("sha-256:{}", hex::encode(digest)),
-        "*".into(),
-    ];
-    let tags = list
-        .split(',')
-        .map(|tag| tag.trim().trim_start_matches("W/").trim_matches('"'));
+    let ours = [format_digest_field(digest), format!("sha-256:{}", hex::encode(digest)), "*".into()];
+    let tags = list.split(',').map(|tag| tag.trim().trim_start_matches("W/").trim_matches('"'));
     tags.into_iter().any(|tag| ours.iter().any(|ours| ours == tag))
 }
 
@@ -116,12 +84,10 @@ fn parse_range(text: &str, length: u64) -> Result<Range<u64>> {
     if ranges.contains(',') {
         return Err(wrong("Multiple ranges are not supported".into()));
     }
-    let (first, last) = ranges
-        .split_once('-')
-        .ok_or_else(|| wrong(format!("Invalid format, cannot parse range in {text}")))?;
+    let (first, last) =
+        ranges.split_once('-').ok_or_else(|| wrong(format!("Invalid format, cannot parse range in {text}")))?;
     let number = |part: &str, name: &str| {
-        part.parse::<u64>()
-            .map_err(|_| wrong(format!("Unable to parse {name} of range value {part} in {text}")))
+        part.parse::<u64>().map_err(|_| wrong(format!("Unable to parse {name} of range value {part} in {text}")))
     };
     let range = match (first, last) {
         ("", "") => return Err(wrong("Invalid range: Must contain range-start or range-end".into())),
@@ -130,16 +96,10 @@ fn parse_range(text: &str, length: u64) -> Result<Range<u64>> {
         (first, last) => number(first, "start")?..number(last, "end")?.saturating_add(1).min(length),
     };
     if range.start > length {
-        return Err(wrong(format!(
-            "Start of range {} is larger than total file size {length}",
-            range.start
-        )));
+        return Err(wrong(format!("Start of range {} is larger than total file size {length}", range.start)));
     }
     if range.is_empty() {
-        return Err(wrong(format!(
-            "Invalid range: Start ({}) and end ({}) out of order",
-            range.start, range.end
-        )));
+        return Err(wrong(format!("Invalid range: Start ({}) and end ({}) out of order", range.start, range.end)));
     }
     Ok(range)
 }

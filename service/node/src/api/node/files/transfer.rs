@@ -30,11 +30,7 @@ impl DownloadLimiter {
     /// Acquires a permit for one ledger file download. `caller` is a member ID, or empty for an anonymous caller.
     /// Anonymous callers are subject only to the overall limit on downloads, not to the per-caller limit.
     pub(super) fn admit(&self, caller: &str) -> Result<Permit, LimitExceeded> {
-        if caller.is_empty() {
-            self.0.admit()
-        } else {
-            self.0.admit_caller(caller)
-        }
+        if caller.is_empty() { self.0.admit() } else { self.0.admit_caller(caller) }
     }
 }
 
@@ -49,11 +45,7 @@ pub(super) struct DownloadSource {
 impl DownloadSource {
     /// Creates a source that serves the first `length` bytes of `file`.
     pub(super) fn new(file: File, length: u64, header: &'static str, name: &str) -> Self {
-        Self {
-            file,
-            length,
-            name: (header, name.to_owned()),
-        }
+        Self { file, length, name: (header, name.to_owned()) }
     }
 
     /// Creates a source that serves all of `file`.
@@ -184,9 +176,7 @@ mod tests {
         let of_one: Vec<_> = (0..4).map(|_| downloads.admit("a").unwrap()).collect();
         let refused = ApiError::from(downloads.admit("a").unwrap_err());
         assert_eq!((refused.status, refused.code), (503, "TooManyPendingTransactions"));
-        let others: Vec<_> = (4..DOWNLOAD_LIMIT.slots)
-            .map(|_| downloads.admit("").unwrap())
-            .collect();
+        let others: Vec<_> = (4..DOWNLOAD_LIMIT.slots).map(|_| downloads.admit("").unwrap()).collect();
         assert!(downloads.admit("b").is_err());
         drop((of_one, others));
         downloads.admit("b").unwrap();

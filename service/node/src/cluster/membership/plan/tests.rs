@@ -7,26 +7,13 @@ fn nodes(all: &[(&str, NodeStatus)]) -> Nodes {
 }
 
 fn trusted(ids: &str) -> Nodes {
-    ids.split_whitespace()
-        .map(|id| (id.to_owned(), NodeStatus::Trusted))
-        .collect()
+    ids.split_whitespace().map(|id| (id.to_owned(), NodeStatus::Trusted)).collect()
 }
 
 /// Builds a Raft group from space-separated voter and learner IDs. All members are up to date.
 fn group(voters: &str, learners: &str) -> Members {
     let all = |ids: &str, is_voter| -> Vec<_> {
-        ids.split_whitespace()
-            .map(|id| {
-                (
-                    id.to_owned(),
-                    Member {
-                        is_voter,
-                        health: CURRENT,
-                        has_all: true,
-                    },
-                )
-            })
-            .collect()
+        ids.split_whitespace().map(|id| (id.to_owned(), Member { is_voter, health: CURRENT, has_all: true })).collect()
     };
     all(voters, true).into_iter().chain(all(learners, false)).collect()
 }
@@ -47,11 +34,7 @@ fn change(own: &str, nodes: &Nodes, members: &Members) -> Option<MembershipChang
 
 #[test]
 fn group_matching_ledger_is_unchanged() {
-    for (trusts, members) in [
-        ("a", group("a", "")),
-        ("a b", group("a", "b")),
-        ("a b c", group("a b c", "")),
-    ] {
+    for (trusts, members) in [("a", group("a", "")), ("a b", group("a", "b")), ("a b c", group("a b c", ""))] {
         assert_eq!(change("a", &trusted(trusts), &members), None, "{trusts}");
     }
 }
@@ -59,43 +42,19 @@ fn group_matching_ledger_is_unchanged() {
 #[test]
 fn trusted_node_catches_up_before_voting() {
     let all = trusted("a b c");
-    assert_eq!(
-        change("a", &all, &group("a", "")),
-        Some(MembershipChange::Add("b".into()))
-    );
-    assert_eq!(
-        change("a", &all, &group("a", "b")),
-        Some(MembershipChange::Add("c".into()))
-    );
+    assert_eq!(change("a", &all, &group("a", "")), Some(MembershipChange::Add("b".into())));
+    assert_eq!(change("a", &all, &group("a", "b")), Some(MembershipChange::Add("c".into())));
     let joined = plan("a", &all, &with_health(group("a", "b c"), "c", MemberHealth::Behind));
-    assert_eq!(
-        (joined.change, &joined.waiting[0]),
-        (None, &MembershipWaitReason::Behind("c".into()))
-    );
-    assert_eq!(
-        change("a", &all, &group("a", "b c")),
-        Some(MembershipChange::SetVoters(ids("a b c")))
-    );
+    assert_eq!((joined.change, &joined.waiting[0]), (None, &MembershipWaitReason::Behind("c".into())));
+    assert_eq!(change("a", &all, &group("a", "b c")), Some(MembershipChange::SetVoters(ids("a b c"))));
 }
 
 #[test]
 fn second_node_stays_learner_until_third_joins() {
     let lone = plan("a", &trusted("a b"), &group("a", "b"));
-    assert_eq!(
-        lone,
-        MembershipPlan {
-            change: None,
-            waiting: vec![MembershipWaitReason::Spare("b".into())]
-        }
-    );
+    assert_eq!(lone, MembershipPlan { change: None, waiting: vec![MembershipWaitReason::Spare("b".into())] });
     let fourth = plan("a", &trusted("a b c d"), &group("a b c", "d"));
-    assert_eq!(
-        fourth,
-        MembershipPlan {
-            change: None,
-            waiting: vec![MembershipWaitReason::Spare("d".into())]
-        }
-    );
+    assert_eq!(fourth, MembershipPlan { change: None, waiting: vec![MembershipWaitReason::Spare("d".into())] });
     assert_eq!(
         change("a", &trusted("a b c d e"), &group("a b c", "d e")),
         Some(MembershipChange::SetVoters(ids("a b c d e")))
@@ -106,10 +65,7 @@ fn second_node_stays_learner_until_third_joins() {
 fn pending_node_is_not_replicated_to() {
     let all = nodes(&[("a", NodeStatus::Trusted), ("b", NodeStatus::Pending)]);
     assert_eq!(plan("a", &all, &group("a", "")), MembershipPlan::default());
-    assert_eq!(
-        change("a", &all, &group("a", "b")),
-        Some(MembershipChange::Remove(ids("b")))
-    );
+    assert_eq!(change("a", &all, &group("a", "b")), Some(MembershipChange::Remove(ids("b"))));
 }
 
 #[test]
@@ -118,17 +74,10 @@ fn learner_replaces_retired_or_lost_voter_in_one_change() {
     let mut retired = trusted("a b d");
     retired.insert("c".into(), NodeStatus::Retired);
     for health in [MemberHealth::Current, MemberHealth::Silent, MemberHealth::Lost] {
-        assert_eq!(
-            change("a", &retired, &with_health(group("a b c", "d"), "c", health)),
-            swap,
-            "{health:?}"
-        );
+        assert_eq!(change("a", &retired, &with_health(group("a b c", "d"), "c", health)), swap, "{health:?}");
     }
     let all = trusted("a b c d");
-    assert_eq!(
-        change("a", &all, &with_health(group("a b c", "d"), "c", MemberHealth::Lost)),
-        swap
-    );
+    assert_eq!(change("a", &all, &with_health(group("a b c", "d"), "c", MemberHealth::Lost)), swap);
     for health in [MemberHealth::Behind, MemberHealth::Silent] {
         assert_eq!(
             change("a", &all, &with_health(group("a b c", "d"), "c", health)),
@@ -136,33 +85,19 @@ fn learner_replaces_retired_or_lost_voter_in_one_change() {
             "{health:?}: it may come back"
         );
     }
-    assert_eq!(
-        change("a", &all, &group("a b d", "c")),
-        None,
-        "the successor keeps its place"
-    );
+    assert_eq!(change("a", &all, &group("a b d", "c")), None, "the successor keeps its place");
 }
 
 #[test]
 fn retired_node_is_removed_before_departure_is_recorded() {
     let mut all = trusted("a b d");
     all.insert("c".into(), NodeStatus::Retired);
-    assert_eq!(
-        change("a", &all, &with_health(group("a b d", "c"), "c", MemberHealth::Behind)),
-        None
-    );
+    assert_eq!(change("a", &all, &with_health(group("a b d", "c"), "c", MemberHealth::Behind)), None);
     for health in [MemberHealth::Current, MemberHealth::Silent] {
         let members = with_health(group("a b d", "c"), "c", health);
-        assert_eq!(
-            change("a", &all, &members),
-            Some(MembershipChange::Remove(ids("c"))),
-            "{health:?}"
-        );
+        assert_eq!(change("a", &all, &members), Some(MembershipChange::Remove(ids("c"))), "{health:?}");
     }
-    assert_eq!(
-        change("a", &all, &group("a b d", "")),
-        Some(MembershipChange::RecordRetired(ids("c")))
-    );
+    assert_eq!(change("a", &all, &group("a b d", "")), Some(MembershipChange::RecordRetired(ids("c"))));
     all.insert("c".into(), NodeStatus::Left);
     assert_eq!(change("a", &all, &group("a b d", "")), None);
 }
@@ -171,60 +106,28 @@ fn retired_node_is_removed_before_departure_is_recorded() {
 fn retired_leader_hands_over_first() {
     let mut all = trusted("b c d");
     all.insert("a".into(), NodeStatus::Retired);
-    assert_eq!(
-        change("a", &all, &group("a b c", "d")),
-        Some(MembershipChange::HandOver("b".into()))
-    );
+    assert_eq!(change("a", &all, &group("a b c", "d")), Some(MembershipChange::HandOver("b".into())));
     let busy = with_health(group("a b c", "d"), "b", MemberHealth::Behind);
     assert_eq!(change("a", &all, &busy), Some(MembershipChange::HandOver("c".into())));
-    assert_eq!(
-        change("b", &all, &group("a b c", "d")),
-        Some(MembershipChange::SetVoters(ids("b c d")))
-    );
+    assert_eq!(change("b", &all, &group("a b c", "d")), Some(MembershipChange::SetVoters(ids("b c d"))));
 
     let pair = nodes(&[("a", NodeStatus::Retired), ("b", NodeStatus::Trusted)]);
-    assert_eq!(
-        change("a", &pair, &group("a", "b")),
-        Some(MembershipChange::SetVoters(ids("a b")))
-    );
-    assert_eq!(
-        change("a", &pair, &group("a b", "")),
-        Some(MembershipChange::HandOver("b".into()))
-    );
-    assert_eq!(
-        change("b", &pair, &group("a b", "")),
-        Some(MembershipChange::SetVoters(ids("b")))
-    );
+    assert_eq!(change("a", &pair, &group("a", "b")), Some(MembershipChange::SetVoters(ids("a b"))));
+    assert_eq!(change("a", &pair, &group("a b", "")), Some(MembershipChange::HandOver("b".into())));
+    assert_eq!(change("b", &pair, &group("a b", "")), Some(MembershipChange::SetVoters(ids("b"))));
     let late = plan("a", &pair, &with_health(group("a", "b"), "b", MemberHealth::Behind));
-    assert_eq!(
-        (late.change, late.waiting.last()),
-        (None, Some(&MembershipWaitReason::NoSuccessor))
-    );
+    assert_eq!((late.change, late.waiting.last()), (None, Some(&MembershipWaitReason::NoSuccessor)));
 }
 
 #[test]
 fn no_change_is_planned_without_majority() {
-    let members = with_health(
-        with_health(group("a b c", "d e"), "b", MemberHealth::Lost),
-        "c",
-        MemberHealth::Silent,
-    );
+    let members = with_health(with_health(group("a b c", "d e"), "b", MemberHealth::Lost), "c", MemberHealth::Silent);
     let blocked = plan("a", &trusted("a b c d e"), &members);
     assert_eq!(
         blocked,
-        MembershipPlan {
-            change: None,
-            waiting: vec![MembershipWaitReason::NoMajority {
-                answering: 1,
-                voters: 3
-            }]
-        }
+        MembershipPlan { change: None, waiting: vec![MembershipWaitReason::NoMajority { answering: 1, voters: 3 }] }
     );
-    assert!(
-        blocked.waiting[0]
-            .to_string()
-            .contains("only 1 of 3 voters are responding")
-    );
+    assert!(blocked.waiting[0].to_string().contains("only 1 of 3 voters are responding"));
 }
 
 /// A simulated ledger and Raft group whose leader applies each planned change.
@@ -237,10 +140,7 @@ struct World {
 
 impl World {
     fn below(&mut self, limit: usize) -> usize {
-        self.random = self
-            .random
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
+        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.random >> 33) as usize % limit
     }
 
@@ -249,10 +149,7 @@ impl World {
     }
 
     fn answering(&self) -> usize {
-        self.members
-            .values()
-            .filter(|member| member.is_voter && member.health <= MemberHealth::Behind)
-            .count()
+        self.members.values().filter(|member| member.is_voter && member.health <= MemberHealth::Behind).count()
     }
 
     /// Applies a random event: a node is trusted, is retired, fails or comes back. No more nodes fail than the group
@@ -261,11 +158,7 @@ impl World {
         let count = self.members.len();
         let picked = self.below(count);
         let id = self.members.keys().nth(picked).unwrap().clone();
-        let trusted = self
-            .nodes
-            .values()
-            .filter(|standing| **standing == NodeStatus::Trusted)
-            .count();
+        let trusted = self.nodes.values().filter(|standing| **standing == NodeStatus::Trusted).count();
         match self.below(5) {
             0 | 1 if self.nodes.len() < 12 => drop(self.nodes.insert(format!("{next:03}"), NodeStatus::Trusted)),
             2 if trusted > 1 && self.nodes[&id] == NodeStatus::Trusted => {
@@ -285,20 +178,11 @@ impl World {
         };
         match change {
             MembershipChange::Add(id) => {
-                self.members.insert(
-                    id,
-                    Member {
-                        is_voter: false,
-                        health: CURRENT,
-                        has_all: true,
-                    },
-                );
+                self.members.insert(id, Member { is_voter: false, health: CURRENT, has_all: true });
             }
             MembershipChange::SetVoters(voters) => {
                 assert!(voters.contains(&self.leader));
-                self.members
-                    .iter_mut()
-                    .for_each(|(id, member)| member.is_voter = voters.contains(id));
+                self.members.iter_mut().for_each(|(id, member)| member.is_voter = voters.contains(id));
             }
             MembershipChange::HandOver(id) => {
                 assert!(self.members[&id].is_voter && self.members[&id].health == CURRENT);
@@ -328,12 +212,7 @@ fn group_converges_to_ledger_after_random_events() {
     for seed in 0..500 {
         let leader = "000".to_owned();
         let members = group("000", "");
-        let mut world = World {
-            random: seed,
-            leader,
-            nodes: trusted("000"),
-            members,
-        };
+        let mut world = World { random: seed, leader, nodes: trusted("000"), members };
         for next in 1..40 {
             world.disturb(next);
             if world.below(3) > 0 {
@@ -343,12 +222,8 @@ fn group_converges_to_ledger_after_random_events() {
         world.members.values_mut().for_each(|member| member.health = CURRENT);
         let steps = (0..100).take_while(|_| world.step()).count();
         assert!(steps < 100, "seed {seed} changes for ever: {:?}", world.members);
-        let trusted: Vec<_> = world
-            .nodes
-            .iter()
-            .filter(|(_, one)| **one == NodeStatus::Trusted)
-            .map(|(id, _)| id)
-            .collect();
+        let trusted: Vec<_> =
+            world.nodes.iter().filter(|(_, one)| **one == NodeStatus::Trusted).map(|(id, _)| id).collect();
         assert_eq!(world.members.keys().collect::<Vec<_>>(), trusted, "seed {seed}");
         assert_eq!(world.voters(), (trusted.len() - 1) / 2 * 2 + 1, "seed {seed}");
     }
@@ -359,15 +234,7 @@ fn unfinished_voter_change_completes_with_ledger_nodes() {
     // The interrupted change was from voters {a, b, c} to {b, c, d}.
     let joint = group("a b c d", "");
     assert_eq!(voters("b", &trusted("b c d"), &joint), Some(ids("b c d")));
-    assert_eq!(
-        voters("a", &trusted("b c d"), &joint),
-        Some(ids("a b c d")),
-        "a retired leader hands over afterwards"
-    );
+    assert_eq!(voters("a", &trusted("b c d"), &joint), Some(ids("a b c d")), "a retired leader hands over afterwards");
     let silent = with_health(with_health(joint, "c", MemberHealth::Silent), "d", MemberHealth::Silent);
-    assert_eq!(
-        voters("b", &trusted("b c d"), &silent),
-        None,
-        "no majority would answer"
-    );
+    assert_eq!(voters("b", &trusted("b c d"), &silent), None, "no majority would answer");
 }

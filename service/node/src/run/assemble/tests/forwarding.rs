@@ -33,21 +33,13 @@ struct Nodes {
 async fn links(stop: &watch::Sender<bool>) -> (Links, Address) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    (
-        Links::new(listener, stop.subscribe()),
-        Address {
-            bind: address.clone(),
-            published: address,
-        },
-    )
+    (Links::new(listener, stop.subscribe()), Address { bind: address.clone(), published: address })
 }
 
 /// Connects a started node to the mock script engine and enables request forwarding.
 fn run(started: StartedNode, links: &Links, config: &Config) -> RunningTestNode {
     let running = RunningTestNode::connect(started, config);
-    running
-        .dispatcher
-        .set_forwarder(Forwarder::new(links.clone(), running.ready.service.replica().clone()));
+    running.dispatcher.set_forwarder(Forwarder::new(links.clone(), running.ready.service.replica().clone()));
     links.serve_requests(&running.dispatcher);
     running
 }
@@ -62,19 +54,13 @@ async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &Read
     let now = now();
     let key = SigningKey::generate(crypto::Curve::P384).unwrap();
     let names = node_record::names(&config);
-    let validity = issue::Validity {
-        from: now - 60,
-        days: 1,
-    };
+    let validity = issue::Validity { from: now - 60, days: 1 };
     let identity = Identity {
         origin: None,
         service_key: SigningKey::from_pkcs8_der(&service.service_key.to_pkcs8_der().unwrap()).unwrap(),
         service_certificate: service.service_certificate.clone(),
         node_certificate: certificates::endorse(
-            &Identity {
-                node_key: copy(&key),
-                ..copy_of(service)
-            },
+            &Identity { node_key: copy(&key), ..copy_of(service) },
             &service.service_certificate,
             &config,
             &names,
@@ -98,9 +84,7 @@ async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &Read
     let node = plan.describe(&identity, primary.service.node().resume, String::new(), TxId::default());
     // The record then lists the key with which the node receives the secret of each rekey.
     node.encryption_key.pair().unwrap();
-    let record = node_record::node(&config, &identity, &node, &plan.names)
-        .unwrap()
-        .to_string();
+    let record = node_record::node(&config, &identity, &node, &plan.names).unwrap().to_string();
     let replica = primary.service.replica();
     let mut tx = Tx::new(replica.state());
     tx.put(ledger::tables::NODES_INFO, node.node_id.clone(), record);
@@ -122,33 +106,20 @@ async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &Read
     let first = primary.service.node();
     links.set_initial_nodes(
         &identity,
-        [(
-            first.node_id.clone(),
-            first.config.network.node_to_node.published.clone(),
-        )],
+        [(first.node_id.clone(), first.config.network.node_to_node.published.clone())],
         TxId::default(),
     );
     let keystore = Keystore::in_memory(disk, config.state_directory.clone()).unwrap();
     let next = crypto::AesKey::generate().unwrap();
     let stored = StoredSecrets::new(Arc::new(keystore), LedgerSecrets::clone(&secrets), next);
-    let mut group = GroupNode::new(
-        node.node_id.clone(),
-        links.open(&identity).unwrap(),
-        Participation::Joins,
-    );
+    let mut group = GroupNode::new(node.node_id.clone(), links.open(&identity).unwrap(), Participation::Joins);
     group.secret_opener = Some(ReceivedSecrets::new(&node.node_id, &node.encryption_key, &stored));
     let signer = signer(&identity, Default::default()).unwrap();
     let signing_certificate = signer.node_certificate.clone();
-    let joined = ledger
-        .start_in_group(group, LedgerSecrets::clone(&secrets), signer)
-        .await
-        .unwrap();
+    let joined = ledger.start_in_group(group, LedgerSecrets::clone(&secrets), signer).await.unwrap();
     links.attach(&joined);
     replica.add_learner(&node.node_id).await.unwrap();
-    joined
-        .wait_for_commit(replica.committed().state.tx_id().seqno)
-        .await
-        .unwrap();
+    joined.wait_for_commit(replica.committed().state.tx_id().seqno).await.unwrap();
     let secrets = LedgerSecretStore::new(joined.clone(), stored);
     let names = plan.names;
     StartedNode {
@@ -191,21 +162,12 @@ impl Nodes {
         let (own, address) = links(firewall.unwrap_or(&stop)).await;
         let mut config = Config::clone(&fixtures[0].parsed());
         config.network.node_to_node = address;
-        let started = fixtures[0]
-            .start_linked(Arc::new(config.clone()), own.clone(), now())
-            .await
-            .unwrap();
+        let started = fixtures[0].start_linked(Arc::new(config.clone()), own.clone(), now()).await.unwrap();
         let primary = run(started, &own, &config);
         let (other, address) = links(&stop).await;
         let joined = join(&fixtures[1], &other, address, &primary.ready).await;
         let backup = run(joined, &other, &fixtures[1].parsed());
-        Self {
-            primary,
-            backup,
-            fixtures,
-            links: [own, other],
-            stop,
-        }
+        Self { primary, backup, fixtures, links: [own, other], stop }
     }
 
     fn member(&self) -> ClientCertificate {
@@ -229,20 +191,10 @@ async fn backup_forwards_writes_and_responds_after_applying_them() {
     let draft = || json!({ "data": "d" }).to_string().into_bytes();
     assert_eq!(backup.exchange("PUT", put, draft()).await.0, 401);
     let (parts, _) = backup.exchange_as(Some(nodes.member()), "PUT", put, draft(), &[]).await;
-    let written: TxId = parts.headers["x-ms-ccf-transaction-id"]
-        .to_str()
-        .unwrap()
-        .parse()
-        .unwrap();
+    let written: TxId = parts.headers["x-ms-ccf-transaction-id"].to_str().unwrap().parse().unwrap();
     assert_eq!(parts.status, 200);
-    assert!(
-        backup.ready.service.committed().state.tx_id() >= written,
-        "it has what it has answered"
-    );
-    assert_eq!(
-        nodes.primary.ready.service.tx_status(written),
-        replication::Status::Committed
-    );
+    assert!(backup.ready.service.committed().state.tx_id() >= written, "it has what it has answered");
+    assert_eq!(nodes.primary.ready.service.tx_status(written), replication::Status::Committed);
     let (status, nonce) = backup.get("/app/nonce").await;
     assert!(status == 200 && nonce["nonce"].is_string(), "{nonce}");
     nodes.stop.send_replace(true);
@@ -253,10 +205,7 @@ async fn read_includes_transaction_seen_by_client() {
     let nodes = Nodes::start().await;
     let seen = async |id: TxId| {
         let headers = [("x-cgs-seen", id.to_string())];
-        let (parts, body) = nodes
-            .backup
-            .exchange_as(None, "GET", "/node/commit", Vec::new(), &headers)
-            .await;
+        let (parts, body) = nodes.backup.exchange_as(None, "GET", "/node/commit", Vec::new(), &headers).await;
         (parts.status.as_u16(), serde_json::from_slice::<Value>(&body).unwrap())
     };
     let written = nodes.primary.write(PRIVATE, "v").await;
@@ -272,11 +221,7 @@ async fn read_includes_transaction_seen_by_client() {
     let (status, error) = seen(unknown).await;
     assert_eq!((status, &error["error"]["code"]), (503, &json!("NodeBehind")));
     let (status, error) = nodes.backup.get("/app/nonce").await;
-    assert_eq!(
-        (status, &error["error"]["code"]),
-        (503, &json!("PrimaryNotFound")),
-        "{error}"
-    );
+    assert_eq!((status, &error["error"]["code"]), (503, &json!("PrimaryNotFound")), "{error}");
     // By now the backup has had no contact with the primary for several seconds.
     assert_eq!(nodes.backup.get("/node/ready/gov").await.0, 503);
     assert_eq!(nodes.backup.get("/node/network").await.1["primary_id"], Value::Null);
@@ -294,24 +239,11 @@ async fn backup_that_cannot_connect_to_primary_is_unready_and_refuses_unbounded_
         tokio::spawn(async move { service.node().reachability.run(&links, service.replica()).await });
     }
     let send = async |node: &RunningTestNode, method: &str, id: u32, headers: &[(&'static str, String)]| {
-        let body = if method == "PUT" {
-            json!({ "data": "d" })
-        } else {
-            json!({})
-        };
+        let body = if method == "PUT" { json!({ "data": "d" }) } else { json!({}) };
         let path = format!("/app/contracts/c{id}");
-        let sent = node.exchange_as(
-            Some(nodes.member()),
-            method,
-            &path,
-            body.to_string().into_bytes(),
-            headers,
-        );
+        let sent = node.exchange_as(Some(nodes.member()), method, &path, body.to_string().into_bytes(), headers);
         let (parts, body) = sent.await;
-        (
-            parts.status.as_u16(),
-            serde_json::from_slice::<Value>(&body).unwrap_or_default(),
-        )
+        (parts.status.as_u16(), serde_json::from_slice::<Value>(&body).unwrap_or_default())
     };
     // A read without `x-cgs-seen` includes a write that the primary has only just acknowledged.
     for id in 0..20 {
@@ -327,9 +259,7 @@ async fn backup_that_cannot_connect_to_primary_is_unready_and_refuses_unbounded_
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), is_reported)
-        .await
-        .unwrap();
+    tokio::time::timeout(Duration::from_secs(60), is_reported).await.unwrap();
     assert_eq!(backup.get("/node/ready/app").await.0, 503);
     assert_eq!(primary.get("/node/ready/app").await.0, 204);
     let (status, error) = send(backup, "POST", 0, &[]).await;
@@ -352,10 +282,7 @@ async fn put(
     change(&mut interface);
     nodes.backup.interface = Arc::new(HttpInterface::new(&interface));
     let body = json!({ "data": "d" }).to_string().into_bytes();
-    nodes
-        .backup
-        .exchange_as(Some(nodes.member()), "PUT", path, body, &[])
-        .await
+    nodes.backup.exchange_as(Some(nodes.member()), "PUT", path, body, &[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -372,37 +299,19 @@ async fn primary_requests_are_redirected_when_configured() {
     for (target, address) in [
         (node(None), &*own.address.published),
         (node(Some(&own.name)), &own.address.published),
-        (
-            RedirectTarget::Address("service.example:443".into()),
-            "service.example:443",
-        ),
+        (RedirectTarget::Address("service.example:443".into()), "service.example:443"),
     ] {
         let (parts, body) = put(&mut nodes, |interface| interface.redirection = Some(target), path).await;
         let location = parts.headers["location"].to_str().unwrap();
-        assert_eq!(
-            (parts.status.as_u16(), location),
-            (307, &*format!("https://{address}{path}"))
-        );
+        assert_eq!((parts.status.as_u16(), location), (307, &*format!("https://{address}{path}")));
         assert!(body.is_empty(), "{body:?}");
     }
     // Requests that do not need the primary are served by the backup itself.
     assert_eq!(nodes.backup.get("/node/commit").await.0, 200);
-    assert_eq!(
-        nodes.backup.get("/gov/service/info?api-version=2024-07-01").await.0,
-        200
-    );
-    let (parts, body) = put(
-        &mut nodes,
-        |interface| interface.redirection = Some(node(Some("other"))),
-        path,
-    )
-    .await;
+    assert_eq!(nodes.backup.get("/gov/service/info?api-version=2024-07-01").await.0, 200);
+    let (parts, body) = put(&mut nodes, |interface| interface.redirection = Some(node(Some("other"))), path).await;
     let error: Value = serde_json::from_slice(&body).unwrap();
-    assert_eq!(
-        (parts.status.as_u16(), &error["error"]["code"]),
-        (503, &json!("PrimaryNotFound")),
-        "{error}"
-    );
+    assert_eq!((parts.status.as_u16(), &error["error"]["code"]), (503, &json!("PrimaryNotFound")), "{error}");
     nodes.stop.send_replace(true);
 }
 

@@ -29,13 +29,7 @@ struct FirstTestNode {
 async fn listen() -> (TcpListener, Address) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    (
-        listener,
-        Address {
-            bind: address.clone(),
-            published: address,
-        },
-    )
+    (listener, Address { bind: address.clone(), published: address })
 }
 
 impl FirstTestNode {
@@ -52,31 +46,17 @@ impl FirstTestNode {
         let mut config = Config::clone(&fixture.parsed());
         config.network.node_to_node = node_to_node;
         let links = Links::new(others, stopping.clone());
-        let started = fixture
-            .start_linked(Arc::new(config.clone()), links, now())
-            .await
-            .unwrap();
+        let started = fixture.start_linked(Arc::new(config.clone()), links, now()).await.unwrap();
         let running = RunningTestNode::connect(started, &config);
         let (listener, Address { bind, .. }) = listen().await;
         let certificates = tls::CertificateResolver::empty();
         let identity = &running.ready.identity;
-        certificates
-            .replace(&identity.node_certificate, &identity.node_key)
-            .unwrap();
+        certificates.replace(&identity.node_certificate, &identity.node_key).unwrap();
         let tls = Some(tls::server_config(certificates, &[b"http/1.1"]).unwrap());
-        let endpoint = Endpoint {
-            interface: running.interface.clone(),
-            listener,
-            tls,
-            idle_timeout: Duration::from_secs(60),
-        };
+        let endpoint =
+            Endpoint { interface: running.interface.clone(), listener, tls, idle_timeout: Duration::from_secs(60) };
         tokio::spawn(server::serve(endpoint, running.dispatcher.clone(), stopping));
-        Self {
-            running,
-            fixture,
-            address: bind,
-            stop,
-        }
+        Self { running, fixture, address: bind, stop }
     }
 
     fn replica(&self) -> &Replica {
@@ -149,22 +129,12 @@ impl FirstTestNode {
         let mut record: Value = serde_json::from_slice(&tx.get(tables::NODES_INFO, id.as_bytes()).unwrap()).unwrap();
         record["status"] = "Trusted".into();
         let request = record["certificate_signing_request"].as_str().unwrap();
-        let validity = crypto::issue::Validity {
-            from: now() - 60,
-            days: 1,
-        };
+        let validity = crypto::issue::Validity { from: now() - 60, days: 1 };
         let identity = service.identity();
         let certificate = governance::Issuer::endorse(identity, request, validity, &identity.service_certificate);
-        tx.put(
-            tables::NODES_ENDORSED_CERTIFICATES,
-            id.to_owned(),
-            certificate.unwrap().to_pem(),
-        );
+        tx.put(tables::NODES_ENDORSED_CERTIFICATES, id.to_owned(), certificate.unwrap().to_pem());
         tx.put(tables::NODES_INFO, id.to_owned(), record.to_string());
-        self.replica()
-            .submit(PendingTransaction::new(tx, [0; 32]))
-            .await
-            .unwrap();
+        self.replica().submit(PendingTransaction::new(tx, [0; 32])).await.unwrap();
     }
 }
 
@@ -195,40 +165,23 @@ impl JoiningTestNode {
             let started = fixture.start_linked(Arc::new(config), links, now()).await;
             (fixture, started)
         });
-        Self {
-            started,
-            directory,
-            stop,
-        }
+        Self { started, directory, stop }
     }
 
     async fn joined(self) -> JoinedTestNode {
-        let (fixture, started) = tokio::time::timeout(Duration::from_secs(60), self.started)
-            .await
-            .unwrap()
-            .unwrap();
-        JoinedTestNode {
-            node: started.unwrap(),
-            fixture,
-            stop: self.stop,
-        }
+        let (fixture, started) = tokio::time::timeout(Duration::from_secs(60), self.started).await.unwrap().unwrap();
+        JoinedTestNode { node: started.unwrap(), fixture, stop: self.stop }
     }
 
     async fn refused(self) -> String {
-        let (_, started) = tokio::time::timeout(Duration::from_secs(60), self.started)
-            .await
-            .unwrap()
-            .unwrap();
+        let (_, started) = tokio::time::timeout(Duration::from_secs(60), self.started).await.unwrap().unwrap();
         started.map(drop).unwrap_err().to_string()
     }
 }
 
 /// Adds node `id` to the given voters, as the membership task would.
 async fn promote(replica: &Replica, id: &str, voters: &[&str]) {
-    replica
-        .set_voters(&voters.iter().chain([&id]).map(|id| (*id).to_owned()).collect())
-        .await
-        .unwrap();
+    replica.set_voters(&voters.iter().chain([&id]).map(|id| (*id).to_owned()).collect()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -250,11 +203,7 @@ async fn joined_nodes_continue_without_first_node() {
         let new = joining.joined().await;
         assert_eq!(new.node.node.node_id, id);
         let state = new.node.replica.state();
-        assert_eq!(
-            state.get(PRIVATE, b"k").unwrap().value,
-            "before",
-            "it reads the private tables"
-        );
+        assert_eq!(state.get(PRIVATE, b"k").unwrap().value, "before", "it reads the private tables");
         joined.push(new);
     }
     let ids: Vec<_> = joined.iter().map(|peer| peer.node.node.node_id.clone()).collect();
@@ -264,16 +213,9 @@ async fn joined_nodes_continue_without_first_node() {
 
     let leader = async {
         let mut view = joined[0].node.replica.watch_group();
-        view.wait_for(|view| view.leader.as_ref().is_some_and(|leader| ids.contains(leader)))
-            .await
-            .unwrap()
-            .clone()
+        view.wait_for(|view| view.leader.as_ref().is_some_and(|leader| ids.contains(leader))).await.unwrap().clone()
     };
-    let leader = tokio::time::timeout(Duration::from_secs(20), leader)
-        .await
-        .unwrap()
-        .leader
-        .unwrap();
+    let leader = tokio::time::timeout(Duration::from_secs(20), leader).await.unwrap().leader.unwrap();
     let (next, other) = if leader == ids[0] { (0, 1) } else { (1, 0) };
     let next = &joined[next].node;
     let other = &joined[other].node;
@@ -286,10 +228,7 @@ async fn joined_nodes_continue_without_first_node() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
     other.replica.wait_for_commit(written.seqno).await.unwrap();
-    assert_eq!(
-        other.replica.committed().state.get(PRIVATE, b"k").unwrap().value,
-        "after"
-    );
+    assert_eq!(other.replica.committed().state.get(PRIVATE, b"k").unwrap().value, "after");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -301,11 +240,7 @@ async fn restarted_node_keeps_its_identity() {
     let JoinedTestNode { node, fixture, .. } = JoiningTestNode::start(fixture).await.joined().await;
     assert_eq!(node.node.node_id, id);
     let state = node.replica.state();
-    assert_eq!(
-        state.get(PRIVATE, b"k").unwrap().value,
-        "missed",
-        "it has what was written while it was away"
-    );
+    assert_eq!(state.get(PRIVATE, b"k").unwrap().value, "missed", "it has what was written while it was away");
     assert!(!fixture.path("data/ledger.state.earlier").exists());
 }
 
@@ -317,11 +252,7 @@ async fn node_removed_while_offline_learns_of_removal() {
     first.replica().remove_members(&[id.clone()].into()).await.unwrap();
     let mut tx = Tx::new(first.replica().state());
     tx.remove(tables::NODES_INFO, id);
-    first
-        .replica()
-        .submit(PendingTransaction::new(tx, [0; 32]))
-        .await
-        .unwrap();
+    first.replica().submit(PendingTransaction::new(tx, [0; 32])).await.unwrap();
     let why = JoiningTestNode::start(fixture).await.refused().await;
     assert!(why.contains("the members rejected its request"), "{why}");
 }
@@ -342,11 +273,7 @@ async fn removed_node_is_informed_only_after_losing_its_vote() {
 
     let mut tx = Tx::new(first.replica().state());
     tx.put(tables::NODES_INFO, id.clone(), r#"{"status":"Retired"}"#);
-    first
-        .replica()
-        .submit(PendingTransaction::new(tx, [0; 32]))
-        .await
-        .unwrap();
+    first.replica().submit(PendingTransaction::new(tx, [0; 32])).await.unwrap();
     let key = second.node.identity.node_key.public();
     let refusal = async || service.admission(key).await.map(drop).unwrap_err().code;
     assert_eq!(refusal().await, "NodeVotes");
@@ -362,10 +289,7 @@ async fn tee_node_joins_without_nonce_in_evidence() {
     let id = first.admitted().await;
     first.replica().add_learner(&id).await.unwrap();
     let joined = joining.joined().await;
-    assert_eq!(
-        (joined.node.node.node_id, joined.node.node.quote.format),
-        (id, "AMD_SEV_SNP_v1")
-    );
+    assert_eq!((joined.node.node.node_id, joined.node.node.quote.format), (id, "AMD_SEV_SNP_v1"));
     assert!(!joined.fixture.state("sealing_key.sealed").exists());
 }
 
@@ -373,18 +297,11 @@ async fn tee_node_joins_without_nonce_in_evidence() {
 async fn joining_node_rejects_wrong_service_certificate() {
     let first = FirstTestNode::start().await;
     let other = FirstTestNode::start().await;
-    fs::copy(
-        other.fixture.path("service_cert.pem"),
-        first.fixture.path("service_cert.pem"),
-    )
-    .unwrap();
+    fs::copy(other.fixture.path("service_cert.pem"), first.fixture.path("service_cert.pem")).unwrap();
     let joining = first.join().await;
     let directory = joining.directory.clone();
     let why = joining.refused().await;
-    assert!(
-        why.contains("was not issued by the service in command.service_certificate_file"),
-        "{why}"
-    );
+    assert!(why.contains("was not issued by the service in command.service_certificate_file"), "{why}");
     assert!(!directory.exists());
 }
 
@@ -395,16 +312,9 @@ async fn rejected_join_reports_claim_and_aborts_startup() {
     for (measurement, _) in tx.entries(tables::NODES_VIRTUAL_MEASUREMENTS) {
         tx.remove(tables::NODES_VIRTUAL_MEASUREMENTS, measurement);
     }
-    first
-        .replica()
-        .submit(PendingTransaction::new(tx, [0; 32]))
-        .await
-        .unwrap();
+    first.replica().submit(PendingTransaction::new(tx, [0; 32])).await.unwrap();
     let why = first.join().await.refused().await;
-    assert!(
-        why.contains("does not allow the node's measurement") && why.contains("Allowed values: none"),
-        "{why}"
-    );
+    assert!(why.contains("does not allow the node's measurement") && why.contains("Allowed values: none"), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -419,11 +329,7 @@ async fn joining_node_stops_when_its_request_is_rejected() {
             tokio::time::sleep(Duration::from_millis(300)).await;
             let mut tx = Tx::new(first.replica().state());
             tx.remove(tables::NODES_INFO, id);
-            first
-                .replica()
-                .submit(PendingTransaction::new(tx, [0; 32]))
-                .await
-                .unwrap();
+            first.replica().submit(PendingTransaction::new(tx, [0; 32])).await.unwrap();
         }
     };
     let why = tokio::select! {
@@ -454,16 +360,10 @@ async fn the_last_node_resumes(guest: Option<attestation::Guest>) {
     first.replica().set_voters(&[id.clone()].into()).await.unwrap();
     let mut view = node.replica.watch_group();
     let leads = view.wait_for(|view| view.leader.as_ref() == Some(&id));
-    tokio::time::timeout(Duration::from_secs(20), leads)
-        .await
-        .unwrap()
-        .unwrap();
+    tokio::time::timeout(Duration::from_secs(20), leads).await.unwrap().unwrap();
     node.replica.remove_members(&[own].into()).await.unwrap();
     node.replica.stop().await.unwrap();
     drop((node, stop));
     first.stop.send_replace(true);
-    assert_eq!(
-        JoiningTestNode::start(fixture).await.joined().await.node.node.node_id,
-        id
-    );
+    assert_eq!(JoiningTestNode::start(fixture).await.joined().await.node.node.node_id, id);
 }

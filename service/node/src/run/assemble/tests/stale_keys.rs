@@ -15,15 +15,8 @@ const FOUNDERS_KEY: &str = "the founder can read these bytes";
 fn add_holder(tx: &mut Tx) -> handler::Result<Output> {
     let mut epoch = CustodyChain::load(tx).unwrap().current_epoch().unwrap().clone();
     epoch.threshold = 2;
-    epoch.holders.push(Holder {
-        member: "birch".into(),
-        key: "birch's key".into(),
-        owner: false,
-    });
-    let record = CustodyRecord {
-        event: CustodyEvent::Epoch(epoch),
-        nonce: String::new(),
-    };
+    epoch.holders.push(Holder { member: "birch".into(), key: "birch's key".into(), owner: false });
+    let record = CustodyRecord { event: CustodyEvent::Epoch(epoch), nonce: String::new() };
     custody::append(tx, &record).unwrap();
     Ok(Output::empty())
 }

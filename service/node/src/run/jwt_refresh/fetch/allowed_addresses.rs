@@ -23,10 +23,9 @@ pub(super) fn allowed_addresses(
     let (good, bad): (Vec<_>, Vec<_>) = addresses.partition(|address| is_allowed(host, chosen, address.ip()));
     match (good.is_empty(), bad.first()) {
         (false, _) => Ok(good),
-        (true, Some(bad)) => Err(format!(
-            "{host} resolves to {}, and fetching keys from that address is not allowed",
-            bad.ip()
-        )),
+        (true, Some(bad)) => {
+            Err(format!("{host} resolves to {}, and fetching keys from that address is not allowed", bad.ip()))
+        }
         (true, None) => Err(format!("{host} does not resolve to any address")),
     }
 }
@@ -77,50 +76,24 @@ mod tests {
 
     #[test]
     fn issuer_cannot_choose_internal_addresses() {
-        for address in [
-            "127.0.0.1",
-            "10.0.0.1",
-            "192.168.1.1",
-            "100.64.0.1",
-            "fd00:ec2::254",
-            "::1",
-            "::ffff:10.0.0.1",
-        ] {
-            assert!(
-                !may_connect("keys.example.net", HostOrigin::ByIssuer, address),
-                "{address}"
-            );
+        for address in ["127.0.0.1", "10.0.0.1", "192.168.1.1", "100.64.0.1", "fd00:ec2::254", "::1", "::ffff:10.0.0.1"]
+        {
+            assert!(!may_connect("keys.example.net", HostOrigin::ByIssuer, address), "{address}");
         }
         assert!(!may_connect("localhost", HostOrigin::ByIssuer, "127.0.0.1"));
         for address in ["203.0.113.7", "2001:db8::1", "100.128.0.1"] {
-            assert!(
-                may_connect("keys.example.net", HostOrigin::ByIssuer, address),
-                "{address}"
-            );
+            assert!(may_connect("keys.example.net", HostOrigin::ByIssuer, address), "{address}");
         }
     }
 
     #[test]
     fn members_can_choose_private_networks_but_not_metadata_services() {
         for address in ["10.0.0.1", "fd12::1", "203.0.113.7"] {
-            assert!(
-                may_connect("idp.example.com", HostOrigin::ByMembers, address),
-                "{address}"
-            );
+            assert!(may_connect("idp.example.com", HostOrigin::ByMembers, address), "{address}");
         }
-        for address in [
-            "169.254.169.254",
-            "::ffff:169.254.169.254",
-            "fe80::1",
-            "0.0.0.0",
-            "::",
-            "224.0.0.1",
-            "0.1.2.3",
-        ] {
-            assert!(
-                !may_connect("idp.example.com", HostOrigin::ByMembers, address),
-                "{address}"
-            );
+        for address in ["169.254.169.254", "::ffff:169.254.169.254", "fe80::1", "0.0.0.0", "::", "224.0.0.1", "0.1.2.3"]
+        {
+            assert!(!may_connect("idp.example.com", HostOrigin::ByMembers, address), "{address}");
         }
         // DNS must not be able to point an approved host name at this machine. Members who want loopback must specify
         // it explicitly.
@@ -134,15 +107,9 @@ mod tests {
     #[test]
     fn allowed_addresses_are_used_and_rejected_addresses_reported() {
         let addresses = ["10.0.0.1", "203.0.113.7"].map(|ip| SocketAddr::new(ip.parse().unwrap(), 443));
-        assert_eq!(
-            allowed_addresses("a", HostOrigin::ByIssuer, addresses.into_iter()).unwrap(),
-            addresses[1..]
-        );
+        assert_eq!(allowed_addresses("a", HostOrigin::ByIssuer, addresses.into_iter()).unwrap(), addresses[1..]);
         let why = allowed_addresses("a", HostOrigin::ByIssuer, addresses.into_iter().take(1)).unwrap_err();
-        assert_eq!(
-            why,
-            "a resolves to 10.0.0.1, and fetching keys from that address is not allowed"
-        );
+        assert_eq!(why, "a resolves to 10.0.0.1, and fetching keys from that address is not allowed");
         assert!(allowed_addresses("a", HostOrigin::ByMembers, std::iter::empty()).is_err());
     }
 }

@@ -22,21 +22,14 @@ impl Server {
         let ca = SigningKey::generate(Curve::P256).unwrap();
         let key = SigningKey::generate(Curve::P256).unwrap();
         let now = time::OffsetDateTime::now_utc().unix_timestamp();
-        let validity = issue::Validity {
-            from: now - 60,
-            days: 1,
-        };
+        let validity = issue::Validity { from: now - 60, days: 1 };
         let authority = issue::service_certificate(&ca, "CN=authority", validity).unwrap();
         let names = ["dNSName:localhost".to_owned()];
         let leaf = issue::node_certificate(key.public(), "CN=idp", &names, validity, &ca, &authority).unwrap();
         let identity = tls::CertificateResolver::empty();
         identity.replace(&leaf, &key).unwrap();
         let acceptor = TlsAcceptor::from(tls::server_config(identity, &[b"http/1.1"]).unwrap());
-        Self {
-            authority,
-            listener: TcpListener::bind("127.0.0.1:0").await.unwrap(),
-            acceptor,
-        }
+        Self { authority, listener: TcpListener::bind("127.0.0.1:0").await.unwrap(), acceptor }
     }
 
     fn url(&self, host: &str) -> String {
@@ -82,10 +75,7 @@ impl Server {
 }
 
 fn bundle(text: &str) -> IssuerCaBundle {
-    IssuerCaBundle {
-        name: "b".into(),
-        text: text.into(),
-    }
+    IssuerCaBundle { name: "b".into(), text: text.into() }
 }
 
 #[tokio::test]
@@ -93,10 +83,7 @@ async fn json_is_fetched_from_trusted_server() {
     let server = Server::new().await;
     let (document, request) = server.fetch(&server.url("localhost"), "200 OK", br#"{"a":1}"#).await;
     assert_eq!(document.unwrap(), serde_json::json!({"a": 1}));
-    assert!(
-        request.starts_with("GET /doc?a=b HTTP/1.1\r\nhost: localhost:"),
-        "{request}"
-    );
+    assert!(request.starts_with("GET /doc?a=b HTTP/1.1\r\nhost: localhost:"), "{request}");
 }
 
 /// A certificate created by `openssl req -x509` can be trusted through the bundle, but TLS rejects it as a server
@@ -104,24 +91,14 @@ async fn json_is_fetched_from_trusted_server() {
 #[tokio::test]
 async fn ca_certificate_used_by_server_gets_helpful_error() {
     let key = SigningKey::generate(Curve::P256).unwrap();
-    let validity = issue::Validity {
-        from: time::OffsetDateTime::now_utc().unix_timestamp() - 60,
-        days: 1,
-    };
+    let validity = issue::Validity { from: time::OffsetDateTime::now_utc().unix_timestamp() - 60, days: 1 };
     let authority = issue::service_certificate(&key, "CN=localhost", validity).unwrap();
     let identity = tls::CertificateResolver::empty();
     identity.replace(&authority, &key).unwrap();
     let acceptor = TlsAcceptor::from(tls::server_config(identity, &[b"http/1.1"]).unwrap());
-    let server = Server {
-        authority,
-        listener: TcpListener::bind("127.0.0.1:0").await.unwrap(),
-        acceptor,
-    };
+    let server = Server { authority, listener: TcpListener::bind("127.0.0.1:0").await.unwrap(), acceptor };
     let why = server.fetch_error("200 OK", b"{}").await;
-    assert!(
-        why.contains("CA:TRUE") && why.contains("add that CA to the bundle"),
-        "{why}"
-    );
+    assert!(why.contains("CA:TRUE") && why.contains("add that CA to the bundle"), "{why}");
 }
 
 #[tokio::test]
@@ -130,22 +107,13 @@ async fn untrusted_servers_receive_no_request() {
     let other = Server::new().await.authority.to_pem();
     let fetcher = Fetcher::from_bundle(&bundle(&other)).unwrap();
     let url = server.url("localhost");
-    let (error, request) = tokio::join!(
-        fetcher.get(&url, HostOrigin::ByMembers),
-        server.respond_once("200 OK", b"{}")
-    );
+    let (error, request) = tokio::join!(fetcher.get(&url, HostOrigin::ByMembers), server.respond_once("200 OK", b"{}"));
     let error = error.unwrap_err().why;
-    assert!(
-        error.starts_with(&format!("{url}: TLS: invalid peer certificate")),
-        "{error}"
-    );
+    assert!(error.starts_with(&format!("{url}: TLS: invalid peer certificate")), "{error}");
     assert_eq!(request, "");
     let (error, request) = server.fetch(&server.url("127.0.0.1"), "200 OK", b"{}").await;
     let error = error.unwrap_err().why;
-    assert!(
-        error.contains("TLS: invalid peer certificate: certificate not valid for name"),
-        "{error}"
-    );
+    assert!(error.contains("TLS: invalid peer certificate: certificate not valid for name"), "{error}");
     assert_eq!(request, "");
 }
 
@@ -155,10 +123,7 @@ async fn internal_addresses_chosen_by_issuer_are_rejected() {
     let fetcher = Fetcher::from_bundle(&bundle(&server.authority.to_pem())).unwrap();
     let url = server.url("localhost");
     let error = fetcher.get(&url, HostOrigin::ByIssuer).await.unwrap_err().why;
-    assert!(
-        error.contains("fetching keys from that address is not allowed"),
-        "{error}"
-    );
+    assert!(error.contains("fetching keys from that address is not allowed"), "{error}");
     let knocked = timeout(Duration::from_millis(50), server.listener.accept()).await;
     assert!(knocked.is_err(), "nobody knocks");
     assert!(same_host("https://IDP.example.com/x", "https://idp.example.com:8443/keys").unwrap());
@@ -168,19 +133,10 @@ async fn internal_addresses_chosen_by_issuer_are_rejected() {
 #[tokio::test]
 async fn redirects_and_invalid_responses_are_rejected() {
     let server = Server::new().await;
-    let moved = server
-        .fetch_error("302 Found\r\nlocation: https://localhost/", b"")
-        .await;
+    let moved = server.fetch_error("302 Found\r\nlocation: https://localhost/", b"").await;
     assert_eq!(moved, "status 302 Found; redirects are not followed");
     assert_eq!(server.fetch_error("404 Not Found", b"{}").await, "status 404 Not Found");
-    let busy = server
-        .fetch(
-            &server.url("localhost"),
-            "429 Too Many Requests\r\nretry-after: 60",
-            b"",
-        )
-        .await
-        .0;
+    let busy = server.fetch(&server.url("localhost"), "429 Too Many Requests\r\nretry-after: 60", b"").await.0;
     assert_eq!(busy.unwrap_err().retry_after, Some(Duration::from_secs(60)));
     let date = "503 X\r\ndate: Mon, 05 Jan 2026 07:00:00 GMT\r\nretry-after: Mon, 05 Jan 2026 07:02:00 GMT";
     let busy = server.fetch(&server.url("localhost"), date, b"").await.0;
@@ -191,15 +147,8 @@ async fn redirects_and_invalid_responses_are_rejected() {
     );
     let head = format!("200 OK\r\nx: {}", "x".repeat(4 * MAX_HEAD));
     assert!(!server.fetch_error(&head, b"{}").await.is_empty());
-    assert!(
-        server
-            .fetch_error("200 OK", b"<html>")
-            .await
-            .starts_with("the response is not valid JSON")
-    );
-    let twice = server
-        .fetch_error("200 OK", br#"{"jwks_uri":"a","jwks_uri":"b"}"#)
-        .await;
+    assert!(server.fetch_error("200 OK", b"<html>").await.starts_with("the response is not valid JSON"));
+    let twice = server.fetch_error("200 OK", br#"{"jwks_uri":"a","jwks_uri":"b"}"#).await;
     assert!(twice.contains("duplicate member"), "{twice}");
     let cut = server.fetch_error("200 OK\r\ncontent-length: 10", b"{}").await;
     assert!(!cut.is_empty());
@@ -212,11 +161,7 @@ async fn fetches_time_out() {
     fetcher.timeout = Duration::from_millis(100);
     let url = server.url("localhost");
     let error = fetcher.get(&url, HostOrigin::ByMembers).await.unwrap_err().why;
-    assert_eq!(
-        error,
-        format!("{url}: no complete response within 100ms"),
-        "it never accepted"
-    );
+    assert_eq!(error, format!("{url}: no complete response within 100ms"), "it never accepted");
     let drip = async {
         let (stream, _) = server.listener.accept().await.unwrap();
         let mut stream = server.acceptor.accept(stream).await.unwrap();
@@ -240,28 +185,14 @@ fn only_https_urls_are_valid_targets() {
     assert_eq!(request.uri().to_string(), "/a?b=c");
     assert_eq!(request.headers()["host"], "[::1]:8443");
     assert_eq!(Target::from_url("https://idp.example.com").unwrap().port, 443);
-    for url in [
-        "http://a/",
-        "a",
-        "/a",
-        "https://",
-        "https://u@a/",
-        "https://a b/",
-        "https://a..b/",
-        "ftp://a",
-        "",
-    ] {
+    for url in ["http://a/", "a", "/a", "https://", "https://u@a/", "https://a b/", "https://a..b/", "ftp://a", ""] {
         assert!(Target::from_url(url).is_err(), "{url}");
     }
 }
 
 #[test]
 fn bundle_without_valid_certificates_is_rejected() {
-    for text in [
-        "",
-        "nonsense",
-        "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
-    ] {
+    for text in ["", "nonsense", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"] {
         let error = Fetcher::from_bundle(&bundle(text)).map(|_| ()).unwrap_err();
         assert!(error.starts_with(r#"the CA bundle "b" cannot be used"#), "{error}");
     }

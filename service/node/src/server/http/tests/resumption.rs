@@ -25,10 +25,7 @@ async fn resumed_session_keeps_client_certificate() {
     // A session without a client certificate resumes without one, independently of other sessions.
     let config = server.client_config(None, b"http/1.1");
     assert_eq!(ask(&server, &config).await, ("nobody".to_owned(), HandshakeKind::Full));
-    assert_eq!(
-        ask(&server, &config).await,
-        ("nobody".to_owned(), HandshakeKind::Resumed)
-    );
+    assert_eq!(ask(&server, &config).await, ("nobody".to_owned(), HandshakeKind::Resumed));
 }
 
 #[tokio::test]
@@ -40,10 +37,7 @@ async fn ticket_is_single_use_and_valid_only_on_issuing_server() {
     // A different process or interface does not recognise the ticket, but still accepts the same client.
     let other = server().await;
     other.identity.replace(&first.node.0, &first.node.1).unwrap();
-    assert_eq!(
-        ask(&other, &config).await,
-        (client.certificate.id(), HandshakeKind::Full)
-    );
+    assert_eq!(ask(&other, &config).await, (client.certificate.id(), HandshakeKind::Full));
     // The client has used up the first server's ticket, and the first server does not recognise the second server's
     // ticket.
     assert_eq!(ask(&first, &config).await.1, HandshakeKind::Full);
@@ -55,18 +49,11 @@ async fn tls_1_2_is_not_resumed() {
     let client = client();
     let mut config = server.client_config(Some(&client), b"http/1.1");
     let provider = config.crypto_provider().clone();
-    let old = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&version::TLS12])
-        .unwrap();
+    let old = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&version::TLS12]).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from(server.service.der().to_vec())).unwrap();
-    config = old
-        .with_root_certificates(roots)
-        .with_client_cert_resolver(config.client_auth_cert_resolver);
+    config = old.with_root_certificates(roots).with_client_cert_resolver(config.client_auth_cert_resolver);
     for _ in 0..3 {
-        assert_eq!(
-            ask(&server, &config).await,
-            (client.certificate.id(), HandshakeKind::Full)
-        );
+        assert_eq!(ask(&server, &config).await, (client.certificate.id(), HandshakeKind::Full));
     }
 }

@@ -4,32 +4,19 @@ use super::*;
 
 #[tokio::test]
 async fn sessions_have_soft_and_hard_limits() {
-    let limits = RpcInterface {
-        max_open_sessions_soft: 1,
-        max_open_sessions_hard: 2,
-        ..settings()
-    };
+    let limits = RpcInterface { max_open_sessions_soft: 1, max_open_sessions_hard: 2, ..settings() };
     let server = serve_with(limits, Duration::from_secs(60)).await;
     let mut first = server.connect(None, b"http/1.1").await.unwrap();
     round_trip(&mut first, "GET / HTTP/1.1\r\n\r\n").await;
     let mut second = server.connect(None, b"http/1.1").await.unwrap();
-    assert!(
-        server.connect(None, b"http/1.1").await.is_err(),
-        "dropped above the hard limit"
-    );
+    assert!(server.connect(None, b"http/1.1").await.is_err(), "dropped above the hard limit");
     second.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     let text = read_until_closed(&mut second).await;
-    assert!(
-        text.starts_with("HTTP/1.1 503 SERVICE_UNAVAILABLE\r\n") && text.contains("SessionCapExhausted"),
-        "{text}"
-    );
+    assert!(text.starts_with("HTTP/1.1 503 SERVICE_UNAVAILABLE\r\n") && text.contains("SessionCapExhausted"), "{text}");
     assert!(text.contains("retry-after: 1\r\n"), "{text}");
     round_trip(&mut first, "GET / HTTP/1.1\r\n\r\n").await;
     let counts = server.interface.counts();
-    assert_eq!(
-        (counts.peak, counts.opened, counts.surplus, counts.dropped),
-        (2, 1, 1, 1)
-    );
+    assert_eq!((counts.peak, counts.opened, counts.surplus, counts.dropped), (2, 1, 1, 1));
     // Once the open sessions have closed, the server accepts new sessions again.
     server.wait_for_counts(|counts| counts.active == 1).await;
     drop(first);
@@ -46,34 +33,21 @@ async fn failed_tls_handshakes_are_counted() {
     let mut bytes = Vec::new();
     let _ = stream.read_to_end(&mut bytes).await;
     assert!(!bytes.starts_with(b"HTTP"), "{bytes:?}");
-    server
-        .wait_for_counts(|counts| counts.handshake == 1 && counts.active == 0)
-        .await;
+    server.wait_for_counts(|counts| counts.handshake == 1 && counts.active == 0).await;
 }
 
 #[tokio::test]
 async fn http2_session_over_soft_limit_gets_503() {
-    let limits = RpcInterface {
-        max_open_sessions_soft: 1,
-        max_open_sessions_hard: 2,
-        ..settings()
-    };
+    let limits = RpcInterface { max_open_sessions_soft: 1, max_open_sessions_hard: 2, ..settings() };
     let server = serve_with(limits, Duration::from_secs(60)).await;
     let _first = server.connect(None, b"http/1.1").await.unwrap();
     let stream = server.connect(None, b"h2").await.unwrap();
-    let (mut send, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream))
-        .await
-        .unwrap();
+    let (mut send, connection) =
+        hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
     let connection = tokio::spawn(connection);
-    let request = http::Request::get("https://127.0.0.1/")
-        .body(Full::new(Bytes::new()))
-        .unwrap();
+    let request = http::Request::get("https://127.0.0.1/").body(Full::new(Bytes::new())).unwrap();
     assert_eq!(send.send_request(request).await.unwrap().status(), 503);
-    timeout(Duration::from_secs(8), connection)
-        .await
-        .expect("the server ends the session")
-        .unwrap()
-        .unwrap();
+    timeout(Duration::from_secs(8), connection).await.expect("the server ends the session").unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -118,28 +92,19 @@ async fn sessions_that_do_not_read_are_closed() {
         .await
         .unwrap();
     let connection = tokio::spawn(connection);
-    let ask = |path: &str| {
-        http::Request::get(format!("https://127.0.0.1{path}"))
-            .body(Full::new(Bytes::new()))
-            .unwrap()
-    };
+    let ask =
+        |path: &str| http::Request::get(format!("https://127.0.0.1{path}")).body(Full::new(Bytes::new())).unwrap();
     let unread = send.send_request(ask("/long")).await.unwrap();
     let has_room = || server.interface.admit_response(256 << 20).is_ok();
     assert!(!has_room());
     for _ in 0..5 {
         tokio::time::sleep(Duration::from_millis(150)).await;
-        assert_eq!(
-            send.send_request(ask("/")).await.unwrap().status(),
-            200,
-            "there is time to read"
-        );
+        assert_eq!(send.send_request(ask("/")).await.unwrap().status(), 200, "there is time to read");
     }
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(70)).await;
     tokio::time::resume();
-    let _ = timeout(Duration::from_secs(8), connection)
-        .await
-        .expect("the server ends the session");
+    let _ = timeout(Duration::from_secs(8), connection).await.expect("the server ends the session");
     while !has_room() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -154,22 +119,14 @@ async fn concurrent_requests_are_bounded() {
     let begun: Vec<_> = std::iter::from_fn(|| server.interface.admit_request().ok()).collect();
     assert_eq!(begun.len(), 16 << 10);
     let text = server.exchange(b"GET / HTTP/1.1\r\n\r\n").await;
-    assert!(
-        text.starts_with("HTTP/1.1 503 SERVICE_UNAVAILABLE\r\nconnection: close\r\n"),
-        "{text}"
-    );
+    assert!(text.starts_with("HTTP/1.1 503 SERVICE_UNAVAILABLE\r\nconnection: close\r\n"), "{text}");
     assert!(
         text.contains("retry-after: 1\r\n")
             && text.contains("the limit of 16384 concurrent requests per interface has been reached"),
         "{text}"
     );
     drop(begun);
-    assert!(
-        server
-            .exchange(b"GET / HTTP/1.1\r\n\r\n")
-            .await
-            .ends_with("GET / 0 nobody")
-    );
+    assert!(server.exchange(b"GET / HTTP/1.1\r\n\r\n").await.ends_with("GET / 0 nobody"));
     // The `busy` counter includes both the rejected HTTP request and the failed `admit_request` call with which the
     // test reached the limit.
     assert_eq!(server.interface.counts().busy, 2);
@@ -181,10 +138,7 @@ async fn concurrent_requests_are_bounded() {
 async fn http2_streams_and_windows_are_bounded() {
     let server = server().await;
     let mut stream = server.connect(None, b"h2").await.unwrap();
-    stream
-        .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")
-        .await
-        .unwrap();
+    stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
     let mut settings = std::collections::BTreeMap::new();
     let mut ahead = 65_535;
     while ahead == 65_535 {
@@ -200,14 +154,8 @@ async fn http2_streams_and_windows_are_bounded() {
         }
     }
     let limits = HttpLimits::default();
-    assert_eq!(
-        (settings[&3], settings[&4]),
-        (limits.max_concurrent_streams, limits.initial_window_size)
-    );
-    assert_eq!(
-        (limits.max_concurrent_streams, limits.initial_window_size, ahead),
-        (100, 64 << 10, 1 << 20)
-    );
+    assert_eq!((settings[&3], settings[&4]), (limits.max_concurrent_streams, limits.initial_window_size));
+    assert_eq!((limits.max_concurrent_streams, limits.initial_window_size, ahead), (100, 64 << 10, 1 << 20));
 }
 
 #[tokio::test]
