@@ -17,6 +17,14 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
     if text.contains(['\n', '\t']) { text.replace('\n', "\\n").replace('\t', "\\t").into() } else { text.into() }
 }
 
+/// Keeps the first `max_chars` characters of a string, and appends `…` if that removed anything.
+pub fn shorten(text: &str, max_chars: usize) -> String {
+    let mut chars = text.chars();
+    let mut short: String = chars.by_ref().take(max_chars).collect();
+    short.extend(chars.next().map(|_| '…'));
+    short
+}
+
 /// Maximum indentation, in spaces. The limit is needed because another member's text can determine both the indentation
 /// and the number of lines.
 const MAX_INDENT: usize = 120;
@@ -142,6 +150,13 @@ pub fn is_right_to_left(text: &str) -> Option<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shorten_counts_characters_and_marks_only_a_cut() {
+        assert_eq!(shorten("größe", 5), "größe");
+        assert_eq!(shorten("größe", 4), "größ…");
+        assert_eq!(shorten("", 0), "");
+    }
 
     #[test]
     fn control_characters_are_escaped() {
