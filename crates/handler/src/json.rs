@@ -33,6 +33,13 @@ pub fn typed_to_js_text<T: Serialize>(value: &T) -> Result<String> {
     write(value, 0).map_err(|why| ApiError::internal(format!("failed to serialise the response: {why}")))
 }
 
+/// Serialises JSON as CCF's native code does: compactly, with object keys sorted bytewise.
+pub fn sorted_text(value: &Value) -> String {
+    let mut value = value.clone();
+    value.sort_all_objects();
+    value.to_string()
+}
+
 fn write<T: Serialize>(value: &T, capacity: usize) -> serde_json::Result<String> {
     let mut text = Vec::with_capacity(capacity);
     value.serialize(&mut Serializer::with_formatter(&mut text, JavaScriptFormatter))?;

@@ -2,11 +2,13 @@
 //!
 //! A handler is a plain function `fn(&mut Tx, &Caller, &Input) -> Result<Output>`. It has no other dependency on HTTP,
 //! so it can be run, retried and tested without a server. A handler with typed bodies takes a [`Request`] instead of an
-//! `Input`, and returns an [`Output`] parameterised by the response type.
+//! `Input`, and returns an [`Output`] parameterised by the response type. Handlers read and write their
+//! records through a [`Table`].
 
 mod bodies;
 mod json;
 pub mod paging;
+mod table;
 
 use std::{fmt, marker::PhantomData};
 
@@ -19,8 +21,9 @@ use serde_json::{Map, Value};
 pub use strict_input::json::{ChangedNumber, StorableJsonError, changed_number, from_storable_json, from_unique_json};
 
 pub use bodies::{List, Nullable, Request, ResponseSchema, StoredJson, UncheckedField, UntypedBody};
-pub use json::{to_js_text, typed_to_js_text};
+pub use json::{sorted_text, to_js_text, typed_to_js_text};
 pub use protocol::is_truthy;
+pub use table::{InvalidRecord, Table};
 
 /// The authentication policy that a caller satisfied. Policy names follow CCF.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

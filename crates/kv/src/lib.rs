@@ -50,3 +50,8 @@ pub enum Keys<'a> {
 pub fn is_public(map: &str) -> bool {
     map.starts_with("public:")
 }
+
+/// Decodes a key or a plain text value as UTF-8, replacing invalid sequences.
+pub fn lossy(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}

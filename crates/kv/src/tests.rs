@@ -245,3 +245,21 @@ fn private_maps_can_be_added_later() {
     public.add_maps(&private);
     assert_eq!(public, whole);
 }
+
+#[test]
+fn conditional_removals_write_only_existing_keys_and_record_their_reads() {
+    let mut writes = WriteSet::default();
+    writes.put("a", "old", "1");
+    writes.put("b", b"\xff".as_slice(), "2");
+    let mut state = State::default();
+    state.apply(TxId::new(2, 1), &writes);
+    let mut tx = Tx::new(state);
+    tx.remove_existing("a", "missing");
+    assert!(tx.is_read_only());
+    assert_eq!(tx.text_keys("b"), ["\u{fffd}"]);
+    tx.remove_existing("a", "old");
+    tx.clear("b");
+    assert_eq!(tx.text("a", "old"), None);
+    assert!(tx.is_empty("b"));
+    assert_eq!(Vec::from_iter(tx.into_parts().0.map_names()), ["a", "b"]);
+}

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::{Index, IndexKeys, State, TxId, Versioned, WriteSet};
+use crate::{Index, IndexKeys, State, TxId, Versioned, WriteSet, lossy};
 
 /// A transaction in progress, which sees its base state plus its own writes.
 ///
@@ -31,7 +31,8 @@ impl Tx {
     }
 
     /// Returns the value of `key`, taking this transaction's own writes into account.
-    pub fn get(&mut self, map: &str, key: &[u8]) -> Option<Bytes> {
+    pub fn get(&mut self, map: &str, key: &(impl AsRef<[u8]> + ?Sized)) -> Option<Bytes> {
+        let key = key.as_ref();
         if let Some(own) = self.writes.get(map, key) {
             return own.cloned();
         }
@@ -41,13 +42,19 @@ impl Tx {
         found.map(|versioned| versioned.value.clone())
     }
 
+    /// Like [`Self::get`], but decodes the value with [`lossy`].
+    pub fn text(&mut self, map: &str, key: &(impl AsRef<[u8]> + ?Sized)) -> Option<String> {
+        self.get(map, key).map(|value| lossy(&value))
+    }
+
     /// Returns whether `key` exists, taking this transaction's own writes into account.
-    pub fn has(&mut self, map: &str, key: &[u8]) -> bool {
+    pub fn has(&mut self, map: &str, key: &(impl AsRef<[u8]> + ?Sized)) -> bool {
         self.get(map, key).is_some()
     }
 
     /// Returns the version of `key` in the base state, or `None` if the key does not exist there.
-    pub fn written(&mut self, map: &str, key: &[u8]) -> Option<TxId> {
+    pub fn written(&mut self, map: &str, key: &(impl AsRef<[u8]> + ?Sized)) -> Option<TxId> {
+        let key = key.as_ref();
         let version = self.base.get(map, key).map(|versioned| versioned.written);
         self.reads.key(map, key, version);
         version
@@ -69,6 +76,11 @@ impl Tx {
             };
         }
         merged.into_iter().collect()
+    }
+
+    /// Returns the keys of [`Self::entries`], decoded with [`lossy`].
+    pub fn text_keys(&mut self, map: &str) -> Vec<String> {
+        self.entries(map).iter().map(|(key, _)| lossy(key)).collect()
     }
 
     /// Returns the first `limit` keys of a map that are greater than `after`, taking this transaction's own writes into
@@ -141,6 +153,20 @@ impl Tx {
     /// Removes a key. The removal is recorded even if the key does not exist.
     pub fn remove(&mut self, map: &str, key: impl Into<Bytes>) {
         self.writes.remove(map, key);
+    }
+
+    /// Reads a key and removes it if it exists, so that a missing key adds nothing to the ledger.
+    pub fn remove_existing(&mut self, map: &str, key: &(impl AsRef<[u8]> + ?Sized)) {
+        if self.has(map, key) {
+            self.remove(map, key.as_ref().to_vec());
+        }
+    }
+
+    /// Reads a whole map and removes each of its keys.
+    pub fn clear(&mut self, map: &str) {
+        for (key, _) in self.entries(map) {
+            self.remove(map, key);
+        }
     }
 
     /// Requires this transaction to be ordered directly after its base state. Any intervening transaction then causes a

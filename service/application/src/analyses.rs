@@ -350,7 +350,7 @@ fn check_document(tx: &mut Tx, analysis: &Analysis, document: &NewDocument<'_>) 
     if languages::is_opt_in(&analysis.language) {
         require_level_2(tx, &format!("the language {}", analysis.language))?;
     }
-    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+    if !tx.has(ACCEPTED_CONTRACTS, contract) {
         return Ok(());
     }
     let terms = terms::read_terms(tx, contract)?;
@@ -509,7 +509,7 @@ pub(crate) fn job_of(tx: &mut Tx, document: &str) -> Result<Option<Job>> {
 }
 
 fn find(tx: &mut Tx, document: &str) -> Result<Option<Analysis>> {
-    let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
+    let accepted = USER_DOCUMENT.accepted.get_or_default(tx, document)?;
     if is_premature_project(tx, &accepted) {
         return Ok(None);
     }
@@ -536,7 +536,7 @@ impl AnalysisAvailability {
     /// # Errors
     /// 500 if the record is invalid.
     pub(crate) fn read(tx: &mut Tx, document: &str) -> Result<Self> {
-        let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
+        let accepted = USER_DOCUMENT.accepted.get_or_default(tx, document)?;
         let language = accepted.pointer("/data/analysis/language").and_then(Value::as_str);
         let until = accepted.pointer("/data/analysis/until");
         Ok(Self {

@@ -2,13 +2,13 @@
 
 pub(crate) use protocol::{Principal, PrincipalKind};
 
-use handler::{ApiError, Caller, CallerPolicy, Result};
+use handler::{ApiError, Caller, CallerPolicy, Result, Table};
 use kv::Tx;
 use protocol::codes;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::records::{self, MEMBERS_INFO, USER_IDENTITIES};
+use crate::records::{IDENTITIES, MEMBERS_INFO};
 
 /// Authorises a caller for read access. The following callers are allowed:
 ///
@@ -43,10 +43,7 @@ struct MemberInfo {
 /// # Errors
 /// 403 `CallerNotAuthorized`, reporting the member's status.
 pub fn require_active_member(tx: &mut Tx, caller: &Caller) -> Result {
-    let info = tx.get(MEMBERS_INFO, caller.id.as_bytes());
-    let info: Option<MemberInfo> = info
-        .map(|info| serde_json::from_slice(&info).map_err(|why| records::invalid_record(MEMBERS_INFO, why)))
-        .transpose()?;
+    let info = Table::<MemberInfo>::new(MEMBERS_INFO).get(tx, &caller.id)?;
     let status = info.as_ref().and_then(|info| info.status.as_str());
     if caller.policy == CallerPolicy::MemberCert && status == Some("Active") {
         return Ok(());
@@ -79,7 +76,7 @@ fn authorise_token(tx: &mut Tx, caller: &Caller) -> Result {
         let message = "OID claim is not present in the JWT token. Cannot get caller ID.";
         return Err(ApiError::bad_request(codes::OID_CLAIM_MISSING, message));
     }
-    let Some(identity) = records::get(tx, USER_IDENTITIES, caller.id.as_bytes())? else {
+    let Some(identity) = IDENTITIES.get(tx, &caller.id)? else {
         let message = format!("User {} is not authorized to invoke this endpoint.", caller.id);
         return Err(ApiError::forbidden(codes::CALLER_NOT_AUTHORIZED, message));
     };
@@ -119,7 +116,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::{member, token, world};
+    use crate::{
+        records::USER_IDENTITIES,
+        testing::{member, token, world},
+    };
 
     #[test]
     fn d17_accepted_members_can_read_but_only_active_members_can_write() {

@@ -8,7 +8,7 @@ use crypto::{
     Certificate, SigningKey, Zeroizing,
     issue::{self, Leaf, Period, serial_from},
 };
-use handler::{ApiError, Caller, Input, Output, Request, Result, to_js_text};
+use handler::{ApiError, Caller, Input, Output, Request, Result, Table, to_js_text};
 use kv::Tx;
 use protocol::{action_names, codes};
 use schemars::JsonSchema;
@@ -30,7 +30,7 @@ use crate::{
 
 /// Table of voted CA settings. Maps a contract ID to `{enabled, requestId, compromisedBefore}`, all strings.
 /// `compromisedBefore` is a key request ID: the keys of CAs generated for earlier requests are compromised.
-const SETTINGS: &str = "public:ccf.gov.ca";
+const SETTINGS: Table = Table::new("public:ccf.gov.ca");
 const CA_COMMON_NAME: &str = "Azure Clean Room CA";
 const DAY: i64 = 86_400;
 /// Validity period of a CA certificate, in days (D25).
@@ -186,7 +186,7 @@ pub(crate) fn trusted_keys(tx: &mut Tx, contract: &str, now: u64) -> Result<Vec<
 
 /// Returns the ID of the CA key request that the members voted for, or `None` if the CA is not enabled.
 fn voted_request(tx: &mut Tx, contract: &str) -> Result<Option<String>> {
-    let Some(record) = records::get(tx, SETTINGS, contract.as_bytes())? else {
+    let Some(record) = SETTINGS.get(tx, contract)? else {
         return Ok(None);
     };
     let text = |name: &str| record.text(name);

@@ -8,7 +8,7 @@ use std::{
 };
 
 use handler::{Caller, Input, Output, Result, paging::selected_ids};
-use kv::{State, Tx, TxId};
+use kv::{State, Tx, TxId, lossy};
 use protocol::{SecretId, tables::POLICIES};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -19,8 +19,8 @@ use crate::{
     history::{HistoryError, LedgerHistory, Transaction, encode_url_component, invalid_query_value, query_number},
     option_status::EXECUTION_STATUS,
     records::{
-        self, ACCEPTANCES, FINALIZED, INVITATIONS, MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, ProposalRecord, RELEASES,
-        RESULTS, USER_IDENTITIES, USERS_CERTS,
+        ACCEPTANCES, FINALIZED, INVITATIONS, MEMBERS_INFO, PROPOSAL_STATES, PROPOSALS, PROPOSALS_INFO, ProposalRecord,
+        RELEASES, RESULTS, USER_IDENTITIES, USERS_CERTS,
     },
 };
 pub use draft_versions::{
@@ -122,19 +122,19 @@ impl ChangeSource {
             contract.map(|contract| format!("{prefix}{contract}")).ok_or_else(missing)
         };
         let tables: &[&str] = match kind {
-            "contracts" => &[CONTRACT.drafts],
-            "acceptedContracts" => &[CONTRACT.accepted],
-            "documents" => &[MEMBER_DOCUMENT.drafts],
-            "acceptedDocuments" => &[MEMBER_DOCUMENT.accepted],
-            "userDocuments" => &[USER_DOCUMENT.drafts],
-            "acceptedUserDocuments" => &[USER_DOCUMENT.accepted],
+            "contracts" => &[CONTRACT.drafts.name],
+            "acceptedContracts" => &[CONTRACT.accepted.name],
+            "documents" => &[MEMBER_DOCUMENT.drafts.name],
+            "acceptedDocuments" => &[MEMBER_DOCUMENT.accepted.name],
+            "userDocuments" => &[USER_DOCUMENT.drafts.name],
+            "acceptedUserDocuments" => &[USER_DOCUMENT.accepted.name],
             "proposals" => &[PROPOSALS],
             "decisions" => &[PROPOSALS_INFO],
             "members" => &[MEMBERS_INFO],
             "users" => &[USERS_CERTS],
             "identities" => &[USER_IDENTITIES],
-            "invitations" => &[INVITATIONS, ACCEPTANCES, FINALIZED],
-            "consent" => &[EXECUTION_STATUS.table],
+            "invitations" => &[INVITATIONS.name, ACCEPTANCES.name, FINALIZED],
+            "consent" => &[EXECUTION_STATUS.table.name],
             "releases" => &[RELEASES],
             "secrets" => &[&of_contract("secrets-")?],
             "results" => &[&of_contract(RESULTS)?],
@@ -191,7 +191,7 @@ impl ChangeSource {
         let mut changes = Vec::new();
         self.visit(state, ids, |key, written| {
             if (first..=to).contains(&written.seqno) {
-                changes.push(Change { id: records::lossy(key), written });
+                changes.push(Change { id: lossy(key), written });
             }
         });
         changes.sort_by(|change, other| (other.written.seqno, &change.id).cmp(&(change.written.seqno, &other.id)));
@@ -215,7 +215,7 @@ fn authors(tx: &mut Tx, kind: &str, changes: &[Change], ledger: &dyn LedgerHisto
         // the proposal contains its full text and can be large.
         "proposals" => {
             for Change { id, .. } in changes {
-                let record = records::get(tx, PROPOSALS_INFO, id.as_bytes())?.unwrap_or_default();
+                let record = PROPOSAL_STATES.get_or_default(tx, id)?;
                 let proposer = ProposalRecord::new(&record).proposer_id;
                 authors.by_id.extend(proposer.map(|proposer| (id.clone(), proposer.to_owned())));
             }

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
-use kv::{Tx, TxId};
+use kv::{Tx, TxId, lossy};
 use protocol::{codes, terms::format_amount};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -16,10 +16,11 @@ use strict_input::amount::Amount;
 
 use crate::{
     analyses::{self, ApprovedAnalysis},
-    attested::hold::{Hold, Validity},
     attested::{
         AdmittedRequest, AttestedContext, AttestedOutput, AttestedRequest, AttestedResult, HandlerError,
-        authorise_or_verify, charge_digest, policy_difference, record_charge,
+        authorise_or_verify, charge_digest,
+        hold::{Hold, Validity},
+        policy_difference, record_charge,
     },
     authorisation::authorise,
     history::{
@@ -27,7 +28,7 @@ use crate::{
     },
     idempotency::{self, Effect},
     option_status::{NOT_ACCEPTED, require_consent},
-    records::{ACCEPTED_CONTRACTS, CHARGES, RecordedCharge, add_some, invalid, lossy},
+    records::{ACCEPTED_CONTRACTS, CHARGES, RecordedCharge, add_some, invalid},
     terms::{
         self, Lineage, Moment, RemainingBudget,
         spending::{self, Amounts},
@@ -133,7 +134,7 @@ pub(crate) fn repeat_question(
 pub fn list_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let contract = input.param("contractId");
     authorise_or_verify(tx, caller, input, contract, context)?;
-    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+    if !tx.has(ACCEPTED_CONTRACTS, contract) {
         return Err(ApiError::not_found(NOT_ACCEPTED.0, NOT_ACCEPTED.1).into());
     }
     let lineage = Lineage::read(tx, contract)?;

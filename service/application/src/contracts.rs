@@ -22,7 +22,7 @@ use crate::{
     drafts::{self, CONTRACT, ContractDraft, VotedKind, VotedResource},
     option_status::NOT_ACCEPTED,
     proposals::{self, proposed},
-    records::{self, ACCEPTED_CONTRACTS, CONTRACTS},
+    records::{ACCEPTED_CONTRACTS, CONTRACTS, TERMS},
     sealed_text,
     terms::{self, Lineage, Moment, RemainingBudget, Terms},
 };
@@ -154,7 +154,7 @@ pub fn get_terms(
 ) -> AttestedResult<TermsInForce> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");
-    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+    if !tx.has(ACCEPTED_CONTRACTS, contract) {
         return Err(ApiError::not_found(NOT_ACCEPTED.0, NOT_ACCEPTED.1).into());
     }
     let lineage = Lineage::read(tx, contract)?;
@@ -172,7 +172,7 @@ pub fn get_terms(
         budgets: None,
         next_policy: matching::next(tx, contract, context.now())?.map(|next| next.into_announcement()),
     };
-    if let Some(record) = records::get(tx, terms::CONTRACT_TERMS, contract.as_bytes())? {
+    if let Some(record) = TERMS.get(tx, contract)? {
         status.terms = terms::terms_in(&record).map(|terms| StoredJson::from(&terms));
         status.unanimous = Some(in_force.is_unanimous);
         status.left = Some(terms::limits_left(tx, contract, in_force, &context.instant(now))?);

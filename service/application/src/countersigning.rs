@@ -5,7 +5,7 @@ pub(crate) mod chain;
 pub mod status;
 
 use crypto::PublicKey;
-use handler::{ApiError, Caller, Output, Request, Result};
+use handler::{ApiError, Caller, Output, Request, Result, Table};
 use kv::Tx;
 use protocol::{
     codes,
@@ -25,7 +25,7 @@ use crate::{
 use chain::Chain;
 
 /// The private table that maps `MEMBER.CONTRACT` to the [`Position`] of a countersigner's latest withdrawal.
-const LAST_WITHDRAWALS: &str = "countersigned_withdrawals";
+const LAST_WITHDRAWALS: Table<Position> = Table::plain("countersigned_withdrawals");
 
 /// Maximum size of a signed nomination, in bytes.
 const MAX_REQUEST_BYTES: usize = 4096;
@@ -46,7 +46,7 @@ pub(crate) fn nominate(
 ) -> Result<Position> {
     require_level(tx, LEVEL, "countersigning")?;
     require_active_member(tx, caller)?;
-    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+    if !tx.has(ACCEPTED_CONTRACTS, contract) {
         return Err(ApiError::bad_request(NOT_ACCEPTED.0, NOT_ACCEPTED.1));
     }
     let latest = terms::latest(tx, contract)?;
@@ -122,7 +122,7 @@ pub(crate) fn note_withdrawal(tx: &mut Tx, caller: &Caller, contract: &str) -> R
     // An old copy must not be able to repeat a link that the caller has countersigned for an earlier withdrawal.
     let event = crypto::random_bytes::<32>().map_err(ApiError::internal)?;
     let position = chain.append(tx, &event, link)?;
-    tx.put(LAST_WITHDRAWALS, format!("{signer}.{}", chain.contract()), json!(position).to_string());
+    LAST_WITHDRAWALS.put(tx, &format!("{signer}.{}", chain.contract()), &position);
     Ok(Some(position))
 }
 

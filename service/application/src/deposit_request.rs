@@ -1,8 +1,7 @@
 //! The conditions and the signature that can accompany a secret or a sealed text.
 
 use handler::{ApiError, Caller, Input, Result};
-use kv::{Tx, UNIT_KEY};
-use ledger::tables::SERVICE_INFO;
+use kv::Tx;
 use protocol::{
     consent::{ConsentAction, ConsentItem, DepositConditions, code},
     custody,
@@ -13,7 +12,7 @@ use serde_json::Value;
 
 use crate::{
     format_level::require_level_3,
-    records::{self, ServiceRecord, invalid},
+    records::{self, SERVICE, ServiceRecord, invalid},
     signed_consent::SignedConsent,
 };
 
@@ -131,7 +130,7 @@ pub(crate) fn check_custody(tx: &mut Tx, conditions: &DepositConditions) -> Resu
 }
 
 fn is_open(tx: &mut Tx) -> Result<bool> {
-    let service = records::get(tx, SERVICE_INFO, &UNIT_KEY)?;
+    let service = SERVICE.single(tx)?;
     Ok(service.is_some_and(|service| ServiceRecord::new(&service).status == Some("Open")))
 }
 

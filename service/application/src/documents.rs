@@ -338,9 +338,9 @@ pub fn list_user_documents(tx: &mut Tx, caller: &Caller, input: &Input) -> Resul
     let mut value = Vec::new();
     let mut label_bytes = 0;
     for id in ids {
-        let record = [USER_DOCUMENT.accepted, USER_DOCUMENT.drafts]
+        let record = [USER_DOCUMENT.accepted.name, USER_DOCUMENT.drafts.name]
             .iter()
-            .find_map(|table| Some((*table, tx.get(table, id.as_bytes())?)));
+            .find_map(|table| Some((*table, tx.get(table, &id)?)));
         let Some((table, record)) = record else { continue };
         let record = RawObject::read(table, &record)?;
         if selector.as_ref().is_some_and(|selector| !selector.matches(record.get("labels").as_ref())) {
@@ -364,13 +364,13 @@ pub fn list_user_documents(tx: &mut Tx, caller: &Caller, input: &Input) -> Resul
 }
 
 fn read_accepted_user_document(tx: &mut Tx, id: &str) -> Result<Option<AcceptedUserDocument>> {
-    let Some(record) = tx.get(USER_DOCUMENT.accepted, id.as_bytes()) else {
+    let Some(record) = tx.get(USER_DOCUMENT.accepted.name, id) else {
         return Ok(None);
     };
-    let record = RawObject::read(USER_DOCUMENT.accepted, &record)?;
+    let record = RawObject::read(USER_DOCUMENT.accepted.name, &record)?;
     Ok(Some(AcceptedUserDocument {
         id: id.to_owned(),
-        version: records::version(tx, USER_DOCUMENT.accepted, id),
+        version: records::version(tx, &USER_DOCUMENT.accepted, id),
         state: DraftState::Accepted,
         contract_id: record.stored("contractId"),
         approvers: record.stored("approvers"),
@@ -402,14 +402,14 @@ fn read_proposed_user_document(tx: &mut Tx, id: &str) -> Result<Option<ProposedU
 }
 
 fn read_user_document_draft(tx: &mut Tx, id: &str) -> Result<Option<DraftedUserDocument>> {
-    let Some(record) = tx.get(USER_DOCUMENT.drafts, id.as_bytes()) else {
+    let Some(record) = tx.get(USER_DOCUMENT.drafts.name, id) else {
         return Ok(None);
     };
-    let record = RawObject::read(USER_DOCUMENT.drafts, &record)?;
+    let record = RawObject::read(USER_DOCUMENT.drafts.name, &record)?;
     Ok(Some(DraftedUserDocument {
         id: id.to_owned(),
         state: DraftState::Draft,
-        version: records::version(tx, USER_DOCUMENT.drafts, id),
+        version: records::version(tx, &USER_DOCUMENT.drafts, id),
         contract_id: record.stored("contractId"),
         data: record.stored("data"),
         labels: record.stored("labels"),
@@ -431,7 +431,7 @@ fn select_documents(tx: &mut Tx, input: &Input, kind: &DraftKind) -> Result<(Pag
     if paging.order != ListOrder::Id {
         return Err(invalid_query_value("order must be id, because documents are listed by ID"));
     }
-    let selection = paging.select_by_id(tx, &[kind.drafts, kind.accepted]);
+    let selection = paging.select_by_id(tx, &[kind.drafts.name, kind.accepted.name]);
     Ok((paging, selection))
 }
 
@@ -495,7 +495,7 @@ fn check_content<'a>(
         return Err(ApiError::bad_request(codes::DATA_MISSING, message));
     }
     let contract = records::text(contract, "contractId")?;
-    if !tx.has(CONTRACT.drafts, contract.as_bytes()) {
+    if !CONTRACT.drafts.has(tx, contract) {
         return Err(CONTRACT.not_found());
     }
     Ok(contract)

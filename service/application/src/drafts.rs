@@ -5,8 +5,8 @@ mod removal;
 
 use std::collections::BTreeSet;
 
-use handler::{ApiError, Caller, Output, Result, StoredJson, UncheckedField, is_truthy, to_js_text};
-use kv::{Tx, UNIT_KEY};
+use handler::{ApiError, Caller, Output, Result, StoredJson, Table, UncheckedField, is_truthy};
+use kv::Tx;
 use protocol::{
     codes,
     tables::{ACCEPTED_MEMBER_DOCUMENTS, ACCEPTED_USER_DOCUMENTS},
@@ -31,12 +31,12 @@ const PRECONDITION_FAILED: &str = "The operation specified a version that is dif
 pub(crate) struct DraftKind {
     pub(crate) noun: &'static str,
     /// Table that maps an ID to its draft.
-    pub(crate) drafts: &'static str,
+    pub(crate) drafts: Table,
     /// Table that maps an ID to its accepted content.
-    pub(crate) accepted: &'static str,
+    pub(crate) accepted: Table,
     /// Table that holds the author of the most recently written draft. The ledger records each author in the
     /// transaction that wrote the draft (D13), so the state does not need to keep them all.
-    pub(crate) authors: &'static str,
+    pub(crate) authors: Table,
     /// Error code for an update to an existing draft that does not specify a version.
     pub(crate) exists: &'static str,
     /// Error code and message for an attempt to change an accepted resource.
@@ -47,9 +47,9 @@ pub(crate) struct DraftKind {
 
 pub(crate) const CONTRACT: DraftKind = DraftKind {
     noun: "contract",
-    drafts: CONTRACTS,
-    accepted: ACCEPTED_CONTRACTS,
-    authors: "public:cgs.authors.contracts",
+    drafts: Table::new(CONTRACTS),
+    accepted: Table::new(ACCEPTED_CONTRACTS),
+    authors: Table::new("public:cgs.authors.contracts"),
     exists: codes::CONTRACT_ALREADY_EXISTS,
     is_accepted: (codes::CONTRACT_ALREADY_ACCEPTED, "An accepted contract cannot be changed."),
     unknown: (codes::CONTRACT_NOT_FOUND, "A contract with the specified id was not found."),
@@ -57,9 +57,9 @@ pub(crate) const CONTRACT: DraftKind = DraftKind {
 
 pub(crate) const MEMBER_DOCUMENT: DraftKind = DraftKind {
     noun: "document",
-    drafts: "public:documents",
-    accepted: ACCEPTED_MEMBER_DOCUMENTS,
-    authors: "public:cgs.authors.documents",
+    drafts: Table::new("public:documents"),
+    accepted: Table::new(ACCEPTED_MEMBER_DOCUMENTS),
+    authors: Table::new("public:cgs.authors.documents"),
     exists: codes::DOCUMENT_ALREADY_EXISTS,
     is_accepted: (codes::DOCUMENT_ALREADY_ACCEPTED, "An accepted document cannot be changed."),
     unknown: (codes::DOCUMENT_NOT_FOUND, "A document with the specified id was not found."),
@@ -67,9 +67,9 @@ pub(crate) const MEMBER_DOCUMENT: DraftKind = DraftKind {
 
 pub(crate) const USER_DOCUMENT: DraftKind = DraftKind {
     noun: "document",
-    drafts: "public:user_documents",
-    accepted: ACCEPTED_USER_DOCUMENTS,
-    authors: "public:cgs.authors.user_documents",
+    drafts: Table::new("public:user_documents"),
+    accepted: Table::new(ACCEPTED_USER_DOCUMENTS),
+    authors: Table::new("public:cgs.authors.user_documents"),
     exists: codes::USER_DOCUMENT_ALREADY_EXISTS,
     is_accepted: (codes::USER_DOCUMENT_ALREADY_ACCEPTED, "The specified document has already been accepted."),
     unknown: (codes::USER_DOCUMENT_NOT_FOUND, "A document with the specified id was not found."),
@@ -82,7 +82,7 @@ impl DraftKind {
     /// 405 with this resource kind's error code.
     pub(crate) fn check_changeable(&self, tx: &mut Tx, id: &str) -> Result {
         let (code, message) = self.is_accepted;
-        if tx.has(self.accepted, id.as_bytes()) { Err(ApiError::new(405, code, message)) } else { Ok(()) }
+        if self.accepted.has(tx, id) { Err(ApiError::new(405, code, message)) } else { Ok(()) }
     }
 
     /// Writes a draft and records its author. If a draft already exists, `read` must be its current version.
@@ -97,13 +97,13 @@ impl DraftKind {
         read: Option<&Value>,
         draft: &Value,
     ) -> Result<Output> {
-        if let Some(current) = records::version(tx, self.drafts, id) {
+        if let Some(current) = records::version(tx, &self.drafts, id) {
             let Some(read) = read.filter(|version| is_truthy(version)) else {
                 return Err(self.already_exists());
             };
             check_version(read, &current)?;
         }
-        tx.put(self.drafts, id.to_owned(), to_js_text(draft));
+        self.drafts.put(tx, id, draft);
         self.record_author(tx, caller, id);
         Ok(Output::empty())
     }
@@ -111,13 +111,13 @@ impl DraftKind {
     fn record_author(&self, tx: &mut Tx, caller: &Caller, draft: &str) {
         let Principal { id, kind } = caller.principal();
         let author = json!({ "draftId": draft, "id": id, "idType": kind });
-        tx.put(self.authors, UNIT_KEY.as_slice(), to_js_text(&author));
+        self.authors.put_single(tx, &author);
     }
 
     /// Returns the IDs of all drafts and accepted resources.
     pub(crate) fn ids(&self, tx: &mut Tx) -> BTreeSet<String> {
-        let mut all = ids(tx, self.drafts);
-        all.extend(ids(tx, self.accepted));
+        let mut all = ids(tx, self.drafts.name);
+        all.extend(ids(tx, self.accepted.name));
         all
     }
 
@@ -257,13 +257,13 @@ impl<C: Serialize> VotedKind<C> {
     /// # Errors
     /// 500 if the record is invalid.
     pub(crate) fn accepted(&self, tx: &mut Tx, id: &str) -> Result<Option<AcceptedResource<C>>> {
-        let Some(record) = tx.get(self.kind.accepted, id.as_bytes()) else {
+        let Some(record) = tx.get(self.kind.accepted.name, id) else {
             return Ok(None);
         };
-        let record = RawObject::read(self.kind.accepted, &record)?;
+        let record = RawObject::read(self.kind.accepted.name, &record)?;
         Ok(Some(AcceptedResource {
             id: id.to_owned(),
-            version: records::version(tx, self.kind.accepted, id),
+            version: records::version(tx, &self.kind.accepted, id),
             state: DraftState::Accepted,
             content: (self.content)(&record),
             proposal_id: record.stored("proposalId"),
@@ -286,14 +286,14 @@ impl<C: Serialize> VotedKind<C> {
     }
 
     fn draft(&self, tx: &mut Tx, id: &str) -> Result<Option<Draft<C>>> {
-        let Some(record) = tx.get(self.kind.drafts, id.as_bytes()) else {
+        let Some(record) = tx.get(self.kind.drafts.name, id) else {
             return Ok(None);
         };
-        let record = RawObject::read(self.kind.drafts, &record)?;
+        let record = RawObject::read(self.kind.drafts.name, &record)?;
         Ok(Some(Draft {
             id: id.to_owned(),
             state: DraftState::Draft,
-            version: records::version(tx, self.kind.drafts, id),
+            version: records::version(tx, &self.kind.drafts, id),
             content: (self.content)(&record),
             proposal_id: String::new(),
         }))
@@ -316,7 +316,7 @@ pub(crate) fn check_version(read: &Value, current: &str) -> Result {
 
 /// Returns a table's keys as strings.
 pub(crate) fn ids(tx: &mut Tx, table: &str) -> BTreeSet<String> {
-    tx.entries(table).iter().map(|(key, _)| records::lossy(key)).collect()
+    tx.text_keys(table).into_iter().collect()
 }
 
 /// Returns the final votes on an accepted resource, sorted by member ID.

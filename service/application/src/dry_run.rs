@@ -62,7 +62,7 @@ pub fn write_drafts(tx: &mut Tx, author: &Caller, proposal: &Value) -> Result<bo
         let id = action.arguments.text(parameter).unwrap_or_default();
         let content = action.arguments.get(kind.noun).and_then(Value::as_object);
         let mut draft = content.cloned().unwrap_or_default();
-        draft.insert("version".into(), json!(records::version(tx, kind.drafts, id)));
+        draft.insert("version".into(), json!(records::version(tx, &kind.drafts, id)));
         let input = Input {
             params: vec![(parameter, id.to_owned())],
             body: Value::from(draft).to_string().into(),

@@ -21,7 +21,7 @@ use crate::{
     },
     key_broker::describe_mismatched_claims,
     option_status::{EXECUTION, last_consent_change, require_consent},
-    records::{self, ACCEPTED_CONTRACTS, invalid},
+    records::{ACCEPTED_CONTRACTS, invalid},
     terms,
 };
 
@@ -126,8 +126,7 @@ fn refusal(reason: &str) -> Output {
 fn find_contract(tx: &mut Tx, info: &BootInfo, booting: BootTarget, clock: u64) -> Result<Result<String, String>> {
     let mut found = Vec::new();
     let mut refusal = None;
-    for (contract, _) in tx.entries(ACCEPTED_CONTRACTS) {
-        let contract = records::lossy(&contract);
+    for contract in tx.text_keys(ACCEPTED_CONTRACTS) {
         let policy = booting.policy(tx, &contract, clock)?;
         let claims = info.claims(booting, &policy);
         if policy.is_empty() || !matching::for_kind(&policy, booting.kind()?)?.is_met(&claims) {

@@ -7,7 +7,7 @@ use std::{borrow::Cow, iter};
 
 use attestation::{Claims, policy::Kind};
 use crypto::{hmac_sha256, sha256};
-use handler::{ApiError, Caller, CallerPolicy, Input, Output, Request, ResponseSchema, Result, to_js_text};
+use handler::{ApiError, Caller, CallerPolicy, Input, Output, Request, ResponseSchema, Result, Table, to_js_text};
 use kv::{Tx, TxId};
 use protocol::codes;
 use schemars::JsonSchema;
@@ -198,7 +198,7 @@ fn record_event(
         Some(keys) => (SEALED, seal(context, contract, &keys, &data)?),
         None => ("data", data),
     };
-    tx.put(&table, key, to_js_text(&json!({ "timestamp": format!("{timestamp:013}"), field: data })));
+    Table::<Value, _>::new(table).put(tx, &key, &json!({ "timestamp": format!("{timestamp:013}"), field: data }));
     Ok(None)
 }
 

@@ -11,8 +11,8 @@ use std::{
 };
 
 use crypto::{Digest, sha256};
-use handler::{ApiError, Caller, Input, List, Output, Result, to_js_text};
-use kv::Tx;
+use handler::{ApiError, Caller, Input, List, Output, Result, Table, to_js_text};
+use kv::{Tx, lossy};
 use protocol::codes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -22,7 +22,7 @@ pub use crate::attested::raw_evidence::Evidence;
 use crate::{
     attested::Caches,
     authorisation::authorise,
-    records::{self, lossy},
+    records,
     terms::{self, effective_parties},
 };
 
@@ -132,46 +132,36 @@ fn enqueue_and_evict(tx: &mut Tx, contract: &str, queue: EvidenceQueue, digest: 
     let order = queue.order_table(contract);
     let QueueSummary { next, total } = QueueSummary::read(tx, contract, queue)?;
     let mut total = total.saturating_add(bytes);
-    while (tx.len(&order) >= MAX_STORED_RECORDS || total > MAX_STORED_BYTES)
-        && let Some(key) = tx.keys_after(&order, None, 1).pop()
+    while (tx.len(&order.name) >= MAX_STORED_RECORDS || total > MAX_STORED_BYTES)
+        && let Some(key) = tx.keys_after(&order.name, None, 1).pop()
     {
-        let place = EvictionEntry::parse(&order, &tx.get(&order, &key).unwrap_or_default())?;
+        let place = order.parse(&tx.get(&order.name, &key).unwrap_or_default())?;
         total = total.saturating_sub(place.bytes);
-        let evicted = hex::decode(&place.digest).map_err(|why| records::invalid_record(&order, why))?;
+        let evicted = hex::decode(&place.digest).map_err(|why| order.invalid(why))?;
         tx.remove(&queue.table(contract), evicted);
-        tx.remove(&order, key);
+        order.remove(tx, &key);
     }
     let digest = hex::encode(digest);
-    tx.put(&order, next.to_be_bytes().to_vec(), to_js_text(&json!(EvictionEntry { digest, bytes })));
-    let summary = QueueSummary { next: next + 1, total };
-    tx.put(&queue.summary_table(), contract.to_owned(), to_js_text(&json!(summary)));
+    order.put(tx, &next.to_be_bytes(), &EvictionEntry { digest, bytes });
+    queue.summary_table().put(tx, contract, &QueueSummary { next: next + 1, total });
     Ok(())
-}
-
-impl EvictionEntry {
-    fn parse(table: &str, bytes: &[u8]) -> Result<Self> {
-        serde_json::from_slice(bytes).map_err(|why| records::invalid_record(table, why))
-    }
 }
 
 impl QueueSummary {
     fn read(tx: &mut Tx, contract: &str, queue: EvidenceQueue) -> Result<Self> {
-        let summaries = queue.summary_table();
         let order = queue.order_table(contract);
-        if let Some(stored) = tx.get(&summaries, contract.as_bytes()) {
-            let stored: Self =
-                serde_json::from_slice(&stored).map_err(|why| records::invalid_record(&summaries, why))?;
+        if let Some(stored) = queue.summary_table().get(tx, contract)? {
             // An older node appends to the queue without updating the summary.
             let last = stored.next.saturating_sub(1).to_be_bytes();
-            if tx.keys_after(&order, Some(&last), 1).is_empty() {
+            if tx.keys_after(&order.name, Some(&last), 1).is_empty() {
                 return Ok(stored);
             }
         }
         let mut summary = Self::default();
-        for (key, place) in tx.entries(&order) {
-            let key = key.as_ref().try_into().map_err(|why| records::invalid_record(&order, why))?;
+        for (key, place) in tx.entries(&order.name) {
+            let key = key.as_ref().try_into().map_err(|why| order.invalid(why))?;
             summary.next = u64::from_be_bytes(key) + 1;
-            summary.total = summary.total.saturating_add(EvictionEntry::parse(&order, &place)?.bytes);
+            summary.total = summary.total.saturating_add(order.parse(&place)?.bytes);
         }
         Ok(summary)
     }
@@ -241,13 +231,13 @@ impl EvidenceQueue {
         format!("{}-{contract}", self.prefix())
     }
 
-    fn order_table(self, contract: &str) -> String {
-        format!("{}_order-{contract}", self.prefix())
+    fn order_table(self, contract: &str) -> Table<EvictionEntry, String> {
+        Table::new(format!("{}_order-{contract}", self.prefix()))
     }
 
     /// Returns the private table that maps a contract ID to its [`QueueSummary`].
-    fn summary_table(self) -> String {
-        format!("{}_queues", self.prefix())
+    fn summary_table(self) -> Table<QueueSummary, String> {
+        Table::new(format!("{}_queues", self.prefix()))
     }
 }
 

@@ -5,8 +5,6 @@ use handler::{ApiError, Result};
 use kv::{Tx, UNIT_KEY};
 use protocol::{codes, tables::FORMAT};
 
-use crate::records::lossy;
-
 /// Returns whether every trusted node supports format level 2, which `replication::FORMAT_LEVEL` describes.
 pub(crate) fn has_level_2(tx: &mut Tx) -> bool {
     has_level(tx, 2)
@@ -18,8 +16,7 @@ pub(crate) fn has_level_5(tx: &mut Tx) -> bool {
 }
 
 pub(crate) fn has_level(tx: &mut Tx, least: u64) -> bool {
-    let level = tx.get(FORMAT, &UNIT_KEY);
-    level.and_then(|level| lossy(&level).parse::<u64>().ok()) >= Some(least)
+    tx.text(FORMAT, &UNIT_KEY).and_then(|level| level.parse::<u64>().ok()) >= Some(least)
 }
 
 /// Rejects a request that uses `feature` while a node does not support format level 2.

@@ -12,8 +12,8 @@
 pub(crate) mod releases;
 
 use crypto::{sha256, sha256_parts};
-use handler::{ApiError, Result, to_js_text};
-use kv::Tx;
+use handler::{ApiError, Result, Table};
+use kv::{Tx, lossy};
 use protocol::{codes, jobs::Job};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -114,8 +114,8 @@ impl Group {
     }
 
     pub(crate) fn latest(tx: &mut Tx, (contract, id): RunId<'_>) -> Result<Option<Self>> {
-        let stored = tx.get(&groups_table(contract), id.as_bytes());
-        stored.map(|stored| parse(GROUPS, &stored)).transpose()
+        let stored = tx.get(&groups_table(contract), id);
+        stored.map(|stored| Table::<Self>::new(GROUPS).parse(&stored)).transpose()
     }
 
     pub(crate) fn of_attempt(tx: &mut Tx, run: RunId<'_>, attempt: u64) -> Result<Option<Self>> {
@@ -126,7 +126,7 @@ impl Group {
     /// group removes groups of runs that have ended.
     pub(crate) fn all(tx: &mut Tx, contract: &str) -> Result<Vec<(String, Self)>> {
         let stored = tx.entries(&groups_table(contract)).into_iter();
-        stored.map(|(id, group)| Ok((String::from_utf8_lossy(&id).into_owned(), parse(GROUPS, &group)?))).collect()
+        stored.map(|(id, group)| Ok((lossy(&id), Table::<Self>::new(GROUPS).parse(&group)?))).collect()
     }
 
     /// Returns the contract's group that is waiting for runners like `runner`, with its run ID.
@@ -166,9 +166,9 @@ impl Group {
         if !self.is_full() && !now.is_within(SECONDS_TO_FORM, &self.opened_at()) {
             return Ok(false);
         }
-        let lease = tx.get(&format!("{LEASES}{contract}"), id.as_bytes());
-        let lease: LeaseView = parse(LEASES, &lease.unwrap_or_default())?;
-        let run = records::get(tx, &format!("{QUESTIONS}{contract}"), id.as_bytes())?.unwrap_or_default();
+        let lease = tx.get(&format!("{LEASES}{contract}"), id);
+        let lease = Table::<LeaseView>::new(LEASES).parse(&lease.unwrap_or_default())?;
+        let run = Table::<Value, _>::new(format!("{QUESTIONS}{contract}")).get_or_default(tx, id)?;
         let seconds = if lease.has_begun { SECONDS_TO_CONTINUE } else { SECONDS_TO_WAIT };
         Ok(matches!(run.text("state"), Some("Asked" | "Begun"))
             && lease.attempt == self.attempt
@@ -222,7 +222,7 @@ impl Group {
         self.assurance.fresh &= seat.assurance.fresh;
         self.assurance.simulated |= seat.assurance.simulated;
         let (contract, id) = run;
-        tx.put(&groups_table(contract), id.to_owned(), to_js_text(&json!(self)));
+        Table::<Self, _>::new(groups_table(contract)).put(tx, id, &self);
         Ok(self)
     }
 }
@@ -290,14 +290,10 @@ fn recorded_at(room: &Value) -> Instant {
 }
 
 fn read<T: DeserializeOwned>(tx: &mut Tx, (contract, id): RunId<'_>, name: &str) -> Result<Option<T>> {
-    let stored = tx.get(&seats_table(contract), format!("{id}/{name}").as_bytes());
-    stored.map(|stored| parse(SEATS, &stored)).transpose()
+    let stored = tx.get(&seats_table(contract), &format!("{id}/{name}"));
+    stored.map(|stored| Table::<T>::new(SEATS).parse(&stored)).transpose()
 }
 
 fn write(tx: &mut Tx, (contract, id): RunId<'_>, name: &str, value: &impl Serialize) {
-    tx.put(&seats_table(contract), format!("{id}/{name}"), to_js_text(&json!(value)));
-}
-
-fn parse<T: DeserializeOwned>(table: &str, bytes: &[u8]) -> Result<T> {
-    serde_json::from_slice(bytes).map_err(|why| records::invalid_record(table, why))
+    Table::<Value, _>::new(seats_table(contract)).put(tx, &format!("{id}/{name}"), &json!(value));
 }

@@ -5,7 +5,7 @@ mod authors;
 use std::str::FromStr;
 
 use bytes::Bytes;
-use handler::{ApiError, Caller, Input, Output, Query, Result};
+use handler::{ApiError, Caller, Input, Output, Query, Result, Table};
 pub use kv::Keys;
 use kv::{Tx, TxId, WriteSet};
 use protocol::codes;
@@ -13,7 +13,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use crate::records::{self, add_some};
+use crate::records::add_some;
 
 /// Maximum number of writes per page, even if the request allows more.
 const MAX_PER_PAGE: usize = 2000;
@@ -197,11 +197,11 @@ pub(crate) fn read_page(
 
 /// Converts a write to a page entry: the record's fields, plus the sequence number and ID of the transaction that wrote
 /// it.
-pub(crate) fn to_page_entry(table: &str, write: &Write) -> Result<Value> {
+pub(crate) fn to_page_entry(table: &'static str, write: &Write) -> Result<Value> {
     let transaction = format!("{}.{}", write.view, write.seqno);
     let mut entry = Map::from_iter([("seqno".to_owned(), write.seqno.into())]);
     entry.insert("transactionId".into(), transaction.into());
-    if let Value::Object(record) = records::parse(table, &write.value)? {
+    if let Value::Object(record) = Table::<Value>::new(table).parse(&write.value)? {
         entry.extend(record);
     }
     Ok(entry.into())

@@ -1,7 +1,7 @@
 //! Deduplication of requests that clean rooms retry after a lost response or a workload restart. Within a bounded time
 //! window, a retried request is counted or recorded only once.
 
-use handler::{Result, to_js_text};
+use handler::{Result, Table};
 use kv::{Tx, TxId};
 use protocol::json_record;
 use serde_json::Map;
@@ -48,7 +48,7 @@ impl Effect {
     /// The number of slots is limited. If two requests collide, the first is forgotten and a retry of it would take
     /// effect again. Each contract has 256 slots for key releases. Charges and events have 4096, because many workloads
     /// share one budget, and a duplicate charge or event cannot be undone.
-    fn slot(self, contract: &str, request: &str) -> (&'static str, Vec<u8>) {
+    fn slot(self, contract: &str, request: &str) -> (Table, Vec<u8>) {
         // The `BUDGETS` table also holds the counters for limits and budget totals. Their keys use JSON arrays, so they
         // cannot collide with these slot keys.
         let (table, name, digits) = match self {
@@ -57,7 +57,7 @@ impl Effect {
             Self::Event => (LAST_REPORTS, "event", 3),
         };
         let slot = format!("{name} {}", request.get(..digits).unwrap_or_default());
-        (table, records::composite_key(contract, &slot))
+        (Table::new(table), records::composite_key(contract, &slot))
     }
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn find_earlier(
     now: &Instant,
 ) -> Result<Option<TxId>> {
     let (table, slot) = effect.slot(contract, request);
-    let Some(record) = records::get(tx, table, &slot)? else {
+    let Some(record) = table.get(tx, &slot)? else {
         return Ok(None);
     };
     let stored = RememberedRequest::new(&record);
@@ -82,10 +82,10 @@ pub(crate) fn find_earlier(
         return Ok(None);
     }
     // Without its time, the earlier attempt would look too old, and the request would take effect twice.
-    let since = stored.since.ok_or_else(|| records::invalid_record(table, "since is missing"))?;
+    let since = stored.since.ok_or_else(|| table.invalid("since is missing"))?;
     let passed = now.seconds_since(&Instant::from_record(Moment(since), &record));
     let is_recent = passed.is_some_and(|passed| passed < RETRY_WINDOW_SECONDS);
-    if is_recent { Ok(tx.written(table, &slot)) } else { Ok(None) }
+    if is_recent { Ok(table.written(tx, &slot)) } else { Ok(None) }
 }
 
 /// Records that a request takes effect in this transaction, so that a retry can be recognised.
@@ -93,7 +93,7 @@ pub(crate) fn remember(tx: &mut Tx, effect: Effect, contract: &str, request: &st
     let (table, slot) = effect.slot(contract, request);
     let mut record = Map::from_iter([("request".to_owned(), request.into()), ("since".to_owned(), now.date.0.into())]);
     now.add_uptime_to(&mut record);
-    tx.put(table, slot, to_js_text(&record.into()));
+    table.put(tx, &slot, &record.into());
 }
 
 #[cfg(test)]

@@ -5,8 +5,8 @@ mod upkeep;
 
 use std::collections::BTreeMap;
 
-use handler::{Caller, Input, Output, Result, to_js_text};
-use kv::Tx;
+use handler::{Caller, Input, Output, Result, Table, to_js_text};
+use kv::{Tx, lossy};
 use protocol::{ActionView, Matter, parties_in};
 use schemars::JsonSchema;
 use serde_json::{Map, Value, json};
@@ -16,11 +16,11 @@ use crate::{
     principal::is_voting_member,
     proposals,
     records::{
-        self, JsonFields, MEMBER_KEYS, MEMBERS_CERTS, MEMBERS_INFO, MemberRecord, RESUME_WITNESSES, TermsRecord,
+        self, JsonFields, MEMBER_KEYS, MEMBERS, MEMBERS_CERTS, MemberRecord, RESUME_WITNESSES, TERMS, TermsRecord,
         WaitRecord, WitnessRecord,
     },
     rehearsals, results, software,
-    terms::{self, CONTRACT_TERMS, LowLimit},
+    terms::{self, LowLimit},
     user_proposals,
 };
 
@@ -130,7 +130,7 @@ pub fn get_inbox(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<I
 /// items include an unconfirmed restart and the proposals that need its vote. `clock` is the node's clock, in
 /// milliseconds since the Unix epoch.
 fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
-    let info = records::get(tx, MEMBERS_INFO, me.as_bytes())?.unwrap_or_default();
+    let info = MEMBERS.get_or_default(tx, me)?;
     if MemberRecord::new(&info).awaits_activation() {
         return Ok(vec![json!({ "kind": "membership", "id": me })]);
     }
@@ -200,7 +200,7 @@ fn low_limit_item(low: LowLimit) -> Value {
 
 /// Returns an inbox item for the last service restart if the voting member `me` has not signed its confirmation.
 fn restart_item(tx: &mut Tx, me: &str) -> Result<Option<Value>> {
-    let row = records::get(tx, RESUME_WITNESSES, me.as_bytes())?;
+    let row = Table::<Value>::new(RESUME_WITNESSES).get(tx, me)?;
     let unconfirmed = row.as_ref().map(WitnessRecord::new).filter(|row| !row.has_confirmed());
     let counter = unconfirmed.and_then(|row| row.counter);
     Ok(counter.map(|counter| json!({ "kind": "resume", "id": counter.to_string() })))
@@ -211,12 +211,12 @@ fn restart_item(tx: &mut Tx, me: &str) -> Result<Option<Value>> {
 fn removal_items(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
     let mut items = Vec::new();
     for (proposal, wait) in tx.entries(records::WAITING_DECISIONS) {
-        let wait = records::parse(records::WAITING_DECISIONS, &wait)?;
+        let wait = Table::<Value>::new(records::WAITING_DECISIONS).parse(&wait)?;
         let is_over = ["endedBy", "over"].into_iter().any(|end| wait.get(end).is_some());
         if is_over || !proposals::is_open(tx, &proposal)? {
             continue;
         }
-        let proposal = records::lossy(&proposal);
+        let proposal = lossy(&proposal);
         let wait = WaitRecord::new(&wait);
         let until = wait.until;
         for member in wait.members.iter().filter_map(Value::as_str) {
@@ -230,14 +230,14 @@ fn removal_items(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
 /// Returns an inbox item if the member's spare key has been declared lost, in a request signed with its signing key,
 /// and the waiting period before the replacement takes effect has not ended.
 fn spare_key_item(tx: &mut Tx, me: &str, clock: u64) -> Result<Option<Value>> {
-    let Some(record) = records::get(tx, MEMBER_KEYS, me.as_bytes())? else {
+    let Some(record) = Table::<Value>::new(MEMBER_KEYS).get(tx, me)? else {
         return Ok(None);
     };
     let Some(from) = record.pointer("/nextSpareKey/from").and_then(Value::as_i64) else {
         return Ok(None);
     };
     // A vote that resets the member's certificate voids both the current and the pending spare key.
-    let is_void = tx.written(MEMBERS_CERTS, me.as_bytes()) > tx.written(MEMBER_KEYS, me.as_bytes());
+    let is_void = tx.written(MEMBERS_CERTS, me) > tx.written(MEMBER_KEYS, me);
     let is_waiting = terms::moment_from_clock(clock).0 < from && !is_void;
     Ok(is_waiting.then(|| json!({ "kind": "spareKey", "id": me, "until": from })))
 }
@@ -247,7 +247,7 @@ fn needs_vote(tx: &mut Tx, me: &str, actions: &[Value]) -> Result<bool> {
     let matter = Matter::new(actions.iter().map(ActionView::of_json));
     let mut in_force = BTreeMap::new();
     for contract in matter.contracts() {
-        let record = records::get(tx, CONTRACT_TERMS, contract.as_bytes())?;
+        let record = TERMS.get(tx, contract)?;
         let parties = record.as_ref().and_then(|record| parties_in(TermsRecord::new(record).terms?));
         in_force.insert(contract.to_owned(), parties);
     }

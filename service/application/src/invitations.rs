@@ -5,7 +5,7 @@
 //! token satisfies, and learn nothing about the rest (D11).
 
 use handler::{ApiError, Caller, Input, Output, Result, StoredJson, Token, to_js_text};
-use kv::Tx;
+use kv::{Tx, lossy};
 use protocol::{codes, json_record};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -15,7 +15,7 @@ use crate::{
     authorisation::authorise,
     drafts::ids,
     personal_data::{self, Field, PersonalRecord, has_digest, reveal},
-    records::{self, ACCEPTANCES, FINALIZED, INVITATIONS, RawObject, USER_IDENTITIES, add_some, invitation_claims},
+    records::{ACCEPTANCES, FINALIZED, INVITATIONS, RawObject, USER_IDENTITIES, add_some, invitation_claims},
     schemas::{AcceptedClaims, IdentityData, InvitedUser},
 };
 
@@ -59,7 +59,7 @@ pub struct Invitations {
 pub fn list_invitations(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Invitations>> {
     let is_authorised = authorisation_refusal(tx, caller)?.is_none();
     let mut value = Vec::new();
-    for id in ids(tx, INVITATIONS) {
+    for id in ids(tx, INVITATIONS.name) {
         let Some(invitation) = Invitation::find(tx, &id)? else {
             continue;
         };
@@ -109,7 +109,7 @@ pub fn accept_invitation(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<
     let mut data = Map::new();
     add_some(&mut data, "tenantId", caller.tenant());
     let acceptance = json!({ "status": "Accepted", "userInfo": { "userId": caller.id, "data": data } });
-    tx.put(ACCEPTANCES, id.to_owned(), to_js_text(&acceptance));
+    ACCEPTANCES.put(tx, id, &acceptance);
     Ok(Output::empty())
 }
 
@@ -136,21 +136,18 @@ json_record! {
 
 impl Invitation {
     fn find(tx: &mut Tx, id: &str) -> Result<Option<Self>> {
-        let Some(record) = records::get(tx, INVITATIONS, id.as_bytes())? else {
+        let Some(record) = INVITATIONS.get(tx, id)? else {
             return Ok(None);
         };
-        let table = invitation_claims(id);
         let mut claims = Map::new();
-        for (name, values) in tx.entries(&table) {
-            let name = records::lossy(&name);
-            let values = records::parse(&table, &values)?;
+        for (name, values) in invitation_claims(id).iter(tx) {
             let values =
-                personal_data::reveal(tx, &Field { kind: PersonalRecord::Invitation, id, name: &name }, values)?;
+                personal_data::reveal(tx, &Field { kind: PersonalRecord::Invitation, id, name: &name }, values?)?;
             claims.insert(name, values.unwrap_or_else(|| json!([])));
         }
         let account_type = record.get("accountType").cloned().unwrap_or_default();
-        let acceptance = records::get(tx, ACCEPTANCES, id.as_bytes())?;
-        let finalized = tx.has(FINALIZED, id.as_bytes());
+        let acceptance = ACCEPTANCES.get(tx, id)?;
+        let finalized = tx.has(FINALIZED, id);
         Ok(Some(Self { id: id.to_owned(), account_type, claims, acceptance, finalized }))
     }
 
@@ -270,7 +267,7 @@ pub fn list_identities(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output
     authorise(tx, caller)?;
     let mut value = Vec::new();
     for (id, record) in tx.entries(USER_IDENTITIES) {
-        value.push(identity(tx, &records::lossy(&id), &record)?);
+        value.push(identity(tx, &lossy(&id), &record)?);
     }
     Output::from_body(&Identities { value })
 }
@@ -284,7 +281,7 @@ pub fn get_identity(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     let id = input.param("identityId");
     let unknown =
         || ApiError::not_found(codes::USER_IDENTITY_NOT_FOUND, format!("User identity with ID {id} not found."));
-    let record = tx.get(USER_IDENTITIES, id.as_bytes()).ok_or_else(unknown)?;
+    let record = tx.get(USER_IDENTITIES, id).ok_or_else(unknown)?;
     Output::from_body(&identity(tx, id, &record)?)
 }
 

@@ -6,7 +6,7 @@ mod describe;
 use std::collections::{BTreeMap, BTreeSet};
 
 use handler::{Caller, Input, Output};
-use kv::{State, Tx};
+use kv::{State, Tx, lossy};
 use ledger::tables::{MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, SERVICE_INFO};
 use protocol::tables::{DELEGATES, DOCUMENT_CONSENT, EVENTS, RECOVERY_REHEARSALS};
 use schemars::JsonSchema;
@@ -23,7 +23,7 @@ use crate::{
     option_status::EXECUTION_STATUS,
     records::{
         ACCEPTANCES, CHARGES, DELETED_SECRETS, DocumentRecord, JsonFields, MEMBER_KEYS, QUESTIONS, RELEASES, RESTARTS,
-        RESULT_STEPS, lossy,
+        RESULT_STEPS,
     },
     statements::STATEMENTS,
     user_proposals,
@@ -45,7 +45,7 @@ const MAX_SUBJECT_CHARS: usize = 64;
 const SUBJECT_POINTERS: [&str; 4] = ["/documentId", "/member_data/identifier", "/member_id", "/option"];
 
 /// Tables keyed by document ID.
-const BY_DOCUMENT: [&str; 2] = [MEMBER_DOCUMENT.drafts, USER_DOCUMENT.drafts];
+const BY_DOCUMENT: [&str; 2] = [MEMBER_DOCUMENT.drafts.name, USER_DOCUMENT.drafts.name];
 
 /// A log entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, JsonSchema)]
@@ -189,12 +189,20 @@ fn actions(proposal: &Value) -> impl Iterator<Item = &Value> {
 
 /// Tables keyed by contract ID.
 const BY_CONTRACT: [&str; 6] =
-    [CONTRACT.drafts, CHARGES, DELETED_SECRETS, EXECUTION_STATUS.table, RELEASES, RESULT_STEPS];
+    [CONTRACT.drafts.name, CHARGES, DELETED_SECRETS, EXECUTION_STATUS.table.name, RELEASES, RESULT_STEPS];
 
 /// Tables whose writes appear in the activity log, apart from those keyed by contract ID or document ID and those that
 /// exist once per contract.
-const OTHER_TABLES: [&str; 8] =
-    [MEMBERS_INFO, MEMBER_KEYS, SERVICE_INFO, RESTARTS, RECOVERY_REHEARSALS, ACCEPTANCES, DOCUMENT_CONSENT, STATEMENTS];
+const OTHER_TABLES: [&str; 8] = [
+    MEMBERS_INFO,
+    MEMBER_KEYS,
+    SERVICE_INFO,
+    RESTARTS,
+    RECOVERY_REHEARSALS,
+    ACCEPTANCES.name,
+    DOCUMENT_CONSENT,
+    STATEMENTS,
+];
 
 /// Name prefixes of the tables that exist once per contract.
 const CONTRACT_TABLE_PREFIXES: [&str; 4] = [EVENTS[0], EVENTS[1], DELEGATES, QUESTIONS];
@@ -230,8 +238,8 @@ impl LogFilter {
         let belongs = |record: &Value| DocumentRecord::new(record).belongs_to(id);
         let mut documents = Set::new();
         for kind in [&MEMBER_DOCUMENT, &USER_DOCUMENT] {
-            documents.extend(keys_mentioning(state, kind.drafts, id, belongs));
-            documents.extend(keys_mentioning(state, kind.accepted, id, belongs));
+            documents.extend(keys_mentioning(state, kind.drafts.name, id, belongs));
+            documents.extend(keys_mentioning(state, kind.accepted.name, id, belongs));
         }
         let document =
             |key: &[u8]| key.iter().rposition(|byte| *byte == b'_').and_then(|at| key.get(..at)).map(<[u8]>::to_vec);

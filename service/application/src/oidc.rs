@@ -6,7 +6,7 @@ mod rotation;
 mod token;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use handler::{ApiError, Caller, CallerPolicy, Input, Output, Request, Result, StoredJson, UncheckedField};
+use handler::{ApiError, Caller, CallerPolicy, Input, Output, Request, Result, StoredJson, Table, UncheckedField};
 use kv::Tx;
 use protocol::codes;
 use schemars::JsonSchema;
@@ -178,9 +178,8 @@ pub fn get_issuer_info(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output
     authorise(tx, caller)?;
     let mut tenant_data = None;
     if let Some(tenant_id) = tenant(tx, caller)?
-        && let Some(url) = tx.get(issuer_table(caller), tenant_id.as_bytes())
+        && let Some(issuer_url) = tx.text(issuer_table(caller), &tenant_id)
     {
-        let issuer_url = records::lossy(&url);
         tenant_data = Some(TenantIssuer { tenant_id, issuer_url });
     }
     Output::from_body(&Issuer {
@@ -208,8 +207,8 @@ fn issuer_table(caller: &Caller) -> &'static str {
 /// Returns the caller's tenant. For a certificate, this is the registered tenant. For a token, it is the token's
 /// tenant, which authorisation has already checked against the registration.
 fn tenant(tx: &mut Tx, caller: &Caller) -> Result<Option<String>> {
-    let registered = |tx: &mut Tx, table: &str, data: &str| -> Result<_> {
-        let info = records::get(tx, table, caller.id.as_bytes())?;
+    let registered = |tx: &mut Tx, table: &'static str, data: &str| -> Result<_> {
+        let info = Table::<Value>::new(table).get(tx, &caller.id)?;
         Ok(info.and_then(|info| info.get(data)?.get("tenantId").cloned()))
     };
     let tenant = match caller.policy {
@@ -243,7 +242,7 @@ fn invalid(message: impl Into<String>) -> ApiError {
 /// Describes the key that signs ID tokens. Its settings table also holds the issuer settings.
 const KEY: ServiceKey = ServiceKey {
     settings: "public:ccf.gov.oidc_issuer",
-    table: "oidc_issuer.signing_keys",
+    table: Table::new("oidc_issuer.signing_keys"),
     not_enabled: (codes::OIDC_ISSUER_NOT_ENABLED, "Oidc issuer support has not been enabled."),
     not_generated: "Propose enable_oidc_issuer and generate signing key before attempting to fetch it. Run `cgs oidc \
          enable`, then `cgs oidc generate-key`.",

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use handler::{ApiError, Result, to_js_text};
+use handler::{ApiError, Result, Table, to_js_text};
 use kv::{Tx, TxId};
 use protocol::{Reason, codes, custody, tables::EXECUTION_CONSENT};
 use schemars::JsonSchema;
@@ -14,7 +14,7 @@ use crate::{
     authorisation::{Principal, PrincipalKind},
     principal::is_voting_member,
     proposals::proposals_for,
-    records::{self, ACCEPTED_CONTRACTS, JsonFields},
+    records::{ACCEPTED_CONTRACTS, JsonFields},
     terms::{Lineage, departures},
 };
 
@@ -31,7 +31,7 @@ pub(crate) const NOT_ACCEPTED: (&str, &str) =
 
 /// Where status maps are stored: a table, and the record field that holds the map as a JSON-encoded string.
 pub(crate) struct StatusTable {
-    pub(crate) table: &'static str,
+    pub(crate) table: Table,
     pub(crate) field: &'static str,
 }
 
@@ -47,13 +47,13 @@ impl StatusMap {
     /// # Errors
     /// 500 if the record is invalid.
     pub(crate) fn read(tx: &mut Tx, at: &StatusTable, key: &str) -> Result<Self> {
-        let Some(record) = records::get(tx, at.table, key.as_bytes())? else {
+        let Some(record) = at.table.get(tx, key)? else {
             return Ok(Self(Vec::new()));
         };
         let list = record.get(at.field).and_then(Value::as_str);
         let list = list.and_then(|list| serde_json::from_str::<Vec<Value>>(list).ok());
         let entries = list.and_then(|list| list.iter().map(parse_entry).collect());
-        entries.map(Self).ok_or_else(|| records::invalid_record(at.table, "the list of IDs and states is missing"))
+        entries.map(Self).ok_or_else(|| at.table.invalid("the list of IDs and states is missing"))
     }
 
     pub(crate) fn set(&mut self, principal: Principal, enabled: bool) {
@@ -86,7 +86,7 @@ impl StatusMap {
     /// Stores the status map under `key`.
     pub(crate) fn write(&self, tx: &mut Tx, at: &StatusTable, key: &str) {
         let list: Value = self.0.iter().map(entry).collect();
-        tx.put(at.table, key.to_owned(), to_js_text(&json!({ at.field: to_js_text(&list) })));
+        at.table.put(tx, key, &json!({ at.field: to_js_text(&list) }));
     }
 
     /// Returns the principals who have disabled the option.
@@ -209,7 +209,7 @@ impl OptionStatus {
 /// # Errors
 /// 500 if the record is invalid.
 pub(crate) fn voted(tx: &mut Tx, table: &str, key: &str) -> Result<String> {
-    let record = records::get(tx, table, key.as_bytes())?;
+    let record = Table::<Value, _>::new(table).get(tx, key)?;
     let status = record.as_ref().and_then(|record| record.text("status"));
     Ok(status.unwrap_or(DISABLED).to_owned())
 }
@@ -220,7 +220,7 @@ pub(crate) fn voted(tx: &mut Tx, table: &str, key: &str) -> Result<String> {
 // consent by enabling it again. Logging and telemetry are set by vote.
 
 pub(crate) const EXECUTION_STATUS: StatusTable =
-    StatusTable { table: EXECUTION_CONSENT, field: "serializedMemberToStatusMap" };
+    StatusTable { table: Table::new(EXECUTION_CONSENT), field: "serializedMemberToStatusMap" };
 
 /// Requires that there is consent to execute the contract and that its terms allow key releases, and returns those
 /// terms. Throughout this module, `clock` is the node's clock in milliseconds since the Unix epoch.
@@ -228,7 +228,7 @@ pub(crate) const EXECUTION_STATUS: StatusTable =
 /// # Errors
 /// 403 `ContractNotAccepted`, `ContractDisabled`, `ContractEnded` or `PartyMissing`; 503 `RecoveryNotConfirmed`.
 pub(crate) fn require_consent(tx: &mut Tx, contract: &str, clock: u64) -> Result<Lineage> {
-    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+    if !tx.has(ACCEPTED_CONTRACTS, contract) {
         return Err(ApiError::forbidden(NOT_ACCEPTED.0, NOT_ACCEPTED.1));
     }
     let lineage = Lineage::read(tx, contract)?;
@@ -274,7 +274,7 @@ pub(crate) fn has_withdrawn(tx: &mut Tx, contract: &str, member: &str) -> Result
 /// # Errors
 /// 500 if a record is invalid.
 pub(crate) fn consent_status(tx: &mut Tx, contract: &str, option: &str, clock: u64) -> Result<OptionStatus> {
-    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+    if !tx.has(ACCEPTED_CONTRACTS, contract) {
         return Ok(OptionStatus::disabled(NOT_ACCEPTED.0, NOT_ACCEPTED.1));
     }
     if option != EXECUTION {
@@ -290,9 +290,9 @@ pub(crate) fn consent_status(tx: &mut Tx, contract: &str, option: &str, clock: u
 /// Returns the transaction that last changed the status of an option.
 pub(crate) fn last_consent_change(tx: &mut Tx, contract: &str, option: &str) -> Option<TxId> {
     if option == EXECUTION {
-        return tx.written(EXECUTION_STATUS.table, contract.as_bytes());
+        return EXECUTION_STATUS.table.written(tx, contract);
     }
-    tx.written(&voted_table(option), contract.as_bytes())
+    tx.written(&voted_table(option), contract)
 }
 
 /// Grants or withdraws a principal's consent to execute a contract.
@@ -388,7 +388,7 @@ mod tests {
 
     use super::*;
 
-    const TABLE: StatusTable = StatusTable { table: "public:t", field: "serialized" };
+    const TABLE: StatusTable = StatusTable { table: Table::new("public:t"), field: "serialized" };
 
     fn principal(kind: PrincipalKind) -> Principal {
         Principal { kind, id: "a".into() }

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use handler::{Caller, Input, Output, Result};
-use kv::Tx;
+use kv::{Tx, lossy};
 use protocol::{SecretId, parties_in};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -17,10 +17,8 @@ use crate::{
     authorisation::{Principal, PrincipalKind, authorise},
     drafts::{self, USER_DOCUMENT},
     option_status,
-    records::{self, ACCEPTED_CONTRACTS, DocumentRecord, RawObject, TermsRecord},
-    runtime_options, secrets,
-    terms::{self, CONTRACT_TERMS},
-    unconfirmed_members,
+    records::{ACCEPTED_CONTRACTS, DocumentRecord, RawObject, TERMS, TermsRecord},
+    runtime_options, secrets, terms, unconfirmed_members,
 };
 
 /// The caller's consents and secrets.
@@ -79,7 +77,7 @@ fn contract_consents(tx: &mut Tx, member: &str) -> BTreeSet<Permission> {
     for contract in drafts::ids(tx, ACCEPTED_CONTRACTS) {
         // Read only the parties from the contract's terms, without validating the rest. A contract whose consent status
         // cannot be read is listed, and that must not include contracts between other members.
-        let record = records::get(tx, CONTRACT_TERMS, contract.as_bytes()).ok().flatten();
+        let record = TERMS.get(tx, &contract).ok().flatten();
         let parties = record.as_ref().and_then(|record| parties_in(TermsRecord::new(record).terms?));
         let is_party = parties.is_none_or(|parties| parties.iter().any(|party| party == member));
         if is_party && option_status::member_consents(tx, &contract, member).unwrap_or(true) {
@@ -91,12 +89,12 @@ fn contract_consents(tx: &mut Tx, member: &str) -> BTreeSet<Permission> {
 
 fn document_consents(tx: &mut Tx, me: &Principal) -> BTreeSet<Permission> {
     let mut permissions = BTreeSet::new();
-    for (id, record) in tx.entries(USER_DOCUMENT.accepted) {
+    for (id, record) in tx.entries(USER_DOCUMENT.accepted.name) {
         // Skip a document whose record is not a JSON object. It has no approvers, and no clean room can use it.
-        let Ok(record) = RawObject::read(USER_DOCUMENT.accepted, &record) else {
+        let Ok(record) = RawObject::read(USER_DOCUMENT.accepted.name, &record) else {
             continue;
         };
-        let id = records::lossy(&id);
+        let id = lossy(&id);
         let accepted = json!({ "contractId": record.get("contractId"), "approvers": record.get("approvers") });
         if runtime_options::approver_consents(tx, &id, &accepted, me) {
             let contract = DocumentRecord::new(&accepted).contract_id.unwrap_or_default();
@@ -129,7 +127,10 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::testing::{body, commit, input, member, world};
+    use crate::{
+        terms::CONTRACT_TERMS,
+        testing::{body, commit, input, member, world},
+    };
 
     fn response(tx: Tx) -> Value {
         body(&list_permissions(&mut commit(tx), &member("active"), &input("", "", "", b"")).unwrap())
@@ -148,7 +149,7 @@ mod tests {
     fn accept_document(tx: &mut Tx, id: &str, contract: &str, approver: &str) {
         let approvers = json!([{ "approverId": approver, "approverIdType": "member" }]);
         let record = json!({ "contractId": contract, "data": 1, "approvers": approvers });
-        tx.put(USER_DOCUMENT.accepted, id.to_owned(), record.to_string());
+        tx.put(USER_DOCUMENT.accepted.name, id.to_owned(), record.to_string());
     }
 
     #[test]
@@ -156,7 +157,7 @@ mod tests {
         let mut tx = world();
         accept_contract(&mut tx, ".hid", &json!({}));
         accept_document(&mut tx, "d=1", ".hid", "active");
-        tx.put(&secrets::table("no%20draft"), "active_k=1", "{}");
+        tx.put(&secrets::table("no%20draft").name, "active_k=1", "{}");
         let expected = [".hid contract .hid", ".hid document d=1", "no%20draft secret k=1"];
         assert_eq!(listed(tx), expected);
     }
@@ -168,9 +169,9 @@ mod tests {
         let unknown_terms = json!({ "terms": { "parties": ["other"], "unknown": 1 } });
         accept_contract(&mut tx, "theirs", &unknown_terms);
         accept_document(&mut tx, "of-other", "theirs", "other");
-        tx.put(USER_DOCUMENT.accepted, "damaged", "[");
-        tx.put(USER_DOCUMENT.drafts, "draft", "[");
-        tx.put(&secrets::table("mine"), "other_key", "{}");
+        tx.put(USER_DOCUMENT.accepted.name, "damaged", "[");
+        tx.put(USER_DOCUMENT.drafts.name, "draft", "[");
+        tx.put(&secrets::table("mine").name, "other_key", "{}");
         assert_eq!(listed(tx), ["mine contract mine"]);
     }
 
@@ -189,7 +190,7 @@ mod tests {
         accept_contract(&mut tx, "old", &json!({ "replacedBy": "new" }));
         accept_contract(&mut tx, "new", &json!({ "terms": { "replaces": "old" } }));
         accept_document(&mut tx, "d", "new", "active");
-        tx.put(&secrets::table("old"), "active_key", "{}");
+        tx.put(&secrets::table("old").name, "active_key", "{}");
         option_status::set_execution_consent(&mut tx, "old", member("active").principal(), false).unwrap();
         let mut request = input("documentId", "d", "", b"");
         request.params.push(("option", "execution".into()));

@@ -18,7 +18,7 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::hmac_sha256;
 use handler::{ApiError, Caller, Input, List, Output, Result};
-use kv::{State, Tx};
+use kv::{State, Tx, lossy};
 use protocol::{action_names, actions_in, codes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -27,8 +27,8 @@ use serde_json::{Value, json};
 use crate::{
     proposals,
     records::{
-        self, ACCEPTANCES, FINALIZED, INVITATIONS, JsonFields, OPEN_PROPOSALS, PROPOSALS, USER_IDENTITIES, invalid,
-        invitation_claims,
+        self, ACCEPTANCES, FINALIZED, IDENTITIES, INVITATIONS, JsonFields, OPEN_PROPOSALS, PROPOSAL_BODIES, PROPOSALS,
+        USER_IDENTITIES, invalid, invitation_claims,
     },
 };
 
@@ -58,7 +58,7 @@ struct SaltedValue {
 impl SaltedValue {
     /// Looks up the stored value and salt for a digest.
     fn find(tx: &mut Tx, digest: &str) -> Result<Option<Self>> {
-        let Some(record) = tx.get(PEOPLE, digest.as_bytes()) else {
+        let Some(record) = tx.get(PEOPLE, digest) else {
             return Ok(None);
         };
         // Discard the parser's error message, which could quote personal data from the record.
@@ -123,7 +123,7 @@ pub struct PersonalValue {
 pub fn get_proposal_personal_data(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<List<PersonalValue>>> {
     let id = input.param("proposalId");
     let unknown = || ApiError::not_found(codes::PROPOSAL_NOT_FOUND, format!("Could not find proposal {id}."));
-    let proposal = records::parse(PROPOSALS, &tx.get(PROPOSALS, id.as_bytes()).ok_or_else(unknown)?)?;
+    let proposal = PROPOSAL_BODIES.get(tx, id)?.ok_or_else(unknown)?;
     let mut values = BTreeMap::new();
     for (_, digest) in personal_fields(&proposal) {
         if let Some(SaltedValue { salt, value }) = SaltedValue::find(tx, digest)? {
@@ -235,7 +235,7 @@ pub fn forget_unused(tx: &mut Tx) -> Result<Output> {
     if !stored.is_empty() {
         let used = digests_in_use(tx)?;
         for (digest, _) in stored {
-            if !used.contains(&records::lossy(&digest)) {
+            if !used.contains(&lossy(&digest)) {
                 tx.remove(PEOPLE, digest);
             }
         }
@@ -251,19 +251,18 @@ fn digests_in_use(tx: &mut Tx) -> Result<BTreeSet<String>> {
     let mut answered = BTreeSet::new();
     for (id, record) in tx.entries(USER_IDENTITIES) {
         add(&record);
-        let record = records::parse(USER_IDENTITIES, &record)?;
+        let record = IDENTITIES.parse(&record)?;
         answered.extend(record.text("invitationId").map(str::to_owned));
-        users.insert(records::lossy(&id));
+        users.insert(lossy(&id));
     }
-    for (id, _) in tx.entries(INVITATIONS) {
-        let id = records::lossy(&id);
-        let accepted = records::get(tx, ACCEPTANCES, id.as_bytes())?;
+    for id in tx.text_keys(INVITATIONS.name) {
+        let accepted = ACCEPTANCES.get(tx, &id)?;
         let accepted_by = accepted.as_ref().and_then(|accepted| accepted.pointer("/userInfo/userId")?.as_str());
         let has_user = answered.contains(&id) || accepted_by.is_some_and(|user| users.contains(user));
         // If the user who accepted an invitation has been removed, the invitation remains only to record that it was
         // finalised. Its personal values then no longer count as in use.
-        if has_user || !tx.has(FINALIZED, id.as_bytes()) {
-            tx.entries(&invitation_claims(&id)).iter().for_each(|(_, values)| add(values));
+        if has_user || !tx.has(FINALIZED, &id) {
+            tx.entries(&invitation_claims(&id).name).iter().for_each(|(_, values)| add(values));
         }
     }
     Ok(used)

@@ -5,14 +5,14 @@ use kv::Tx;
 use protocol::{Principal, PrincipalKind, SecretId};
 use serde_json::Value;
 
-use crate::records::{self, MEMBERS_INFO, MemberRecord, USER_IDENTITIES, USERS_CERTS, invalid};
+use crate::records::{self, IDENTITIES, MEMBERS, MemberRecord, USERS_CERTS, invalid};
 
 /// Returns whether `principal` is still a registered member or user. Removed principals cannot vote (D14).
 pub(crate) fn is_registered(tx: &mut Tx, principal: &Principal) -> bool {
     let id = principal.id.as_bytes();
     match principal.kind {
-        PrincipalKind::Member => tx.has(MEMBERS_INFO, id),
-        PrincipalKind::User => tx.has(USERS_CERTS, id) || tx.has(USER_IDENTITIES, id),
+        PrincipalKind::Member => MEMBERS.has(tx, id),
+        PrincipalKind::User => tx.has(USERS_CERTS, id) || IDENTITIES.has(tx, id),
     }
 }
 
@@ -47,12 +47,12 @@ pub(crate) fn stored_approvers(record: &Value) -> Result<Vec<Principal>> {
 
 /// Returns whether `member` exists and is not an operator, so that its vote counts.
 pub(crate) fn is_voting_member(tx: &mut Tx, member: &str) -> Result<bool> {
-    let info = records::get(tx, MEMBERS_INFO, member.as_bytes())?;
+    let info = MEMBERS.get(tx, member)?;
     Ok(info.is_some_and(|info| MemberRecord::new(&info).member_data.is_none_or(protocol::is_counted)))
 }
 
 pub(crate) fn is_active_voting_member(tx: &mut Tx, member: &str) -> Result<bool> {
-    let info = records::get(tx, MEMBERS_INFO, member.as_bytes())?.unwrap_or_default();
+    let info = MEMBERS.get_or_default(tx, member)?;
     Ok(MemberRecord::new(&info).is_active() && is_voting_member(tx, member)?)
 }
 

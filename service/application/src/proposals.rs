@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use handler::{Caller, Input, Output, ResponseSchema, Result};
-use kv::Tx;
+use kv::{Tx, lossy};
 use protocol::action_names;
 use schemars::JsonSchema;
 use serde_json::{Value, json};
@@ -13,7 +13,9 @@ use serde_json::{Value, json};
 use crate::{
     authorisation::authorise,
     history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode_url_component, respond_page},
-    records::{self, JsonFields, OPEN_PROPOSALS, PROPOSALS, PROPOSALS_INFO, ProposalRecord},
+    records::{
+        JsonFields, OPEN_PROPOSALS, PROPOSAL_BODIES, PROPOSAL_STATES, PROPOSALS, PROPOSALS_INFO, ProposalRecord,
+    },
 };
 
 /// Describes a proposal action that accepts a contract or document: the action's name, and the names of its ID and
@@ -77,7 +79,7 @@ pub(crate) struct OpenProposal {
 pub(crate) fn open_without_ballot(tx: &mut Tx, member: &str) -> Result<Vec<OpenProposal>> {
     let mut found = Vec::new();
     for (id, _) in tx.entries(OPEN_PROPOSALS) {
-        let Some(info) = records::get(tx, PROPOSALS_INFO, &id)? else {
+        let Some(info) = PROPOSAL_STATES.get(tx, &id)? else {
             continue;
         };
         let info = ProposalRecord::new(&info);
@@ -85,13 +87,13 @@ pub(crate) fn open_without_ballot(tx: &mut Tx, member: &str) -> Result<Vec<OpenP
         if has_voted || !info.is_open() {
             continue;
         }
-        let mut proposal = records::get(tx, PROPOSALS, &id)?.unwrap_or_default();
+        let mut proposal = PROPOSAL_BODIES.get_or_default(tx, &id)?;
         let actions = match proposal.get_mut("actions").map(Value::take) {
             Some(Value::Array(actions)) => actions,
             _ => Vec::new(),
         };
         let proposer = info.proposer_id.unwrap_or_default().to_owned();
-        found.push(OpenProposal { id: records::lossy(&id), proposer, actions });
+        found.push(OpenProposal { id: lossy(&id), proposer, actions });
     }
     Ok(found)
 }
@@ -118,8 +120,8 @@ pub(crate) fn open_actions(tx: &mut Tx, name: &str) -> Result<Vec<(String, Value
             continue;
         };
         if is_open(tx, &id)? {
-            let proposal = records::parse(PROPOSALS, &text)?;
-            found.extend(actions(proposal, name).map(|args| (records::lossy(&id), args)));
+            let proposal = PROPOSAL_BODIES.parse(&text)?;
+            found.extend(actions(proposal, name).map(|args| (lossy(&id), args)));
         }
     }
     Ok(found)
@@ -139,7 +141,7 @@ fn text(args: &Value, name: &str) -> Option<String> {
 /// Returns whether a proposal is Open according to its own record, rather than the index of open proposals, which can
 /// be stale.
 pub(crate) fn is_open(tx: &mut Tx, proposal_id: &[u8]) -> Result<bool> {
-    let record = records::get(tx, PROPOSALS_INFO, proposal_id)?;
+    let record = PROPOSAL_STATES.get(tx, proposal_id)?;
     Ok(record.is_some_and(|record| ProposalRecord::new(&record).is_open()))
 }
 
@@ -194,7 +196,7 @@ fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistor
 }
 
 fn entry(input: &Input, write: &Write) -> Result<Value> {
-    let record = records::parse(PROPOSALS_INFO, &write.value)?;
+    let record = PROPOSAL_STATES.parse(&write.value)?;
     let id = input.param("proposalId");
     Ok(json!({ "seqno": write.seqno, "proposalId": id, "proposalState": ProposalRecord::new(&record).state }))
 }

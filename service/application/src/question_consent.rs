@@ -22,7 +22,7 @@ use crate::{
     languages::{PEOPLE_1, PEOPLE_2, PEOPLE_3},
     principal::stored_approvers,
     question_record::QuestionRecord,
-    records::{self, DocumentRecord},
+    records::DocumentRecord,
     runtime_options::require_document_consent,
     secrets,
     table_documents::table_key_name,
@@ -107,7 +107,7 @@ impl QuestionTable {
     /// Reads the data table `name`, if the contract has such a table.
     fn find(tx: &mut Tx, contract: &str, name: &str, analysis: &ApprovedAnalysis) -> Result<Option<Self>> {
         let id = document_id(contract, name, 1);
-        let document = records::get(tx, USER_DOCUMENT.accepted, id.as_bytes())?.unwrap_or_default();
+        let document = USER_DOCUMENT.accepted.get_or_default(tx, &id)?;
         let Some(key_name) = table_key_name(&document).filter(|_| DocumentRecord::new(&document).belongs_to(contract))
         else {
             return Ok(None);
@@ -118,7 +118,7 @@ impl QuestionTable {
         let mut owners = stored_approvers(&document)?;
         let mut documents = vec![id];
         for id in (2..=MAX_VERSIONS).map(|version| document_id(contract, name, version)) {
-            let Some(wider) = records::get(tx, USER_DOCUMENT.accepted, id.as_bytes())? else {
+            let Some(wider) = USER_DOCUMENT.accepted.get(tx, &id)? else {
                 break;
             };
             let is_table = DocumentRecord::new(&wider).belongs_to(contract) && wider.pointer("/data/table").is_some();

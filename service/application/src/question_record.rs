@@ -5,17 +5,17 @@ pub(crate) mod lease;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Digest, sha256};
-use handler::{ApiError, Result, to_js_text};
+use handler::{ApiError, Result, Table};
 use kv::{Tx, TxId};
 use protocol::{Reason, codes, jobs::GroupProgress};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use crate::{
     analyses::{AnalysisAvailability, job_of},
     charges::QuestionRun,
-    records::{self, QUESTIONS},
+    records::QUESTIONS,
     signed_question::SignedQuestion,
     terms::Moment,
     uptime::Instant,
@@ -211,17 +211,12 @@ impl QuestionRecord {
         QuestionRun { question: id, document: &self.analysis, parameters: &self.parameters }
     }
 
-    pub(crate) fn parse(table: &str, bytes: &[u8]) -> Result<Self> {
-        serde_json::from_slice(bytes).map_err(|why| records::invalid_record(table, why))
-    }
-
     /// Reads a question, or returns `None` if it does not exist.
     ///
     /// # Errors
     /// 500 if the record is invalid.
     pub(crate) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<Self>> {
-        let table = table(contract);
-        tx.get(&table, id.as_bytes()).map(|bytes| Self::parse(&table, &bytes)).transpose()
+        table(contract).get(tx, id)
     }
 
     /// Reads a question that must exist.
@@ -252,14 +247,15 @@ impl QuestionRecord {
 
     /// Returns the transaction that last changed the question.
     pub(crate) fn written(tx: &mut Tx, contract: &str, id: &str) -> Option<TxId> {
-        tx.written(&table(contract), id.as_bytes())
+        table(contract).written(tx, id)
     }
 
     /// Stores the question's record and returns the record's SHA-256.
     pub(crate) fn write(&self, tx: &mut Tx, contract: &str, id: &str) -> Digest {
-        let text = to_js_text(&json!(self));
+        let table = table(contract);
+        let text = table.serialise(self);
         let digest = sha256(text.as_bytes());
-        tx.put(&table(contract), id.to_owned(), text);
+        tx.put(&table.name, id.to_owned(), text);
         digest
     }
 }
@@ -269,12 +265,12 @@ fn seconds_to_begin(is_job: bool) -> i64 {
 }
 
 pub(crate) fn is_asked(tx: &mut Tx, contract: &str, id: &str) -> bool {
-    tx.has(&table(contract), id.as_bytes())
+    table(contract).has(tx, id)
 }
 
 /// Returns the name of the table that holds a contract's questions.
-pub(crate) fn table(contract: &str) -> String {
-    format!("{QUESTIONS}{contract}")
+pub(crate) fn table(contract: &str) -> Table<QuestionRecord, String> {
+    Table::new(format!("{QUESTIONS}{contract}"))
 }
 
 /// A question and its current status.

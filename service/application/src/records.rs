@@ -1,4 +1,4 @@
-//! Table names, and helpers for JSON records in tables and for request and response bodies.
+//! Shared tables and their names, and helpers for JSON records and for request and response bodies.
 
 mod contracts;
 mod governance;
@@ -6,8 +6,9 @@ mod governance;
 use std::{borrow::Cow, collections::BTreeMap, fmt::Display};
 
 use bytes::Bytes;
-use handler::{ApiError, Input, Output, Result, StoredJson, is_truthy};
-use kv::{Tx, TxId};
+use handler::{ApiError, Input, InvalidRecord, Output, Result, StoredJson, Table, is_truthy};
+use kv::{Tx, TxId, lossy};
+use ledger::tables;
 pub(crate) use ledger::tables::{
     CONSTITUTION, COSE_HISTORY, MEMBERS_ACKS, MEMBERS_CERTS, MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, USERS_CERTS,
     USERS_INFO,
@@ -66,13 +67,13 @@ pub const SEATS: &str = "public:cgs.seats-";
 pub const USER_IDENTITIES: &str = "public:ccf.gov.user_identities";
 
 /// Maps an invitation ID to `{accountType}`.
-pub(crate) const INVITATIONS: &str = "public:ccf.gov.user_invitations";
+pub(crate) const INVITATIONS: Table = Table::new("public:ccf.gov.user_invitations");
 
 /// The IDs of the invitations that have been finalised into user identities.
 pub(crate) const FINALIZED: &str = "public:ccf.gov.accepted_user_invitations";
 
 /// Maps the ID of an accepted invitation to `{status, userInfo}`.
-pub(crate) const ACCEPTANCES: &str = "public:user_invitations_info";
+pub(crate) const ACCEPTANCES: Table = Table::new("public:user_invitations_info");
 
 /// Table of usage counters.
 ///
@@ -81,25 +82,33 @@ pub(crate) const ACCEPTANCES: &str = "public:user_invitations_info";
 /// - For a contract and budget, the amount charged so far: `{spent}`, in thousandths.
 pub const BUDGETS: &str = "public:cgs.budgets";
 
-/// Returns the name of the table that maps each of an invitation's claims to its allowed values.
-pub(crate) fn invitation_claims(id: &str) -> String {
-    format!("{INVITATIONS}-{id}")
-}
+/// Maps a member ID to its [`MemberRecord`].
+pub(crate) const MEMBERS: Table = Table::new(MEMBERS_INFO);
 
-/// Reads and parses the JSON record stored under `key`.
-///
-/// # Errors
-/// 500 if the value is not JSON.
-pub(crate) fn get(tx: &mut Tx, table: &str, key: &[u8]) -> Result<Option<Value>> {
-    tx.get(table, key).map(|bytes| parse(table, &bytes)).transpose()
-}
+/// Holds the [`ServiceRecord`].
+pub(crate) const SERVICE: Table = Table::new(tables::SERVICE_INFO);
 
-/// Parses a table value as JSON.
-///
-/// # Errors
-/// 500 if the value is not JSON. This is an internal error because only the service writes these tables.
-pub(crate) fn parse(table: &str, bytes: &Bytes) -> Result<Value> {
-    serde_json::from_slice(bytes).map_err(|why| invalid_record(table, why))
+/// Maps a governance proposal's ID to its actions.
+pub(crate) const PROPOSAL_BODIES: Table = Table::new(PROPOSALS);
+
+/// Maps a governance proposal's ID to its [`ProposalRecord`].
+pub(crate) const PROPOSAL_STATES: Table = Table::new(PROPOSALS_INFO);
+
+/// Maps a recovery's number to its [`RecoveryRecord`].
+pub(crate) const RECOVERY_RECORDS: Table = Table::new(protocol::tables::RECOVERIES);
+
+/// Maps an accepted contract's ID to its [`TermsRecord`].
+pub(crate) const TERMS: Table = Table::new(protocol::tables::CONTRACT_TERMS);
+
+/// The records of [`USER_IDENTITIES`].
+pub(crate) const IDENTITIES: Table = Table::new(USER_IDENTITIES);
+
+/// The records of [`BUDGETS`].
+pub(crate) const USAGE: Table = Table::new(BUDGETS);
+
+/// Returns the table that maps each of an invitation's claims to its allowed values.
+pub(crate) fn invitation_claims(id: &str) -> Table<Value, String> {
+    Table::new(format!("{}-{id}", INVITATIONS.name))
 }
 
 /// Moves a required string field out of a record. The string may be secret, so it is not copied.
@@ -113,14 +122,14 @@ pub(crate) fn take_text(record: &mut Value, table: &str, name: &str) -> Result<S
     }
 }
 
-/// Builds the 500 error for a record that the service could not have written.
+/// Builds the 500 error for a record that the service could not have written. [`Table::invalid`] builds the same error.
 pub(crate) fn invalid_record(table: &str, why: impl Display) -> ApiError {
-    ApiError::internal(format!("invalid record in {table}: {why}"))
+    InvalidRecord { table, why: why.to_string() }.into()
 }
 
 /// Returns a record's version, which is the ID of the transaction that last wrote it.
-pub(crate) fn version(tx: &mut Tx, table: &str, id: &str) -> Option<String> {
-    tx.written(table, id.as_bytes()).map(|written| written.to_string())
+pub(crate) fn version(tx: &mut Tx, table: &Table, id: &str) -> Option<String> {
+    table.written(tx, id).map(|written| written.to_string())
 }
 
 /// Returns the latest transaction that wrote one of a table's current records.
@@ -141,11 +150,6 @@ pub(crate) fn keys_with_prefix(tx: &mut Tx, table: &str, prefix: &str) -> Vec<St
         last = key;
     }
     keys
-}
-
-/// Decodes a table key or a plain text value as UTF-8, replacing invalid sequences.
-pub(crate) fn lossy(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }
 
 /// Encodes two strings as a collision-free key: the length of `first` as four big-endian bytes, followed by both

@@ -2,12 +2,12 @@
 //! records the proofs.
 
 use crypto::{Certificate, sha256};
-use handler::Result;
+use handler::{Result, Table};
 use kv::{Tx, UNIT_KEY};
 use ledger::{shares::RecoveryShares, tables};
 use protocol::{Rehearsal, tables::RECOVERY_REHEARSALS};
 
-use crate::records::{self, ServiceRecord};
+use crate::records::{self, SERVICE, ServiceRecord};
 
 /// Time after a member's last recovery drill at which it is reminded, in seconds (about eleven months).
 const REMIND_AFTER: i64 = 335 * 86_400;
@@ -18,12 +18,11 @@ const FIRST_REMINDER_AFTER: i64 = 30 * 86_400;
 
 /// Returns when a member last proved that its current key decrypts its recovery share, in seconds since the Unix epoch.
 fn last_drill_time(tx: &mut Tx, member: &str) -> Result<Option<i64>> {
-    let Some(record) = tx.get(RECOVERY_REHEARSALS, member.as_bytes()) else {
+    let Some(rehearsal) = Table::<Rehearsal>::new(RECOVERY_REHEARSALS).get(tx, member)? else {
         return Ok(None);
     };
-    let rehearsal: Rehearsal =
-        serde_json::from_slice(&record).map_err(|why| records::invalid_record(RECOVERY_REHEARSALS, why))?;
-    let key = tx.get(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member.as_bytes());
+
+    let key = tx.get(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member);
     let is_valid = key.is_some_and(|key| rehearsal.proves(&hex::encode(sha256(&key))));
     Ok(is_valid.then_some(rehearsal.at))
 }
@@ -40,7 +39,7 @@ pub(crate) fn is_due(tx: &mut Tx, member: &str, now: i64) -> Result<bool> {
     if let Some(last) = last_drill_time(tx, member)? {
         return Ok(now > last.saturating_add(REMIND_AFTER));
     }
-    let service = records::get(tx, tables::SERVICE_INFO, &UNIT_KEY)?;
+    let service = SERVICE.single(tx)?;
     let certificate = service.as_ref().and_then(|service| ServiceRecord::new(service).certificate);
     let began = certificate.and_then(|pem| Some(Certificate::from_pem(pem).ok()?.not_before()));
     Ok(began.is_some_and(|began| now > began.saturating_add(FIRST_REMINDER_AFTER)))

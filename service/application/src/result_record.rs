@@ -3,7 +3,7 @@
 pub(crate) mod index;
 
 use crypto::{Digest, sha256};
-use handler::{ApiError, Result, to_js_text};
+use handler::{ApiError, Result, Table, to_js_text};
 use kv::Tx;
 use protocol::codes;
 use schemars::JsonSchema;
@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::{
     authorisation::Principal,
-    records::{self, RESULT_STEPS, RESULTS},
+    records::{RESULT_STEPS, RESULTS},
     terms::Moment,
 };
 
@@ -76,8 +76,7 @@ impl ResultRecord {
     /// # Errors
     /// 500 if the record is invalid.
     pub(crate) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<Self>> {
-        let table = table(contract);
-        tx.get(&table, id.as_bytes()).map(|bytes| Self::parse(&table, &bytes)).transpose()
+        table(contract).get(tx, id)
     }
 
     /// Reads the record of a result that must exist.
@@ -91,12 +90,8 @@ impl ResultRecord {
         Self::find(tx, contract, id)?.ok_or_else(missing)
     }
 
-    pub(crate) fn parse(table: &str, bytes: &[u8]) -> Result<Self> {
-        serde_json::from_slice(bytes).map_err(|why| records::invalid_record(table, why))
-    }
-
     pub(crate) fn write(&self, tx: &mut Tx, contract: &str, id: &str) {
-        tx.put(&table(contract), id.to_owned(), to_js_text(&json!(self)));
+        table(contract).put(tx, id, self);
     }
 
     pub(crate) fn approvals(&self) -> impl Iterator<Item = &str> {
@@ -106,8 +101,8 @@ impl ResultRecord {
 }
 
 /// Returns the name of the public table for a contract's results.
-pub(crate) fn table(contract: &str) -> String {
-    format!("{RESULTS}{contract}")
+pub(crate) fn table(contract: &str) -> Table<ResultRecord, String> {
+    Table::new(format!("{RESULTS}{contract}"))
 }
 
 /// The kind of step in a result's lifecycle.

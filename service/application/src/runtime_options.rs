@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use handler::{ApiError, Caller, Input, Output, Result};
+use handler::{ApiError, Caller, Input, Output, Result, Table};
 use kv::Tx;
 use protocol::{
     codes,
@@ -19,7 +19,7 @@ use crate::{
     drafts::USER_DOCUMENT,
     option_status::{self, EXECUTION, NOT_ACCEPTED, OptionStatus, StatusMap, StatusTable},
     principal::stored_approvers,
-    records::{self, ACCEPTED_CONTRACTS, DocumentRecord},
+    records::{ACCEPTED_CONTRACTS, DocumentRecord},
     signed_consent::{self, SignedConsent},
     terms::{self, EffectiveTerms, departures},
     unconfirmed_members,
@@ -87,7 +87,7 @@ fn set_contract_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
             format!("The option value {option} is invalid. Use proposals for options other than 'execution'.");
         return Err(ApiError::bad_request(codes::INVALID_OPTION, message));
     }
-    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+    if !tx.has(ACCEPTED_CONTRACTS, contract) {
         return Err(ApiError::bad_request(NOT_ACCEPTED.0, NOT_ACCEPTED.1));
     }
     check_terms(tx, contract, caller)?;
@@ -200,7 +200,8 @@ pub fn get_service_option(tx: &mut Tx, caller: &Caller, input: &Input) -> Result
 
 // User document options, which any of the document's approvers can disable.
 
-const OPTION_STATUS: StatusTable = StatusTable { table: DOCUMENT_CONSENT, field: "serializedApproverToStatusMap" };
+const OPTION_STATUS: StatusTable =
+    StatusTable { table: Table::new(DOCUMENT_CONSENT), field: "serializedApproverToStatusMap" };
 
 /// `POST /app/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/status`: returns a document
 /// option's status to a clean room, member or user. Reporting consent to a clean room is recorded in the ledger (D33).
@@ -223,7 +224,7 @@ pub fn get_document_option(
     let Some(request) = verified.filter(|_| status.is_enabled()) else {
         return Ok(output.into());
     };
-    let last_change = tx.written(OPTION_STATUS.table, document_key(document, option).as_bytes());
+    let last_change = OPTION_STATUS.table.written(tx, &document_key(document, option));
     let id = format!("{document}/{option}");
     let item = ReleasedItem { kind: "document-consent", id: &id, statements: &[], content: "" };
     Ok(report_consent(tx, context, &request, item, last_change, output)?)
@@ -234,7 +235,7 @@ pub fn get_document_option(
 fn requested_contract(tx: &mut Tx, input: &Input, document: &str) -> Result<String> {
     match input.param("contractId") {
         "" => {
-            let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
+            let accepted = USER_DOCUMENT.accepted.get_or_default(tx, document)?;
             Ok(contract_of(&accepted).to_owned())
         }
         contract => Ok(contract.to_owned()),
@@ -246,7 +247,7 @@ fn contract_of(accepted: &Value) -> &str {
 }
 
 fn document_status(tx: &mut Tx, input: &Input, document: &str, option: &str) -> Result<OptionStatus> {
-    let Some(accepted) = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())? else {
+    let Some(accepted) = USER_DOCUMENT.accepted.get(tx, document)? else {
         return Ok(OptionStatus::disabled(codes::USER_DOCUMENT_NOT_ACCEPTED, &not_accepted(document)));
     };
     check_option(option)?;
@@ -265,7 +266,7 @@ fn document_status(tx: &mut Tx, input: &Input, document: &str, option: &str) -> 
 /// 403 `UserDocumentNotAccepted` or `UserDocumentRuntimeOptionDisabled`, 400 `ContractIdMismatch`, 503
 /// `ServiceResuming`.
 pub(crate) fn require_document_consent(tx: &mut Tx, contract: &str, document: &str) -> Result<Value> {
-    let Some(accepted) = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())? else {
+    let Some(accepted) = USER_DOCUMENT.accepted.get(tx, document)? else {
         return Err(ApiError::forbidden(codes::USER_DOCUMENT_NOT_ACCEPTED, not_accepted(document)));
     };
     check_contract(contract, &accepted)?;
@@ -360,7 +361,7 @@ fn set_document_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
     authorise_write(tx, caller)?;
     let document = input.param("documentId");
     let option = input.param("option");
-    let Some(accepted) = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())? else {
+    let Some(accepted) = USER_DOCUMENT.accepted.get(tx, document)? else {
         return Err(ApiError::bad_request(codes::USER_DOCUMENT_NOT_ACCEPTED, not_accepted(document)));
     };
     let successors = EffectiveTerms::read(tx, contract_of(&accepted))?.former_parties;

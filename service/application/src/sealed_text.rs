@@ -19,7 +19,7 @@ use crate::{
     deposit_request::{DepositRequest, check_custody},
     drafts::{CONTRACT, ContractDraft},
     proposals::{self, proposed},
-    records::{self, CONTRACTS, DocumentRecord},
+    records::{self, DocumentRecord},
     signed_consent::replayed,
     terms,
     trusted_host::require_hardware,
@@ -114,7 +114,7 @@ pub fn get_text(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut Attes
         return release(tx, context, &verified, item, move || Ok(text));
     }
     authorise(tx, caller)?;
-    let draft = records::get(tx, CONTRACTS, id.as_bytes())?.ok_or_else(|| CONTRACT.not_found())?;
+    let draft = CONTRACT.drafts.get(tx, id)?.ok_or_else(|| CONTRACT.not_found())?;
     let parties = draft.pointer("/terms/parties").and_then(Value::as_array);
     let is_party = |party: &Value| *party == caller.id.as_str();
     if caller.policy != handler::CallerPolicy::MemberCert
@@ -136,7 +136,7 @@ pub fn get_text(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut Attes
 /// 400 `TextNotSealed`; 409 `ContractProposed`.
 pub(crate) fn check_draft(tx: &mut Tx, id: &str, data: &Value, terms: Option<&Value>) -> Result {
     if terms.is_some_and(is_sealed) {
-        let stored = records::get(tx, CONTRACTS, id.as_bytes())?.unwrap_or_default();
+        let stored = CONTRACT.drafts.get_or_default(tx, id)?;
         let is_kept = |name: &str, value: Option<&Value>| stored.get(name).map(to_js_text) == value.map(to_js_text);
         if is_kept("data", Some(data)) && is_kept("terms", terms) {
             return Ok(());
@@ -147,7 +147,7 @@ pub(crate) fn check_draft(tx: &mut Tx, id: &str, data: &Value, terms: Option<&Va
         );
         return Err(ApiError::bad_request(codes::TEXT_NOT_SEALED, message));
     }
-    if tx.has(TEXTS, id.as_bytes()) {
+    if tx.has(TEXTS, id) {
         check_not_proposed(tx, id)?;
         remove(tx, id);
     }
@@ -155,9 +155,7 @@ pub(crate) fn check_draft(tx: &mut Tx, id: &str, data: &Value, terms: Option<&Va
 }
 
 pub(crate) fn remove(tx: &mut Tx, id: &str) {
-    if tx.has(TEXTS, id.as_bytes()) {
-        tx.remove(TEXTS, id.to_owned());
-    }
+    tx.remove_existing(TEXTS, id);
 }
 
 /// Rejects changes to the sealed text while the members are voting on its commitment.
@@ -179,8 +177,7 @@ fn is_sealed(terms: &Value) -> bool {
 /// Reads a contract's sealed text as `{document, salt}`.
 fn read_sealed_text(tx: &mut Tx, id: &str) -> Result<Value> {
     let message = || format!("Contract '{id}' has no sealed text. To read the contract, use POST /app/contracts/{id}.");
-    let record =
-        tx.get(TEXTS, id.as_bytes()).ok_or_else(|| ApiError::not_found(codes::CONTRACT_NOT_SEALED, message()))?;
+    let record = tx.get(TEXTS, id).ok_or_else(|| ApiError::not_found(codes::CONTRACT_NOT_SEALED, message()))?;
     // Discard the parser's error message, which could quote the sealed text.
     let record: Map<String, Value> =
         serde_json::from_slice(&record).map_err(|_| records::invalid_record(TEXTS, "malformed JSON"))?;

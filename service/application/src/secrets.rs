@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::Zeroizing;
-use handler::{ApiError, Caller, CallerPolicy, Input, List, Output, Request, Result, is_truthy, to_js_text};
-use kv::Tx;
+use handler::{ApiError, Caller, CallerPolicy, Input, List, Output, Request, Result, Table, is_truthy, to_js_text};
+use kv::{Tx, lossy};
 use protocol::{
     SecretId, codes,
     consent::{ConsentAction, ConsentItem, DepositConditions},
@@ -251,15 +251,15 @@ impl SecretWrite {
     /// `CustodyChanged` or `PolicyChanged`; 503 `RekeyPending`.
     fn apply(&self, tx: &mut Tx, input: &Input, id: &str, record: &Value) -> Result {
         let contract = input.param("contractId");
-        let table = table(contract);
+        let table = table(contract).name;
         let text = to_js_text(record);
         let is_repeated = |tx: &mut Tx| {
             // Compare digests, so that timing reveals nothing about the stored value.
-            let stored = tx.get(&table, id.as_bytes()).map(|stored| crypto::sha256(&stored));
+            let stored = tx.get(&table, id).map(|stored| crypto::sha256(&stored));
             stored == Some(crypto::sha256(text.as_bytes()))
         };
         let used = self.signed.as_ref().and_then(|signed| signed.used_in(tx));
-        if used.is_some() && used == tx.written(&table, id.as_bytes()) && is_repeated(tx) {
+        if used.is_some() && used == tx.written(&table, id) && is_repeated(tx) {
             return Ok(());
         }
         let stale = self.stale_precondition(tx, input, id)?;
@@ -291,7 +291,7 @@ impl SecretWrite {
         let mut last_change = None;
         if precondition.is_given() {
             for contract in &terms::lineage(tx, input.param("contractId"))? {
-                let stored = tx.written(&table(contract), id.as_bytes());
+                let stored = table(contract).written(tx, id);
                 let deleted = Grant::Secret { contract, id }.last_withdrawal(tx);
                 last_change = last_change.max(stored).max(deleted);
             }
@@ -308,7 +308,7 @@ impl SecretWrite {
 pub(crate) fn is_deleted(tx: &mut Tx, contract: &str, id: &str) -> Result<bool> {
     let lineage = terms::lineage(tx, contract)?;
     let was_deleted = lineage.iter().any(|contract| Grant::Secret { contract, id }.last_withdrawal(tx).is_some());
-    Ok(was_deleted && !lineage.iter().any(|contract| tx.has(&table(contract), id.as_bytes())))
+    Ok(was_deleted && !lineage.iter().any(|contract| table(contract).has(tx, id)))
 }
 
 /// Returns the attributes of the secret `id` if it is already stored with `value`, under this contract or a contract
@@ -318,11 +318,11 @@ pub(crate) fn is_deleted(tx: &mut Tx, contract: &str, id: &str) -> Result<bool> 
 /// 409 `SecretExists` if the secret has a different value.
 fn attributes_of_value(tx: &mut Tx, contract: &str, id: &str, value: &str) -> Result<Option<Attributes>> {
     for contract in terms::lineage(tx, contract)? {
-        let Some(record) = records::get(tx, &table(&contract), id.as_bytes())? else {
+        let Some(record) = table(&contract).get(tx, id)? else {
             continue;
         };
         // Compare digests, so that timing reveals nothing about the stored value.
-        let stored = stored_value(&table(&contract), &record)?;
+        let stored = stored_value(&table(&contract).name, &record)?;
         if crypto::sha256(stored.as_bytes()) == crypto::sha256(value.as_bytes()) {
             return Ok(Some(Attributes::of(&record)));
         }
@@ -359,7 +359,7 @@ pub fn get_secret(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut Att
 
 /// Returns a string that identifies the stored version of a secret without revealing its value.
 pub(crate) fn version_of(tx: &mut Tx, table: &str, id: &str) -> String {
-    let version = tx.written(table, id.as_bytes()).unwrap_or_default();
+    let version = tx.written(table, id).unwrap_or_default();
     format!("{table} {version} {id}")
 }
 
@@ -372,7 +372,7 @@ pub(crate) fn version_of(tx: &mut Tx, table: &str, id: &str) -> String {
 /// `PolicyNotApproved`.
 pub(crate) fn find(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<(String, Value)> {
     let (holder, record) = locate(tx, request.contract(), id)?.ok_or_else(|| not_found(id))?;
-    let table = table(&holder);
+    let table = table(&holder).name;
     terms::check_owner(tx, &holder, &table, id)?;
     if let Some(why) = owner_obstacle(tx, id)? {
         return Err(why);
@@ -403,7 +403,7 @@ pub(crate) fn find(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<(
 /// contracts that it replaced, unless it has its own secret with the same ID.
 pub(crate) fn locate(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<(String, Value)>> {
     for contract in terms::lineage(tx, contract)? {
-        if let Some(record) = records::get(tx, &table(&contract), id.as_bytes())? {
+        if let Some(record) = table(&contract).get(tx, id)? {
             return Ok(Some((contract, record)));
         }
     }
@@ -424,7 +424,7 @@ pub(crate) fn is_withheld(tx: &mut Tx, contract: &str, id: &str) -> bool {
     let Ok(Some((holder, _))) = locate(tx, contract, id) else {
         return false;
     };
-    terms::check_owner(tx, &holder, &table(&holder), id)
+    terms::check_owner(tx, &holder, &table(&holder).name, id)
         .is_err_and(|why| [codes::NOT_PARTY, codes::OWNER_LEFT].contains(&why.code))
 }
 
@@ -456,11 +456,11 @@ pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     let mut listed = BTreeMap::new();
     for contract in terms::lineage(tx, input.param("contractId"))? {
         let table = table(&contract);
-        for (id, record) in tx.entries(&table) {
+        for (id, record) in tx.entries(&table.name) {
             // A secret hides any secret with the same ID in the contracts that were replaced.
             if let Entry::Vacant(entry) = listed.entry(id) {
-                let allows_trusted_host = Attributes::of(&records::parse(&table, &record)?).allows_trusted_host;
-                let id = records::lossy(entry.key());
+                let allows_trusted_host = Attributes::of(&table.parse(&record)?).allows_trusted_host;
+                let id = lossy(entry.key());
                 entry.insert(SecretReference::with_permission(id, allows_trusted_host));
             }
         }
@@ -482,9 +482,9 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     let mut is_found = false;
     let lineage = terms::lineage(tx, contract)?;
     for contract in &lineage {
-        let table = table(contract);
+        let table = table(contract).name;
         history::record_change(tx, contract, &id, None)?;
-        if tx.has(&table, id.as_bytes()) {
+        if tx.has(&table, &id) {
             tie::set(tx, contract, &id, None);
             tx.remove(&table, id.clone());
             is_found = true;
@@ -504,18 +504,18 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     signed_consent::record_withdrawal(tx, caller, input, item, ConsentAction::Delete);
     let by = caller.principal();
     let record = json!({ "secretId": id, "id": by.id, "idType": by.kind.name() });
-    tx.put(DELETED_SECRETS, contract.to_owned(), to_js_text(&record));
+    Table::<Value>::new(DELETED_SECRETS).put(tx, contract, &record);
     Output::from_body(&SecretReference { link, ..SecretReference::new(id) })
 }
 
 /// Returns the IDs of a contract's own secrets, excluding secrets inherited from replaced contracts.
 pub(crate) fn ids(tx: &mut Tx, contract: &str) -> BTreeSet<String> {
-    drafts::ids(tx, &table(contract))
+    drafts::ids(tx, &table(contract).name)
 }
 
 /// Returns the contract IDs under which secrets have been stored. These contracts do not have to exist (D26).
 pub(crate) fn contracts(tx: &Tx) -> Vec<String> {
-    let prefix = table("");
+    let prefix = table("").name;
     let contracts = tx.base().map_names().filter_map(|name| name.strip_prefix(&prefix));
     contracts.map(str::to_owned).collect()
 }
@@ -526,8 +526,8 @@ fn not_found(id: &str) -> ApiError {
 
 /// Returns the name of the private table for a contract's secrets. The suffix is the full contract ID and the key is
 /// the full secret ID, so secrets cannot collide (D9).
-pub(crate) fn table(contract: &str) -> String {
-    format!("secrets-{contract}")
+pub(crate) fn table(contract: &str) -> Table<Value, String> {
+    Table::new(format!("secrets-{contract}"))
 }
 
 /// Returns the owner prefix for the IDs of the caller's secrets. Token issuers choose their users' IDs, so a user ID

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use crypto::{RsaKey, Zeroizing, sha256};
-use handler::{ApiError, Caller, Output, Result, to_js_text};
+use handler::{ApiError, Caller, Output, Result, Table};
 use kv::Tx;
 use protocol::codes;
 use schemars::JsonSchema;
@@ -24,7 +24,7 @@ pub(crate) struct ServiceKey {
     /// The public table that holds the voted settings.
     pub(crate) settings: &'static str,
     /// The private table that holds the key pairs.
-    pub(crate) table: &'static str,
+    pub(crate) table: Table,
     /// Error code and message to return while the key is not enabled.
     pub(crate) not_enabled: (&'static str, &'static str),
     /// Error message to return until a key pair has been generated.
@@ -62,7 +62,7 @@ impl ServiceKey {
 
     /// Reads one of the key's voted settings.
     pub(crate) fn setting(&self, tx: &mut Tx, name: &[u8]) -> Option<String> {
-        tx.get(self.settings, name).map(|text| records::lossy(&text))
+        tx.text(self.settings, name)
     }
 
     /// Returns the current key pair, or `None` if none has been generated, or if it is compromised or withdrawn.
@@ -92,7 +92,7 @@ impl ServiceKey {
     /// # Errors
     /// 500 if the record is invalid.
     pub(crate) fn stored(&self, tx: &mut Tx) -> Result<Option<KeyPair>> {
-        let record = records::get(tx, self.table, CURRENT)?;
+        let record = self.table.get(tx, CURRENT)?;
         let pair = record.map(|record| self.parse(tx, CURRENT, record)).transpose()?;
         match pair {
             Some(pair) if !self.is_compromised(tx, &pair.request)? => Ok(Some(pair)),
@@ -120,10 +120,10 @@ impl ServiceKey {
     /// # Errors
     /// 500 if the record is invalid.
     pub(crate) fn parse(&self, tx: &mut Tx, key: &[u8], mut record: Value) -> Result<KeyPair> {
-        let written = key_age::from_record(tx, self.table, key, &record)?;
-        let mut text = |name: &str| records::take_text(&mut record, self.table, name);
+        let written = key_age::from_record(tx, self.table.name, key, &record)?;
+        let mut text = |name: &str| records::take_text(&mut record, self.table.name, name);
         Ok(KeyPair {
-            table: self.table,
+            table: self.table.name,
             written,
             kid: text("kid")?,
             request: text("reqId")?,
@@ -201,7 +201,7 @@ impl ServiceKey {
             prefix = format!("{prefix}-{}", hex::encode([a, b, c, d]));
         }
         Ok(KeyPair {
-            table: self.table,
+            table: self.table.name,
             kid: format!("{prefix}-{request}"),
             request: request.to_owned(),
             written: None,
@@ -212,8 +212,8 @@ impl ServiceKey {
 
     /// Stores `pair` as the current key pair and evicts the previous key from the cache.
     pub(crate) fn set_current(&self, tx: &mut Tx, context: &AttestedContext, pair: &KeyPair) {
-        context.caches().signing_keys.remove(self.table);
-        tx.put(self.table, CURRENT, to_js_text(&pair.record()));
+        context.caches().signing_keys.remove(self.table.name);
+        self.table.put(tx, CURRENT, &pair.record());
     }
 }
 

@@ -6,8 +6,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::Certificate;
 use handler::{ApiError, Caller, CallerPolicy, Input, Result};
-use kv::{Tx, TxId, UNIT_KEY};
-use ledger::tables::SERVICE_INFO;
+use kv::{Tx, TxId};
 use protocol::{
     consent::{ConsentAction, ConsentItem, ConsentMessage, SIGNED_CONSENT, code, service_key_digest},
     custody::has_level,
@@ -16,7 +15,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::{
-    records::{self, JsonFields, ServiceRecord},
+    records::{JsonFields, SERVICE, ServiceRecord},
     signed_message,
 };
 
@@ -106,7 +105,7 @@ impl SignedConsent {
 
     /// Returns the transaction that used this message, if any.
     pub(crate) fn used_in(&self, tx: &mut Tx) -> Option<TxId> {
-        tx.written(USED_MESSAGES, self.key().as_bytes())
+        tx.written(USED_MESSAGES, &self.key())
     }
 
     /// Stores the message. A deposit's message stays private, because it reveals the secret's name.
@@ -149,7 +148,7 @@ fn verify(tx: &mut Tx, member: &str, request: &[u8]) -> Result<ConsentMessage, S
 }
 
 fn service_key(tx: &mut Tx) -> Option<String> {
-    let service = records::get(tx, SERVICE_INFO, &UNIT_KEY).ok()??;
+    let service = SERVICE.single(tx).ok()??;
     Some(service_key_digest(&Certificate::from_pem(ServiceRecord::new(&service).certificate?).ok()?))
 }
 

@@ -36,8 +36,7 @@ pub(crate) fn decode(request: &Value, most: usize) -> Result<Vec<u8>> {
 
 /// Returns a member's PEM certificate, or an empty string if it has none.
 pub(crate) fn member_certificate(tx: &mut Tx, member: &str) -> String {
-    let certificate = tx.get(MEMBERS_CERTS, member.as_bytes());
-    certificate.map(|pem| records::lossy(&pem)).unwrap_or_default()
+    tx.text(MEMBERS_CERTS, member).unwrap_or_default()
 }
 
 /// Verifies that the holder of the PEM `certificate` signed a message of type `kind`. Returns the signed payload, or

@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Zeroizing, sha256};
-use handler::{ApiError, Caller, Input, Output, Request, Result};
+use handler::{ApiError, Caller, Input, Output, Request, Result, Table};
 use kv::Tx;
 use protocol::codes;
 use schemars::JsonSchema;
@@ -22,7 +22,7 @@ use crate::{
 
 const KEY: ServiceKey = ServiceKey {
     settings: "public:ccf.gov.signing",
-    table: "signing.signing_keys",
+    table: Table::new("signing.signing_keys"),
     not_enabled: (codes::SIGNING_NOT_ENABLED, "Signing support has not been enabled."),
     not_generated: "Propose enable_signing and generate signing key before attempting to sign. Run `cgs signing \
          enable`, then `cgs signing generate-key`.",

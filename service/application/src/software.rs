@@ -6,7 +6,7 @@
 //! blocked that version. The constitution writes the rules (`constitution/software.js`).
 
 use attestation::{Claims, EvidenceKind, did};
-use handler::{Caller, Input, List, Output, Result, to_js_text};
+use handler::{Caller, Input, List, Output, Result, Table};
 use kv::{Tx, TxId};
 pub use protocol::tables::TRANSPARENCY_LEDGERS as LEDGERS;
 use schemars::JsonSchema;
@@ -16,7 +16,7 @@ use serde_json::{Map, Value, json};
 use crate::{
     attested::matching::{self, PolicyMismatch},
     authorisation::authorise,
-    records::{self, JsonFields, RecordedRelease, invalid_record},
+    records::{JsonFields, RecordedRelease},
     terms::{self, EffectiveTerms},
 };
 
@@ -25,6 +25,9 @@ pub const RULES: &str = protocol::consent::SOFTWARE_RULES;
 
 /// Maps a contract ID to the software versions that its clean rooms have run, in order of first use.
 pub const CURRENT: &str = "public:cgs.current_software";
+
+const VERSIONS: Table = Table::new(CURRENT);
+const RULE_RECORDS: Table = Table::new(RULES);
 
 /// Maximum number of software versions remembered per contract. While new versions are on hold pending a vote, an
 /// evicted version counts as new.
@@ -159,13 +162,10 @@ pub fn get_status(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<
 pub fn list_ledgers(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<List<TrustedLedger>>> {
     authorise(tx, caller)?;
     let mut value = Vec::new();
-    for (name, record) in tx.entries(LEDGERS) {
-        let record = records::parse(LEDGERS, &record)?;
+    for (name, record) in Table::<Value>::new(LEDGERS).iter(tx) {
+        let record = record?;
         let keys = record.list("keys").iter();
-        value.push(TrustedLedger {
-            name: records::lossy(&name),
-            keys: keys.filter_map(Value::as_object).cloned().collect(),
-        });
+        value.push(TrustedLedger { name, keys: keys.filter_map(Value::as_object).cloned().collect() });
     }
     Output::from_body(&List { value })
 }
@@ -214,10 +214,10 @@ pub(crate) fn admitted_by_publisher_before(tx: &mut Tx, contract: &str, seqno: u
     let makers: Vec<String> = EvidenceKind::of_policies().filter_map(|kind| kind.release_claim("issuer")).collect();
     let is_older = |written: Option<TxId>| written.is_some_and(|written| written.seqno < seqno);
     let table = matching::policy_table(contract);
-    if makers.iter().any(|claim| is_older(tx.written(&table, claim.as_bytes()))) {
+    if makers.iter().any(|claim| is_older(tx.written(&table, claim))) {
         return Ok(true);
     }
-    if !is_older(tx.written(matching::NEXT_POLICIES, contract.as_bytes())) {
+    if !is_older(tx.written(matching::NEXT_POLICIES, contract)) {
         return Ok(false);
     }
     let next = matching::stored_next(tx, contract)?;
@@ -255,7 +255,7 @@ pub(crate) fn record_first_use(
     noted.push(SignedRelease { since: Some(since), ..release });
     let forgotten = noted.len().saturating_sub(MAX_KNOWN_VERSIONS);
     noted.drain(..forgotten);
-    tx.put(CURRENT, contract.to_owned(), to_js_text(&json!(noted)));
+    VERSIONS.put(tx, contract, &json!(noted));
     Ok(())
 }
 
@@ -267,8 +267,7 @@ pub(crate) fn record_first_use(
 pub(crate) fn recently_used_versions(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String, SignedRelease)>> {
     let from = terms::moment_from_clock(clock).0 - NEWS_SECONDS;
     let mut news = Vec::new();
-    for (earlier, _) in tx.entries(CURRENT) {
-        let earlier = records::lossy(&earlier);
+    for earlier in tx.text_keys(CURRENT) {
         // Skip a contract that cannot be read. It releases nothing, and must not hide the other contracts.
         let Ok(contract) = terms::latest(tx, &earlier) else {
             continue;
@@ -305,7 +304,7 @@ pub(crate) fn blocking_withdrawals(
     last_run: Option<&Value>,
 ) -> Result<Vec<BlockingWithdrawal>> {
     let rules = SoftwareRules::read(tx, contract)?.unwrap_or_default();
-    let is_quiet = tx.written(RULES, contract.as_bytes()) > Some(last_active);
+    let is_quiet = RULE_RECORDS.written(tx, contract) > Some(last_active);
     let last_run = last_run.and_then(ProvenSoftware::from_json);
     let earlier = rules.known.iter().filter(|_| is_quiet).cloned().map(ProvenSoftware::from);
     let running: Vec<ProvenSoftware> = last_run.iter().cloned().chain(earlier).collect();
@@ -376,9 +375,9 @@ fn known_versions(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
 
 /// Returns the software versions recorded for this contract only, excluding replaced contracts.
 fn recorded_versions(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
-    let record = records::get(tx, CURRENT, contract.as_bytes())?;
+    let record = VERSIONS.get(tx, contract)?;
     let list = record.map(Vec::deserialize).transpose();
-    list.map(Option::unwrap_or_default).map_err(|why| invalid_record(CURRENT, why))
+    list.map(Option::unwrap_or_default).map_err(|why| VERSIONS.invalid(why))
 }
 
 fn was_current(tx: &mut Tx, contract: &str, software: &ProvenSoftware) -> Result<bool> {
@@ -469,9 +468,9 @@ impl SoftwareRules {
     /// # Errors
     /// 500 if the record is invalid.
     pub(crate) fn read(tx: &mut Tx, contract: &str) -> Result<Option<Self>> {
-        let record = records::get(tx, RULES, contract.as_bytes())?;
+        let record = RULE_RECORDS.get(tx, contract)?;
         let rules = record.map(Self::deserialize).transpose();
-        let mut rules = rules.map_err(|why| invalid_record(RULES, why))?;
+        let mut rules = rules.map_err(|why| RULE_RECORDS.invalid(why))?;
         if let Some(rules) = rules.as_mut().filter(|rules| !rules.withdrawn.is_empty()) {
             rules.known = known_versions(tx, contract)?;
         }

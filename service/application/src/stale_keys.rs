@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use handler::{ApiError, Caller, Input, List, Output, Result};
-use kv::Tx;
+use kv::{Tx, lossy};
 use protocol::{
     SecretId,
     custody::{self, CustodyChain},
@@ -17,7 +17,9 @@ use serde_json::Value;
 use crate::{
     attested::{AttestedContext, HandlerError},
     authorisation::authorise,
-    ca, drafts, events,
+    ca,
+    drafts::{self, CONTRACT},
+    events,
     key_age::KeyInUse,
     key_broker, oidc,
     records::{self, ACCEPTED_CONTRACTS, CONTRACTS},
@@ -92,7 +94,7 @@ fn list_for_contract(tx: &mut Tx, chain: &CustodyChain, contract: &str, now: u64
 fn clean_room_secrets(tx: &mut Tx, lineage: &[String]) -> Result<Vec<KeyInUse>> {
     let mut ages = BTreeMap::new();
     for contract in lineage.iter().rev() {
-        let table = secrets::table(contract);
+        let table = secrets::table(contract).name;
         for id in records::keys_with_prefix(tx, &table, &SecretId::prefix(secrets::CLEAN_ROOM)) {
             let written = secrets::history::first_stored(tx, contract, &id)?;
             ages.insert(id, written);
@@ -112,11 +114,11 @@ fn add_inheriting_drafts(tx: &mut Tx, stale: &mut [StaleKey]) -> Result {
         if tx.has(ACCEPTED_CONTRACTS, &id) {
             continue;
         }
-        let draft = records::parse(CONTRACTS, &draft)?;
+        let draft = CONTRACT.drafts.parse(&draft)?;
         let replaced = draft.pointer("/terms/replaces").and_then(Value::as_str);
         let inherited = stale.iter_mut().filter(|key| is_inheritable(key));
         for key in inherited.filter(|key| key.contract.as_deref() == replaced) {
-            key.related.push(records::lossy(&id));
+            key.related.push(lossy(&id));
         }
     }
     Ok(())

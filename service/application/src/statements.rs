@@ -16,9 +16,9 @@ use std::collections::BTreeMap;
 
 use attestation::statement::Statement;
 use crypto::{Certificate, Digest, PublicKey, cose::Sign1, sha256};
-use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
-use kv::{State, Tx, TxId, UNIT_KEY};
-use ledger::tables::{PROPOSALS, PROPOSALS_INFO, SERVICE_INFO};
+use handler::{ApiError, Caller, Input, Output, Result, Table};
+use kv::{State, Tx, TxId, UNIT_KEY, lossy};
+use ledger::tables::{PROPOSALS, SERVICE_INFO};
 use protocol::{actions_in, codes, json_record};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -27,13 +27,18 @@ use serde_json::{Map, Value, value::RawValue};
 use crate::{
     authorisation::{Principal, authorise, authorise_write, require_active_member},
     history::{encode_url_component, query_number},
-    records::{self, JsonFields, MEMBERS_INFO, ProposalRecord, RawObject, add_some, lossy},
+    records::{
+        self, JsonFields, MEMBERS, PROPOSAL_BODIES, PROPOSAL_STATES, ProposalRecord, RECOVERY_RECORDS, RawObject,
+        SERVICE, add_some,
+    },
     terms::RECOVERIES,
 };
 
 /// Index of registered statements. Maps a third-party statement's digest, or a decision's proposal ID, to `{digest,
 /// issuer, subject, svn?, issuedAt?, by?, byType?}`.
 pub const STATEMENTS: &str = "public:cgs.statements";
+
+const STATEMENT_RECORDS: Table = Table::new(STATEMENTS);
 
 /// Table that holds the most recently registered statement, a COSE_Sign1 message. Older statements are in the ledger.
 pub const REGISTERED_STATEMENT: &str = "public:cgs.registered_statement";
@@ -102,7 +107,7 @@ pub fn register(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Registrat
     }
     let digest = sha256(&bytes);
     let key = hex::encode(digest);
-    if let Some(known) = tx.written(STATEMENTS, key.as_bytes()) {
+    if let Some(known) = STATEMENT_RECORDS.written(tx, &key) {
         return Ok(Registration::Known(known));
     }
     put(tx, key, describe(&statement, &digest), caller, bytes);
@@ -130,7 +135,7 @@ pub fn register_decision(
     sign: impl FnOnce(&State, &Decision) -> Result<Vec<u8>>,
 ) -> Result<Registration> {
     authorise_write(tx, caller)?;
-    if let Some(known) = tx.written(STATEMENTS, proposal.as_bytes()) {
+    if let Some(known) = STATEMENT_RECORDS.written(tx, proposal) {
         return Ok(Registration::Known(known));
     }
     let decision = compose_decision(tx, proposal)?;
@@ -148,7 +153,7 @@ pub fn register_decision(
 /// If `message` is not a signed statement.
 pub fn is_registered(tx: &mut Tx, message: &[u8]) -> Result<bool> {
     let digest = sha256(&registered_bytes(message)?);
-    Ok(tx.has(STATEMENTS, hex::encode(digest).as_bytes()))
+    Ok(STATEMENT_RECORDS.has(tx, &hex::encode(digest)))
 }
 
 /// Audits a registered statement by verifying its signature and comparing it with its index record.
@@ -180,7 +185,7 @@ pub fn check_record(statement: &[u8], record: &Value) -> Result<(), String> {
 /// See [`register_decision`].
 pub fn compose_decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
     let missing = || ApiError::not_found(codes::PROPOSAL_NOT_FOUND, format!("Could not find proposal {proposal}."));
-    let info = records::get(tx, PROPOSALS_INFO, proposal.as_bytes())?.ok_or_else(missing)?;
+    let info = PROPOSAL_STATES.get(tx, proposal)?.ok_or_else(missing)?;
     let info = ProposalRecord::new(&info);
     let state = info.state.as_str().unwrap_or_default();
     if !info.is_accepted() {
@@ -188,9 +193,9 @@ pub fn compose_decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
             format!("Proposal {proposal} is {state}. The service only issues statements for accepted proposals.");
         return Err(ApiError::new(409, codes::PROPOSAL_NOT_ACCEPTED, text));
     }
-    let text = tx.get(PROPOSALS, proposal.as_bytes()).ok_or_else(missing)?;
-    let signed = records::parse(PROPOSALS, &text)?;
-    let decided = tx.written(PROPOSALS_INFO, proposal.as_bytes());
+    let text = tx.get(PROPOSALS, proposal).ok_or_else(missing)?;
+    let signed = PROPOSAL_BODIES.parse(&text)?;
+    let decided = PROPOSAL_STATES.written(tx, proposal);
     let actions = if text.len() <= MAX_ACTIONS_BYTES {
         RawObject::read(PROPOSALS, &text)?.stored::<Value>("actions")
     } else {
@@ -236,7 +241,7 @@ struct Vote {
 fn votes(tx: &mut Tx, info: &ProposalRecord<'_>) -> Result<BTreeMap<String, Vote>> {
     let mut votes = BTreeMap::new();
     for (member, vote) in info.final_votes.into_iter().flatten() {
-        let record = records::get(tx, MEMBERS_INFO, member.as_bytes())?.unwrap_or_default();
+        let record = MEMBERS.get_or_default(tx, member)?;
         let name = |field: &str| record.pointer(&format!("/member_data/{field}"))?.as_str().map(str::to_owned);
         let vote = Vote { name: name("identifier").or_else(|| name("name")), accepts: *vote == Value::Bool(true) };
         votes.insert(member.clone(), vote);
@@ -264,10 +269,10 @@ pub fn service_keys(tx: &mut Tx) -> Result<Vec<PublicKey>> {
         let key = Certificate::from_pem(pem).and_then(|certificate| certificate.public_key());
         key.map_err(|why| records::invalid_record(table, why))
     };
-    let service = records::get(tx, SERVICE_INFO, &UNIT_KEY)?.unwrap_or_default();
+    let service = SERVICE.single(tx)?.unwrap_or_default();
     let mut keys = vec![of(SERVICE_INFO, &service, "cert")?];
     for (_, value) in tx.entries(RECOVERIES).into_iter().rev() {
-        let key = of(RECOVERIES, &records::parse(RECOVERIES, &value)?, "previousServiceIdentity")?;
+        let key = of(RECOVERIES, &RECOVERY_RECORDS.parse(&value)?, "previousServiceIdentity")?;
         if !keys.contains(&key) {
             keys.push(key);
         }
@@ -326,11 +331,11 @@ pub fn list(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Statem
     let to = query_number(input, "to_seqno")?.unwrap_or(u64::MAX);
     let mut found = Vec::new();
     for (key, value) in tx.entries(STATEMENTS) {
-        let written = tx.written(STATEMENTS, &key).unwrap_or_default();
+        let written = STATEMENT_RECORDS.written(tx, &key).unwrap_or_default();
         if written.seqno > to {
             continue;
         }
-        let record = records::parse(STATEMENTS, &value)?;
+        let record = STATEMENT_RECORDS.parse(&value)?;
         let record = StatementRecord::new(&record);
         let subject = record.subject.unwrap_or_default();
         let digest = record.digest.unwrap_or_default();
@@ -383,7 +388,7 @@ fn authorise_issuer(tx: &mut Tx, caller: &Caller, statement: &Statement) -> Resu
     };
     let issuer = statement.issuer();
     let subject = statement.feed().unwrap_or_default();
-    let admitted = records::get(tx, PUBLISHERS, issuer.as_bytes())?;
+    let admitted = Table::<Value>::new(PUBLISHERS).get(tx, issuer)?;
     let Some(admitted) = admitted else {
         if let Some(refused) = &caller.refused {
             return Err(*refused.clone());
@@ -427,7 +432,7 @@ fn put(tx: &mut Tx, key: String, mut record: Map<String, Value>, caller: &Caller
         record.insert("by".into(), id.into());
         record.insert("byType".into(), kind.name().into());
     }
-    tx.put(STATEMENTS, key, to_js_text(&record.into()));
+    STATEMENT_RECORDS.put(tx, &key, &record.into());
     tx.put(REGISTERED_STATEMENT, UNIT_KEY.to_vec(), statement);
 }
 

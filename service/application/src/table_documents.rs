@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::{
     authorisation::{Principal, PrincipalKind},
     drafts::CONTRACT,
-    records::{self, ACCEPTED_CONTRACTS, DocumentRecord},
+    records::{ACCEPTED_CONTRACTS, DocumentRecord},
     terms::{self, Terms},
 };
 
@@ -71,10 +71,10 @@ pub(crate) fn table_key_name(record: &Value) -> Option<&str> {
 
 /// Returns a contract's terms in force, or the terms of its draft if it has not been accepted.
 pub(crate) fn current_terms(tx: &mut Tx, contract: &str) -> Result<Terms> {
-    if tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+    if tx.has(ACCEPTED_CONTRACTS, contract) {
         return terms::read_terms(tx, contract);
     }
-    let draft = records::get(tx, CONTRACT.drafts, contract.as_bytes())?.unwrap_or_default();
+    let draft = CONTRACT.drafts.get_or_default(tx, contract)?;
     Ok(DocumentRecord::new(&draft).terms.map(Terms::from_json_lossy).unwrap_or_default())
 }
 
@@ -91,7 +91,7 @@ mod tests {
         let terms = json!({"terms": {"parties": ["ada"], "budgets": [{"name": "privacy", "most": 1000}]}}).to_string();
         tx.put(ACCEPTED_CONTRACTS, "study", "{}");
         tx.put(terms::CONTRACT_TERMS, "study", terms.clone());
-        tx.put(CONTRACT.drafts, "next", terms);
+        tx.put(CONTRACT.drafts.name, "next", terms);
         tx.put(ACCEPTED_CONTRACTS, "azure", "{}");
         let table = json!({"table": {}});
         let text = json!("text");

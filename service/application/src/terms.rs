@@ -21,8 +21,8 @@ mod requests;
 
 use std::{collections::BTreeMap, iter};
 
-use handler::{ApiError, Result};
-use kv::Tx;
+use handler::{ApiError, Result, Table};
+use kv::{Tx, lossy};
 use protocol::{
     SecretId, codes,
     terms::{FIRST_REVIEWERS_POINTER, key},
@@ -36,7 +36,7 @@ use serde_json::Value;
 pub use crate::records::BUDGETS;
 use crate::{
     principal::is_voting_member,
-    records::{self, ACCEPTED_CONTRACTS, JsonFields, MEMBERS_INFO, MemberRecord, TermsRecord},
+    records::{ACCEPTED_CONTRACTS, JsonFields, MEMBERS, MemberRecord, TERMS, TermsRecord},
 };
 pub(crate) use budget::{
     CountedRelease, LowLimit, charge, evaluation_time, is_limited, low as low_limits, remaining_releases as limits_left,
@@ -78,9 +78,9 @@ impl EffectiveTerms {
     /// 500 if the record is invalid or contains terms that this version of cgs does not know. Nothing is released in
     /// that case.
     pub fn read(tx: &mut Tx, contract: &str) -> Result<Self> {
-        let record = records::get(tx, CONTRACT_TERMS, contract.as_bytes())?.unwrap_or_default();
+        let record = TERMS.get_or_default(tx, contract)?;
         let terms = terms_in(&record).as_ref().map(Terms::parse).transpose();
-        let terms = terms.map_err(|why| records::invalid_record(CONTRACT_TERMS, why.0))?;
+        let terms = terms.map_err(|why| TERMS.invalid(why.0))?;
         let record = TermsRecord::new(&record);
         let successor = |(id, now): (&String, &Value)| Some((id.clone(), now.as_str()?.to_owned()));
         Ok(Self {
@@ -196,7 +196,7 @@ fn in_force_with(tx: &mut Tx, name: &str, now: Moment) -> Vec<(String, Effective
         if !std::str::from_utf8(&record).is_ok_and(|record| record.contains(&member)) {
             continue;
         }
-        let contract = records::lossy(&contract);
+        let contract = lossy(&contract);
         let Ok(in_force) = EffectiveTerms::read(tx, &contract) else {
             continue;
         };
@@ -209,8 +209,8 @@ fn in_force_with(tx: &mut Tx, name: &str, now: Moment) -> Vec<(String, Effective
 }
 
 /// Returns whether a contract's latest key release or charge record in `table` is less than [`WARNING_SECONDS`] old.
-pub(crate) fn has_recent_record(tx: &mut Tx, table: &str, contract: &str, now: Moment) -> Result<bool> {
-    let last = records::get(tx, table, contract.as_bytes())?.unwrap_or_default();
+pub(crate) fn has_recent_record(tx: &mut Tx, table: &'static str, contract: &str, now: Moment) -> Result<bool> {
+    let last = Table::<Value>::new(table).get_or_default(tx, contract)?;
     let (time, _) = recorded_time(&last);
     Ok(time.is_some_and(|time| now.0.saturating_sub(time.0) < WARNING_SECONDS))
 }
@@ -253,10 +253,8 @@ pub(crate) fn effective_parties(tx: &mut Tx, terms: &Terms) -> Result<Vec<String
         return Ok(parties.clone());
     }
     let mut members = Vec::new();
-    for (id, info) in tx.entries(MEMBERS_INFO) {
-        let id = records::lossy(&id);
-        let info = records::parse(MEMBERS_INFO, &info)?;
-        if MemberRecord::new(&info).is_active() && is_voting_member(tx, &id)? {
+    for (id, info) in MEMBERS.iter(tx) {
+        if MemberRecord::new(&info?).is_active() && is_voting_member(tx, &id)? {
             members.push(id);
         }
     }
@@ -277,8 +275,8 @@ pub(crate) fn check_owner(tx: &mut Tx, contract: &str, table: &str, secret: &str
     if in_force.is_unanimous || parties.chain(in_force.former_parties.keys()).any(is_of) {
         return Ok(());
     }
-    let accepted = tx.written(ACCEPTED_CONTRACTS, contract.as_bytes()).map(|written| written.seqno);
-    if tx.written(table, secret.as_bytes()).map(|written| written.seqno) > accepted {
+    let accepted = tx.written(ACCEPTED_CONTRACTS, contract).map(|written| written.seqno);
+    if tx.written(table, secret).map(|written| written.seqno) > accepted {
         return Ok(());
     }
     let message = format!(

@@ -9,12 +9,15 @@ use attestation::{
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Curve, RsaKey, SigningKey};
-use handler::{Body, Caller, CallerPolicy, Input, Output, Query, Result, Token};
+use handler::{Body, Caller, CallerPolicy, Input, Output, Query, Result, Table, Token};
 use kv::{State, Tx, TxId, WriteSet};
 use serde_json::{Map, Value, json};
 
-use crate::attested::{
-    AttestedContext, AttestedOutput, AttestedResult, Dependency, HandlerError, ResolvedDependency, VerifiedEvidence,
+use crate::{
+    attested::{
+        AttestedContext, AttestedOutput, AttestedResult, Dependency, HandlerError, ResolvedDependency, VerifiedEvidence,
+    },
+    testing::stored_record,
 };
 
 /// Returns a service with two members: `active` (Active) and `accepted` (Accepted).
@@ -33,6 +36,11 @@ pub(crate) fn with_contract() -> Tx {
     let mut tx = world();
     tx.put("public:contracts", "c", r#"{"data":1}"#);
     commit(tx)
+}
+
+/// Reads a record of any table as JSON.
+pub(crate) fn stored_record(tx: &mut Tx, table: &str, key: &[u8]) -> Result<Option<Value>> {
+    Table::<Value, _>::new(table).get(tx, key)
 }
 
 pub(crate) fn member(id: &str) -> Caller {

@@ -5,13 +5,14 @@
 //! The host could have rolled back such a member's latest requests, such as a withdrawal of consent or the deletion of
 //! a secret. Nothing that belongs to the member is released until it has confirmed the service's state or has left.
 
-use handler::{ApiError, Result};
-use kv::Tx;
+use handler::{ApiError, Result, Table};
+use kv::{Tx, lossy};
 use protocol::{absence, codes, continuity, tables::ACCEPTED_ROLLBACKS};
+use serde_json::Value;
 
 use crate::{
     principal::is_active_voting_member,
-    records::{self, ACCEPTED_CONTRACTS, MEMBERS_INFO, RESUME_WITNESSES, UNCONFIRMED_RECOVERY, WitnessRecord},
+    records::{ACCEPTED_CONTRACTS, MEMBERS, RESUME_WITNESSES, UNCONFIRMED_RECOVERY, WitnessRecord},
 };
 
 /// Returns the members that were absent when the recovered service was opened and have not confirmed its state since.
@@ -28,8 +29,8 @@ pub(crate) fn accepted_rollback(tx: &mut Tx) -> Vec<String> {
 /// member's record behind, and that member could never confirm anything.
 fn members_in(tx: &mut Tx, table: &'static str) -> Vec<String> {
     let entries = tx.entries(table).into_iter();
-    let members = entries.filter(|(id, _)| tx.has(MEMBERS_INFO, id));
-    members.map(|(id, _)| records::lossy(&id)).collect()
+    let members = entries.filter(|(id, _)| MEMBERS.has(tx, id));
+    members.map(|(id, _)| lossy(&id)).collect()
 }
 
 /// Returns the error that blocks a key release after a restart or recovery, or `None` if the item belongs to no member
@@ -61,10 +62,10 @@ pub(crate) fn obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str) -> boo
 /// The part of [`obstacle`] that concerns a restart.
 pub(crate) fn restart_obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str) -> bool) -> Result<Option<ApiError>> {
     let mut concerned = tx.entries(RESUME_WITNESSES);
-    concerned.retain(|(member, _)| belongs_to(&records::lossy(member)));
+    concerned.retain(|(member, _)| belongs_to(&lossy(member)));
     for (member, row) in concerned {
-        let member = records::lossy(&member);
-        let row = records::parse(RESUME_WITNESSES, &row)?;
+        let member = lossy(&member);
+        let row = Table::<Value>::new(RESUME_WITNESSES).parse(&row)?;
         if !WitnessRecord::new(&row).has_confirmed() && is_active_voting_member(tx, &member)? {
             return Ok(Some(not_confirmed(&member, what)));
         }
@@ -81,7 +82,7 @@ pub(crate) fn check_contract_identity(tx: &mut Tx, contract: &str) -> Result {
     if !continuity::has_level(tx) {
         return Ok(());
     }
-    let accepted = tx.written(ACCEPTED_CONTRACTS, contract.as_bytes());
+    let accepted = tx.written(ACCEPTED_CONTRACTS, contract);
     let mut missed = absence::first_missed(tx).map_err(ApiError::internal)?;
     missed.retain(|_, first| accepted.is_some_and(|accepted| accepted.seqno > *first));
     let what = format!("Contract '{contract}' was accepted in its absence, so each ID token in that name");
@@ -114,6 +115,7 @@ mod tests {
     use protocol::tables::{RECOVERIES, RESTARTS};
 
     use super::*;
+    use crate::records::MEMBERS_INFO;
 
     #[test]
     fn d148_contract_from_after_the_first_missed_restart_gets_no_id_token() {

@@ -11,7 +11,8 @@ mod ballots;
 pub(crate) mod rejections;
 
 use handler::{
-    ApiError, Caller, Input, Nullable, Output, Request, Result, StoredJson, UncheckedField, is_truthy, to_js_text,
+    ApiError, Caller, Input, Nullable, Output, Request, Result, StoredJson, Table, UncheckedField, is_truthy,
+    to_js_text,
 };
 use kv::Tx;
 use protocol::{Approver, action_names, codes};
@@ -41,6 +42,9 @@ pub(crate) const PROPOSALS: &str = "public:user_proposals";
 /// ballot, in base64. `present` lists the approvers that were registered members or users when the proposal was
 /// made.
 pub(crate) const PROPOSALS_INFO: &str = "public:user_proposals_info";
+
+const BODIES: Table = Table::new(PROPOSALS);
+pub(crate) const STATES: Table = Table::new(PROPOSALS_INFO);
 
 /// Maps a document ID to the ID of its Open proposal. This is only an index. The proposal records are authoritative.
 const OPEN_PROPOSALS: &str = "public:cgs.open_user_proposals";
@@ -130,7 +134,7 @@ pub fn put_proposal(
 ) -> Result<Output<UserProposalId>> {
     authorise_write(tx, caller)?;
     let id = request.param("proposalId");
-    if tx.has(PROPOSALS, id.as_bytes()) {
+    if BODIES.has(tx, id) {
         let message = "The specified proposal already exists.";
         return Err(ApiError::new(409, codes::PROPOSAL_ALREADY_EXISTS, message));
     }
@@ -148,8 +152,8 @@ pub fn put_proposal(
         fields.insert(jobs::PROJECT_MARK.into(), true.into());
     }
     rejections::forget(tx, &document_id);
-    tx.put(PROPOSALS, id.to_owned(), to_js_text(&json!({ "actions": [action] })));
-    tx.put(PROPOSALS_INFO, id.to_owned(), to_js_text(&info));
+    BODIES.put(tx, id, &json!({ "actions": [action] }));
+    STATES.put(tx, id, &info);
     tx.put(OPEN_PROPOSALS, document_id, id.to_owned());
     Output::from_body(&UserProposalId { proposal_id: id.to_owned() })
 }
@@ -248,14 +252,14 @@ fn check_not_proposed(tx: &mut Tx, document_id: &str) -> Result {
 
 /// Checks that the proposed document matches the stored draft and that the proposal lists the draft's approvers (D13).
 fn check_matches_draft(tx: &mut Tx, caller: &Caller, id: &str, document: &Value, named: &[Principal]) -> Result {
-    let Some(draft) = records::get(tx, USER_DOCUMENT.drafts, id.as_bytes())? else {
+    let Some(draft) = USER_DOCUMENT.drafts.get(tx, id)? else {
         return Err(USER_DOCUMENT.not_found());
     };
     let Some(read) = DocumentRecord::new(document).version.filter(|version| is_truthy(version)) else {
         let message = "args.document.version must be the version of the draft being proposed.";
         return Err(ApiError::bad_request(codes::VERSION_MISSING, message));
     };
-    let current = records::version(tx, USER_DOCUMENT.drafts, id).unwrap_or_default();
+    let current = records::version(tx, &USER_DOCUMENT.drafts, id).unwrap_or_default();
     check_version(read, &current)?;
     for name in ["contractId", "data", "labels"] {
         if as_stored(document, name) != as_stored(&draft, name) {
@@ -340,7 +344,7 @@ impl Proposal {
         if let Some(known) = self.info.get_mut("state") {
             *known = state.into();
         }
-        tx.put(PROPOSALS_INFO, self.id.clone(), to_js_text(&self.info));
+        STATES.put(tx, &self.id, &self.info);
         if state != OPEN {
             tx.remove(OPEN_PROPOSALS, self.document_id().to_owned());
         }
@@ -399,10 +403,10 @@ pub(crate) fn last_actor(info: &Value) -> Option<Principal> {
 /// # Errors
 /// 500 if a record is invalid.
 pub(crate) fn open_proposal_for(tx: &mut Tx, document_id: &str) -> Result<Option<Proposal>> {
-    let Some(id) = tx.get(OPEN_PROPOSALS, document_id.as_bytes()) else {
+    let Some(id) = tx.text(OPEN_PROPOSALS, document_id) else {
         return Ok(None);
     };
-    let proposal = find_proposal(tx, &records::lossy(&id))?;
+    let proposal = find_proposal(tx, &id)?;
     Ok(proposal.filter(|proposal| proposal.state() == OPEN && proposal.document_id() == document_id))
 }
 
@@ -420,10 +424,10 @@ fn require_proposal(tx: &mut Tx, id: &str) -> Result<Proposal> {
 /// # Errors
 /// 500 if a record is invalid.
 fn find_proposal(tx: &mut Tx, id: &str) -> Result<Option<Proposal>> {
-    let Some(mut proposal) = records::get(tx, PROPOSALS, id.as_bytes())? else {
+    let Some(mut proposal) = BODIES.get(tx, id)? else {
         return Ok(None);
     };
-    let Some(info) = records::get(tx, PROPOSALS_INFO, id.as_bytes())? else {
+    let Some(info) = STATES.get(tx, id)? else {
         return Ok(None);
     };
     let action = proposal.pointer_mut("/actions/0").map(Value::take).unwrap_or_default();

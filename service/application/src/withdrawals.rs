@@ -39,7 +39,7 @@ impl Grant<'_> {
     }
 
     pub(crate) fn last_withdrawal(self, tx: &mut Tx) -> Option<TxId> {
-        tx.written(WITHDRAWALS, self.key().as_bytes())
+        tx.written(WITHDRAWALS, &self.key())
     }
 
     fn key(self) -> String {

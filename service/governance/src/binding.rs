@@ -14,7 +14,10 @@ use protocol::{
 use sandbox::TableWrite;
 use serde_json::{Map, Value};
 
-use crate::{GovernanceError, Result, service};
+use crate::{
+    GovernanceError, Result, service,
+    stored::{NODES, SERVICE},
+};
 
 /// The fields of a node's record that the members decide.
 pub(crate) const DECIDED_NODE_FIELDS: [&str; 3] = ["status", "node_data", "ledger_secret_seqno"];
@@ -24,7 +27,7 @@ const DECIDED_SERVICE_FIELDS: [&str; 2] = ["cert", "service_data"];
 /// Returns the ID of the key in a PEM service certificate.
 pub(crate) fn key_id(certificate: &str) -> Result<String> {
     let key = Certificate::from_pem(certificate).and_then(|certificate| certificate.public_key());
-    key.map(|key| key.id()).map_err(|why| GovernanceError::stored(tables::SERVICE_INFO, why))
+    key.map(|key| key.id()).map_err(|why| SERVICE.invalid(why))
 }
 
 /// Returns the ID of the current service key.
@@ -89,8 +92,7 @@ fn without(record: &[u8], fields: &[&str]) -> Option<Map<String, Value>> {
 
 /// Checks that a constitution's signing request is for the key of a recorded node.
 pub(crate) fn check_certificate_request(tx: &mut Tx, request: &str) -> Result {
-    if !is_bound(tx)? || issue::requested_key(request).is_ok_and(|key| tx.has(tables::NODES_INFO, key.id().as_bytes()))
-    {
+    if !is_bound(tx)? || issue::requested_key(request).is_ok_and(|key| NODES.has(tx, &key.id())) {
         return Ok(());
     }
     Err(GovernanceError::BoundKey("certify a key that no attested node holds"))

@@ -7,7 +7,7 @@ mod confirmations;
 mod membership;
 
 use crypto::{Digest, hmac_sha256, sha256};
-use kv::{Tx, UNIT_KEY};
+use kv::{Tx, UNIT_KEY, lossy};
 use ledger::tables;
 use protocol::{
     custody::{
@@ -22,7 +22,6 @@ use crate::{
     rekey::rekey,
     secret_chain::is_rekeyed,
     service::{self, ServiceStatus},
-    stored,
 };
 pub(crate) use confirmations::{confirm_renewed_key, record_confirmation};
 pub(crate) use membership::{Membership, check_distinct_keys, find_duplicate_key, may_remove_absent_member};
@@ -167,10 +166,10 @@ pub fn links(tx: &mut Tx, from: u64) -> Result<CustodyPage> {
 /// Returns the open proposals that were created before the latest epoch started.
 fn earlier_proposals(tx: &mut Tx) -> Result<Vec<String>> {
     let epoch = custody::tip(tx)?.epoch;
-    let started = epoch.and_then(|number| tx.written(CUSTODY, number.to_string().as_bytes()));
+    let started = epoch.and_then(|number| tx.written(CUSTODY, &number.to_string()));
     let mut open = tx.entries(OPEN_PROPOSALS);
     open.retain(|(id, _)| tx.written(tables::PROPOSALS, id) < started);
-    Ok(open.iter().map(|(id, _)| stored::lossy(id)).collect())
+    Ok(open.iter().map(|(id, _)| lossy(id)).collect())
 }
 
 fn record(tx: &mut Tx, event: CustodyEvent, nonce: &Digest) -> Result {

@@ -9,7 +9,7 @@ use crate::{
     GovernanceError, NodeEffect, Result, ServiceContext, jwt, recovery, recovery_shares,
     rekey::rekey,
     service::{self, ServiceInfo, ServiceStatus},
-    stored::put_single,
+    stored::SERVICE,
 };
 
 /// Name prefix of the private tables that hold each contract's secrets. A secret's ID starts with its owner's ID.
@@ -71,7 +71,7 @@ fn write_opening(tx: &mut Tx, info: ServiceInfo, context: &ServiceContext<'_>) {
     let endorsement = context.identity_endorsement.to_vec();
     tx.put(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, UNIT_KEY.to_vec(), endorsement);
     let opened = ServiceInfo { status: ServiceStatus::Open, ..info };
-    put_single(tx, tables::SERVICE_INFO, &opened);
+    SERVICE.put_single(tx, &opened);
 }
 
 /// Reissues the recovery shares of an open service. Does nothing before the service opens, because no shares exist yet.

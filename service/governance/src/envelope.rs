@@ -20,7 +20,6 @@ use protocol::codes;
 use crate::{
     member_keys::{self, SigningRole},
     members::{self, Status},
-    stored,
 };
 use framing::{ALG, CREATED_AT, Headers, KID, MSG_TYPE, PROPOSAL_ID, format_label, is_label_for, malformed};
 pub use framing::{MAX_HEADER_BYTES, MAX_NESTING};
@@ -203,7 +202,7 @@ fn check_payload(payload: &[u8], expected: MessageType) -> Result {
 /// Returns the keys with which a member may sign this message type, or a 401 error if `policy` does not allow the
 /// member to sign.
 fn signer_keys(tx: &mut Tx, member_id: &str, policy: Policy, msg_type: MessageType) -> Result<SignerKeys> {
-    let Some(certificate) = stored::text(tx, tables::MEMBERS_CERTS, member_id.as_bytes()) else {
+    let Some(certificate) = tx.text(tables::MEMBERS_CERTS, member_id) else {
         return Err(unauthenticated(policy, "Signer is not a known member".into()));
     };
     let active = members::info(tx, member_id)?.is_some_and(|info| info.status == Status::Active);

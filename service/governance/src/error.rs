@@ -1,4 +1,4 @@
-use handler::ApiError;
+use handler::{ApiError, InvalidRecord};
 use ledger::LedgerError;
 use protocol::custody::CustodyError;
 
@@ -142,6 +142,12 @@ impl From<GovernanceError> for ApiError {
     /// not recorded as a proposal failure.
     fn from(error: GovernanceError) -> Self {
         Self::internal(error.to_string())
+    }
+}
+
+impl From<InvalidRecord> for GovernanceError {
+    fn from(InvalidRecord { table, why }: InvalidRecord) -> Self {
+        Self::Stored { table, why }
     }
 }
 

@@ -21,9 +21,11 @@ use crate::{
     key_approvals::{self, Approval},
     recovery, resume,
     service::{self, ServiceStatus},
-    stored,
+    stored::Table,
 };
 pub use terms::approved_key_of;
+
+const OFFER: Table<Offer> = Table::sorted(HANDOVER);
 
 /// Maximum number of open proposals that a refusal lists.
 const MAX_LISTED: usize = 8;
@@ -87,7 +89,7 @@ fn approval_obstacle(tx: &mut Tx, successor: &Origin) -> Result<Option<String>> 
         "the successor's key was not generated for this service".into()
     } else if is_bound && successor.binding.is_none() {
         "the service key is bound to its program, but the successor has no TEE".into()
-    } else if stored::single(tx, FORMAT)? < Some(LEVEL) {
+    } else if Table::new(FORMAT).single(tx)? < Some(LEVEL) {
         format!("the service has not reached format level {LEVEL}. Upgrade all nodes first")
     } else if service::status(tx)? != ServiceStatus::Open || !custody::tip(tx)?.is_settled() {
         "the service is not open, or is replacing its ledger secret".into()
@@ -97,8 +99,8 @@ fn approval_obstacle(tx: &mut Tx, successor: &Origin) -> Result<Option<String>> 
         format!("member m[{member}] has the same recovery key as another member. It must run `cgs member renew`")
     } else if !is_bound && !tx.is_empty(OPEN_PROPOSALS) {
         // Another program may have held the key, and may have forged the ballots.
-        let open = tx.entries(OPEN_PROPOSALS);
-        let ids: Vec<String> = open.iter().take(MAX_LISTED).map(|(id, _)| stored::lossy(id)).collect();
+        let mut ids = tx.text_keys(OPEN_PROPOSALS);
+        ids.truncate(MAX_LISTED);
         format!("proposals are still open. Decide or withdraw them first: {}", ids.join(", "))
     } else {
         return Ok(None);
@@ -154,12 +156,12 @@ pub fn conclude(tx: &mut Tx, offer: &Offer) -> Result<(), ApiError> {
     if let Some(why) = obstacle(tx, origin)? {
         return Err(refused(&why));
     }
-    if tx.has(HANDOVER, &UNIT_KEY) || approved(tx)?.as_ref() != Some(origin) {
+    if OFFER.has(tx, &UNIT_KEY) || approved(tx)?.as_ref() != Some(origin) {
         return Err(refused("not every voting member has approved the successor"));
     }
     let given = tally(tx, origin)?.given;
     terms::apply(tx, origin, &given)?;
-    stored::put_single(tx, HANDOVER, offer);
+    OFFER.put_single(tx, offer);
     Ok(record_handover(tx, &origin.service_key)?)
 }
 
@@ -168,7 +170,7 @@ pub fn conclude(tx: &mut Tx, offer: &Offer) -> Result<(), ApiError> {
 /// # Errors
 /// Fails if the record is invalid.
 pub fn accepted_offer(tx: &mut Tx) -> Result<Option<Offer>> {
-    stored::single(tx, HANDOVER)
+    OFFER.single(tx)
 }
 
 /// Returns the 409 `HandoverRefused` error for a reason.

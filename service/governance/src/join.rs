@@ -26,11 +26,13 @@ use serde_json::{Value, json};
 use crate::{
     Issuer, binding, handover, nodes,
     service::{self, ServiceStatus},
-    stored,
+    stored::{NODES, Table},
 };
 pub use policy::{
     CLAIMS, Claims, HostDataStatement, JOIN_PROGRAM, Platform, UvmClaims, evaluate_statements, join_program,
 };
+
+const NODE_CLAIMS: Table<Claims> = Table::plain(CLAIMS);
 
 /// Maximum number of nodes that can be waiting for admission.
 pub const MAX_PENDING: usize = 32;
@@ -88,9 +90,7 @@ pub fn join(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Res
     let members = info.as_object_mut().ok_or_else(|| ApiError::internal("the node record is not a JSON object"))?;
     members.insert("status".into(), json!(status.name()));
     if is_trusted {
-        if tx.has(HANDOVER_NODES, id.as_bytes()) {
-            tx.remove(HANDOVER_NODES, id.clone());
-        }
+        tx.remove_existing(HANDOVER_NODES, &id);
         members.insert("ledger_secret_seqno".into(), host.secret_version.into());
         let service = Certificate::from_pem(&service.cert).map_err(ApiError::internal)?;
         let certificate = host.issuer.endorse(signing_request, host.validity, &service).map_err(ApiError::internal)?;
@@ -99,8 +99,8 @@ pub fn join(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Res
         replace_pending(tx, &info)?;
         check_pending_limit(tx)?;
     }
-    tx.put(tables::NODES_INFO, id.clone(), info.to_string());
-    tx.put(CLAIMS, id, json!(request.claims).to_string());
+    NODES.put(tx, &id, &info);
+    NODE_CLAIMS.put(tx, &id, &request.claims);
     record_encryption_key(tx, host)?;
     Ok(status)
 }
@@ -124,13 +124,14 @@ fn renew(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Result
     let id = request.key.id();
     request.claims.check(tx).map_err(|why| ApiError::new(401, codes::INVALID_QUOTE, why))?;
     let signing_request = check_signing_request(&request.info, &request.key)?;
-    let stored: Option<Value> = stored::json(tx, tables::NODES_INFO, id.as_bytes())?;
+    let stored = NODES.get(tx, &id)?;
     let (Some(Value::Object(stored)), Value::Object(renewed)) = (stored, &request.info) else {
         return Err(ApiError::internal("the node record is not a JSON object"));
     };
     let has_moved = NodeRecord::new(&stored).rpc_interfaces != NodeRecord::new(renewed).rpc_interfaces;
     // Compare with the certificate, because an older primary may have stored the request without issuing one.
-    let is_renamed = stored::text(tx, tables::NODES_ENDORSED_CERTIFICATES, id.as_bytes())
+    let is_renamed = tx
+        .text(tables::NODES_ENDORSED_CERTIFICATES, &id)
         .and_then(|pem| Certificate::from_pem(&pem).ok())
         .is_some_and(|current| !issue::fulfils_request(&current, signing_request));
     let mut info = renewed.clone();
@@ -147,8 +148,8 @@ fn renew(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Result
         let certificate = host.issuer.endorse(signing_request, host.validity, &service).map_err(ApiError::internal)?;
         tx.put(tables::NODES_ENDORSED_CERTIFICATES, id.clone(), certificate.to_pem());
     }
-    tx.put(tables::NODES_INFO, id.clone(), Value::Object(info).to_string());
-    tx.put(CLAIMS, id, json!(request.claims).to_string());
+    NODES.put(tx, &id, &Value::Object(info));
+    NODE_CLAIMS.put(tx, &id, &request.claims);
     Ok(())
 }
 
@@ -159,8 +160,8 @@ fn replace_pending(tx: &mut Tx, info: &Value) -> Result {
     let address = NodeRecord::new(info).rpc_interfaces;
     for (id, other) in nodes::with_status(tx, NodeStatus::Pending)? {
         if address.is_some() && NodeRecord::new(&other).rpc_interfaces == address {
-            tx.remove(tables::NODES_INFO, id.clone());
-            tx.remove(CLAIMS, id);
+            NODES.remove(tx, &id);
+            NODE_CLAIMS.remove(tx, &id);
         }
     }
     Ok(())
@@ -171,9 +172,8 @@ fn replace_pending(tx: &mut Tx, info: &Value) -> Result {
 /// # Errors
 /// Returns 500 if the record is invalid.
 pub fn status(tx: &mut Tx, node_id: &str) -> Result<Option<NodeStatus>> {
-    let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
-    let Some(info) = info else { return Ok(None) };
-    let invalid = || ApiError::internal(format!("invalid record in {}: status of node {node_id}", tables::NODES_INFO));
+    let Some(info) = NODES.get(tx, node_id)? else { return Ok(None) };
+    let invalid = || NODES.invalid(format!("status of node {node_id}")).into();
     NodeRecord::new(&info).status().map(Some).ok_or_else(invalid)
 }
 
@@ -215,12 +215,12 @@ fn check_pending_limit(tx: &mut Tx) -> Result {
 /// Adds the responding node's encryption key to its record if the key is missing, as it can be for the first node. Once
 /// other nodes join, they need this key to send the node a new ledger secret when the ledger is rekeyed.
 fn record_encryption_key(tx: &mut Tx, host: &JoinResponder<'_>) -> Result {
-    let own: Option<Value> = stored::json(tx, tables::NODES_INFO, host.node_id.as_bytes())?;
+    let own = NODES.get(tx, host.node_id)?;
     let Some(Value::Object(mut own)) = own.filter(|own| NodeRecord::new(own).encryption_key.is_none()) else {
         return Ok(());
     };
     own.insert("encryption_pub_key".into(), host.encryption_key.into());
-    tx.put(tables::NODES_INFO, host.node_id.to_owned(), Value::Object(own).to_string());
+    NODES.put(tx, host.node_id, &Value::Object(own));
     Ok(())
 }
 

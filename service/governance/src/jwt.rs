@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use base64::prelude::*;
 use handler::{ApiError, Output};
-use kv::Tx;
+use kv::{Tx, lossy};
 use ledger::tables;
 use protocol::json_record;
 use schemars::JsonSchema;
@@ -24,7 +24,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     GovernanceError, Result,
-    stored::{self, json_response},
+    stored::{Table, json_response},
 };
 use constraint::{admits, admits_discovered};
 pub use constraint::{is_entra, is_published_by, may_constrain, other_version};
@@ -34,7 +34,9 @@ pub use jwk::{
 
 pub use github::{is_github, repository_without_ids, subject_with_ids};
 
-const KEYS: &str = tables::JWT_PUBLIC_SIGNING_KEYS_METADATA;
+const ISSUERS: Table<Issuer> = Table::new(tables::JWT_ISSUERS);
+
+const KEYS: Table<Vec<StoredKeyRecord>> = Table::plain(tables::JWT_PUBLIC_SIGNING_KEYS_METADATA);
 
 /// Table that maps each issuer to the list of `aud` values accepted in its tokens. CCF has no such table.
 pub const AUDIENCES: &str = "public:ccf.gov.jwt.issuer_audiences";
@@ -71,12 +73,12 @@ pub fn remove_keys(tx: &mut Tx, issuer: &str) -> Result {
 /// Records whether fetching an issuer's keys succeeded. `now` is in Unix seconds. Writes nothing if the recorded
 /// outcome is unchanged.
 pub fn record_fetch_outcome(tx: &mut Tx, issuer: &str, is_fetched: bool, now: i64) {
-    let is_noted = tx.has(FAILURES, issuer.as_bytes());
-    let exists = tx.has(tables::JWT_ISSUERS, issuer.as_bytes());
+    let is_noted = tx.has(FAILURES, issuer);
+    let exists = ISSUERS.has(tx, issuer);
     if is_noted && (is_fetched || !exists) {
         tx.remove(FAILURES, issuer.to_owned());
     } else if !is_noted && !is_fetched && exists {
-        tx.put(FAILURES, issuer.to_owned(), json!({ "since": now }).to_string());
+        Table::plain(FAILURES).put(tx, issuer, &json!({ "since": now }));
     }
 }
 
@@ -119,7 +121,7 @@ impl IssuerCaBundle {
         let Some(issuer) = issuer(tx, name)?.filter(|issuer| issuer.auto_refresh) else {
             return Ok(None);
         };
-        let missing = |why: String| GovernanceError::stored(tables::JWT_ISSUERS, why);
+        let missing = |why: String| ISSUERS.invalid(why);
         let bundle = issuer.ca_cert_bundle_name;
         let bundle = bundle.ok_or_else(|| missing(format!("issuer {name} has no ca_cert_bundle_name")))?;
         let text = ca_cert_bundle(tx, &bundle)?;
@@ -132,9 +134,9 @@ impl IssuerCaBundle {
 
 fn replace(tx: &mut Tx, issuer: &str, mut keys: BTreeMap<String, KeyRecord>) -> Result {
     let mut changed = Vec::new();
-    for (kid, value) in tx.entries(KEYS) {
+    for (kid, value) in tx.entries(KEYS.name) {
         let before = key_records(&value)?;
-        let mut own = keys.remove(&stored::lossy(&kid));
+        let mut own = keys.remove(&lossy(&kid));
         // Keep the issuer's key at its position in the list for this key ID, so that an unchanged key set causes no
         // write.
         let kept = before.iter().cloned().filter_map(|key| if key.issuer == issuer { own.take() } else { Some(key) });
@@ -147,8 +149,8 @@ fn replace(tx: &mut Tx, issuer: &str, mut keys: BTreeMap<String, KeyRecord>) -> 
     changed.extend(keys.into_iter().map(|(kid, key)| (kid.into_bytes().into(), vec![key])));
     for (kid, records) in changed {
         match records.as_slice() {
-            [] => tx.remove(KEYS, kid),
-            records => tx.put(KEYS, kid, to_text(records)),
+            [] => KEYS.remove(tx, &kid),
+            records => KEYS.put(tx, &kid, &to_stored(records)),
         }
     }
     Ok(())
@@ -208,7 +210,7 @@ struct StoredKeyRecord {
 /// # Errors
 /// [`GovernanceError::Stored`]
 pub fn issuer(tx: &mut Tx, name: &str) -> Result<Option<Issuer>> {
-    stored::json(tx, tables::JWT_ISSUERS, name.as_bytes())
+    ISSUERS.get(tx, name)
 }
 
 /// Reads a CA bundle, which is stored as PEM inside a JSON string.
@@ -216,7 +218,7 @@ pub fn issuer(tx: &mut Tx, name: &str) -> Result<Option<Issuer>> {
 /// # Errors
 /// [`GovernanceError::Stored`]
 pub fn ca_cert_bundle(tx: &mut Tx, name: &str) -> Result<Option<String>> {
-    stored::json(tx, tables::TLS_CA_CERT_BUNDLES, name.as_bytes())
+    Table::new(tables::TLS_CA_CERT_BUNDLES).get(tx, name)
 }
 
 /// Parses the list of keys stored under one key ID.
@@ -224,24 +226,24 @@ pub fn ca_cert_bundle(tx: &mut Tx, name: &str) -> Result<Option<String>> {
 /// # Errors
 /// [`GovernanceError::Stored`]
 pub fn key_records(value: &[u8]) -> Result<Vec<KeyRecord>> {
-    let list: Vec<StoredKeyRecord> = serde_json::from_slice(value).map_err(|why| GovernanceError::stored(KEYS, why))?;
+    let list = KEYS.parse(value)?;
     let read = |StoredKeyRecord { constraint, discovered_issuer, issuer, public_key }| match BASE64_STANDARD
         .decode(public_key)
     {
         Ok(public_key) => Ok(KeyRecord { public_key, issuer, constraint, discovered_issuer }),
-        Err(why) => Err(GovernanceError::stored(KEYS, format!("public_key is not base64: {why}"))),
+        Err(why) => Err(KEYS.invalid(format!("public_key is not base64: {why}"))),
     };
     list.into_iter().map(read).collect()
 }
 
-fn to_text(records: &[KeyRecord]) -> String {
+fn to_stored(records: &[KeyRecord]) -> Vec<StoredKeyRecord> {
     let write = |key: &KeyRecord| StoredKeyRecord {
         constraint: key.constraint.clone(),
         discovered_issuer: key.discovered_issuer.clone(),
         issuer: key.issuer.clone(),
         public_key: BASE64_STANDARD.encode(&key.public_key),
     };
-    json!(records.iter().map(write).collect::<Vec<_>>()).to_string()
+    records.iter().map(write).collect()
 }
 
 /// The trusted token issuers and their keys.
@@ -263,18 +265,21 @@ pub struct TokenIssuers {
 /// # Errors
 /// Returns 500 if a record is corrupt.
 pub fn issuers(tx: &mut Tx) -> Result<Output<TokenIssuers>, ApiError> {
-    let plain = |record: Value| record;
-    let mut issuers = stored::object(tx, tables::JWT_ISSUERS, &describe_issuer)?;
-    for (issuer, audiences) in stored::object(tx, AUDIENCES, &plain)? {
+    let mut issuers = describe_all(tx, ISSUERS.name, describe_issuer)?;
+    for (issuer, audiences) in Table::new(AUDIENCES).all::<Map<String, Value>>(tx)? {
         if let Some(Value::Object(issuer)) = issuers.get_mut(&issuer) {
             issuer.insert("audiences".into(), audiences);
         }
     }
     Ok(json_response(&TokenIssuers {
-        ca_cert_bundles: stored::object(tx, tables::TLS_CA_CERT_BUNDLES, &plain)?,
+        ca_cert_bundles: Table::new(tables::TLS_CA_CERT_BUNDLES).all(tx)?,
         issuers,
-        keys: stored::object(tx, KEYS, &describe_keys)?,
+        keys: describe_all(tx, KEYS.name, describe_keys)?,
     }))
+}
+
+fn describe_all(tx: &mut Tx, table: &'static str, describe: fn(Value) -> Value) -> Result<Map<String, Value>> {
+    Table::new(table).iter(tx).map(|(key, record)| Ok((key, describe(record?)))).collect()
 }
 
 json_record! {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::prelude::*;
 use crypto::cose::Sign1;
 use handler::{ApiError, Output};
-use kv::Tx;
+use kv::{Tx, lossy};
 use protocol::{
     codes, continuity,
     handover::{KeyApproval, UpgradeTerms},
@@ -32,9 +32,7 @@ pub(crate) fn signed(tx: &mut Tx, recovery: u64) -> BTreeMap<String, String> {
     let prefix = key(recovery, "");
     let records = tx.entries(KEY_APPROVALS).into_iter();
     records
-        .filter_map(|(key, message)| {
-            Some((stored::lossy(&key).strip_prefix(&prefix)?.to_owned(), stored::lossy(&message)))
-        })
+        .filter_map(|(key, message)| Some((lossy(&key).strip_prefix(&prefix)?.to_owned(), lossy(&message))))
         .collect()
 }
 
@@ -95,7 +93,7 @@ fn read(tx: &mut Tx, recovery: u64, member: &str) -> Result<Option<Approval>> {
         })
     };
     let invalid = || GovernanceError::stored(KEY_APPROVALS, "not a signed approval");
-    let record = tx.get(KEY_APPROVALS, key(recovery, member).as_bytes());
+    let record = tx.get(KEY_APPROVALS, &key(recovery, member));
     record.map(|text| decode(&text).ok_or_else(invalid)).transpose()
 }
 

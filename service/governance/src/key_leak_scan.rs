@@ -3,11 +3,11 @@
 
 use crypto::ExposedKey;
 use handler::Output;
-use kv::{State, is_public};
+use kv::{State, is_public, lossy};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::stored::{self, json_response};
+use crate::stored::json_response;
 
 /// Maximum number of records in a response. `cgs ledger verify` lists every record.
 const MAX_RECORDS: usize = 100;
@@ -41,7 +41,7 @@ pub fn private_keys(state: &State) -> Output<ExposedKeys> {
         let exposed = ExposedKey::find(&record.value)?;
         Some(ExposedRecord {
             table: table.to_owned(),
-            key: stored::lossy(key),
+            key: lossy(key),
             transaction_id: record.written.to_string(),
             form: exposed.form,
         })

@@ -64,7 +64,7 @@ pub use context::{Issuer, NodeEffect, PlaceholderIssuer, ServiceContext};
 pub use error::{GovernanceError, Result};
 pub use protocol::tables::{OPEN_PROPOSALS, SERVICE_OPTIONS as OPTIONS_OF_SERVICE};
 pub use rekey::{rekey_at_restart, send_to_nodes};
-pub use scripts::{Scripts, features, script_budget};
+pub use scripts::{Scripts, features, limits as script_limits, script_budget};
 
 /// Table that holds the resume mode (D31) as a single JSON string. It is set when the service is created.
 pub const RESUME_MODE: &str = "public:cgs.resume_mode";

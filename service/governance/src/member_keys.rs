@@ -29,7 +29,6 @@ pub use records::SPARE_KEY_WAIT_DAYS;
 pub use renewals::get as renewal;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_json::Value;
 
 use crate::{
     GovernanceError, ServiceContext, custody,
@@ -123,7 +122,7 @@ pub fn renew(
 
     renewals::record(tx, signed, &fingerprint);
     for fingerprint in [member_id, &fingerprint] {
-        tx.put(MEMBER_CERTIFICATES, fingerprint.to_owned(), Value::from(member_id).to_string());
+        records::CERTIFICATE_OWNERS.put(tx, fingerprint, &member_id.to_owned());
     }
     tx.put(tables::MEMBERS_CERTS, member_id.to_owned(), new.certificate);
     let record = KeyChange {
@@ -178,7 +177,7 @@ pub fn set_spare_key(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Re
              current spare key.";
         return Err(ApiError::forbidden(codes::SPARE_KEY_REQUIRED, message));
     }
-    let certificate = stored::text(tx, tables::MEMBERS_CERTS, member_id.as_bytes()).unwrap_or_default();
+    let certificate = tx.text(tables::MEMBERS_CERTS, member_id).unwrap_or_default();
     let certificate = Certificate::from_pem(&certificate)
         .map_err(|why| ApiError::internal(format!("invalid certificate for member m[{member_id}]: {why}")))?;
     if certificate.spki_der() == key.spki_der() {
@@ -297,7 +296,7 @@ fn read_one(tx: &mut Tx, member_id: &str) -> Result<MemberKeys, GovernanceError>
     let last = last_change(tx, member_id)?;
     let SpareKeys { present, next } = spare_keys(tx, member_id)?;
     let last = last.map(|last| KeyChange { spare_key: present, next_spare_key: next, ..last });
-    let written = tx.written(MEMBER_KEYS, member_id.as_bytes());
+    let written = tx.written(MEMBER_KEYS, member_id);
     Ok(MemberKeys {
         transaction_id: written.map(|written| written.to_string()),
         ..MemberKeys::from_last_change(member_id, last)
@@ -365,7 +364,7 @@ fn replace_encryption_key(tx: &mut Tx, member_id: &str, key: Option<&str>) -> Re
     let Some(key) = key else { return Ok(false) };
     wrap::check_encryption_key(key).map_err(|why| invalid("encryptionKey", why))?;
     let table = tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS;
-    if !tx.has(table, member_id.as_bytes()) {
+    if !tx.has(table, member_id) {
         let message = "This member holds no recovery share, so it has no recovery key to replace. Recovery shares \
              are assigned by a vote of the members.";
         return Err(ApiError::forbidden(codes::NO_RECOVERY_SHARE, message));

@@ -3,7 +3,7 @@
 mod records;
 
 use handler::{ApiError, Output, Result};
-use kv::Tx;
+use kv::{Tx, lossy};
 use ledger::tables;
 use protocol::{
     codes,
@@ -18,7 +18,7 @@ use crate::{
     key_leak_scan::without_private_keys,
     member_keys,
     proposals::{self, Wait},
-    stored::{self, json_response},
+    stored::{self, Table, json_response},
 };
 pub use records::{MemberInfo, RecoveryRole, Status, all, info, recovery_role};
 
@@ -116,13 +116,13 @@ fn contracts_of(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> Result<Contr
     let mut named = Vec::new();
     let mut of_all = Vec::new();
     for (contract, _) in tx.entries(ACCEPTED_CONTRACTS) {
-        let record: Value = stored::json(tx, CONTRACT_TERMS, &contract)?.unwrap_or_default();
+        let record: Value = Table::new(CONTRACT_TERMS).get_or_default(tx, &contract)?;
         if record.get("replacedBy").is_some() {
             continue;
         }
         match record.pointer("/terms/parties").and_then(Value::as_array) {
-            Some(parties) if parties.iter().any(|party| party == member_id) => named.push(stored::lossy(&contract)),
-            None if info.is_voting_member() => of_all.push(stored::lossy(&contract)),
+            Some(parties) if parties.iter().any(|party| party == member_id) => named.push(lossy(&contract)),
+            None if info.is_voting_member() => of_all.push(lossy(&contract)),
             _ => {}
         }
     }
@@ -130,7 +130,7 @@ fn contracts_of(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> Result<Contr
 }
 
 fn describe(tx: &mut Tx, member_id: &str, info: &MemberInfo, waits: &[(String, Wait)]) -> Member {
-    let mut pem = |table| stored::text(tx, table, member_id.as_bytes()).map(without_private_keys);
+    let mut pem = |table| tx.text(table, member_id).map(without_private_keys);
     Member {
         certificate: pem(tables::MEMBERS_CERTS),
         contracts: None,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use base64::prelude::*;
 use crypto::{Certificate, PublicKey};
 use handler::{ApiError, Output};
-use kv::Tx;
+use kv::{Tx, lossy};
 use ledger::tables;
 use protocol::{
     codes, json_record,
@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 use crate::{
     GovernanceError, Result,
     join::{self, CLAIMS},
-    stored::{self, json_response},
+    stored::{self, NODES, Table, json_response},
 };
 
 /// A node.
@@ -55,9 +55,8 @@ pub struct Nodes {
 /// Returns 500 if a record is corrupt.
 pub fn list(tx: &mut Tx) -> Result<Output<Nodes>, ApiError> {
     let mut value = Vec::new();
-    for (id, record) in tx.entries(tables::NODES_INFO) {
-        let info = stored::parse(tables::NODES_INFO, &record)?;
-        value.push(describe(tx, &stored::lossy(&id), &info));
+    for (id, info) in NODES.iter(tx) {
+        value.push(describe(tx, &id, &info?));
     }
     Ok(json_response(&Nodes { value }))
 }
@@ -68,8 +67,7 @@ pub fn list(tx: &mut Tx) -> Result<Output<Nodes>, ApiError> {
 /// 400 `InvalidResourceName`, 404 `ResourceNotFound`.
 pub fn read(tx: &mut Tx, node_id: &str) -> Result<Output<Node>, ApiError> {
     stored::check("node", node_id)?;
-    let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
-    let Some(info) = info else {
+    let Some(info) = NODES.get(tx, node_id)? else {
         return Err(ApiError::not_found(codes::RESOURCE_NOT_FOUND, format!("Node n[{node_id}] does not exist.")));
     };
     Ok(json_response(&describe(tx, node_id, &info)))
@@ -81,16 +79,14 @@ pub fn read(tx: &mut Tx, node_id: &str) -> Result<Output<Node>, ApiError> {
 /// # Errors
 /// 404 `ResourceNotFound`, 400 `NodeNotRetiredCommitted`.
 pub fn remove(tx: &mut Tx, node_id: &str) -> Result<Output<bool>, ApiError> {
-    let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
+    let info = NODES.get(tx, node_id)?;
     let info = info.ok_or_else(|| ApiError::not_found(codes::RESOURCE_NOT_FOUND, "No such node"))?;
     if NodeRecord::new(&info).status() != Some(NodeStatus::Left) {
         return Err(ApiError::bad_request(codes::NODE_NOT_RETIRED_COMMITTED, "Node is not completely retired"));
     }
-    tx.remove(tables::NODES_INFO, node_id.to_owned());
+    NODES.remove(tx, node_id);
     tx.remove(tables::NODES_ENDORSED_CERTIFICATES, node_id.to_owned());
-    if tx.has(CLAIMS, node_id.as_bytes()) {
-        tx.remove(CLAIMS, node_id.to_owned());
-    }
+    tx.remove_existing(CLAIMS, node_id);
     Ok(json_response(&true))
 }
 
@@ -101,11 +97,11 @@ pub fn remove(tx: &mut Tx, node_id: &str) -> Result<Output<bool>, ApiError> {
 /// Returns 500 if a record is corrupt.
 pub fn record_retired(tx: &mut Tx, nodes: &BTreeSet<String>) -> Result<Output, ApiError> {
     for id in nodes {
-        let info: Option<Value> = stored::json(tx, tables::NODES_INFO, id.as_bytes())?;
+        let info = NODES.get(tx, id)?;
         let is_retired = |info: &Value| NodeRecord::new(info).status().is_some_and(NodeStatus::is_retired);
         if let Some(Value::Object(mut info)) = info.filter(is_retired) {
             info.insert("retired_committed".into(), true.into());
-            tx.put(tables::NODES_INFO, id.clone(), Value::Object(info).to_string());
+            NODES.put(tx, id, &Value::Object(info));
         }
     }
     Ok(Output::no_content())
@@ -116,7 +112,7 @@ pub fn record_retired(tx: &mut Tx, nodes: &BTreeSet<String>) -> Result<Output, A
 /// # Errors
 /// [`GovernanceError::Stored`]
 pub fn is_trusted(tx: &mut Tx, node_id: &str) -> Result<bool> {
-    let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
+    let info = NODES.get(tx, node_id)?;
     Ok(info.is_some_and(|info| NodeRecord::new(&info).is_trusted()))
 }
 
@@ -136,7 +132,7 @@ pub fn check(tx: &mut Tx) -> Result {
 fn check_certificate(tx: &mut Tx, id: &str, info: &Value) -> Result {
     let table = tables::NODES_ENDORSED_CERTIFICATES;
     let wrong = |why: String| GovernanceError::stored(table, format!("node {id}: {why}"));
-    let certificate = stored::text(tx, table, id.as_bytes()).ok_or_else(|| wrong("it has none".into()))?;
+    let certificate = tx.text(table, id).ok_or_else(|| wrong("it has none".into()))?;
     let certificate = Certificate::from_pem(&certificate).map_err(|why| wrong(why.to_string()))?;
     let key = NodeRecord::new(info).public_key.unwrap_or_default();
     let key = PublicKey::from_pem(key).map_err(|why| wrong(why.to_string()))?;
@@ -148,20 +144,15 @@ fn check_certificate(tx: &mut Tx, id: &str, info: &Value) -> Result {
 
 /// Returns the IDs and records of all nodes with the given status.
 pub(crate) fn with_status(tx: &mut Tx, status: NodeStatus) -> Result<Vec<(String, Value)>> {
-    let mut found = Vec::new();
-    for (id, info) in tx.entries(tables::NODES_INFO) {
-        let info = stored::parse(tables::NODES_INFO, &info)?;
-        if NodeRecord::new(&info).status() == Some(status) {
-            found.push((stored::lossy(&id), info));
-        }
-    }
-    Ok(found)
+    let mut nodes: Vec<_> = NODES.all(tx)?;
+    nodes.retain(|(_, info)| NodeRecord::new(info).status() == Some(status));
+    Ok(nodes)
 }
 
 fn describe(tx: &mut Tx, node_id: &str, info: &Value) -> Node {
     let node = NodeRecord::new(info);
     Node {
-        certificate: stored::text(tx, tables::NODES_ENDORSED_CERTIFICATES, node_id.as_bytes()),
+        certificate: tx.text(tables::NODES_ENDORSED_CERTIFICATES, node_id),
         node_data: node.node_data.cloned().unwrap_or_default(),
         node_id: node_id.to_owned(),
         quote_info: describe_quote(node.quote_info),
@@ -262,19 +253,18 @@ struct VirtualPolicy {
 /// # Errors
 /// Returns 500 if a record is corrupt.
 pub fn join_policy(tx: &mut Tx) -> Result<Output<JoinPolicy>, ApiError> {
-    let plain = |record: Value| record;
     Ok(json_response(&JoinPolicy {
         sgx: SgxPolicy { measurements: allowed_to_join(tx, tables::NODES_CODE_IDS) },
         snp: SnpPolicy {
-            host_data: stored::object(tx, tables::NODES_SNP_HOST_DATA, &plain)?,
+            host_data: Table::new(tables::NODES_SNP_HOST_DATA).all(tx)?,
             join_program: join::join_program(tx)?,
             measurements: allowed_to_join(tx, tables::NODES_SNP_MEASUREMENTS),
             signed_host_data: Some(signed_host_data(tx)?).filter(|signed| !signed.is_empty()),
-            tcb_versions: stored::object(tx, tables::NODES_SNP_TCB_VERSIONS, &plain)?,
-            uvm_endorsements: stored::object(tx, tables::NODES_SNP_UVM_ENDORSEMENTS, &plain)?,
+            tcb_versions: Table::new(tables::NODES_SNP_TCB_VERSIONS).all(tx)?,
+            uvm_endorsements: Table::new(tables::NODES_SNP_UVM_ENDORSEMENTS).all(tx)?,
         },
         unprotected: VirtualPolicy {
-            host_data: keys(tx, tables::NODES_VIRTUAL_HOST_DATA),
+            host_data: tx.text_keys(tables::NODES_VIRTUAL_HOST_DATA),
             measurements: allowed_to_join(tx, tables::NODES_VIRTUAL_MEASUREMENTS),
         },
     }))
@@ -292,11 +282,11 @@ json_record! {
 /// the join policy listed them.
 fn signed_host_data(tx: &mut Tx) -> Result<BTreeSet<String>, ApiError> {
     let mut signed = BTreeSet::new();
-    for (id, record) in tx.entries(CLAIMS) {
-        let claims: Value = stored::parse(CLAIMS, &record)?;
+    for (id, claims) in Table::new(CLAIMS).iter(tx) {
+        let claims: Value = claims?;
         let claims = HostDataClaims::new(&claims);
         if let Some(host_data) = claims.host_data.filter(|_| claims.statement.is_some())
-            && is_trusted(tx, &stored::lossy(&id))?
+            && is_trusted(tx, &id)?
         {
             signed.insert(host_data.to_owned());
         }
@@ -304,14 +294,10 @@ fn signed_host_data(tx: &mut Tx) -> Result<BTreeSet<String>, ApiError> {
     Ok(signed)
 }
 
-fn keys(tx: &mut Tx, table: &'static str) -> Vec<String> {
-    tx.entries(table).iter().map(|(key, _)| stored::lossy(key)).collect()
-}
-
 /// Returns the keys in `table` whose value is `AllowedToJoin`.
 fn allowed_to_join(tx: &mut Tx, table: &'static str) -> Vec<String> {
     let entries = tx.entries(table);
-    entries.iter().filter(|(_, value)| **value == *br#""AllowedToJoin""#).map(|(key, _)| stored::lossy(key)).collect()
+    entries.iter().filter(|(_, value)| **value == *br#""AllowedToJoin""#).map(|(key, _)| lossy(key)).collect()
 }
 
 #[cfg(test)]
@@ -337,7 +323,7 @@ mod tests {
     }
 
     fn change(tx: &mut Tx, id: &str, change: impl Fn(&mut Value)) {
-        let mut info: Value = stored::json(tx, tables::NODES_INFO, id.as_bytes()).unwrap().unwrap();
+        let mut info: Value = Table::new(tables::NODES_INFO).get(tx, id.as_bytes()).unwrap().unwrap();
         change(&mut info);
         tx.put(tables::NODES_INFO, id.to_owned(), info.to_string());
     }

@@ -30,7 +30,7 @@ use crate::{
     NodeEffect,
     envelope::SignedRequest,
     member_keys, signed_times,
-    stored::{self, json_response},
+    stored::{self, Table, json_response},
 };
 pub use ballots::{check_quota as check_ballot_quota, is_known as is_known_ballot, submit as submit_ballot};
 pub use create::{ValidatedProposal, check_numbers, create, proposal_id, validate};
@@ -155,13 +155,13 @@ pub struct Proposal {
 
 /// Rewrites a proposal's record unchanged, so that the transaction counts as a decision about that proposal.
 fn rewrite(tx: &mut Tx, proposal_id: &str) {
-    if let Some(record) = tx.get(tables::PROPOSALS_INFO, proposal_id.as_bytes()) {
+    if let Some(record) = tx.get(tables::PROPOSALS_INFO, proposal_id) {
         tx.put(tables::PROPOSALS_INFO, proposal_id.as_bytes().to_vec(), record);
     }
 }
 
 fn proposal_text(tx: &mut Tx, proposal_id: &str) -> Result<String> {
-    stored::text(tx, tables::PROPOSALS, proposal_id.as_bytes()).ok_or_else(|| not_found(proposal_id))
+    tx.text(tables::PROPOSALS, proposal_id).ok_or_else(|| not_found(proposal_id))
 }
 
 /// Handles `GET /gov/members/proposals/{proposalId}`.
@@ -180,7 +180,7 @@ pub fn get(tx: &mut Tx, proposal_id: &str) -> Result<Output<Proposal>> {
 /// 400 `InvalidResourceName`, 404 `ProposalNotFound`.
 pub fn actions(tx: &mut Tx, proposal_id: &str) -> Result<Output> {
     stored::check("proposal", proposal_id)?;
-    let text = tx.get(tables::PROPOSALS, proposal_id.as_bytes()).ok_or_else(|| not_found(proposal_id))?;
+    let text = tx.get(tables::PROPOSALS, proposal_id).ok_or_else(|| not_found(proposal_id))?;
     Ok(Output::new(200, Body::Raw(text)))
 }
 
@@ -207,7 +207,7 @@ pub fn ballot(tx: &mut Tx, proposal_id: &str, member_id: &str) -> Result<Output>
 /// # Errors
 /// 404 `ProposalNotFound`.
 pub fn classic(tx: &mut Tx, proposal_id: &str) -> Result<Output<Map<String, Value>>> {
-    let record: Option<Map<String, Value>> = stored::json(tx, tables::PROPOSALS_INFO, proposal_id.as_bytes())?;
+    let record: Option<Map<String, Value>> = Table::new(tables::PROPOSALS_INFO).get(tx, proposal_id)?;
     Ok(json_response(&record.ok_or_else(|| not_found(proposal_id))?))
 }
 

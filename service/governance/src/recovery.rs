@@ -37,7 +37,7 @@ use crate::{
     recovery_shares, resume,
     secret_chain::{HISTORICAL, last_rekey},
     service::{self, ServiceInfo, ServiceStatus},
-    stored::{self, json_response, put_single, sorted_text},
+    stored::{self, NODES, PREVIOUS_IDENTITY, SERVICE, Table, json_response},
 };
 pub(crate) use new_key::approve_key;
 pub use new_key::skip_vote;
@@ -130,9 +130,9 @@ pub fn begin(tx: &mut Tx, input: &BeginInput) -> Result {
         protocol::add_some(record, "handover", is_handover.then_some(true));
         protocol::add_some(record, absence::CARRIED_FIELD, absences(tx)?);
     }
-    tx.put(RECOVERIES, recovery.to_string(), sorted_text(&record));
-    put_single(tx, tables::SERVICE_PREVIOUS_SERVICE_IDENTITY, &earlier.cert);
-    put_single(tx, tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT, &root);
+    Table::sorted(RECOVERIES).put(tx, &recovery.to_string(), &record);
+    PREVIOUS_IDENTITY.put_single(tx, &earlier.cert);
+    Table::sorted(tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT).put_single(tx, &root);
     let info = ServiceInfo {
         cert: input.service_certificate.clone(),
         current_service_create_txid: Some(input.tx_id.to_string()),
@@ -141,12 +141,10 @@ pub fn begin(tx: &mut Tx, input: &BeginInput) -> Result {
         service_data: input.service_data.clone().unwrap_or(earlier.service_data),
         status: ServiceStatus::Recovering,
     };
-    put_single(tx, tables::SERVICE_INFO, &info);
+    SERVICE.put_single(tx, &info);
     replace_nodes(tx, &input.node);
     resume::clear(tx);
-    if tx.has(HANDOVER, &UNIT_KEY) {
-        tx.remove(HANDOVER, UNIT_KEY.to_vec());
-    }
+    tx.remove_existing(HANDOVER, &UNIT_KEY);
     custody::record_recovery(tx, &input.service_certificate)?;
     if let Some(origin) = &input.origin {
         return new_key::record(tx, input, origin);
@@ -203,19 +201,16 @@ fn check_shares(tx: &mut Tx, earlier: &ServiceInfo) -> Result {
 /// [`GovernanceError::Recovery`] or [`GovernanceError::Stored`]
 pub fn last_signed_root(tx: &mut Tx) -> Result<String> {
     let last = tx.base().tx_id();
-    let signature: Option<Value> = stored::single(tx, tables::SIGNATURES)?;
+    let signature: Option<Value> = Table::new(tables::SIGNATURES).single(tx)?;
     let is_last = tx.written(tables::SIGNATURES, &UNIT_KEY).is_some_and(|written| written.seqno == last.seqno);
     let root = signature.filter(|_| is_last).and_then(|signature| signature.text("root").map(str::to_owned));
     root.ok_or_else(|| GovernanceError::Recovery(format!("the last transaction in the ledger, {last}, is not signed")))
 }
 
 fn replace_nodes(tx: &mut Tx, node: &GenesisNode) {
-    for table in [tables::NODES_INFO, tables::NODES_ENDORSED_CERTIFICATES] {
-        for (id, _) in tx.entries(table) {
-            tx.remove(table, id);
-        }
-    }
-    tx.put(tables::NODES_INFO, node.id.clone(), sorted_text(&node.info));
+    tx.clear(tables::NODES_INFO);
+    tx.clear(tables::NODES_ENDORSED_CERTIFICATES);
+    Table::sorted(NODES.name).put(tx, &node.id, &node.info);
     tx.put(tables::NODES_ENDORSED_CERTIFICATES, node.id.clone(), node.endorsed_certificate.clone());
 }
 
@@ -277,7 +272,7 @@ pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
         previous_service_identity_version: service::record_seqno(tx),
         ..info
     };
-    put_single(tx, tables::SERVICE_INFO, &opened);
+    SERVICE.put_single(tx, &opened);
     Ok(())
 }
 
@@ -287,8 +282,7 @@ pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
 /// [`GovernanceError::Stored`]
 pub fn creation_tx_id(info: &ServiceInfo) -> Result<TxId> {
     let created = info.current_service_create_txid.as_deref().and_then(|id| id.parse().ok());
-    created
-        .ok_or_else(|| GovernanceError::stored(tables::SERVICE_INFO, "current_service_create_txid is not VIEW.SEQNO"))
+    created.ok_or_else(|| SERVICE.invalid("current_service_create_txid is not VIEW.SEQNO"))
 }
 
 /// Returns the ledger secret from just before the recovery and the secret introduced by the recovery.
@@ -304,7 +298,7 @@ fn last_two(secrets: &LedgerSecrets, created: TxId) -> Result<(&Secret, &Secret)
 /// Executes `transition_service_to_open` for a recovered service, which then starts to accept recovery shares. The
 /// previous and next identities must both match this recovery.
 pub(crate) fn accept_shares(tx: &mut Tx, info: ServiceInfo, previous: Option<&str>, next: &str) -> Result {
-    let earlier: Option<String> = stored::single(tx, tables::SERVICE_PREVIOUS_SERVICE_IDENTITY)?;
+    let earlier = PREVIOUS_IDENTITY.single(tx)?;
     let (Some(earlier), Some(previous)) = (earlier, previous) else {
         return Err(GovernanceError::BothIdentities);
     };
@@ -321,7 +315,7 @@ pub(crate) fn accept_shares(tx: &mut Tx, info: ServiceInfo, previous: Option<&st
         previous_service_identity_version: service::record_seqno(tx),
         ..info
     };
-    put_single(tx, tables::SERVICE_INFO, &waiting);
+    SERVICE.put_single(tx, &waiting);
     tx.put(tables::LAST_RECOVERY_TYPE, UNIT_KEY.to_vec(), r#""RECOVERY_SHARES""#);
     Ok(())
 }
@@ -348,11 +342,9 @@ pub(crate) fn check_threshold(tx: &mut Tx) -> Result {
 /// [`GovernanceError::Stored`]
 pub fn status(tx: &mut Tx) -> Result<Value> {
     let mut recoveries = Vec::new();
-    for (number, record) in tx.entries(RECOVERIES) {
-        let number = stored::lossy(&number).parse::<u64>();
-        let number = number.map_err(|why| GovernanceError::stored(RECOVERIES, why))?;
-        let record: Map<String, Value> = stored::parse(RECOVERIES, &record)?;
-        recoveries.push((number, record));
+    let table = Table::<Map<String, Value>>::new(RECOVERIES);
+    for (number, record) in table.iter(tx) {
+        recoveries.push((number.parse::<u64>().map_err(|why| table.invalid(why))?, record?));
     }
     recoveries.sort_by_key(|(number, _)| *number);
     for (number, record) in &mut recoveries {

@@ -10,14 +10,14 @@ use ledger::{
     tables,
 };
 use protocol::custody::{Holder, recovery_key_digest};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::{
     GovernanceError, Result, ServiceContext,
     members::{self, RecoveryRole, Status},
     secret_chain::{HISTORICAL, last_rekey, latest},
     service::{self, ServiceStatus},
-    stored,
+    stored::Table,
 };
 
 /// Table of the digests of the current recovery shares, used to reject wrong shares. It holds a single JSON object that
@@ -67,8 +67,8 @@ pub(crate) fn issue_for(tx: &mut Tx, latest: &AesKey, share_seed: &[u8; 32]) -> 
         wrapped_latest_ledger_secret: BASE64_STANDARD.encode(secret.wrap(latest)?),
     };
     tx.put(tables::RECOVERY_SHARES, UNIT_KEY.to_vec(), record.to_json()?);
-    tx.put(SHARE_DIGESTS, UNIT_KEY.to_vec(), json!(digests).to_string());
-    tx.put(SHARE_PROOFS, UNIT_KEY.to_vec(), json!(proofs).to_string());
+    Table::plain(SHARE_DIGESTS).put_single(tx, &digests);
+    Table::plain(SHARE_PROOFS).put_single(tx, &proofs);
     Ok(())
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn expected_proofs(tx: &mut Tx) -> Result<Option<BTreeMap<String, Str
 fn issued_with_shares(tx: &mut Tx, table: &'static str) -> Result<Option<BTreeMap<String, String>>> {
     let issued = tx.written(tables::RECOVERY_SHARES, &UNIT_KEY);
     let is_current = issued.is_some() && tx.written(table, &UNIT_KEY) == issued;
-    if is_current { stored::single(tx, table) } else { Ok(None) }
+    if is_current { Table::new(table).single(tx) } else { Ok(None) }
 }
 
 /// Checks that the service can issue recovery shares, which requires enough active recovery members with usable keys to
@@ -149,7 +149,7 @@ impl ShareHolders {
         let mut holders = Self::default();
         for (id, info) in members::all(tx)? {
             let role = members::recovery_role(tx, &id, &info);
-            let Some(key) = stored::text(tx, tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, id.as_bytes()) else {
+            let Some(key) = tx.text(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, &id) else {
                 continue;
             };
             match (info.status, role) {
@@ -184,7 +184,7 @@ fn previous_secret_stored_version(tx: &mut Tx) -> Result<Option<u64>> {
     if tx.writes().get(HISTORICAL, &UNIT_KEY).is_some() {
         return Ok(None);
     }
-    let record: Option<Value> = stored::single(tx, HISTORICAL)?;
+    let record: Option<Value> = Table::new(HISTORICAL).single(tx)?;
     let has_previous = record.is_some_and(|record| record.get("previous_ledger_secret").is_some_and(Value::is_object));
     Ok(if has_previous { last_rekey(tx) } else { None })
 }

@@ -20,7 +20,7 @@ use crate::{
     recovery_shares::issue,
     secret_chain::{HISTORICAL, is_rekeyed, last_rekey},
     service::{self, ServiceStatus},
-    stored,
+    stored::Table,
 };
 
 /// Label used to derive the IV for encrypting the previous ledger secret.
@@ -91,7 +91,7 @@ pub fn send_to_nodes(tx: &mut Tx, secret: &AesKey) -> Result {
         sent.insert(id, json!([{ "encrypted_secret": BASE64_STANDARD.encode(encrypted), "version": null }]));
     }
     if !sent.is_empty() {
-        stored::put_single(tx, tables::ENCRYPTED_LEDGER_SECRETS, &sent);
+        Table::sorted(tables::ENCRYPTED_LEDGER_SECRETS).put_single(tx, &sent);
     }
     Ok(())
 }

@@ -11,7 +11,6 @@
 //! depends on a clock.
 
 use base64::prelude::*;
-use bytes::Bytes;
 use crypto::AesKey;
 use handler::{ApiError, Output};
 use kv::{Tx, WriteSet};
@@ -34,8 +33,10 @@ use crate::{
     envelope::SignedRequest,
     members, nodes,
     proposals::{self, note_request},
-    stored::{self, json_response},
+    stored::{self, Table, json_response},
 };
+
+const WITNESSES: Table<Witness> = Table::plain(RESUME_WITNESSES);
 
 /// Field of a [`RESUMES`] record that holds the new ledger secret, encrypted with the previous secret.
 pub const CARRIED_SECRET_FIELD: &str = "carriedSecret";
@@ -95,9 +96,7 @@ pub struct Confirmation {
 /// [`GovernanceError::Stored`]
 pub fn begin(tx: &mut Tx, counter: u64) -> Result<usize> {
     let mut missed = rows(tx)?;
-    missed.retain(|(id, row)| {
-        continuity::has_level(tx) && (row.request.is_none() || tx.has(ACCEPTED_ROLLBACKS, id.as_bytes()))
-    });
+    missed.retain(|(id, row)| continuity::has_level(tx) && (row.request.is_none() || tx.has(ACCEPTED_ROLLBACKS, id)));
     clear(tx);
     let members: Vec<_> = members::all(tx)?.into_iter().filter(|(_, info)| info.is_voting_member()).collect();
     for (id, _) in &members {
@@ -118,7 +117,7 @@ pub fn begin(tx: &mut Tx, counter: u64) -> Result<usize> {
 /// - 403 `ServiceNotResuming` if this member does not need to sign.
 pub fn witness(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<WitnessOutcome, ApiError> {
     signed.check_signer(member_id)?;
-    let row: Option<Witness> = stored::json(tx, RESUME_WITNESSES, member_id.as_bytes())?;
+    let row = WITNESSES.get(tx, member_id)?;
     let is_missing = missing(tx)?.iter().any(|missing| missing == member_id);
     let Some(row) = row.filter(|row| is_missing || row.request.is_some()) else {
         let message = format!("The service is not waiting for member m[{member_id}] to confirm a restart.");
@@ -141,7 +140,7 @@ pub fn witness(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<W
 /// # Errors
 /// Returns 500 if a record is corrupt.
 pub fn is_known(tx: &mut Tx, signed: &SignedRequest) -> Result<bool, ApiError> {
-    let row: Option<Witness> = stored::json(tx, RESUME_WITNESSES, signed.member_id.as_bytes())?;
+    let row = WITNESSES.get(tx, &signed.member_id)?;
     let Some(row) = row.filter(|row| row.request.is_none()) else {
         return Ok(true);
     };
@@ -185,8 +184,8 @@ pub fn expected(tx: &mut Tx) -> Result<Vec<String>> {
 pub(crate) fn suspended_voters(tx: &mut Tx, proposal: &str) -> Result<Vec<String>> {
     let mut missing = missing(tx)?;
     missing.retain(|member| {
-        let created = tx.written(ledger::tables::PROPOSALS, proposal.as_bytes());
-        let restarted = tx.written(RESUME_WITNESSES, member.as_bytes());
+        let created = tx.written(ledger::tables::PROPOSALS, proposal);
+        let restarted = WITNESSES.written(tx, member);
         created.is_some() && created < restarted && continuity::has_level(tx)
     });
     Ok(missing)
@@ -330,8 +329,8 @@ pub fn confirmation(tx: &mut Tx) -> Result<Option<Confirmation>> {
 /// [`GovernanceError::Stored`]
 pub fn statement(tx: &mut Tx, counter: u64) -> Result<Value> {
     let key = counter.to_string();
-    let record: Option<Value> = stored::json(tx, RESUMES, key.as_bytes())?;
-    let (Some(record), Some(written)) = (record, tx.written(RESUMES, key.as_bytes())) else {
+    let record: Option<Value> = Table::new(RESUMES).get(tx, &key)?;
+    let (Some(record), Some(written)) = (record, tx.written(RESUMES, &key)) else {
         return Err(GovernanceError::stored(RESUMES, format!("there is no restart {counter}")));
     };
     let field = |name: &str| record.get(name).cloned().unwrap_or_default();
@@ -347,17 +346,13 @@ pub fn statement(tx: &mut Tx, counter: u64) -> Result<Value> {
 /// Clears all members' restart confirmations, both pending and signed. A disaster recovery does not need them, because
 /// the members confirm a recovery with their votes and recovery shares.
 pub(crate) fn clear(tx: &mut Tx) {
-    for (id, _) in tx.entries(RESUME_WITNESSES) {
-        tx.remove(RESUME_WITNESSES, id);
-    }
+    tx.clear(RESUME_WITNESSES);
 }
 
 /// Removes the restart confirmation record of a member that is becoming active, because the member has just
 /// acknowledged the service state.
 pub(crate) fn forget(tx: &mut Tx, member_id: &str) {
-    if tx.has(RESUME_WITNESSES, member_id.as_bytes()) {
-        tx.remove(RESUME_WITNESSES, member_id.as_bytes().to_vec());
-    }
+    tx.remove_existing(RESUME_WITNESSES, member_id);
 }
 
 fn check_statement(expected: &Value, payload: &[u8]) -> Result<(), ApiError> {
@@ -376,12 +371,11 @@ fn signers(tx: &mut Tx) -> Result<Vec<String>> {
 }
 
 fn rows(tx: &mut Tx) -> Result<Vec<(String, Witness)>> {
-    let parse = |(id, row): (Bytes, Bytes)| Ok((stored::lossy(&id), stored::parse::<Witness>(RESUME_WITNESSES, &row)?));
-    tx.entries(RESUME_WITNESSES).into_iter().map(parse).collect()
+    WITNESSES.all(tx)
 }
 
 fn put(tx: &mut Tx, member_id: &str, row: &Witness) {
-    tx.put(RESUME_WITNESSES, member_id.to_owned(), json!(row).to_string());
+    WITNESSES.put(tx, member_id, row);
 }
 
 #[cfg(test)]

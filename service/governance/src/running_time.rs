@@ -7,7 +7,10 @@
 use kv::Tx;
 
 pub use crate::wait_counters::RUNNING_TIME;
-use crate::{Result, member_keys, proposals, stored, wait_counters::since};
+use crate::{
+    Result, member_keys, proposals,
+    wait_counters::{COUNTERS, since},
+};
 
 /// Adds `seconds` of running time to every pending wait, and removes the records of waits that are no longer pending.
 /// Writes nothing if nothing changes.
@@ -19,8 +22,7 @@ pub fn add(tx: &mut Tx, seconds: i64) -> Result {
         return Ok(());
     }
     let decisions = proposals::running_waits(tx)?;
-    for (id, _) in tx.entries(RUNNING_TIME) {
-        let id = stored::lossy(&id);
+    for id in tx.text_keys(RUNNING_TIME) {
         let decision = decisions.iter().find(|(proposal, _)| *proposal == id);
         let needed = match decision {
             Some((_, wait)) => Some(wait.seconds()),
@@ -31,7 +33,7 @@ pub fn add(tx: &mut Tx, seconds: i64) -> Result {
             None => tx.remove(RUNNING_TIME, id),
             Some(needed) if ran < needed => {
                 let ran = ran.saturating_add(seconds.max(0));
-                tx.put(RUNNING_TIME, id, ran.to_string());
+                COUNTERS.put(tx, &id, &ran);
                 if decision.is_none() && ran >= needed {
                     member_keys::retire_key(tx)?;
                 }

@@ -20,7 +20,8 @@ use crate::{
     context::{Issuer, issue_certificate},
     envelope::SignedRequest,
     proposals::{self, ScriptFailure},
-    service, stored,
+    service,
+    stored::{self, Table},
 };
 
 /// Module name of the constitution in stack traces, as in CCF.
@@ -274,8 +275,8 @@ impl Tables for TxTables<'_> {
 
 /// Returns the limits from `js_runtime_options`, clamped to the range that the sandbox allows. A missing or invalid
 /// record yields the defaults, so that members can always vote to replace the record.
-pub(crate) fn limits(tx: &mut Tx) -> RuntimeLimits {
-    let record: Option<Value> = stored::single(tx, tables::JS_RUNTIME_OPTIONS).ok().flatten();
+pub fn limits(tx: &mut Tx) -> RuntimeLimits {
+    let record: Option<Value> = Table::new(tables::JS_RUNTIME_OPTIONS).single(tx).ok().flatten();
     let option = |name: &str| record.as_ref().and_then(|record| record.number(name)).unwrap_or_default();
     RuntimeLimits::clamped(option("max_heap_bytes"), option("max_stack_bytes"), option("max_execution_time_ms"))
 }

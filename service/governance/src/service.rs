@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::{
-    GovernanceError, Result,
-    stored::{self, json_response},
+    Result,
+    stored::{SERVICE, Table, json_response},
 };
 
 /// Default maximum validity of node and service certificates, in days, as in CCF.
@@ -82,15 +82,15 @@ pub struct ServiceConfiguration {
 /// Reads the service's record from `service.info`.
 ///
 /// # Errors
-/// Returns [`GovernanceError::Stored`] if the record is missing or invalid.
+/// Returns [`GovernanceError::Stored`](crate::GovernanceError::Stored) if the record is missing or invalid.
 pub fn record(tx: &mut Tx) -> Result<ServiceInfo> {
-    stored::required(tx, tables::SERVICE_INFO)
+    SERVICE.required(tx)
 }
 
 /// Returns the seqno of the transaction that last wrote the service record, which a new record stores as
 /// `previous_service_identity_version`, as in CCF.
 pub(crate) fn record_seqno(tx: &mut Tx) -> Option<u64> {
-    tx.written(tables::SERVICE_INFO, &UNIT_KEY).map(|written| written.seqno)
+    SERVICE.written(tx, &UNIT_KEY).map(|written| written.seqno)
 }
 
 pub fn status(tx: &mut Tx) -> Result<ServiceStatus> {
@@ -98,7 +98,7 @@ pub fn status(tx: &mut Tx) -> Result<ServiceStatus> {
 }
 
 pub fn configuration(tx: &mut Tx) -> Result<ServiceConfiguration> {
-    Ok(stored::single(tx, tables::SERVICE_CONFIG)?.unwrap_or_default())
+    Ok(Table::new(tables::SERVICE_CONFIG).single(tx)?.unwrap_or_default())
 }
 
 pub(crate) fn recovery_threshold(tx: &mut Tx) -> Result<u64> {
@@ -124,15 +124,16 @@ pub(crate) fn raise_threshold_to(tx: &mut Tx, shares: usize) -> Result {
     if shares <= recovery_threshold(tx)? {
         return Ok(());
     }
-    let mut record: Map<String, Value> = stored::single(tx, tables::SERVICE_CONFIG)?.unwrap_or_default();
+    let table = Table::<Map<String, Value>>::plain(tables::SERVICE_CONFIG);
+    let mut record = table.single(tx)?.unwrap_or_default();
     record.insert("recovery_threshold".into(), shares.into());
-    tx.put(tables::SERVICE_CONFIG, UNIT_KEY.to_vec(), Value::Object(record).to_string());
+    table.put_single(tx, &record);
     Ok(())
 }
 
 /// Returns whether a service option is enabled after the writes of `tx`.
 pub(crate) fn has_option(tx: &mut Tx, name: &str) -> Result<bool> {
-    let option = tx.get(protocol::tables::SERVICE_OPTIONS, name.as_bytes());
+    let option = tx.get(protocol::tables::SERVICE_OPTIONS, name);
     option.map_or(Ok(false), |option| is_enabled(&option))
 }
 
@@ -142,23 +143,23 @@ pub(crate) fn is_enabled(option: &bytes::Bytes) -> Result<bool> {
     struct OptionRecord {
         status: String,
     }
-    let option: OptionRecord = stored::parse(protocol::tables::SERVICE_OPTIONS, option)?;
+    let option: OptionRecord = Table::new(protocol::tables::SERVICE_OPTIONS).parse(option)?;
     Ok(option.status == "enabled")
 }
 
 /// Reads the constitution's source code.
 ///
 /// # Errors
-/// Returns [`GovernanceError::Stored`] if the record is missing or invalid.
+/// Returns [`GovernanceError::Stored`](crate::GovernanceError::Stored) if the record is missing or invalid.
 pub fn constitution_text(tx: &mut Tx) -> Result<String> {
-    stored::required(tx, tables::CONSTITUTION)
+    Table::new(tables::CONSTITUTION).required(tx)
 }
 
 /// Checks that a rewritten service record still has a certificate for the service key. Otherwise, the service could not
 /// restart.
 ///
 /// # Errors
-/// [`GovernanceError::Stored`]
+/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub(crate) fn check(tx: &mut Tx) -> Result {
     let before = record(&mut Tx::new(tx.base().clone()))?;
     let key =
@@ -168,7 +169,7 @@ pub(crate) fn check(tx: &mut Tx) -> Result {
         (_, Ok(_)) => "the certificate is for another key than that of the service".to_owned(),
         (_, Err(why)) => why.to_string(),
     };
-    Err(GovernanceError::stored(tables::SERVICE_INFO, why))
+    Err(SERVICE.invalid(why))
 }
 
 /// The service.

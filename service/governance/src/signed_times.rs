@@ -5,13 +5,18 @@
 
 use base64::prelude::*;
 use crypto::cose::Sign1;
-use kv::{Tx, UNIT_KEY};
+use kv::Tx;
 use ledger::tables;
 pub(crate) use protocol::tables::SIGNED_TIME;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
-use crate::{GovernanceError, Result, stored};
+use crate::{
+    GovernanceError, Result,
+    stored::{DECIDING_REQUESTS, Table},
+};
+
+pub(crate) const ACKS: Table<Ack> = Table::sorted(tables::MEMBERS_ACKS);
+const LATEST: Table<SignedTime> = Table::plain(SIGNED_TIME);
 
 /// A member's acknowledgement record in `members.acks`.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -25,7 +30,7 @@ pub(crate) struct Ack {
 }
 
 pub(crate) fn acknowledgement(tx: &mut Tx, member_id: &str) -> Result<Option<Ack>> {
-    stored::json(tx, tables::MEMBERS_ACKS, member_id.as_bytes())
+    ACKS.get(tx, member_id)
 }
 
 /// Returns a member's last recorded acknowledgement: the signed message (base64) and its signing time.
@@ -40,14 +45,13 @@ pub(crate) fn last_acknowledgement(tx: &mut Tx, member_id: &str) -> Result<Optio
 /// Records a member's latest request that led to a decision (`cose_history` in CCF). `message` is the base64-encoded
 /// request.
 pub(crate) fn put_history(tx: &mut Tx, member_id: &str, message: String) {
-    let text = Value::from(message).to_string();
-    tx.put(tables::COSE_HISTORY, member_id.to_owned().into_bytes(), text);
+    DECIDING_REQUESTS.put(tx, member_id, &message);
 }
 
 /// Returns the signing time of a member's latest recorded request, according to the member's clock, or 0 if there is
 /// none.
 pub(crate) fn last_of_member(tx: &mut Tx, member_id: &str) -> Result<i64> {
-    let decided: Option<String> = stored::json(tx, tables::COSE_HISTORY, member_id.as_bytes())?;
+    let decided = DECIDING_REQUESTS.get(tx, member_id)?;
     let acknowledged = acknowledgement(tx, member_id)?.and_then(|ack| ack.cose_sign1_req);
     let mut latest = None;
     for (table, message) in [(tables::COSE_HISTORY, decided), (tables::MEMBERS_ACKS, acknowledged)] {
@@ -75,7 +79,7 @@ struct SignedTime {
 /// # Errors
 /// [`GovernanceError::Stored`]
 pub(crate) fn latest(tx: &mut Tx) -> Result<i64> {
-    let latest: Option<SignedTime> = stored::single(tx, SIGNED_TIME)?;
+    let latest = LATEST.single(tx)?;
     Ok(latest.map_or(0, |latest| latest.created_at))
 }
 
@@ -84,10 +88,9 @@ pub(crate) fn latest(tx: &mut Tx) -> Result<i64> {
 /// # Errors
 /// [`GovernanceError::Stored`]
 pub(crate) fn raise(tx: &mut Tx, created_at: i64) -> Result {
-    let latest: Option<SignedTime> = stored::single(tx, SIGNED_TIME)?;
+    let latest = LATEST.single(tx)?;
     if latest.is_none_or(|latest| latest.created_at < created_at) {
-        let latest = SignedTime { created_at };
-        tx.put(SIGNED_TIME, UNIT_KEY.to_vec(), json!(latest).to_string());
+        LATEST.put_single(tx, &SignedTime { created_at });
     }
     Ok(())
 }

@@ -19,8 +19,8 @@ use crate::{
     proposals::note_request,
     recovery, recovery_shares, resume,
     service::{self, ServiceStatus},
-    signed_times::{Ack, acknowledgement},
-    stored::{self, json_response, sorted_text},
+    signed_times::{ACKS, Ack, acknowledgement},
+    stored::{self, Table, json_response},
 };
 
 /// The state digest that a member must acknowledge.
@@ -123,16 +123,15 @@ pub fn acknowledge(
 /// # Errors
 /// Returns [`GovernanceError::Stored`] if there is no such member.
 pub fn activate(tx: &mut Tx, member_id: &str) -> Result<bool, GovernanceError> {
-    let record: Option<Map<String, Value>> = stored::json(tx, tables::MEMBERS_INFO, member_id.as_bytes())?;
-    let mut record = record
-        .ok_or_else(|| GovernanceError::stored(tables::MEMBERS_INFO, format!("there is no member m[{member_id}]")))?;
+    let members = Table::<Map<String, Value>>::sorted(tables::MEMBERS_INFO);
+    let mut record =
+        members.get(tx, member_id)?.ok_or_else(|| members.invalid(format!("there is no member m[{member_id}]")))?;
     let active = json!(Status::Active);
     if record.get("status") == Some(&active) {
         return Ok(false);
     }
     record.insert("status".into(), active);
-    let text = sorted_text(&Value::Object(record));
-    tx.put(tables::MEMBERS_INFO, member_id.as_bytes().to_vec(), text);
+    members.put(tx, member_id, &record);
     resume::forget(tx, member_id);
     Ok(true)
 }
@@ -193,8 +192,7 @@ fn check_recovery(tx: &mut Tx, member_id: &str, holder: bool, status: ServiceSta
 /// The signature is deliberately left out of the transaction's read set. Any signed root is valid as a state digest,
 /// and every batch of transactions signs a new root, which would cause conflicts.
 fn last_signed_root(tx: &Tx) -> Result<String> {
-    let signature = tx.base().get(tables::SIGNATURES, &UNIT_KEY);
-    let parsed = signature.and_then(|signature| serde_json::from_slice::<Value>(&signature.value).ok());
+    let parsed = Table::<Value>::new(tables::SIGNATURES).get_from(tx.base(), &UNIT_KEY).ok().flatten();
     parsed.and_then(|signature| signature.text("root").map(str::to_owned)).ok_or_else(|| {
         ApiError::new(503, codes::INTERNAL_ERROR, "Service has no signatures to ack yet - try again soon.")
             .with_header("retry-after", "1")
@@ -202,7 +200,7 @@ fn last_signed_root(tx: &Tx) -> Result<String> {
 }
 
 fn put(tx: &mut Tx, member_id: &str, ack: &Ack) {
-    tx.put(tables::MEMBERS_ACKS, member_id.as_bytes().to_vec(), sorted_text(&json!(ack)));
+    ACKS.put(tx, member_id, ack);
 }
 
 fn response(member_id: &str, ack: &Ack) -> Output<StateDigest> {

@@ -1,33 +1,28 @@
-//! Helpers for reading and writing typed records in key-value tables.
+//! Shared tables, and helpers for signed payloads, IDs and responses.
 
 use bytes::Bytes;
-use handler::{ApiError, Output, from_unique_json};
-use kv::{Tx, UNIT_KEY};
+use handler::{ApiError, Output, from_unique_json, sorted_text};
+use ledger::tables;
 use protocol::{JsonFields, codes};
-use serde::{Serialize, de::DeserializeOwned};
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Value, json};
 
-use crate::{GovernanceError, Result};
+use crate::{GovernanceError, Result, service::ServiceInfo};
 
-/// Reads and parses a JSON record.
-pub(crate) fn json<T: DeserializeOwned>(tx: &mut Tx, table: &'static str, key: &[u8]) -> Result<Option<T>> {
-    tx.get(table, key).map(|bytes| parse(table, &bytes)).transpose()
-}
+/// A table whose invalid records are reported as [`GovernanceError::Stored`].
+pub(crate) type Table<T = Value> = handler::Table<T, &'static str, GovernanceError>;
 
-/// Reads and parses the JSON record of a single-record table.
-pub(crate) fn single<T: DeserializeOwned>(tx: &mut Tx, table: &'static str) -> Result<Option<T>> {
-    json(tx, table, &UNIT_KEY)
-}
+/// Maps a node ID to its record, which keeps the fields that this version does not know.
+pub(crate) const NODES: Table = Table::plain(tables::NODES_INFO);
 
-/// Reads and parses the record of a single-record table, failing if the record is missing.
-pub(crate) fn required<T: DeserializeOwned>(tx: &mut Tx, table: &'static str) -> Result<T> {
-    single(tx, table)?.ok_or_else(|| GovernanceError::stored(table, "it is empty"))
-}
+/// Holds the service's certificate and status.
+pub(crate) const SERVICE: Table<ServiceInfo> = Table::sorted(tables::SERVICE_INFO);
 
-/// Writes the record of a single-record table.
-pub(crate) fn put_single(tx: &mut Tx, table: &str, record: &impl Serialize) {
-    tx.put(table, UNIT_KEY.to_vec(), sorted_text(&json!(record)));
-}
+/// Holds the certificate of the service that was recovered.
+pub(crate) const PREVIOUS_IDENTITY: Table<String> = Table::sorted(tables::SERVICE_PREVIOUS_SERVICE_IDENTITY);
+
+/// Maps a member ID to its latest signed request about a proposal, in base64.
+pub(crate) const DECIDING_REQUESTS: Table<String> = Table::plain(tables::COSE_HISTORY);
 
 /// Parses a signed request's payload as JSON.
 pub(crate) fn signed_json(payload: &[u8]) -> Result<Value, ApiError> {
@@ -45,54 +40,15 @@ pub(crate) fn signed_text(payload: &[u8], field: &str) -> Result<String, ApiErro
     })
 }
 
-pub(crate) fn text(tx: &mut Tx, table: &'static str, key: &[u8]) -> Option<String> {
-    tx.get(table, key).map(|bytes| lossy(&bytes))
-}
-
-/// Returns all of a table's records as one JSON object, converting each value with `describe`.
-pub(crate) fn object(
-    tx: &mut Tx,
-    table: &'static str,
-    describe: &dyn Fn(Value) -> Value,
-) -> Result<Map<String, Value>> {
-    let describe = |(key, value): (Bytes, Bytes)| Ok((lossy(&key), describe(parse(table, &value)?)));
-    tx.entries(table).into_iter().map(describe).collect()
-}
-
-pub(crate) fn parse<T: DeserializeOwned>(table: &'static str, bytes: &Bytes) -> Result<T> {
-    serde_json::from_slice(bytes).map_err(|why| GovernanceError::stored(table, why))
-}
-
 /// Compares two record values. Pointer equality is tried first, because versions of the key-value state share the
 /// memory of unchanged values.
 pub(crate) fn is_same(one: &Bytes, other: &Bytes) -> bool {
     (one.as_ptr() == other.as_ptr() && one.len() == other.len()) || one == other
 }
 
-pub(crate) fn lossy(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
-/// Serialises JSON as CCF's native code does: compactly, with object keys sorted bytewise.
-pub(crate) fn sorted_text(value: &Value) -> String {
-    sorted(value).to_string()
-}
-
 /// Builds a 200 response whose body is serialised with [`sorted_text`].
 pub(crate) fn json_response<T: Serialize>(value: &T) -> Output<T> {
     Output::with_json(sorted_text(&json!(value)))
-}
-
-fn sorted(value: &Value) -> Value {
-    match value {
-        Value::Array(items) => items.iter().map(sorted).collect(),
-        Value::Object(members) => {
-            let mut names: Vec<(&String, &Value)> = members.iter().collect();
-            names.sort_by_key(|(name, _)| *name);
-            Value::Object(names.into_iter().map(|(name, item)| (name.clone(), sorted(item))).collect::<Map<_, _>>())
-        }
-        other => other.clone(),
-    }
 }
 
 /// Returns whether `text` is a well-formed ID, which is 64 hexadecimal digits.

@@ -1,7 +1,7 @@
 //! API responses that describe users.
 
 use handler::{ApiError, Output, Result};
-use kv::Tx;
+use kv::{Tx, lossy};
 use ledger::tables;
 use protocol::codes;
 use schemars::JsonSchema;
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::{
     key_leak_scan::without_private_keys,
-    stored::{self, json_response},
+    stored::{self, Table, json_response},
 };
 
 /// A user who authenticates with a certificate.
@@ -38,7 +38,7 @@ pub struct Users {
 pub fn list_users(tx: &mut Tx) -> Result<Output<Users>> {
     let mut value = Vec::new();
     for (id, certificate) in tx.entries(tables::USERS_CERTS) {
-        value.push(describe_user(tx, stored::lossy(&id), stored::lossy(&certificate))?);
+        value.push(describe_user(tx, lossy(&id), lossy(&certificate))?);
     }
     Ok(json_response(&Users { value }))
 }
@@ -49,14 +49,14 @@ pub fn list_users(tx: &mut Tx) -> Result<Output<Users>> {
 /// 400 `InvalidResourceName`, 404 `ResourceNotFound`.
 pub fn read_user(tx: &mut Tx, user_id: &str) -> Result<Output<User>> {
     stored::check("user", user_id)?;
-    let Some(certificate) = stored::text(tx, tables::USERS_CERTS, user_id.as_bytes()) else {
+    let Some(certificate) = tx.text(tables::USERS_CERTS, user_id) else {
         return Err(ApiError::not_found(codes::RESOURCE_NOT_FOUND, format!("User u[{user_id}] does not exist.")));
     };
     Ok(json_response(&describe_user(tx, user_id.to_owned(), certificate)?))
 }
 
 fn describe_user(tx: &mut Tx, user_id: String, certificate: String) -> Result<User> {
-    let data: Option<Value> = stored::json(tx, tables::USERS_INFO, user_id.as_bytes())?;
+    let data: Option<Value> = Table::new(tables::USERS_INFO).get(tx, &user_id)?;
     Ok(User { certificate: without_private_keys(certificate), user_data: data.unwrap_or_default(), user_id })
 }
 

@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 
 use attestation::{Claims, EvidenceKind};
 use crypto::{Certificate, anchor_pem};
-use handler::{ApiError, Result};
-use kv::{Tx, UNIT_KEY};
-use ledger::tables::SERVICE_INFO;
+use handler::{ApiError, Result, Table};
+use kv::Tx;
 use protocol::{
     JsonFields, SecretId,
     anchor::{Declaration, MAX_RENEWALS, MAX_SIGNERS, retirement},
@@ -17,11 +16,11 @@ use protocol::{
     custody::{Origin, origin_of},
     tables::{ORIGINS, RENEWALS, RETIRED_ANCHORS},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::matching;
 use crate::{
-    records::{self, MEMBERS_CERTS, ServiceRecord, invalid},
+    records::{self, MEMBERS_CERTS, SERVICE, ServiceRecord, invalid},
     terms,
 };
 
@@ -83,7 +82,7 @@ pub(super) struct RoomSoftware<'a> {
 impl RoomSoftware<'_> {
     pub(super) fn record_anchor(&self, tx: &mut Tx) -> Result {
         let key = self.key(tx)?;
-        if !tx.has(ANCHORED_SOFTWARE, key.as_bytes()) {
+        if !tx.has(ANCHORED_SOFTWARE, &key) {
             tx.put(ANCHORED_SOFTWARE, key, "true");
         }
         Ok(())
@@ -94,12 +93,12 @@ impl RoomSoftware<'_> {
         let mut retired = records::last_written(tx, RETIRED_ANCHORS);
         if !tx.is_empty(ANCHORED_SOFTWARE) {
             let key = self.key(tx)?;
-            if tx.has(ANCHORED_SOFTWARE, key.as_bytes()) {
+            if tx.has(ANCHORED_SOFTWARE, &key) {
                 return Ok(true);
             }
             let usable = usable_keys(tx)?;
             let first = usable.keys.last().filter(|_| usable.retirement.is_some());
-            retired = retired.max(first.and_then(|key| tx.written(ORIGINS, key.as_bytes())));
+            retired = retired.max(first.and_then(|key| tx.written(ORIGINS, &key)));
         }
         Ok(retired.is_some() && matching::policy_approval(tx, self.contract, clock)? < retired)
     }
@@ -131,7 +130,7 @@ struct UsableKeys {
 }
 
 fn usable_keys(tx: &mut Tx) -> Result<UsableKeys> {
-    let service = records::get(tx, SERVICE_INFO, &UNIT_KEY)?.unwrap_or_default();
+    let service = SERVICE.single(tx)?.unwrap_or_default();
     let current = Certificate::from_pem(ServiceRecord::new(&service).certificate.unwrap_or_default());
     let current = current.and_then(|current| current.public_key());
     let mut key = current.map_err(ApiError::internal)?.id();
@@ -143,7 +142,7 @@ fn usable_keys(tx: &mut Tx) -> Result<UsableKeys> {
             break;
         };
         let Some(binding) = &origin.binding else { break };
-        usable.retirement = if tx.has(RETIRED_ANCHORS, key.as_bytes()) {
+        usable.retirement = if tx.has(RETIRED_ANCHORS, &key) {
             Some("the members retired it in an upgrade that fixed a vulnerability".into())
         } else {
             let why = later.and_then(|later| retirement(binding, &later));
@@ -171,7 +170,7 @@ fn check_not_retired(tx: &mut Tx, anchored: &str) -> Result {
 /// Returns whether the certificate with this fingerprint is the member's, or was until the member renewed it. A renewal
 /// by the spare key is not recorded, because the replaced key may be in other hands.
 fn leads_to_member(tx: &mut Tx, mut certificate: String, member: &str) -> Result<bool> {
-    let current = tx.get(MEMBERS_CERTS, member.as_bytes());
+    let current = tx.get(MEMBERS_CERTS, member);
     let Some(current) = current.and_then(|pem| Certificate::from_pem(&String::from_utf8_lossy(&pem)).ok()) else {
         return Ok(false);
     };
@@ -179,7 +178,7 @@ fn leads_to_member(tx: &mut Tx, mut certificate: String, member: &str) -> Result
         if certificate == current.id() {
             return Ok(true);
         }
-        let Some(renewal) = records::get(tx, RENEWALS, format!("{member}.{certificate}").as_bytes())? else {
+        let Some(renewal) = Table::<Value>::new(RENEWALS).get(tx, &format!("{member}.{certificate}"))? else {
             break;
         };
         renewal.text("certificate").unwrap_or_default().clone_into(&mut certificate);
@@ -198,7 +197,8 @@ fn refused(why: &str) -> ApiError {
 #[cfg(test)]
 mod tests {
     use crypto::{Curve, SigningKey, issue};
-    use kv::State;
+    use kv::{State, UNIT_KEY};
+    use ledger::tables::SERVICE_INFO;
     use protocol::{custody::append, tables::FORMAT};
 
     use super::*;

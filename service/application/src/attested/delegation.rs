@@ -2,7 +2,7 @@
 //! secret, a token subject or a certificate.
 
 use attestation::{Claims, EvidenceKind, policy::delegated};
-use handler::{ApiError, Result, to_js_text};
+use handler::{ApiError, Result, Table};
 use kv::{Tx, TxId};
 use protocol::tables::DELEGATES;
 use serde_json::{Map, Value, json};
@@ -56,7 +56,7 @@ pub(crate) struct Delegation {
 /// # Errors
 /// 500 if the record is invalid.
 pub(crate) fn find(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>, clock: u64) -> Result<DelegatedPolicy> {
-    let Some(record) = records::get(tx, &table(contract), &delegate.key())? else {
+    let Some(record) = table(contract).get(tx, &delegate.key())? else {
         return Ok(DelegatedPolicy::default());
     };
     let rules = SoftwareRules::read(tx, contract)?.unwrap_or_default();
@@ -69,7 +69,7 @@ pub(crate) fn find(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>, cloc
 
 /// Returns the transaction that last changed a delegate's policy, or `None` if the delegate does not exist.
 pub(crate) fn written(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>) -> Option<TxId> {
-    tx.written(&table(contract), &delegate.key())
+    table(contract).written(tx, &delegate.key())
 }
 
 /// Returns all of a contract's stored delegations, including those that have lapsed. `clock` is the node's clock, in
@@ -78,12 +78,11 @@ pub(crate) fn written(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>) -
 /// # Errors
 /// 500 if a record is invalid.
 pub(crate) fn list(tx: &mut Tx, contract: &str, clock: u64) -> Result<Vec<Delegation>> {
-    let table = table(contract);
     let policy = policy_in_force(tx, contract, clock)?;
     let rules = SoftwareRules::read(tx, contract)?.unwrap_or_default();
     let mut delegations = Vec::new();
-    for (_, record) in tx.entries(&table) {
-        let record = records::parse(&table, &record)?;
+    for (_, record) in table(contract).iter(tx) {
+        let record = record?;
         let text = |name: &str| record.text(name).unwrap_or_default().to_owned();
         delegations.push(Delegation {
             kind: text("delegateType"),
@@ -104,8 +103,8 @@ impl Delegation {
 
 /// Returns the name of the table that holds a contract's delegations. The suffix is the full contract ID, so contracts
 /// cannot collide (D9).
-fn table(contract: &str) -> String {
-    format!("{DELEGATES}{contract}")
+fn table(contract: &str) -> Table<Value, String> {
+    Table::new(format!("{DELEGATES}{contract}"))
 }
 
 impl DelegatedPolicy {
@@ -186,13 +185,13 @@ impl DelegatedPolicy {
     /// Writes the policy, or removes it if it has no claims.
     pub(crate) fn write(&self, tx: &mut Tx, contract: &str, delegate: DelegateName<'_>) {
         if self.claims.is_empty() {
-            tx.remove(&table(contract), delegate.key());
+            table(contract).remove(tx, &delegate.key());
             return;
         }
         let DelegateName { kind, id } = delegate;
         let record =
             json!({ "delegateType": kind, "delegateId": id, "claims": self.claims, "vouchers": self.delegators });
-        tx.put(&table(contract), delegate.key(), to_js_text(&record));
+        table(contract).put(tx, &delegate.key(), &record);
     }
 }
 

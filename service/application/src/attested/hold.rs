@@ -3,14 +3,14 @@
 //! A request is counted and recorded once, and leaves a ticket. Its response goes to a later run of the whole handler, which
 //! therefore checks all consents again. That run is either the node's own, after a checkpoint, or the client's retry.
 
-use handler::{ApiError, Result};
+use handler::{ApiError, Result, Table};
 use kv::{Tx, TxId};
 use protocol::countersigning::Link;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{AdmittedRequest, AttestedContext};
-use crate::countersigning::chain::{Chain, stored};
+use crate::countersigning::chain::Chain;
 
 /// With the ID of a lineage's first contract, the private table that maps a request's digest to its [`Ticket`].
 const TICKETS: &str = "held_requests-";
@@ -80,7 +80,7 @@ impl Hold {
         };
         let hold = NewHold::new(chain, request, identity);
         let table = hold.table();
-        let Some(ticket) = stored::<Ticket>(tx, &table, &hold.key)? else {
+        let Some(ticket) = table.get(tx, &hold.key)? else {
             hold.check_owners_are_online(tx, context.now())?;
             return Ok(Self::New(hold));
         };
@@ -88,11 +88,11 @@ impl Hold {
             return Err(hold.chain.awaiting(ticket.count));
         }
         let recorded = ticket.recorded.and_then(|recorded| recorded.parse().ok());
-        let recorded = recorded.or_else(|| tx.written(&table, hold.key.as_bytes()));
+        let recorded = recorded.or_else(|| table.written(tx, &hold.key));
         if validity == Validity::FromDelivery && context.now().abs_diff(ticket.since) > TICKET_LIFETIME {
             return hold.issue(tx, context, ticket.item, recorded).map(Self::Renewed);
         }
-        tx.remove(&table, hold.key);
+        table.remove(tx, &hold.key);
         Ok(Self::Signed { recorded: recorded.unwrap_or_default(), item: ticket.item })
     }
 
@@ -105,7 +105,7 @@ impl Hold {
             return Ok(None);
         };
         let hold = NewHold::new(chain, request, identity);
-        Ok(stored::<Ticket>(tx, &hold.table(), &hold.key)?.map(|ticket| ticket.item))
+        Ok(hold.table().get(tx, &hold.key)?.map(|ticket| ticket.item))
     }
 }
 
@@ -120,7 +120,7 @@ impl NewHold {
     /// # Errors
     /// 503 `AwaitingOwner` if too many links are unsigned.
     pub(crate) fn withhold(self, tx: &mut Tx, context: &AttestedContext, item: &str) -> Result<ApiError> {
-        let table = self.table();
+        let table = self.table().name;
         if tx.len(&table) >= MAX_TICKETS {
             let keys = tx.keys_after(&table, None, usize::MAX);
             if let Some(oldest) = keys.into_iter().min_by_key(|key| tx.written(&table, key)) {
@@ -142,7 +142,7 @@ impl NewHold {
         let event = unique_event(tx, context);
         let count = self.chain.append_disclosure(tx, &*event, link)?;
         let ticket = Ticket { count, since, item, recorded: recorded.map(|recorded| recorded.to_string()) };
-        tx.put(&self.table(), self.key, json!(ticket).to_string());
+        self.table().put(tx, &self.key, &ticket);
         Ok(self.chain.awaiting(count))
     }
 
@@ -158,8 +158,8 @@ impl NewHold {
         Ok(())
     }
 
-    fn table(&self) -> String {
-        format!("{TICKETS}{}", self.chain.contract())
+    fn table(&self) -> Table<Ticket, String> {
+        Table::plain(format!("{TICKETS}{}", self.chain.contract()))
     }
 }
 

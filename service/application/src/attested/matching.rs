@@ -9,7 +9,7 @@ use attestation::{
     Claims, EvidenceKind,
     policy::{Policy, with_defaults},
 };
-use handler::{Result, StoredJson};
+use handler::{Result, StoredJson, Table};
 use kv::{Tx, TxId};
 pub(crate) use protocol::tables::NEXT_POLICIES;
 use protocol::tables::POLICIES;
@@ -22,6 +22,8 @@ use crate::{
     schemas::AcceptedClaims,
     terms::{self, Moment},
 };
+
+const NEXT_POLICY_RECORDS: Table = Table::new(NEXT_POLICIES);
 
 /// The date of a clean room's evidence and the time at which its age was checked. Both go into the key release record
 /// so that audits can repeat the check.
@@ -179,11 +181,11 @@ pub(crate) fn policy_table(contract: &str) -> String {
 /// # Errors
 /// 500 if the record is invalid.
 pub(crate) fn stored_next(tx: &mut Tx, contract: &str) -> Result<Option<NextPolicy>> {
-    let Some(record) = records::get(tx, NEXT_POLICIES, contract.as_bytes())? else {
+    let Some(record) = NEXT_POLICY_RECORDS.get(tx, contract)? else {
         return Ok(None);
     };
     let next = NextPolicy::deserialize(&record);
-    next.map(Some).map_err(|why| records::invalid_record(NEXT_POLICIES, why))
+    next.map(Some).map_err(|why| NEXT_POLICY_RECORDS.invalid(why))
 }
 
 /// Returns the policy in force for a contract, with the claims for every kind of evidence. The result is empty if there
@@ -195,9 +197,7 @@ pub(crate) fn policy_in_force(tx: &mut Tx, contract: &str, clock: u64) -> Result
     if let Some(next) = next_in_force(tx, contract, clock)? {
         return Ok(next.claims);
     }
-    let table = policy_table(contract);
-    let rows = tx.entries(&table);
-    rows.iter().map(|(name, values)| Ok((records::lossy(name), records::parse(&table, values)?))).collect()
+    Table::<Value, _>::new(policy_table(contract)).all(tx)
 }
 
 /// Returns the transaction that last changed the policy in force.
@@ -206,7 +206,7 @@ pub(crate) fn policy_in_force(tx: &mut Tx, contract: &str, clock: u64) -> Result
 /// 500 if a record is invalid.
 pub(super) fn policy_approval(tx: &mut Tx, contract: &str, clock: u64) -> Result<Option<TxId>> {
     Ok(match next_in_force(tx, contract, clock)? {
-        Some(_) => tx.written(NEXT_POLICIES, contract.as_bytes()),
+        Some(_) => NEXT_POLICY_RECORDS.written(tx, contract),
         None => records::last_written(tx, &policy_table(contract)),
     })
 }

@@ -16,14 +16,13 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use crypto::{Certificate, Digest, Hasher, PublicKey};
 use handler::Result;
-use kv::Tx;
+use kv::{Tx, lossy};
 use serde_json::Value;
 
 use super::{AttestedContext, AttestedRequest, Dependency, HandlerError, caches::StatementOutcome};
 use crate::{
-    records::{self, JsonFields, invalid},
+    records::{JsonFields, RECOVERY_RECORDS, invalid},
     software::LEDGERS,
-    terms::RECOVERIES,
 };
 
 /// The request field that holds the signed software statements.
@@ -131,12 +130,10 @@ struct VotedLedgers {
 impl VotedLedgers {
     fn read(tx: &mut Tx) -> Result<Self> {
         let records = tx.entries(LEDGERS);
-        let recoveries = if records.is_empty() { Vec::new() } else { tx.entries(RECOVERIES) };
+        let recoveries = (!records.is_empty()).then(|| RECOVERY_RECORDS.iter(tx));
         let mut numbered: Vec<(u64, Value)> = Vec::new();
-        for (number, record) in &recoveries {
-            let number = records::lossy(number).parse::<u64>();
-            let number = number.map_err(|why| records::invalid_record(RECOVERIES, why))?;
-            numbered.push((number, records::parse(RECOVERIES, record)?));
+        for (number, record) in recoveries.into_iter().flatten() {
+            numbered.push((number.parse().map_err(|why| RECOVERY_RECORDS.invalid(why))?, record?));
         }
         numbered.sort_by_key(|(number, _)| *number);
         let key = |record: &Value, name: &str| {
@@ -188,7 +185,7 @@ impl VotedLedgers {
                     keys.push(LedgerKey::of(next.clone()));
                 }
             }
-            ledgers.trust(&records::lossy(name), keys);
+            ledgers.trust(&lossy(name), keys);
         }
         ledgers
     }

@@ -2,7 +2,7 @@
 //! issued has expired.
 
 use crypto::{Certificate, SigningKey, Zeroizing};
-use handler::{Result, to_js_text};
+use handler::{Result, Table};
 use kv::Tx;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Maps a contract ID to `{requestId, publicKey, privateKey, caCert, issuedUntil, earlier, writtenAt?}`.
-const KEYS: &str = "ca.signing_keys";
+const KEYS: Table = Table::new("ca.signing_keys");
 
 /// Margin, in days, added when a CA's record of its latest certificate expiry (`issuedUntil`) is raised, so that most
 /// new certificates do not need to update that record.
@@ -73,7 +73,7 @@ impl Authority {
     pub(super) fn read(tx: &mut Tx, contract: &str) -> Result<Option<Self>> {
         for contract in terms::lineage(tx, contract)? {
             let compromised = compromised_before(tx, &contract)?;
-            let record = records::get(tx, KEYS, contract.as_bytes())?;
+            let record = KEYS.get(tx, &contract)?;
             let authority = record.map(|record| Self::parse(tx, &contract, record)).transpose()?;
             if authority.is_some() || compromised > 0 {
                 return Ok(authority.filter(|authority| parse_request_id(&authority.request) >= compromised));
@@ -83,11 +83,11 @@ impl Authority {
     }
 
     fn parse(tx: &mut Tx, contract: &str, mut record: Value) -> Result<Self> {
-        let written = key_age::from_record(tx, KEYS, contract.as_bytes(), &record)?;
+        let written = key_age::from_record(tx, KEYS.name, contract.as_bytes(), &record)?;
         let earlier = record.get_mut("earlier").map(Value::take).unwrap_or_default();
-        let earlier: Option<_> = serde_json::from_value(earlier).map_err(|why| records::invalid_record(KEYS, why))?;
+        let earlier: Option<_> = serde_json::from_value(earlier).map_err(|why| KEYS.invalid(why))?;
         let issued_until = record.get("issuedUntil").and_then(Value::as_i64);
-        let mut text = |name: &str| records::take_text(&mut record, KEYS, name);
+        let mut text = |name: &str| records::take_text(&mut record, KEYS.name, name);
         Ok(Self {
             request: text("requestId")?,
             public_pem: text("publicKey")?,
@@ -112,7 +112,7 @@ impl Authority {
             members.insert("earlier".into(), json!(self.earlier));
         }
         key_age::preserve(&mut record, self.written);
-        tx.put(KEYS, contract.to_owned(), to_js_text(&record));
+        KEYS.put(tx, contract, &record);
     }
 
     /// Records that an issued certificate is valid until `until`. This updates the record of the contract for which the
@@ -123,7 +123,7 @@ impl Authority {
         }
         self.issued_until = Some(until + MARGIN_DAYS * DAY);
         for contract in terms::lineage(tx, contract)? {
-            if tx.has(KEYS, contract.as_bytes()) {
+            if KEYS.has(tx, &contract) {
                 self.write(tx, &contract);
                 break;
             }
@@ -156,11 +156,11 @@ impl Authority {
     }
 
     pub(super) fn certificate(&self) -> Result<Certificate> {
-        Certificate::from_pem(&self.certificate_pem).map_err(|why| records::invalid_record(KEYS, why))
+        Certificate::from_pem(&self.certificate_pem).map_err(|why| KEYS.invalid(why))
     }
 
     pub(super) fn key(&self) -> Result<SigningKey> {
-        SigningKey::from_pem(&self.private_pem).map_err(|why| records::invalid_record(KEYS, why))
+        SigningKey::from_pem(&self.private_pem).map_err(|why| KEYS.invalid(why))
     }
 
     /// Converts this CA and its predecessors into a list of previous CAs, dropping any whose issued certificates have
@@ -182,14 +182,14 @@ impl Authority {
 /// Returns the contract's `compromisedBefore` setting, or 0 if it has none. The members have declared the CAs generated
 /// for key requests with a lower number compromised.
 fn compromised_before(tx: &mut Tx, contract: &str) -> Result<u64> {
-    let settings = records::get(tx, SETTINGS, contract.as_bytes())?;
+    let settings = SETTINGS.get(tx, contract)?;
     let request = settings.as_ref().and_then(|record| record.get("compromisedBefore"));
     let Some(request) = request.filter(|request| !request.is_null()) else {
         return Ok(0);
     };
     // Ignoring an unreadable value would keep a compromised key in use.
     let request = request.as_str().and_then(|request| request.parse().ok());
-    request.ok_or_else(|| records::invalid_record(SETTINGS, "compromisedBefore is not a request ID"))
+    request.ok_or_else(|| SETTINGS.invalid("compromisedBefore is not a request ID"))
 }
 
 /// Parses a key request ID. IDs start at 1.

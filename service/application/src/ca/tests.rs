@@ -3,7 +3,7 @@ use crate::testing::{NOW, body, container, input, member, refused, run_attested,
 
 fn with_ca_enabled() -> Tx {
     let mut tx = with_policy();
-    tx.put(SETTINGS, "c", r#"{"enabled":"true","requestId":"1"}"#);
+    tx.put(SETTINGS.name, "c", r#"{"enabled":"true","requestId":"1"}"#);
     tx
 }
 
@@ -57,7 +57,7 @@ fn ca_is_generated_once_per_vote() {
     let first = status(&mut tx);
     assert_eq!(generate(&mut tx, "c").unwrap(), json!({"requestId": "1"}));
     assert_eq!(status(&mut tx), first);
-    tx.put(SETTINGS, "c", r#"{"enabled":"true","requestId":"2"}"#);
+    tx.put(SETTINGS.name, "c", r#"{"enabled":"true","requestId":"2"}"#);
     assert_eq!(generate(&mut tx, "c").unwrap(), json!({"requestId": "2"}));
     assert_ne!(status(&mut tx)["caCert"], first["caCert"]);
 }
@@ -71,7 +71,7 @@ fn replaced_ca_is_trusted_until_its_last_certificate_expires() {
     let mut long = request();
     long["validityPeriodDays"] = 700.into();
     let leaf = request_certificate(NOW, &mut tx, &long).unwrap();
-    tx.put(SETTINGS, "c", r#"{"enabled":"true","requestId":"2"}"#);
+    tx.put(SETTINGS.name, "c", r#"{"enabled":"true","requestId":"2"}"#);
     generate(&mut tx, "c").unwrap();
     let both = ca_bundle(NOW + 699 * DAYS, &mut tx);
     assert_eq!(both.len(), 2);
@@ -81,7 +81,7 @@ fn replaced_ca_is_trusted_until_its_last_certificate_expires() {
     new.verify_issued_by(&Certificate::from_pem(&both[0]).unwrap()).unwrap();
     assert_eq!(ca_bundle(NOW + 731 * DAYS, &mut tx), both[..1]);
 
-    tx.put(SETTINGS, "c", r#"{"enabled":"true","requestId":"3"}"#);
+    tx.put(SETTINGS.name, "c", r#"{"enabled":"true","requestId":"3"}"#);
     generate(&mut tx, "c").unwrap();
     assert_eq!(ca_bundle(NOW, &mut tx)[1..], both[..]);
 }
@@ -94,7 +94,7 @@ fn replaced_ca_without_issued_until_is_trusted_until_it_expires() {
     record.as_object_mut().unwrap().remove("issuedUntil");
     tx.put("ca.signing_keys", "c", record.to_string());
     request_certificate(NOW, &mut tx, &request()).unwrap();
-    tx.put(SETTINGS, "c", r#"{"enabled":"true","requestId":"2"}"#);
+    tx.put(SETTINGS.name, "c", r#"{"enabled":"true","requestId":"2"}"#);
     generate(&mut tx, "c").unwrap();
     let years = |years: u64| NOW + years * 365 * 86_400_000;
     assert_eq!(ca_bundle(years(4), &mut tx).len(), 2);
@@ -105,12 +105,12 @@ fn replaced_ca_without_issued_until_is_trusted_until_it_expires() {
 fn compromised_ca_is_revoked_as_soon_as_vote_passes() {
     let mut tx = with_ca_enabled();
     generate(&mut tx, "c").unwrap();
-    tx.put(SETTINGS, "c", r#"{"compromisedBefore":"2","enabled":"true","requestId":"2"}"#);
+    tx.put(SETTINGS.name, "c", r#"{"compromisedBefore":"2","enabled":"true","requestId":"2"}"#);
     assert_eq!(status(&mut tx), json!({"enabled": true, "proposalIds": []}));
     assert_eq!(refused(request_certificate(NOW, &mut tx, &request())), (404, "NoCASigningKey"));
     generate(&mut tx, "c").unwrap();
     assert_eq!(ca_bundle(NOW, &mut tx).len(), 1);
-    tx.put(SETTINGS, "c", r#"{"compromisedBefore":"2","enabled":"true","requestId":"3"}"#);
+    tx.put(SETTINGS.name, "c", r#"{"compromisedBefore":"2","enabled":"true","requestId":"3"}"#);
     generate(&mut tx, "c").unwrap();
     assert_eq!(ca_bundle(NOW, &mut tx).len(), 2, "the second one was not compromised");
 }
@@ -121,7 +121,7 @@ fn unreadable_compromise_record_stops_ca_until_it_is_replaced() {
     generate(&mut tx, "c").unwrap();
     let mut issue_after = |compromised: Value| {
         let settings = json!({"compromisedBefore": compromised, "enabled": "true", "requestId": "2"});
-        tx.put(SETTINGS, "c", settings.to_string());
+        tx.put(SETTINGS.name, "c", settings.to_string());
         refused(request_certificate(NOW, &mut tx, &request()))
     };
     assert_eq!(issue_after(json!(2)), (500, "InternalError"));

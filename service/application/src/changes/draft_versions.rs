@@ -11,7 +11,7 @@ use crate::{
     authorisation::{Principal, authorise},
     drafts::{CONTRACT, DraftKind, MEMBER_DOCUMENT, USER_DOCUMENT},
     history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode_url_component, respond_page},
-    records::{self, add_some},
+    records::add_some,
     terms::Terms,
 };
 
@@ -118,7 +118,7 @@ const fn single_version_endpoint<D: VersionedDraft>() -> HistoryEndpoint {
 }
 
 fn location<D: VersionedDraft>(input: &Input) -> (String, Vec<u8>) {
-    (D::KIND.drafts.to_owned(), input.param(D::ID).into())
+    (D::KIND.drafts.name.to_owned(), input.param(D::ID).into())
 }
 
 /// Returns a page of draft versions with their times and authors, but without their contents.
@@ -166,7 +166,7 @@ fn respond_one<D: VersionedDraft>(
     };
     let mut whole = Map::from_iter([("id".to_owned(), id.into())]);
     whole.extend(summary(&write));
-    if let Value::Object(record) = records::parse(D::KIND.drafts, &write.value)? {
+    if let Value::Object(record) = D::KIND.drafts.parse(&write.value)? {
         for (name, value) in record {
             whole.entry(name).or_insert(value);
         }

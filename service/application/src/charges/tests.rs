@@ -45,7 +45,7 @@ fn approve(tx: &mut Tx, id: &str, approvers: &[&str], votes: &[&str]) {
         "approvers": approvers.iter().map(approver).collect::<Value>(),
         "finalVotes": votes.iter().map(vote).collect::<Value>(),
     });
-    tx.put(USER_DOCUMENT.accepted, id.to_owned(), record.to_string());
+    tx.put(USER_DOCUMENT.accepted.name, id.to_owned(), record.to_string());
 }
 
 type JsonResult = Result<Value>;

@@ -1,17 +1,17 @@
 //! Endpoints for a contract's deployment specification and deployment information, both set by vote.
 
-use handler::{Caller, Input, Output, Result, StoredJson};
+use handler::{Caller, Input, Output, Result, StoredJson, Table};
 use kv::Tx;
 use protocol::action_names;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::{proposals::proposals_for, records};
+use crate::proposals::proposals_for;
 
-const DEPLOYMENT_SPECS: &str = "public:ccf.gov.deployment_specs";
+const DEPLOYMENT_SPECS: Table = Table::new("public:ccf.gov.deployment_specs");
 
-const DEPLOYMENT_INFO: &str = "public:ccf.gov.deployment_info";
+const DEPLOYMENT_INFO: Table = Table::new("public:ccf.gov.deployment_info");
 
 /// The approved deployment data for a contract.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -30,7 +30,7 @@ pub struct VotedDeployment {
 /// # Errors
 /// 500 if a record is invalid.
 pub fn get_spec(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDeployment>> {
-    voted_data(tx, input.param("contractId"), DEPLOYMENT_SPECS, action_names::SET_DEPLOYMENT_SPEC)
+    voted_data(tx, input.param("contractId"), &DEPLOYMENT_SPECS, action_names::SET_DEPLOYMENT_SPEC)
 }
 
 /// `POST /app/contracts/{contractId}/deploymentinfo`: returns the voted deployment information and the Open proposals
@@ -39,12 +39,12 @@ pub fn get_spec(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDe
 /// # Errors
 /// The same as [`get_spec`].
 pub fn get_info(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDeployment>> {
-    voted_data(tx, input.param("contractId"), DEPLOYMENT_INFO, action_names::SET_DEPLOYMENT_INFO)
+    voted_data(tx, input.param("contractId"), &DEPLOYMENT_INFO, action_names::SET_DEPLOYMENT_INFO)
 }
 
-fn voted_data(tx: &mut Tx, contract: &str, table: &str, action: &str) -> Result<Output<VotedDeployment>> {
+fn voted_data(tx: &mut Tx, contract: &str, table: &Table, action: &str) -> Result<Output<VotedDeployment>> {
     let proposal_ids = proposals_for(tx, action, contract)?;
-    let data = match records::get(tx, table, contract.as_bytes())? {
+    let data = match table.get(tx, contract)? {
         // Azure CGS leaves out `data` if the record has none, because `JSON.stringify` omits undefined fields.
         Some(record) => record.get("data").map(StoredJson::from),
         None => Some(StoredJson::from(&json!({}))),
@@ -79,10 +79,10 @@ mod tests {
         propose(&mut tx, "p3", "Open", &proposal(vec![action("set_deployment_info", "c")]));
         propose(&mut tx, "p4", "Accepted", &proposal(vec![action("set_deployment_spec", "c")]));
         assert_eq!(read(&mut tx, "c"), r#"{"proposalIds":["p1"],"data":{}}"#);
-        tx.put(DEPLOYMENT_SPECS, "c", r#"{"data":{"image":"x","n":1.0}}"#);
+        tx.put(DEPLOYMENT_SPECS.name, "c", r#"{"data":{"image":"x","n":1.0}}"#);
         assert_eq!(read(&mut tx, "c"), r#"{"proposalIds":["p1"],"data":{"image":"x","n":1}}"#);
         assert_eq!(read(&mut tx, "nope"), r#"{"proposalIds":[],"data":{}}"#);
-        tx.put(DEPLOYMENT_SPECS, "c", "{}");
+        tx.put(DEPLOYMENT_SPECS.name, "c", "{}");
         assert_eq!(read(&mut tx, "c"), r#"{"proposalIds":["p1"]}"#);
     }
 }

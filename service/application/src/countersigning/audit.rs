@@ -1,15 +1,17 @@
 //! Checks a transaction's countersigning records against the state before it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::BTreeSet, fmt::Display};
 
-use handler::Result;
-use kv::{State, Tx, WriteSet};
-use protocol::countersigning::{
-    CHAIN, CHAIN_LENGTHS, CHECKPOINTS, COUNTERSIGNERS, Checkpoint, Countersigner, LEVEL, Link,
-};
+use handler::{Result, Table};
+use kv::{State, Tx, WriteSet, lossy};
+use protocol::countersigning::{CHAIN, CHAIN_LENGTHS, CHECKPOINTS, COUNTERSIGNERS, Countersigner, LEVEL, Link};
 use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
 
-use super::{chain::Chain, nominated_key};
+use super::{
+    chain::{Chain, LENGTHS, SIGNED, SIGNERS, links},
+    nominated_key,
+};
 use crate::{
     attested::hold::result_obstacle,
     format_level::require_level,
@@ -33,7 +35,7 @@ pub fn inconsistency(before: &State, writes: &WriteSet) -> Option<String> {
         for (table, records) in writes.maps().filter(|(table, _)| is_table(table)) {
             match table.strip_prefix(CHAIN) {
                 Some(contract) => lineages.extend([contract.to_owned()]),
-                None => lineages.extend(records.keys().map(|contract| records::lossy(contract))),
+                None => lineages.extend(records.keys().map(|contract| lossy(contract))),
             }
         }
         for contract in &lineages {
@@ -74,9 +76,9 @@ pub struct Coverage {
 pub fn coverage(state: &State) -> Vec<Coverage> {
     let mut tx = Tx::new(state.clone());
     let mut found = Vec::new();
-    for (contract, _) in tx.entries(COUNTERSIGNERS) {
+    for contract in tx.text_keys(COUNTERSIGNERS) {
         // The transaction that made a record unreadable has been reported.
-        let Ok(chain) = Chain::read_or_new(&mut tx, &records::lossy(&contract)) else {
+        let Ok(chain) = Chain::read_or_new(&mut tx, &contract) else {
             continue;
         };
         found.extend(chain.countersigners().keys().map(|member| Coverage {
@@ -93,8 +95,7 @@ pub fn coverage(state: &State) -> Vec<Coverage> {
 /// Repeats the changes to one lineage's tables, and compares the writes.
 fn check_chain(tx: &mut Tx, contract: &str, writes: &WriteSet) -> Result {
     let mut chain = Chain::read_or_new(tx, contract)?;
-    let nominated: BTreeMap<String, Countersigner> = written(writes, COUNTERSIGNERS, contract)?.unwrap_or_default();
-    for (member, countersigner) in nominated {
+    for (member, countersigner) in written(writes, &SIGNERS, contract)?.unwrap_or_default() {
         if !chain.countersigners().contains_key(&member) {
             require_level(tx, LEVEL, "countersigning")?;
             let public_key = nominated_key(tx, &member, contract, &countersigner.request.as_str().into())?;
@@ -102,26 +103,25 @@ fn check_chain(tx: &mut Tx, contract: &str, writes: &WriteSet) -> Result {
             chain.add_countersigner(tx, &member, Countersigner { public_key, request });
         }
     }
-    let table = format!("{CHAIN}{contract}");
+    let links = links(contract);
     let mut length = chain.length();
     // The links' events are random, so only their order can be checked.
-    while let Some(link) = written::<Link>(writes, &table, &(length + 1).to_string())? {
+    while let Some(link) = written(writes, &links, &(length + 1).to_string())? {
         length += 1;
         if link.position.count != length || chain.countersigners().is_empty() {
             return Err(records::invalid(format!("Link {length} does not continue a chain.")));
         }
-        tx.put(&table, length.to_string(), serde_json::json!(link).to_string());
-        tx.put(CHAIN_LENGTHS, contract.to_owned(), length.to_string());
+        links.put(tx, &length.to_string(), &link);
+        LENGTHS.put(tx, contract, &length);
     }
-    let checkpoints: BTreeMap<String, Checkpoint> = written(writes, CHECKPOINTS, contract)?.unwrap_or_default();
-    let mut checkpoints = checkpoints.into_iter();
+    let mut checkpoints = written(writes, &SIGNED, contract)?.unwrap_or_default().into_iter();
     if let Some((_, new)) = checkpoints.find(|(member, signed)| signed.position.count != chain.signed_by(member)) {
         chain.record(tx, new)?;
     }
     let key = contract.as_bytes();
     let mut shared = [COUNTERSIGNERS, CHECKPOINTS, CHAIN_LENGTHS].into_iter();
     let differs = shared.any(|table| tx.writes().get(table, key) != writes.get(table, key));
-    if differs || tx.writes().map(&table) != writes.map(&table) {
+    if differs || tx.writes().map(&links.name) != writes.map(&links.name) {
         let why = format!("The countersigning records of contract '{contract}' do not follow from the earlier ones.");
         return Err(records::invalid(why));
     }
@@ -132,11 +132,11 @@ fn check_chain(tx: &mut Tx, contract: &str, writes: &WriteSet) -> Result {
 fn check_disclosures(tx: &mut Tx, writes: &WriteSet) -> Result {
     for table in [RELEASES, CHARGES, RESULT_STEPS] {
         for (contract, record) in writes.map(table).into_iter().flatten() {
-            let contract = records::lossy(contract);
+            let contract = lossy(contract);
             let Some((chain, record)) = Chain::read(tx, &contract)?.zip(record.as_ref()) else {
                 continue;
             };
-            let record = records::parse(table, record)?;
+            let record = Table::<Value>::new(table).parse(record)?;
             let result = record.text("resultId").unwrap_or_default();
             let needs_link = match (table, record.text("step"), record.text("kind")) {
                 (RESULT_STEPS, Some("reviewed" | "approved" | "opened"), _) => {
@@ -151,7 +151,7 @@ fn check_disclosures(tx: &mut Tx, writes: &WriteSet) -> Result {
                 (_, _, kind) => !matches!(kind, Some("consent" | "document-consent" | "boot")),
             };
             let next = (chain.length() + 1).to_string();
-            let link: Option<Link> = written(writes, &format!("{CHAIN}{}", chain.contract()), &next)?;
+            let link = written(writes, &links(chain.contract()), &next)?;
             let is_for_result = |link: &Link| link.result.as_ref().is_some_and(|named| *named == [&contract, result]);
             if needs_link && !link.is_some_and(|link| table != RESULT_STEPS || is_for_result(&link)) {
                 let why = format!("A disclosure under contract '{contract}' was hidden from its countersigners.");
@@ -162,8 +162,10 @@ fn check_disclosures(tx: &mut Tx, writes: &WriteSet) -> Result {
     Ok(())
 }
 
-fn written<T: DeserializeOwned>(writes: &WriteSet, table: &str, key: &str) -> Result<Option<T>> {
-    let record = writes.get(table, key.as_bytes()).flatten();
-    let parsed = record.map(|record| serde_json::from_slice(record)).transpose();
-    parsed.map_err(|why| records::invalid_record(table, why))
+fn written<T: DeserializeOwned>(
+    writes: &WriteSet,
+    table: &Table<T, impl AsRef<str> + Clone + Display>,
+    key: &str,
+) -> Result<Option<T>> {
+    writes.get(table.name.as_ref(), key.as_bytes()).flatten().map(|record| table.parse(record)).transpose()
 }

@@ -2,19 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use handler::{ApiError, Result};
+use handler::{ApiError, Result, Table};
 use kv::Tx;
 use protocol::{
     codes,
     countersigning::{CHAIN, CHAIN_LENGTHS, CHECKPOINTS, COUNTERSIGNERS, Checkpoint, Countersigner, Link, Position},
 };
-use serde::de::DeserializeOwned;
-use serde_json::json;
 
-use crate::{
-    records,
-    terms::{self, EffectiveTerms},
-};
+use crate::terms::{self, EffectiveTerms};
+
+pub(super) const SIGNERS: Table<BTreeMap<String, Countersigner>> = Table::plain(COUNTERSIGNERS);
+pub(super) const SIGNED: Table<BTreeMap<String, Checkpoint>> = Table::plain(CHECKPOINTS);
+pub(super) const LENGTHS: Table<u64> = Table::plain(CHAIN_LENGTHS);
 
 /// Maximum number of links after the oldest checkpoint. Nominations and withdrawals are appended regardless.
 const MAX_UNSIGNED_LINKS: u64 = 1024;
@@ -42,11 +41,10 @@ impl Chain {
 
     pub(crate) fn read_or_new(tx: &mut Tx, contract: &str) -> Result<Self> {
         let contract = terms::lineage(tx, contract)?.pop().unwrap_or_else(|| contract.to_owned());
-        let countersigners: BTreeMap<_, _> = stored(tx, COUNTERSIGNERS, &contract)?.unwrap_or_default();
         Ok(Self {
-            checkpoints: stored(tx, CHECKPOINTS, &contract)?.unwrap_or_default(),
-            length: stored(tx, CHAIN_LENGTHS, &contract)?.unwrap_or_default(),
-            countersigners,
+            countersigners: SIGNERS.get_or_default(tx, &contract)?,
+            checkpoints: SIGNED.get_or_default(tx, &contract)?,
+            length: LENGTHS.get_or_default(tx, &contract)?,
             contract,
         })
     }
@@ -94,7 +92,7 @@ impl Chain {
 
     pub(crate) fn add_countersigner(&mut self, tx: &mut Tx, member: &str, countersigner: Countersigner) {
         self.countersigners.insert(member.to_owned(), countersigner);
-        tx.put(COUNTERSIGNERS, self.contract.clone(), json!(self.countersigners).to_string());
+        SIGNERS.put(tx, &self.contract, &self.countersigners);
     }
 
     /// Returns the ID under which a member countersigns, which is an earlier one if the parties have given it a new ID.
@@ -131,8 +129,8 @@ impl Chain {
         let position = self.link(tx, self.length)?.unwrap_or_default().position.extended(event);
         self.length = position.count;
         let link = Link { position, ..link };
-        tx.put(&self.table(), self.length.to_string(), json!(link).to_string());
-        tx.put(CHAIN_LENGTHS, self.contract.clone(), self.length.to_string());
+        links(&self.contract).put(tx, &self.length.to_string(), &link);
+        LENGTHS.put(tx, &self.contract, &self.length);
         Ok(link.position)
     }
 
@@ -158,13 +156,13 @@ impl Chain {
             return Err(refused("belongs to another copy of the service"));
         }
         self.checkpoints.insert(member.clone(), checkpoint);
-        tx.put(CHECKPOINTS, self.contract.clone(), json!(self.checkpoints).to_string());
-        let table = self.table();
+        SIGNED.put(tx, &self.contract, &self.checkpoints);
+        let links = links(&self.contract);
         for count in (0..self.signed_by_all()).rev().map(|count| count.to_string()) {
-            if !tx.has(&table, count.as_bytes()) {
+            if !links.has(tx, &count) {
                 break;
             }
-            tx.remove(&table, count);
+            links.remove(tx, &count);
         }
         Ok(())
     }
@@ -182,22 +180,19 @@ impl Chain {
     }
 
     pub(crate) fn link(&self, tx: &mut Tx, count: u64) -> Result<Option<Link>> {
-        stored(tx, &self.table(), &count.to_string())
-    }
-
-    fn table(&self) -> String {
-        format!("{CHAIN}{}", self.contract)
+        links(&self.contract).get(tx, &count.to_string())
     }
 }
 
-pub(crate) fn stored<T: DeserializeOwned>(tx: &mut Tx, table: &str, key: &str) -> Result<Option<T>> {
-    let parse =
-        |record: bytes::Bytes| serde_json::from_slice(&record).map_err(|why| records::invalid_record(table, why));
-    tx.get(table, key.as_bytes()).map(parse).transpose()
+/// Returns the table that maps each count in a contract's chain to its link.
+pub(super) fn links(contract: &str) -> Table<Link, String> {
+    Table::plain(format!("{CHAIN}{contract}"))
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::terms::CONTRACT_TERMS;
 

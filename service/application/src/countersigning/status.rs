@@ -11,10 +11,7 @@ use protocol::{
     countersigning::{COUNTERSIGNERS, ChainStatus, CountersignerStatus, WithdrawnItem},
 };
 
-use super::{
-    LAST_WITHDRAWALS,
-    chain::{self, Chain},
-};
+use super::{LAST_WITHDRAWALS, chain::Chain};
 use crate::{
     authorisation::authorise,
     drafts::USER_DOCUMENT,
@@ -41,8 +38,8 @@ pub fn chains(tx: &mut Tx, caller: &Caller, withdrawals: &[WithdrawnItem]) -> Re
         granting.extend(granting_contract(tx, caller, withdrawal)?);
     }
     let mut statuses = Vec::new();
-    for (contract, _) in tx.entries(COUNTERSIGNERS) {
-        let chain = Chain::read_or_new(tx, &records::lossy(&contract))?;
+    for contract in tx.text_keys(COUNTERSIGNERS) {
+        let chain = Chain::read_or_new(tx, &contract)?;
         let mut status = describe(tx, &chain, &caller.id)?;
         let lacks_withdrawal = status.contracts().any(|contract| granting.contains(contract));
         status.lacks_withdrawal = lacks_withdrawal;
@@ -67,7 +64,7 @@ fn describe(tx: &mut Tx, chain: &Chain, caller: &str) -> Result<ChainStatus> {
             member_id,
             key_id: key.map_err(|why| records::invalid_record(COUNTERSIGNERS, why))?.id(),
             count,
-            last_withdrawal: chain::stored(tx, LAST_WITHDRAWALS, &format!("{member}.{}", chain.contract()))?,
+            last_withdrawal: LAST_WITHDRAWALS.get(tx, &format!("{member}.{}", chain.contract()))?,
         });
     }
     Ok(ChainStatus {
@@ -90,7 +87,7 @@ fn granting_contract(tx: &mut Tx, caller: &Caller, withdrawal: &WithdrawnItem) -
             secrets::locate(tx, &latest, &SecretId::new(&caller.id, name).to_string())?.is_some()
         }
         ConsentItem::Document { document_id, option } if option == EXECUTION => {
-            let accepted = records::get(tx, USER_DOCUMENT.accepted, document_id.as_bytes())?.unwrap_or_default();
+            let accepted = USER_DOCUMENT.accepted.get_or_default(tx, document_id)?;
             let is_granted = runtime_options::approver_consents(tx, document_id, &accepted, &caller.principal());
             let contract = DocumentRecord::new(&accepted).contract_id;
             return Ok(contract.filter(|_| is_granted).map(str::to_owned));

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::{
     records,
-    testing::{body, commit, input, member, propose, refused, text, token, user, with_contract},
+    testing::{body, commit, input, member, propose, refused, stored_record, text, token, user, with_contract},
 };
 
 fn put(tx: &mut Tx, id: &str, payload: &str) -> Result<Output> {
@@ -35,7 +35,7 @@ fn member_document_moves_from_draft_to_proposed_to_accepted() {
         r#"{"id":"d","state":"Proposed","contractId":"c","data":"x","version":"2.3","proposalId":"p"}"#
     );
     let record = r#"{"data":"x","contractId":"c","proposalId":"p","finalVotes":{"m2":true,"m1":true}}"#;
-    tx.put(MEMBER_DOCUMENT.accepted, "d", record);
+    tx.put(MEMBER_DOCUMENT.accepted.name, "d", record);
     let mut tx = commit(tx);
     assert_eq!(
         get(&mut tx, "d").unwrap(),
@@ -90,8 +90,8 @@ fn all_documents_are_listed_by_id() {
     };
     assert_eq!(list(&mut tx), "[]");
     put(&mut tx, "d1", r#"{"contractId":"c","data":"x"}"#).unwrap();
-    tx.put(MEMBER_DOCUMENT.accepted, "d1", "{}");
-    tx.put(MEMBER_DOCUMENT.accepted, "never-drafted", "{}");
+    tx.put(MEMBER_DOCUMENT.accepted.name, "d1", "{}");
+    tx.put(MEMBER_DOCUMENT.accepted.name, "never-drafted", "{}");
     assert_eq!(list(&mut tx), r#"[{"id":"d1"},{"id":"never-drafted"}]"#);
 }
 
@@ -99,7 +99,7 @@ fn all_documents_are_listed_by_id() {
 fn d13_draft_author_is_recorded() {
     let mut tx = with_contract();
     put(&mut tx, "d", r#"{"contractId":"c","data":"x"}"#).unwrap();
-    let author = records::get(&mut tx, MEMBER_DOCUMENT.authors, &kv::UNIT_KEY).unwrap();
+    let author = stored_record(&mut tx, MEMBER_DOCUMENT.authors.name, &kv::UNIT_KEY).unwrap();
     assert_eq!(author, Some(json!({"draftId": "d", "id": "active", "idType": "member"})));
 }
 
@@ -189,7 +189,7 @@ fn user_document_validation_errors_follow_fixed_order() {
 fn accepted_user_document_is_immutable() {
     let mut tx = with_contract();
     let record = r#"{"contractId":"c","data":"x","labels":{"a":"b"},"proposalId":"p","proposerId":"m","approvers":[],"finalVotes":[{"approverId":"m","ballot":"accepted"}]}"#;
-    tx.put(USER_DOCUMENT.accepted, "u", record);
+    tx.put(USER_DOCUMENT.accepted.name, "u", record);
     let mut tx = commit(tx);
     assert_eq!(
         read_user_document(&mut tx, "u").unwrap(),
@@ -220,7 +220,7 @@ fn documents_are_listed_with_their_labels() {
     put_user_draft(&mut tx, "u1", DRAFT).unwrap();
     put_user_draft(&mut tx, "u2", r#"{"contractId":"c","data":"x"}"#).unwrap();
     put_user_draft(&mut tx, "u3", DRAFT).unwrap();
-    tx.put(USER_DOCUMENT.accepted, "u3", r#"{"labels":{"type":"other"}}"#);
+    tx.put(USER_DOCUMENT.accepted.name, "u3", r#"{"labels":{"type":"other"}}"#);
     let one = json!({"id": "u1", "labels": {"type": "ds"}});
     let three = json!({"id": "u3", "labels": {"type": "other"}});
     assert_eq!(list(&mut tx, "").unwrap(), json!([one, {"id": "u2"}, three]));
@@ -247,7 +247,7 @@ fn d13_drafts_are_co_authored_and_every_write_is_attributed() {
     let mut tx = commit(tx);
     let by_user = DRAFT.replacen('{', r#"{"version":"2.3","#, 1);
     put_user_document(&mut tx, &user("u1"), (&input("documentId", "u", "", by_user.as_bytes())).into()).unwrap();
-    let author = records::get(&mut tx, USER_DOCUMENT.authors, &kv::UNIT_KEY).unwrap();
+    let author = stored_record(&mut tx, USER_DOCUMENT.authors.name, &kv::UNIT_KEY).unwrap();
     assert_eq!(author, Some(json!({"draftId": "u", "id": "u1", "idType": "user"})));
 }
 

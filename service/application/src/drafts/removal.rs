@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use handler::{ApiError, Caller, Input, Output, Result};
-use kv::Tx;
+use kv::{Tx, lossy};
 use protocol::codes;
 use serde_json::Value;
 
@@ -52,10 +52,10 @@ fn documents_to_delete(tx: &mut Tx, contract: &str, input: &Input) -> Result<BTr
     };
     let proposed = proposed(tx, proposals::MEMBER_DOCUMENT)?;
     let mut documents = BTreeSet::new();
-    for (id, record) in tx.entries(MEMBER_DOCUMENT.drafts) {
-        let owner = RawObject::read(MEMBER_DOCUMENT.drafts, &record)?.get("contractId");
-        let is_accepted = tx.has(MEMBER_DOCUMENT.accepted, &id);
-        let id = records::lossy(&id);
+    for (id, record) in tx.entries(MEMBER_DOCUMENT.drafts.name) {
+        let owner = RawObject::read(MEMBER_DOCUMENT.drafts.name, &record)?.get("contractId");
+        let is_accepted = MEMBER_DOCUMENT.accepted.has(tx, &id);
+        let id = lossy(&id);
         let is_meant = id.starts_with(beginning) && owner.is_some_and(|owner| owner == contract);
         if is_meant && !is_accepted && !proposed.contains_key(&id) {
             documents.insert(id);
@@ -95,7 +95,7 @@ pub fn delete_user_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Resu
 /// Checks that the draft exists, has not been accepted, and matches the `version` query parameter if one is given.
 fn check_draft(tx: &mut Tx, kind: &DraftKind, id: &str, input: &Input) -> Result {
     kind.check_changeable(tx, id)?;
-    let current = records::version(tx, kind.drafts, id).ok_or_else(|| kind.not_found())?;
+    let current = records::version(tx, &kind.drafts, id).ok_or_else(|| kind.not_found())?;
     match input.query.get("version").filter(|version| !version.is_empty()) {
         Some(read) => check_version(&Value::from(read), &current),
         None => Ok(()),
@@ -119,12 +119,13 @@ fn open_proposal_error(code: &'static str, noun: &str, id: &str, proposal: &str)
 /// with it.
 fn check_unused(tx: &mut Tx, contract: &str, documents: &BTreeSet<String>) -> Result {
     let mut found: Vec<String> = secrets::ids(tx, contract).into_iter().map(|id| format!("secret '{id}'")).collect();
-    for table in [&MEMBER_DOCUMENT, &USER_DOCUMENT].into_iter().flat_map(|kind| [kind.drafts, kind.accepted]) {
+    for table in [&MEMBER_DOCUMENT, &USER_DOCUMENT].into_iter().flat_map(|kind| [kind.drafts.name, kind.accepted.name])
+    {
         for (id, record) in tx.entries(table) {
             let owner = RawObject::read(table, &record)?.get("contractId");
-            let goes = table == MEMBER_DOCUMENT.drafts && documents.contains(&records::lossy(&id));
+            let goes = table == MEMBER_DOCUMENT.drafts.name && documents.contains(&lossy(&id));
             if !goes && owner.is_some_and(|owner| owner == contract) {
-                found.push(format!("document '{}'", records::lossy(&id)));
+                found.push(format!("document '{}'", lossy(&id)));
             }
         }
     }
@@ -147,7 +148,7 @@ fn check_unused(tx: &mut Tx, contract: &str, documents: &BTreeSet<String>) -> Re
 
 /// Removes a draft, and records the caller as the author of this change.
 fn remove(tx: &mut Tx, kind: &DraftKind, caller: &Caller, id: &str) -> Output {
-    tx.remove(kind.drafts, id.to_owned());
+    kind.drafts.remove(tx, id);
     kind.record_author(tx, caller, id);
     Output::empty()
 }

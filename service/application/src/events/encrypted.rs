@@ -36,7 +36,7 @@ pub(super) struct SealingKeys(Zeroizing<Vec<u8>>);
 
 impl SealingKeys {
     fn read(tx: &mut Tx, contract: &str) -> Result<Option<Self>> {
-        match tx.get(KEYS, contract.as_bytes()) {
+        match tx.get(KEYS, contract) {
             Some(keys) if keys.is_empty() || keys.len() % KEY_BYTES != 0 => Err(invalid_key()),
             keys => Ok(keys.map(|keys| Self(Zeroizing::new(keys.to_vec())))),
         }
@@ -69,7 +69,7 @@ fn is_withdrawn(tx: &mut Tx, contract: &str) -> Result<bool> {
 
 /// Returns the key that the contract's next event would use, if it exists already.
 pub(crate) fn keys_in_use(tx: &mut Tx, contract: &str) -> Result<Vec<KeyInUse>> {
-    if !tx.has(KEYS, contract.as_bytes()) || is_withdrawn(tx, contract)? {
+    if !tx.has(KEYS, contract) || is_withdrawn(tx, contract)? {
         return Ok(Vec::new());
     }
     let written = key_age::from_entry(tx, KEYS, contract.as_bytes());

@@ -8,8 +8,8 @@ use crate::{
     history::tests::{MockWriteHistory, refusal},
     stale_keys::tests::{start_chain, start_epoch},
     testing::{
-        NOW, body as json_of, commit, container, input, member, refused, run_attested, run_attested_at, token, user,
-        with_policy,
+        NOW, body as json_of, commit, container, input, member, refused, run_attested, run_attested_at, stored_record,
+        token, user, with_policy,
     },
 };
 
@@ -260,7 +260,7 @@ fn strict_service_replaces_stale_event_key_and_still_decrypts_earlier_events() {
         let query = format!("id={event}");
         let shown = respond(&mut tx, &member("active"), &request(&query, ""), &MockWriteHistory(Vec::new(), 1));
         assert_eq!(json_of(&shown.unwrap())["value"][0]["data"], data);
-        let record = records::get(&mut tx, "public:events-c", event.as_bytes()).unwrap().unwrap();
+        let record = stored_record(&mut tx, "public:events-c", event.as_bytes()).unwrap().unwrap();
         let sealed = STANDARD.decode(record[SEALED].as_str().unwrap()).unwrap();
         assert_eq!(stale.open_blob(b"c", &sealed).is_ok(), is_exposed);
     }

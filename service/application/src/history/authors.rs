@@ -1,14 +1,14 @@
 //! Determines which member or user caused a transaction, from the signed request, acknowledgement, draft, result step
 //! or user document proposal that the transaction records.
 
-use kv::{UNIT_KEY, WriteSet};
+use kv::{UNIT_KEY, WriteSet, lossy};
 use ledger::tables::{COSE_HISTORY, MEMBERS_ACKS};
 
 use super::{Transaction, Write, parse_or_null};
 use crate::{
     authorisation::Principal,
     drafts::{CONTRACT, MEMBER_DOCUMENT, USER_DOCUMENT},
-    records::{self, AckRecord, RESULT_STEPS},
+    records::{AckRecord, RESULT_STEPS},
     user_proposals,
 };
 
@@ -26,12 +26,12 @@ impl Transaction {
     pub(crate) fn acknowledged_by(&self) -> Option<String> {
         let (member, record) = self.writes.map(MEMBERS_ACKS)?.first_key_value()?;
         AckRecord::new(&parse_or_null(record.as_ref()?)).signed_request?;
-        Some(records::lossy(member))
+        Some(lossy(member))
     }
 
     fn author_of_draft(&self) -> Option<Principal> {
         [&CONTRACT, &MEMBER_DOCUMENT, &USER_DOCUMENT].into_iter().find_map(|kind| {
-            let record = self.writes.get(kind.authors, &UNIT_KEY).flatten()?;
+            let record = self.writes.get(kind.authors.name, &UNIT_KEY).flatten()?;
             Principal::from_record(&parse_or_null(record), "id", "idType")
         })
     }
@@ -57,5 +57,5 @@ impl Write {
 /// Returns the member whose signed request is recorded in a transaction.
 fn signer(writes: &WriteSet) -> Option<Principal> {
     let (member, _) = writes.map(COSE_HISTORY)?.first_key_value()?;
-    Some(Principal::member(records::lossy(member)))
+    Some(Principal::member(lossy(member)))
 }

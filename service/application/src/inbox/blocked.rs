@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use handler::Result;
-use kv::{Tx, TxId};
+use handler::{Result, Table};
+use kv::{Tx, TxId, lossy};
 use protocol::{codes, json_record};
 use serde_json::{Value, json};
 
 use crate::{
     option_status::{self, EXECUTION},
-    records::{self, CHARGES, DELETED_SECRETS, RELEASES, RecordedRelease},
+    records::{CHARGES, DELETED_SECRETS, RELEASES, RecordedRelease},
     secrets, software,
     terms::{self, EffectiveTerms, WARNING_SECONDS},
 };
@@ -38,7 +38,7 @@ fn active_contracts(tx: &mut Tx, clock: u64) -> BTreeMap<String, Activity> {
     let mut active: BTreeMap<String, Activity> = BTreeMap::new();
     for table in [software::CURRENT, RELEASES, CHARGES] {
         for (key, record) in tx.entries(table) {
-            let (time, software) = match records::parse(table, &record).unwrap_or_default() {
+            let (time, software) = match Table::<Value>::new(table).parse(&record).unwrap_or_default() {
                 Value::Array(mut versions) => {
                     let newest = versions.pop();
                     (newest.as_ref().and_then(|version| version.get("since")?.as_i64()), newest)
@@ -51,7 +51,7 @@ fn active_contracts(tx: &mut Tx, clock: u64) -> BTreeMap<String, Activity> {
             let Some(transaction) = tx.written(table, &key).filter(|_| time.is_none_or(|time| time > from)) else {
                 continue;
             };
-            let Ok(contract) = terms::latest(tx, &records::lossy(&key)) else {
+            let Ok(contract) = terms::latest(tx, &lossy(&key)) else {
                 continue;
             };
             if active.get(&contract).is_none_or(|known| known.transaction < transaction) {
@@ -117,7 +117,7 @@ fn deleted_secret_items(tx: &mut Tx, contract: &str, activity: &Activity, me: &s
         if tx.written(DELETED_SECRETS, key) <= Some(activity.transaction) {
             continue;
         }
-        let record = records::get(tx, DELETED_SECRETS, key)?.unwrap_or_default();
+        let record = Table::<Value>::new(DELETED_SECRETS).get_or_default(tx, key)?;
         let deletion = DeletionRecord::new(&record);
         let (Some(secret), Some(by)) = (deletion.secret_id, deletion.deleted_by) else {
             continue;

@@ -1,14 +1,14 @@
 //! Inbox items for conditions that lock out clean rooms, members or users, now or soon, and that need a member's
 //! action.
 
-use handler::Result;
-use kv::{Tx, UNIT_KEY};
+use handler::{Result, Table};
+use kv::Tx;
 use protocol::{action_names, tables::ISSUER_FAILURES};
 use serde_json::{Value, json};
 
 use crate::{
     proposals,
-    records::{self, CONSTITUTION},
+    records::CONSTITUTION,
     terms::{self, Terms},
     unconfirmed_members,
 };
@@ -48,9 +48,8 @@ fn future_date_item(date: terms::Moment, me: &str, clock: u64) -> Option<Value> 
 
 fn failing_issuers(tx: &mut Tx) -> Result<Vec<Value>> {
     let mut items = Vec::new();
-    for (issuer, record) in tx.entries(ISSUER_FAILURES) {
-        let record = records::parse(ISSUER_FAILURES, &record)?;
-        items.push(json!({ "kind": "tokenIssuer", "id": records::lossy(&issuer), "since": record.get("since") }));
+    for (issuer, record) in Table::<Value>::new(ISSUER_FAILURES).iter(tx) {
+        items.push(json!({ "kind": "tokenIssuer", "id": issuer, "since": record?.get("since") }));
     }
     Ok(items)
 }
@@ -59,7 +58,7 @@ fn failing_issuers(tx: &mut Tx) -> Result<Vec<Value>> {
 /// requires every member's vote to reopen the service after all nodes are lost. Custom constitutions are left to their
 /// authors.
 fn outdated_constitution_item(tx: &mut Tx) -> Result<Option<Value>> {
-    let rules = records::get(tx, CONSTITUTION, &UNIT_KEY)?;
+    let rules = Table::<Value>::new(CONSTITUTION).single(tx)?;
     let is_earlier = rules.as_ref().and_then(Value::as_str).is_some_and(sandbox::requires_unanimous_recovery);
     if !is_earlier || terms::effective_parties(tx, &Terms::default())?.len() < 2 {
         return Ok(None);
@@ -70,6 +69,8 @@ fn outdated_constitution_item(tx: &mut Tx) -> Result<Option<Value>> {
 
 #[cfg(test)]
 mod tests {
+    use kv::UNIT_KEY;
+
     use super::*;
     use crate::{
         records::UNCONFIRMED_RECOVERY,

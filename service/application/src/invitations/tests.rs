@@ -12,7 +12,7 @@ fn with_invitation() -> Tx {
 }
 
 fn invite(tx: &mut Tx, id: &str, name: &str) {
-    tx.put(INVITATIONS, id.to_owned(), r#"{"accountType":"microsoft"}"#);
+    tx.put(INVITATIONS.name, id.to_owned(), r#"{"accountType":"microsoft"}"#);
     tx.put(&format!("{INVITATIONS}-{id}"), "preferred_username", json!([name]).to_string());
 }
 
@@ -52,7 +52,7 @@ fn invitation_is_accepted_once_then_finalized() {
 #[test]
 fn invitation_errors_follow_fixed_order() {
     let mut tx = with_invitation();
-    tx.put(INVITATIONS, "empty", r#"{"accountType":"microsoft"}"#);
+    tx.put(INVITATIONS.name, "empty", r#"{"accountType":"microsoft"}"#);
     let error = get(&mut tx, &member("active"), "i9").unwrap_err();
     assert_eq!((error.status, error.code), (404, "InvitationNotFound"));
     assert_eq!(error.message, "Invitation with ID i9 not found.");
@@ -113,7 +113,7 @@ fn d11_account_type_must_match_invitation() {
     foreign.token.as_mut().unwrap().of_entra = false;
     assert_eq!(refused(accept(&mut tx, &foreign, "i")), (403, "TokenClaimMismatch"));
     assert_eq!(refused(get(&mut tx, &foreign, "i")), (403, "CallerNotAuthorized"));
-    tx.put(INVITATIONS, "i", r#"{"accountType":"other"}"#);
+    tx.put(INVITATIONS.name, "i", r#"{"accountType":"other"}"#);
     assert_eq!(refused(accept(&mut tx, &caller_with_username("a@x.com"), "i")), (403, "TokenClaimMismatch"));
 }
 

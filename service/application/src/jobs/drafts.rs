@@ -85,7 +85,7 @@ fn check_not_reserved(tx: &mut Tx, id: &str) -> Result {
 }
 
 fn read_live_terms(tx: &mut Tx, contract: &str) -> Result<EffectiveTerms> {
-    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+    if !tx.has(ACCEPTED_CONTRACTS, contract) {
         let message =
             format!("Contract '{contract}' has not been accepted. Propose the job once the parties accept it.");
         return Err(ApiError::bad_request(NOT_ACCEPTED.0, message));

@@ -10,6 +10,7 @@ use protocol::{
 };
 
 use crate::{
+    drafts::USER_DOCUMENT,
     principal::{is_voting_member, stored_approvers},
     records::{self, DocumentRecord},
     runtime_options::require_document_consent,
@@ -83,8 +84,8 @@ pub(crate) fn require_consent(tx: &mut Tx, contract: &str, job: &Job) -> Result 
         }
         let id = input.secret_id();
         for holder in terms::lineage(tx, contract)? {
-            let table = secrets::table(&holder);
-            if tx.has(&table, id.as_bytes()) {
+            let table = secrets::table(&holder).name;
+            if tx.has(&table, &id) {
                 departures::check_secret(tx, &table, &id)?;
                 break;
             }
@@ -127,7 +128,7 @@ fn table_descriptions(tx: &mut Tx, contract: &str, job: &Job, in_force: &Effecti
     ids.retain(|id| contracts_of(id).any(|other| other == contract));
     let mut descriptions = Vec::new();
     for id in ids {
-        let document = records::get(tx, ACCEPTED_USER_DOCUMENTS, id.as_bytes())?.unwrap_or_default();
+        let document = USER_DOCUMENT.accepted.get_or_default(tx, &id)?;
         let Some(key_name) = table_key_name(&document).filter(|_| DocumentRecord::new(&document).belongs_to(contract))
         else {
             continue;

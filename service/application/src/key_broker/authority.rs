@@ -15,13 +15,13 @@ use crypto::{
     Certificate, SigningKey, Zeroizing, certificates_from_pem,
     issue::{Period, authority_of_services, certify_service, serial_from},
 };
-use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
+use handler::{ApiError, Caller, Input, Output, Result, Table};
 use kv::{Tx, UNIT_KEY};
 use ledger::tables::TLS_CA_CERT_BUNDLES;
 use protocol::{codes, stale_keys::POD_AUTHORITY_BUNDLE};
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{
     attested::{AttestedContext, AttestedResult, HandlerError},
@@ -33,6 +33,8 @@ use crate::{
 
 /// Private table that holds the pod CA as `{privateKey, caCert, writtenAt?}`, with the first two in PEM.
 pub const AUTHORITY: &str = "key_broker_authority";
+
+const AUTHORITIES: Table = Table::new(AUTHORITY);
 
 /// The table key of the successor that awaits the members' vote.
 const NEXT: &[u8] = b"next";
@@ -117,7 +119,7 @@ pub fn prepare_authority(
 pub(crate) fn adopt_voted_authority(tx: &mut Tx) -> Result {
     if let Some(voted) = PodAuthority::voted(tx)? {
         voted.write(tx, &UNIT_KEY)?;
-        tx.remove(AUTHORITY, NEXT);
+        AUTHORITIES.remove(tx, NEXT);
     }
     Ok(())
 }
@@ -154,16 +156,16 @@ impl PodAuthority {
         let Some(next) = Self::read_entry(tx, NEXT)? else {
             return Ok(None);
         };
-        let bundle = records::get(tx, TLS_CA_CERT_BUNDLES, POD_AUTHORITY_BUNDLE.as_bytes())?;
+        let bundle = Table::<Value>::new(TLS_CA_CERT_BUNDLES).get(tx, POD_AUTHORITY_BUNDLE)?;
         let voted = bundle.and_then(|bundle| certificates_from_pem(bundle.as_str()?).ok());
         Ok(voted.is_some_and(|voted| voted.contains(&next.certificate)).then_some(next))
     }
 
     fn read_entry(tx: &mut Tx, entry: &[u8]) -> Result<Option<Self>> {
-        let Some(mut record) = records::get(tx, AUTHORITY, entry)? else {
+        let Some(mut record) = AUTHORITIES.get(tx, entry)? else {
             return Ok(None);
         };
-        let invalid = |why: crypto::CryptoError| records::invalid_record(AUTHORITY, why);
+        let invalid = |why: crypto::CryptoError| AUTHORITIES.invalid(why);
         let private = Zeroizing::new(records::take_text(&mut record, AUTHORITY, "privateKey")?);
         let certificate = records::take_text(&mut record, AUTHORITY, "caCert")?;
         Ok(Some(Self {
@@ -186,7 +188,7 @@ impl PodAuthority {
         let private = self.key.to_pem().map_err(ApiError::internal)?;
         let mut record = json!({ "privateKey": *private, "caCert": self.certificate.to_pem() });
         key_age::preserve(&mut record, self.written);
-        tx.put(AUTHORITY, entry.to_vec(), to_js_text(&record));
+        AUTHORITIES.put(tx, entry, &record);
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use attestation::{Bound, Claims, EvidenceKind, ParsedEvidence, Rejection, any_from_guest_components, with_gpus};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Curve, Digest, sha256_parts};
-use handler::{ApiError, Result, from_unique_json, to_js_text};
+use handler::{ApiError, Result, Table, from_unique_json, to_js_text};
 use kv::Tx;
 use ledger::tables::NODES_INFO;
 use protocol::{
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::{
     attested::{AttestedContext, HandlerError},
-    records::{self, JsonFields},
+    records::JsonFields,
 };
 
 /// Size of the report data field in a CPU's attestation report, in bytes.
@@ -202,8 +202,7 @@ fn is_bound(bound: &Bound, mut digest: Vec<u8>) -> bool {
 
 /// Returns whether every trusted node runs without a TEE, in which case the host can read all secrets anyway.
 fn is_unprotected(tx: &mut Tx) -> bool {
-    let nodes = tx.entries(NODES_INFO);
-    let nodes: Result<Vec<_>, _> = nodes.iter().map(|(_, node)| records::parse(NODES_INFO, node)).collect();
+    let nodes: Result<Vec<_>> = Table::<Value>::new(NODES_INFO).iter(tx).map(|(_, node)| node).collect();
     // An unreadable record may describe a node in a TEE.
     let Ok(nodes) = nodes else { return false };
     let mut trusted = nodes.iter().map(NodeRecord::new).filter(|node| node.is_trusted()).peekable();

@@ -100,7 +100,7 @@ impl ResourceLocation {
     pub(super) fn find(tx: &mut Tx, contract: &str, kind: &str, tag: &str) -> Result<Self> {
         let name = secret_name(kind, tag);
         let document = format!("{contract}.{name}");
-        let voted = records::get(tx, MEMBER_DOCUMENT.accepted, document.as_bytes())?;
+        let voted = MEMBER_DOCUMENT.accepted.get(tx, &document)?;
         if voted.is_some_and(|record| DocumentRecord::new(&record).belongs_to(contract)) {
             return Ok(Self::Document(document));
         }
@@ -112,8 +112,7 @@ impl ResourceLocation {
         let mut others = BTreeSet::new();
         for contract in terms::lineage(tx, contract)? {
             let table = secrets::table(&contract);
-            for (id, _) in tx.entries(&table) {
-                let id = records::lossy(&id);
+            for id in tx.text_keys(&table.name) {
                 if of_owner.as_ref() == Some(&id) {
                     return Ok(Self::Secret(id));
                 }
@@ -123,7 +122,7 @@ impl ResourceLocation {
                 let Some(owner) = owner.filter(|owner| *owner != secrets::CLEAN_ROOM) else {
                     continue;
                 };
-                let written = tx.written(&table, id.as_bytes());
+                let written = table.written(tx, &id);
                 let Some(party) = owners.party(owner, written) else {
                     others.insert(owner.to_owned());
                     continue;
@@ -214,12 +213,12 @@ fn non_party_hint(contract: &str, name: &str, others: &BTreeSet<String>) -> Stri
 }
 
 fn read_document(tx: &mut Tx, id: &str) -> Result<LoadedResource> {
-    let record = records::get(tx, MEMBER_DOCUMENT.accepted, id.as_bytes())?.unwrap_or_default();
+    let record = MEMBER_DOCUMENT.accepted.get_or_default(tx, id)?;
     let text = match DocumentRecord::new(&record).data {
         Value::String(text) => text.clone(),
         other => to_js_text(other),
     };
-    let version = records::version(tx, MEMBER_DOCUMENT.accepted, id).unwrap_or_default();
+    let version = records::version(tx, &MEMBER_DOCUMENT.accepted, id).unwrap_or_default();
     Ok(LoadedResource {
         kind: "document",
         id: id.to_owned(),

@@ -49,9 +49,7 @@ pub(super) struct Challenge {
 
 /// Removes the key that was stored below format level 3.
 pub(crate) fn remove_stored_session_key(tx: &mut Tx) {
-    if tx.has(KEYS, &UNIT_KEY) {
-        tx.remove(KEYS, UNIT_KEY.to_vec());
-    }
+    tx.remove_existing(KEYS, &UNIT_KEY);
 }
 
 impl SessionKeys {

@@ -2,7 +2,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use crypto::cose::{REASON, Sign1};
 use handler::to_js_text;
-use kv::Tx;
+use kv::{Tx, lossy};
 use ledger::{
     ballots,
     tables::{COSE_HISTORY, MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, SERVICE_INFO},
@@ -19,7 +19,7 @@ use crate::{
     question_record,
     records::{
         ACCEPTANCES, BallotRecord, CHARGES, DELETED_SECRETS, DocumentRecord, JsonFields, MEMBER_KEYS, MEMBERS_CERTS,
-        QUESTIONS, RELEASES, RESTARTS, RESULT_STEPS, RecordedCharge, UserProposalRecord, lossy,
+        QUESTIONS, RELEASES, RESTARTS, RESULT_STEPS, RecordedCharge, UserProposalRecord,
     },
     statements::STATEMENTS,
     user_proposals,
@@ -40,7 +40,7 @@ pub(super) fn describe(
             let Some(mut entry) = describe_write(tx, table, key, value.as_ref()) else {
                 continue;
             };
-            if [EXECUTION_STATUS.table, DOCUMENT_CONSENT].contains(&table) {
+            if [EXECUTION_STATUS.table.name, DOCUMENT_CONSENT].contains(&table) {
                 add_consent(&mut entry, table, key, value.as_ref(), transaction, ledger)?;
             }
             if entry.kind == "decision" && entry.text.as_deref() == Some("Withdrawn") && request.is_some() {
@@ -166,16 +166,16 @@ fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Op
         },
         RESULT_STEPS => LogEntry { subject: text("resultId"), text: text("step"), ..of_contract("result") },
         STATEMENTS => describe_statement(id, &record),
-        ACCEPTANCES => {
+        _ if table == ACCEPTANCES.name => {
             let by = record.pointer("/userInfo/userId").and_then(Value::as_str).map(truncate_text);
             let by_type = by.as_ref().map(|_| "user");
             LogEntry { by, by_type, subject: Some(id), text: text("status"), ..entry("invitation") }
         }
-        _ if table == CONTRACT.drafts => LogEntry { text: deleted(), ..of_contract("draft") },
-        _ if [MEMBER_DOCUMENT.drafts, USER_DOCUMENT.drafts].contains(&table) => {
+        _ if table == CONTRACT.drafts.name => LogEntry { text: deleted(), ..of_contract("draft") },
+        _ if [MEMBER_DOCUMENT.drafts.name, USER_DOCUMENT.drafts.name].contains(&table) => {
             LogEntry { contract: text("contractId"), subject: Some(id), text: deleted(), ..entry("draft") }
         }
-        _ if table == EXECUTION_STATUS.table => of_contract("consent"),
+        _ if table == EXECUTION_STATUS.table.name => of_contract("consent"),
         DOCUMENT_CONSENT => {
             let document = id.rsplit_once('_').map_or(&*id, |(document, _)| document);
             LogEntry {
@@ -262,13 +262,13 @@ fn describe_question(contract: Option<String>, id: String, record: &Value) -> Lo
 
 /// Returns whether a contract's charge record is for the run of a job.
 fn is_for_job(tx: &Tx, contract: &[u8], charge: &Value) -> bool {
-    let table = question_record::table(&lossy(contract));
+    let table = question_record::table(&lossy(contract)).name;
     let question = RecordedCharge::new(charge).question.and_then(|id| tx.base().get(&table, id.as_bytes()));
     question.is_some_and(|question| parse_or_null(&question.value).get("job").is_some())
 }
 
 fn contract_of_document(tx: &Tx, document: &str) -> Option<String> {
-    let record = parse_or_null(&tx.base().get(USER_DOCUMENT.accepted, document.as_bytes())?.value);
+    let record = parse_or_null(&tx.base().get(USER_DOCUMENT.accepted.name, document.as_bytes())?.value);
     DocumentRecord::new(&record).contract_id.map(str::to_owned)
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crypto::{Zeroizing, sha256};
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
-use kv::{Tx, TxId};
+use kv::{Tx, TxId, lossy};
 use protocol::{
     SecretId, codes,
     owner_access::{
@@ -28,7 +28,7 @@ use crate::{
         release_with_transaction,
     },
     authorisation::authorise,
-    records::{self, ACCEPTED_CONTRACTS, JsonFields, add_some, invalid},
+    records::{ACCEPTED_CONTRACTS, JsonFields, add_some, invalid},
     secrets::{
         self,
         grants::{OwnerService, is_data_grant, key_service, output_location, owner_of, owner_service},
@@ -99,7 +99,7 @@ pub fn access_grant(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
             for (field, audience) in services.audiences() {
                 let claims = signer.claims(field, audience, transaction);
                 let token = sign(Algorithm::Rs256, &key, &signer.pair.kid, &claims)?;
-                response.insert(field.into(), records::lossy(&token).into());
+                response.insert(field.into(), lossy(&token).into());
             }
         }
         add_some(&mut response, "grant", released.as_ref().map(|text| text.as_str()));
@@ -117,7 +117,7 @@ pub fn get_owner_identity(tx: &mut Tx, caller: &Caller, input: &Input) -> Result
     let owner = secrets::owner(caller)?;
     let contract = input.param("contractId");
     // The subject depends on the contract that this one replaces, which is settled only by the vote.
-    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+    if !tx.has(ACCEPTED_CONTRACTS, contract) {
         let message = format!("Contract '{contract}' does not exist or has not been accepted yet.");
         return Err(ApiError::not_found(codes::CONTRACT_NOT_FOUND, message));
     }
@@ -138,14 +138,14 @@ fn own_grants(tx: &mut Tx, contract: &str, owner: &str) -> Result<Vec<OwnGrant>>
     let mut own = BTreeMap::new();
     for contract in terms::lineage(tx, contract)?.iter().rev() {
         let table = secrets::table(contract);
-        for (id, record) in tx.entries(&table) {
+        for (id, record) in tx.entries(&table.name) {
             if id.starts_with(prefix.as_bytes()) {
-                own.insert(id, secrets::stored_value(&table, &records::parse(&table, &record)?)?.to_owned());
+                own.insert(id, secrets::stored_value(&table.name, &table.parse(&record)?)?.to_owned());
             }
         }
     }
     let grants = own.iter().filter_map(|(id, grant)| {
-        let id = records::lossy(id);
+        let id = lossy(id);
         let stored = grant_line(grant, STORE_LINE).and_then(|line| serde_json::from_str::<Value>(line).ok());
         Some(OwnGrant {
             name: id.strip_prefix(&prefix)?.to_owned(),

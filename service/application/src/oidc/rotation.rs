@@ -2,8 +2,8 @@
 //! relying parties that cache the key set have time to fetch it.
 
 use bytes::Bytes;
-use handler::{Caller, Input, Output, Result, to_js_text};
-use kv::Tx;
+use handler::{Caller, Input, Output, Result, Table};
+use kv::{Tx, lossy};
 use protocol::json_record;
 use serde_json::json;
 
@@ -25,7 +25,7 @@ const EXPIRIES: &str = "public:cgs.oidc_expiries";
 
 /// Maps a retired key's ID to `{publicKey, until, writtenAt?}`. Retired private keys are not stored, although they
 /// remain in encrypted form in older ledger entries.
-const RETIRED: &str = "public:cgs.oidc_retired_keys";
+const RETIRED: Table = Table::new("public:cgs.oidc_retired_keys");
 
 const HOUR: u64 = 3600;
 
@@ -74,7 +74,7 @@ pub fn generate_key(
     }
     // Storing the new key as the next key may overwrite another key that was waiting to take over. That is safe,
     // because a waiting key has not signed anything.
-    tx.put(KEY.table, NEXT, to_js_text(&record));
+    KEY.table.put(tx, NEXT, &record);
     let signs_from = now.saturating_add(waiting);
     let next = NextKey { pair, signs_from };
     Ok(Output::from_body(&next.summary())?.into())
@@ -134,18 +134,16 @@ pub(super) fn next_key(tx: &mut Tx) -> Result<Option<NextKey>> {
 }
 
 fn discard_next_key(tx: &mut Tx) {
-    if tx.has(KEY.table, NEXT) {
-        tx.remove(KEY.table, NEXT);
-    }
+    tx.remove_existing(KEY.table.name, NEXT);
 }
 
 /// Like [`next_key`], but also returns a withdrawn key pair.
 fn stored_next_key(tx: &mut Tx) -> Result<Option<NextKey>> {
-    let Some(record) = records::get(tx, KEY.table, NEXT)? else {
+    let Some(record) = KEY.table.get(tx, NEXT)? else {
         return Ok(None);
     };
     let published = record.number("publishedAt");
-    let published = published.ok_or_else(|| records::invalid_record(KEY.table, "publishedAt is missing"))?;
+    let published = published.ok_or_else(|| KEY.table.invalid("publishedAt is missing"))?;
     // Compute the key's start time from the currently voted waiting period instead of storing it, so that members can
     // shorten the period to switch keys early.
     let signs_from = published.saturating_add(waiting_time(tx)?);
@@ -170,7 +168,7 @@ fn promote_if_due(tx: &mut Tx, context: &AttestedContext) -> Result<Option<KeyPa
         return Ok(current);
     };
     replace(tx, context, current.as_ref(), &next.pair)?;
-    tx.remove(KEY.table, NEXT);
+    KEY.table.remove(tx, NEXT);
     Ok(Some(next.pair))
 }
 
@@ -220,7 +218,7 @@ pub(super) fn record_expiry(tx: &mut Tx, kid: &str, expiry: u64) -> Result {
 /// 500 if a record is invalid.
 fn retire_key(tx: &mut Tx, replaced: &KeyPair, now: u64) -> Result {
     for expired in all_retired_keys(tx)?.iter().filter(|key| key.until <= now) {
-        tx.remove(RETIRED, expired.kid.clone());
+        RETIRED.remove(tx, &expired.kid);
     }
     let Some(until) = last_expiry(tx, &replaced.kid)? else {
         return Ok(());
@@ -228,7 +226,7 @@ fn retire_key(tx: &mut Tx, replaced: &KeyPair, now: u64) -> Result {
     tx.remove(EXPIRIES, replaced.kid.clone());
     let mut record = json!({ "publicKey": replaced.public_pem, "until": until });
     key_age::preserve(&mut record, replaced.written);
-    tx.put(RETIRED, replaced.kid.clone(), to_js_text(&record));
+    RETIRED.put(tx, &replaced.kid, &record);
     Ok(())
 }
 
@@ -261,26 +259,26 @@ json_record! {
 }
 
 fn all_retired_keys(tx: &mut Tx) -> Result<Vec<RetiredKey>> {
-    let entries = tx.entries(RETIRED);
+    let entries = tx.entries(RETIRED.name);
     let parse = |(kid, record): &(Bytes, Bytes)| {
-        let record = records::parse(RETIRED, record)?;
+        let record = RETIRED.parse(record)?;
         let stored = RetiredKeyRecord::new(&record);
         let (Some(public), Some(until)) = (stored.public_key, stored.until) else {
-            return Err(records::invalid_record(RETIRED, "publicKey or until is missing"));
+            return Err(RETIRED.invalid("publicKey or until is missing"));
         };
         Ok(RetiredKey {
-            kid: records::lossy(kid),
+            kid: lossy(kid),
             public_pem: public.to_owned(),
             until,
-            written: key_age::from_record(tx, RETIRED, kid, &record)?,
+            written: key_age::from_record(tx, RETIRED.name, kid, &record)?,
         })
     };
     entries.iter().map(parse).collect()
 }
 
 fn last_expiry(tx: &mut Tx, kid: &str) -> Result<Option<u64>> {
-    let Some(text) = tx.get(EXPIRIES, kid.as_bytes()) else {
+    let Some(text) = tx.text(EXPIRIES, kid) else {
         return Ok(None);
     };
-    records::lossy(&text).parse().map(Some).map_err(|why| records::invalid_record(EXPIRIES, why))
+    text.parse().map(Some).map_err(|why| records::invalid_record(EXPIRIES, why))
 }

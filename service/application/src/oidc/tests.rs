@@ -182,7 +182,7 @@ fn d23_new_key_is_published_for_waiting_period_before_use() {
     assert_eq!(kids_at(NOW + DAY, &mut tx), ["k-1", "k-2"]);
     assert_eq!(signer_at(NOW + DAY, &mut tx), "k-2");
     assert_eq!(kids_at(NOW + DAY, &mut tx), ["k-2", "k-1"], "tokens of the retired key are still valid");
-    assert_eq!(tx.entries(KEY.table).len(), 1, "the retired private key is removed");
+    assert_eq!(tx.entries(KEY.table.name).len(), 1, "the retired private key is removed");
     assert_eq!(generate_at(NOW + DAY, &mut tx), json!({"reqId": "2", "kid": "k-2"}));
     assert_eq!(kids_at(NOW + DAY + 7_200_000, &mut tx), ["k-2"]);
 }
@@ -217,7 +217,7 @@ fn d23_replaced_key_stays_published_until_last_token_expires() {
     let keys = keys_at(NOW, &mut tx);
     assert_eq!(keys.iter().map(|key| key["kid"].as_str().unwrap()).collect::<Vec<_>>(), ["k-3", "k-2"]);
     assert!(verifies(&token, &keys[1]) && !verifies(&token, &keys[0]));
-    let rows = tx.entries(KEY.table);
+    let rows = tx.entries(KEY.table.name);
     assert_eq!(rows.len(), 1, "the retired private key is removed");
     assert_eq!(keys_at(NOW + 300_000, &mut tx).len(), 2);
     assert_eq!(keys_at(NOW + 2 * 3_600_000, &mut tx).len(), 1);
@@ -252,7 +252,7 @@ fn d53_compromised_key_is_unpublished_as_soon_as_vote_passes() {
     assert_eq!(refused(request_token(&mut tx, &token_query(&[]))), (405, "SigningKeyNotAvailable"));
     assert_eq!(generate(&mut tx).unwrap(), json!({"reqId": "3", "kid": "k-3"}), "it signs without the waiting time");
     assert_eq!(kids_at(NOW, &mut tx), ["k-3"]);
-    assert_eq!(tx.entries(KEY.table).len(), 1, "the compromised private keys are removed");
+    assert_eq!(tx.entries(KEY.table.name).len(), 1, "the compromised private keys are removed");
     request_token(&mut tx, &token_query(&[])).unwrap();
     tx.put(KEY.settings, "keyWaitingTime", "0");
     vote(&mut tx, "4");

@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use crypto::{RsaKey, Zeroizing};
-use handler::{ApiError, Caller, Input, Query, Result, to_js_text};
+use handler::{ApiError, Caller, Input, Query, Result, Table, to_js_text};
 use kv::Tx;
 use protocol::{
     codes,
@@ -30,7 +30,7 @@ const MAX_TIME: u64 = 253_402_300_799;
 
 /// Maps a token subject to the contracts that have a federation policy for it. This is only an index. The delegation
 /// records are authoritative.
-const SUBJECTS: &str = "public:cgs.federation_subjects";
+const SUBJECTS: Table = Table::new("public:cgs.federation_subjects");
 
 /// The delegate kind for token subjects.
 pub(crate) const FEDERATION: &str = "oauth-federation-subjects";
@@ -162,7 +162,7 @@ pub(super) fn max_lifetime(tx: &mut Tx) -> Result<u64> {
 /// Returns the issuer URL from the request, falling back to the tenant's URL and then the service's URL. An empty URL
 /// counts as missing.
 fn issuer(tx: &mut Tx, query: &Query, tenant: &str) -> Result<String> {
-    let mut of_tenant = |table: &str| tx.get(table, tenant.as_bytes()).map(|url| records::lossy(&url));
+    let mut of_tenant = |table: &str| tx.text(table, tenant);
     let found = query.get("iss").map(str::to_owned);
     let found = found.or_else(|| of_tenant(MEMBER_ISSUERS)).or_else(|| of_tenant(USER_ISSUERS));
     let found = found.or_else(|| KEY.setting(tx, b"issuerUrl")).filter(|url| !url.is_empty());
@@ -261,9 +261,9 @@ pub(crate) fn update_subject_index(tx: &mut Tx, contract: &str, delegate: Delega
     contracts.retain(|indexed| indexed != contract);
     contracts.extend(exists.then(|| contract.to_owned()));
     if contracts.is_empty() {
-        tx.remove(SUBJECTS, id.to_owned());
+        SUBJECTS.remove(tx, id);
     } else {
-        tx.put(SUBJECTS, id.to_owned(), to_js_text(&json!(contracts)));
+        SUBJECTS.put(tx, id, &contracts.into());
     }
     Ok(())
 }
@@ -319,7 +319,7 @@ fn check_contract(tx: &mut Tx, contract: &str, subject: &str) -> Result {
     if subject != contract {
         terms::require_unanimous(tx, contract, &format!("The subject '{subject}'"))?;
     }
-    if subject == contract || !tx.has(ACCEPTED_CONTRACTS, subject.as_bytes()) {
+    if subject == contract || !tx.has(ACCEPTED_CONTRACTS, subject) {
         return Ok(());
     }
     Err(not_allowed(format!(
@@ -333,9 +333,9 @@ fn not_allowed(message: String) -> ApiError {
 }
 
 fn contracts_with_subject(tx: &mut Tx, subject: &str) -> Result<Vec<String>> {
-    let Some(list) = records::get(tx, SUBJECTS, subject.as_bytes())? else {
+    let Some(list) = SUBJECTS.get(tx, subject)? else {
         return Ok(Vec::new());
     };
     let list = list.as_array().and_then(|list| list.iter().map(|item| item.as_str().map(str::to_owned)).collect());
-    list.ok_or_else(|| records::invalid_record(SUBJECTS, format!("{subject} has no list of contracts")))
+    list.ok_or_else(|| SUBJECTS.invalid(format!("{subject} has no list of contracts")))
 }

@@ -3,14 +3,17 @@
 use std::collections::BTreeSet;
 
 use crypto::{Digest, sha256};
-use handler::paging::{Paging, Selection, ordered_ids, ordered_key};
-use kv::{Index, IndexKeys, Tx, Versioned};
+use handler::{
+    Table,
+    paging::{Paging, Selection, ordered_ids, ordered_key},
+};
+use kv::{Index, IndexKeys, Tx, Versioned, lossy};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{QuestionRecord, QuestionState, SECONDS_TO_ANSWER, seconds_to_begin, table};
 use crate::{
-    records::{self, QUESTIONS},
+    records::QUESTIONS,
     uptime::{Instant, Uptime},
 };
 
@@ -39,7 +42,7 @@ const CHARGED: &[u8] = b"c";
 const RUNS: &[u8] = b"r";
 
 fn keys(id: &[u8], stored: &Versioned) -> Vec<Vec<u8>> {
-    let Ok(question) = QuestionRecord::parse(QUESTIONS, &stored.value) else {
+    let Ok(question) = Table::<QuestionRecord>::new(QUESTIONS).parse(&stored.value) else {
         return vec![ordered_key(INVALID, 0, id)];
     };
     let key = |list: &[u8], seconds: i64| ordered_key(list, rank(seconds), id);
@@ -99,7 +102,7 @@ pub(crate) struct QuestionIndex(IndexKeys);
 
 impl QuestionIndex {
     pub(crate) fn read(tx: &mut Tx, contract: &str) -> Self {
-        Self(tx.index(&table(contract), &INDEX))
+        Self(tx.index(&table(contract).name, &INDEX))
     }
 
     /// Returns the IDs of the questions that may be open at `now`. The expiry of a question is never recorded, so this
@@ -140,7 +143,7 @@ impl QuestionIndex {
 
     pub(crate) fn charged(&self) -> Vec<ChargedQuestions> {
         let entry = |(key, count): (&[u8], usize)| {
-            let key = records::lossy(key);
+            let key = lossy(key);
             // A member ID contains no spaces.
             let (by, analysis) = key.split_once(' ').unwrap_or_default();
             ChargedQuestions { by: by.to_owned(), analysis: analysis.to_owned(), count }

@@ -2,19 +2,14 @@
 
 use std::time::Duration;
 
-use handler::{ApiError, Result, to_js_text};
+use handler::{ApiError, Result, Table};
 use kv::Tx;
 use protocol::codes;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::QuestionRecord;
-use crate::{
-    analyses::job_of,
-    records::{self, LEASES},
-    terms,
-    uptime::Instant,
-};
+use crate::{analyses::job_of, records::LEASES, terms, uptime::Instant};
 
 /// How long a lease lasts after its latest record, in seconds.
 const PERIOD: i64 = 90;
@@ -88,16 +83,16 @@ impl Lease {
     /// # Errors
     /// 500 if the record is invalid.
     pub(crate) fn read(tx: &mut Tx, contract: &str, id: &str) -> Result<Self> {
-        let stored = tx.get(&table(contract), id.as_bytes());
+        let stored = tx.get(&table(contract).name, id);
         stored.map_or_else(|| Ok(Self::default()), |stored| Self::parse(&stored))
     }
 
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self> {
-        serde_json::from_slice(bytes).map_err(|why| records::invalid_record(LEASES, why))
+        Table::<Self>::new(LEASES).parse(bytes)
     }
 
     pub(crate) fn write(&self, tx: &mut Tx, contract: &str, id: &str) {
-        tx.put(&table(contract), id.to_owned(), to_js_text(&json!(self)));
+        table(contract).put(tx, id, self);
     }
 
     pub(crate) fn written_at(&self) -> Instant {
@@ -228,6 +223,6 @@ impl Lease {
     }
 }
 
-fn table(contract: &str) -> String {
-    format!("{LEASES}{contract}")
+fn table(contract: &str) -> Table<Lease, String> {
+    Table::new(format!("{LEASES}{contract}"))
 }

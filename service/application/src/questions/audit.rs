@@ -5,7 +5,7 @@ mod groups;
 mod leases;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use handler::Result;
+use handler::{Result, Table};
 use kv::Tx;
 use serde_json::Value;
 
@@ -52,7 +52,7 @@ pub fn inconsistency(tx: &mut Tx, step: QuestionStep<'_>) -> Result<Option<Strin
     let Some(written) = step.written else {
         return Ok(Some("the query was removed".into()));
     };
-    let after = match QuestionRecord::parse("questions", written) {
+    let after = match Table::<QuestionRecord>::new("questions").parse(written) {
         Ok(after) => after,
         Err(why) => return Ok(Some(why.message)),
     };

@@ -45,7 +45,7 @@ pub fn list_questions(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
     let paging = Paging::parse(input)?;
     let fingerprint = fingerprint(input)?;
     let now = now(tx, input)?;
-    let table = table(contract);
+    let table = table(contract).name;
     let Selection { ids, last } = if paging.only_open {
         Selection::complete(QuestionRecord::open(tx, contract, &now)?.into_iter().map(|(id, _)| id))
     } else if paging.ids.is_some() || (paging.order == ListOrder::Id && fingerprint.is_none()) {

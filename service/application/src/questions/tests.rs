@@ -85,7 +85,7 @@ impl World {
             "approvers": parties.map(|id| json!({"approverId": id, "approverIdType": "member"})),
             "finalVotes": parties.map(|id| json!({"approverId": id, "ballot": "accepted"})),
         });
-        tx.put(USER_DOCUMENT.accepted, "counts", record.to_string());
+        tx.put(USER_DOCUMENT.accepted.name, "counts", record.to_string());
         let mut world = Self { last: tx.clone(), ledger: MockLedger(Vec::new()), tx, now: NOW, ada, birch };
         world.agree(&json!({"reviewers": [world.ada.id], "needs": 1, "recipients": [{"id": world.birch.id, "idType": "member"}]}));
         world

@@ -1,6 +1,9 @@
 //! The index of a contract's results, which keeps the cost of a lookup independent of the number of earlier results.
 
-use handler::paging::{Paging, Position, ordered_ids, ordered_key};
+use handler::{
+    Table,
+    paging::{Paging, Position, ordered_ids, ordered_key},
+};
 use kv::{Index, IndexKeys, Tx, Versioned};
 
 use super::{ResultRecord, ResultState, table};
@@ -16,7 +19,7 @@ const APPROVED: &[u8] = b"r";
 
 fn keys(id: &[u8], stored: &Versioned) -> Vec<Vec<u8>> {
     let key = |list: &[u8]| ordered_key(list, stored.written.seqno, id);
-    match ResultRecord::parse(RESULTS, &stored.value).map(|record| record.state) {
+    match Table::<ResultRecord>::new(RESULTS).parse(&stored.value).map(|record| record.state) {
         // Count an invalid record as pending, so that it cannot make room for further results.
         Ok(ResultState::Pending) | Err(_) => vec![key(ALL), key(PENDING)],
         Ok(ResultState::Approved) => vec![key(ALL), key(APPROVED)],
@@ -29,7 +32,7 @@ pub(crate) struct ResultIndex(IndexKeys);
 
 impl ResultIndex {
     pub(crate) fn read(tx: &mut Tx, contract: &str) -> Self {
-        Self(tx.index(&table(contract), &INDEX))
+        Self(tx.index(&table(contract).name, &INDEX))
     }
 
     /// Iterates over the IDs of the results that await review.

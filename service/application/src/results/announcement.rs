@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{AesKey, Certificate, Digest, Zeroizing, hmac_sha256, hpke, sha256, streaming_aead};
-use handler::{ApiError, Caller, Request, Result, to_js_text};
+use handler::{ApiError, Caller, Request, Result, Table, to_js_text};
 use kv::Tx;
 use ledger::shares::{self, SHARE_LEN, Share};
 use protocol::{INLINE_LOCATION, MAX_INLINE_BYTES, ResultTerms, codes, json_record};
@@ -256,19 +256,19 @@ impl PrivateRecord {
     /// 500 if the record is missing or invalid.
     pub(super) fn read(tx: &mut Tx, contract: &str, id: &str) -> Result<Self> {
         let table = shares_table(contract);
-        let record = tx.get(&table, id.as_bytes()).ok_or_else(|| records::invalid_record(&table, "it is missing"))?;
+        let record = tx.get(&table.name, id).ok_or_else(|| table.invalid("it is missing"))?;
         // Discard the parser's error message, which could quote private data from the record.
-        serde_json::from_slice(&record).map_err(|_| records::invalid_record(&table, "malformed JSON"))
+        table.parse(&record).map_err(|_| table.invalid("malformed JSON"))
     }
 
     pub(super) fn write(&self, tx: &mut Tx, contract: &str, id: &str) {
-        tx.put(&shares_table(contract), id.to_owned(), to_js_text(&json!(self)));
+        shares_table(contract).put(tx, id, self);
     }
 }
 
 /// Returns the name of the private table for a contract's results.
-fn shares_table(contract: &str) -> String {
-    format!("results-{contract}")
+fn shares_table(contract: &str) -> Table<PrivateRecord, String> {
+    Table::new(format!("results-{contract}"))
 }
 
 /// Returns the encryption context that binds a reviewer's key share to its contract and result. The share cannot be
@@ -297,7 +297,7 @@ impl SplitKey {
         let wrapped = secret.wrap(&aes).map_err(|why| failed(&why))?;
         let mut reviewers = BTreeMap::new();
         for (member, share) in terms.reviewers.iter().zip(&shares) {
-            let certificate = tx.get(MEMBERS_CERTS, member.as_bytes()).map(|pem| records::lossy(&pem));
+            let certificate = tx.text(MEMBERS_CERTS, member);
             let certificate = certificate.ok_or_else(|| reviewer_missing(contract, member))?;
             let share = share.to_bytes();
             let may_read = terms.needs == 1 || terms.looks_early(&Principal::member(member));

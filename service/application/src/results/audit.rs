@@ -2,7 +2,7 @@
 //! transaction.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use handler::Result;
+use handler::{Result, Table};
 use kv::Tx;
 use protocol::ResultTerms;
 use serde_json::Value;
@@ -11,7 +11,7 @@ use super::{retention::require_consent_to_open, review::DecisionSubject};
 use crate::{
     authorisation::Principal,
     option_status::{self, EXECUTION},
-    records::{self, JsonFields, MEMBERS_INFO, MemberRecord},
+    records::{JsonFields, MEMBERS, MemberRecord},
     result_record::{Action, Decision, ResultRecord, ResultState, Verdict},
     signed_message, terms,
 };
@@ -44,7 +44,7 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, step: &Value, written: Option<
         return Ok(Some("the contract's terms do not cover results".into()));
     };
     let by = step.get("by").and_then(|by| Principal::from_record(by, "id", "idType"));
-    let after = match written.map(|written| ResultRecord::parse("results", written)).transpose() {
+    let after = match written.map(|written| Table::<ResultRecord>::new("results").parse(written)).transpose() {
         Ok(after) => after,
         Err(why) => return Ok(Some(why.message)),
     };
@@ -108,7 +108,7 @@ fn audit_decision(
     let Some(decision) = after.decisions.last().filter(|latest| by.is_member(&latest.member_id)) else {
         return Ok(Some(format!("the decision of {} is missing", by.id)));
     };
-    let info = records::get(tx, MEMBERS_INFO, by.id.as_bytes())?;
+    let info = MEMBERS.get(tx, &by.id)?;
     let is_active = info.is_some_and(|info| MemberRecord::new(&info).is_active());
     if !terms.is_reviewer(by) || !is_active || expected.state != ResultState::Pending {
         return Ok(Some(format!("member {} was not allowed to decide on the result", by.id)));

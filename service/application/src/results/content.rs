@@ -45,7 +45,7 @@ pub(crate) fn check_answerable(tx: &mut Tx, contract: &str) -> Result {
         return Err(ApiError::forbidden(codes::RESULT_TERMS_MISSING, message));
     }
     for reviewer in &terms.reviewers {
-        if !tx.has(MEMBERS_CERTS, reviewer.as_bytes()) {
+        if !tx.has(MEMBERS_CERTS, reviewer) {
             return Err(reviewer_missing(contract, reviewer));
         }
     }
@@ -53,7 +53,7 @@ pub(crate) fn check_answerable(tx: &mut Tx, contract: &str) -> Result {
 }
 
 pub(crate) fn is_announced(tx: &mut Tx, contract: &str, id: &str) -> bool {
-    tx.has(&super::table(contract), id.as_bytes())
+    super::table(contract).has(tx, id)
 }
 
 /// Announces a question's answer as a result with the question's ID, and stores the encrypted content. `run` is set for

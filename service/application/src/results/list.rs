@@ -22,9 +22,9 @@ use crate::{
     authorisation::{Principal, authorise},
     history::{encode_url_component, invalid_query_value},
     question_record::{QuestionRecord, index::QuestionIndex, is_asked},
-    records::{self, TermsRecord, add_some},
+    records::{TERMS, TermsRecord, add_some},
     result_record::{ResultRecord, ResultState, index::ResultIndex, table},
-    terms::{self, CONTRACT_TERMS},
+    terms,
 };
 
 /// Number of approved results per contract that the inbox lists if the caller asks for recent items only.
@@ -56,7 +56,7 @@ pub fn list_results(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
         let page = paging.fields(Some(0), None, "", "");
         return Output::from_body(&Results { value: Vec::new(), page });
     };
-    let table = table(contract);
+    let table = table(contract).name;
     let index = ResultIndex::read(tx, contract);
     let mut total = tx.len(&table);
     if only_files {
@@ -97,17 +97,17 @@ pub fn list_results(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
 pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal, input: &Input) -> Result<Vec<Value>> {
     let only_recent = input.query.get("recent") == Some("true");
     let mut items = Vec::new();
-    for (contract, record) in tx.entries(CONTRACT_TERMS) {
+    for (contract, record) in TERMS.iter(tx) {
         // Skip a contract whose terms cannot be parsed. It has no results, and must not hide the results of other
         // contracts.
-        let Ok(record) = records::parse(CONTRACT_TERMS, &record) else {
+        let Ok(record) = record else {
             continue;
         };
         if record.pointer("/terms/results").is_none() {
             continue;
         }
         let is_replaced = TermsRecord::new(&record).replaced_by.is_some();
-        let contract = records::lossy(&contract);
+
         let Ok(Some(terms)) = terms::read_terms(tx, &contract).map(|terms| terms.results) else {
             continue;
         };
@@ -153,7 +153,7 @@ fn openable_from(tx: &mut Tx, (contract, id): (&str, &str), terms: &ResultTerms,
     let written = if terms.is_reviewer(reader) {
         QuestionRecord::written(tx, contract, id)
     } else {
-        tx.written(&table(contract), id.as_bytes())
+        table(contract).written(tx, id)
     };
     written.map(|written| written.seqno)
 }

@@ -17,10 +17,10 @@ use crate::{
     drafts::USER_DOCUMENT,
     question_consent::require_data_consent,
     question_record::{self, QuestionRecord},
-    records::{self, BallotRecord, DocumentRecord, UserProposalRecord},
+    records::{BallotRecord, DocumentRecord, UserProposalRecord},
     result_record::{self, ResultRecord, ResultState},
     signed_message::member_certificate,
-    user_proposals::PROPOSALS_INFO,
+    user_proposals,
 };
 
 /// The records that link an approved run to its job, its review and the ledger.
@@ -88,10 +88,10 @@ impl RunRecords {
             let message = format!("Result {id} is not the output of a job, so it has no statement.");
             ApiError::not_found(codes::RUN_NOT_FOUND, message)
         })?;
-        let document = records::get(tx, USER_DOCUMENT.accepted, run.analysis.as_bytes())?.unwrap_or_default();
+        let document = USER_DOCUMENT.accepted.get_or_default(tx, &run.analysis)?;
         let document = DocumentRecord::new(&document);
         let proposal = document.proposal_id.unwrap_or_default();
-        let proposal = records::get(tx, PROPOSALS_INFO, proposal.as_bytes())?.unwrap_or_default();
+        let proposal = user_proposals::STATES.get_or_default(tx, proposal)?;
         let mut signed = |member: &str, message: &str| MemberMessage {
             certificate: member_certificate(tx, member),
             message: message.to_owned(),
@@ -102,19 +102,19 @@ impl RunRecords {
         let decisions = result.decisions.iter();
         let decisions = decisions.map(|decision| signed(&decision.member_id, &decision.request));
         let decisions = decisions.collect();
-        let questions = question_record::table(contract);
+        let questions = question_record::table(contract).name;
         let private = PrivateRecord::read(tx, contract, id)?;
         // An answered question and an approved result never change again, so their last writes are the two steps.
         let mut last_write = |table: &str| {
-            let written = tx.written(table, id.as_bytes());
+            let written = tx.written(table, id);
             written.as_ref().map(TxId::to_string).unwrap_or_default()
         };
         Ok(Self {
             document: to_js_text(document.data),
             ballots,
             question_transaction_id: last_write(&questions),
-            approval_transaction_id: last_write(&result_record::table(contract)),
-            question: records::lossy(&tx.get(&questions, id.as_bytes()).unwrap_or_default()),
+            approval_transaction_id: last_write(&result_record::table(contract).name),
+            question: tx.text(&questions, id).unwrap_or_default(),
             decisions,
             description: private.description,
             salt: private.salt,

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use handler::{Output, Result};
-use kv::{State, Tx, UNIT_KEY};
+use kv::{State, Tx, UNIT_KEY, lossy};
 use protocol::results::LEDGER_LEVEL;
 
 use crate::{
@@ -28,13 +28,13 @@ pub(super) fn put(tx: &mut Tx, contract: &str, id: &str, content: Bytes) {
         tx.put(&in_memory(contract), id.to_owned(), content);
         return;
     }
-    remove_from(tx, &in_memory(contract), id);
+    tx.remove_existing(&in_memory(contract), id);
     tx.put(SLOT, UNIT_KEY.to_vec(), content);
     tx.put(&markers(contract), id.to_owned(), UNIT_KEY.to_vec());
 }
 
 pub(super) fn has(tx: &mut Tx, contract: &str, id: &str) -> bool {
-    tx.has(&markers(contract), id.as_bytes()) || tx.has(&in_memory(contract), id.as_bytes())
+    tx.has(&markers(contract), id) || tx.has(&in_memory(contract), id)
 }
 
 /// Reads a result's encrypted content.
@@ -43,8 +43,8 @@ pub(super) fn has(tx: &mut Tx, contract: &str, id: &str) -> bool {
 /// A ledger error; 500 if the service does not [have](has) the content.
 pub(super) fn get(tx: &mut Tx, ledger: &dyn LedgerHistory, contract: &str, id: &str) -> Result<Bytes, HistoryError> {
     let markers = markers(contract);
-    let content = match tx.written(&markers, id.as_bytes()) {
-        None => tx.get(&in_memory(contract), id.as_bytes()),
+    let content = match tx.written(&markers, id) {
+        None => tx.get(&in_memory(contract), id),
         Some(stored) if tx.written(SLOT, &UNIT_KEY) == Some(stored) => tx.get(SLOT, &UNIT_KEY),
         Some(stored) => {
             let writes = ledger.private_writes(stored.seqno)?;
@@ -57,8 +57,8 @@ pub(super) fn get(tx: &mut Tx, ledger: &dyn LedgerHistory, contract: &str, id: &
 
 /// Removes the content of a rejected result, whose key has been deleted.
 pub(super) fn remove(tx: &mut Tx, contract: &str, id: &str) {
-    remove_from(tx, &markers(contract), id);
-    remove_from(tx, &in_memory(contract), id);
+    tx.remove_existing(&markers(contract), id);
+    tx.remove_existing(&in_memory(contract), id);
 }
 
 /// Returns whether [`move_content_to_ledger`] would move anything.
@@ -73,7 +73,7 @@ pub fn has_content_in_memory(state: State) -> bool {
 /// Never fails. The return type is that of a handler.
 pub fn move_content_to_ledger(tx: &mut Tx) -> Result<Output> {
     if let Some((contract, id)) = next_to_move(tx)
-        && let Some(content) = tx.get(&in_memory(&contract), id.as_bytes())
+        && let Some(content) = tx.get(&in_memory(&contract), &id)
     {
         put(tx, &contract, &id, content);
     }
@@ -89,13 +89,7 @@ fn next_to_move(tx: &mut Tx) -> Option<(String, String)> {
     let filled = state.map_names().filter(|table| !state.is_empty(table));
     let contract = filled.filter_map(|table| table.strip_prefix(IN_MEMORY)).min()?.to_owned();
     let id = tx.keys_after(&in_memory(&contract), None, 1).pop()?;
-    Some((contract, records::lossy(&id)))
-}
-
-fn remove_from(tx: &mut Tx, table: &str, id: &str) {
-    if tx.has(table, id.as_bytes()) {
-        tx.remove(table, id.to_owned());
-    }
+    Some((contract, lossy(&id)))
 }
 
 fn markers(contract: &str) -> String {

@@ -17,7 +17,7 @@ use super::{announce, approve, get_result, open, reject, review};
 use crate::{
     attested::{AttestedContext, AttestedOutput, AttestedResult},
     records,
-    testing::{body, commit, container, member, run_attested, with_policy},
+    testing::{body, commit, container, member, run_attested, stored_record, with_policy},
 };
 
 type Handler<B, T> = fn(&mut Tx, &Caller, Request<'_, B>, &mut AttestedContext) -> AttestedResult<T>;
@@ -90,7 +90,7 @@ impl World {
     }
 
     fn commitment(&mut self) -> String {
-        let record = records::get(&mut self.tx, "public:cgs.results-c", b"r1").unwrap().unwrap();
+        let record = stored_record(&mut self.tx, "public:cgs.results-c", b"r1").unwrap().unwrap();
         record["commitment"].as_str().unwrap().to_owned()
     }
 

@@ -4,8 +4,8 @@ use super::*;
 use crate::{
     records::{self, RELEASES},
     testing::{
-        CleanRoom, commit, container, input, machine, member, propose, refused, run_attested, text, user, with_policy,
-        world,
+        CleanRoom, commit, container, input, machine, member, propose, refused, run_attested, stored_record, text,
+        user, with_policy, world,
     },
 };
 
@@ -196,8 +196,8 @@ fn with_document() -> Tx {
     let mut tx = world();
     let approver = |id: &str, kind: &str| json!({"approverId": id, "approverIdType": kind});
     let approvers = [approver("active", "member"), approver("active", "user"), approver("u2", "user")];
-    tx.put(USER_DOCUMENT.accepted, "u", json!({"contractId": "c", "approvers": approvers}).to_string());
-    tx.put(USER_DOCUMENT.accepted, "none", r#"{"contractId":"c"}"#);
+    tx.put(USER_DOCUMENT.accepted.name, "u", json!({"contractId": "c", "approvers": approvers}).to_string());
+    tx.put(USER_DOCUMENT.accepted.name, "none", r#"{"contractId":"c"}"#);
     tx.put("public:ccf.gov.users.certs", "active", "pem");
     tx.put("public:ccf.gov.user_identities", "u2", "{}");
     tx
@@ -272,8 +272,8 @@ fn document_option_errors_follow_fixed_order() {
 #[test]
 fn d29_path_without_contract_uses_document_contract() {
     let mut tx = with_policy();
-    tx.put(USER_DOCUMENT.accepted, "u", r#"{"contractId":"c"}"#);
-    tx.put(USER_DOCUMENT.accepted, "other", r#"{"contractId":"d"}"#);
+    tx.put(USER_DOCUMENT.accepted.name, "u", r#"{"contractId":"c"}"#);
+    tx.put(USER_DOCUMENT.accepted.name, "other", r#"{"contractId":"d"}"#);
     let mut for_clean_room = |document: &str| {
         let input = Input {
             body: container().request().to_string().into(),
@@ -285,7 +285,7 @@ fn d29_path_without_contract_uses_document_contract() {
     for document in ["other", "nope"] {
         assert_eq!(refused(for_clean_room(document)), (400, "VerifySnpAttestationFailed"), "{document}");
     }
-    let record = records::get(&mut tx, RELEASES, b"c").unwrap().unwrap();
+    let record = stored_record(&mut tx, RELEASES, b"c").unwrap().unwrap();
     assert_eq!(record["item"], "u/execution");
 }
 

@@ -6,7 +6,7 @@ use super::*;
 use crate::{
     attested::AttestedOutput,
     contracts::{get_contract, put_contract},
-    records::CONSTITUTION,
+    records::{CONSTITUTION, CONTRACTS},
     testing::{body, commit, container, input, member, propose, refused, run_attested, user, with_policy},
 };
 
@@ -47,7 +47,7 @@ fn put_plain(tx: &mut Tx, by: &str, id: &str, draft: &Value) -> Result {
 }
 
 fn version(tx: &mut Tx, id: &str) -> Value {
-    records::version(tx, CONTRACTS, id).into()
+    records::version(tx, &CONTRACT.drafts, id).into()
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use handler::Result;
+use handler::{Result, Table};
 use kv::Tx;
 use protocol::{SecretId, custody::has_level, tables::CUSTODY};
 use serde_json::json;
@@ -16,13 +16,13 @@ use super::{
     table,
 };
 use crate::{
-    records::{self, JsonFields, keys_with_prefix},
+    records::{JsonFields, keys_with_prefix},
     withdrawals::{self, Grant},
 };
 
 /// Private table whose key is the JSON array `[owner, contract, secret ID, fingerprint]`. The value is `{seqno}` for a
 /// value that is older than its entry. Otherwise it is `{}`, and the entry's version is the value's first transaction.
-const HISTORY: &str = "secret_history";
+const HISTORY: Table = Table::plain("secret_history");
 
 /// The fingerprint of a value that was deleted before format level 3.
 const UNKNOWN_VALUE: &str = "";
@@ -44,15 +44,15 @@ pub(super) fn record_change(tx: &mut Tx, contract: &str, id: &str, next: Option<
     for (fingerprint, seqno) in evident_values(tx, contract, id)? {
         let key = key(contract, id, &fingerprint);
         if !keeps_previous && !next.contains(&fingerprint) {
-            tx.remove(HISTORY, key);
-        } else if !tx.has(HISTORY, key.as_bytes()) {
-            tx.put(HISTORY, key, json!({ "seqno": seqno }).to_string());
+            HISTORY.remove(tx, &key);
+        } else if !HISTORY.has(tx, &key) {
+            HISTORY.put(tx, &key, &json!({ "seqno": seqno }));
         }
     }
     for fingerprint in next {
         let key = key(contract, id, &fingerprint);
-        if !tx.has(HISTORY, key.as_bytes()) {
-            tx.put(HISTORY, key, "{}");
+        if !HISTORY.has(tx, &key) {
+            HISTORY.put(tx, &key, &json!({}));
         }
     }
     Ok(())
@@ -64,7 +64,7 @@ pub(super) fn record_change(tx: &mut Tx, contract: &str, id: &str, next: Option<
 /// # Errors
 /// 500 if a record is invalid.
 pub(crate) fn first_stored(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<u64>> {
-    let mut first = tx.written(&table(contract), id.as_bytes()).map(|written| written.seqno);
+    let mut first = table(contract).written(tx, id).map(|written| written.seqno);
     for fingerprint in current_fingerprints(tx, contract, id)? {
         let recorded = recorded_seqno(tx, &key(contract, id, &fingerprint))?;
         first = first.into_iter().chain(recorded).min();
@@ -81,7 +81,7 @@ pub(crate) fn stored_by(tx: &mut Tx, owner: &str) -> Result<BTreeMap<(String, St
     let mut places = withdrawals::deleted_secrets(tx)?;
     places.retain(|(_, id)| owner_of(id) == owner);
     for contract in super::contracts(tx) {
-        let ids = keys_with_prefix(tx, &table(&contract), &SecretId::prefix(owner));
+        let ids = keys_with_prefix(tx, &table(&contract).name, &SecretId::prefix(owner));
         places.extend(ids.into_iter().map(|id| (contract.clone(), id)));
     }
     let mut secrets = BTreeMap::new();
@@ -89,9 +89,9 @@ pub(crate) fn stored_by(tx: &mut Tx, owner: &str) -> Result<BTreeMap<(String, St
         let values = evident_values(tx, &contract, &id)?;
         secrets.insert((contract, id), values);
     }
-    for key in keys_with_prefix(tx, HISTORY, &format!("[{},", json!(owner))) {
+    for key in keys_with_prefix(tx, HISTORY.name, &format!("[{},", json!(owner))) {
         let [_, contract, id, fingerprint]: [String; 4] =
-            serde_json::from_str(&key).map_err(|_| records::invalid_record(HISTORY, "malformed key"))?;
+            serde_json::from_str(&key).map_err(|_| HISTORY.invalid("malformed key"))?;
         let seqno = recorded_seqno(tx, &key)?;
         let values = secrets.entry((contract, id)).or_default();
         values.extend(seqno.map(|seqno| (fingerprint, seqno)));
@@ -113,10 +113,10 @@ pub(crate) fn stored_by(tx: &mut Tx, owner: &str) -> Result<BTreeMap<(String, St
 /// 500 if the record is invalid.
 pub(crate) fn current_fingerprints(tx: &mut Tx, contract: &str, id: &str) -> Result<BTreeSet<String>> {
     let table = table(contract);
-    let Some(record) = records::get(tx, &table, id.as_bytes())? else {
+    let Some(record) = table.get(tx, id)? else {
         return Ok(BTreeSet::new());
     };
-    super::stored_value(&table, &record).map(fingerprints)
+    super::stored_value(&table.name, &record).map(fingerprints)
 }
 
 /// Returns the digest of each data key in a grant, or the digest of the whole value if it contains no data key. A grant
@@ -133,7 +133,7 @@ fn fingerprints(value: &str) -> BTreeSet<String> {
 /// Returns what the state shows without the history: the current value, and any deletion before format level 3.
 fn evident_values(tx: &mut Tx, contract: &str, id: &str) -> Result<Values> {
     let mut values = Values::new();
-    if let Some(written) = tx.written(&table(contract), id.as_bytes()) {
+    if let Some(written) = table(contract).written(tx, id) {
         let current = current_fingerprints(tx, contract, id)?;
         values.extend(current.into_iter().map(|fingerprint| (fingerprint, written.seqno)));
     }
@@ -146,8 +146,8 @@ fn evident_values(tx: &mut Tx, contract: &str, id: &str) -> Result<Values> {
 }
 
 fn recorded_seqno(tx: &mut Tx, key: &str) -> Result<Option<u64>> {
-    let earlier = records::get(tx, HISTORY, key.as_bytes())?.and_then(|record| record.number("seqno"));
-    Ok(earlier.or(tx.written(HISTORY, key.as_bytes()).map(|written| written.seqno)))
+    let earlier = HISTORY.get(tx, key)?.and_then(|record| record.number("seqno"));
+    Ok(earlier.or(HISTORY.written(tx, key).map(|written| written.seqno)))
 }
 
 fn key(contract: &str, id: &str, fingerprint: &str) -> String {

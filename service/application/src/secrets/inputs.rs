@@ -48,7 +48,7 @@ pub fn list_inputs(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output
     authorise(tx, caller)?;
     let contract = input.param("contractId");
     // Only the vote settles who the parties are.
-    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+    if !tx.has(ACCEPTED_CONTRACTS, contract) {
         let message = format!("Contract '{contract}' does not exist or has not been accepted yet.");
         return Err(ApiError::not_found(codes::CONTRACT_NOT_FOUND, message));
     }
@@ -85,7 +85,7 @@ fn describe(tx: &mut Tx, contract: &str, secret_id: &str) -> Result<Option<Descr
     let Some((holder, record)) = locate(tx, contract, secret_id)? else {
         return Ok(None);
     };
-    let grant = stored_value(&table(&holder), &record)?;
+    let grant = stored_value(&table(&holder).name, &record)?;
     if !is_data_grant(secret_id, grant) || is_withheld(tx, contract, secret_id) {
         return Ok(None);
     }
@@ -112,7 +112,7 @@ mod tests {
     const KEY: &str = "AGE-SECRET-KEY-1HUNTER2\n";
 
     fn store(tx: &mut Tx, contract: &str, id: &str, value: &str) {
-        let table = crate::secrets::table(contract);
+        let table = crate::secrets::table(contract).name;
         tx.put(&table, id.to_owned(), json!({ "value": value }).to_string());
     }
 

@@ -213,11 +213,11 @@ fn clean_room_must_sign_secrets_it_stores() {
 #[test]
 fn unreadable_secret_is_an_error_and_not_an_empty_value() {
     let mut tx = world();
-    tx.put(&table("c"), "active_s", "{");
+    tx.put(&table("c").name, "active_s", "{");
     let listed = list_secrets(&mut tx, &member("active"), &request("c", "", ""));
     assert_eq!(refused(listed), (500, "InternalError"));
 
-    tx.put(&table("c"), "active_s", r#"{"value":7}"#);
+    tx.put(&table("c").name, "active_s", r#"{"value":7}"#);
     let stored = put(&mut tx, &member("active"), "s", r#"{"valueIfAbsent":"v"}"#);
     assert_eq!(refused(stored), (500, "InternalError"));
     let granted = inputs::granted_input(&mut tx, "c", "active_s");
@@ -230,7 +230,7 @@ proptest! {
         one in ("[a-c_-]{0,4}", "[a-c]{1,2}", "[a-c_-]{0,4}"),
         two in ("[a-c_-]{0,4}", "[a-c]{1,2}", "[a-c_-]{0,4}"),
     ) {
-        let place = |(contract, owner, name): &(String, String, String)| (table(contract), format!("{owner}_{name}"));
+        let place = |(contract, owner, name): &(String, String, String)| (table(contract).name, format!("{owner}_{name}"));
         prop_assert_eq!(place(&one) == place(&two), one == two);
     }
 }

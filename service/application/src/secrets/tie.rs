@@ -10,7 +10,7 @@ mod unrecorded;
 
 use std::collections::BTreeSet;
 
-use handler::{ApiError, Result};
+use handler::{ApiError, Result, Table};
 use kv::{Tx, TxId};
 use protocol::consent::{PolicyVote, VotedChange, claims_digest, code, policy_votes_since};
 use serde::{Deserialize, Serialize};
@@ -19,12 +19,12 @@ use serde_json::json;
 use super::grants::owner_of;
 use crate::{
     attested::{delegation, matching::DelegateName},
-    records::{self, composite_key},
+    records::composite_key,
     release_policy, terms,
 };
 
 /// Private table that maps a contract ID and a secret ID to the secret's [`Tie`].
-const TIES: &str = "secret_ties";
+const TIES: Table = Table::plain("secret_ties");
 
 /// The digests of the policy parts that a secret's owner has approved.
 #[derive(Debug, Serialize, Deserialize)]
@@ -100,15 +100,14 @@ impl Tie {
 pub(super) fn set(tx: &mut Tx, contract: &str, id: &str, tie: Option<&Tie>) {
     let key = composite_key(contract, id);
     match tie {
-        Some(tie) => tx.put(TIES, key, json!(tie).to_string()),
-        None if tx.has(TIES, &key) => tx.remove(TIES, key),
-        None => {}
+        Some(tie) => TIES.put(tx, &key, &json!(tie)),
+        None => tx.remove_existing(TIES.name, &key),
     }
 }
 
 /// Returns the transaction that tied a secret, or `None` if the secret is not tied.
 pub(crate) fn tied_in(tx: &mut Tx, holder: &str, id: &str) -> Option<TxId> {
-    tx.written(TIES, &composite_key(holder, id))
+    TIES.written(tx, &composite_key(holder, id))
 }
 
 /// Returns the 403 `PolicyNotApproved` error if the secret is tied, and its owner has not approved the policy in force.
@@ -120,8 +119,8 @@ pub(crate) fn obstacle(tx: &mut Tx, release: TiedRelease<'_>) -> Result<Option<A
     let Some(tied) = tied_in(tx, holder, id) else {
         return Ok(None);
     };
-    let record = records::get(tx, TIES, &composite_key(holder, id))?.unwrap_or_default();
-    let mut tie = Tie::deserialize(record).map_err(|why| records::invalid_record(TIES, why))?;
+    let record = TIES.get_or_default(tx, &composite_key(holder, id))?;
+    let mut tie = Tie::deserialize(record).map_err(|why| TIES.invalid(why))?;
     let policy = release_policy::without_delegates(tx, contract, release.clock)?;
     let (votes, has_overtaken) = votes_since(tx, release, &tie, tied)?;
     let is_widened = tie.follow(owner_of(id), votes);

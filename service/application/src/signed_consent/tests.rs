@@ -9,7 +9,7 @@ use crate::{
     testing::{
         NOW,
         deposits::{DepositWorld, request},
-        member, refused,
+        member, refused, stored_record,
     },
 };
 
@@ -38,7 +38,7 @@ fn is_signed(written: Result<Vec<String>>) -> bool {
 }
 
 fn recorded(world: &mut DepositWorld) -> Value {
-    let record = records::get(&mut world.tx, SIGNED_CONSENT, b"active").unwrap().unwrap();
+    let record = stored_record(&mut world.tx, SIGNED_CONSENT, b"active").unwrap().unwrap();
     json!(recorded_message(&mut world.tx, "active", &record).unwrap())
 }
 
@@ -128,7 +128,7 @@ fn consent_can_be_retried_but_not_replayed_after_a_withdrawal() {
 fn document_consent_is_signed_for_one_document_and_option() {
     let mut world = DepositWorld::new();
     let document = json!({ "contractId": "c", "approvers": [{ "approverId": "active", "approverIdType": "member" }] });
-    world.tx.put(USER_DOCUMENT.accepted, "d", document.to_string());
+    world.tx.put(USER_DOCUMENT.accepted.name, "d", document.to_string());
     world.commit();
     let mut send = |option: &str, action: &str| {
         let item = json!({ "kind": "document", "documentId": "d", "option": option });

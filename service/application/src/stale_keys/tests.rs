@@ -9,7 +9,7 @@ use serde_json::json;
 use super::*;
 use crate::{
     attested::AttestedResult,
-    testing::{NOW, body, commit, container, input, member, refused, run_attested, token, with_policy},
+    testing::{NOW, body, commit, container, input, member, refused, run_attested, stored_record, token, with_policy},
 };
 
 const ISSUER: &str = "public:ccf.gov.oidc_issuer";
@@ -127,7 +127,7 @@ fn generate_every_key(tx: &mut Tx) {
     call(tx, key_broker::create_authority).unwrap();
     tx.put("event-keys", "c", vec![7; 32]);
     for id in ["cleanroom_cache", "active_deposit"] {
-        tx.put(&secrets::table("c"), id, r#"{"value":"v"}"#);
+        tx.put(&secrets::table("c").name, id, r#"{"value":"v"}"#);
     }
     generate_ca(tx, &json!({"enabled": "true", "requestId": "1"}));
 }
@@ -186,7 +186,7 @@ fn strict_service_stops_using_stale_keys_and_replaces_them() {
     assert_eq!(new_keys.len(), 1);
     assert!(new_keys[0]["n"] != token_keys[0]["n"] && new_keys[0]["kid"] != token_keys[0]["kid"]);
     let new_signing = signing_key(&mut tx);
-    let token_key = records::get(&mut tx, "oidc_issuer.signing_keys", b"signingKey").unwrap();
+    let token_key = stored_record(&mut tx, "oidc_issuer.signing_keys", b"signingKey").unwrap();
     assert!(new_signing != signing && new_signing != token_key.unwrap()["publicKey"]);
     assert_ne!(tx.get("event-keys", b"c").unwrap()[..32], [7; 32]);
     assert_eq!(call(&mut tx, oidc::generate_key).unwrap()["kid"], new_keys[0]["kid"]);
@@ -287,7 +287,7 @@ fn replacement_contract_inherits_stale_ca_and_secrets_but_not_the_event_key() {
     save(&mut tx);
     assert_eq!(own_kinds(&mut tx, "d"), inherited);
     assert_eq!(own_kinds(&mut tx, "c"), inherited);
-    tx.put(&secrets::table("d"), "cleanroom_cache", r#"{"value":"new"}"#);
+    tx.put(&secrets::table("d").name, "cleanroom_cache", r#"{"value":"new"}"#);
     save(&mut tx);
     assert_eq!(own_kinds(&mut tx, "d"), [StaleKeyKind::ContractCa]);
 }

@@ -3,10 +3,11 @@ use attestation::{
     simulated::{Publisher, Release},
 };
 use crypto::{Curve, SigningKey, cose::StatementHeader, issue};
+use ledger::tables::PROPOSALS_INFO;
 use serde_json::json;
 
 use super::*;
-use crate::testing::{NOW, commit, input, member, refused, text, world};
+use crate::testing::{NOW, commit, input, member, refused, stored_record, text, world};
 
 /// A mock service identity: a node's signing key and its certificate chain.
 struct ServiceSigner {
@@ -77,7 +78,7 @@ fn member_can_register_any_statement_once() {
     assert_eq!(send(&mut tx, &member("active"), &statement), Ok(by_member));
     assert_eq!(tx.get(REGISTERED_STATEMENT, &UNIT_KEY).unwrap(), statement);
     let mut tx = commit(tx);
-    let mut record = records::get(&mut tx, STATEMENTS, hex::encode(digest).as_bytes()).unwrap().unwrap();
+    let mut record = stored_record(&mut tx, STATEMENTS, hex::encode(digest).as_bytes()).unwrap().unwrap();
     assert_eq!((&record["by"], &record["byType"]), (&json!("active"), &json!("member")));
     assert_eq!(check_record(&statement, &record), Ok(()));
     record["svn"] = json!(8);

@@ -1,6 +1,6 @@
 //! Key release limits (`limits`). Each key release is counted in the same transaction that performs it.
 
-use handler::{ApiError, Result, to_js_text};
+use handler::{ApiError, Result};
 use kv::Tx;
 use protocol::codes;
 use serde::Deserialize;
@@ -13,7 +13,7 @@ use super::{
 use crate::{
     attested::matching::NEXT_POLICIES,
     idempotency::{self, Effect},
-    records::{self, BUDGETS, RELEASES},
+    records::{self, RELEASES, USAGE},
     uptime::{Instant, Uptime},
 };
 
@@ -66,7 +66,7 @@ struct LimitUsage {
 /// # Errors
 /// 500 if the record is invalid.
 pub(crate) fn evaluation_time(tx: &mut Tx, lineage: &Lineage, clock: u64) -> Result<Option<Moment>> {
-    let is_judged = [CONTRACT_TERMS, NEXT_POLICIES].into_iter().any(|table| tx.has(table, lineage.contract.as_bytes()));
+    let is_judged = [CONTRACT_TERMS, NEXT_POLICIES].into_iter().any(|table| tx.has(table, &lineage.contract));
     if is_judged { time_under(tx, &lineage.in_force.terms, clock).map(Some) } else { Ok(None) }
 }
 
@@ -104,7 +104,7 @@ pub(crate) fn charge(
             return Err(limit_reached(contract, at, limit));
         }
         let spent = LimitUsage { total: spent.total + 1, in_window: spent.in_window + 1, ..spent };
-        tx.put(BUDGETS, key, to_js_text(&spent.record(limit)));
+        USAGE.put(tx, &key, &spent.record(limit));
     }
     if let Some(request) = request {
         idempotency::remember(tx, Effect::Release, contract, request, &now);
@@ -212,10 +212,10 @@ fn is_low(limit: &Limit, left: u64) -> bool {
 impl LimitUsage {
     /// Reads a limit's usage. An invalid record is an error, because counting from zero would restore the allowance.
     fn read(tx: &mut Tx, key: &[u8]) -> Result<Self> {
-        let Some(record) = records::get(tx, BUDGETS, key)? else {
+        let Some(record) = USAGE.get(tx, key)? else {
             return Ok(Self::default());
         };
-        let stored = StoredUsage::deserialize(&record).map_err(|why| records::invalid_record(BUDGETS, why))?;
+        let stored = StoredUsage::deserialize(&record).map_err(|why| USAGE.invalid(why))?;
         Ok(Self {
             total: stored.total,
             since: stored.since.map(|since| Instant::from_record(Moment(since), &record)),
@@ -299,7 +299,10 @@ impl LimitUsage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{refused, world};
+    use crate::{
+        records::BUDGETS,
+        testing::{refused, world},
+    };
 
     #[test]
     fn invalid_usage_record_does_not_reset_limit() {

@@ -3,8 +3,9 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::cose::Sign1;
-use handler::Result;
+use handler::{Result, Table};
 use kv::Tx;
+use serde_json::Value;
 
 use super::{Moment, Terms, effective_parties, read_terms};
 use crate::records::{self, AckRecord, COSE_HISTORY, MEMBERS_ACKS};
@@ -67,7 +68,7 @@ pub(crate) fn last_signed_date(tx: &mut Tx, member: &str) -> Result<Option<Momen
         tables.reverse();
     }
     for table in tables {
-        let Some(record) = records::get(tx, table, key)? else {
+        let Some(record) = Table::<Value>::new(table).get(tx, key)? else {
             continue;
         };
         let date = match table {

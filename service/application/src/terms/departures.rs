@@ -21,8 +21,9 @@ use serde_json::json;
 
 use super::Lineage;
 use crate::{
+    drafts::CONTRACT,
     principal::{is_registered, is_voting_member, owner_of},
-    records::{self, ACCEPTED_CONTRACTS, DocumentRecord, MEMBERS_INFO, USERS_CERTS},
+    records::{ACCEPTED_CONTRACTS, DocumentRecord, MEMBERS, USERS_CERTS},
 };
 
 /// Withdrawals of consent that a member made without having a vote. The key is the JSON array `[contract, member]`, and
@@ -39,9 +40,7 @@ pub(crate) fn check_secret(tx: &mut Tx, table: &str, secret: &str) -> Result {
         return Err(why);
     }
     match owner_departure(tx, secret) {
-        Some((owner, left)) if !is_after(tx.written(table, secret.as_bytes()), left) => {
-            Err(owner_left(secret, owner, left))
-        }
+        Some((owner, left)) if !is_after(tx.written(table, secret), left) => Err(owner_left(secret, owner, left)),
         _ => Ok(()),
     }
 }
@@ -50,7 +49,7 @@ pub(crate) fn check_secret(tx: &mut Tx, table: &str, secret: &str) -> Result {
 /// [`check_secret`] that an audit can replay, because it does not depend on when the secret was stored.
 pub(crate) fn removed_owner(tx: &mut Tx, secret: &str) -> Option<ApiError> {
     let (owner, left) = owner_departure(tx, secret)?;
-    let is_present = tx.has(MEMBERS_INFO, owner.as_bytes()) || tx.has(USERS_CERTS, owner.as_bytes());
+    let is_present = MEMBERS.has(tx, owner) || tx.has(USERS_CERTS, owner);
     (!is_present).then(|| owner_left(secret, owner, left))
 }
 
@@ -65,7 +64,7 @@ pub(crate) fn document_obstacle(
     let mut members = approvers.iter().filter(|approver| approver.kind == PrincipalKind::Member);
     members.find_map(|Principal { id, .. }| {
         let left = departure(tx, id)?;
-        if is_after(tx.written(ACCEPTED_USER_DOCUMENTS, document.as_bytes()), left) {
+        if is_after(tx.written(ACCEPTED_USER_DOCUMENTS, document), left) {
             return None;
         }
         let message = format!(
@@ -84,7 +83,7 @@ pub(crate) fn document_withdrawal_counts(tx: &mut Tx, document: &str, approver: 
         return true;
     }
     let upgrade = tx.written(CUSTODY, b"0").filter(|_| approver.kind == PrincipalKind::Member);
-    upgrade.is_some_and(|upgrade| !is_after(tx.written(ACCEPTED_USER_DOCUMENTS, document.as_bytes()), upgrade))
+    upgrade.is_some_and(|upgrade| !is_after(tx.written(ACCEPTED_USER_DOCUMENTS, document), upgrade))
 }
 
 /// Returns whether `member`'s withdrawal of consent stops the contract of `lineage`. `recorded_under` is the contract
@@ -104,9 +103,9 @@ pub(crate) fn withdrawal_counts(tx: &mut Tx, lineage: &Lineage, recorded_under: 
     if is_voting_member(tx, member)? {
         return Ok(true);
     }
-    let voteless = tx.written(VOTELESS_WITHDRAWALS, voteless_key(recorded_under, member).as_bytes());
+    let voteless = tx.written(VOTELESS_WITHDRAWALS, &voteless_key(recorded_under, member));
     if let Some(left) = departure(tx, member) {
-        let accepted = tx.written(ACCEPTED_CONTRACTS, lineage.contract.as_bytes());
+        let accepted = tx.written(ACCEPTED_CONTRACTS, &lineage.contract);
         let is_replaced_since = is_inherited && accepted.is_some_and(|accepted| accepted.seqno >= left.seqno);
         return Ok(!is_after(voteless, left) && !is_replaced_since);
     }
@@ -115,10 +114,10 @@ pub(crate) fn withdrawal_counts(tx: &mut Tx, lineage: &Lineage, recorded_under: 
     }
     // The withdrawal is older than level 3, and nothing records whether or until when the member had a vote. It counts
     // if the member has been removed, or took part in the vote on this contract.
-    if !is_inherited && !tx.has(MEMBERS_INFO, member.as_bytes()) {
+    if !is_inherited && !MEMBERS.has(tx, member) {
         return Ok(true);
     }
-    let accepted = records::get(tx, ACCEPTED_CONTRACTS, lineage.contract.as_bytes())?.unwrap_or_default();
+    let accepted = CONTRACT.accepted.get_or_default(tx, &lineage.contract)?;
     Ok(DocumentRecord::new(&accepted).final_votes.get(member).is_some())
 }
 
@@ -127,8 +126,8 @@ pub(crate) fn set_voteless(tx: &mut Tx, contract: &str, member: &str, is_voteles
     let key = voteless_key(contract, member);
     if is_voteless {
         tx.put(VOTELESS_WITHDRAWALS, key, "{}");
-    } else if tx.has(VOTELESS_WITHDRAWALS, key.as_bytes()) {
-        tx.remove(VOTELESS_WITHDRAWALS, key);
+    } else {
+        tx.remove_existing(VOTELESS_WITHDRAWALS, &key);
     }
 }
 

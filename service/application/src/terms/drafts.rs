@@ -12,9 +12,10 @@ use serde_json::Value;
 
 use super::{ENFORCED, Terms, replaced_contracts, spending};
 use crate::{
+    drafts::CONTRACT,
     format_level::{require_level, require_level_2, require_level_5},
     principal::is_voting_member,
-    records::{self, CONSTITUTION, CONTRACTS, DocumentRecord, JsonFields, RawObject},
+    records::{CONSTITUTION, CONTRACTS, DocumentRecord, JsonFields, RawObject},
 };
 
 const NO_FEATURES: &str = "this service's constitution has no features() function, so it would accept the contract \
@@ -35,7 +36,7 @@ pub(crate) fn non_empty_terms(terms: Option<&Value>) -> Option<&Value> {
 /// # Errors
 /// 400 `InvalidTerms`, `TermsNotSupported` or `UpgradeIncomplete`, 403 `NotParty`.
 pub(crate) fn check_author(tx: &mut Tx, caller: &Caller, id: &str, terms: Option<&Value>) -> Result {
-    let stored = tx.get(CONTRACTS, id.as_bytes());
+    let stored = tx.get(CONTRACTS, id);
     let before = stored.as_ref().map(|draft| terms_of(draft)).transpose()?;
     if before.as_ref().is_some_and(|before| before.has_party(&caller.id) == Some(false)) {
         return Err(not_party(&caller.id, id, "change the draft"));
@@ -143,7 +144,7 @@ pub fn check_proposal(tx: &mut Tx, proposer: &str, proposal: &Value) -> Result<B
             continue;
         };
         let contract = action.arguments.get("contract").unwrap_or(&Value::Null);
-        let stored = records::get(tx, CONTRACTS, id.as_bytes())?.unwrap_or_default();
+        let stored = CONTRACT.drafts.get_or_default(tx, id)?;
         let given = non_empty_terms(DocumentRecord::new(contract).terms);
         let kept = non_empty_terms(DocumentRecord::new(&stored).terms);
         if given.is_none() && kept.is_none() {

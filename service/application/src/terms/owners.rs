@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use handler::Result;
 use kv::{Tx, TxId};
 
-use super::{CONTRACT_TERMS, Lineage, effective_parties};
+use super::{Lineage, effective_parties};
+use crate::records::TERMS;
 
 /// A contract's parties, under both their current and their former IDs.
 pub(crate) struct Owners {
@@ -36,10 +37,8 @@ impl Owners {
         let parties = effective_parties(tx, &lineage.in_force.terms)?;
         let mut successions = Vec::new();
         for (contract, in_force) in lineage.all().rev() {
-            successions.push(Succession {
-                former: in_force.former_parties.clone(),
-                written: tx.written(CONTRACT_TERMS, contract.as_bytes()),
-            });
+            successions
+                .push(Succession { former: in_force.former_parties.clone(), written: TERMS.written(tx, contract) });
         }
         Ok(Self { parties, successions })
     }

@@ -1,7 +1,7 @@
 //! Conditions that block key releases under an accepted contract: the contract has ended, a party is missing, or the
 //! parties have not confirmed a recovery or restart of the service.
 
-use handler::{ApiError, Result};
+use handler::{ApiError, Result, Table};
 use kv::{Tx, TxId};
 pub use protocol::tables::{RECOVERIES, RECOVERY_CONFIRMATIONS as CONFIRMATIONS};
 use protocol::{codes, jobs::parse_document_id, tables::ACCEPTED_USER_DOCUMENTS};
@@ -9,8 +9,9 @@ use serde_json::Value;
 
 use super::{EffectiveTerms, Lineage, Moment, Terms, effective_parties, last_signed, moment_from_clock};
 use crate::{
+    drafts::USER_DOCUMENT,
     principal::is_active_voting_member,
-    records::{self, ACCEPTED_CONTRACTS, DocumentRecord, RecoveryRecord},
+    records::{self, ACCEPTED_CONTRACTS, DocumentRecord, RECOVERY_RECORDS, RecoveryRecord},
     software, unconfirmed_members,
 };
 
@@ -95,7 +96,7 @@ impl EffectiveTerms {
 /// # Errors
 /// 503 `ServiceResuming`, or 500 if a record is invalid.
 pub fn check_parties_present(tx: &mut Tx, contract: &str) -> Result {
-    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+    if !tx.has(ACCEPTED_CONTRACTS, contract) {
         return Ok(());
     }
     let terms = Lineage::read(tx, contract)?.in_force.terms;
@@ -119,8 +120,7 @@ pub(crate) fn awaiting(tx: &mut Tx, member: &str) -> Result<Vec<String>> {
     if last_recovery(tx)?.is_none() {
         return Ok(awaiting);
     }
-    for (contract, _) in tx.entries(ACCEPTED_CONTRACTS) {
-        let contract = records::lossy(&contract);
+    for contract in tx.text_keys(ACCEPTED_CONTRACTS) {
         // Skip a contract that cannot be read. It releases nothing, and must not hide the other contracts.
         if is_awaiting(tx, &contract, member).unwrap_or_default() {
             awaiting.push(contract);
@@ -175,7 +175,7 @@ impl Lineage {
     fn may_have_lost_state(&self, tx: &mut Tx, recovery: TxId) -> Result<bool> {
         let terms = &self.in_force.terms;
         for (generation, (id, _)) in self.all().enumerate() {
-            let accepted = tx.written(ACCEPTED_CONTRACTS, id.as_bytes());
+            let accepted = tx.written(ACCEPTED_CONTRACTS, &id);
             if accepted.is_some_and(|accepted| accepted.seqno > recovery.seqno) {
                 continue;
             }
@@ -193,10 +193,10 @@ impl Lineage {
             return Ok(Vec::new());
         };
         let created = RecoveryRecord::new(&last).create_transaction_id.unwrap_or_default();
-        let since = created.parse::<TxId>().map_err(|why| records::invalid_record(RECOVERIES, why))?;
+        let since = created.parse::<TxId>().map_err(|why| RECOVERY_RECORDS.invalid(why))?;
         let mut missing = Vec::new();
         for member in effective_parties(tx, &self.in_force.terms)? {
-            let confirmed = records::get(tx, CONFIRMATIONS, member.as_bytes())?.unwrap_or_default();
+            let confirmed = Table::<Value>::new(CONFIRMATIONS).get_or_default(tx, &member)?;
             // After a later handover, a confirmation specifies the handover's first transaction.
             let confirmed = RecoveryRecord::new(&confirmed).create_transaction_id;
             if confirmed.and_then(|id| id.parse::<TxId>().ok()) < Some(since) {
@@ -213,11 +213,11 @@ impl Lineage {
 /// Returns whether a job of the contract was accepted before the transaction `seqno`.
 fn has_job_before(tx: &mut Tx, contract: &str, seqno: u64) -> Result<bool> {
     for id in records::keys_with_prefix(tx, ACCEPTED_USER_DOCUMENTS, &format!("{contract}.")) {
-        let accepted = tx.written(ACCEPTED_USER_DOCUMENTS, id.as_bytes());
+        let accepted = USER_DOCUMENT.accepted.written(tx, &id);
         if parse_document_id(contract, &id).is_none() || accepted.is_none_or(|accepted| accepted.seqno >= seqno) {
             continue;
         }
-        let document = records::get(tx, ACCEPTED_USER_DOCUMENTS, id.as_bytes())?.unwrap_or_default();
+        let document = USER_DOCUMENT.accepted.get_or_default(tx, &id)?;
         if DocumentRecord::new(&document).belongs_to(contract) && document.pointer("/data/analysis/job").is_some() {
             return Ok(true);
         }
@@ -231,7 +231,7 @@ fn last_recovery(tx: &mut Tx) -> Result<Option<Value>> {
     // The keys are decimal numbers.
     recoveries.sort_by_key(|(key, _)| (key.len(), key.clone()));
     for (_, record) in recoveries.iter().rev() {
-        let record = records::parse(RECOVERIES, record)?;
+        let record = RECOVERY_RECORDS.parse(record)?;
         if !RecoveryRecord::new(&record).is_handover {
             return Ok(Some(record));
         }

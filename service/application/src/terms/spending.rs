@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use handler::{ApiError, Result, to_js_text};
+use handler::{ApiError, Result};
 use kv::Tx;
 use protocol::codes;
 use schemars::JsonSchema;
@@ -14,7 +14,7 @@ use serde_json::json;
 use strict_input::amount::Amount;
 
 use super::{Budget, EffectiveTerms, Lineage, Moment, Terms, effective_parties, has_recent_record, in_force_with};
-use crate::records::{self, BUDGETS, CHARGES};
+use crate::records::{self, CHARGES, USAGE};
 
 /// Amounts keyed by budget name.
 pub(crate) type Amounts = BTreeMap<String, Amount>;
@@ -122,7 +122,7 @@ pub(crate) fn spend(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts) -> Result
             return Err(exhausted(contract, budget, left, *amount));
         }
         let total = spent.plus(*amount);
-        tx.put(BUDGETS, key(contract, name), to_js_text(&json!({ "spent": total })));
+        USAGE.put(tx, &key(contract, name), &json!({ "spent": total }));
         charged.push(RemainingBudget::new(budget, total));
     }
     Ok(charged)
@@ -239,9 +239,9 @@ const MAX_SHOWN_CHARS: usize = 100;
 /// because it includes all previous spending.
 pub(crate) fn spent(tx: &mut Tx, lineage: &Lineage, name: &str) -> Result<Amount> {
     for (contract, _) in lineage.all() {
-        if let Some(record) = records::get(tx, BUDGETS, &key(contract, name))? {
+        if let Some(record) = USAGE.get(tx, &key(contract, name))? {
             let spent = record.get("spent").cloned().unwrap_or_default();
-            return serde_json::from_value(spent).map_err(|why| records::invalid_record(BUDGETS, why));
+            return serde_json::from_value(spent).map_err(|why| USAGE.invalid(why));
         }
     }
     Ok(Amount::default())

@@ -10,7 +10,7 @@ use crate::{
     terms::CONTRACT_TERMS,
     testing::{
         CleanRoom, NOW, body, commit, container, input, member, refused, remove_hardware_policy, run_attested,
-        trusted_host, with_policy,
+        stored_record, trusted_host, with_policy,
     },
 };
 
@@ -68,7 +68,7 @@ impl World {
     }
 
     fn last_release(&mut self) -> Value {
-        records::get(&mut self.tx, RELEASES, b"c").unwrap().unwrap()
+        stored_record(&mut self.tx, RELEASES, b"c").unwrap().unwrap()
     }
 }
 

@@ -1,8 +1,8 @@
 //! Approvers' ballots on user document proposals, and the resulting decision.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use handler::{ApiError, Caller, Output, Request, Result, UncheckedField, to_js_text};
-use kv::Tx;
+use handler::{ApiError, Caller, Output, Request, Result, UncheckedField};
+use kv::{Tx, lossy};
 use protocol::{DocumentBallot, codes, jobs::SPARK_LANGUAGE};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -196,8 +196,7 @@ pub(super) fn verify_signature(
 /// 500 if a record is invalid.
 pub fn reconsider(tx: &mut Tx) -> Result<Output> {
     for (_, id) in tx.entries(OPEN_PROPOSALS) {
-        let proposal =
-            user_proposals::find_proposal(tx, &records::lossy(&id))?.filter(|proposal| proposal.state() == OPEN);
+        let proposal = user_proposals::find_proposal(tx, &lossy(&id))?.filter(|proposal| proposal.state() == OPEN);
         let Some(mut proposal) = proposal else { continue };
         let approvers = stored_approvers(&proposal.action)?;
         let remaining = remaining_approvers(tx, &proposal.info, approvers);
@@ -219,8 +218,7 @@ pub fn reconsider(tx: &mut Tx) -> Result<Output> {
 pub(crate) fn awaiting(tx: &mut Tx, approver: &Principal) -> Result<Vec<Value>> {
     let mut items = Vec::new();
     for (_, id) in tx.entries(OPEN_PROPOSALS) {
-        let proposal =
-            user_proposals::find_proposal(tx, &records::lossy(&id))?.filter(|proposal| proposal.state() == OPEN);
+        let proposal = user_proposals::find_proposal(tx, &lossy(&id))?.filter(|proposal| proposal.state() == OPEN);
         let Some(proposal) = proposal else { continue };
         let is_approver = stored_approvers(&proposal.action)?.contains(approver);
         if is_approver && !proposal.ballots().any(|(other, _)| other == *approver) {
@@ -314,8 +312,7 @@ fn can_all_sign(proposal: &Proposal, remaining: &[Principal]) -> Result<bool> {
 
 /// Stores the proposed document as accepted.
 fn accept(tx: &mut Tx, proposal: &Proposal) {
-    let record = to_js_text(&accepted_record(proposal));
-    tx.put(USER_DOCUMENT.accepted, proposal.document_id().to_owned(), record);
+    USER_DOCUMENT.accepted.put(tx, proposal.document_id(), &accepted_record(proposal));
 }
 
 pub(super) fn accepted_record(proposal: &Proposal) -> Value {

@@ -2,9 +2,8 @@
 //! keeps that link for the draft's readers and for the proposer's inbox.
 
 use handler::{
-    Result,
+    Result, Table,
     paging::{ordered_ids, ordered_key},
-    to_js_text,
 };
 use kv::{Index, Tx, Versioned};
 use protocol::jobs::{contract_of, document_id, parse_document_id};
@@ -19,13 +18,13 @@ use crate::{
 };
 
 /// Maps a job's document ID to its [`RejectedProposal`]. This is only an index. The ballots are authoritative.
-const REJECTED_JOBS: &str = "public:cgs.rejected_jobs";
+const REJECTED_JOBS: Table<RejectedProposal> = Table::new("public:cgs.rejected_jobs");
 
 /// How long a rejection stays in the proposer's inbox, in seconds.
 const INBOX_SECONDS: u64 = 7 * 86_400;
 
 /// Orders the rejected jobs by proposer and time.
-pub(crate) static INDEX: Index = Index { maps: REJECTED_JOBS, keys };
+pub(crate) static INDEX: Index = Index { maps: REJECTED_JOBS.name, keys };
 
 /// An owner's rejection of a job.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -54,15 +53,14 @@ struct RejectedProposal {
 /// # Errors
 /// 500 if a record is invalid.
 pub(crate) fn find(tx: &mut Tx, document: &str) -> Result<Option<JobRejection>> {
-    let Some(stored) = tx.get(REJECTED_JOBS, document.as_bytes()) else {
+    let Some(rejected) = REJECTED_JOBS.get(tx, document)? else {
         return Ok(None);
     };
-    let rejected: RejectedProposal =
-        serde_json::from_slice(&stored).map_err(|why| records::invalid_record(REJECTED_JOBS, why))?;
+
     let proposal = find_proposal(tx, &rejected.proposal_id)?;
-    let proposal = proposal.ok_or_else(|| records::invalid_record(REJECTED_JOBS, "the proposal is missing"))?;
+    let proposal = proposal.ok_or_else(|| REJECTED_JOBS.invalid("the proposal is missing"))?;
     let proposed = DocumentRecord::new(proposal.document()).version.and_then(Value::as_str);
-    if records::version(tx, USER_DOCUMENT.drafts, document).as_deref() != proposed {
+    if records::version(tx, &USER_DOCUMENT.drafts, document).as_deref() != proposed {
         return Ok(None);
     }
     let ballot = proposal.record().ballots.last().map(BallotRecord::new);
@@ -81,12 +79,12 @@ pub(crate) fn find(tx: &mut Tx, document: &str) -> Result<Option<JobRejection>> 
 /// 500 if a record is invalid.
 pub(crate) fn inbox_items(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<Value>> {
     let now = clock / 1000;
-    let index = tx.index(REJECTED_JOBS, &INDEX);
+    let index = tx.index(REJECTED_JOBS.name, &INDEX);
     let mut items = Vec::new();
     for id in ordered_ids(&index, &list_of(member), now.saturating_sub(INBOX_SECONDS), now + INBOX_SECONDS) {
         let contract = contract_of(&id).unwrap_or_default();
         let next = parse_document_id(contract, &id).map(|(name, version)| document_id(contract, name, version + 1));
-        if next.is_none_or(|next| tx.has(USER_DOCUMENT.drafts, next.as_bytes())) {
+        if next.is_none_or(|next| USER_DOCUMENT.drafts.has(tx, &next)) {
             continue;
         }
         if let Some(JobRejection { by, time, .. }) = find(tx, &id)?.filter(|rejection| rejection.by != member) {
@@ -102,19 +100,17 @@ pub(super) fn record(tx: &mut Tx, proposal: &Proposal, clock: u64) {
         proposer_id: proposal.record().proposer_id.and_then(Value::as_str).unwrap_or_default().to_owned(),
         time: clock / 1000,
     };
-    tx.put(REJECTED_JOBS, proposal.document_id().to_owned(), to_js_text(&json!(rejected)));
+    REJECTED_JOBS.put(tx, proposal.document_id(), &rejected);
 }
 
 /// Drops the link when the document is proposed again.
 pub(super) fn forget(tx: &mut Tx, document: &str) {
-    if tx.has(REJECTED_JOBS, document.as_bytes()) {
-        tx.remove(REJECTED_JOBS, document.to_owned());
-    }
+    tx.remove_existing(REJECTED_JOBS.name, document);
 }
 
 fn keys(id: &[u8], stored: &Versioned) -> Vec<Vec<u8>> {
     let key = |rejected: RejectedProposal| ordered_key(&list_of(&rejected.proposer_id), rejected.time, id);
-    serde_json::from_slice(&stored.value).into_iter().map(key).collect()
+    REJECTED_JOBS.parse(&stored.value).into_iter().map(key).collect()
 }
 
 fn list_of(member: &str) -> Vec<u8> {

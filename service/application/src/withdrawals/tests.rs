@@ -31,7 +31,7 @@ impl Service {
         tx.put(ACCEPTED_CONTRACTS, "c", "{}");
         let approvers = ["active", "other"].map(|id| json!({"approverId": id, "approverIdType": "member"}));
         let document = json!({"contractId": "c", "approvers": approvers});
-        tx.put(USER_DOCUMENT.accepted, "d", document.to_string());
+        tx.put(USER_DOCUMENT.accepted.name, "d", document.to_string());
         Self { tx: commit(tx), contract: "c", option: "execution" }
     }
 

@@ -11,15 +11,17 @@ use protocol::{
     custody::{self, Confirmation, Epoch, Holder, MemberConfirmation, recovery_key_digest},
     tables::MEMBER_CONFIRMATIONS,
 };
-use serde_json::json;
 
 use super::current_epoch;
 use crate::{
     GovernanceError, Result,
     envelope::SignedRequest,
     members::{self, RecoveryRole},
-    service, stored,
+    service,
+    stored::{self, Table},
 };
+
+const CONFIRMATIONS: Table<MemberConfirmation> = Table::plain(MEMBER_CONFIRMATIONS);
 
 /// Records the [`Confirmation`] in an acknowledgement, if it contains one. `is_activation` says whether the
 /// acknowledgement has activated the member.
@@ -104,8 +106,7 @@ pub(super) fn check_unconfirmed_keys(tx: &mut Tx, latest: &Epoch, next: &Epoch) 
 }
 
 pub(super) fn all(tx: &mut Tx) -> Result<BTreeMap<String, MemberConfirmation>> {
-    let records = tx.entries(MEMBER_CONFIRMATIONS).into_iter();
-    records.map(|(id, record)| Ok((stored::lossy(&id), stored::parse(MEMBER_CONFIRMATIONS, &record)?))).collect()
+    CONFIRMATIONS.all(tx)
 }
 
 /// Allows the requirement only as a condition of joining, or if it changes nothing today. Otherwise, any member could
@@ -131,13 +132,13 @@ fn participants(epoch: &Epoch) -> Vec<&str> {
 }
 
 fn registered_key(tx: &mut Tx, member: &str) -> Option<String> {
-    recovery_key_digest(&stored::text(tx, tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member.as_bytes())?)
+    recovery_key_digest(&tx.text(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member)?)
 }
 
 fn read(tx: &mut Tx, member: &str) -> Result<MemberConfirmation> {
-    Ok(stored::json(tx, MEMBER_CONFIRMATIONS, member.as_bytes())?.unwrap_or_default())
+    CONFIRMATIONS.get_or_default(tx, member)
 }
 
 fn put(tx: &mut Tx, member: &str, record: &MemberConfirmation) {
-    tx.put(MEMBER_CONFIRMATIONS, member.to_owned(), json!(record).to_string());
+    CONFIRMATIONS.put(tx, member, record);
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use kv::{Tx, UNIT_KEY};
+use kv::{Tx, UNIT_KEY, lossy};
 use ledger::tables;
 use protocol::{
     custody::{self, Holder, recovery_key_digest},
@@ -16,7 +16,6 @@ use crate::{
     members::{self, MemberInfo},
     recovery_shares,
     service::{self, ServiceStatus},
-    stored,
 };
 
 /// The members, share holders and constitution before a proposal is applied.
@@ -78,7 +77,7 @@ impl Membership {
             if before.is_counted() && !after.as_ref().is_some_and(MemberInfo::is_counted) {
                 tx.put(DEPARTURES, id.clone(), "{}");
             }
-            if after.is_none() && tx.has(MEMBER_CONFIRMATIONS, id.as_bytes()) {
+            if after.is_none() && tx.has(MEMBER_CONFIRMATIONS, id) {
                 tx.remove(MEMBER_CONFIRMATIONS, id.clone());
             }
         }
@@ -149,6 +148,6 @@ pub(crate) fn find_duplicate_key(tx: &mut Tx) -> Option<String> {
     let mut digests = BTreeSet::new();
     let mut keys = tx.entries(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS).into_iter();
     let duplicate =
-        keys.find(|(_, key)| recovery_key_digest(&stored::lossy(key)).is_some_and(|digest| !digests.insert(digest)));
-    duplicate.map(|(id, _)| stored::lossy(&id))
+        keys.find(|(_, key)| recovery_key_digest(&lossy(key)).is_some_and(|digest| !digests.insert(digest)));
+    duplicate.map(|(id, _)| lossy(&id))
 }

@@ -7,13 +7,13 @@ use protocol::{
     tables::{HANDOVER_NODES, RETIRED_ANCHORS, RETIREMENT_DUE},
 };
 
-use crate::{Result, binding, key_approvals::Approval, stored};
+use crate::{Result, binding, key_approvals::Approval, stored::Table};
 
 /// Records a request to retire the anchors. It reports a vulnerability in the running program, so it outlives the
 /// approval, the member and any recovery (D151).
 pub(super) fn request_retirement(tx: &mut Tx, approval: &Approval) {
     if approval.terms.as_ref().is_some_and(|terms| terms.retire_anchors) && !is_retirement_due(tx) {
-        stored::put_single(tx, RETIREMENT_DUE, &true);
+        Table::sorted(RETIREMENT_DUE).put_single(tx, &true);
     }
 }
 
@@ -31,9 +31,7 @@ pub(super) fn apply(tx: &mut Tx, successor: &Origin, approvals: &[Approval]) -> 
     let Some(first) = approvals.iter().find_map(|approval| approval.terms.as_ref()) else {
         return Ok(());
     };
-    for (node, _) in tx.entries(HANDOVER_NODES) {
-        tx.remove(HANDOVER_NODES, node);
-    }
+    tx.clear(HANDOVER_NODES);
     for node in &first.nodes {
         if approvals.iter().all(|approval| approval.terms.as_ref().is_some_and(|terms| terms.nodes.contains(node))) {
             tx.put(HANDOVER_NODES, node.clone(), successor.service_key.clone());
@@ -52,10 +50,10 @@ fn replace_program(tx: &mut Tx, old: &Program, new: &Program) {
         (NODES_SNP_MEASUREMENTS, old.measurement(), new.measurement(), r#""AllowedToJoin""#),
         (NODES_SNP_HOST_DATA, Some(old.host_data()), Some(new.host_data()), r#""""#),
     ] {
-        if let Some(old) = old.filter(|old| Some(*old) != new && tx.has(table, old.as_bytes())) {
+        if let Some(old) = old.filter(|old| Some(*old) != new && tx.has(table, old)) {
             tx.remove(table, old.to_owned());
         }
-        if let Some(new) = new.filter(|new| !tx.has(table, new.as_bytes())) {
+        if let Some(new) = new.filter(|new| !tx.has(table, new)) {
             tx.put(table, new.to_owned(), value);
         }
     }
@@ -63,5 +61,5 @@ fn replace_program(tx: &mut Tx, old: &Program, new: &Program) {
 
 /// Returns the ID of the service key that `node` can receive without a vote, if the members have approved one.
 pub fn approved_key_of(tx: &mut Tx, node: &str) -> Option<String> {
-    stored::text(tx, HANDOVER_NODES, node.as_bytes())
+    tx.text(HANDOVER_NODES, node)
 }

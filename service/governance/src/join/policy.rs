@@ -8,7 +8,7 @@ use protocol::{JsonFields, action_names, codes, custody::Program};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
-use crate::{Scripts, stored};
+use crate::{Scripts, stored::Table};
 
 /// Table that maps the ID of each node that has asked to join to its verified claims, as JSON. The constitution
 /// compares these claims with the join policy.
@@ -191,10 +191,10 @@ impl Claims {
 fn require_listed(tx: &mut Tx, table: &'static str, what: &str, value: &str, action: &str) -> Result<(), String> {
     const ALLOWED: &[u8] = br#""AllowedToJoin""#;
     let is_set = matches!(table, tables::NODES_SNP_HOST_DATA | tables::NODES_VIRTUAL_HOST_DATA);
-    if tx.get(table, value.as_bytes()).is_some_and(|stored| is_set || stored == ALLOWED) {
+    if tx.get(table, value).is_some_and(|stored| is_set || stored == ALLOWED) {
         return Ok(());
     }
-    let allowed: Vec<String> = tx.entries(table).into_iter().map(|(key, _)| stored::lossy(&key)).collect();
+    let allowed = tx.text_keys(table);
     let mut named = allowed.iter().take(MAX_LISTED_VALUES).map(String::as_str).collect::<Vec<_>>().join(", ");
     if named.is_empty() {
         named = "none".into();
@@ -207,7 +207,7 @@ fn require_listed(tx: &mut Tx, table: &'static str, what: &str, value: &str, act
 }
 
 fn read<T: DeserializeOwned>(tx: &mut Tx, table: &'static str, key: &str) -> Result<Option<T>, String> {
-    stored::json(tx, table, key.as_bytes()).map_err(|why| why.to_string())
+    Table::new(table).get(tx, key).map_err(|why| why.to_string())
 }
 
 /// Returns the members' join program, whose `apply(transparent_statements)` function evaluates statements about a
@@ -216,7 +216,7 @@ fn read<T: DeserializeOwned>(tx: &mut Tx, table: &'static str, key: &str) -> Res
 /// # Errors
 /// Returns 500 if the record is invalid.
 pub fn join_program(tx: &mut Tx) -> Result<Option<String>> {
-    Ok(stored::single(tx, JOIN_PROGRAM)?)
+    Ok(Table::new(JOIN_PROGRAM).single(tx)?)
 }
 
 /// Runs the members' join program on verified statements in CCF's format. If the program accepts them, returns the

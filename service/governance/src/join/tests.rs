@@ -64,7 +64,7 @@ fn set_status(tx: &mut Tx, status: ServiceStatus) {
 }
 
 fn record(tx: &mut Tx, id: &str) -> Value {
-    stored::json(tx, tables::NODES_INFO, id.as_bytes()).unwrap().unwrap()
+    Table::new(tables::NODES_INFO).get(tx, id.as_bytes()).unwrap().unwrap()
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn attested_nodes_join_as_trusted_before_opening() {
     assert_eq!(join(&mut tx, &request, &host()), Ok(NodeStatus::Trusted));
     assert_eq!(record(&mut tx, &id)["ledger_secret_seqno"], 7);
     assert_eq!(nodes::check(&mut tx), Ok(()), "the certificate is for the key of the node");
-    let claims: Claims = stored::json(&mut tx, CLAIMS, id.as_bytes()).unwrap().unwrap();
+    let claims: Claims = Table::new(CLAIMS).get(&mut tx, id.as_bytes()).unwrap().unwrap();
     assert_eq!(claims, snp_claims());
     // A repeated join request finds the node's existing Trusted record, even though the service has since opened and
     // new nodes must wait for admission.
@@ -205,7 +205,7 @@ fn restarted_pending_node_replaces_previous_request() {
         assert_eq!(join(&mut tx, &again, &host()), Ok(NodeStatus::Pending));
         last = Some(again.key.id());
     }
-    let mut waiting: Vec<_> = tx.entries(CLAIMS).into_iter().map(|(id, _)| stored::lossy(&id)).collect();
+    let mut waiting: Vec<_> = tx.entries(CLAIMS).into_iter().map(|(id, _)| kv::lossy(&id)).collect();
     let mut expected = vec![other.key.id(), last.unwrap()];
     waiting.sort();
     expected.sort();
@@ -262,7 +262,7 @@ fn trusted_node_gets_a_new_certificate_exactly_when_its_names_change() {
             claims: snp_claims(),
         };
         assert_eq!(join(&mut tx, &request, &host()), Ok(NodeStatus::Trusted));
-        let pem = stored::text(&mut tx, tables::NODES_ENDORSED_CERTIFICATES, request.key.id().as_bytes());
+        let pem = tx.text(tables::NODES_ENDORSED_CERTIFICATES, &request.key.id());
         let certificate = Certificate::from_pem(&pem.unwrap()).unwrap();
         assert!(issue::has_names(&certificate, subject, &names), "{subject} {names:?}");
         assert_eq!(previous.as_ref() != Some(&certificate), is_new, "{subject} {names:?}");
@@ -271,7 +271,7 @@ fn trusted_node_gets_a_new_certificate_exactly_when_its_names_change() {
             let id = request.key.id();
             tx.put(tables::NODES_ENDORSED_CERTIFICATES, id.clone(), stale.to_pem());
             join(&mut tx, &request, &host()).unwrap();
-            let issued = stored::text(&mut tx, tables::NODES_ENDORSED_CERTIFICATES, id.as_bytes());
+            let issued = tx.text(tables::NODES_ENDORSED_CERTIFICATES, &id);
             assert_ne!(issued, Some(stale.to_pem()));
             tx.put(tables::NODES_ENDORSED_CERTIFICATES, id, certificate.to_pem());
         }

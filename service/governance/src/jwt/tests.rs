@@ -30,8 +30,8 @@ fn empty() -> Tx {
 }
 
 fn table(tx: &mut Tx) -> Vec<(String, Value)> {
-    let entries = tx.entries(KEYS);
-    entries.iter().map(|(kid, value)| (stored::lossy(kid), serde_json::from_slice(value).unwrap())).collect()
+    let entries = tx.entries(KEYS.name);
+    entries.iter().map(|(kid, value)| (kv::lossy(kid), serde_json::from_slice(value).unwrap())).collect()
 }
 
 /// Commits `tx` and returns a new transaction on the resulting state.
@@ -57,7 +57,7 @@ fn issuer_records_match_ccf() {
     let mut constrained = jwk("a", &key);
     constrained["issuer"] = json!("https://example.com/");
     set_keys(&mut tx, ISSUER, &set(&[constrained, jwk("b", &key)])).unwrap();
-    let stored = |kid: &str, tx: &mut Tx| stored::text(tx, KEYS, kid.as_bytes()).unwrap();
+    let stored = |kid: &str, tx: &mut Tx| tx.text(KEYS.name, kid).unwrap();
     assert_eq!(
         stored("a", &mut tx),
         format!(r#"[{{"constraint":"https://example.com/","issuer":"{ISSUER}","public_key":"{spki}"}}]"#)
@@ -112,7 +112,7 @@ fn keys_come_from_parameters_or_first_certificate() {
         let mut tx = empty();
         set_keys(&mut tx, ISSUER, &set(&[jwk("n", &key), by_certificate, by_both.clone()])).unwrap();
         for kid in ["n", "c", "b"] {
-            let records = key_records(&tx.get(KEYS, kid.as_bytes()).unwrap()).unwrap();
+            let records = key_records(&tx.get(KEYS.name, kid.as_bytes()).unwrap()).unwrap();
             assert_eq!(records[0].public_key, key.public().spki_der());
         }
         let other = jwk("b", &self::key(curve));
@@ -136,7 +136,7 @@ fn key_type_and_parameters_must_match() {
     let taken = |key: &Value| {
         let mut tx = empty();
         set_keys(&mut tx, ISSUER, &set(std::slice::from_ref(key))).unwrap();
-        key_records(&tx.get(KEYS, b"b").unwrap()).unwrap().remove(0).public_key
+        key_records(&tx.get(KEYS.name, b"b").unwrap()).unwrap().remove(0).public_key
     };
     assert_eq!(taken(&both), key.public().spki_der());
     both["kty"] = "RSA".into();

@@ -2,23 +2,26 @@
 
 use bytes::Bytes;
 use crypto::Certificate;
-use kv::Tx;
+use kv::{Tx, lossy};
 use ledger::tables;
 pub use protocol::tables::MEMBER_KEYS;
 use protocol::{action_names, actions_in};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::{
     Result, signed_times,
-    stored::{self, sorted_text},
+    stored::{self, Table},
     wait_counters,
 };
 
 /// Table that maps certificate fingerprints to member IDs (as JSON strings), for members that have renewed their
 /// certificates. Replaced certificates stay in the table so that they cannot be reused.
 pub const MEMBER_CERTIFICATES: &str = "public:cgs.member_certificates";
+
+pub(super) const CERTIFICATE_OWNERS: Table<String> = Table::plain(MEMBER_CERTIFICATES);
+const KEY_CHANGES: Table<KeyChange> = Table::sorted(MEMBER_KEYS);
 
 /// Name of the feature that a constitution declares if it looks members up by their current certificates.
 pub const RENEWED_MEMBERS: &str = "renewedMembers";
@@ -79,22 +82,21 @@ pub fn member_for_fingerprint(
     };
     // The fingerprint is either a member's ID or the fingerprint of a renewed certificate. A later vote may have
     // assigned the certificate to a different member, so check which of the two members currently has it.
-    let owner: Option<String> = serde_json::from_slice(&owner).ok();
+    let owner = CERTIFICATE_OWNERS.parse(&owner).ok();
     let candidates = [Some(fingerprint.to_owned()), owner].into_iter().flatten();
     candidates.into_iter().find(|member| {
         let certificate = get(tables::MEMBERS_CERTS, member.as_bytes());
-        certificate.is_some_and(|pem| fingerprint_of(&stored::lossy(&pem)).as_deref() == Some(fingerprint))
+        certificate.is_some_and(|pem| fingerprint_of(&lossy(&pem)).as_deref() == Some(fingerprint))
     })
 }
 
 /// Resolves a member ID or the fingerprint of a renewed certificate to the member ID, returning `name` unchanged if it
 /// matches no member. Clients that are unaware of renewals use their certificate's fingerprint as their ID.
 pub fn resolve_member_id(tx: &mut Tx, name: &str) -> String {
-    if !stored::is_id(name) || tx.has(tables::MEMBERS_CERTS, name.as_bytes()) {
+    if !stored::is_id(name) || tx.has(tables::MEMBERS_CERTS, name) {
         return name.to_owned();
     }
-    let owner = tx.get(MEMBER_CERTIFICATES, name.as_bytes());
-    owner.and_then(|owner| serde_json::from_slice(&owner).ok()).unwrap_or_else(|| name.to_owned())
+    CERTIFICATE_OWNERS.get(tx, name).ok().flatten().unwrap_or_else(|| name.to_owned())
 }
 
 /// Returns the member that replaced the certificate with this fingerprint, provided that it is still a member.
@@ -102,8 +104,8 @@ pub fn resolve_member_id(tx: &mut Tx, name: &str) -> String {
 /// # Errors
 /// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub fn replaced_by(tx: &mut Tx, fingerprint: &str) -> Result<Option<String>> {
-    let owner: Option<String> = stored::json(tx, MEMBER_CERTIFICATES, fingerprint.as_bytes())?;
-    let owner = owner.filter(|owner| tx.has(tables::MEMBERS_INFO, owner.as_bytes()));
+    let owner = CERTIFICATE_OWNERS.get(tx, fingerprint)?;
+    let owner = owner.filter(|owner| tx.has(tables::MEMBERS_INFO, owner));
     Ok(owner.filter(|_| member_for_fingerprint(fingerprint, |table, key| tx.get(table, key)).is_none()))
 }
 
@@ -125,8 +127,8 @@ pub(crate) fn spare_key(tx: &mut Tx, member_id: &str) -> Result<Option<String>> 
 /// Returns whether any member has a pending replacement for a lost spare key. While a replacement is pending, the
 /// service must track the latest signing time in members' requests.
 pub(crate) fn has_pending_spare_key(tx: &mut Tx) -> Result<bool> {
-    for (_, record) in tx.entries(MEMBER_KEYS) {
-        if stored::parse::<KeyChange>(MEMBER_KEYS, &record)?.next_spare_key.is_some() {
+    for (_, record) in KEY_CHANGES.iter(tx) {
+        if record?.next_spare_key.is_some() {
             return Ok(true);
         }
     }
@@ -147,8 +149,8 @@ pub(super) fn spare_keys(tx: &mut Tx, member_id: &str) -> Result<SpareKeys> {
     let Some(last) = last_change(tx, member_id)? else {
         return Ok(SpareKeys::default());
     };
-    let named = tx.written(MEMBER_KEYS, member_id.as_bytes());
-    let voted = tx.written(tables::MEMBERS_CERTS, member_id.as_bytes());
+    let named = KEY_CHANGES.written(tx, member_id);
+    let voted = tx.written(tables::MEMBERS_CERTS, member_id);
     if named.map(|written| written.seqno) < voted.map(|written| written.seqno) {
         return Ok(SpareKeys::default());
     }
@@ -176,11 +178,11 @@ pub(crate) fn successor_wait_seconds(tx: &mut Tx, member_id: &str) -> Result<Opt
 }
 
 pub(super) fn last_change(tx: &mut Tx, member_id: &str) -> Result<Option<KeyChange>> {
-    stored::json(tx, MEMBER_KEYS, member_id.as_bytes())
+    KEY_CHANGES.get(tx, member_id)
 }
 
 pub(super) fn put(tx: &mut Tx, member_id: &str, record: &KeyChange) {
-    tx.put(MEMBER_KEYS, member_id.to_owned(), sorted_text(&json!(record)));
+    KEY_CHANGES.put(tx, member_id, record);
 }
 
 pub(super) fn fingerprint_of(pem: &str) -> Option<String> {

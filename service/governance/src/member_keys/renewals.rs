@@ -5,21 +5,21 @@ use handler::{ApiError, Result};
 use kv::Tx;
 use ledger::tables;
 use protocol::{anchor::Renewal, codes, continuity, tables::RENEWALS};
-use serde_json::json;
 
 use super::records::{SigningRole, fingerprint_of};
-use crate::{envelope::SignedRequest, stored};
+use crate::{envelope::SignedRequest, stored::Table};
+
+const SIGNED_RENEWALS: Table<Renewal> = Table::plain(RENEWALS);
 
 /// Records a renewal that the replaced key has signed. Call this before the member's certificate changes.
 pub(super) fn record(tx: &mut Tx, signed: &SignedRequest, certificate: &str) {
     let member = &signed.member_id;
     if signed.signed_by == SigningRole::Certificate
         && continuity::has_level(tx)
-        && let Some(replaced) =
-            stored::text(tx, tables::MEMBERS_CERTS, member.as_bytes()).and_then(|pem| fingerprint_of(&pem))
+        && let Some(replaced) = tx.text(tables::MEMBERS_CERTS, member).and_then(|pem| fingerprint_of(&pem))
     {
         let renewal = Renewal { certificate: certificate.to_owned(), request: BASE64_STANDARD.encode(&signed.raw) };
-        tx.put(RENEWALS, format!("{member}.{replaced}"), json!(renewal).to_string());
+        SIGNED_RENEWALS.put(tx, &format!("{member}.{replaced}"), &renewal);
     }
 }
 
@@ -28,7 +28,7 @@ pub(super) fn record(tx: &mut Tx, signed: &SignedRequest, certificate: &str) {
 /// # Errors
 /// 404 `ResourceNotFound` if the certificate's own key has signed none.
 pub fn get(tx: &mut Tx, member: &str, fingerprint: &str) -> Result<Renewal> {
-    let renewal = stored::json(tx, RENEWALS, format!("{member}.{fingerprint}").as_bytes())?;
+    let renewal = SIGNED_RENEWALS.get(tx, &format!("{member}.{fingerprint}"))?;
     renewal
         .ok_or_else(|| ApiError::not_found(codes::RESOURCE_NOT_FOUND, "This certificate's key has signed no renewal."))
 }

@@ -4,7 +4,7 @@ use crypto::{
     cose::sign_governance,
     issue::{self, Validity},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
 use crate::{

@@ -1,13 +1,14 @@
 //! Member records, and each member's role in votes and recoveries.
 
-use bytes::Bytes;
 use kv::Tx;
 use ledger::tables;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{Result, stored};
+use crate::{Result, stored::Table};
+
+const MEMBERS: Table<MemberInfo> = Table::new(tables::MEMBERS_INFO);
 
 /// A member's status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -67,12 +68,12 @@ impl MemberInfo {
 /// # Errors
 /// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub fn info(tx: &mut Tx, member_id: &str) -> Result<Option<MemberInfo>> {
-    stored::json(tx, tables::MEMBERS_INFO, member_id.as_bytes())
+    MEMBERS.get(tx, member_id)
 }
 
 /// Returns a member's recovery role. Without an explicit role, a member is a participant if it has an encryption key.
 pub fn recovery_role(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> RecoveryRole {
-    let has_key = tx.has(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member_id.as_bytes());
+    let has_key = tx.has(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member_id);
     info.recovery_role.unwrap_or(if has_key { RecoveryRole::Participant } else { RecoveryRole::NonParticipant })
 }
 
@@ -81,6 +82,5 @@ pub fn recovery_role(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> Recover
 /// # Errors
 /// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub fn all(tx: &mut Tx) -> Result<Vec<(String, MemberInfo)>> {
-    let parse = |(id, value): (Bytes, Bytes)| Ok((stored::lossy(&id), stored::parse(tables::MEMBERS_INFO, &value)?));
-    tx.entries(tables::MEMBERS_INFO).into_iter().map(parse).collect()
+    MEMBERS.all(tx)
 }

@@ -8,8 +8,8 @@ use ledger::tables;
 use protocol::{action_names, actions_in};
 use serde_json::Value;
 
-use super::{ProposalInfo, ProposalState};
-use crate::{Result, custody, secret_chain::is_rekeyed, stored};
+use super::{ProposalInfo, ProposalState, records::STATES};
+use crate::{Result, custody, secret_chain::is_rekeyed};
 
 /// The actions that can change the share holders, the threshold or who decides them.
 const CUSTODY_ACTIONS: [&str; 7] = [
@@ -29,7 +29,7 @@ pub(super) fn require_rekey(tx: &mut Tx) -> Result {
     }
     let written = tx.writes().map(tables::PROPOSALS_INFO).into_iter();
     for id in written.flat_map(|writes| writes.keys()).cloned().collect::<Vec<_>>() {
-        let info: Option<ProposalInfo> = stored::json(tx, tables::PROPOSALS_INFO, &id)?;
+        let info = STATES.get(tx, &id)?;
         let is_abandoned = |info: ProposalInfo| {
             !info.ballots.is_empty() && !matches!(info.state, ProposalState::Open | ProposalState::Accepted)
         };

@@ -144,7 +144,7 @@ pub fn create(
     let id = proposal_id(signed, root);
     replay::remember(tx, signed, &replay::fingerprint(signed), &id)?;
     check_quota(tx, &signed.member_id, signed.payload.len())?;
-    if tx.has(tables::PROPOSALS, id.as_bytes()) {
+    if tx.has(tables::PROPOSALS, &id) {
         return Err(ApiError::internal("Proposal ID collision."));
     }
     tx.put(tables::PROPOSALS, id.clone().into_bytes(), signed.payload.clone());

@@ -8,15 +8,20 @@ use std::{
 
 use bytes::Bytes;
 use handler::{ApiError, Result};
-use kv::{Tx, UNIT_KEY};
+use kv::{Tx, UNIT_KEY, lossy};
 use ledger::tables;
 use protocol::{actions_in, codes};
 use sandbox::TableWrite;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use crate::{GovernanceError, OPEN_PROPOSALS, stored};
+use crate::{
+    GovernanceError, OPEN_PROPOSALS,
+    stored::{self, Table},
+};
+
+pub(super) const STATES: Table<ProposalInfo> = Table::plain(tables::PROPOSALS_INFO);
 
 /// The state of a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -113,13 +118,13 @@ impl ProposalInfo {
     /// # Errors
     /// [`GovernanceError::Stored`]
     pub fn read(tx: &mut Tx, proposal_id: &str) -> Result<Option<Self>, GovernanceError> {
-        stored::json(tx, tables::PROPOSALS_INFO, proposal_id.as_bytes())
+        STATES.get(tx, proposal_id)
     }
 
     /// Writes the record if it has changed, and updates the index of open proposals.
     pub(super) fn put(&self, tx: &mut Tx, proposal_id: &str) {
-        let text = json!(self).to_string();
-        if tx.get(tables::PROPOSALS_INFO, proposal_id.as_bytes()).is_none_or(|stored| *stored != *text.as_bytes()) {
+        let text = STATES.serialise(self);
+        if tx.get(tables::PROPOSALS_INFO, proposal_id).is_none_or(|stored| *stored != *text.as_bytes()) {
             tx.put(tables::PROPOSALS_INFO, proposal_id.as_bytes().to_vec(), text);
         }
         update_index(tx, proposal_id.as_bytes(), Some(self.state));
@@ -158,7 +163,7 @@ pub(super) fn ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
     let mut ids = Vec::new();
     for (id, _) in tx.entries(OPEN_PROPOSALS) {
         if ProposalHead::read_if_open(tx, &id)?.is_some() {
-            ids.push(stored::lossy(&id));
+            ids.push(lossy(&id));
         }
     }
     Ok(ids)
@@ -170,7 +175,7 @@ pub(super) fn ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
 /// [`GovernanceError::Stored`]
 pub fn open_ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
     let mut ids = ids(tx)?;
-    ids.sort_by_cached_key(|id| tx.written(tables::PROPOSALS, id.as_bytes()).map(|written| written.seqno));
+    ids.sort_by_cached_key(|id| tx.written(tables::PROPOSALS, id).map(|written| written.seqno));
     Ok(ids)
 }
 
@@ -194,10 +199,10 @@ pub(crate) fn open_ids_for_subject(tx: &mut Tx, subject: &str) -> Result<Vec<Str
         // The cache compares only hashes of proposal subjects, which can collide, so confirm a match by parsing the
         // proposal.
         if known.may_be_about(&proposal, &text, (name, field, id))
-            && subjects(&stored::parse(tables::PROPOSALS, &text)?).any(|own| own == (name, field, id))
+            && subjects(&Table::new(tables::PROPOSALS).parse(&text)?).any(|own| own == (name, field, id))
             && ProposalHead::read_if_open(tx, &proposal)?.is_some()
         {
-            found.push(stored::lossy(&proposal));
+            found.push(lossy(&proposal));
         }
     }
     Ok(found)
@@ -318,7 +323,7 @@ fn open_proposals_involving(tx: &mut Tx, member_id: &str) -> Result<Vec<Proposal
         if std::str::from_utf8(&record).is_ok_and(|text| !may_name(text)) {
             continue;
         }
-        let info: ProposalInfo = stored::parse(tables::PROPOSALS_INFO, &record)?;
+        let info = STATES.parse(&record)?;
         if info.state == ProposalState::Open {
             found.push(info);
         }
@@ -337,7 +342,7 @@ pub(super) fn written_by(writes: &[TableWrite]) -> Vec<Vec<u8>> {
 /// Returns [`GovernanceError::Stored`] for an invalid record.
 pub(super) fn reindex(tx: &mut Tx, ids: &[Vec<u8>]) -> Result<(), GovernanceError> {
     for id in ids {
-        let info: Option<ProposalInfo> = stored::json(tx, tables::PROPOSALS_INFO, id)?;
+        let info = STATES.get(tx, id)?;
         update_index(tx, id, info.map(|info| info.state));
     }
     Ok(())
@@ -354,7 +359,7 @@ struct ProposalHead {
 impl ProposalHead {
     /// Reads a proposal's proposer and state, returning `None` unless the proposal is open.
     fn read_if_open(tx: &mut Tx, proposal_id: &[u8]) -> Result<Option<Self>, GovernanceError> {
-        let head: Option<Self> = stored::json(tx, tables::PROPOSALS_INFO, proposal_id)?;
+        let head = Table::<Self>::new(STATES.name).get(tx, proposal_id)?;
         Ok(head.filter(|head| head.state == ProposalState::Open))
     }
 }

@@ -7,20 +7,20 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use handler::{ApiError, Result};
-use kv::Tx;
+use kv::{Tx, lossy};
 use ledger::tables::{COSE_RECENT_PROPOSALS, PROPOSALS};
 use protocol::codes;
-use serde_json::Value;
 
 use super::ProposalInfo;
 use crate::{
     RECENT_PROPOSERS,
     envelope::{MAX_CREATED_AT, SignedRequest},
     service::{self, DEFAULT_RECENT_PROPOSALS},
-    stored,
+    stored::Table,
 };
+
+const RECENT: Table<String> = Table::plain(COSE_RECENT_PROPOSALS);
 
 /// Maximum time between signing and submission for a request that is older than the replay window's median, in seconds.
 const MAX_DELAY_SECONDS: i64 = 15 * 60;
@@ -44,7 +44,7 @@ pub(super) fn remember(tx: &mut Tx, signed: &SignedRequest, digest: &[u8; 32], p
     request.check_forgotten(tx, signed)?;
     let is_late = request.later_median().is_some();
     let NewRequest { key, window } = request;
-    tx.put(COSE_RECENT_PROPOSALS, key.clone().into_bytes(), Value::from(proposal_id).to_string());
+    RECENT.put(tx, &key, &proposal_id.to_owned());
     if is_late {
         // A request that is older than the replay window's median is remembered permanently and kept out of the window.
         // If it later dropped out of the window, it would be indistinguishable from a forgotten request.
@@ -69,13 +69,13 @@ impl NewRequest {
             return Err(ApiError::bad_request(codes::INVALID_CREATED_AT, message));
         }
         let key = format!("{:010}:{}", signed.created_at, hex::encode(digest));
-        if let Some(earlier) = stored::json::<String>(tx, COSE_RECENT_PROPOSALS, key.as_bytes())? {
+        if let Some(earlier) = RECENT.get(tx, &key)? {
             let message = format!("Proposal submission replay, already exists as proposal {earlier}");
             return Err(ApiError::bad_request(codes::PROPOSAL_REPLAY, message));
         }
         let entries = tx.entries(RECENT_PROPOSERS);
         let own = entries.iter().filter(|(_, member)| *member == *signed.member_id.as_bytes());
-        Ok(Self { key, window: own.map(|(key, _)| stored::lossy(key)).collect() })
+        Ok(Self { key, window: own.map(|(key, _)| lossy(key)).collect() })
     }
 
     /// Returns the median timestamp of the replay window, if this request is older than that median.
@@ -113,11 +113,9 @@ fn too_long_ago(median: &str) -> ApiError {
 
 /// Returns whether the member has a previous proposal with the same text whose request is no longer remembered.
 fn has_forgotten_duplicate(tx: &mut Tx, signed: &SignedRequest) -> Result<bool> {
-    let id = |value: Bytes| stored::parse::<String>(COSE_RECENT_PROPOSALS, &value);
-    let remembered = tx.entries(COSE_RECENT_PROPOSALS).into_iter().map(|(_, value)| id(value));
-    let remembered: BTreeSet<String> = remembered.collect::<Result<_, _>>()?;
+    let remembered = RECENT.iter(tx).map(|(_, id)| id).collect::<Result<BTreeSet<_>, _>>()?;
     for (id, text) in tx.entries(PROPOSALS) {
-        let id = stored::lossy(&id);
+        let id = lossy(&id);
         if text == signed.payload && !remembered.contains(&id) {
             let info = ProposalInfo::read(tx, &id)?;
             if info.is_some_and(|info| info.proposer_id == signed.member_id) {
@@ -141,7 +139,7 @@ fn forget_oldest(tx: &mut Tx, requests: &[String]) -> Result {
     let window = usize::try_from(window).unwrap_or(usize::MAX).max(1);
     let too_many = (requests.len() + 1).saturating_sub(window);
     for key in requests.iter().take(too_many) {
-        tx.remove(COSE_RECENT_PROPOSALS, key.clone().into_bytes());
+        RECENT.remove(tx, key);
         tx.remove(RECENT_PROPOSERS, key.clone().into_bytes());
     }
     Ok(())

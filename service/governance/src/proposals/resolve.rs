@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use handler::{ApiError, Result, is_truthy};
-use kv::Tx;
+use kv::{Tx, lossy};
 use ledger::{ballots::constant_vote, tables};
 use protocol::{
     JsonFields, codes,
@@ -22,7 +22,8 @@ use crate::{
     custody::{self, Membership},
     effects, members, nodes, proposals, recovery, recovery_shares, resume,
     scripts::{self, ScriptFault, ScriptRequest, Scripts},
-    service, signed_times, stored,
+    service, signed_times,
+    stored::DECIDING_REQUESTS,
 };
 
 /// A proposal that is being decided, with the context that its scripts need. Changes to `info` have not been written
@@ -101,13 +102,13 @@ pub fn resolve_again(
 /// acknowledgement.
 fn recorded_request(tx: &mut Tx, member_id: &str, created_at: i64) -> Result<Option<(String, i64)>> {
     let acknowledged = signed_times::last_acknowledgement(tx, member_id)?;
-    let decided: Option<String> = stored::json(tx, tables::COSE_HISTORY, member_id.as_bytes())?;
+    let decided = DECIDING_REQUESTS.get(tx, member_id)?;
     let decided = decided.filter(|message| signed_times::time_of(message) == Some(created_at));
     let Some(decided) = decided else {
         return Ok(acknowledged);
     };
     let [acknowledged_in, decided_in] = [tables::MEMBERS_ACKS, tables::COSE_HISTORY]
-        .map(|table| tx.written(table, member_id.as_bytes()).map(|written| written.seqno));
+        .map(|table| tx.written(table, member_id).map(|written| written.seqno));
     let is_acknowledged = acknowledged.as_ref().is_some_and(|(_, at)| *at == created_at);
     if is_acknowledged && acknowledged_in > decided_in { Ok(acknowledged) } else { Ok(Some((decided, created_at))) }
 }
@@ -269,7 +270,7 @@ fn partition_ballots(tx: &mut Tx, info: &ProposalInfo) -> (BallotResults, Vec<(S
     let mut counted = BallotResults::default();
     let mut to_run = Vec::new();
     for (member, ballot) in &info.ballots {
-        if !tx.has(tables::MEMBERS_INFO, member.as_bytes()) {
+        if !tx.has(tables::MEMBERS_INFO, member) {
             continue;
         }
         if let Some(limit) = info.limited_ballots.get(member) {
@@ -372,7 +373,7 @@ pub(super) fn check(tx: &mut Tx, written: &[(String, Vec<u8>)]) -> Result<(), Go
     for (table, key) in written {
         match table.as_str() {
             tables::CONSTITUTION => service::constitution_text(tx).map(drop)?,
-            tables::MEMBERS_INFO => members::info(tx, &stored::lossy(key)).map(drop)?,
+            tables::MEMBERS_INFO => members::info(tx, &lossy(key)).map(drop)?,
             tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS => {}
             tables::SERVICE_CONFIG => recovery::check_threshold(tx)?,
             tables::NODES_INFO | tables::NODES_ENDORSED_CERTIFICATES => nodes::check(tx)?,

@@ -19,14 +19,18 @@ use protocol::{
     tables::{CONTRACT_TERMS, NEXT_POLICIES},
 };
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::records::{self, ProposalState};
 use crate::{
     GovernanceError, Result,
     envelope::{MAX_CREATED_AT, SignedRequest},
-    member_keys, signed_times, stored, wait_counters,
+    member_keys, signed_times,
+    stored::Table,
+    wait_counters,
 };
+
+const WAIT_RECORDS: Table<Wait> = Table::plain(WAITS);
 
 const DAY: i64 = 86_400;
 
@@ -62,11 +66,11 @@ impl Wait {
     /// # Errors
     /// [`GovernanceError::Stored`]
     pub fn read(tx: &mut Tx, proposal_id: &str) -> Result<Option<Self>> {
-        stored::json(tx, WAITS, proposal_id.as_bytes())
+        WAIT_RECORDS.get(tx, proposal_id)
     }
 
     fn put(&self, tx: &mut Tx, proposal_id: &str) {
-        tx.put(WAITS, proposal_id.to_owned(), json!(self).to_string());
+        WAIT_RECORDS.put(tx, proposal_id, self);
     }
 
     /// Returns the length of the waiting period, in seconds.
@@ -191,7 +195,7 @@ pub fn running(tx: &mut Tx) -> Result<Vec<(String, Wait)>> {
 pub(crate) fn members_pending_removal(tx: &mut Tx) -> Result<BTreeSet<String>> {
     let mut leaving = BTreeSet::new();
     for (id, wait) in running(tx)? {
-        let proposal: Value = stored::json(tx, tables::PROPOSALS, id.as_bytes())?.unwrap_or_default();
+        let proposal: Value = Table::new(tables::PROPOSALS).get_or_default(tx, &id)?;
         let removals = actions_in(&proposal).filter(|action| action.name == action_names::REMOVE_MEMBER);
         let removed: Vec<&str> = removals.filter_map(|action| action.text("member_id")).collect();
         leaving.extend(wait.members.into_iter().filter(|member| removed.contains(&member.as_str())));

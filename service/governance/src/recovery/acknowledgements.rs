@@ -2,6 +2,7 @@
 //! these signatures, because releases after the last recovered transaction are not counted. Releases to
 //! publisher-signed software also wait, because a party may have withdrawn that software.
 
+use handler::sorted_text;
 use kv::Tx;
 use ledger::tables;
 use protocol::tables::{
@@ -10,13 +11,13 @@ use protocol::tables::{
 use serde_json::json;
 
 use super::{creation_tx_id, rollback};
-use crate::{Result, service, stored::sorted_text};
+use crate::{Result, service};
 
 /// Records that a member is participating in a service that went through disaster recovery, by removing the member from
 /// the table of members that have yet to confirm the recovery. A member that has accepted a rollback may stay in that
 /// table, as `stays_unconfirmed` determines.
 pub(super) fn record_participation(tx: &mut Tx, member_id: &str) {
-    if tx.has(UNCONFIRMED, member_id.as_bytes()) && !rollback::stays_unconfirmed(tx, member_id) {
+    if tx.has(UNCONFIRMED, member_id) && !rollback::stays_unconfirmed(tx, member_id) {
         tx.remove(UNCONFIRMED, member_id.to_owned());
     }
 }
@@ -27,11 +28,11 @@ pub(super) fn record_participation(tx: &mut Tx, member_id: &str) {
 /// # Errors
 /// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub(crate) fn note_ballot(tx: &mut Tx, member_id: &str, proposal_id: &str) -> Result {
-    if !tx.has(UNCONFIRMED, member_id.as_bytes()) {
+    if !tx.has(UNCONFIRMED, member_id) {
         return Ok(());
     }
     let created = creation_tx_id(&service::record(tx)?)?;
-    if tx.written(tables::PROPOSALS, proposal_id.as_bytes()) > Some(created) {
+    if tx.written(tables::PROPOSALS, proposal_id) > Some(created) {
         record_participation(tx, member_id);
     }
     Ok(())
@@ -52,7 +53,7 @@ pub(crate) fn confirm(tx: &mut Tx, member_id: &str) -> Result {
         return Ok(());
     }
     let created = creation_tx_id(&info)?;
-    let requested = tx.written(tables::MEMBERS_ACKS, member_id.as_bytes());
+    let requested = tx.written(tables::MEMBERS_ACKS, member_id);
     let is_early = requested.is_none_or(|requested| requested.seqno <= created.seqno);
     if is_early {
         return Ok(());
@@ -63,7 +64,7 @@ pub(crate) fn confirm(tx: &mut Tx, member_id: &str) -> Result {
         return Ok(());
     }
     let record = sorted_text(&json!({ "createTransactionId": created.to_string() }));
-    if tx.get(CONFIRMATIONS, member_id.as_bytes()).is_none_or(|known| *known != *record.as_bytes()) {
+    if tx.get(CONFIRMATIONS, member_id).is_none_or(|known| *known != *record.as_bytes()) {
         tx.put(CONFIRMATIONS, member_id.to_owned(), record);
     }
     Ok(())

@@ -7,7 +7,7 @@ use ledger::tables;
 use serde::{Deserialize, Serialize};
 
 use super::CompleteInput;
-use crate::{GovernanceError, Result, stored};
+use crate::{GovernanceError, Result, stored::Table};
 
 const TABLE: &str = tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT;
 
@@ -31,7 +31,7 @@ struct Endorsement {
 /// that began at `created`. If there is no such identity, the service endorses itself, as it does when it first opens.
 pub(super) fn endorse_previous_identity(tx: &mut Tx, created: TxId, input: &CompleteInput<'_>) -> Result<Vec<u8>> {
     let own = input.service_key.public();
-    let record = match stored::single::<Endorsement>(tx, TABLE)? {
+    let record = match Table::<Endorsement>::new(TABLE).single(tx)? {
         None => {
             let begin = created.to_string();
             let message =
@@ -83,7 +83,7 @@ fn key_of(last: &Endorsement) -> Result<PublicKey> {
 
 fn last_signed_root(tx: &mut Tx) -> Result<Digest> {
     const ROOT: &str = tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT;
-    let text: String = stored::required(tx, ROOT)?;
+    let text: String = Table::new(ROOT).required(tx)?;
     let mut root = Digest::default();
     hex::decode_to_slice(&text, &mut root).map_err(|why| GovernanceError::stored(ROOT, why))?;
     Ok(root)

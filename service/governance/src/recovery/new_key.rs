@@ -1,7 +1,7 @@
 //! The rules for a recovered service's key if it has an origin (D82).
 
 use handler::{ApiError, Output};
-use kv::{Tx, UNIT_KEY};
+use kv::{Tx, UNIT_KEY, lossy};
 use protocol::{
     codes,
     custody::AttestedOrigin,
@@ -16,8 +16,10 @@ use crate::{
     envelope::SignedRequest,
     key_approvals::{self, Approval},
     service::{self, ServiceStatus},
-    stored,
+    stored::{SERVICE, Table},
 };
+
+const AWAITED_POLICY: Table<Vec<(String, String, String)>> = Table::sorted(AWAITED_JOIN_POLICY);
 
 /// Checks the new key's origin against the ledger, whose last signature covers `root`.
 pub(super) fn check(tx: &mut Tx, input: &BeginInput, root: &str) -> Result {
@@ -29,7 +31,7 @@ pub(super) fn check(tx: &mut Tx, input: &BeginInput, root: &str) -> Result {
     }
     let Some(origin) = origin else { return Ok(()) };
     let is_continued = if origin.is_handover() {
-        stored::single::<Offer>(tx, HANDOVER)?.is_some_and(|offer| offer.key.origin == *origin)
+        Table::<Offer>::new(HANDOVER).single(tx)?.is_some_and(|offer| offer.key.origin == *origin)
     } else {
         was_bound && origin.previous_root.as_deref() == Some(root)
     };
@@ -42,14 +44,13 @@ pub(super) fn check(tx: &mut Tx, input: &BeginInput, root: &str) -> Result {
 /// Records the origin in a recovery's first transaction. The service is strict from then on.
 pub(super) fn record(tx: &mut Tx, input: &BeginInput, attested: &AttestedOrigin) -> Result {
     if !service::has_option(tx, MEMBERS_ONLY)? {
-        tx.put(OPTIONS_OF_SERVICE, MEMBERS_ONLY, json!({ "status": "enabled" }).to_string());
+        Table::plain(OPTIONS_OF_SERVICE).put(tx, MEMBERS_ONLY, &json!({ "status": "enabled" }));
     }
     // A successor already meets the join policy.
     if !attested.origin.is_handover() {
         let entries = input.node.join_policy.iter();
-        let entries: Vec<_> =
-            entries.map(|(table, key, value)| (table, stored::lossy(key), stored::lossy(value))).collect();
-        stored::put_single(tx, AWAITED_JOIN_POLICY, &entries);
+        let entries = entries.map(|(table, key, value)| ((*table).to_owned(), lossy(key), lossy(value))).collect();
+        AWAITED_POLICY.put_single(tx, &entries);
     }
     custody::record_origin(tx, attested, input.node.baseline.as_ref())
 }
@@ -67,7 +68,7 @@ pub fn skip_vote(tx: &mut Tx) -> Result {
     }
     info.status = ServiceStatus::WaitingForRecoveryShares;
     info.previous_service_identity_version = service::record_seqno(tx);
-    stored::put_single(tx, ledger::tables::SERVICE_INFO, &info);
+    SERVICE.put_single(tx, &info);
     Ok(())
 }
 
@@ -88,12 +89,12 @@ pub(crate) fn approve_key(tx: &mut Tx, signed: &SignedRequest, approval: &Approv
         voters.iter().filter(|(_, given)| given.as_ref().is_some_and(|given| given.key == approval.key)).count();
     if !tx.is_read_only()
         && given > voters.len() / 2
-        && let Some(entries) = stored::single::<Vec<(String, String, String)>>(tx, AWAITED_JOIN_POLICY)?
+        && let Some(entries) = AWAITED_POLICY.single(tx)?
     {
         for (table, key, value) in entries {
             super::extend_join_policy(tx, &table, key.as_bytes(), value.as_bytes());
         }
-        tx.remove(AWAITED_JOIN_POLICY, UNIT_KEY.to_vec());
+        AWAITED_POLICY.remove(tx, &UNIT_KEY);
     }
     Ok(output)
 }

@@ -26,8 +26,10 @@ use crate::{
     proposals::note_request,
     recovery_shares,
     service::{self, ServiceStatus},
-    stored::{self, json_response},
+    stored::{self, Table, json_response},
 };
+
+const LAST_REHEARSALS: Table<Rehearsal> = Table::plain(REHEARSALS);
 
 /// The response to a recovery drill.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -77,7 +79,7 @@ pub fn rehearse(
         request: BASE64_STANDARD.encode(&signed.raw),
         only_renewed,
     };
-    tx.put(REHEARSALS, member_id.to_owned(), serde_json::json!(record).to_string());
+    LAST_REHEARSALS.put(tx, member_id, &record);
     note_request(tx, signed)?;
     recovery_shares::issue(tx, context)?;
     let state = if only_renewed { codes::SHARES_RENEWED } else { "Rehearsed" };
@@ -115,7 +117,7 @@ pub fn is_known_rehearsal(tx: &mut Tx, signed: &SignedRequest) -> Result<bool, A
 /// Fails if the record is corrupt.
 pub fn valid_rehearsal(tx: &mut Tx, member_id: &str) -> Result<Option<Rehearsal>> {
     let key = recovery_key_digest(tx, member_id).unwrap_or_default();
-    let last: Option<Rehearsal> = stored::json(tx, REHEARSALS, member_id.as_bytes())?;
+    let last = LAST_REHEARSALS.get(tx, member_id)?;
     Ok(last.filter(|rehearsal| rehearsal.proves(&key)))
 }
 
@@ -149,15 +151,14 @@ pub fn shares_rehearsed_since(tx: &mut Tx) -> Result<Option<i64>> {
 
 /// Returns the hex-encoded SHA-256 of the key that a member's share is encrypted to.
 fn recovery_key_digest(tx: &mut Tx, member_id: &str) -> Option<String> {
-    let key = tx.get(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member_id.as_bytes())?;
+    let key = tx.get(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member_id)?;
     Some(hex::encode(sha256(&key)))
 }
 
 /// Returns the time of each active member's last recovery drill with its current key, in Unix seconds.
 pub(super) fn last_drill_times(tx: &mut Tx) -> Result<BTreeMap<String, i64>> {
     let mut all = BTreeMap::new();
-    for (id, _) in tx.entries(REHEARSALS) {
-        let id = stored::lossy(&id);
+    for id in tx.text_keys(REHEARSALS) {
         let is_active = members::info(tx, &id)?.is_some_and(|info| info.status == Status::Active);
         if let Some(rehearsal) = valid_rehearsal(tx, &id)?.filter(|_| is_active) {
             all.insert(id, rehearsal.at);

@@ -16,7 +16,7 @@ use serde_json::json;
 use crate::{
     members,
     service::{self, ServiceStatus},
-    stored::sorted_text,
+    stored::Table,
 };
 
 /// Records the rollback statement in a member's acknowledgement.
@@ -26,7 +26,7 @@ use crate::{
 /// confirms its consents before the service is open, because the member cannot read its secrets and consents until
 /// then.
 pub(crate) fn record_statement(tx: &mut Tx, member_id: &str, statement: AckStatement) -> Result<(), ApiError> {
-    let is_recorded = statement != AckStatement::State && tx.has(ACCEPTED_ROLLBACKS, member_id.as_bytes());
+    let is_recorded = statement != AckStatement::State && tx.has(ACCEPTED_ROLLBACKS, member_id);
     match statement {
         AckStatement::State => {}
         AckStatement::RollbackAccepted => {
@@ -59,7 +59,7 @@ pub(crate) fn record_statement(tx: &mut Tx, member_id: &str, statement: AckState
 pub(super) fn keep_unconfirmed(tx: &mut Tx, recovery: u64) {
     for (member_id, _) in tx.entries(ACCEPTED_ROLLBACKS) {
         if tx.has(tables::MEMBERS_INFO, &member_id) {
-            tx.put(UNCONFIRMED_RECOVERY, member_id, sorted_text(&json!({ "recovery": recovery })));
+            Table::sorted(UNCONFIRMED_RECOVERY).put(tx, &member_id, &json!({ "recovery": recovery }));
         }
     }
 }
@@ -68,6 +68,6 @@ pub(super) fn keep_unconfirmed(tx: &mut Tx, recovery: u64) {
 /// accepted a rollback. Until the vote to open the recovered service passes, the member's ballot must count, so this
 /// returns `false`. Once the vote passes, [`keep_unconfirmed`] marks the member as unconfirmed again.
 pub(super) fn stays_unconfirmed(tx: &mut Tx, member_id: &str) -> bool {
-    tx.has(ACCEPTED_ROLLBACKS, member_id.as_bytes())
+    tx.has(ACCEPTED_ROLLBACKS, member_id)
         && !service::status(tx).is_ok_and(|status| status == ServiceStatus::Recovering)
 }

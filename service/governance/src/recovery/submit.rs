@@ -21,8 +21,10 @@ use crate::{
     proposals::{ProposalInfo, ProposalState},
     recovery_shares,
     service::{self, ServiceStatus},
-    stored::{self, json_response},
+    stored::{self, PREVIOUS_IDENTITY, Table, json_response},
 };
+
+const KEPT_REQUESTS: Table<StoredRecoveryRequest> = Table::plain(REQUESTS);
 
 #[derive(Debug)]
 pub struct ShareSubmission {
@@ -130,7 +132,7 @@ fn not_current(member_id: &str) -> ApiError {
 }
 
 pub(super) fn issued_shares(tx: &mut Tx) -> Result<RecoveryShares> {
-    stored::required(tx, tables::RECOVERY_SHARES)
+    Table::new(tables::RECOVERY_SHARES).required(tx)
 }
 
 /// Combines the submitted shares and uses them to unwrap the ledger secret.
@@ -185,19 +187,17 @@ fn response(share: &Share, submitted: usize, needed: u64) -> Output {
 // Storage for submitted recovery shares, which are encrypted with the recovery's ledger secret
 // (`encrypted_submitted_shares` in CCF).
 
-const TABLE: &str = tables::ENCRYPTED_SUBMITTED_SHARES;
+const TABLE: Table<String> = Table::plain(tables::ENCRYPTED_SUBMITTED_SHARES);
 
 /// Label used to derive the IV for encrypting a submitted share.
 const IV_LABEL: &[u8] = b"submitted recovery share";
 
 /// Decrypts the submitted shares and returns them by member ID.
 pub(super) fn read(tx: &mut Tx, secret: &AesKey) -> Result<BTreeMap<String, Share>> {
-    let invalid = |id: &str, why: String| GovernanceError::stored(TABLE, format!("member m[{id}]: {why}"));
+    let invalid = |id: &str, why: String| TABLE.invalid(format!("member m[{id}]: {why}"));
     let mut shares = BTreeMap::new();
-    for (id, sealed) in tx.entries(TABLE) {
-        let id = stored::lossy(&id);
-        let sealed: String = stored::parse(TABLE, &sealed)?;
-        let sealed = BASE64_STANDARD.decode(sealed).map_err(|why| invalid(&id, why.to_string()))?;
+    for (id, sealed) in TABLE.iter(tx) {
+        let sealed = BASE64_STANDARD.decode(sealed?).map_err(|why| invalid(&id, why.to_string()))?;
         let share = secret.open_blob(b"", &sealed).map_err(|why| invalid(&id, why.to_string()))?;
         let share = Share::from_bytes(&share).map_err(|why| invalid(&id, why.to_string()))?;
         shares.insert(id, share);
@@ -212,18 +212,16 @@ pub(super) fn put(tx: &mut Tx, member_id: &str, share: &Share, context: &Service
     let iv = hmac_sha256(context.share_seed, IV_LABEL).first_chunk().copied().unwrap_or_default();
     let sealed = context.ledger_secret.key().seal_blob(iv, b"", &share.to_bytes());
     let sealed = sealed.map_err(|why| GovernanceError::Recovery(format!("submitted share: {why}")))?;
-    tx.put(TABLE, member_id.to_owned(), serde_json::Value::from(BASE64_STANDARD.encode(sealed)).to_string());
+    TABLE.put(tx, member_id, &BASE64_STANDARD.encode(sealed));
     Ok(())
 }
 
 pub(super) fn members(tx: &mut Tx) -> Vec<String> {
-    tx.entries(TABLE).iter().map(|(id, _)| stored::lossy(id)).collect()
+    tx.text_keys(TABLE.name)
 }
 
 pub(super) fn clear(tx: &mut Tx) {
-    for (id, _) in tx.entries(TABLE) {
-        tx.remove(TABLE, id);
-    }
+    tx.clear(TABLE.name);
 }
 
 // The signed requests with which members open a recovered service. They are stored for clients that trust the previous
@@ -260,7 +258,7 @@ pub(crate) fn store_opening_request(
     if info.status != ServiceStatus::Recovering || signed.raw.len() > MAX_BYTES {
         return Ok(());
     }
-    let earlier: Option<String> = stored::single(tx, tables::SERVICE_PREVIOUS_SERVICE_IDENTITY)?;
+    let earlier = PREVIOUS_IDENTITY.single(tx)?;
     if !opens_with_identities(text, &earlier.unwrap_or_default(), &info.cert) {
         return Ok(());
     }
@@ -270,7 +268,7 @@ pub(crate) fn store_opening_request(
         root: root.map(hex::encode),
     };
     let key = format!("{proposal_id}.{}.{}", signed.member_id, signed.msg_type.as_str());
-    tx.put(REQUESTS, key, serde_json::json!(kept).to_string());
+    KEPT_REQUESTS.put(tx, &key, &kept);
     Ok(())
 }
 
@@ -296,9 +294,8 @@ pub(crate) fn is_same_certificate(left: &str, right: &str) -> bool {
 /// Returns the API representation of a recovery's stored requests whose proposals are open or accepted.
 pub(super) fn requests_for_recovery(tx: &mut Tx, recovery: u64) -> Result<Vec<Value>> {
     let mut shown = Vec::new();
-    for (key, kept) in tx.entries(REQUESTS) {
-        let key = stored::lossy(&key);
-        let kept: StoredRecoveryRequest = stored::parse(REQUESTS, &kept)?;
+    for (key, kept) in KEPT_REQUESTS.iter(tx) {
+        let kept = kept?;
         let mut parts = key.split('.');
         let (Some(proposal), Some(member), Some(kind)) = (parts.next(), parts.next(), parts.next()) else {
             continue;

@@ -33,7 +33,7 @@ fn acknowledging_digest_activates_member() {
     let acknowledged = send_ack(&mut consortium, 0, &digest).unwrap();
     assert_eq!((acknowledged.output.status, acknowledged.activated), (204, true));
     assert_eq!(members::info(&mut consortium.tx(), &id).unwrap().unwrap().status, Status::Active);
-    let stored = stored::text(&mut consortium.tx(), tables::MEMBERS_ACKS, id.as_bytes()).unwrap();
+    let stored = consortium.tx().text(tables::MEMBERS_ACKS, &id).unwrap();
     assert_eq!(stored, format!(r#"{{"cose_sign1_req":"cmF3","state_digest":"{ROOT}"}}"#));
     let again = send_ack(&mut consortium, 0, &digest).unwrap();
     assert!(!again.activated);
@@ -68,7 +68,7 @@ fn threshold_tracks_holder_count_until_set_by_vote() {
         let mut consortium = Consortium::accepted(2);
         let mut tx = consortium.tx();
         activate(&mut tx, &consortium.member(0).id.clone()).unwrap();
-        let key = stored::text(&mut tx, tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, consortium.member(0).id.as_bytes());
+        let key = tx.text(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, &consortium.member(0).id);
         tx.put(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, consortium.member(1).id.clone(), key.unwrap());
         let mut info = service::record(&mut tx).unwrap();
         info.status = ServiceStatus::Open;
@@ -195,6 +195,6 @@ fn activation_preserves_other_member_fields() {
     let id = consortium.member(0).id.clone();
     assert!(activate(&mut tx, &id).unwrap());
     assert!(!activate(&mut tx, &id).unwrap());
-    let raw = stored::text(&mut tx, tables::MEMBERS_INFO, id.as_bytes()).unwrap();
+    let raw = tx.text(tables::MEMBERS_INFO, &id).unwrap();
     assert_eq!(raw, r#"{"member_data":{"identifier":"member0"},"status":"Active"}"#);
 }

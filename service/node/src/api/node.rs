@@ -20,12 +20,11 @@ use base64::prelude::*;
 use governance::service::{GovernedTransaction, Service};
 use handler::{ApiError, Body, Input, Output, Request, Result};
 use http::Method;
-use kv::{Tx, TxId, UNIT_KEY};
+use kv::{Tx, TxId};
 use protocol::{
     JsonFields, codes,
     nodes::{NodeRecord, QuoteInfo},
 };
-use sandbox::RuntimeLimits;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -161,9 +160,9 @@ pub(crate) fn create_snapshot(request: WaitingRequest<'_>) -> HandlerFuture<'_> 
 /// `GET /node/service/configuration`
 pub(crate) fn service_configuration(context: &NodeContext, _: &Input) -> HandlerResult<Map<String, Value>> {
     let mut tx = context.committed_tx();
-    let stored = tx.get(tables::SERVICE_CONFIG, &kv::UNIT_KEY);
+    let stored = tx.text(tables::SERVICE_CONFIG, &kv::UNIT_KEY);
     let stored = stored.ok_or_else(|| not_found("Service configuration not found."))?;
-    with_tx_id(Output::with_json(String::from_utf8_lossy(&stored).into_owned()), &tx)
+    with_tx_id(Output::with_json(stored), &tx)
 }
 
 /// The service identity from before the most recent recovery.
@@ -331,14 +330,8 @@ pub(crate) struct ScriptLimits {
 /// `GET /node/js_metrics`: reports the script limits. No bytecode or cached interpreters are reported, because scripts
 /// are compiled for each call.
 pub(crate) fn js_metrics(context: &NodeContext, _: &Input) -> HandlerResult<ScriptLimits> {
-    let tx = context.committed_tx();
-    let stored = tx.base().get(tables::JS_RUNTIME_OPTIONS, &UNIT_KEY);
-    let stored = stored.and_then(|stored| serde_json::from_slice::<Value>(&stored.value).ok()).unwrap_or_default();
-    let asked = |name: &str| stored.number(name).unwrap_or_default();
-    let heap = asked("max_heap_bytes");
-    let stack = asked("max_stack_bytes");
-    let time = asked("max_execution_time_ms");
-    let limits = RuntimeLimits::clamped(heap, stack, time);
+    let mut tx = context.committed_tx();
+    let limits = governance::script_limits(&mut tx);
     let limits = ScriptLimits {
         bytecode_size: 0,
         bytecode_used: false,

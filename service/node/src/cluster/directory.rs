@@ -12,7 +12,8 @@ use std::{
 use arc_swap::ArcSwap;
 use crypto::Certificate;
 use governance::service;
-use kv::{State, Tx, TxId};
+use handler::Table;
+use kv::{State, Tx, TxId, lossy};
 use ledger::tables;
 use node_transport::{Directory, ServiceId};
 use protocol::nodes::{NodeInterface, NodeRecord, NodeStatus};
@@ -21,6 +22,8 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use crate::{config::Address, keys::keystore::Identity};
+
+pub(crate) const NODES: Table = Table::plain(tables::NODES_INFO);
 
 /// Minimum delay between checks of the committed state, which changes every millisecond under load.
 const CHECK_PAUSE: Duration = Duration::from_millis(100);
@@ -57,7 +60,7 @@ struct Node {
 
 /// Returns a node's record, or `None` if it is missing from `state` or corrupt.
 pub(crate) fn record(state: &State, node_id: &str) -> Option<Value> {
-    serde_json::from_slice(&state.get(tables::NODES_INFO, node_id.as_bytes())?.value).ok()
+    NODES.get_from(state, node_id).ok()?
 }
 
 /// Returns a node's status, or `None` if the node has no valid record.
@@ -68,10 +71,7 @@ pub(crate) fn standing(state: &State, node_id: &str) -> Option<NodeStatus> {
 /// Returns the ID and record of every node. A corrupt record is returned as null, so that the other nodes are still
 /// listed.
 pub(crate) fn records(state: &State) -> impl Iterator<Item = (String, Value)> {
-    state.iter(tables::NODES_INFO).map(|(id, stored)| {
-        let record = serde_json::from_slice(&stored.value).unwrap_or_default();
-        (String::from_utf8_lossy(id).into_owned(), record)
-    })
+    state.iter(tables::NODES_INFO).map(|(id, stored)| (lossy(id), NODES.parse(&stored.value).unwrap_or_default()))
 }
 
 /// Returns the ID and record of every trusted node.

@@ -9,7 +9,7 @@ use std::{
 
 use crypto::{Certificate, Digest, cose, issue::endorse_earlier_service};
 use governance::recovery::RECOVERIES;
-use handler::{ApiError, Result};
+use handler::{ApiError, Result, Table};
 use kv::{State, TxId};
 use limiter::{Limit, Limiter};
 use serde::Deserialize;
@@ -117,10 +117,10 @@ impl Endorsements {
 /// Returns the previous service identity that signed transaction `seqno`, or `None` if the current identity signed it.
 fn signer(state: &State, seqno: u64) -> Result<Option<PreviousSigningIdentity>> {
     let mut found: Option<PreviousSigningIdentity> = None;
-    for (_, stored) in state.iter(RECOVERIES) {
-        let damaged = |why: String| ApiError::internal(format!("invalid record in {RECOVERIES}: {why}"));
-        let recovery: Recovery = serde_json::from_slice(&stored.value).map_err(|why| damaged(why.to_string()))?;
-        let last: TxId = recovery.last_transaction_id.parse().map_err(|_| damaged("lastTransactionId".into()))?;
+    let recoveries = Table::<Recovery>::new(RECOVERIES);
+    for (_, stored) in state.iter(recoveries.name) {
+        let recovery = recoveries.parse(&stored.value)?;
+        let last: TxId = recovery.last_transaction_id.parse().map_err(|_| recoveries.invalid("lastTransactionId"))?;
         if seqno <= last.seqno && found.as_ref().is_none_or(|other| last.seqno < other.last.seqno) {
             found = Some(PreviousSigningIdentity {
                 certificate: recovery.previous_service_identity,

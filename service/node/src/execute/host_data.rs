@@ -29,7 +29,7 @@ impl NodeService {
     /// Returns 401 `InvalidQuote` with the check that failed, or with the reason given by the members' policy script.
     pub(crate) async fn add_host_data_statement(&self, claims: &mut Claims, message: &[u8]) -> Result {
         let mut tx = Tx::new(self.state());
-        if tx.has(NODES_SNP_HOST_DATA, claims.host_data.as_bytes()) {
+        if tx.has(NODES_SNP_HOST_DATA, &claims.host_data) {
             return Ok(());
         }
         let (verified, input) = verify(&mut tx, &claims.host_data, message)

@@ -5,7 +5,7 @@ use base64::prelude::*;
 use crypto::PublicKey;
 use governance::join::{self, Claims, JoinResponder, Platform};
 use handler::{ApiError, Result};
-use kv::{State, Tx, TxId};
+use kv::{State, Tx, TxId, lossy};
 use ledger::{secrets::Secret, tables};
 use protocol::{
     codes,
@@ -165,7 +165,7 @@ impl NodeService {
         let CoseSignatures { issuer, subject } = node_record::claims(state);
         Ok(NetworkInfo {
             cose_signatures_config: CoseClaims { issuer, subject },
-            endorsed_certificate: String::from_utf8_lossy(&certificate.value).into_owned(),
+            endorsed_certificate: lossy(&certificate.value),
             identity: ServiceIdentity {
                 cert: service.to_pem(),
                 priv_key: key.to_string(),

@@ -12,7 +12,7 @@ use crypto::{
     issue::{self, Validity},
 };
 use governance::{GovernanceError, service};
-use kv::{State, Tx};
+use kv::{State, Tx, lossy};
 use ledger::tables;
 
 use crate::{config::Config, keys::keystore::Identity};
@@ -141,7 +141,7 @@ pub(crate) fn read_node_certificate(
 ) -> Result<Certificate, CertificateError> {
     let table = tables::NODES_ENDORSED_CERTIFICATES;
     let id = identity.node_key.public().id();
-    let stored = state.get(table, id.as_bytes()).map(|stored| String::from_utf8_lossy(&stored.value).into_owned());
+    let stored = state.get(table, id.as_bytes()).map(|stored| lossy(&stored.value));
     let certificate = Certificate::from_pem(&stored.unwrap_or_default())
         .map_err(|why| CertificateError::Unreadable { table, why: why.to_string() })?;
     if certificate.public_key().ok().as_ref() != Some(identity.node_key.public()) {

@@ -299,7 +299,7 @@ impl CertificateRenewer {
 
 /// Writes a node's certificate, unless the node is no longer trusted.
 fn put_certificate(tx: &mut Tx, node: &str, certificate: &Certificate) -> Result {
-    tx.get(tables::NODES_ENDORSED_CERTIFICATES, node.as_bytes());
+    tx.get(tables::NODES_ENDORSED_CERTIFICATES, node);
     if nodes::is_trusted(tx, node)? {
         tx.put(tables::NODES_ENDORSED_CERTIFICATES, node.to_owned(), certificate.to_pem());
     }

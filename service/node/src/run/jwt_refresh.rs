@@ -180,9 +180,8 @@ async fn wait_for_change(service: &NodeService, seen: Option<Versions>) {
 /// Returns the issuers to refresh, each with its CA bundle or the reason why it has none.
 fn issuers_to_refresh(state: State) -> Vec<IssuerRefreshTarget> {
     let mut tx = Tx::new(state);
-    let names: Vec<_> = tx.entries(tables::JWT_ISSUERS).into_iter().map(|(name, _)| name).collect();
-    let of = |name: bytes::Bytes| {
-        let issuer = String::from_utf8_lossy(&name).into_owned();
+    let names = tx.text_keys(tables::JWT_ISSUERS);
+    let of = |issuer: String| {
         let bundle = IssuerCaBundle::for_issuer(&mut tx, &issuer).transpose()?;
         Some(IssuerRefreshTarget { issuer, bundle: bundle.map_err(|why| why.to_string()) })
     };

@@ -8,6 +8,7 @@ use governance::{
     genesis::ResumeMode,
     service::{self, ServiceStatus},
 };
+use handler::Table;
 use kv::{State, Tx, UNIT_KEY};
 use ledger::tables;
 
@@ -33,8 +34,7 @@ pub(crate) fn check_not_handed_over(state: &State) -> Result {
 
 /// Reads the service's resume mode from the ledger.
 pub(crate) fn mode(state: &State) -> Result<ResumeMode> {
-    let stored = state.get(RESUME_MODE, &UNIT_KEY);
-    stored.and_then(|stored| serde_json::from_slice(&stored.value).ok()).ok_or(NodeError::NoResumeMode)
+    Table::<ResumeMode>::new(RESUME_MODE).get_from(state, &UNIT_KEY).ok().flatten().ok_or(NodeError::NoResumeMode)
 }
 
 /// Checks that the stored service key and node key are the keys recorded in the ledger. Returns the service certificate

@@ -11,6 +11,7 @@ use governance::{
     resume::{self, CARRIED_SECRET_FIELD, RESUMES},
     service::{self, ServiceStatus},
 };
+use handler::Table;
 use kv::{State, Tx, UNIT_KEY};
 use ledger::{
     secrets::{HistoricalSecret, LedgerSecrets, PreviousSecret, Secret},
@@ -31,7 +32,7 @@ use super::{
 };
 use crate::{
     NodeError, Result, clock,
-    cluster::directory,
+    cluster::directory::{self, NODES},
     config::{Config, CoseSignatures},
     info::NodeInfo,
     keys::{certificates, keystore::Identity, ledger_secrets::StoredSecrets},
@@ -158,7 +159,7 @@ pub(crate) fn transaction(
     if !keep_node_data(&before.state, &node.node_id, &mut info) {
         node_record::check_data(config, &info)?;
     }
-    tx.put(tables::NODES_INFO, id.clone(), info.to_string());
+    NODES.put(&mut tx, &id, &info);
     tx.put(tables::NODES_ENDORSED_CERTIFICATES, id, identity.node_certificate.to_pem());
     if has_others {
         governance::send_to_nodes(&mut tx, latest.key())?;
@@ -216,7 +217,7 @@ fn put_record(tx: &mut Tx, before: &CommittedState, node: &NodeInfo, version: u6
     if let (Some(carried), Some(members)) = (carried, record.as_object_mut()) {
         members.insert(CARRIED_SECRET_FIELD.into(), carried.into());
     }
-    tx.put(RESUMES, counter.to_string(), record.to_string());
+    Table::<Value>::plain(RESUMES).put(tx, &counter.to_string(), &record);
     governance::custody::record_restart(tx, &nonce)?;
     if node.resume == ResumeMode::Witnessed {
         let awaited = resume::begin(tx, counter)?;

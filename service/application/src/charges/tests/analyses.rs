@@ -92,12 +92,12 @@ fn run_requires_all_parameters_within_range() {
     let free = r#"{"contractId":"c","data":{"analysis":{"language":"sql","text":"select 1"}},
         "approvers":[{"approverId":"stranger","approverIdType":"user"}],
         "finalVotes":[{"approverId":"stranger","ballot":"accepted"}]}"#;
-    tx.put(USER_DOCUMENT.accepted, "free", free);
+    tx.put(USER_DOCUMENT.accepted.name, "free", free);
     let free = send(&mut tx, NOW, Some("free"), &json!({}), None).unwrap_err();
     assert!(free.code == "OwnerNotAsked" && free.message.contains("m[active], m[other]"), "{free}");
     let unknown = send(&mut tx, NOW, Some("b"), &json!({}), None);
     assert_eq!(refused(unknown), (403, "UserDocumentNotAccepted"));
-    tx.put(USER_DOCUMENT.accepted, "b", r#"{"contractId":"c","data":1}"#);
+    tx.put(USER_DOCUMENT.accepted.name, "b", r#"{"contractId":"c","data":1}"#);
     assert_eq!(refused(send(&mut tx, NOW, Some("b"), &json!({}), None)), (403, "NotAnAnalysis"));
 }
 

@@ -16,7 +16,7 @@ fn delete(tx: &mut Tx, by: &str, query: &str) -> Result<Output> {
 fn deleting_draft_frees_its_id() {
     let mut tx = with_contract();
     delete(&mut tx, "active", "version=2.2").unwrap();
-    let author = tx.get(CONTRACT.authors, &UNIT_KEY).unwrap();
+    let author = tx.get(CONTRACT.authors.name, &UNIT_KEY).unwrap();
     assert_eq!(author, r#"{"draftId":"c","id":"active","idType":"member"}"#);
     let mut tx = commit(tx);
     assert_eq!(refused(delete(&mut tx, "active", "")), (404, "ContractNotFound"));
@@ -89,7 +89,7 @@ fn selected_document_drafts_are_deleted_atomically_with_contract() {
     let rest: Vec<_> = tx.entries("public:documents").into_iter().map(|(id, _)| id).collect();
     assert_eq!(rest, [b"note-3".as_slice()]);
     // Another document blocks the contract's deletion, so nothing is deleted.
-    for (table, id) in [("public:documents", "annex"), (MEMBER_DOCUMENT.accepted, "note-1")] {
+    for (table, id) in [("public:documents", "annex"), (MEMBER_DOCUMENT.accepted.name, "note-1")] {
         let mut tx = with_contract();
         documents(&mut tx);
         tx.put(table, id, r#"{"contractId":"c","data":1}"#);
@@ -103,7 +103,7 @@ fn selected_document_drafts_are_deleted_atomically_with_contract() {
 fn deleting_document_draft_requires_write_access() {
     let request = || input("documentId", "d", "", b"");
     let mut tx = with_contract();
-    for table in [MEMBER_DOCUMENT.drafts, USER_DOCUMENT.drafts] {
+    for table in [MEMBER_DOCUMENT.drafts.name, USER_DOCUMENT.drafts.name] {
         tx.put(table, "d", r#"{"contractId":"c","data":1}"#);
     }
     let mut tx = commit(tx);
@@ -111,9 +111,9 @@ fn deleting_document_draft_requires_write_access() {
     delete_member_document(&mut tx, &member("active"), &request()).unwrap();
     delete_user_document(&mut tx, &user("u"), &request()).unwrap();
     let mut tx = commit(tx);
-    assert!(!tx.has(MEMBER_DOCUMENT.drafts, b"d") && !tx.has(USER_DOCUMENT.drafts, b"d"));
+    assert!(!tx.has(MEMBER_DOCUMENT.drafts.name, b"d") && !tx.has(USER_DOCUMENT.drafts.name, b"d"));
     assert_eq!(refused(delete_user_document(&mut tx, &user("u"), &request())), (404, "UserDocumentNotFound"));
-    tx.put(MEMBER_DOCUMENT.accepted, "d", r#"{"contractId":"c","data":1}"#);
+    tx.put(MEMBER_DOCUMENT.accepted.name, "d", r#"{"contractId":"c","data":1}"#);
     assert_eq!(
         refused(delete_member_document(&mut tx, &member("active"), &request())),
         (405, "DocumentAlreadyAccepted")

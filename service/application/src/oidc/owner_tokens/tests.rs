@@ -8,7 +8,7 @@ use crate::{
     oidc::tests::{decode_token, generate, request_token, token_query, with_issuer_enabled},
     records::RELEASES,
     secrets::grants::require_plain_secret,
-    testing::{CleanRoom, NOW, body, commit, container, machine, member, refused, run_attested_at},
+    testing::{CleanRoom, NOW, body, commit, container, machine, member, refused, run_attested_at, stored_record},
 };
 
 const KEY_FILE: &str = "AGE-SECRET-KEY-1TEST\n";
@@ -26,7 +26,7 @@ fn service() -> Tx {
 }
 
 fn store(tx: &mut Tx, id: &str, value: &str) {
-    tx.put(&secrets::table("c"), id.to_owned(), json!({ "value": value }).to_string());
+    tx.put(&secrets::table("c").name, id.to_owned(), json!({ "value": value }).to_string());
 }
 
 fn input(room: &CleanRoom, contract: &str, id: &str, query: &str) -> Input {
@@ -53,7 +53,7 @@ fn claims(token: &Value) -> Value {
 }
 
 fn last_record(tx: &mut Tx) -> Option<Value> {
-    records::get(tx, RELEASES, b"c").unwrap()
+    stored_record(tx, RELEASES, b"c").unwrap()
 }
 
 fn received(grant: &Value) -> String {
@@ -147,7 +147,7 @@ fn the_subject_survives_a_new_contract_version() {
 #[test]
 fn d78_unreadable_grant_is_not_hidden_from_its_owner() {
     let mut tx = service();
-    tx.put(&secrets::table("c"), "ada_both", "{");
+    tx.put(&secrets::table("c").name, "ada_both", "{");
     assert_eq!(own_grants(&mut tx, "c", "ada").unwrap_err().status, 500);
 }
 
@@ -237,6 +237,6 @@ fn no_token_is_renewed_after_the_contract_ends_or_the_grant_is_deleted() {
     let mut ended = tx.clone();
     ended.put(CONTRACT_TERMS, "c", r#"{"terms":{"validUntil":"2001-01-01T00:00:00Z"}}"#);
     assert_eq!(refused(access(&mut ended, "ada_both", &renew)), (403, "ContractEnded"));
-    tx.remove(&secrets::table("c"), "ada_both");
+    tx.remove(&secrets::table("c").name, "ada_both");
     assert_eq!(refused(access(&mut tx, "ada_both", &renew)), (404, "SecretNotFound"));
 }

@@ -1,7 +1,8 @@
 //! Auditing of group records. Evidence is private, so an audit compares the recorded digests of the members' software.
 
-use handler::Result;
+use handler::{Result, Table};
 use kv::{Tx, WriteSet};
+use serde_json::Value;
 
 use crate::{
     attested::{policy_difference, release},
@@ -9,7 +10,7 @@ use crate::{
     option_status::require_consent,
     question_record::QuestionState,
     questions::{check_allowed, check_job_terms, require_open, require_run, seating},
-    records::{self, RELEASES, RecordedRelease},
+    records::{RELEASES, RecordedRelease},
     runtime_options::require_document_consent,
     terms,
 };
@@ -25,7 +26,7 @@ pub fn group_inconsistency(tx: &mut Tx, contract: &str, writes: &WriteSet) -> Op
 
 fn replay(tx: &mut Tx, contract: &str, writes: &WriteSet) -> Result<Option<String>> {
     if let Some(record) = writes.get(RELEASES, contract.as_bytes()).flatten() {
-        return release::inconsistency(tx, contract, &records::parse(RELEASES, record)?);
+        return release::inconsistency(tx, contract, &Table::<Value>::new(RELEASES).parse(record)?);
     }
     let mut groups = writes.map(&groups_table(contract)).into_iter().flatten();
     let Some((id, _)) = groups.find(|(_, group)| group.is_some()) else {

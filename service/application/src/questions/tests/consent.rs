@@ -18,7 +18,7 @@ impl World {
             "contractId": "c", "data": {"table": {"data": format!("owner/{name}")}},
             "approvers": [{"approverId": owner, "approverIdType": "member"}],
         });
-        self.tx.put(USER_DOCUMENT.accepted, format!("c.{name}"), record.to_string());
+        self.tx.put(USER_DOCUMENT.accepted.name, format!("c.{name}"), record.to_string());
         self.set_granted(owner, name, true);
     }
 
@@ -28,7 +28,7 @@ impl World {
         let params = [("contractId", "c"), ("documentId", item), ("secretName", item), ("option", "execution")];
         let request = Input { params: params.map(|(name, value)| (name, value.to_owned())).into(), ..Input::default() };
         let (tx, caller) = (&mut self.tx, member(owner));
-        match (tx.has(USER_DOCUMENT.accepted, item.as_bytes()), is_granted) {
+        match (tx.has(USER_DOCUMENT.accepted.name, item.as_bytes()), is_granted) {
             (true, true) => enable_document(tx, &caller, &request).map(drop),
             (true, false) => disable_document(tx, &caller, &request).map(drop),
             (false, true) => secrets::store(tx, &request, &format!("{owner}_{item}"), &json!({"value": "key"})),

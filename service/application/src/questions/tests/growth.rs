@@ -82,7 +82,7 @@ impl World {
         let step = audit::QuestionStep {
             contract: "c",
             id: "new",
-            written: asking.writes().get(&table("c"), b"new").flatten().map(|record| &record[..]),
+            written: asking.writes().get(&table("c").name, b"new").flatten().map(|record| &record[..]),
             charge: None,
             has_result: false,
             has_lease: false,

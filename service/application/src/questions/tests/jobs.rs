@@ -18,6 +18,7 @@ use crate::{
     documents::put_user_document,
     records::{ACCEPTED_CONTRACTS, CONTRACTS, MEMBERS_INFO},
     terms::{CONFIRMATIONS, RECOVERIES},
+    testing::stored_record,
     user_proposals::{self, PROPOSALS_INFO, put_proposal, reconsider, submit_ballot},
 };
 
@@ -105,7 +106,7 @@ impl World {
     }
 
     fn record(&mut self, table: &str, key: &str) -> Value {
-        records::get(&mut self.tx, table, key.as_bytes()).unwrap().unwrap()
+        stored_record(&mut self.tx, table, key.as_bytes()).unwrap().unwrap()
     }
 
     fn change_record(&mut self, table: &str, key: &str, change: impl FnOnce(&mut Value)) {
@@ -151,8 +152,8 @@ impl World {
 
     /// Proposes the stored draft of the job as the proposal `p`.
     fn propose_stored(&mut self, approvers: &Value) -> Result {
-        let mut document = self.record(USER_DOCUMENT.drafts, JOB);
-        document["version"] = records::version(&mut self.tx, USER_DOCUMENT.drafts, JOB).into();
+        let mut document = self.record(USER_DOCUMENT.drafts.name, JOB);
+        document["version"] = records::version(&mut self.tx, &USER_DOCUMENT.drafts, JOB).into();
         let args = json!({"documentId": JOB, "document": document});
         let action = json!({"name": "set_user_document", "approvers": approvers, "args": args});
         let request = input("proposalId", "p", "", action.to_string().as_bytes());
@@ -174,7 +175,7 @@ impl World {
     }
 
     fn job_digest(&mut self) -> String {
-        analyses::digest_of(&self.record(USER_DOCUMENT.drafts, JOB)["data"])
+        analyses::digest_of(&self.record(USER_DOCUMENT.drafts.name, JOB)["data"])
     }
 
     /// Approves the proposal `p`, and returns its new state.
@@ -324,7 +325,7 @@ fn d59_job_needs_a_signed_approval_from_every_owner() {
     world.tx.remove(MEMBERS_INFO, world.ada.id.clone());
     reconsider(&mut world.tx).unwrap();
     assert_eq!(world.record(PROPOSALS_INFO, "p")["state"], "Withdrawn");
-    assert!(!world.tx.has(USER_DOCUMENT.accepted, JOB.as_bytes()));
+    assert!(!world.tx.has(USER_DOCUMENT.accepted.name, JOB.as_bytes()));
 }
 
 #[test]
@@ -332,7 +333,7 @@ fn run_does_not_trust_a_job_that_was_stored_without_checks() {
     let mut world = World::with_job(|_| ());
     let birch = world.birch.id.clone();
     world.request_run("waiting").unwrap();
-    let genuine = world.record(USER_DOCUMENT.accepted, JOB);
+    let genuine = world.record(USER_DOCUMENT.accepted.name, JOB);
     for (pointer, value, code) in [
         ("/signedBy", json!([birch]), "OwnerNotAsked"),
         ("/finalVotes/0/ballot", json!("rejected"), "OwnerNotAsked"),
@@ -340,7 +341,7 @@ fn run_does_not_trust_a_job_that_was_stored_without_checks() {
         ("/data/analysis/job/results/needs", json!(1), "NotAnAnalysis"),
         ("/data/analysis/job", Value::Null, "NotAnAnalysis"),
     ] {
-        world.change_record(USER_DOCUMENT.accepted, JOB, |record| {
+        world.change_record(USER_DOCUMENT.accepted.name, JOB, |record| {
             *record = genuine.clone();
             *record.pointer_mut(pointer).unwrap() = value;
         });
@@ -418,7 +419,7 @@ fn job_runs_only_on_request_and_waits_seven_days_for_a_runner() {
     for copy in 1..MAX_OPEN {
         waiting.write(&mut world.tx, "c", &format!("r{copy}"));
     }
-    world.change_record(USER_DOCUMENT.accepted, "counts", |record| {
+    world.change_record(USER_DOCUMENT.accepted.name, "counts", |record| {
         record["approvers"].as_array_mut().unwrap().push(approver(ANALYST));
         let vote = json!({"approverId": ANALYST, "ballot": "accepted"});
         record["finalVotes"].as_array_mut().unwrap().push(vote);
@@ -479,7 +480,7 @@ fn withdrawal_from_a_job_or_an_input_blocks_every_step() {
     world.add_table("visits", &birch);
     world.set_granted(&birch, "c.visits", false);
     world.add_table("invoices", &birch);
-    world.change_record(USER_DOCUMENT.accepted, "c.invoices", |record| {
+    world.change_record(USER_DOCUMENT.accepted.name, "c.invoices", |record| {
         record["data"]["table"]["data"] = "birch/claims".into();
     });
     // Only the input's owner can describe the input.

@@ -10,6 +10,7 @@ use crate::{
     records::ACCEPTED_CONTRACTS,
     results::{has_content_in_memory, move_content_to_ledger},
     runtime_options::disable_document,
+    testing::stored_record,
 };
 
 impl World {
@@ -45,7 +46,7 @@ impl World {
         let approval = world.decision("approved", "approve");
         world.as_reviewer(results::approve, "approved", &approval).unwrap();
 
-        let mut record = records::get(&mut world.tx, CONTRACT_TERMS, b"c").unwrap().unwrap();
+        let mut record = stored_record(&mut world.tx, CONTRACT_TERMS, b"c").unwrap().unwrap();
         let mut next = record.clone();
         next["terms"]["replaces"] = json!("c");
         change(&world, &mut next["terms"]);
@@ -116,7 +117,7 @@ fn withdrawal_under_the_replacement_blocks_earlier_answers() {
         "contractId": "next", "data": {"table": {"data": "owner/patients"}},
         "approvers": [{"approverId": birch, "approverIdType": "member"}],
     });
-    world.tx.put(USER_DOCUMENT.accepted, "next.patients", table.to_string());
+    world.tx.put(USER_DOCUMENT.accepted.name, "next.patients", table.to_string());
     let params = [("contractId", "next"), ("documentId", "next.patients"), ("option", "execution")];
     let pause = Input { params: params.map(|(name, value)| (name, value.to_owned())).into(), ..Input::default() };
     disable_document(&mut world.tx, &member(&birch), &pause).unwrap();
@@ -135,7 +136,7 @@ fn earlier_answers_end_if_a_party_could_no_longer_withdraw() {
 #[test]
 fn replacement_does_not_postpone_the_expiry_of_earlier_answers() {
     let mut world = World::replaced(|_, _| ());
-    let mut record = records::get(&mut world.tx, CONTRACT_TERMS, b"c").unwrap().unwrap();
+    let mut record = stored_record(&mut world.tx, CONTRACT_TERMS, b"c").unwrap().unwrap();
     record["terms"]["validUntil"] = json!("2020-01-01T00:00:00Z");
     world.tx.put(CONTRACT_TERMS, "c", record.to_string());
     assert_eq!(refused(world.open_as_recipient("approved")), (403, "ContractEnded"));

@@ -3,7 +3,7 @@
 use protocol::tables::FORMAT;
 
 use super::*;
-use crate::{contracts::put_contract, documents::put_user_document, records::CONSTITUTION};
+use crate::{contracts::put_contract, documents::put_user_document, records::CONSTITUTION, testing::stored_record};
 
 const MISMATCH: &str = "BudgetUnitMismatch";
 
@@ -21,7 +21,7 @@ impl World {
     }
 
     fn change_terms(&mut self, change: impl FnOnce(&mut Value)) {
-        let mut record = records::get(&mut self.tx, CONTRACT_TERMS, b"c").unwrap().unwrap();
+        let mut record = stored_record(&mut self.tx, CONTRACT_TERMS, b"c").unwrap().unwrap();
         change(&mut record["terms"]);
         self.tx.put(CONTRACT_TERMS, "c", record.to_string());
         self.tx = commit(self.tx.clone());

@@ -1,7 +1,7 @@
 use ledger::shares::{Share, combine};
 
 use super::*;
-use crate::testing::{refused, user};
+use crate::testing::{refused, stored_record, user};
 
 #[test]
 fn decisions_must_be_signed_for_this_result() {
@@ -88,7 +88,7 @@ fn stored_state_cannot_recover_key_before_last_approval() {
     let mut world = World::new();
     let key = world.announce();
     world.approve(|world| &world.hospital).unwrap();
-    let stored = records::get(&mut world.tx, "results-c", b"r1").unwrap().unwrap();
+    let stored = stored_record(&mut world.tx, "results-c", b"r1").unwrap().unwrap();
     let wrapped = STANDARD.decode(stored["key"]["wrapped"].as_str().unwrap()).unwrap();
     let submitted = stored["key"]["submitted"].as_object().unwrap();
     let share = |share: &Value| Share::from_bytes(&STANDARD.decode(share.as_str().unwrap()).unwrap()).unwrap();
@@ -98,7 +98,7 @@ fn stored_state_cannot_recover_key_before_last_approval() {
     let text = stored.to_string();
     assert!(!text.contains(&STANDARD.encode(&key)) && !text.contains(&hex::encode(&key)));
     world.approve(|world| &world.owner).unwrap();
-    let stored = records::get(&mut world.tx, "results-c", b"r1").unwrap().unwrap();
+    let stored = stored_record(&mut world.tx, "results-c", b"r1").unwrap().unwrap();
     let shares: Vec<Share> = stored["key"]["submitted"].as_object().unwrap().values().map(share).collect();
     assert_eq!(combine(&shares).unwrap().unwrap(&wrapped).unwrap().as_bytes()[..], key);
 }

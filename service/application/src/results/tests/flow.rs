@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     records::{RESULT_STEPS, RESULTS},
     results::{audit, list_results},
-    testing::{refused, user},
+    testing::{refused, stored_record, user},
 };
 
 #[test]
@@ -50,7 +50,7 @@ fn rejection_is_final_and_deletes_key() {
     world.approve(|world| &world.hospital).unwrap();
     assert_eq!(world.reject(|world| &world.owner).unwrap(), "Rejected");
     assert_eq!(refused(world.open(&user("u1"), None)), (403, "ResultNotApproved"));
-    let stored = records::get(&mut world.tx, "results-c", b"r1").unwrap().unwrap();
+    let stored = stored_record(&mut world.tx, "results-c", b"r1").unwrap().unwrap();
     assert_eq!((stored.get("key"), &stored["reasons"][&world.owner.id]), (None, &json!("names patients")));
     let shown = world.show(&member(&world.hospital.id.clone()));
     assert_eq!((&shown["rejectedBy"], &shown["reasons"]), (&json!(world.owner.id), &stored["reasons"]));
@@ -116,7 +116,7 @@ fn every_step_has_receipt_and_passes_audit() {
     let mut audited = |world: &mut World, run: &mut dyn FnMut(&mut World)| {
         let before = world.tx.base().clone();
         run(world);
-        let step = records::get(&mut world.tx, RESULT_STEPS, b"c").unwrap().unwrap();
+        let step = stored_record(&mut world.tx, RESULT_STEPS, b"c").unwrap().unwrap();
         let table = format!("{RESULTS}c");
         let written = world.tx.base().get(&table, b"r1").filter(|now| before.get(&table, b"r1") != Some(*now));
         let fault =
@@ -155,7 +155,7 @@ fn audit_reports_forged_approval() {
     let by = json!({"id": world.owner.id, "idType": "member"});
     let step = json!({
         "resultId": "r1", "step": "approved", "by": by, "state": "Pending", "commitment": world.commitment(),
-        "time": records::get(&mut world.tx, RESULT_STEPS, b"c").unwrap().unwrap()["time"],
+        "time": stored_record(&mut world.tx, RESULT_STEPS, b"c").unwrap().unwrap()["time"],
     });
     let fault = |world: &mut World, record: &Value| {
         audit::inconsistency(&mut world.tx, "c", &step, Some(record.to_string().as_bytes())).unwrap().unwrap()

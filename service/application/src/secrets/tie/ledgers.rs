@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use super::TiedRelease;
 use crate::{
     attested::{delegation, matching::DelegateName},
-    records::{self, PROPOSALS_INFO, ProposalRecord},
+    records::{PROPOSAL_STATES, PROPOSALS_INFO, ProposalRecord},
     secrets::grants::owner_of,
     software::{self, LEDGERS},
 };
@@ -54,7 +54,7 @@ fn has_voted_in(tx: &Tx, member: &str, transaction: TxId) -> Result<bool> {
     let mut votes = Vec::new();
     for (_, stored) in tx.base().iter(PROPOSALS_INFO) {
         if stored.written.seqno == transaction.seqno {
-            let info = records::parse(PROPOSALS_INFO, &stored.value)?;
+            let info = PROPOSAL_STATES.parse(&stored.value)?;
             let info = ProposalRecord::new(&info);
             if info.is_accepted() {
                 votes.push(info.final_votes.and_then(|votes| votes.get(member)?.as_bool()));

@@ -24,7 +24,7 @@ use protocol::{
 use serde_json::{Map, Value, json};
 
 use super::unrecorded;
-use crate::records::{self, PROPOSALS};
+use crate::records::PROPOSAL_BODIES;
 
 type Claims = Map<String, Value>;
 
@@ -53,9 +53,9 @@ pub(super) fn discard(
         let [change, scheduled @ ..] = recorded.vote.claims.as_slice() else {
             continue;
         };
-        let proposal = records::get(tx, PROPOSALS, &recorded.proposal)?;
+        let proposal = PROPOSAL_BODIES.get(tx, &recorded.proposal)?;
         let (proposal, proposed) = proposal
-            .zip(tx.written(PROPOSALS, &recorded.proposal))
+            .zip(PROPOSAL_BODIES.written(tx, &recorded.proposal))
             .ok_or_else(|| ApiError::internal("the proposal of a policy change is missing"))?;
         let edit = PolicyEdit::new(contract, actions_in(&proposal));
         let counted = votes.iter_mut().find(|vote| vote.proposal == recorded.proposal);

@@ -15,12 +15,13 @@ use crate::{
     delegates::put_delegate,
     deposits,
     oidc::access_grant,
+    records,
     secrets::get_secret,
     software::LEDGERS,
     testing::{
         CleanRoom, NOW, container,
         deposits::{DepositWorld, request},
-        machine, refused, run_attested, run_attested_at, user,
+        machine, refused, run_attested, run_attested_at, stored_record, user,
     },
 };
 
@@ -77,7 +78,7 @@ fn add_host(world: &mut DepositWorld, voter: &str, contract: &str, host: &str) {
     let args = json!({ "contractId": contract, "type": "add", "claims": { HOST_DATA: host } });
     decide(world, voter, ("set_clean_room_policy", args), |tx| {
         let table = policy_table(contract);
-        let mut hosts = records::get(tx, &table, HOST_DATA.as_bytes()).unwrap().unwrap_or(json!([]));
+        let mut hosts = stored_record(tx, &table, HOST_DATA.as_bytes()).unwrap().unwrap_or(json!([]));
         hosts.as_array_mut().unwrap().push(host.into());
         tx.put(&table, HOST_DATA, hosts.to_string());
     });

@@ -8,7 +8,7 @@ use protocol::{
     tables::FORMAT,
 };
 
-use crate::records::{self, PROPOSALS, PROPOSALS_INFO, ProposalRecord};
+use crate::records::{PROPOSAL_STATES, PROPOSALS, PROPOSALS_INFO, ProposalRecord};
 
 /// Returns the accepted changes of a contract's policy that precede all its `recorded` votes, oldest first, each with the
 /// sequence number at which it passed.
@@ -28,7 +28,7 @@ pub(super) fn edits(tx: &mut Tx, contract: &str, recorded: &[RecordedVote]) -> R
         let passed = info.written.seqno;
         if passed <= upgraded
             && passed < first.seqno
-            && ProposalRecord::new(&records::parse(PROPOSALS_INFO, &info.value)?).is_accepted()
+            && ProposalRecord::new(&PROPOSAL_STATES.parse(&info.value)?).is_accepted()
             && let Some(proposal) = tx.base().get(PROPOSALS, id)
         {
             // A constitution can accept a proposal of any form.

@@ -8,10 +8,11 @@ use crate::{
     attested::release::inconsistency,
     oidc::access_grant,
     option_status::{EXECUTION, consent_status},
+    records::{self, MEMBERS_INFO},
     runtime_options::{disable_contract, disable_document, enable_contract, require_document_consent},
     secrets::{get_secret, put_secret},
     terms::CONTRACT_TERMS,
-    testing::{NOW, commit, container, input, member, run_attested, with_policy},
+    testing::{NOW, commit, container, input, member, run_attested, stored_record, with_policy},
 };
 
 const VOTER: &str = r#"{"status":"Active"}"#;
@@ -307,7 +308,7 @@ fn audit_reports_release_of_removed_owners_secret() {
     let mut releasing = service.0.clone();
     run_attested(&mut releasing, |tx, context| get_secret(tx, &handler::Caller::anonymous(), &request, context))
         .unwrap();
-    let record = records::get(&mut releasing, records::RELEASES, b"c").unwrap().unwrap();
+    let record = stored_record(&mut releasing, records::RELEASES, b"c").unwrap().unwrap();
     assert_eq!(inconsistency(&mut service.0.clone(), "c", &record).unwrap(), None);
     service.set_member("birch", None);
     let found = inconsistency(&mut service.0, "c", &record).unwrap().unwrap();

@@ -8,6 +8,7 @@ use crypto::{
 use protocol::{DocumentBallot, tables::FORMAT};
 
 use super::*;
+use crate::testing::stored_record;
 
 /// The proposal `p`, whose approvers are the member `active`, which holds `key`, and a user with the same ID.
 struct World {
@@ -47,7 +48,7 @@ impl World {
     }
 
     fn record(&mut self, table: &str, key: &str) -> Value {
-        records::get(&mut self.tx, table, key.as_bytes()).unwrap().unwrap()
+        stored_record(&mut self.tx, table, key.as_bytes()).unwrap().unwrap()
     }
 
     fn before(&self) -> Tx {
@@ -108,7 +109,7 @@ fn d59_audit_detects_forged_ballots_and_documents() {
     assert_eq!(found.unwrap(), "a previous ballot was changed or removed");
     vote(&mut world.tx, &user("active"), "accepted").unwrap();
     let info = world.record(PROPOSALS_INFO, "p");
-    let accepted = world.record(USER_DOCUMENT.accepted, "u");
+    let accepted = world.record(USER_DOCUMENT.accepted.name, "u");
     let check = |id: &str, record: &Value, info: Option<&Value>| {
         audit::acceptance_inconsistency(&mut world.before(), id, record, info).unwrap()
     };

@@ -79,7 +79,7 @@ fn created_at_has_at_most_ten_digits() {
 fn only_recent_proposals_are_remembered() {
     let mut tx = tx_with_requests(&[1, 2, 3, 4], 2);
     let dates = |tx: &mut Tx, table| -> Vec<String> {
-        tx.entries(table).iter().map(|(key, _)| stored::lossy(key)[..10].into()).collect()
+        tx.entries(table).iter().map(|(key, _)| kv::lossy(key)[..10].into()).collect()
     };
     assert_eq!(dates(&mut tx, COSE_RECENT_PROPOSALS), ["0000000003", "0000000004"]);
     assert_eq!(dates(&mut tx, RECENT_PROPOSERS), ["0000000003", "0000000004"]);

@@ -11,7 +11,7 @@ use crypto::{PeerPublicKey, Scheme};
 use governance::jwt::{AUDIENCES, Issuer, KeyRecord, is_entra, is_published_by, key_records, subject_with_ids};
 use handler::{Caller, Token, from_unique_json};
 use http::{HeaderMap, header};
-use kv::State;
+use kv::{State, lossy};
 use ledger::tables;
 use protocol::JsonFields;
 use serde_json::{Map, Value};
@@ -156,7 +156,7 @@ pub(crate) fn issuers_of_new_key(headers: &HeaderMap, state: &State, now: i64) -
     }
     let refreshed = state.iter(tables::JWT_ISSUERS).filter_map(|(name, stored)| {
         let issuer: Issuer = serde_json::from_slice(&stored.value).ok()?;
-        issuer.auto_refresh.then(|| String::from_utf8_lossy(name).into_owned())
+        issuer.auto_refresh.then(|| lossy(name))
     });
     let mut refreshed: Vec<String> = refreshed.collect();
     refreshed.retain(|issuer| known.iter().all(|key| key.issuer != *issuer));

@@ -74,11 +74,11 @@ fn sign_witnesses(context: &NodeContext, with_names: bool) -> HandlerResult<Witn
 fn active_members(tx: &mut Tx, with_names: bool) -> Result<Vec<Value>, ApiError> {
     let mut active = Vec::new();
     for (id, info) in members::all(tx)?.into_iter().filter(|(_, info)| info.status == Status::Active) {
-        let certificate = tx.get(tables::MEMBERS_CERTS, id.as_bytes()).unwrap_or_default();
+        let certificate = tx.text(tables::MEMBERS_CERTS, &id).unwrap_or_default();
         let has = |flag: &str| info.member_data.get(flag).is_some_and(protocol::is_truthy);
         let mut member = Map::new();
         member.insert("id".into(), id.into());
-        member.insert("certificate".into(), String::from_utf8_lossy(&certificate).into());
+        member.insert("certificate".into(), certificate.into());
         member.insert("isOperator".into(), has("isOperator").into());
         member.insert("isCounted".into(), info.is_counted().into());
         member.extend(info.name().filter(|_| with_names).map(|name| ("name".to_owned(), name.into())));

@@ -8,7 +8,7 @@ use base64::prelude::*;
 use crypto::cose::Sign1;
 use governance::{proposals, running_time};
 use handler::{Body, Output, Result};
-use kv::{ReadSet, State, Tx, Versioned};
+use kv::{ReadSet, State, Tx, Versioned, lossy};
 use ledger::tables;
 use protocol::JsonFields;
 use serde_json::Value;
@@ -89,7 +89,7 @@ fn triggering_request(state: &State, seqno: u64) -> Option<(String, i64)> {
         _ => acknowledged.or(decided),
     }?;
     let message = Sign1::from_bytes(&BASE64_STANDARD.decode(message(record)?).ok()?).ok()?;
-    Some((String::from_utf8_lossy(member).into_owned(), message.int_header("ccf.gov.msg.created_at")?))
+    Some((lossy(member), message.int_header("ccf.gov.msg.created_at")?))
 }
 
 /// Extracts the base64-encoded signed request from a `cose_history` or `members.acks` record.

@@ -219,7 +219,7 @@ fn d67_client_that_shows_no_spark_warning_can_only_reject() {
 #[test]
 fn d67_spark_job_that_an_older_version_stored_never_runs() {
     let mut world = World::with_spark_runs(2);
-    world.change_record(USER_DOCUMENT.accepted, JOB, |job| {
+    world.change_record(USER_DOCUMENT.accepted.name, JOB, |job| {
         job.as_object_mut().unwrap().shift_remove(crate::jobs::PROJECT_MARK);
     });
     assert_eq!(refused(world.request_run("t")), (403, "NotAnAnalysis"));

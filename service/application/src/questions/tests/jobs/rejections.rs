@@ -38,7 +38,7 @@ fn author_learns_who_rejected_a_job_and_why() {
     let mut revised = world.write_draft(&member(ANALYST), "c.train.job-2", &world.job_draft()).unwrap();
     assert!(!is_in_inbox(&mut revised, ANALYST, 1));
     assert_eq!(shown_rejection(&mut revised), shown);
-    world.change_record(USER_DOCUMENT.drafts, JOB, |draft| draft["data"]["analysis"]["text"] = "pass".into());
+    world.change_record(USER_DOCUMENT.drafts.name, JOB, |draft| draft["data"]["analysis"]["text"] = "pass".into());
     assert_eq!(shown_rejection(&mut world.tx), Value::Null);
 }
 

@@ -4,6 +4,7 @@ use attestation::claims::{LAUNCH_MEASUREMENT, NO_HOST_DATA};
 use protocol::consent::change_policy;
 
 use super::*;
+use crate::records;
 
 const DEBUG: &str = "x-ms-sevsnpvm-is-debuggable";
 const DATE: &str = "2100-01-01T00:00:00Z";
