@@ -5,7 +5,7 @@ use std::{
 };
 
 use client::{AccessWithdrawal, Identity, InboxItem, News, NewsReader, Profiles};
-use supervisor::Mutex;
+use locks::Mutex;
 use tokio::{sync::Notify, task::spawn_blocking};
 
 use crate::{

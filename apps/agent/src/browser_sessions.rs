@@ -16,8 +16,8 @@ use axum::{
     response::{Html, IntoResponse as _},
 };
 use crypto::{Digest, Zeroizing, random_bytes, sha256};
+use locks::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use supervisor::Mutex;
 
 /// Path of one-time login links. A browser that arrives from another site, and therefore without its `SameSite=Strict`
 /// cookie, is also redirected through this path so that it sends the cookie.

@@ -11,7 +11,7 @@
 use std::time::{Duration, Instant};
 
 use client::{InboxItem, InboxKind, Service};
-use supervisor::Mutex;
+use locks::Mutex;
 
 use crate::caller::Member;
 

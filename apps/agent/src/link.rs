@@ -7,8 +7,8 @@ use client::{
     ServiceSource, Token, pin::Pin, trust_on_first_use,
 };
 use http::Method;
+use locks::Mutex;
 use serde_json::Value;
-use supervisor::Mutex;
 
 use crate::{discovery::Discovery, reply::Failure};
 

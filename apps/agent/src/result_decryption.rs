@@ -10,7 +10,7 @@ use std::{
 
 use client::Service;
 use crypto::{Zeroizing, random_bytes, streaming_aead::Decryption};
-use supervisor::Mutex;
+use locks::Mutex;
 use workflows::results::UnlockedResult;
 
 use crate::reply::Failure;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::{ClientError, PinPolicy, Service, pin::Fork};
-use supervisor::Mutex;
+use locks::Mutex;
 
 use crate::{
     caller::Member,

@@ -1,10 +1,7 @@
 //! Supplies results from the ledger that a replay cannot reproduce: scripts that exceeded a time or memory limit (D39,
 //! D41), and certificates, which contain random values.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::BTreeMap;
 
 use crate::records::{table_writes, utf8};
 
@@ -16,6 +13,7 @@ use governance::{
 };
 use handler::is_truthy;
 use ledger::{ballots, entry::Entry, tables};
+use locks::Mutex;
 use sandbox::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables};
 use serde_json::Value;
 
@@ -59,7 +57,7 @@ impl<'a> ReplayEngine<'a> {
     }
 
     pub(crate) fn into_notes(self) -> ReplayNotes {
-        let mut notes = self.notes.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let mut notes = self.notes.into_inner();
         for record in self.proposals.values() {
             for (member, ballot) in &record.ballots {
                 // Standard ballots with a constant vote are counted without being run, so add their votes here.
@@ -117,7 +115,7 @@ impl Engine for ReplayEngine<'_> {
             Some(error) => Err(error.clone()),
             None => self.engine.run(&self.caller, call, tables, budget),
         };
-        let mut notes = self.notes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut notes = self.notes.lock();
         notes.limits.extend(self.limited_ballots(call));
         notes
             .limits

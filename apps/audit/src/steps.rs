@@ -6,7 +6,7 @@ use std::{
     collections::BTreeMap,
     io::{Read, Seek},
     iter,
-    sync::{Mutex, PoisonError, mpsc},
+    sync::mpsc,
     thread,
 };
 
@@ -20,6 +20,7 @@ use ledger::{
     tables,
     verify::EntrySeen,
 };
+use locks::Mutex;
 use sandbox::Engine;
 
 use crate::{
@@ -158,7 +159,7 @@ fn map_in_parallel<T: Send, R: Send>(
     let (sender, results) = mpsc::channel();
     let work = |sender: mpsc::Sender<(usize, R)>| {
         loop {
-            let next = left.lock().unwrap_or_else(PoisonError::into_inner).next();
+            let next = left.lock().next();
             let Some((at, item)) = next else { break };
             if sender.send((at, each(item))).is_err() {
                 break;

@@ -6,11 +6,11 @@ use std::{
     io::{Read, Write as _},
     path::PathBuf,
     process::{Command, Stdio},
-    sync::{Mutex, PoisonError},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
+use locks::Mutex;
 use serde_json::Value;
 
 use crate::{
@@ -92,7 +92,7 @@ impl AnalysisDryRun {
     /// Fails if the translator is not installed, or produces no response.
     pub fn translate(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
         let translator = {
-            let mut known = self.translator.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = self.translator.lock();
             if !known.as_ref().is_some_and(SqlTranslator::is_complete) {
                 let unavailable = |why| AnalysisDryRunError::Unavailable(format!("SQL cannot be translated: {why}."));
                 *known = SqlTranslator::find().map_err(unavailable)?;
@@ -116,7 +116,7 @@ fn cached_or_find(
     known: &Mutex<Option<PythonWorkload>>,
     find: fn() -> Result<PythonWorkload, String>,
 ) -> Result<PythonWorkload, AnalysisDryRunError> {
-    let mut program = known.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut program = known.lock();
     Ok(match &*program {
         Some(answers) if answers.is_complete() => answers.clone(),
         _ => program.insert(find().map_err(AnalysisDryRunError::Unavailable)?).clone(),

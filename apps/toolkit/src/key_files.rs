@@ -8,7 +8,7 @@ use std::{
     io::Write as _,
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use cli_support::key_files::take;
@@ -17,6 +17,7 @@ use crypto::{
     Certificate, KeyFile, KeyFileError, SigningKey, Zeroizing, encrypt_private_key,
     issue::{Validity, member_certificate},
 };
+use locks::Mutex;
 use signer::{ExternalKey, KeyReference, SignerError};
 
 use crate::{
@@ -32,7 +33,7 @@ static PASSPHRASE_CACHE: Mutex<Vec<(PathBuf, Zeroizing<String>)>> = Mutex::new(V
 
 /// Prompts at the terminal for a key file's passphrase or a token's PIN, unless it is cached.
 pub fn ask_passphrase(file: &Path) -> Result<Zeroizing<String>, String> {
-    let mut typed = PASSPHRASE_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut typed = PASSPHRASE_CACHE.lock();
     if let Some((_, passphrase)) = typed.iter().find(|(path, _)| path == file) {
         return Ok(passphrase.clone());
     }
@@ -52,7 +53,7 @@ fn prompt(question: &str) -> Result<Zeroizing<String>, String> {
 pub fn new_passphrase(file: &Path) -> Result<Zeroizing<String>> {
     let needed = |why: String| usage!("{} requires a passphrase: {why}", file.display());
     let passphrase = client::passphrase_for(file).map_err(needed)?;
-    let is_typed = PASSPHRASE_CACHE.lock().unwrap_or_else(PoisonError::into_inner).iter().any(|(path, _)| path == file);
+    let is_typed = PASSPHRASE_CACHE.lock().iter().any(|(path, _)| path == file);
     if is_typed && *prompt("repeat the passphrase: ").map_err(needed)? != *passphrase {
         bail!("the passphrases do not match, so nothing was written");
     }

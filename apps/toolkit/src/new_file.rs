@@ -6,13 +6,14 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     thread,
     time::Duration,
 };
 
+use locks::Mutex;
 use process::signals::stop_requested;
 use rustix::{
     fs::{CWD, FallocateFlags, RenameFlags, fallocate, renameat_with, syncfs},
@@ -107,7 +108,7 @@ impl InterruptibleWork {
         }
         state.is_stopping.store(true, Ordering::Relaxed);
         if tokio::time::timeout(STOP_TIMEOUT, outcome).await.is_err()
-            && let Some(partial) = state.partial().take()
+            && let Some(partial) = state.partial.lock().take()
         {
             // The work did not stop in time, so remove its incomplete output here. That is either a file or a
             // directory, so try both.
@@ -130,7 +131,7 @@ impl InterruptibleWork {
         write: impl FnOnce(&mut BufWriter<&File>) -> Result<T>,
     ) -> Result<T> {
         let whole = new_partial(file, mode)?;
-        *self.partial() = Some(whole.path().to_owned());
+        *self.partial.lock() = Some(whole.path().to_owned());
         self.fill(whole, file, write)
     }
 
@@ -160,7 +161,7 @@ impl InterruptibleWork {
             .permissions(Permissions::from_mode(0o700))
             .tempdir_in(parent)
             .map_err(CliError::file(parent))?;
-        *self.partial() = Some(whole.path().to_owned());
+        *self.partial.lock() = Some(whole.path().to_owned());
         let filled = fill(whole.path())?;
         File::open(whole.path()).and_then(|opened| Ok(syncfs(opened)?)).map_err(CliError::file(folder))?;
         self.check()?;
@@ -170,10 +171,6 @@ impl InterruptibleWork {
         let _ = whole.keep();
         sync_directory(parent)?;
         Ok(filled)
-    }
-
-    fn partial(&self) -> std::sync::MutexGuard<'_, Option<PathBuf>> {
-        self.partial.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -23,8 +23,8 @@ use std::{
 use agent::Agent;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Curve, SigningKey, sha256};
+use locks::Mutex;
 use serde::{Deserialize, Serialize};
-use supervisor::Mutex;
 use web_ui::FormPermission;
 
 pub(crate) use export::{write_csv, write_lines};

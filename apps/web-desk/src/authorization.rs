@@ -9,7 +9,7 @@ use std::{pin::Pin, sync::Arc, time::Instant};
 use agent::{Failure, SigningGuard};
 use client::{ClientError, RequestFilter, TxId};
 use http::Method;
-use supervisor::Mutex;
+use locks::Mutex;
 use web_ui::{ApprovalView, FormPermission};
 
 use crate::{

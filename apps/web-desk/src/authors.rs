@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use supervisor::Mutex;
+use locks::Mutex;
 use web_ui::{AuthorLookup, AuthorNames};
 
 use crate::audit_log::{AuditEntry, AuditEvent, AuditLog, LineReader, parse_entry};

@@ -7,9 +7,9 @@ use std::{
 };
 
 use jsonwebtoken::jwk::Jwk;
+use locks::Mutex;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
-use supervisor::Mutex;
 
 use crate::{
     config::ProviderSettings,

@@ -1,10 +1,10 @@
 //! Stores the outcome of each dual approval until the requester has seen it.
 
-use std::{io, path::PathBuf, sync::MutexGuard};
+use std::{io, path::PathBuf};
 
+use locks::Mutex;
 use serde::{Deserialize, Serialize};
 use strict_input::text::Access;
-use supervisor::Mutex;
 
 use crate::{
     Result,
@@ -101,12 +101,8 @@ impl OutcomeStore {
         Ok(Self { file, unread })
     }
 
-    fn unread(&self) -> MutexGuard<'_, Vec<ApprovalOutcome>> {
-        self.unread.lock()
-    }
-
     pub(crate) fn add(&self, outcome: ApprovalOutcome) {
-        let mut unread = self.unread();
+        let mut unread = self.unread.lock();
         let oldest = client::now() - MAX_AGE;
         unread.retain(|stored| stored.at > oldest);
         let more = (unread.len() + 1).saturating_sub(MAX_OUTCOMES);
@@ -117,20 +113,20 @@ impl OutcomeStore {
 
     /// Returns the unread outcomes of requests made by the session's user.
     pub(crate) fn unread_for(&self, session: &Session) -> Vec<ApprovalOutcome> {
-        let unread = self.unread();
+        let unread = self.unread.lock();
         let own = unread.iter().filter(|outcome| session.belongs_to(&outcome.asked_by, &outcome.account));
         own.cloned().collect()
     }
 
     /// Returns the unread outcomes of requests that ended without a signature.
     pub(crate) fn unsigned(&self) -> Vec<ApprovalOutcome> {
-        let unread = self.unread();
+        let unread = self.unread.lock();
         unread.iter().filter(|outcome| !outcome.is_signed()).cloned().collect()
     }
 
     /// Returns the outcome of a request, and marks it as read if the session belongs to the requester.
     pub(crate) fn read(&self, id: &str, session: &Session) -> Option<ApprovalOutcome> {
-        let mut unread = self.unread();
+        let mut unread = self.unread.lock();
         let place = unread.iter().position(|stored| stored.id == id)?;
         let outcome = unread.get(place).cloned()?;
         if session.belongs_to(&outcome.asked_by, &outcome.account) {

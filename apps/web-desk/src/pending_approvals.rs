@@ -11,9 +11,9 @@ use std::{
 };
 
 use crypto::{random_bytes, sha256};
+use locks::Mutex;
 use serde::{Deserialize, Serialize};
 use strict_input::text::Access;
-use supervisor::Mutex;
 use web_ui::FormPermission;
 
 use crate::{
@@ -178,7 +178,7 @@ pub(crate) struct ApprovalClaim<'a> {
 
 impl Drop for ApprovalClaim<'_> {
     fn drop(&mut self) {
-        self.requests.state().busy.remove(&self.one.id);
+        self.requests.state.lock().busy.remove(&self.one.id);
     }
 }
 
@@ -211,16 +211,12 @@ impl ApprovalRequestStore {
         let count = unnoted.map(|approval| approval.registration.clone_from(&registration)).count();
         let requests = Self { file, registration, state: Mutex::default() };
         if count > 0 {
-            let changed = requests.replace_all(&mut requests.state(), waiting);
+            let changed = requests.replace_all(&mut requests.state.lock(), waiting);
             changed.map_err(|why| DeskError::file(&requests.file, why))?;
         } else {
-            requests.state().waiting = waiting;
+            requests.state.lock().waiting = waiting;
         }
         Ok(requests)
-    }
-
-    fn state(&self) -> MutexGuard<'_, ApprovalStoreState> {
-        self.state.lock()
     }
 
     /// Replaces the list, on disk first and then in memory. Fails if the file would be too large to load at the next
@@ -256,7 +252,7 @@ impl ApprovalRequestStore {
                     .into(),
             );
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.waiting.len() >= MAX_PENDING {
             return Err(format!(
                 "{MAX_PENDING} requests are already waiting for a second person. Confirm or decline some of them \
@@ -286,18 +282,18 @@ impl ApprovalRequestStore {
 
     /// Returns all pending approvals, oldest first.
     pub(crate) fn all(&self) -> Vec<ApprovalRequest> {
-        self.state().waiting.clone()
+        self.state.lock().waiting.clone()
     }
 
     /// Applies a function to each pending approval, oldest first.
     pub(crate) fn map_all<T>(&self, of: impl Fn(&ApprovalRequest) -> T) -> Vec<T> {
-        self.state().waiting.iter().map(of).collect()
+        self.state.lock().waiting.iter().map(of).collect()
     }
 
     /// Returns up to `most` of the oldest pending approvals, so that the caller can check whether the content to be
     /// signed has changed. Returns none if the last such check was less than `pause` ago.
     pub(crate) fn due_for_check(&self, pause: Duration, most: usize) -> Vec<ApprovalRequest> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.waiting.is_empty() || state.checked.is_some_and(|at| at.elapsed() < pause) {
             return Vec::new();
         }
@@ -306,7 +302,7 @@ impl ApprovalRequestStore {
     }
 
     pub(crate) fn get(&self, id: &str) -> Option<ApprovalRequest> {
-        self.state().waiting.iter().find(|approval| approval.id == id).cloned()
+        self.state.lock().waiting.iter().find(|approval| approval.id == id).cloned()
     }
 
     /// Finds a pending approval for the same decision on the same content. The stated reasons may differ.
@@ -318,13 +314,13 @@ impl ApprovalRequestStore {
                 && has_same("seen")
                 && has_same("actions")
         };
-        self.state().waiting.iter().find(is_same).cloned()
+        self.state.lock().waiting.iter().find(is_same).cloned()
     }
 
     /// Claims a pending approval, unless another user is already handling it. The approval remains on disk until
     /// [`Self::remove_where`] removes it.
     pub(crate) fn claim(&self, id: &str) -> Option<ApprovalClaim<'_>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let one = state.waiting.iter().find(|approval| approval.id == id).cloned()?;
         if !state.busy.insert(one.id.clone()) {
             return None;
@@ -334,12 +330,12 @@ impl ApprovalRequestStore {
 
     /// Removes and returns the pending approvals that match `is_over`.
     pub(crate) fn remove_where(&self, is_over: impl Fn(&ApprovalRequest) -> bool) -> Vec<ApprovalRequest> {
-        self.remove_locked(self.state(), is_over)
+        self.remove_locked(self.state.lock(), is_over)
     }
 
     /// Like [`Self::remove_where`], but skips approvals that a user is currently handling.
     pub(crate) fn remove_unclaimed_where(&self, is_over: impl Fn(&ApprovalRequest) -> bool) -> Vec<ApprovalRequest> {
-        let state = self.state();
+        let state = self.state.lock();
         let busy = state.busy.clone();
         self.remove_locked(state, |approval| !busy.contains(&approval.id) && is_over(approval))
     }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use crypto::random_bytes;
-use supervisor::Mutex;
+use locks::Mutex;
 
 use crate::pending_approvals::Fields;
 

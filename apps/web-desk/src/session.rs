@@ -9,8 +9,8 @@ use std::{
 
 use crypto::{Digest, Zeroizing, hmac_sha256, random_bytes, sha256};
 use http::{HeaderMap, HeaderValue, header};
+use locks::Mutex;
 use serde::{Deserialize, Serialize};
-use supervisor::Mutex;
 use tokio::{sync::Notify, time::timeout};
 
 use crate::{

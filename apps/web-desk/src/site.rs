@@ -10,7 +10,7 @@ use std::{
 use agent::Agent;
 use axum::response::Response;
 use http::{HeaderValue, StatusCode, header};
-use supervisor::Mutex;
+use locks::Mutex;
 use web_ui::{FormPermission, Tools};
 
 use crate::{

@@ -3,11 +3,12 @@
 use std::{
     fmt,
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError, RwLock},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use crypto::{Certificate, Zeroizing};
+use locks::RwLock;
 use rustls::{
     ServerConfig,
     client::verify_server_name,
@@ -98,7 +99,7 @@ impl TlsIdentity {
     }
 
     fn current(&self) -> LoadedCertificate {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.read().clone()
     }
 
     /// Reloads the certificate whenever its files change, and never returns. The previous certificate stays in use
@@ -127,7 +128,7 @@ impl TlsIdentity {
     fn reload_if_changed(&self) -> Result<()> {
         let new = LoadedCertificate::read(&self.certificate_file, &self.key_file)?;
         if new.digest != self.current().digest {
-            *self.current.write().unwrap_or_else(PoisonError::into_inner) = new;
+            *self.current.write() = new;
             tracing::info!("loaded the portal's renewed certificate");
         }
         Ok(())

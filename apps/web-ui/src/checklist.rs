@@ -7,7 +7,7 @@ use std::{
 
 use askama::{Template, filters::Safe};
 use client::TxId;
-use supervisor::Mutex;
+use locks::Mutex;
 use workflows::{
     TextKind,
     decisions::CarriedKind,

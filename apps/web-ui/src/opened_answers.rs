@@ -4,7 +4,7 @@ use std::{collections::VecDeque, fmt, sync::Arc};
 
 use axum::body::Bytes;
 use client::{CleanRoomResult, ResultState};
-use supervisor::Mutex;
+use locks::Mutex;
 use workflows::jobs::output::{Entry, EntryContents, RunAnswer, RunOutput};
 
 use crate::{output_layout::Layout, user};

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use agent::Agent;
 use client::{ClientError, DraftId, EarlierDraft, Service, TxId, sealed_commitment};
+use locks::Mutex;
 use serde::{Deserialize, Serialize};
-use supervisor::Mutex;
 use workflows::{
     TextKind,
     draft_history::{DraftHistory, ReadKind},

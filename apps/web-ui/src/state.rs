@@ -10,7 +10,7 @@ use std::{
 use agent::{Agent, Failure, Session, SigningGuard};
 use client::{AccessWithdrawal, ClientError, Service, SpareKey, assessment::assess_protection, protection::Protection};
 use crypto::{Zeroizing, random_bytes};
-use supervisor::Mutex;
+use locks::Mutex;
 use workflows::answers::Answer;
 
 use crate::{

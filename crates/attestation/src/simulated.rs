@@ -15,10 +15,9 @@ mod transparency;
 #[cfg(feature = "simulated-roots")]
 mod verifier;
 
-#[cfg(feature = "simulated-roots")]
-use std::sync::{PoisonError, RwLock};
-
 use crypto::{Certificate, sha256};
+#[cfg(feature = "simulated-roots")]
+use locks::RwLock;
 
 #[cfg(feature = "simulated-roots")]
 pub use gpu::Gpu;
@@ -49,7 +48,7 @@ pub struct SimulationError(pub(crate) String);
 /// Requires the `simulated-roots` feature, which is enabled by default.
 #[cfg(feature = "simulated-roots")]
 pub fn accept_root(fingerprint: &str) {
-    let mut accepted = ACCEPTED_ROOTS.write().unwrap_or_else(PoisonError::into_inner);
+    let mut accepted = ACCEPTED_ROOTS.write();
     accepted.push(fingerprint.to_owned());
 }
 
@@ -68,7 +67,7 @@ pub(crate) fn is_root(certificate: &Certificate, fingerprint: &str) -> bool {
 
 #[cfg(feature = "simulated-roots")]
 fn any_accepted_root(predicate: impl Fn(&str) -> bool) -> bool {
-    let accepted = ACCEPTED_ROOTS.read().unwrap_or_else(PoisonError::into_inner);
+    let accepted = ACCEPTED_ROOTS.read();
     accepted.iter().any(|root| predicate(root))
 }
 

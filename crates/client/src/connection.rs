@@ -4,7 +4,7 @@ mod nodes;
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -14,6 +14,7 @@ use bytes::Bytes;
 use crypto::Certificate;
 use http::Method;
 use kv::TxId;
+use locks::Mutex;
 use reqwest::Response;
 
 use crate::{
@@ -214,7 +215,7 @@ impl Connection {
 
     /// Records the TLS certificate of the node that sent `response`.
     fn record_peer(&self, response: &Response) {
-        *self.peer.lock().unwrap_or_else(PoisonError::into_inner) = endpoint::peer_certificate_der(response);
+        *self.peer.lock() = endpoint::peer_certificate_der(response);
     }
 
     /// Returns the pinned service certificate.
@@ -254,13 +255,13 @@ impl Connection {
     /// Requires subsequent responses to be at least as recent as `tx_id`. A node that lacks the transaction delays its
     /// response or defers to another node.
     pub(crate) fn require_at_least(&self, tx_id: TxId) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         *known = (*known).max(Some(tx_id));
     }
 
     /// Returns the latest transaction known to the client. Responses must be at least this recent.
     fn min_response_tx(&self) -> Option<TxId> {
-        self.highest_seen().max(*self.known.lock().unwrap_or_else(PoisonError::into_inner))
+        self.highest_seen().max(*self.known.lock())
     }
 
     pub(crate) fn rollback_detector(&self) -> &RollbackDetector {
@@ -283,7 +284,7 @@ impl Connection {
     /// Returns the TLS certificate of the node that responded most recently.
     #[must_use]
     pub fn peer(&self) -> Option<Certificate> {
-        let peer = self.peer.lock().unwrap_or_else(PoisonError::into_inner);
+        let peer = self.peer.lock();
         Certificate::from_der(peer.as_deref()?).ok()
     }
 

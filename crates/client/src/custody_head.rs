@@ -1,9 +1,8 @@
 //! The custody head that accompanies requests and responses. It identifies the copy of a service that responds, which the
 //! service certificate does not: an old disk has the same certificate.
 
-use std::sync::{Mutex, PoisonError};
-
 use http::{HeaderMap, Method};
+use locks::Mutex;
 use protocol::custody::{CustodyHead, HEADER};
 
 use crate::endpoint::header;
@@ -25,7 +24,7 @@ tokio::task_local! {
 pub async fn with_custody_head<T>(expected: CustodyHead, request: impl Future<Output = T>) -> (T, CustodyHead) {
     let noting = async {
         let outcome = request.await;
-        let reported = EXCHANGE.with(|exchange| *exchange.reported.lock().unwrap_or_else(PoisonError::into_inner));
+        let reported = EXCHANGE.with(|exchange| *exchange.reported.lock());
         (outcome, reported)
     };
     let reported = Mutex::default();
@@ -53,6 +52,6 @@ pub(crate) fn from_headers(headers: &HeaderMap) -> CustodyHead {
 pub(crate) fn record(headers: &HeaderMap) {
     // The task-local value exists only inside `with_custody_head`, so a failure here is expected.
     let _ = EXCHANGE.try_with(|exchange| {
-        *exchange.reported.lock().unwrap_or_else(PoisonError::into_inner) = from_headers(headers);
+        *exchange.reported.lock() = from_headers(headers);
     });
 }

@@ -6,7 +6,7 @@ use std::{
     future::Future,
     pin::Pin,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
     task::{Context, Poll},
@@ -17,6 +17,7 @@ use bytes::{Bytes, BytesMut};
 use crypto::{Certificate, PublicKey};
 use http::{HeaderMap, Method};
 use kv::TxId;
+use locks::Mutex;
 use net::proxy::Route;
 use protocol::{custody, handover::SUCCESSOR_HEADER};
 use reqwest::{RequestBuilder, Response};
@@ -256,11 +257,11 @@ impl Endpoint {
     /// Records whether the node responded in time.
     pub(crate) fn record_outcome(&self, has_answered: bool) {
         let at = Instant::now();
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(LastRequest { has_answered, at });
+        *self.last.lock() = Some(LastRequest { has_answered, at });
     }
 
     fn last(&self) -> Option<LastRequest> {
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.last.lock()
     }
 
     /// Returns whether the last request failed within `FAILURE_MEMORY`.

@@ -14,11 +14,13 @@ use std::{
     fmt,
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
+
+use locks::Mutex;
 
 pub use nodes::NODES_INTERVAL;
 
@@ -134,12 +136,7 @@ impl<S: ServiceSource> LiveService<S> {
 
     /// Returns the service if it has been opened.
     pub fn opened(&self) -> Option<Arc<Service>> {
-        self.lock().service.clone()
-    }
-
-    /// Locks the state. The guard is never held across an await point.
-    fn lock(&self) -> MutexGuard<'_, OpenServiceState> {
-        self.opened.lock().unwrap_or_else(PoisonError::into_inner)
+        self.opened.lock().service.clone()
     }
 
     /// Returns the open service, after ensuring that its ledger extends the pinned receipt and still has every
@@ -156,7 +153,7 @@ impl<S: ServiceSource> LiveService<S> {
         if !self.source.admits()? {
             return Ok(None);
         }
-        let opened = self.lock();
+        let opened = self.opened.lock();
         let current = opened.service.as_ref().filter(|_| !opened.must_reopen());
         Ok(current.filter(|service| !service.connection().is_doubtful()).cloned())
     }
@@ -165,7 +162,7 @@ impl<S: ServiceSource> LiveService<S> {
     fn renew(&self) -> RenewFuture<'_, S::Error> {
         Box::pin(async {
             let earlier = self.opened();
-            let must_open_again = self.lock().must_reopen();
+            let must_open_again = self.opened.lock().must_reopen();
             if let Some(service) = earlier.as_ref().filter(|_| !must_open_again)
                 && self.source.admits()?
             {
@@ -176,7 +173,7 @@ impl<S: ServiceSource> LiveService<S> {
             }
             let service = Arc::new(self.record_check(self.source.open(earlier).await)?);
             tokio::spawn(nodes::track_nodes(Arc::downgrade(&service), self.is_refused.clone()));
-            *self.lock() = OpenServiceState { service: Some(service.clone()), is_outdated: false };
+            *self.opened.lock() = OpenServiceState { service: Some(service.clone()), is_outdated: false };
             Ok(service)
         })
     }
@@ -258,12 +255,12 @@ impl<S: ServiceSource> LiveService<S> {
     fn mark_certificate_changed(&self, service: &Arc<Service>) -> bool {
         let is_current =
             |opened: &OpenServiceState| opened.service.as_ref().is_some_and(|current| Arc::ptr_eq(current, service));
-        if !is_current(&self.lock()) {
+        if !is_current(&self.opened.lock()) {
             // `service` is no longer the current connection, because a concurrent request has already opened a new one.
             return true;
         }
         let can_follow = self.source.can_follow();
-        let mut opened = self.lock();
+        let mut opened = self.opened.lock();
         if is_current(&opened) {
             opened.is_outdated = can_follow;
         }

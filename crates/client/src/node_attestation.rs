@@ -3,10 +3,7 @@
 //! The evidence is fetched over a connection without a client certificate, and binds the node's public key. From then
 //! on, only TLS connections that terminate at that key are accepted.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, PoisonError},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use attestation::{
     Caci, Document, Proven, Trail, Verifier,
@@ -18,6 +15,7 @@ use attestation::{
 use base64::prelude::*;
 use crypto::{Certificate, PublicKey};
 use key_origin::baseline::is_milan;
+use locks::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -31,17 +29,17 @@ impl AttestedKeys {
     /// Returns whether a DER-encoded certificate is for an attested key.
     pub(crate) fn contains(&self, certificate: &[u8]) -> bool {
         let key = Certificate::from_der(certificate).and_then(|certificate| certificate.public_key());
-        let keys = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let keys = self.0.lock();
         key.is_ok_and(|key| keys.contains(&key.id()))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+        self.0.lock().is_empty()
     }
 
     /// Replaces the attested keys with `key`, since a client uses one node of each URL at a time.
     pub(crate) fn replace(&self, key: &PublicKey) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = BTreeSet::from([key.id()]);
+        *self.0.lock() = BTreeSet::from([key.id()]);
     }
 }
 

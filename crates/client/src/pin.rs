@@ -5,14 +5,11 @@
 //! because the commit evidence is derived from a ledger secret and the Merkle root covers all previous transactions. A
 //! client therefore stores one receipt and requests it again before trusting the service.
 
-use std::{
-    collections::BTreeMap,
-    path::PathBuf,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, path::PathBuf};
 
 use kv::TxId;
 use ledger::receipt::{LeafComponents, Receipt};
+use locks::Mutex;
 use serde::{Deserialize, Serialize};
 
 pub use crate::error::Fork;
@@ -206,7 +203,7 @@ struct SeenViews {
 impl RollbackDetector {
     /// Records a response's transaction ID. `before` is the highest ID that was known when the request was sent.
     pub(crate) fn record(&self, tx_id: TxId, before: Option<TxId>) {
-        let mut views = self.views();
+        let mut views = self.0.lock();
         views.went_back |= Some(tx_id) < before;
         let highest = views.highest.entry(tx_id.view).or_default();
         *highest = tx_id.seqno.max(*highest);
@@ -218,30 +215,26 @@ impl RollbackDetector {
 
     /// Returns the highest transaction ID seen so far.
     pub(crate) fn highest(&self) -> Option<TxId> {
-        self.views().highest.last_key_value().map(|(view, seqno)| TxId::new(*view, *seqno))
+        self.0.lock().highest.last_key_value().map(|(view, seqno)| TxId::new(*view, *seqno))
     }
 
     /// Returns whether a rollback is possible, so that the recorded transactions need to be checked.
     pub(crate) fn is_doubtful(&self) -> bool {
-        let views = self.views();
+        let views = self.0.lock();
         views.went_back || views.highest.len() > 1
     }
 
     /// Returns the highest transaction ID seen in each Raft view.
     pub(crate) fn highest_per_view(&self) -> Vec<TxId> {
-        self.views().highest.iter().map(|(view, seqno)| TxId::new(*view, *seqno)).collect()
+        self.0.lock().highest.iter().map(|(view, seqno)| TxId::new(*view, *seqno)).collect()
     }
 
     /// Stops tracking the transactions that the service has confirmed it still has, except in the latest view.
     pub(crate) fn confirm(&self, there: &[TxId]) {
-        let mut views = self.views();
+        let mut views = self.0.lock();
         let last = views.highest.last_key_value().map(|(view, _)| *view);
         views.highest.retain(|view, seqno| Some(*view) == last || !there.contains(&TxId::new(*view, *seqno)));
         views.went_back = false;
-    }
-
-    fn views(&self) -> MutexGuard<'_, SeenViews> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,16 +2,14 @@ mod profile;
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
 
 use http::Method;
 use kv::TxId;
 use ledger::receipt::{self, Components, Receipt, ReceiptError};
+use locks::Mutex;
 use protocol::nodes::NodeStatus;
 use serde::{Deserialize, de::DeserializeOwned};
 
@@ -108,7 +106,7 @@ impl Service {
     }
 
     pub(crate) fn countersigned_withdrawals(&self) -> std::sync::MutexGuard<'_, Vec<crate::AccessWithdrawal>> {
-        self.countersigned_withdrawals.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.countersigned_withdrawals.lock()
     }
 
     /// Reads a value stored in the profile. Returns `None` if there is no such value or no profile.

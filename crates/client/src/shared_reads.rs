@@ -2,10 +2,11 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use locks::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::{Answer, Result, custody_head, same_copy};
@@ -61,7 +62,7 @@ pub(crate) fn discard() {
 }
 
 fn with_reads<T>(work: impl FnOnce(&mut Reads) -> T) -> Option<T> {
-    let locked = |reads: &Mutex<Reads>| work(&mut reads.lock().unwrap_or_else(PoisonError::into_inner));
+    let locked = |reads: &Mutex<Reads>| work(&mut reads.lock());
     READS.try_with(locked).ok()
 }
 

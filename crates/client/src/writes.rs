@@ -1,6 +1,6 @@
 //! Collects the transaction IDs of write requests, for programs that keep an audit log of their actions.
 
-use std::sync::{Mutex, PoisonError};
+use locks::Mutex;
 
 use crate::TxId;
 
@@ -12,7 +12,7 @@ tokio::task_local! {
 pub async fn with_writes<T>(requests: impl Future<Output = T>) -> (T, Vec<TxId>) {
     let noting = async {
         let answer = requests.await;
-        let written = WRITES.with(|writes| std::mem::take(&mut *writes.lock().unwrap_or_else(PoisonError::into_inner)));
+        let written = WRITES.with(|writes| std::mem::take(&mut *writes.lock()));
         (answer, written)
     };
     WRITES.scope(Mutex::default(), noting).await
@@ -21,5 +21,5 @@ pub async fn with_writes<T>(requests: impl Future<Output = T>) -> (T, Vec<TxId>)
 /// Records the transaction ID of a successful write request.
 pub(crate) fn record(transaction: TxId) {
     // The task-local list exists only inside `with_writes`, so a failure here is expected.
-    let _ = WRITES.try_with(|writes| writes.lock().unwrap_or_else(PoisonError::into_inner).push(transaction));
+    let _ = WRITES.try_with(|writes| writes.lock().push(transaction));
 }

@@ -7,10 +7,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use fastrand::Rng;
+use locks::Mutex;
 
 use crate::{Disk, DiskError, DiskFile, Lock, Result, parent};
 pub use faults::DiskFault;
@@ -64,7 +65,7 @@ impl SimDisk {
     /// Copies the disk, including its durable and unsynced state, as a malicious host could. Both disks remain usable.
     #[must_use]
     pub fn copy(&self) -> Self {
-        let mut state = self.state().clone();
+        let mut state = self.state.lock().clone();
         state.repair();
         Self::from_state(state)
     }
@@ -72,7 +73,7 @@ impl SimDisk {
     /// Allows `operations` more changes (writes, creations, renames, removals and syncs) to succeed, then fails all
     /// calls.
     pub fn fail_after(&self, operations: u64) {
-        self.state().faults.fail_after(operations);
+        self.state.lock().faults.fail_after(operations);
     }
 
     /// Allows `syncs` more syncs to succeed, then fails one with an I/O error.
@@ -80,74 +81,74 @@ impl SimDisk {
     /// As on Linux, the affected data is lost even if a later sync succeeds. After a failed directory sync, the disk is
     /// read-only until [`SimDisk::crash`], like a file system with an aborted journal.
     pub fn fail_sync_after(&self, syncs: u64) {
-        self.state().faults.fail_sync_after(syncs);
+        self.state.lock().faults.fail_sync_after(syncs);
     }
 
     /// Allows `operations` more changes to succeed, then injects `fault`. Changes are counted as in
     /// [`SimDisk::fail_after`].
     pub fn fail_operation(&self, operations: u64, fault: DiskFault) {
-        self.state().faults.fail_operation(operations, fault);
+        self.state.lock().faults.fail_operation(operations, fault);
     }
 
     /// Allows `reads` more reads to succeed, then fails one read with an I/O error.
     pub fn fail_read_after(&self, reads: u64) {
-        self.state().faults.fail_read_after(reads);
+        self.state.lock().faults.fail_read_after(reads);
     }
 
     /// Returns whether the disk is read-only after a failed directory sync.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
-        self.state().faults.is_read_only()
+        self.state.lock().faults.is_read_only()
     }
 
     /// Sets the free space that [`Disk::free_bytes`] reports.
     pub fn set_free_bytes(&self, bytes: u64) {
-        self.state().faults.space = Some(bytes);
+        self.state.lock().faults.space = Some(bytes);
     }
 
     /// Ends the condition caused by [`DiskFault::NoSpace`].
     pub fn clear_no_space(&self) {
-        self.state().faults.clear_no_space();
+        self.state.lock().faults.clear_no_space();
     }
 
     /// Returns the errors injected since the disk was created, crashed, copied or restarted, in the same format as
     /// [`SimDisk::trace`].
     #[must_use]
     pub fn failures(&self) -> Vec<(&'static str, PathBuf)> {
-        self.state().faults.failures().to_vec()
+        self.state.lock().faults.failures().to_vec()
     }
 
     /// Returns the action and path of each change counted by [`SimDisk::operations`]. For a sync, the action is the
     /// sync's purpose.
     #[must_use]
     pub fn trace(&self) -> Vec<(&'static str, PathBuf)> {
-        self.state().faults.trace().to_vec()
+        self.state.lock().faults.trace().to_vec()
     }
 
     /// Makes every sync with the purpose `what` report success immediately but take effect `operations` operations
     /// later. This simulates code that performs its steps in the wrong order. For example, with a delay of 1, a rename
     /// that follows the sync takes effect first.
     pub fn delay_syncs(&self, what: &'static str, operations: u64) {
-        self.state().faults.delay_syncs(what, operations);
+        self.state.lock().faults.delay_syncs(what, operations);
     }
 
     /// Makes every sync with the purpose `what` report success without doing anything. This simulates code that omits
     /// the sync.
     pub fn ignore_syncs(&self, what: &'static str) {
-        self.state().faults.ignore_syncs(what);
+        self.state.lock().faults.ignore_syncs(what);
     }
 
     /// Returns the purposes of all syncs so far, including those before crashes.
     #[must_use]
     pub fn syncs_seen(&self) -> BTreeSet<&'static str> {
-        self.state().faults.syncs_seen().clone()
+        self.state.lock().faults.syncs_seen().clone()
     }
 
     /// Returns the number of changes since the disk was created, crashed or restarted, counted as in
     /// [`SimDisk::fail_after`].
     #[must_use]
     pub fn operations(&self) -> u64 {
-        self.state().faults.operations()
+        self.state.lock().faults.operations()
     }
 
     fn from_state(state: DiskState) -> Self {
@@ -155,13 +156,9 @@ impl SimDisk {
     }
 
     fn take(&self) -> DiskState {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let dead = DiskState::dead(&state.faults);
         std::mem::replace(&mut *state, dead)
-    }
-
-    fn state(&self) -> MutexGuard<'_, DiskState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn file(&self, path: &Path, id: FileId, writable: bool) -> Box<dyn DiskFile> {
@@ -171,56 +168,56 @@ impl SimDisk {
 
 impl Disk for SimDisk {
     fn create_new(&self, path: &Path) -> Result<Box<dyn DiskFile>> {
-        let id = self.state().create(path)?;
+        let id = self.state.lock().create(path)?;
         Ok(self.file(path, id, true))
     }
 
     fn open(&self, path: &Path) -> Result<Box<dyn DiskFile>> {
-        let id = self.state().find(path)?;
+        let id = self.state.lock().find(path)?;
         Ok(self.file(path, id, true))
     }
 
     fn open_read(&self, path: &Path) -> Result<Box<dyn DiskFile>> {
-        let id = self.state().find(path)?;
+        let id = self.state.lock().find(path)?;
         Ok(self.file(path, id, false))
     }
 
     fn read(&self, path: &Path) -> Result<Vec<u8>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let id = state.find(path)?;
         state.faults.read(path)?;
         Ok(state.content(id, path)?.now().to_vec())
     }
 
     fn exists(&self, path: &Path) -> Result<bool> {
-        self.state().exists(path)
+        self.state.lock().exists(path)
     }
 
     fn free_bytes(&self, _: &Path) -> Result<Option<u64>> {
-        Ok(self.state().faults.space)
+        Ok(self.state.lock().faults.space)
     }
 
     fn list(&self, dir: &Path) -> Result<Vec<String>> {
-        self.state().list(dir)
+        self.state.lock().list(dir)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
         if parent(from) != parent(to) {
             return Err(DiskError::AcrossDirectories { from: from.to_owned(), to: to.to_owned() });
         }
-        self.state().rename(from, to)
+        self.state.lock().rename(from, to)
     }
 
     fn remove(&self, path: &Path) -> Result<()> {
-        self.state().remove(path)
+        self.state.lock().remove(path)
     }
 
     fn create_dir(&self, path: &Path) -> Result<()> {
-        self.state().create_dir(path)
+        self.state.lock().create_dir(path)
     }
 
     fn sync_dir(&self, dir: &Path, what: &'static str) -> Result<()> {
-        self.state().sync_dir(dir, what)
+        self.state.lock().sync_dir(dir, what)
     }
 
     fn progress(&self) -> u64 {
@@ -228,7 +225,7 @@ impl Disk for SimDisk {
     }
 
     fn lock(&self, path: &Path) -> Result<Lock> {
-        self.state().lock(path)?;
+        self.state.lock().lock(path)?;
         Ok(Lock { _held: Box::new(HeldLock { disk: self.clone(), path: path.to_owned() }) })
     }
 }
@@ -240,7 +237,7 @@ struct HeldLock {
 
 impl Drop for HeldLock {
     fn drop(&mut self) {
-        self.disk.state().unlock(&self.path);
+        self.disk.state.lock().unlock(&self.path);
     }
 }
 
@@ -266,7 +263,7 @@ impl SimFile {
 
     fn sync(&mut self, what: &'static str) -> Result<()> {
         self.check_writable()?;
-        let result = self.disk.state().sync_file(self.id, &self.path, what);
+        let result = self.disk.state.lock().sync_file(self.id, &self.path, what);
         self.poisoned = result.is_err();
         result
     }
@@ -275,22 +272,22 @@ impl SimFile {
 impl DiskFile for SimFile {
     fn write_at(&mut self, offset: u64, bytes: &[u8]) -> Result<()> {
         self.check_writable()?;
-        self.disk.state().write(self.id, &self.path, offset, bytes)
+        self.disk.state.lock().write(self.id, &self.path, offset, bytes)
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<()> {
-        let mut state = self.disk.state();
+        let mut state = self.disk.state.lock();
         state.faults.read(&self.path)?;
         state.content(self.id, &self.path)?.read(offset, buffer).map_err(|e| DiskError::io("read", &self.path, e))
     }
 
     fn len(&self) -> Result<u64> {
-        Ok(self.disk.state().content(self.id, &self.path)?.now().len() as u64)
+        Ok(self.disk.state.lock().content(self.id, &self.path)?.now().len() as u64)
     }
 
     fn set_len(&mut self, len: u64) -> Result<()> {
         self.check_writable()?;
-        self.disk.state().set_len(self.id, &self.path, len)
+        self.disk.state.lock().set_len(self.id, &self.path, len)
     }
 
     fn sync_data(&mut self, what: &'static str) -> Result<()> {

@@ -7,10 +7,7 @@ use std::{
     fs,
     io::{self, Read, Write},
     path::{Path, PathBuf},
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
@@ -19,6 +16,7 @@ use attestation::{
     snp::{self, ChainCache, ChipKey, Family, Report, Tcb},
 };
 use crypto::{Certificate, certificates_from_pem};
+use locks::Mutex;
 
 use crate::{EvidenceError, Result, http::Http};
 use online::ChainRequest;
@@ -329,27 +327,22 @@ impl Cache {
     /// Returns the newest chain for which `fits` returns true.
     fn find(&self, fits: impl Fn(&str) -> bool) -> Option<String> {
         // `fits` verifies signatures, which is slow, so copy the chains and release the lock before calling it.
-        let chains: Vec<String> = self.lock().iter().rev().cloned().collect();
+        let chains: Vec<String> = self.chains.lock().iter().rev().cloned().collect();
         chains.into_iter().find(|chain| fits(chain))
     }
 
     /// Returns the PEM CA certificates from all cached chains.
     fn authorities(&self) -> BTreeSet<String> {
-        self.lock().iter().filter_map(|chain| authorities_of(chain)).collect()
+        self.chains.lock().iter().filter_map(|chain| authorities_of(chain)).collect()
     }
 
     fn insert(&self, chain: String) {
-        let mut chains = self.lock();
+        let mut chains = self.chains.lock();
         chains.retain(|cached| *cached != chain);
         chains.push_back(chain);
         while chains.len() > self.capacity {
             chains.pop_front();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<String>> {
-        // Ignore lock poisoning, because the list stays consistent even after a panic.
-        self.chains.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -483,7 +476,7 @@ mod tests {
         for chain in ["a", "b", "a", "c"] {
             cache.insert(chain.into());
         }
-        assert_eq!(cache.lock().iter().collect::<Vec<_>>(), ["a", "c"]);
+        assert_eq!(cache.chains.lock().iter().collect::<Vec<_>>(), ["a", "c"]);
         assert_eq!(cache.find(|_| true).as_deref(), Some("c"));
         assert_eq!(cache.find(|chain| chain == "b"), None);
     }

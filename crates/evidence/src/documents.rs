@@ -1,9 +1,8 @@
 //! A cache for the attestation documents that hardware vendors publish.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
+
+use locks::Mutex;
 
 use crate::Result;
 
@@ -44,7 +43,7 @@ impl<S: Clone + PartialEq, D: Clone> DocumentCache<S, D> {
     /// # Errors
     /// Returns the request's error if no previous document is cached.
     pub(crate) async fn get(&self, subject: &S, request: impl Future<Output = Result<D>>) -> Result<D> {
-        let known = self.lock_entries().iter().find(|entry| entry.subject == *subject).cloned();
+        let known = self.kept.lock().iter().find(|entry| entry.subject == *subject).cloned();
         if let Some(known) = &known
             && known.at.elapsed() < self.life
         {
@@ -69,16 +68,12 @@ impl<S: Clone + PartialEq, D: Clone> DocumentCache<S, D> {
     /// Caches a document, replacing the previous document for its subject. Evicts the oldest document if the cache is
     /// full.
     fn insert(&self, subject: S, document: D) {
-        let mut kept = self.lock_entries();
+        let mut kept = self.kept.lock();
         kept.retain(|entry| entry.subject != subject);
         if kept.len() >= MAX_DOCUMENTS {
             kept.remove(0);
         }
         kept.push(CachedDocument { at: Instant::now(), subject, document });
-    }
-
-    fn lock_entries(&self) -> MutexGuard<'_, Vec<CachedDocument<S, D>>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -18,10 +18,12 @@ use std::{
     collections::HashMap,
     fmt,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
 };
+
+use locks::Mutex;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limit {
@@ -173,7 +175,7 @@ impl LimiterState {
     }
 
     fn take_share(&self, caller: &str) -> Result<(), LimitExceeded> {
-        let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut callers = self.callers.lock();
         match callers.get_mut(caller) {
             Some(used) if *used >= self.limit.slots_per_caller => Err(self.exceeded(Bound::SlotsPerCaller)),
             Some(used) => {
@@ -188,7 +190,7 @@ impl LimiterState {
     }
 
     fn release_share(&self, caller: &str) {
-        let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut callers = self.callers.lock();
         match callers.get_mut(caller) {
             Some(used) if *used > 1 => *used -= 1,
             _ => drop(callers.remove(caller)),
@@ -294,6 +296,6 @@ mod tests {
         assert_eq!(limiter.admit_caller("b").unwrap_err().bound, Bound::Slots);
         permits.clear();
         assert!(limiter.admit_caller("a").is_ok());
-        assert!(limiter.shared.callers.lock().unwrap().is_empty(), "callers without permits are forgotten");
+        assert!(limiter.shared.callers.lock().is_empty(), "callers without permits are forgotten");
     }
 }

@@ -9,13 +9,14 @@ use std::{
     io::{self, ErrorKind, IsTerminal, Write},
     panic::PanicHookInfo,
     sync::{
-        Condvar, Mutex, MutexGuard, OnceLock, PoisonError,
+        OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     thread,
     time::Duration,
 };
 
+use locks::{Condvar, Mutex};
 use serde_json::json;
 use time::{OffsetDateTime, macros::format_description};
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
@@ -174,14 +175,10 @@ impl Queue {
         Self { waiting: Mutex::new(waiting), changed: Condvar::new() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Queues lines, or counts them as dropped if the queue is full. Once a line is dropped, later lines are dropped
     /// too until the queue is drained, so that the gap is contiguous.
     fn add(&self, text: &[u8]) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if waiting.dropped > 0 || waiting.text.len() + text.len() > MAX_QUEUED_BYTES {
             waiting.dropped += count_lines(text);
         } else {
@@ -193,17 +190,18 @@ impl Queue {
     /// Queues lines regardless of the size limit. Use this only for rare lines that must survive a flood of other
     /// output.
     fn add_always(&self, text: &[u8]) {
-        self.lock().text.extend_from_slice(text);
+        self.waiting.lock().text.extend_from_slice(text);
         self.changed.notify_all();
     }
 
     /// Blocks until the queue is non-empty, then returns all queued lines and the number of lines dropped after them.
     fn take(&self) -> (Vec<u8>, usize) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         waiting.is_writing = false;
         self.changed.notify_all();
-        let is_idle = |waiting: &mut QueueState| waiting.text.is_empty() && waiting.dropped == 0;
-        let mut waiting = self.changed.wait_while(waiting, is_idle).unwrap_or_else(PoisonError::into_inner);
+        while waiting.text.is_empty() && waiting.dropped == 0 {
+            waiting = self.changed.wait(waiting);
+        }
         waiting.is_writing = true;
         (std::mem::take(&mut waiting.text), std::mem::take(&mut waiting.dropped))
     }
@@ -222,7 +220,7 @@ impl Queue {
     /// Waits up to `limit` for all queued lines to be written.
     fn flush(&self, limit: Duration) {
         let is_busy = |waiting: &mut QueueState| waiting.is_writing || !waiting.text.is_empty() || waiting.dropped > 0;
-        drop(self.changed.wait_timeout_while(self.lock(), limit, is_busy));
+        drop(self.changed.wait_timeout_while(self.waiting.lock(), limit, is_busy));
     }
 }
 
@@ -398,7 +396,7 @@ mod tests {
         for _ in 0..added {
             queue.add(&line);
         }
-        assert!(queue.lock().text.len() <= MAX_QUEUED_BYTES);
+        assert!(queue.waiting.lock().text.len() <= MAX_QUEUED_BYTES);
         queue.flush(Duration::from_millis(10));
         let mut read = String::new();
         let mut missing = 0;

@@ -10,7 +10,7 @@ mod profile;
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -26,6 +26,7 @@ use client::{
 use crypto::Certificate;
 use futures_util::future::BoxFuture;
 use http::Method;
+use locks::Mutex;
 use protocol::{codes::NONCE_UNKNOWN, consent::code::CUSTODY_CHANGED, custody::CustodyHead};
 use tokio::sync::Notify;
 
@@ -104,7 +105,7 @@ impl Link {
     /// Requires each node to present attestation evidence that satisfies `policy` before any request is sent to it.
     #[must_use]
     pub fn requiring(self, policy: NodePolicy) -> Self {
-        self.source().state().nodes = Some(policy);
+        self.source().state.lock().nodes = Some(policy);
         self
     }
 
@@ -132,7 +133,7 @@ impl Link {
     /// these nodes are authenticated like any others.
     #[must_use]
     pub fn with_addresses(self, addresses: Vec<String>) -> Self {
-        self.source().state().addresses = addresses;
+        self.source().state.lock().addresses = addresses;
         self
     }
 
@@ -141,7 +142,7 @@ impl Link {
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         let Some(service) = self.live.opened() else {
-            return self.source().state().addresses.clone();
+            return self.source().state.lock().addresses.clone();
         };
         let connection = service.connection();
         let published = connection.published();
@@ -183,7 +184,7 @@ impl Link {
     pub(crate) fn last_pin(&self) -> Option<Pin> {
         // The caller must not store a receipt whose loss the profile has just accepted.
         self.source().follow_profile(Duration::ZERO);
-        self.source().state().pin.clone()
+        self.source().state.lock().pin.clone()
     }
 
     /// Sends a request, with retries. If the service is still waiting for members to confirm a restart when the retries
@@ -289,9 +290,9 @@ impl Link {
             });
             async move {
                 let (answer, head) = with_custody_head(known, sending).await;
-                *reported.lock().unwrap_or_else(PoisonError::into_inner) = head;
+                *reported.lock() = head;
                 if let Some(refusal) = answer.as_ref().ok().filter(|answer| answer.status == 503) {
-                    let mut kept = unavailable.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut kept = unavailable.lock();
                     let is_uncertain =
                         |kept: &Answer| kept.clone().success().is_err_and(|why| why.is_outcome_unknown());
                     if !kept.as_ref().is_some_and(is_uncertain) {
@@ -303,12 +304,12 @@ impl Link {
         };
         let mut answer = self.live.send(retry == Retry::Idempotent, request).await?;
         // A temporary refusal can use up the request's nonce, so that the retry fails for that reason instead.
-        if let Some(cause) = unavailable.lock().unwrap_or_else(PoisonError::into_inner).take()
+        if let Some(cause) = unavailable.lock().take()
             && answer.clone().success().is_err_and(|why| why.code() == Some(NONCE_UNKNOWN))
         {
             answer = cause;
         }
-        Ok((answer, *reported.lock().unwrap_or_else(PoisonError::into_inner)))
+        Ok((answer, *reported.lock()))
     }
 
     async fn check_custody(&self, known: CustodyHead, reported: CustodyHead) -> Result<Continuity> {
@@ -386,7 +387,7 @@ impl ServiceSource for PinnedSource {
 
     async fn open(&self, earlier: Option<Arc<Service>>) -> Result<Service> {
         if let Some(earlier) = &earlier {
-            self.state().addresses = earlier.connection().published();
+            self.state.lock().addresses = earlier.connection().published();
         }
         let opening = async {
             match self.open_trusted(earlier.as_deref()).await {
@@ -400,12 +401,12 @@ impl ServiceSource for PinnedSource {
     }
 
     async fn keep_pin(&self, service: &Service) -> Result<()> {
-        let generation = self.state().generation;
-        let pin = self.state().pin.clone();
+        let generation = self.state.lock().generation;
+        let pin = self.state.lock().pin.clone();
         let newer = newer_pin(service, pin.as_ref()).await;
         let newer = self.remember_fork(self.unless_changed(generation, newer))?;
         self.renew_identity(service).await;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let newer = newer.filter(|_| state.generation == generation && !state.is_history_obsolete);
         // Replace the pinned receipt only with a later receipt, since another task may have advanced it in the
         // meantime.
@@ -432,7 +433,7 @@ impl ServiceSource for PinnedSource {
     /// requests are sent until the process is restarted without the pinned receipt.
     fn admits(&self) -> Result<bool> {
         self.follow_profile(ProfileWatch::INTERVAL);
-        let state = self.state();
+        let state = self.state.lock();
         match &state.refusal {
             Some(refusal) if refusal.is_in_effect() => Err(ClientError::Forked { fork: refusal.fork().clone() }.into()),
             refusal => Ok(refusal.is_none() && !state.must_reopen),
@@ -454,23 +455,23 @@ impl PinnedSource {
     }
 
     async fn open_trusted(&self, earlier: Option<&Service>) -> Result<Service> {
-        let generation = self.state().generation;
+        let generation = self.state.lock().generation;
         let trusted = self.identity_to_trust().await?;
         let recovered = trusted.recovered.clone();
-        let earlier = earlier.filter(|_| recovered.is_none() && !self.state().is_history_obsolete);
-        let moved_to = trusted.moved_to.clone().or_else(|| self.state().identity.moved_to());
+        let earlier = earlier.filter(|_| recovered.is_none() && !self.state.lock().is_history_obsolete);
+        let moved_to = trusted.moved_to.clone().or_else(|| self.state.lock().identity.moved_to());
         let mut connection = Connection::new(&self.url, trusted.certificate.clone(), None)?
             .requiring_if_given(self.nodes().as_ref())?
             .also_at(moved_to.iter().chain(&self.others))?;
         connection = match earlier {
             Some(earlier) => connection.continuing(earlier.connection()),
-            None => connection.with_published(&self.state().addresses),
+            None => connection.with_published(&self.state.lock().addresses),
         };
         // If requests are already blocked because of missing transactions, the nodes have had time to catch up, so do
         // not wait for lagging nodes again.
-        let max_lag = if self.state().refusal.is_some() { Duration::ZERO } else { MAX_LAG };
+        let max_lag = if self.state.lock().refusal.is_some() { Duration::ZERO } else { MAX_LAG };
         let service = Service::without_pin(connection).with_max_lag(max_lag);
-        let pin = self.state().pin.clone();
+        let pin = self.state.lock().pin.clone();
         let pin = pin.filter(|pin| !recovered.as_ref().is_some_and(|found| found.supersedes(pin)));
         let checked = async {
             if let Some(pin) = &pin {
@@ -479,7 +480,7 @@ impl PinnedSource {
             service.check_seen().await
         };
         self.remember_fork(self.unless_changed(generation, checked.await))?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.generation != generation {
             return Err(self.changed_meanwhile().into());
         }
@@ -496,7 +497,7 @@ impl PinnedSource {
     }
 
     fn nodes(&self) -> Option<NodePolicy> {
-        self.state().nodes.clone()
+        self.state.lock().nodes.clone()
     }
 
     /// Forgets all that the clean room has seen, apart from its anchor and `pin`.
@@ -510,7 +511,7 @@ impl PinnedSource {
 
     /// Discards the outcome of a check that began in an earlier `generation`.
     fn unless_changed<T>(&self, generation: u64, outcome: client::Result<T>) -> client::Result<T> {
-        if self.state().generation == generation {
+        if self.state.lock().generation == generation {
             return outcome;
         }
         Err(self.changed_meanwhile())
@@ -524,15 +525,10 @@ impl PinnedSource {
     fn remember_fork<T>(&self, outcome: client::Result<T>) -> Result<T> {
         if let Err(ClientError::Forked { fork }) = &outcome {
             tracing::error!(%fork, "the service's history does not match the pinned receipt; blocking requests");
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.refusal = Some(ForkBlock::new(fork.clone(), state.refusal.take()));
         }
         Ok(outcome?)
-    }
-
-    /// Locks the state. The guard is never held across an await point.
-    fn state(&self) -> MutexGuard<'_, SourceState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,11 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
 use client::ClientError;
+use locks::Mutex;
 
 use crate::{Result, SidecarError};
 
@@ -76,7 +76,7 @@ impl UnansweredRequests {
         max_age: Duration,
         id: String,
     ) -> PendingRequest<'a> {
-        let earlier = self.lock().remove(item);
+        let earlier = self.0.lock().remove(item);
         let earlier = earlier.filter(|earlier| earlier.since.elapsed() < max_age);
         let request = earlier.unwrap_or_else(|| CountedRequest { id, path, since: Instant::now(), may_be_done: false });
         PendingRequest {
@@ -89,15 +89,11 @@ impl UnansweredRequests {
     }
 
     fn remember(&self, item: &str, request: CountedRequest) {
-        let mut requests = self.lock();
+        let mut requests = self.0.lock();
         requests.retain(|_, earlier| earlier.since.elapsed() < DEDUPLICATION_WINDOW);
         if requests.len() < MAX_REQUESTS {
             requests.insert(item.to_owned(), request);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, CountedRequest>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -206,7 +202,7 @@ mod tests {
         let requests = UnansweredRequests::default();
         for outcome in [unsent(), refused(403), refused(503)] {
             ask(&requests, "a", outcome);
-            assert!(requests.lock().is_empty());
+            assert!(requests.0.lock().is_empty());
         }
     }
 
@@ -243,6 +239,6 @@ mod tests {
         for number in 0..2 * MAX_REQUESTS {
             ask(&requests, &number.to_string(), lost());
         }
-        assert_eq!(requests.lock().len(), MAX_REQUESTS);
+        assert_eq!(requests.0.lock().len(), MAX_REQUESTS);
     }
 }

@@ -2,11 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
 use client::Question;
+use locks::Mutex;
 
 use crate::Committed;
 
@@ -31,13 +31,13 @@ struct QuestionCacheEntry {
 
 impl QuestionCache {
     pub(crate) fn get(&self, path: &str) -> Option<Committed<Vec<Question>>> {
-        let kept = self.lock();
+        let kept = self.0.lock();
         let read = kept.get(path)?;
         (Instant::now() < read.expiry).then(|| read.questions.clone())
     }
 
     pub(crate) fn insert(&self, path: String, questions: Committed<Vec<Question>>, ttl: Duration) {
-        let mut kept = self.lock();
+        let mut kept = self.0.lock();
         kept.retain(|_, read| Instant::now() < read.expiry);
         if kept.len() < MAX_LISTS {
             let expiry = Instant::now() + ttl;
@@ -47,11 +47,7 @@ impl QuestionCache {
 
     /// Removes the lists for `path`, whatever their query.
     pub(crate) fn forget(&self, path: &str) {
-        self.lock().retain(|cached, _| cached.split('?').next() != Some(path));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, QuestionCacheEntry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().retain(|cached, _| cached.split('?').next() != Some(path));
     }
 }
 

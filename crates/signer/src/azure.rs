@@ -12,12 +12,12 @@ use std::{
     io::ErrorKind,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    sync::{Mutex, PoisonError},
     thread,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use crypto::Zeroizing;
+use locks::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
@@ -91,21 +91,21 @@ pub async fn azure_token_in_tenant(scope: &str, tenant: &str) -> Result<Zeroizin
 /// tenant that the machine is signed in to.
 pub(crate) async fn token(scope: &str, tenant: Option<&str>) -> Result<Zeroizing<String>> {
     let name = (scope.to_owned(), tenant.map(str::to_owned));
-    let known = TOKEN_CACHE.lock().unwrap_or_else(PoisonError::into_inner).get(&name).cloned();
+    let known = TOKEN_CACHE.lock().get(&name).cloned();
     if let Some(known) = known.filter(|known| known.expires > now() + REFRESH_MARGIN.as_secs()) {
         return Ok(known.text);
     }
     let source = TokenSource::from(|name| env::var(name).ok().filter(|value| !value.is_empty()))?;
     let token = source.token(scope, tenant).await?;
     let text = token.text.clone();
-    TOKEN_CACHE.lock().unwrap_or_else(PoisonError::into_inner).insert(name, token);
+    TOKEN_CACHE.lock().insert(name, token);
     Ok(text)
 }
 
 /// Evicts a rejected token from the cache. Returns the tenant that issued it, if known.
 pub(crate) fn forget(scope: &str, tenant: Option<&str>) -> Option<String> {
     let name = (scope.to_owned(), tenant.map(str::to_owned));
-    TOKEN_CACHE.lock().unwrap_or_else(PoisonError::into_inner).remove(&name)?.tenant
+    TOKEN_CACHE.lock().remove(&name)?.tenant
 }
 
 /// Extracts the tenant from the challenge that a vault sends when it rejects a token: `Bearer

@@ -3,10 +3,7 @@
 mod module;
 mod objects;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use crypto::{Certificate, Curve, PublicKey, Zeroizing};
 use cryptoki::{
@@ -19,6 +16,7 @@ use cryptoki::{
     object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle},
     session::{Session, UserType},
 };
+use locks::Mutex;
 
 use crate::{AskPin, ExternalKey, KeyReference, OpenKey, Result, SignerError, TokenReference};
 use module::Access;
@@ -79,9 +77,8 @@ pub(crate) fn open(reference: &TokenReference, pin: AskPin<'_>) -> Result<OpenKe
     let public = opened.public_key(reference, pin.as_ref())?;
     let certificate = objects::certificate_of(&opened.session, opened.key, &public).map_err(refused)?;
     let asks_always = opened.asks_always;
-    let session =
-        SESSIONS.lock().unwrap_or_else(PoisonError::into_inner).entry(reference.to_string()).or_default().clone();
-    *session.lock().unwrap_or_else(PoisonError::into_inner) = Some(opened);
+    let session = SESSIONS.lock().entry(reference.to_string()).or_default().clone();
+    *session.lock() = Some(opened);
     let key = Arc::new(TokenKey { module, reference: reference.clone(), public, pin, asks_always, session });
     Ok(OpenKey { key, certificate, reference: KeyReference::Token(reference.clone()) })
 }
@@ -246,7 +243,7 @@ impl KeySession {
 impl TokenKey {
     /// Runs `work` with the key's session, and opens a new session if the previous one has ended.
     fn with_session<T>(&self, work: impl Fn(&KeySession) -> Pkcs11Result<T>) -> Result<T> {
-        let mut session = self.session.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut session = self.session.lock();
         loop {
             let (open, is_new) = match session.take() {
                 Some(open) => (open, false),

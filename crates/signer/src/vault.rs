@@ -4,15 +4,12 @@
 //! A key or certificate can have several versions, each of which is a different key. A reference without a version
 //! means the latest version at the time of the request. Use [`resolve`] to pin it.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use base64::prelude::*;
 use crypto::{Certificate, Curve, PublicKey, Zeroizing};
 use http::{Method, StatusCode};
+use locks::Mutex;
 use serde_json::{Value, json};
 
 use crate::{ExternalKey, KeyReference, OpenKey, Result, SignerError, VaultReference, azure, http as client};
@@ -260,7 +257,7 @@ impl VaultRequest {
                 let issuer = azure::forget(scope, self.tenant().as_deref());
                 let wanted = answer.challenge.as_deref().and_then(azure::tenant_from_challenge);
                 if let Some(wanted) = wanted.filter(|wanted| issuer.as_deref() != Some(wanted)) {
-                    let mut tenants = TENANTS.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut tenants = TENANTS.lock();
                     tenants.insert(self.reference.base.clone(), wanted.to_owned());
                 }
                 answer = self.send().await?;
@@ -276,7 +273,7 @@ impl VaultRequest {
 
     /// Returns the vault's tenant if it differs from the tenant of the current Azure login.
     fn tenant(&self) -> Option<String> {
-        TENANTS.lock().unwrap_or_else(PoisonError::into_inner).get(&self.reference.base).cloned()
+        TENANTS.lock().get(&self.reference.base).cloned()
     }
 
     async fn send(&self) -> Result<client::BufferedResponse> {

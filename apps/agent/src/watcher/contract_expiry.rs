@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use client::{Action, Service};
+use locks::Mutex;
 use protocol::terms::{Terms, TermsDocument};
-use supervisor::Mutex;
 
 use super::pending::PendingItem;
 

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use locks::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use supervisor::Mutex;
 
 use super::pending::{InboxSnapshot, Report};
 use crate::home::Home;

@@ -9,8 +9,8 @@ use std::{
 use client::{InboxItem, Names, Service};
 use crypto::sha256_parts;
 use lettre::message::Mailbox;
+use locks::Mutex;
 use serde_json::{Value, json};
-use supervisor::Mutex;
 use workflows::Phrase;
 
 use super::{

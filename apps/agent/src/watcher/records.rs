@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use locks::Mutex;
 use serde::{Deserialize, Serialize};
-use supervisor::Mutex;
 
 use super::pending::InboxSnapshot;
 use crate::home::Home;

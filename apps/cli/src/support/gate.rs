@@ -1,15 +1,13 @@
 //! The `--accept` option, the questions about risk, and the warnings of the deposit gate (D63, D142).
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use client::{
     ClientError,
     custody::{Acceptance, Concern, Refusal, Risk, RiskFinding, RiskOwner, with_gate, with_risk_owner},
 };
+use locks::Mutex;
 use toolkit::{
     error::{CliError, Result},
     output::{Printer, confirmation, one_line},
@@ -102,7 +100,7 @@ impl RiskOwner for Caller {
         let Some(groups) = groups.filter(|_| confirmation::has_terminal() && !self.output.is_json()) else {
             return false;
         };
-        let mut answered = self.answered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut answered = self.answered.lock();
         groups.into_iter().all(|(question, mut findings)| {
             findings.retain(|finding| !finding.causes.iter().all(|cause| answered.contains(cause)));
             let causes: Vec<&str> = findings.iter().map(|finding| finding.text.as_str()).collect();

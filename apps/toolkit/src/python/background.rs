@@ -1,6 +1,8 @@
 //! Installs libraries while a web page reports the progress.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use locks::Mutex;
 
 use crate::{error::Result, reporter::Reporter, suggested_commands::FollowUp};
 
@@ -23,19 +25,19 @@ impl BackgroundInstallation {
         &self,
         install: impl FnOnce(Reporter) -> F + Send + 'static,
     ) -> Result<String, String> {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let step = match std::mem::take(&mut *state) {
             State::Failed(why) => return Err(format!("The Python packages could not be installed: {why}")),
             State::Running(step) => step,
             State::Idle => {
                 let [for_notes, for_outcome] = [self.clone(), self.clone()];
                 let reporter = Reporter::new(FollowUp::default(), move |note| {
-                    *for_notes.state() = State::Running(note.trim().to_owned());
+                    *for_notes.0.lock() = State::Running(note.trim().to_owned());
                 });
                 // An installation also waits for Python synchronously.
                 tokio::task::spawn_blocking(move || {
                     let outcome = tokio::runtime::Handle::current().block_on(install(reporter));
-                    *for_outcome.state() = outcome.map_or_else(|why| State::Failed(why.to_string()), |()| State::Idle);
+                    *for_outcome.0.lock() = outcome.map_or_else(|why| State::Failed(why.to_string()), |()| State::Idle);
                 });
                 "preparing a one-time download of Python packages".to_owned()
             }
@@ -43,10 +45,6 @@ impl BackgroundInstallation {
         let sentence = text_diff::sentence(&step);
         *state = State::Running(step);
         Ok(sentence)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -71,7 +69,7 @@ mod tests {
         let poll = || installation.poll(|_| async { Ok(()) });
         assert_eq!(poll().unwrap(), "Downloading.");
         fail.send(Err(CliError::usage("offline"))).unwrap();
-        while matches!(*installation.state(), State::Running(_)) {
+        while matches!(*installation.0.lock(), State::Running(_)) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         assert!(poll().unwrap_err().ends_with("offline"));

@@ -11,7 +11,7 @@ use axum::{
 };
 use client::backup::{Backup, ledger_in};
 use http::StatusCode;
-use supervisor::Mutex;
+use locks::Mutex;
 
 use crate::{
     auditor::{AuditReport, AuditVerdict, Auditor},

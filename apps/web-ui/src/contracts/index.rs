@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use client::{ContractState, Service, TxId};
-use supervisor::Mutex;
+use locks::Mutex;
 
 use crate::state::Site;
 

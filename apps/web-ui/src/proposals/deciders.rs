@@ -7,8 +7,8 @@ use std::{
 };
 
 use client::{Action, Member, Service};
+use locks::Mutex;
 use protocol::{Matter, Parties};
-use supervisor::Mutex;
 use tokio::sync::OnceCell;
 
 /// The members and contract parties for all proposals on a page. Each contract's parties are fetched once, on first

@@ -8,8 +8,8 @@ use std::{
 
 use client::{ChangeKind, ClientError, ContractState, QuestionState, Service, UserBallot, UserDocument};
 use futures_util::future::join_all;
+use locks::Mutex;
 use serde_json::Value;
-use supervisor::Mutex;
 pub(crate) use workflows::analyses::{DescribedTable, as_pinned};
 use workflows::{
     answers::AnalysisText,

@@ -6,8 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use locks::Mutex;
 use serde_json::{Map, Value};
-use supervisor::Mutex;
 use tokio::sync::Semaphore;
 pub(super) use workflows::analyses::{AnalysisMistake, DryRun};
 use workflows::analyses::{AvailableTables, SqlQuery, Translation, engine_request};

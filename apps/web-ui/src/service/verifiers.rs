@@ -7,7 +7,7 @@ use client::{
     ChangeKind, Service,
     assessment::{Finding, TrustedVerifiers},
 };
-use supervisor::Mutex;
+use locks::Mutex;
 
 use crate::text;
 

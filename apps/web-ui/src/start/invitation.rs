@@ -12,9 +12,9 @@ use client::{
     protection::{Protection, TrustedPrograms},
 };
 use http::StatusCode;
+use locks::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
-use supervisor::Mutex;
 
 use super::{frame, is_active, key, session};
 use crate::{

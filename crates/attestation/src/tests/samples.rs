@@ -1,7 +1,8 @@
 //! Evidence samples that tests use as a basis for modifications.
 
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 
+use locks::Mutex;
 use outside_samples::Origin;
 use serde_json::Value;
 
@@ -130,7 +131,7 @@ pub(super) fn failed_cvm_check(evidence: &Cvm, change: impl FnOnce(&mut Cvm)) ->
 /// Returns the check that rejects a document, if any. A shared cache avoids re-verifying unchanged certificate chains.
 fn check_with_known_chains(document: &Document) -> Option<Check> {
     static VERIFIER: LazyLock<Mutex<Verifier>> = LazyLock::new(|| Mutex::new(Verifier::new(64)));
-    let mut verifier = VERIFIER.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut verifier = VERIFIER.lock();
     let verified = verifier.verify(document, &mut Trail::new());
     verified.err().map(|rejection| rejection.check)
 }

@@ -1,7 +1,5 @@
 //! Determines the protection level of a running service, and reports it as findings.
 
-use std::sync::PoisonError;
-
 use protocol::nodes::NodeStatus;
 use serde_json::Value;
 
@@ -89,7 +87,7 @@ impl ClusterFacts {
 /// Returns the `remove_…` actions of the accepted proposals. This needs one request for each proposal that `service`
 /// has not examined yet.
 async fn accepted_removals(service: &Service) -> Result<Vec<Action>> {
-    let examined = || service.examined_proposals().lock().unwrap_or_else(PoisonError::into_inner);
+    let examined = || service.examined_proposals().lock();
     let mut new = service.proposals().await?;
     new.retain(|proposal| proposal.state == "Accepted" && !examined().contains_key(&proposal.id));
     let mut requests = Vec::new();

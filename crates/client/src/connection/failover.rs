@@ -4,7 +4,7 @@ use std::{
     collections::VecDeque,
     future::pending,
     pin::Pin,
-    sync::{Arc, PoisonError, atomic::Ordering::Relaxed},
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -124,7 +124,7 @@ impl Connection {
     /// Returns the endpoint for a URL that is known only from a redirect. The endpoint is cached, so that the next
     /// redirect reuses its connections.
     fn redirect_endpoint(&self, url: &str) -> Result<Arc<Endpoint>> {
-        let mut last = self.redirected.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.redirected.lock();
         if let Some(endpoint) = last.as_ref().filter(|endpoint| endpoint.url() == url) {
             return Ok(endpoint.clone());
         }

@@ -4,7 +4,9 @@
 //! that it keeps working after all the original nodes have been replaced. A URL never confers trust: every node must
 //! pass the same verification.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, atomic::Ordering::Relaxed};
+use std::sync::{Arc, OnceLock, atomic::Ordering::Relaxed};
+
+use locks::Mutex;
 
 use super::{Connection, MAX_ADDRESSES};
 use crate::{
@@ -20,21 +22,14 @@ const FIRST_LEARNED: usize = MAX_ADDRESSES;
 
 /// The node URLs that the service has published. Shared between connections that are linked by
 /// [`Connection::continuing`].
-#[derive(Debug, Default)]
-pub(super) struct PublishedUrls(Mutex<NodeAddresses>);
+pub(super) type PublishedUrls = Mutex<NodeAddresses>;
 
 #[derive(Debug, Default, Clone)]
-struct NodeAddresses {
+pub(super) struct NodeAddresses {
     /// URLs of the current nodes.
     present: Vec<String>,
     /// URLs of nodes that have left the cluster.
     left: Vec<String>,
-}
-
-impl PublishedUrls {
-    fn lock(&self) -> MutexGuard<'_, NodeAddresses> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl NodeAddresses {

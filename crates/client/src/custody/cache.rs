@@ -1,10 +1,8 @@
 //! What the gate keeps in memory between deposits.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
+use locks::Mutex;
 use protocol::custody::{CustodyChain, CustodyHead};
 use serde::{Deserialize, Serialize};
 

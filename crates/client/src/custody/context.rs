@@ -1,6 +1,6 @@
 //! The profile whose strictness and acceptances apply to a connection.
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use super::{
     cache::{GateCache, GateContext},
@@ -64,7 +64,7 @@ impl Service {
 
     /// Locks the cache. The guard is never held across an await point.
     pub(super) fn gate_cache(&self) -> MutexGuard<'_, GateCache> {
-        (self.gate_context().cache.lock()).unwrap_or_else(PoisonError::into_inner)
+        self.gate_context().cache.lock()
     }
 
     /// Returns the ID of the member that makes the requests, or `None` if they are made with a token or anonymously.

@@ -1,10 +1,8 @@
 //! The check that runs before a secret, grant or sealed text is sent.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
+use locks::Mutex;
 use protocol::{consent::ReleasePolicy, custody::CustodyHead};
 
 use super::{
@@ -83,8 +81,7 @@ pub async fn with_gate<T>(acceptance: Acceptance, requests: impl Future<Output =
     let scope = GateScope { acceptance, warnings: Mutex::default() };
     let collecting = async {
         let output = requests.await;
-        let take =
-            |scope: &GateScope| std::mem::take(&mut *scope.warnings.lock().unwrap_or_else(PoisonError::into_inner));
+        let take = |scope: &GateScope| std::mem::take(&mut *scope.warnings.lock());
         (output, SCOPE.with(take))
     };
     SCOPE.scope(scope, collecting).await
@@ -201,7 +198,7 @@ pub(crate) fn collects_warnings() -> bool {
 
 fn warn(finding: &RiskFinding) {
     let collected = SCOPE.try_with(|scope| {
-        let mut warnings = scope.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warnings = scope.warnings.lock();
         if !warnings.contains(finding) {
             warnings.push(finding.clone());
         }

@@ -7,10 +7,11 @@ use std::{
     fs::File,
     io,
     path::{Path, PathBuf},
-    sync::{Mutex, OnceLock, PoisonError},
+    sync::OnceLock,
 };
 
 use crypto::Zeroizing;
+use locks::Mutex;
 
 use super::{PASSPHRASE, PASSPHRASE_FILE};
 use crate::Result;
@@ -35,7 +36,7 @@ pub fn ask_passphrases_with(prompt: Prompt) {
 /// Caches a key file's passphrase for the lifetime of the process. The cached passphrase takes precedence over all
 /// other sources.
 pub fn keep_passphrase(file: &Path, passphrase: Zeroizing<String>) {
-    PASSPHRASE_CACHE.lock().unwrap_or_else(PoisonError::into_inner).insert(file.to_path_buf(), passphrase);
+    PASSPHRASE_CACHE.lock().insert(file.to_path_buf(), passphrase);
 }
 
 /// Returns a key file's passphrase. The sources are tried in this order: [`keep_passphrase`], the file specified by
@@ -53,7 +54,7 @@ pub(crate) fn passphrase_without_prompt(file: &Path) -> Result<Zeroizing<String>
 }
 
 fn find_passphrase(file: &Path, prompt: Option<&Prompt>) -> Result<Zeroizing<String>, String> {
-    if let Some(kept) = PASSPHRASE_CACHE.lock().unwrap_or_else(PoisonError::into_inner).get(file) {
+    if let Some(kept) = PASSPHRASE_CACHE.lock().get(file) {
         return Ok(kept.clone());
     }
     let kept = env::var_os(PASSPHRASE_FILE).filter(|name| !name.is_empty());

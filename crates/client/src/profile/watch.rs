@@ -1,9 +1,8 @@
 //! Tells a long-running program when another command has changed what its profile trusts.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
+
+use locks::Mutex;
 
 use super::{Profile, Profiles};
 use crate::{Result, pin::Pin};
@@ -52,7 +51,7 @@ impl ProfileWatch {
     /// Reports each change once. The profile is read unless that was done within `interval`, and counts as unchanged
     /// while it is unreadable.
     pub fn poll(&self, interval: Duration) -> Option<ProfileChange> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         if last.at.elapsed() < interval {
             return None;
         }

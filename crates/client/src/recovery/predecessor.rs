@@ -4,13 +4,11 @@
 //! original would remain in force. Members therefore take no part in a recovery, and profiles do not switch, while the
 //! original service responds with a quorum. A client cannot distinguish an unreachable service from a lost one.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use crypto::Certificate;
 use kv::TxId;
+use locks::Mutex;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
@@ -66,12 +64,12 @@ impl Predecessor {
     /// # Errors
     /// See [`check_ended`].
     pub(crate) async fn check_ended(&self) -> Result<()> {
-        let ended = *self.ended.lock().unwrap_or_else(PoisonError::into_inner);
+        let ended = *self.ended.lock();
         if ended.is_some_and(|at| at.elapsed() < CHECK_CACHE_TTL) {
             return Ok(());
         }
         check_ended(&self.service, &self.urls).await?;
-        *self.ended.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.ended.lock() = Some(Instant::now());
         Ok(())
     }
 }

@@ -4,12 +4,13 @@
 use std::{
     collections::VecDeque,
     panic,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     thread::{self, JoinHandle},
 };
 
 use crypto::{Digest, MlDsaKey, PublicKey};
 use kv::TxId;
+use locks::{Condvar, Mutex};
 
 use super::VerifyError;
 use crate::{
@@ -120,7 +121,7 @@ impl SignatureCheckPool {
     /// Returns `Ok` without waiting if no check has failed yet. Otherwise, returns the first invalid signature in
     /// ledger order.
     pub(super) fn fail_fast(&mut self) -> Result<(), VerifyError> {
-        let is_valid = self.queue.lock().fault.is_none();
+        let is_valid = self.queue.state.lock().fault.is_none();
         if is_valid { Ok(()) } else { self.finish() }
     }
 
@@ -133,7 +134,7 @@ impl SignatureCheckPool {
                 panic::resume_unwind(panic);
             }
         }
-        let mut state = self.queue.lock();
+        let mut state = self.queue.state.lock();
         state.is_complete = false;
         match state.fault.take() {
             Some((_, fault)) => Err(fault),
@@ -161,7 +162,7 @@ impl SignatureCheckPool {
 impl Drop for SignatureCheckPool {
     /// Stops the worker threads if verification is abandoned.
     fn drop(&mut self) {
-        self.queue.lock().waiting.clear();
+        self.queue.state.lock().waiting.clear();
         self.queue.complete();
     }
 }
@@ -169,7 +170,7 @@ impl Drop for SignatureCheckPool {
 impl SharedCheckQueue {
     /// Queues a check and returns the new queue length.
     fn add(&self, check: LocatedCheck) -> usize {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.waiting.push_back(check);
         let waiting = state.waiting.len();
         drop(state);
@@ -178,29 +179,29 @@ impl SharedCheckQueue {
     }
 
     fn complete(&self) {
-        self.lock().is_complete = true;
+        self.state.lock().is_complete = true;
         self.changed.notify_all();
     }
 
     /// Runs checks until the queue is empty and marked complete.
     fn work(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         loop {
             if let Some((number, next)) = state.take_next() {
                 drop(state);
                 self.run(number, &next);
-                state = self.lock();
+                state = self.state.lock();
             } else if state.is_complete {
                 return;
             } else {
-                state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+                state = self.changed.wait(state);
             }
         }
     }
 
     /// Runs one queued check on the calling thread, if there is one.
     fn run_one(&self) {
-        let next = self.lock().take_next();
+        let next = self.state.lock().take_next();
         if let Some((number, next)) = next {
             self.run(number, &next);
         }
@@ -209,12 +210,8 @@ impl SharedCheckQueue {
     fn run(&self, number: u64, placed: &LocatedCheck) {
         if let Err(source) = placed.check.run() {
             let fault = VerifyError::new(placed.file, Some(placed.seqno), source);
-            self.lock().record_failure(number, fault);
+            self.state.lock().record_failure(number, fault);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, CheckQueue> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,13 +1,11 @@
 //! Caches attestation evidence across requests, and renews it periodically or after the service rejects it.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use ::evidence::Source;
 use attestation::{ParsedEvidence, Trail, Verifier};
 use base64::prelude::*;
+use locks::Mutex;
 use serde_json::Value;
 
 use super::BodyFields;
@@ -80,7 +78,7 @@ impl CachedEvidence {
             Err(why) => {
                 tracing::warn!(%why, "failed to renew the clean room's evidence; retrying in {RETRY_INTERVAL:?}");
                 let next = Instant::now() + RETRY_INTERVAL;
-                if let Some(cached) = self.lock().as_mut() {
+                if let Some(cached) = self.cached.lock().as_mut() {
                     (cached.renew_at, cached.replaceable_at) = (next, next);
                 }
                 None
@@ -98,17 +96,12 @@ impl CachedEvidence {
             renew_at: now + lasts,
             replaceable_at: now + RETRY_INTERVAL,
         };
-        *self.lock() = Some(cached);
+        *self.cached.lock() = Some(cached);
         Ok(members)
     }
 
     fn cached(&self) -> Option<EvidenceCacheEntry> {
-        self.lock().clone()
-    }
-
-    /// Locks the cache. The guard is never held across an await point.
-    fn lock(&self) -> MutexGuard<'_, Option<EvidenceCacheEntry>> {
-        self.cached.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cached.lock().clone()
     }
 }
 
@@ -176,7 +169,7 @@ mod tests {
     }
 
     fn age(evidence: &CachedEvidence, time: Duration) {
-        let mut cached = evidence.lock();
+        let mut cached = evidence.cached.lock();
         let cached = cached.as_mut().unwrap();
         (cached.renew_at, cached.replaceable_at) = (cached.renew_at - time, cached.replaceable_at - time);
     }

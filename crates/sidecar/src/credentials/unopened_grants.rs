@@ -1,9 +1,8 @@
 //! The grants that were released to this clean room's key, but whose data has not been opened yet.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeMap;
+
+use locks::Mutex;
 
 /// Maximum number of grants to remember. Beyond this, a retry counts as another key release.
 const MAX_GRANTS: usize = 256;
@@ -15,21 +14,17 @@ pub(crate) struct UnopenedGrants(Mutex<BTreeMap<String, String>>);
 
 impl UnopenedGrants {
     pub(crate) fn digest_of(&self, path: &str) -> Option<String> {
-        self.lock().get(path).cloned()
+        self.0.lock().get(path).cloned()
     }
 
     pub(crate) fn insert(&self, path: &str, digest: &str) {
-        let mut grants = self.lock();
+        let mut grants = self.0.lock();
         if grants.len() < MAX_GRANTS || grants.contains_key(path) {
             grants.insert(path.to_owned(), digest.to_owned());
         }
     }
 
     pub(crate) fn remove(&self, path: &str) {
-        self.lock().remove(path);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().remove(path);
     }
 }

@@ -6,13 +6,14 @@
 
 use std::{
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use client::ClientError;
 use crypto::Zeroizing;
 use futures_util::future::BoxFuture;
+use locks::Mutex;
 use owner_services::{Cause, Grant, IdTokenSource, OwnerError, Step};
 use protocol::owner_access::{AccessPurpose, code};
 use tokio::task::spawn_blocking;
@@ -200,7 +201,7 @@ struct StoreTokens {
 
 impl IdTokenSource for StoreTokens {
     fn id_token(&self) -> BoxFuture<'_, owner_services::Result<Zeroizing<String>>> {
-        let first = self.first.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let first = self.first.lock().take();
         Box::pin(async move {
             if let Some(token) = first {
                 return Ok(token);

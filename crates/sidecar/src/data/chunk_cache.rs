@@ -4,12 +4,13 @@ use std::{
     collections::VecDeque,
     io,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use crypto::dataset::ChunkCache;
+use locks::Mutex;
 
 /// Limits for all files together. A larger chunk is kept alone, and is shared with the reader that holds it anyway.
 const MAX_BYTES: u64 = 16 << 20;
@@ -41,14 +42,14 @@ impl FileChunks {
 
 impl ChunkCache for FileChunks {
     fn get(&self, number: u64, size: u64, load: &mut dyn FnMut() -> io::Result<Vec<u8>>) -> io::Result<Arc<Vec<u8>>> {
-        let mut chunks = lock();
+        let mut chunks = CHUNKS.lock();
         let bytes = match self.take(number, &mut chunks) {
             Some(chunk) => chunk.bytes,
             None => {
                 make_room(&mut chunks, size);
                 drop(chunks);
                 let bytes = Arc::new(load()?);
-                chunks = lock();
+                chunks = CHUNKS.lock();
                 make_room(&mut chunks, size);
                 bytes
             }
@@ -60,7 +61,7 @@ impl ChunkCache for FileChunks {
 
 impl Drop for FileChunks {
     fn drop(&mut self) {
-        lock().retain(|chunk| chunk.file != self.0);
+        CHUNKS.lock().retain(|chunk| chunk.file != self.0);
     }
 }
 
@@ -71,8 +72,4 @@ fn make_room(chunks: &mut VecDeque<Chunk>, size: u64) {
     {
         total -= oldest.bytes.len() as u64;
     }
-}
-
-fn lock() -> MutexGuard<'static, VecDeque<Chunk>> {
-    CHUNKS.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,10 +2,11 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use locks::Mutex;
 use tokio::sync::OnceCell;
 
 use super::OpenedFile;
@@ -42,12 +43,12 @@ impl OpenFileCache {
 
     /// Removes a file from the cache.
     pub(crate) fn close(&self, id: &str) {
-        self.lock().remove(id);
+        self.0.lock().remove(id);
     }
 
     fn slot_for(&self, id: &str) -> Arc<OnceCell<Option<OpenedFile>>> {
         let now = Instant::now();
-        let mut files = self.lock();
+        let mut files = self.0.lock();
         files.retain(|_, file| now.duration_since(file.used) < IDLE_TIMEOUT);
         if files.len() >= MAX_FILES && !files.contains_key(id) {
             let oldest = files.iter().min_by_key(|(_, file)| file.used).map(|(id, _)| id.clone());
@@ -56,10 +57,6 @@ impl OpenFileCache {
         let file = files.entry(id.to_owned()).or_insert_with(|| OpenFileEntry { opened: Arc::default(), used: now });
         file.used = now;
         file.opened.clone()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, OpenFileEntry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -76,8 +73,8 @@ mod tests {
         }
         assert!(Arc::ptr_eq(&first, &files.slot_for("0")));
         files.slot_for("another");
-        assert_eq!(files.lock().len(), MAX_FILES);
-        assert!(Arc::ptr_eq(&first, &files.slot_for("0")) && !files.lock().contains_key("1"));
+        assert_eq!(files.0.lock().len(), MAX_FILES);
+        assert!(Arc::ptr_eq(&first, &files.slot_for("0")) && !files.0.lock().contains_key("1"));
         files.close("0");
         assert!(!Arc::ptr_eq(&first, &files.slot_for("0")));
     }

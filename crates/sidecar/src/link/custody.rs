@@ -4,8 +4,7 @@
 //! withdrawals. Every copy has its own custody chain, so a response is used only if its chain extends the chain that the
 //! clean room knew when it sent the request.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use locks::Mutex;
 use protocol::custody::{CustodyHead, CustodyPage};
 
 use crate::Result;
@@ -38,17 +37,17 @@ pub(super) struct KnownChain {
 impl KnownChain {
     /// Returns the latest known head, which is the empty chain until the service reports one.
     pub(super) fn head(&self) -> CustodyHead {
-        self.heads().last().copied().unwrap_or_default()
+        self.heads.lock().last().copied().unwrap_or_default()
     }
 
     /// Returns whether the known chain extends the chain that ends at `head`, or is that chain.
     pub(super) fn contains(&self, head: CustodyHead) -> bool {
-        head.length == 0 || self.heads().contains(&head)
+        head.length == 0 || self.heads.lock().contains(&head)
     }
 
     /// Forgets every head but `first`.
     pub(super) fn restart(&self, first: Option<CustodyHead>) {
-        *self.heads() = Vec::from_iter(first);
+        *self.heads.lock() = Vec::from_iter(first);
     }
 
     /// Checks the head that a response `reported`, and adopts it if it is new. `known` is the head at the time of the
@@ -95,7 +94,7 @@ impl KnownChain {
         if head != reported {
             return Ok(Continuity::Diverges);
         }
-        let mut heads = self.heads();
+        let mut heads = self.heads.lock();
         if heads.last() != Some(&first) {
             // The chain was restarted while the entries were fetched.
             return Ok(Continuity::Behind);
@@ -106,7 +105,7 @@ impl KnownChain {
 
     /// Compares `reported` with the known heads. Returns `None` if its chain is longer than the known chain.
     fn compare(&self, known: CustodyHead, reported: CustodyHead) -> Option<Continuity> {
-        let mut heads = self.heads();
+        let mut heads = self.heads.lock();
         let Some(last) = heads.last() else {
             heads.extend(Some(reported).filter(|head| head.length > 0));
             return Some(Continuity::Extends);
@@ -119,11 +118,6 @@ impl KnownChain {
             Some(_) if reported.length >= known.length => Continuity::Extends,
             _ => Continuity::Behind,
         })
-    }
-
-    /// Locks the heads. The guard is never held across an await point.
-    fn heads(&self) -> MutexGuard<'_, Vec<CustodyHead>> {
-        self.heads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -91,7 +91,7 @@ impl Link {
         };
         match signed.verify(service) {
             Ok(witnesses) => {
-                let mut state = self.source().state();
+                let mut state = self.source().state.lock();
                 state.identity.witnesses = Some(witnesses);
                 state.identity.signed = Some(signed);
             }
@@ -108,7 +108,7 @@ impl Link {
     /// Returns the service-signed member list to pass on to the next clean room, or `None` if it is not known.
     #[must_use]
     pub fn witnesses(&self) -> Option<SignedWitnesses> {
-        self.source().state().identity.signed.clone()
+        self.source().state.lock().identity.signed.clone()
     }
 }
 
@@ -117,7 +117,7 @@ impl PinnedSource {
     /// successor's certificate.
     pub(super) async fn identity_to_trust(&self) -> Result<TrustedIdentity> {
         let (known, witnesses, is_outdated) = {
-            let state = self.state();
+            let state = self.state.lock();
             let KnownIdentity { certificate, witnesses, is_outdated, .. } = &state.identity;
             (certificate.clone(), witnesses.clone(), *is_outdated)
         };
@@ -156,8 +156,8 @@ impl PinnedSource {
     /// second, competing service.
     async fn successor(&self, known: TrustedIdentity) -> Result<TrustedIdentity> {
         let configured = std::iter::once(&self.url).chain(&self.others);
-        let mut urls: Vec<String> = configured.chain(&self.state().addresses).cloned().collect();
-        urls.extend(self.state().identity.moved_to());
+        let mut urls: Vec<String> = configured.chain(&self.state.lock().addresses).cloned().collect();
+        urls.extend(self.state.lock().identity.moved_to());
         let finding = async {
             match &self.anchor {
                 Some(anchor) => Box::pin(self.follow_signers(anchor, &known, &urls)).await,
@@ -221,7 +221,7 @@ impl PinnedSource {
     /// Marks the certificate as outdated after the service has presented a different certificate. Returns whether a
     /// replacement can be obtained, through the anchor, discovery or the known members.
     pub(super) fn mark_outdated(&self) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.identity.is_outdated =
             self.anchor.is_some() || matches!(self.trust, Trust::Discovery(_)) || state.identity.witnesses.is_some();
         state.identity.is_outdated
@@ -264,7 +264,7 @@ impl PinnedSource {
     /// Refreshes the member list if the custody chain has moved past it.
     pub(super) async fn keep_members_current(&self, service: &Service) {
         let is_current =
-            self.state().identity.witnesses.as_ref().is_none_or(|witnesses| self.is_of_known_copy(witnesses));
+            self.state.lock().identity.witnesses.as_ref().is_none_or(|witnesses| self.is_of_known_copy(witnesses));
         if !is_current {
             // After a failure, the next response causes another attempt.
             let _ = tokio::time::timeout(super::MAX_LAG, self.renew_identity(service)).await;
@@ -276,7 +276,7 @@ impl PinnedSource {
         // The result of `addresses` is unused, because the connection stores the URLs itself.
         let (signed, witnesses, _) =
             tokio::join!(SignedWitnesses::of(service), Witnesses::of(service), service.addresses());
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let (Trust::Certificate(given), Ok(signed)) = (&self.trust, signed)
             && signed.verify(given).is_ok()
         {

@@ -21,7 +21,7 @@ impl PinnedSource {
         let Some(watch) = self.profile.as_ref().filter(|_| self.anchor.is_none()) else {
             return;
         };
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Some(change) = watch.poll(interval) else { return };
         if change.has_new_key
             && let Ok(certificate) = change.profile.service()

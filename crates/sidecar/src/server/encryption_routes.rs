@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, Write},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use axum::{
@@ -15,6 +15,7 @@ use axum::{
 use crypto::age::{Encryptor, Recipient, encrypted_length};
 use futures_util::{StreamExt as _, stream::try_unfold};
 use limiter::{Limit, Limiter, Permit};
+use locks::Mutex;
 use serde::Deserialize;
 
 use super::{Params, REQUEST_TIMEOUT, Reply, refuse};
@@ -100,13 +101,13 @@ struct PendingBytes(Arc<Mutex<Vec<u8>>>);
 
 impl PendingBytes {
     fn take(&self) -> Vec<u8> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.0.lock())
     }
 }
 
 impl Write for PendingBytes {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
+        self.0.lock().write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {

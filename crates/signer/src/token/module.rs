@@ -3,7 +3,6 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
 use crypto::Zeroizing;
@@ -13,6 +12,7 @@ use cryptoki::{
     session::{Session, SessionState, UserType},
     slot::{Slot, TokenInfo},
 };
+use locks::Mutex;
 
 use super::{Pin, explain, pin_error};
 use crate::{AskPin, Result, SignerError, TokenReference};
@@ -54,7 +54,7 @@ pub(super) enum Access {
 
 /// Loads and initialises a PKCS#11 module, or returns it from the cache.
 pub(super) fn load(path: &Path) -> Result<Pkcs11> {
-    let mut modules = MODULES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut modules = MODULES.lock();
     if let Some(module) = modules.get(path) {
         return Ok(module.clone());
     }
@@ -150,7 +150,7 @@ pub(super) fn log_in(
     }
     check_tries(&info)?;
     let pin = pin()?;
-    let mut tried = TRIED_PINS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut tried = TRIED_PINS.lock();
     match tried.find(&info, &pin) {
         Some(true) if is_open => return Ok((session, Some(pin))),
         Some(false) => return Err(already_rejected_error(&info)),
@@ -180,7 +180,7 @@ pub(super) fn check_pin(module: &Pkcs11, reference: &TokenReference, pin: Option
     let Some(pin) = pin else { return Ok(()) };
     let (_, info) = find(module, reference)?;
     check_tries(&info)?;
-    match TRIED_PINS.lock().unwrap_or_else(PoisonError::into_inner).find(&info, pin) {
+    match TRIED_PINS.lock().find(&info, pin) {
         Some(false) => Err(already_rejected_error(&info)),
         _ => Ok(()),
     }
@@ -199,7 +199,7 @@ pub(super) fn handle_pin_rejection(
         Err(why) => return why,
     };
     if let (Some(pin), Error::Pkcs11(RvError::PinIncorrect, _)) = (pin, why) {
-        let mut tried = TRIED_PINS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tried = TRIED_PINS.lock();
         tried.set(&info, pin, false);
     }
     explain_login(&info, why)

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use client::{Answer, Body};
 use http::Method;
+use locks::Mutex;
 use protocol::JsonFields as _;
 use serde_json::{Value, json};
-use supervisor::Mutex;
 
 use crate::{call::Call, endpoints::relay::parse, reply::Failure};
 

@@ -3,9 +3,9 @@
 use std::{env, path::PathBuf};
 
 use crypto::{Certificate, RsaKey, Zeroizing};
+use locks::Mutex;
 use serde::Deserialize;
 use signer::{AccessToken, Application, ApplicationCredential, ServiceAccount};
-use supervisor::Mutex;
 
 use super::{MailError, MailSettings, read_secret_file, read_text_file};
 use crate::{AgentError, error::Result};

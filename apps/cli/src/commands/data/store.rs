@@ -1,11 +1,9 @@
 //! The profile's store: `cgs data store` selects it, and `cgs data upload` copies encrypted files to it.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
-};
+use std::path::{Path, PathBuf};
 
 use crypto::shell_path;
+use locks::Mutex;
 use operations::data::services::UploadTarget;
 use owner_services::{Store, StoreOptions};
 use process::signals::stop_requested;
@@ -203,14 +201,14 @@ pub(super) async fn upload(args: &UploadArgs, context: &Context) -> Result {
     }
     let line = Mutex::new(ProgressLine::for_bytes(total));
     let progress = |sent| {
-        let mut line = line.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut line = line.lock();
         line.show_bytes(sent);
     };
     let uploaded = tokio::select! {
         uploaded = store.upload(object, file, progress) => uploaded.map_err(|why| usage!("{why}")),
         stopped = stop_requested() => Err(stopped.map_or_else(CliError::Io, |()| CliError::Interrupted)),
     };
-    line.into_inner().unwrap_or_else(PoisonError::into_inner).end();
+    line.into_inner().end();
     let size = uploaded?;
     if let Some(target) = &target {
         target.record(context.profiles()?, &profile)?;

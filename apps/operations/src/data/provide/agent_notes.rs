@@ -7,9 +7,9 @@ use std::{
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
+use locks::Mutex;
 use serde::Deserialize;
 use toolkit::error::{CliError, Result};
 use workflows::owner_store::ProfileStore;
@@ -59,7 +59,7 @@ struct OldTable<'a> {
 pub(super) fn migrate(contract: &str, name: &str, owner: &Owner<'_>) -> Result {
     // Two pages can be requested at once.
     static MIGRATING: Mutex<()> = Mutex::new(());
-    let _only = MIGRATING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _only = MIGRATING.lock();
     let default = owner.records().map(|directory| AgentFiles { own: directory.join(DEFAULT_FOLDER), shared: None });
     let (Some(files), Ok(member)) = (owner.agent.or(default.as_ref()), owner.service.connection().identity()) else {
         return Ok(());

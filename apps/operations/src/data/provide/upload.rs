@@ -4,13 +4,14 @@ use std::{
     fs::File,
     io::{self, BufWriter},
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use crypto::{
     age::{Decryptor, Encryptor, Identity, Recipient},
     dataset::{DataLabel, DataVersion, VersionHasher},
 };
+use locks::Mutex;
 use toolkit::{
     error::{CliError, Result, usage},
     new_file::{InterruptibleWork, directory, make_directory},
@@ -84,11 +85,11 @@ impl Upload<'_> {
             let line = Mutex::new(ProgressLine::for_bytes(length));
             let progress = |sent| {
                 if self.shows_progress {
-                    line.lock().unwrap_or_else(PoisonError::into_inner).show(sent, "uploaded")
+                    line.lock().show(sent, "uploaded")
                 }
             };
             let uploaded = self.store.upload(self.object, &path, progress).await;
-            line.into_inner().unwrap_or_else(PoisonError::into_inner).end();
+            line.into_inner().end();
             uploaded.map_err(|why| usage!("the encrypted file did not reach {}: {why}", self.store))?;
         }
         Ok(uploaded)

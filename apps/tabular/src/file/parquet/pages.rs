@@ -4,10 +4,11 @@
 use std::{
     io::{self, BufReader, Read},
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use bytes::Bytes;
+use locks::Mutex;
 use parquet::{
     basic::{Compression, Encoding},
     column::page::{Page, PageMetadata, PageReader},
@@ -56,21 +57,17 @@ impl PageBudget {
 
     /// Returns the reason why a column could not be read.
     pub(super) fn failure(&self) -> FileError {
-        let failure = self.state().failure.take();
+        let failure = self.state.lock().failure.take();
         failure.unwrap_or(FileError::Damaged(FileFormat::Parquet))
     }
 
     /// Returns the number of bytes that have been read from the file since the last call.
     pub(super) fn take_bytes_read(&self) -> usize {
-        mem::take(&mut self.state().bytes_read)
-    }
-
-    fn state(&self) -> MutexGuard<'_, BudgetState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        mem::take(&mut self.state.lock().bytes_read)
     }
 
     fn fail(&self, why: FileError) -> ParquetError {
-        self.state().failure = Some(why);
+        self.state.lock().failure = Some(why);
         invalid()
     }
 
@@ -101,14 +98,10 @@ struct PageSizes {
 }
 
 impl ColumnChunk {
-    fn sizes(&self) -> MutexGuard<'_, PageSizes> {
-        self.sizes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Accounts for an allocation of `size` bytes.
     fn reserve(&self, size: u64) -> Result<()> {
-        let mut sizes = self.sizes();
-        let mut state = self.budget.state();
+        let mut sizes = self.sizes.lock();
+        let mut state = self.budget.state.lock();
         state.held += size.saturating_sub(sizes.largest);
         sizes.largest = sizes.largest.max(size);
         if size > MAX_PAGE_BYTES || size > state.allowance || state.held > MAX_HELD_BYTES {
@@ -122,8 +115,8 @@ impl ColumnChunk {
 
 impl Drop for ColumnChunk {
     fn drop(&mut self) {
-        let largest = self.sizes().largest;
-        self.budget.state().held -= largest;
+        let largest = self.sizes.lock().largest;
+        self.budget.state.lock().held -= largest;
     }
 }
 
@@ -138,16 +131,16 @@ impl ChunkReader for ColumnChunk {
 
     fn get_read(&self, start: u64) -> Result<Self::T> {
         let header = self.budget.read(start, SIZE_FIELDS_BYTES)?;
-        self.sizes().declared = Thrift::new(&header).page_size().ok_or_else(invalid)?;
+        self.sizes.lock().declared = Thrift::new(&header).page_size().ok_or_else(invalid)?;
         Ok(BufReader::new(OffsetReader { data: self.budget.data.clone(), offset: start }))
     }
 
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes> {
-        let declared = self.sizes().declared;
+        let declared = self.sizes.lock().declared;
         self.reserve(declared.max(length as u64))?;
-        self.sizes().reserved = declared;
+        self.sizes.lock().reserved = declared;
         let page = self.budget.read(start, length)?;
-        self.budget.state().bytes_read += page.len();
+        self.budget.state.lock().bytes_read += page.len();
         if page.len() < length {
             return Err(invalid());
         }
@@ -229,7 +222,7 @@ impl PageReader for CheckedPages {
     fn get_next_page(&mut self) -> Result<Option<Page>> {
         let mut page = self.pages.get_next_page()?;
         if let (Some(codec), Some(page)) = (self.codec, &mut page) {
-            let size = usize::try_from(self.chunk.sizes().reserved)?;
+            let size = usize::try_from(self.chunk.sizes.lock().reserved)?;
             codec.decompress_page(page, size).ok_or_else(invalid)?;
         }
         page.iter().try_for_each(|page| self.check(page))?;

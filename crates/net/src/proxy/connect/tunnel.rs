@@ -3,9 +3,10 @@
 use std::{
     io,
     os::{linux::net::SocketAddrExt, unix::net as std_unix},
-    sync::{Arc, LazyLock, Mutex, PoisonError},
+    sync::{Arc, LazyLock},
 };
 
+use locks::Mutex;
 use tokio::{
     io::copy_bidirectional,
     net::{UnixListener, UnixStream},
@@ -52,7 +53,7 @@ impl Tunnel {
 
     /// Returns and clears the error from the last failed connection through the proxy.
     pub(crate) fn take_error(&self) -> Option<String> {
-        self.problem.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.problem.lock().take()
     }
 }
 
@@ -77,13 +78,13 @@ async fn forward_connection(mut client: UnixStream, way: Arc<(Proxy, Target)>, p
     let (proxy, target) = &*way;
     match proxy.connect(&target.host, target.port).await {
         Ok(mut server) => {
-            *problem.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            *problem.lock() = None;
             // Ignore relay errors. When the client or the server closes the connection, the other side sees the close
             // and decides whether it is a failure.
             let _ = copy_bidirectional(&mut client, &mut server).await;
         }
         // Store the proxy connection error before the client's socket is closed, so that the client can retrieve it
         // with `take_error`.
-        Err(why) => *problem.lock().unwrap_or_else(PoisonError::into_inner) = Some(why),
+        Err(why) => *problem.lock() = Some(why),
     }
 }
