@@ -3,6 +3,7 @@
 
 use client::Names;
 use protocol::terms::TermsDocument;
+use strict_input::visible::shorten;
 use workflows::Phrase;
 
 use crate::{
@@ -80,9 +81,7 @@ fn facts(terms: &TermsDocument, members: &[Member]) -> Vec<Fact> {
 fn member_label(member: &Member) -> String {
     let short = short_id(&member.id);
     let Some(name) = &member.name else { return short };
-    let beginning: String = name.chars().take(MAX_NAME_CHARS).collect();
-    let more = if beginning.len() < name.len() { "…" } else { "" };
-    format!("{beginning}{more} ({short})")
+    format!("{} ({short})", shorten(name, MAX_NAME_CHARS))
 }
 
 /// Formats a phrase as a capitalised sentence with a full stop.

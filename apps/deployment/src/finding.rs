@@ -1,4 +1,5 @@
 use serde_json::Value;
+use strict_input::visible::shorten;
 
 /// The location used for findings about the template as a whole.
 pub(crate) const TEMPLATE_PLACE: &str = "template";
@@ -87,11 +88,7 @@ impl Findings {
 
 /// Quotes untrusted text for use in a message. The result is escaped, truncated and on a single line.
 pub(crate) fn quote(text: &str) -> String {
-    let mut short: String = text.chars().take(MAX_SHOWN_CHARS).collect();
-    if short.len() < text.len() {
-        short.push('…');
-    }
-    format!("{short:?}")
+    format!("{:?}", shorten(text, MAX_SHOWN_CHARS))
 }
 
 /// Formats a list of quoted names, such as container names, abbreviating long lists.
@@ -110,14 +107,9 @@ pub(crate) fn show(value: Option<&Value>) -> String {
     match value {
         None | Some(Value::Null) => "nothing".into(),
         Some(Value::String(text)) => quote(text),
-        Some(other) => {
-            let text = other.to_string();
-            let short: String = text.chars().take(MAX_SHOWN_CHARS).collect();
-            let more = if short.len() < text.len() { "…" } else { "" };
-            // No further escaping is needed, because serialised JSON has control characters only inside strings, where
-            // they are escaped.
-            format!("{short}{more}")
-        }
+        // No further escaping is needed, because serialised JSON has control characters only inside strings, where they
+        // are escaped.
+        Some(other) => shorten(&other.to_string(), MAX_SHOWN_CHARS),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Remarks shown before imported text is saved: what was omitted from the file, and what the user should check.
 
+use strict_input::visible::shorten;
+
 use super::{numbering::NumberingWarnings, words::ParagraphText};
 
 /// Maximum number of comments, headers or struck-through passages quoted in a remark.
@@ -44,12 +46,12 @@ impl ImportFindings {
     pub(super) fn add(&mut self, number: &str, paragraph: &mut ParagraphText) {
         let number = number.trim();
         let place = match number {
-            "" | "•" => format!("in “{}”", truncate_chars(paragraph.text.trim(), MAX_PLACE_CHARS)),
+            "" | "•" => format!("in “{}”", shorten(paragraph.text.trim(), MAX_PLACE_CHARS)),
             number => format!("in {number}"),
         };
         let is_alone = paragraph.text.trim().is_empty() && number.is_empty();
         for words in paragraph.struck.drain(..).take(MAX_RECORDED_PASSAGES.saturating_sub(self.struck.len())) {
-            let words = truncate_chars(&words, MAX_QUOTE_CHARS);
+            let words = shorten(&words, MAX_QUOTE_CHARS);
             self.struck.push(match is_alone {
                 true => format!("“{words}”"),
                 false => format!("“{words}” {place}"),
@@ -119,15 +121,9 @@ impl ImportFindings {
     }
 }
 
-/// Truncates `text` to `most` characters, adding an ellipsis if it was longer.
-fn truncate_chars(text: &str, most: usize) -> String {
-    let beginning: String = text.chars().take(most).collect();
-    if beginning.len() < text.len() { beginning + "…" } else { beginning }
-}
-
 /// Lists the first few strings, truncated and in quotation marks.
 fn quote_first(texts: &[String]) -> String {
-    let quote = |text: &String| format!("“{}”", truncate_chars(text, MAX_QUOTE_CHARS));
+    let quote = |text: &String| format!("“{}”", shorten(text, MAX_QUOTE_CHARS));
     let quotes: Vec<String> = texts.iter().take(MAX_QUOTES).map(quote).collect();
     join_with_remainder(quotes, texts.len())
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use strict_input::visible::shorten;
 use time::{Duration, OffsetDateTime, Time, format_description::well_known::Rfc3339};
 
 use crate::format_moment;
@@ -56,8 +57,7 @@ impl Phrase {
     }
 
     pub(crate) fn name(mut self, name: &str) -> Self {
-        let more = if name.chars().nth(MAX_NAME_CHARS).is_some() { "…" } else { "" };
-        self.0.push(Part::Name(name.chars().take(MAX_NAME_CHARS).chain(more.chars()).collect()));
+        self.0.push(Part::Name(shorten(name, MAX_NAME_CHARS)));
         self
     }
 

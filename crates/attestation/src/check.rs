@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use strict_input::visible::shorten;
+
 /// Declares the [`Check`] enum, with a name and description for each check.
 macro_rules! checks {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
@@ -261,8 +263,8 @@ impl Rejection {
     pub(crate) fn new(check: Check, expected: impl fmt::Display, found: impl fmt::Display) -> Self {
         Self {
             check,
-            expected: truncate_for_display(expected.to_string()),
-            found: truncate_for_display(found.to_string()),
+            expected: shorten(&expected.to_string(), MAX_SHOWN_CHARS),
+            found: shorten(&found.to_string(), MAX_SHOWN_CHARS),
         }
     }
 
@@ -289,14 +291,6 @@ impl fmt::Display for Rejection {
             _ => write!(f, "{check}: {} Expected {expected}, found {found}.", check.meaning()),
         }
     }
-}
-
-fn truncate_for_display(mut text: String) -> String {
-    if let Some((end, _)) = text.char_indices().nth(MAX_SHOWN_CHARS) {
-        text.truncate(end);
-        text.push('…');
-    }
-    text
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ mod items;
 
 use crypto::shell_word;
 use serde::{Deserialize, Serialize};
+use strict_input::visible::shorten;
 
 use crate::{Action, Member, Names, Proposal, Result, Service, concurrent::join_all, profile::abbreviate_id};
 
@@ -237,7 +238,7 @@ pub fn summarize_actions(actions: &[Action]) -> String {
 /// Like [`summarize_actions`], where `actions` holds only the first actions of a proposal that has `count` in total.
 fn summarize_first_actions(actions: &[Action], count: usize) -> String {
     let words = actions.iter().map(|action| match subject(action) {
-        Some(subject) => format!("{} {}", action.name, shorten(subject)),
+        Some(subject) => format!("{} {}", action.name, abbreviate_subject(subject)),
         None => action.name.clone(),
     });
     let named: Vec<String> = words.take(MAX_SUMMARY_ACTIONS).collect();
@@ -259,12 +260,11 @@ fn subject(action: &Action) -> Option<&str> {
     named.or_else(|| args.get("member_data")?.get("identifier")?.as_str())
 }
 
-fn shorten(subject: &str) -> String {
+fn abbreviate_subject(subject: &str) -> String {
     if crypto::is_sha256(subject) {
         return abbreviate_id(subject).to_owned();
     }
-    let more = if subject.chars().nth(MAX_SUBJECT_CHARS).is_some() { "…" } else { "" };
-    subject.chars().take(MAX_SUBJECT_CHARS).chain(more.chars()).collect()
+    shorten(subject, MAX_SUBJECT_CHARS)
 }
 
 // Fallback inbox, built by the client when the service is not open yet or is too old to provide one.

@@ -8,6 +8,7 @@ use reqwest::{
     header::{ACCEPT, ACCEPT_ENCODING, HeaderMap, HeaderValue},
 };
 use rustls::crypto::aws_lc_rs;
+use strict_input::visible::shorten;
 
 use crate::{EvidenceError, Result};
 
@@ -282,16 +283,12 @@ async fn status_error(url: &str, response: &mut Response) -> EvidenceError {
 /// Formats untrusted text on one line, escaping control and invisible characters.
 fn escape_for_display(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text);
-    let text = text.trim();
     let mut shown = String::new();
-    for character in text.chars().take(MAX_SHOWN_CHARACTERS) {
+    for character in shorten(text.trim(), MAX_SHOWN_CHARACTERS).chars() {
         match character {
             '"' | '\'' | '\\' => shown.push(character),
             other => shown.extend(other.escape_debug()),
         }
-    }
-    if text.chars().nth(MAX_SHOWN_CHARACTERS).is_some() {
-        shown.push('…');
     }
     shown
 }

@@ -5,6 +5,7 @@ use client::{LogEntry, Names, ReleaseDetails};
 use protocol::owner_access::{RENEWAL_KIND, describe_access};
 use serde::Deserialize as _;
 use serde_json::Value;
+use strict_input::visible::shorten;
 use workflows::execution::ExecutionEvent;
 use workflows::log;
 
@@ -126,7 +127,7 @@ pub(super) fn event(data: &Value) -> LogPhrase {
             Err(_) => other.to_string(),
         },
     };
-    LogPhrase::Quoted(shortened(&text))
+    LogPhrase::Quoted(shorten(&text, MAX_CHARS))
 }
 
 /// Returns a secret's name without the owner's member ID that prefixes it.
@@ -139,13 +140,6 @@ fn actor_name(entry: &LogEntry, names: &Names) -> String {
         (Some(id), Some("user")) => format!("user {}", text::short(id)),
         (Some(id), _) => names.of(id).to_owned(),
         (None, _) => "Someone".into(),
-    }
-}
-
-fn shortened(text: &str) -> String {
-    match text.char_indices().nth(MAX_CHARS) {
-        Some((end, _)) => format!("{}…", text.get(..end).unwrap_or_default()),
-        None => text.to_owned(),
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use askama::filters::Safe;
 use serde_json::Value;
 use similar::{Algorithm, DiffOp, capture_diff_slices_deadline};
+use strict_input::visible::shorten;
 
 use super::{
     Difference, SheetFrame, TimeLimit,
@@ -116,10 +117,9 @@ pub(super) fn difference(before: Option<&Value>, after: Option<&Value>, limit: T
             let first = if at == 0 { 0 } else { CONTEXT_LINES };
             let last = if at + 1 == ops.len() { 0 } else { CONTEXT_LINES };
             let mut same = |lines: &[String]| {
-                hidden |= lines.iter().any(|line| truncate_context_line(line).is_some());
-                html.extend(lines.iter().map(|line| {
-                    truncate_context_line(line).map_or_else(|| highlight_line(line), |cut| highlight_line(&cut))
-                }));
+                hidden |= lines.iter().any(|line| line.chars().count() > MAX_CONTEXT_CHARS);
+                // A long context line would push the changed lines off the screen.
+                html.extend(lines.iter().map(|line| highlight_line(&shorten(line, MAX_CONTEXT_CHARS))));
             };
             if new.len() > first + last + 1 {
                 same(new.get(..first).unwrap_or_default());
@@ -141,13 +141,6 @@ pub(super) fn difference(before: Option<&Value>, after: Option<&Value>, limit: T
         changes,
         total: new.len().max(old.len()),
     }
-}
-
-/// Truncates a context line that is long enough to push the changed lines off the screen. Returns `None` if the line is
-/// short enough.
-fn truncate_context_line(line: &str) -> Option<String> {
-    let (end, _) = line.char_indices().nth(MAX_CONTEXT_CHARS)?;
-    Some(line.get(..end)?.to_owned() + "…")
 }
 
 /// Marks changed words if the old and new lines pair up one to one. Otherwise, marks whole lines.

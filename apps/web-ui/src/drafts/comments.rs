@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use strict_input::visible::shorten;
 use workflows::{CurrentText, Seal, TextKind};
 
 use crate::{
@@ -179,12 +180,7 @@ fn seen_before(now: &CurrentText, latest: &str, visit: &PageContext) -> Option<T
 
 /// Returns a single-line excerpt from the start of a clause.
 fn quote(text: &str) -> String {
-    let line = text.lines().next().unwrap_or_default().trim();
-    let mut quote: String = line.chars().take(MAX_QUOTE_CHARS).collect();
-    if line.chars().nth(MAX_QUOTE_CHARS).is_some() {
-        quote.push('…');
-    }
-    quote
+    shorten(text.lines().next().unwrap_or_default().trim(), MAX_QUOTE_CHARS)
 }
 
 /// The form for a new comment or reply.

@@ -2,6 +2,7 @@
 //! recipients see the same figures and caveats in every query language.
 
 use serde::Deserialize;
+use strict_input::visible::shorten;
 
 use super::{
     figure::Figure,
@@ -251,32 +252,29 @@ impl Report {
     /// Shortens overlong labels and headings, because they are repeated for each group.
     pub(super) fn shorten_labels(&mut self) {
         for grouping in &mut self.groupings {
-            shorten(&mut grouping.heading);
-            shorten(&mut grouping.title);
-            grouping.caveat.qualifier.iter_mut().for_each(shorten);
-            grouping.labels.iter_mut().for_each(shorten);
+            shorten_label(&mut grouping.heading);
+            shorten_label(&mut grouping.title);
+            grouping.caveat.qualifier.iter_mut().for_each(shorten_label);
+            grouping.labels.iter_mut().for_each(shorten_label);
         }
         for column in &mut self.columns {
-            shorten(&mut column.title);
-            shorten(&mut column.name);
-            column.caveat.qualifier.iter_mut().for_each(shorten);
+            shorten_label(&mut column.title);
+            shorten_label(&mut column.name);
+            column.caveat.qualifier.iter_mut().for_each(shorten_label);
         }
         for quantile in &mut self.quantiles {
-            shorten(&mut quantile.heading);
-            shorten(&mut quantile.title);
-            quantile.caveat.qualifier.iter_mut().for_each(shorten);
+            shorten_label(&mut quantile.heading);
+            shorten_label(&mut quantile.title);
+            quantile.caveat.qualifier.iter_mut().for_each(shorten_label);
             for band in quantile.values.iter_mut().flatten() {
-                shorten(&mut band.label);
+                shorten_label(&mut band.label);
             }
         }
     }
 }
 
-pub(super) fn shorten(text: &mut String) {
-    if let Some((end, _)) = text.char_indices().nth(MAX_LABEL_CHARS) {
-        text.truncate(end);
-        text.push('…');
-    }
+pub(super) fn shorten_label(text: &mut String) {
+    *text = shorten(text, MAX_LABEL_CHARS);
 }
 
 impl Column {

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use super::{
-    report::{GroupingKind, Report, shorten},
+    report::{GroupingKind, Report, shorten_label},
     rounding::Detail,
 };
 
@@ -64,7 +64,7 @@ impl Report {
             if let Some(unit) = unit.as_ref().filter(|unit| !unit.is_empty()) {
                 *title += &format!(" ({unit})");
             }
-            shorten(title);
+            shorten_label(title);
             let base = title.clone();
             let mut number = 1;
             while !used.insert(title.to_lowercase()) {

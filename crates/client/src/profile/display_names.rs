@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use strict_input::visible::shorten;
+
 use crate::Member;
 
 /// Length of an abbreviated ID.
@@ -68,11 +70,11 @@ fn is_unambiguous(name: &str) -> bool {
 
 fn escape_name(name: &str) -> String {
     let mut shown = String::new();
-    for c in name.chars().take(MAX_SHOWN_NAME_CHARS) {
+    for c in shorten(name, MAX_SHOWN_NAME_CHARS).chars() {
         // Quotation marks are harmless, so leave them unescaped.
         if matches!(c, '"' | '\'') { shown.push(c) } else { shown.extend(c.escape_debug()) }
     }
-    if name.chars().nth(MAX_SHOWN_NAME_CHARS).is_some() { shown + "…" } else { shown }
+    shown
 }
 
 #[cfg(test)]

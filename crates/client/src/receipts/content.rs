@@ -8,6 +8,7 @@ use protocol::tables::{
     ACCEPTED_CONTRACTS as CONTRACTS, ACCEPTED_MEMBER_DOCUMENTS as DOCUMENTS, ACCEPTED_USER_DOCUMENTS as USER_DOCUMENTS,
 };
 use serde_json::{Map, Value, json};
+use strict_input::visible::shorten;
 use text_diff::one_line;
 
 const USER_PROPOSALS: &str = "public:user_proposals_info";
@@ -220,9 +221,7 @@ fn object_difference(path: &str, said: &Map<String, Value>, written: &Map<String
 }
 
 fn truncate_json(value: &Value) -> String {
-    let text = value.to_string();
-    let begin: String = text.chars().take(2 * DIFFERENCE_CONTEXT).collect();
-    if begin.len() < text.len() { begin + "…" } else { begin }
+    shorten(&value.to_string(), 2 * DIFFERENCE_CONTEXT)
 }
 
 /// Builds the error for a receipt file whose content does not match what the receipt proves.

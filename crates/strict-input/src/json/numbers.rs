@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::visible::shorten;
+
 /// Any decimal with at most this many digits round-trips through a double.
 const ALWAYS_EXACT: usize = 15;
 /// Maximum nesting depth. The JSON parser rejects deeper documents.
@@ -27,18 +29,13 @@ impl fmt::Display for ChangedNumber {
             write!(f, "{place}: ")?;
         }
         match becomes {
-            Some(becomes) => write!(f, "the number {} would be rounded to {becomes}", truncate(written))?,
-            None => write!(f, "the number {} is too large", truncate(written))?,
+            Some(becomes) => {
+                write!(f, "the number {} would be rounded to {becomes}", shorten(written, MAX_SHOWN_CHARS))?
+            }
+            None => write!(f, "the number {} is too large", shorten(written, MAX_SHOWN_CHARS))?,
         }
         f.write_str(", because numbers are stored as 64-bit floats, as in JavaScript; write it as a string")?;
         if written.len() <= MAX_SHOWN_CHARS { write!(f, ": \"{written}\"") } else { Ok(()) }
-    }
-}
-
-fn truncate(text: &str) -> String {
-    match text.char_indices().nth(MAX_SHOWN_CHARS) {
-        Some((end, _)) => format!("{}…", text.get(..end).unwrap_or_default()),
-        None => text.to_owned(),
     }
 }
 
@@ -152,7 +149,7 @@ fn path(place: &[PathSegment<'_>]) -> String {
             PathSegment::Item(position) => path += &format!("[{position}]"),
             PathSegment::Member(name) => {
                 let quoted = format!("\"{}\"", String::from_utf8_lossy(name));
-                let name = truncate(&serde_json::from_str::<String>(&quoted).unwrap_or(quoted));
+                let name = shorten(&serde_json::from_str::<String>(&quoted).unwrap_or(quoted), MAX_SHOWN_CHARS);
                 let is_plain = name.starts_with(|first: char| first.is_alphabetic() || first == '_')
                     && name.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '-'));
                 match (is_plain, path.is_empty()) {
