@@ -3,14 +3,10 @@
 //! An index is a pure function of its map. It is held in memory only, and is not part of any write set, ledger entry or
 //! snapshot. [Registering](Index::register) an index therefore changes what a lookup costs, but never its result.
 
-use std::{
-    fmt,
-    ops::Bound,
-    ptr,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::{fmt, ops::Bound, ptr, sync::Arc};
 
 use imbl::OrdMap;
+use locks::RwLock;
 
 use crate::{Versioned, entries::MapEntries};
 
@@ -31,14 +27,14 @@ impl Index {
     /// Makes every state that is restored or written from now on maintain this index. Until then, each lookup reads the
     /// whole map.
     pub fn register(&'static self) {
-        let mut registered = REGISTERED.write().unwrap_or_else(PoisonError::into_inner);
+        let mut registered = REGISTERED.write();
         if !registered.iter().any(|other| ptr::eq(*other, self)) {
             registered.push(self);
         }
     }
 
     pub(crate) fn registered_for(map: &str) -> Option<&'static Self> {
-        let registered = REGISTERED.read().unwrap_or_else(PoisonError::into_inner);
+        let registered = REGISTERED.read();
         registered.iter().copied().find(|index| map.starts_with(index.maps))
     }
 }

@@ -1,14 +1,12 @@
 //! Runs the constitution, ballots and the node join program within the resource limits of a request.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use handler::{ApiError, Result};
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
+use locks::Mutex;
 use protocol::{JsonFields, codes};
 use sandbox::{
     Budget, Call, CertificateRequest, Context, Engine, RuntimeLimits, ScriptError, ScriptOutcome, TableWrite, Tables,
@@ -152,7 +150,7 @@ impl Scripts<'_> {
 /// Returns the constitution's module name and source.
 fn constitution_module(tx: &mut Tx) -> Result<(String, Arc<str>), ScriptFault> {
     let record = tx.get(tables::CONSTITUTION, &UNIT_KEY);
-    let mut last = LAST_CONSTITUTION.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut last = LAST_CONSTITUTION.lock();
     let is_parsed =
         last.as_ref().is_some_and(|(parsed, _)| record.as_ref().is_some_and(|record| stored::is_same(record, parsed)));
     if !is_parsed {

@@ -7,7 +7,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -20,6 +20,7 @@ use crypto::{
 };
 use kv::Tx;
 use ledger::{secrets::LedgerSecrets, tables};
+use locks::Mutex;
 use replication::{
     Background, GroupNode, Options, Participation, PendingTransaction, Replica, ResponseFuture, Signer, Transport,
     Unreachable, open,
@@ -45,7 +46,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     for writers in [1, 64] {
         measure(&replica, writers, seconds).await;
     }
-    for node in lock(&service.nodes).values() {
+    for node in service.nodes.lock().values() {
         println!("node {}: {} transactions", node.group().node_id, node.committed().state.tx_id().seqno);
     }
     Ok(replica.stop().await?)
@@ -53,16 +54,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 type Nodes = Arc<Mutex<BTreeMap<String, Replica>>>;
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// An in-process transport that calls the other nodes directly.
 struct DirectTransport(Nodes);
 
 impl Transport for DirectTransport {
     fn send(&self, node: String, message: Bytes) -> ResponseFuture {
-        let found = lock(&self.0).get(&node).cloned();
+        let found = self.0.lock().get(&node).cloned();
         Box::pin(async move {
             let target = found.ok_or_else(|| Unreachable::new("not started"))?;
             target.receive(message).await.map_err(Unreachable::new)
@@ -120,7 +117,7 @@ impl Service {
         let node = GroupNode::new(name, Arc::new(DirectTransport(self.nodes.clone())), participation);
         let secrets = LedgerSecrets::from_keys([(1, self.secret.clone())])?;
         let replica = opened.start_in_group(node, secrets, signer).await?;
-        lock(&self.nodes).insert(name.to_owned(), replica.clone());
+        self.nodes.lock().insert(name.to_owned(), replica.clone());
         Ok(replica)
     }
 }

@@ -1,9 +1,6 @@
 //! Background work outside the commit path: which thread runs it, and how panics in it are handled.
 
-use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// Selects the thread that writes index files, snapshots and a leader's large log entries.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -13,11 +10,6 @@ pub enum Background {
     Thread,
     /// Write on the commit thread, so that a simulation is reproducible from its seed.
     Inline,
-}
-
-/// Locks a mutex, ignoring poisoning. Use only for values that are always replaced as a whole.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Runs `work` and converts a panic into the error `panicked`, so that waiting callers receive an error instead of

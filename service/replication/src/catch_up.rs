@@ -6,19 +6,16 @@
 //! chunk files and applies them one batch at a time, like replicated batches, and only then passes the snapshot to
 //! openraft. An interrupted transfer resumes after the last applied batch when any leader sends a snapshot again.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use crypto::Certificate;
 use kv::TxId;
 use ledger::LedgerError;
+use locks::Mutex;
 use tokio::{task::JoinHandle, time::timeout};
 
 use crate::{
     ReplicationError, Result, Transport,
-    background::lock,
     failpoints::{self, Failpoint},
     shared::ReplicaState,
     state_machine::{SnapshotContent, StateMachine},
@@ -93,7 +90,7 @@ impl CatchUp {
 
     /// Starts a chunk file transfer unless a transfer is already running.
     fn start(&self, nodes: Vec<String>, wanted: u64) {
-        let mut running = lock(&self.running);
+        let mut running = self.running.lock();
         if running.as_ref().is_some_and(|running| !running.is_finished()) {
             return;
         }
@@ -120,7 +117,7 @@ impl CatchUp {
 
 impl Drop for CatchUp {
     fn drop(&mut self) {
-        lock(&self.running).take().into_iter().for_each(|running| running.abort());
+        self.running.lock().take().into_iter().for_each(|running| running.abort());
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use crypto::Digest;
@@ -12,12 +12,12 @@ use ledger::{
     chunk::{CHUNK_HEADER_LEN, ChunkName},
     entry,
 };
+use locks::Mutex;
 use openraft::{BasicNode, LogId, StoredMembership};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     ReplicationError, Result,
-    background::lock,
     failpoints::{self, Failpoint},
 };
 
@@ -76,16 +76,16 @@ impl CheckpointFile {
     }
 
     pub(crate) fn get(&self) -> Option<Checkpoint> {
-        lock(&self.current).clone()
+        self.current.lock().clone()
     }
 
     pub(crate) fn log_id(&self) -> Option<LogId<u64>> {
-        lock(&self.current).as_ref().and_then(|current| current.log_id)
+        self.current.lock().as_ref().and_then(|current| current.log_id)
     }
 
     /// Sets the current checkpoint's Merkle root in memory. The root is not stored in the checkpoint file.
     pub(crate) fn set_root(&self, root: Option<Digest>) {
-        lock(&self.current).iter_mut().for_each(|current| current.root = root);
+        self.current.lock().iter_mut().for_each(|current| current.root = root);
     }
 
     pub(crate) fn write(&self, checkpoint: Checkpoint) -> Result {
@@ -96,7 +96,7 @@ impl CheckpointFile {
         if !failpoints::active(Failpoint::CheckpointNotWritten) {
             disk::write_atomically(&*self.disk, &self.path, &bytes)?;
         }
-        *lock(&self.current) = Some(checkpoint);
+        *self.current.lock() = Some(checkpoint);
         Ok(())
     }
 

@@ -1,11 +1,6 @@
 //! Historical queries, which read receipts, entries and past writes from the ledger files.
 
-use std::{
-    collections::BTreeSet,
-    fmt,
-    ops::Range,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeSet, fmt, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use crypto::Digest;
@@ -19,10 +14,10 @@ use ledger::{
     signature::{NodeSignature, cose_bytes},
     tables,
 };
+use locks::Mutex;
 
 use crate::{
     ReplicationError, Status,
-    background::lock,
     history_index::{
         ChunkEntries, ContainingChunk, EntryLocation, HistoryRange, IndexProgress, NotIndexed, TransactionQuery,
     },
@@ -140,16 +135,16 @@ impl HistoryReader {
     /// Returns whether any transaction that previously failed to read is still unreadable. Blocks on file I/O if there
     /// are such transactions to recheck.
     pub(crate) fn is_damaged(&self) -> bool {
-        let failed = lock(&self.unreadable).clone();
+        let failed = self.unreadable.lock().clone();
         let readable: Vec<u64> = failed.into_iter().filter(|seqno| self.entry(*seqno).is_ok()).collect();
-        let mut unreadable = lock(&self.unreadable);
+        let mut unreadable = self.unreadable.lock();
         unreadable.retain(|seqno| !readable.contains(seqno));
         !unreadable.is_empty()
     }
 
     /// Records that transaction `seqno` could not be read from the chunk that starts at seqno `chunk`.
     fn note_unreadable(&self, chunk: u64, seqno: u64, why: &dyn fmt::Display) {
-        let mut unreadable = lock(&self.unreadable);
+        let mut unreadable = self.unreadable.lock();
         if unreadable.is_empty() {
             let file = self.reader.name(chunk).map_or_else(String::new, |name| name.to_string());
             tracing::error!(file, seqno, error = %why, "a ledger file is damaged; restore it from a copy");

@@ -12,7 +12,7 @@ use std::{
     collections::BTreeSet,
     path::PathBuf,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering},
         mpsc::{self, RecvTimeoutError, SyncSender},
     },
@@ -23,11 +23,12 @@ use std::{
 use crypto::AesKey;
 use disk::{Disk, DiskError};
 use ledger::{LedgerError, chunk::ChunkName, entry, merkle::Tree, signature::NodeSignature, tables};
+use locks::Mutex;
 use supervisor::TaskPanicError;
 
 use crate::{
     Background, ReplicationError, Result,
-    background::{catch_panic, lock},
+    background::catch_panic,
     history_index::{ChunkEntries, ChunkIndex, ChunkWrites, SigningTime, encode, watched_keys, watched_maps_digest},
     replay::check_root,
     shared::{ChunkListener, ReplicaState},
@@ -98,9 +99,9 @@ impl IndexWorker {
 impl ChunkListener for IndexWorker {
     fn wake(&self, shared: &ReplicaState) {
         match self {
-            Self::Inline(indexer) => lock(indexer).work(shared, &|| true),
+            Self::Inline(indexer) => indexer.lock().work(shared, &|| true),
             // A full channel means that a notification is already pending.
-            Self::Thread { wake, .. } => drop(lock(wake).as_ref().map(|wake| wake.try_send(()))),
+            Self::Thread { wake, .. } => drop(wake.lock().as_ref().map(|wake| wake.try_send(()))),
         }
     }
 
@@ -109,9 +110,9 @@ impl ChunkListener for IndexWorker {
             return;
         };
         stops.store(true, Ordering::Relaxed);
-        lock(wake).take();
+        wake.lock().take();
         // If the indexer thread panicked, the panic hook has already reported it.
-        let _ = lock(thread).take().map(JoinHandle::join);
+        let _ = thread.lock().take().map(JoinHandle::join);
     }
 }
 
@@ -189,7 +190,7 @@ impl IndexFiles {
 
     /// Returns whether a chunk's index file exists, without checking that it is valid.
     fn has(&self, start: u64, last: u64) -> bool {
-        lock(&self.present).contains(&file_name(start, last))
+        self.present.lock().contains(&file_name(start, last))
     }
 
     /// Reads a chunk's index. Returns `None` if the file is missing or fails authentication.
@@ -216,7 +217,7 @@ impl IndexFiles {
     fn write(&self, entries: &ChunkEntries, writes: &ChunkWrites) {
         let name = file_name(entries.start(), entries.last());
         match self.try_write(&name, entries, writes) {
-            Ok(()) => drop(lock(&self.present).insert(name)),
+            Ok(()) => drop(self.present.lock().insert(name)),
             Err(why) => tracing::warn!(file = %name, error = %why, "cannot write index file"),
         }
     }

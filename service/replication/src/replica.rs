@@ -4,13 +4,13 @@ use bytes::Bytes;
 use crypto::AesKey;
 use kv::{State, TxId};
 use ledger::{continuity::Continuity, receipt::Receipt, secrets::LedgerSecrets};
+use locks::Mutex;
 use openraft::Raft;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     CommittedState, ExclusiveSlot, GroupError, GroupStatus, GroupView, MessageError, PendingTransaction, PrivateTables,
     RejoinStatus, ReplicationError, SnapshotStatus, Status, SubmitError,
-    background::lock,
     group::Group,
     history_index::{HistoryRange, IndexStatus, TransactionQuery},
     history_queries::{HistoricalTransaction, HistoryPage, HistoryReader, QueryError, TransactionPage},
@@ -34,7 +34,7 @@ struct Inner {
     pending: PendingLimits,
     history: Arc<HistoryReader>,
     stopped: watch::Receiver<Option<Result<(), String>>>,
-    thread: std::sync::Mutex<Option<JoinHandle<()>>>,
+    thread: Mutex<Option<JoinHandle<()>>>,
     group: Group,
     leadership: LeadershipCheck,
 }
@@ -48,7 +48,7 @@ impl Replica {
         thread: Option<JoinHandle<()>>,
         group: Group,
     ) -> Self {
-        let thread = std::sync::Mutex::new(thread);
+        let thread = Mutex::new(thread);
         Self {
             inner: Arc::new(Inner {
                 history,
@@ -496,7 +496,7 @@ impl Replica {
                 self.stopped().await.or(Ok(()))
             }
         };
-        let thread = lock(&self.inner.thread).take();
+        let thread = self.inner.thread.lock().take();
         if let Some(thread) = thread {
             // The thread exits right after setting `stopped`. A panic is also reported through `stopped`, so the join
             // result can be ignored.

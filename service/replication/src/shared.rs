@@ -3,7 +3,7 @@
 use std::{
     collections::VecDeque,
     sync::{
-        Arc, Mutex, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        Arc, OnceLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
@@ -12,12 +12,11 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use crypto::{AesKey, Digest};
 use kv::{TxId, WriteSet};
 use ledger::{LedgerError, secrets::LedgerSecrets};
+use locks::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use crate::{
-    CommittedState, SecretOpener, SnapshotStatus, SubmitError,
-    background::lock,
-    current_secret,
+    CommittedState, SecretOpener, SnapshotStatus, SubmitError, current_secret,
     failpoints::{self, Failpoint},
     history_index::{self, HistoryIndex, SigningTime},
     private_tables::MissingPrivate,
@@ -121,7 +120,7 @@ impl ReplicaState {
     /// Drops the secrets that the committed ledger has not introduced. A new leader has every committed rekey, so they belong
     /// to a discarded transaction or to another copy of the service (D89).
     pub(crate) fn confirm_secrets(&self) -> Result<(), LedgerError> {
-        let mut given = lock(&self.given_secrets);
+        let mut given = self.given_secrets.lock();
         let secrets = self.secrets();
         self.set_secrets(secrets.up_to(current_secret(&self.committed().state, &secrets)?.version()));
         *given = None;
@@ -130,7 +129,7 @@ impl ReplicaState {
 
     /// Replaces the ledger secrets with those that decrypted another node's batch, which ends at seqno `last`.
     pub(crate) fn set_replicated_secrets(&self, secrets: LedgerSecrets, last: u64) {
-        let given = lock(&self.given_secrets);
+        let given = self.given_secrets.lock();
         self.set_secrets(if given.is_some() { secrets } else { secrets.up_to(last) });
     }
 
@@ -193,28 +192,28 @@ impl ReplicaState {
     }
 
     pub(crate) fn history(&self) -> RwLockReadGuard<'_, HistoryIndex> {
-        self.history.read().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.history.read()
     }
 
     pub(crate) fn history_mut(&self) -> RwLockWriteGuard<'_, HistoryIndex> {
-        self.history.write().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.history.write()
     }
 
     /// Buffers a transaction's writes to watched keys until the transaction is committed.
     pub(crate) fn record_pending_writes(&self, seqno: u64, writes: &WriteSet) {
         let mut pending_writes = None;
         for (map, key) in history_index::watched_keys(writes) {
-            pending_writes.get_or_insert_with(|| lock(&self.pending_writes)).push((seqno, map.to_owned(), key.clone()));
+            pending_writes.get_or_insert_with(|| self.pending_writes.lock()).push((seqno, map.to_owned(), key.clone()));
         }
     }
 
     pub(crate) fn push_in_flight(&self, batch: InFlightBatch) {
-        lock(&self.in_flight).push_back(batch);
+        self.in_flight.lock().push_back(batch);
     }
 
     /// Removes and returns the in-flight batch that starts at `first`, if this node sealed that batch.
     pub(crate) fn pop_in_flight(&self, first: TxId) -> Option<InFlightBatch> {
-        let mut in_flight = lock(&self.in_flight);
+        let mut in_flight = self.in_flight.lock();
         if in_flight.front()?.first == first { in_flight.pop_front() } else { None }
     }
 
@@ -231,19 +230,19 @@ impl ReplicaState {
 
     /// Fails all in-flight transactions by dropping their response channels.
     pub(crate) fn fail_in_flight(&self) {
-        lock(&self.in_flight).clear();
+        self.in_flight.lock().clear();
     }
 
     /// Discards uncommitted changes after this node has lost leadership. Some of the changes may still be committed, in
     /// which case they arrive in a replicated batch.
     pub(crate) fn discard_uncommitted(&self) {
-        for (tx_id, answer) in lock(&self.in_flight).drain(..).flat_map(|batch| batch.answers) {
+        for (tx_id, answer) in self.in_flight.lock().drain(..).flat_map(|batch| batch.answers) {
             let wrong = failpoints::active(Failpoint::AcknowledgedOnLeadershipLoss).then_some(tx_id);
             // Ignore a failure to respond, because the client may have disconnected.
             let _ = answer.send(wrong.ok_or(SubmitError::Unconfirmed));
         }
         if !failpoints::active(Failpoint::UncommittedWritesIndexed) {
-            lock(&self.pending_writes).clear();
+            self.pending_writes.lock().clear();
         }
         if !failpoints::active(Failpoint::UncommittedSecretKept) {
             self.discard_secrets();
@@ -254,7 +253,7 @@ impl ReplicaState {
     /// Discards the secrets of uncommitted rekeys. Secrets that this node received when it joined are retained, because
     /// their rekeys are committed even if the local ledger has not reached them yet.
     fn discard_secrets(&self) {
-        let given = lock(&self.given_secrets);
+        let given = self.given_secrets.lock();
         let next = self.committed().state.tx_id().seqno + 1;
         let mut kept = self.secrets().up_to(next);
         for later in given.iter().flat_map(LedgerSecrets::iter).filter(|secret| secret.version() > next) {
@@ -268,7 +267,7 @@ impl ReplicaState {
     /// [`Self::notify_watchers`] afterwards.
     pub(crate) fn publish(&self, committed: Arc<CommittedState>) -> Arc<CommittedState> {
         let last = committed.state.tx_id().seqno;
-        let mut pending_writes = lock(&self.pending_writes);
+        let mut pending_writes = self.pending_writes.lock();
         if !pending_writes.is_empty() {
             let mut history = self.history_mut();
             let mut later = Vec::new();

@@ -47,24 +47,16 @@ mod load;
 mod queue;
 mod writer;
 
-use std::{
-    collections::VecDeque,
-    num::NonZeroUsize,
-    path::PathBuf,
-    sync::{Arc, Mutex},
-    thread::JoinHandle,
-};
+use std::{collections::VecDeque, num::NonZeroUsize, path::PathBuf, sync::Arc, thread::JoinHandle};
 
 use crypto::Certificate;
 use disk::Disk;
 use kv::{State, UNIT_KEY};
 use ledger::{snapshot::parse_evidence, tables};
+use locks::Mutex;
 use tokio::sync::mpsc::WeakSender;
 
-use crate::{
-    Background, ReplicationError, background::lock, failpoints, history_queries::HistoryReader,
-    transaction::SequencerRequest,
-};
+use crate::{Background, ReplicationError, failpoints, history_queries::HistoryReader, transaction::SequencerRequest};
 pub(crate) use load::{
     BaseSnapshot, LoadedSnapshot, check_not_after, find, ignore_unproven, load_newest, newest_before,
 };
@@ -232,7 +224,7 @@ impl SnapshotCopies {
 
     /// Retains the state at a chunk boundary, in case the leader commits snapshot evidence for it.
     pub(crate) fn keep(&self, job: SnapshotJob) {
-        let mut kept = lock(&self.kept);
+        let mut kept = self.kept.lock();
         if kept.len() >= MAX_RETAINED_STATES {
             kept.pop_front();
         }
@@ -241,7 +233,7 @@ impl SnapshotCopies {
 
     /// Discards all retained states, because this node has become leader and takes its own snapshots.
     pub(crate) fn clear(&self) {
-        lock(&self.kept).clear();
+        self.kept.lock().clear();
     }
 
     /// If a transaction at or after seqno `first` added the leader's snapshot evidence to `state`, writes this node's
@@ -254,7 +246,7 @@ impl SnapshotCopies {
         let Some((digest, seqno)) = parse_evidence(&stored.value).ok().filter(|_| tx_id.seqno >= first) else {
             return;
         };
-        let mut kept = lock(&self.kept);
+        let mut kept = self.kept.lock();
         let found = kept.iter().position(|job| job.committed.state.tx_id().seqno == seqno);
         let Some(job) = found.and_then(|at| kept.drain(..=at).next_back()) else {
             tracing::debug!(seqno, "skipping a snapshot because this node no longer holds its state");

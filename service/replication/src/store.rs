@@ -6,7 +6,7 @@ use std::{
     collections::BTreeMap,
     io::Cursor,
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError},
+    sync::Arc,
 };
 
 use disk::{Disk, DiskError};
@@ -101,7 +101,7 @@ impl LedgerStore {
     /// Removes the `.recovery` suffix from all files. Called once the recovered service is open.
     pub(crate) fn end_recovery(&mut self) -> Result {
         self.is_recovering = false;
-        let mut names = self.reader.names.write().unwrap_or_else(PoisonError::into_inner);
+        let mut names = self.reader.names.write();
         let mut is_changed = false;
         for name in names.values_mut().filter(|name| name.recovery) {
             let plain = ChunkName { recovery: false, ..*name };
@@ -186,7 +186,7 @@ impl LedgerStore {
             return Ok(());
         };
         let start = writer.start();
-        let mut names = self.reader.names.write().unwrap_or_else(PoisonError::into_inner);
+        let mut names = self.reader.names.write();
         let done = writer.complete(&*self.disk);
         names.insert(start, done.map_err(|why| ReplicationError::ledger(ChunkName::open(start), last, why))?);
         Ok(())

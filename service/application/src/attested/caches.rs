@@ -7,11 +7,12 @@ use std::{
     fmt,
     hash::Hash,
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use attestation::{EvidenceKind, Proven, Rejection, statement::VerifiedStatement};
 use crypto::{CryptoError, Digest, Hasher, RsaKey, sha256};
+use locks::Mutex;
 use serde_json::Value;
 
 use super::raw_evidence::Evidence;
@@ -93,7 +94,7 @@ impl<K: Eq + Hash, V: Clone> Cache<K, V> {
     where
         K: Borrow<Q>,
     {
-        let mut generations = self.lock();
+        let mut generations = self.generations.lock();
         if let Some(known) = generations.young.get(key) {
             return Some(known.value.clone());
         }
@@ -105,11 +106,7 @@ impl<K: Eq + Hash, V: Clone> Cache<K, V> {
 
     /// Caches `value`, counting `size` against the cache's limit.
     pub(crate) fn insert(&self, key: K, value: V, size: usize) {
-        self.lock().insert(key, Entry { value, size }, self.limit);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Generations<K, V>> {
-        self.generations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.generations.lock().insert(key, Entry { value, size }, self.limit);
     }
 }
 
@@ -198,21 +195,17 @@ impl SigningKeyCache {
     /// If `pem` is not an RSA key.
     pub(crate) fn get(&self, table: &'static str, pem: &str) -> Result<Arc<RsaKey>, CryptoError> {
         let digest = sha256(pem.as_bytes());
-        if let Some((_, key)) = self.lock().get(table).filter(|(known, _)| *known == digest) {
+        if let Some((_, key)) = self.0.lock().get(table).filter(|(known, _)| *known == digest) {
             return Ok(key.clone());
         }
         let key = Arc::new(RsaKey::from_pem(pem)?);
-        self.lock().insert(table, (digest, key.clone()));
+        self.0.lock().insert(table, (digest, key.clone()));
         Ok(key)
     }
 
     /// Evicts the cached key for `table` when the key is being replaced.
     pub(crate) fn remove(&self, table: &str) {
-        self.lock().remove(table);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, (Digest, Arc<RsaKey>)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().remove(table);
     }
 }
 

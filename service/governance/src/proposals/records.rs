@@ -3,13 +3,13 @@
 use std::{
     collections::BTreeMap,
     hash::{DefaultHasher, Hash, Hasher},
-    sync::{Mutex, PoisonError},
 };
 
 use bytes::Bytes;
 use handler::{ApiError, Result};
 use kv::{Tx, UNIT_KEY, lossy};
 use ledger::tables;
+use locks::Mutex;
 use protocol::{actions_in, codes};
 use sandbox::TableWrite;
 use schemars::JsonSchema;
@@ -189,7 +189,7 @@ pub(crate) fn open_ids_for_subject(tx: &mut Tx, subject: &str) -> Result<Vec<Str
         return Ok(Vec::new());
     };
     let open = tx.entries(OPEN_PROPOSALS);
-    let mut known = SUBJECT_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = SUBJECT_CACHE.lock();
     known.make_room(open.len());
     let mut found = Vec::new();
     for (proposal, _) in open {

@@ -11,12 +11,12 @@ use http::HeaderMap;
 use http_body_util::BodyExt;
 use kv::Tx;
 use limiter::{Limit, Limiter, Permit};
+use locks::Mutex;
 use protocol::codes;
 use replication::{
     HistoricalTransaction, HistoricalWrite, HistoryRange, IndexProgress, QueryError, Replica, ScanOrder,
     TransactionQuery,
 };
-use supervisor::Mutex;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep, sleep_until},

@@ -10,10 +10,10 @@ use std::{
 use bytes::Bytes;
 use kv::TxId;
 use limiter::{Limit, Limiter};
+use locks::Mutex;
 use node_transport::{Call, CallLimits, PeerError, Peers, PendingResponse, Refusal, Service};
 use replication::{MAX_MESSAGE, Replica, ResponseFuture, Transport, Unreachable};
 use serde::{Deserialize, Serialize};
-use supervisor::Mutex;
 use tokio::{net::TcpListener, sync::watch};
 
 use super::directory::NodeDirectory;

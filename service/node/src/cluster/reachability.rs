@@ -7,9 +7,9 @@
 use std::{collections::BTreeMap, future::pending, time::Duration};
 
 use bytes::Bytes;
+use locks::Mutex;
 use node_transport::PeerError;
 use replication::{GroupView, Replica};
-use supervisor::Mutex;
 use tokio::{task::JoinSet, time::sleep};
 
 use super::links::{CLOCK, FORWARDING, Forwarding, Links};

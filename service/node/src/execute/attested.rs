@@ -5,7 +5,7 @@ mod nonces;
 mod view_timer;
 
 use std::{
-    sync::{Arc, Mutex, PoisonError, TryLockError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -19,6 +19,7 @@ use evidence::{Certificates, IntelService};
 use handler::{ApiError, Output, Result};
 use kv::Tx;
 use limiter::{Limit, Limiter};
+use locks::Mutex;
 use protocol::{codes, countersigning::CHECKPOINTS};
 use replication::{PendingTransaction, SlotPurpose};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -351,19 +352,12 @@ impl Verifiers {
     fn verify(&self, evidence: &dyn ParsedEvidence) -> Result<Proven, Rejection> {
         let mut trail = Trail::default();
         for verifier in &self.0 {
-            match verifier.try_lock() {
-                Ok(mut free) => return evidence.verify(&mut free, &mut trail),
-                Err(TryLockError::Poisoned(poisoned)) => {
-                    return evidence.verify(&mut poisoned.into_inner(), &mut trail);
-                }
-                Err(TryLockError::WouldBlock) => {}
+            if let Some(mut free) = verifier.try_lock() {
+                return evidence.verify(&mut free, &mut trail);
             }
         }
         match self.0.first() {
-            Some(first) => {
-                let mut first = first.lock().unwrap_or_else(PoisonError::into_inner);
-                evidence.verify(&mut first, &mut trail)
-            }
+            Some(first) => evidence.verify(&mut first.lock(), &mut trail),
             None => evidence.verify(&mut Verifier::new(1), &mut trail),
         }
     }

@@ -12,8 +12,8 @@ use governance::recovery::RECOVERIES;
 use handler::{ApiError, Result, Table};
 use kv::{State, TxId};
 use limiter::{Limit, Limiter};
+use locks::Mutex;
 use serde::Deserialize;
-use supervisor::Mutex;
 use tokio::sync::oneshot;
 
 use super::counters::{RefusalReason, RequestCounters};

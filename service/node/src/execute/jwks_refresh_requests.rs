@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use supervisor::Mutex;
+use locks::Mutex;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, timeout},

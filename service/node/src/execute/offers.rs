@@ -7,8 +7,8 @@ use std::{
 };
 
 use governance::join::MAX_PENDING;
+use locks::Mutex;
 use protocol::handover::Offer;
-use supervisor::Mutex;
 
 /// Time after which an offer is forgotten unless the successor is heard from.
 const LIFETIME: Duration = Duration::from_secs(5);

@@ -39,10 +39,10 @@ use governance::envelope::{CONTENT_TYPE, MAX_CREATED_AT, MessageType, Policy, Si
 use handler::{ApiError, Input, Result};
 use kv::{State, Tx};
 use limiter::{Limit, LimitExceeded, Limiter, Permit};
+use locks::Mutex;
 use protocol::codes;
 use replication::SlotPurpose;
 use serde_json::Value;
-use supervisor::Mutex;
 use time::{Duration, OffsetDateTime, format_description::well_known::Rfc3339};
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use supervisor::Mutex;
+use locks::Mutex;
 
 use super::keystore::{EncryptionKeyPair, Keystore, KeystoreError};
 

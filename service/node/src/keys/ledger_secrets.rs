@@ -10,8 +10,8 @@ use ledger::{
     secrets::{HistoricalSecret, LedgerSecrets, Secret, encrypted_for_node},
     tables,
 };
+use locks::Mutex;
 use replication::{PreparedSecret, Replica, SecretOpener};
-use supervisor::Mutex;
 
 use super::{
     encryption_key::EncryptionKey,

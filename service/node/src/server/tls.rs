@@ -13,6 +13,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use crypto::{Certificate, SigningKey, Zeroizing};
+use locks::Mutex;
 use net::tls_verifier::PeerVerifier;
 use rustls::{
     Error, ServerConfig,
@@ -21,7 +22,6 @@ use rustls::{
     sign::CertifiedKey,
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use supervisor::Mutex;
 
 /// Maximum number of stored TLS sessions. The oldest sessions are evicted first.
 const MAX_SESSIONS: usize = 4096;

@@ -5,7 +5,7 @@ use std::{
     future::Future,
     pin::pin,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -13,6 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use kv::TxId;
+use locks::Mutex;
 use tokio::{
     runtime::Handle,
     sync::{Mutex as AsyncMutex, watch},
@@ -23,7 +24,6 @@ use tokio::{
 use super::node::{GroupNode, Participation, RaftTiming};
 use crate::{
     SubmitError, Transport, Unreachable,
-    background::lock,
     failpoints::{self, Failpoint},
     log::LogId,
     message::{self, Message, NodeRequest, Part, Response},
@@ -169,11 +169,11 @@ impl GroupLinks {
     }
 
     pub(super) fn seat(&self) -> Seat {
-        *lock(&self.0.seat)
+        *self.0.seat.lock()
     }
 
     pub(super) fn set_seat(&self, seat: Seat) {
-        *lock(&self.0.seat) = seat;
+        *self.0.seat.lock() = seat;
         if seat == Seat::Taken {
             self.set_returning(None);
         }
@@ -211,19 +211,19 @@ impl GroupLinks {
 
     /// Returns the earliest time at which this node may start an election.
     pub(super) fn earliest_election(&self) -> Instant {
-        *lock(&self.0.stands_from)
+        *self.0.stands_from.lock()
     }
 
     /// For the duration `limit`, stops this node from voting for any candidate, including itself, whose log ends before
     /// the entry `longest`. This lets a node that has that entry become leader.
     pub(super) fn prefer_log(&self, longest: Option<LogId>, limit: Duration) {
         let until = Instant::now() + limit;
-        *lock(&self.0.longest) = longest.map(|longest| (longest, until));
+        *self.0.longest.lock() = longest.map(|longest| (longest, until));
     }
 
     /// Returns whether a log that ends at `last` should lose the election to a longer log on another node.
     pub(super) fn prefers_longer(&self, last: Option<LogId>) -> bool {
-        lock(&self.0.longest).is_some_and(|(longest, until)| last < Some(longest) && Instant::now() < until)
+        self.0.longest.lock().is_some_and(|(longest, until)| last < Some(longest) && Instant::now() < until)
     }
 
     /// Schedules an election after `pause`, skipping the election timeout because this node knows that there is no
@@ -233,8 +233,8 @@ impl GroupLinks {
         // Add jitter so that two nodes rarely start an election at the same moment. The Raft IDs of joining nodes are
         // random.
         let share = u32::try_from(self.0.id.rotate_left(17) % 16).unwrap_or_default();
-        *lock(&self.0.stands_from) = now + pause + self.0.timing.heartbeat * share / 16;
-        *lock(&self.0.heard) = now.checked_sub(self.0.timing.patience * 2).unwrap_or(now);
+        *self.0.stands_from.lock() = now + pause + self.0.timing.heartbeat * share / 16;
+        *self.0.heard.lock() = now.checked_sub(self.0.timing.patience * 2).unwrap_or(now);
     }
 
     pub(crate) fn id(&self) -> u64 {
@@ -260,20 +260,20 @@ impl GroupLinks {
 
     /// Returns the send time of the latest message that node `id` responded to.
     pub(super) fn last_response(&self, id: u64) -> Option<Instant> {
-        lock(&self.0.answers).get(&id).copied()
+        self.0.answers.lock().get(&id).copied()
     }
 
     /// Records that node `id` responded to a message sent at `sent`.
     pub(super) fn record_response(&self, id: u64, sent: Instant) {
-        let mut answers = lock(&self.0.answers);
+        let mut answers = self.0.answers.lock();
         let last = answers.entry(id).or_insert(sent);
         *last = sent.max(*last);
     }
 
     /// Records that this leader is pinging `members`, and drops the response times of all other nodes.
     pub(super) fn track_members(&self, members: &BTreeSet<u64>) {
-        lock(&self.0.answers).retain(|id, _| members.contains(id));
-        let mut asked = lock(&self.0.asked);
+        self.0.answers.lock().retain(|id, _| members.contains(id));
+        let mut asked = self.0.asked.lock();
         asked.retain(|id, _| members.contains(id));
         for id in members {
             asked.entry(*id).or_insert_with(Instant::now);
@@ -282,24 +282,24 @@ impl GroupLinks {
 
     /// Stops tracking member liveness, because this node is not the leader or is the only member.
     pub(super) fn stop_tracking_members(&self) {
-        lock(&self.0.asked).clear();
+        self.0.asked.lock().clear();
     }
 
     /// Returns how long member `id` has gone without responding to this leader. Time before the first ping does not
     /// count.
     pub(super) fn silence(&self, id: u64) -> Option<Duration> {
-        let asked = lock(&self.0.asked).get(&id).copied()?;
+        let asked = self.0.asked.lock().get(&id).copied()?;
         let answered = self.last_response(id).unwrap_or(asked);
         Some(answered.max(asked).elapsed())
     }
 
     /// Returns when this node last heard from the leader.
     pub(super) fn last_leader_contact(&self) -> Instant {
-        *lock(&self.0.heard)
+        *self.0.heard.lock()
     }
 
     pub(super) fn record_leader_contact(&self) {
-        *lock(&self.0.heard) = Instant::now();
+        *self.0.heard.lock() = Instant::now();
     }
 
     /// Sets the term in which this node is the leader, or 0 if it is not the leader.
@@ -351,7 +351,7 @@ impl GroupLinks {
 
     /// Stops this node from starting an election for the duration `pause`.
     pub(super) fn postpone_elections(&self, pause: Duration) {
-        *lock(&self.0.stands_from) = Instant::now() + pause;
+        *self.0.stands_from.lock() = Instant::now() + pause;
     }
 
     /// Returns the lock on the voter set. It serialises voter changes and blocks them while a new ledger secret is

@@ -1,13 +1,13 @@
 //! Reassembles large messages that arrive in parts.
 
-use std::{collections::VecDeque, sync::Mutex, time::Duration};
+use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
+use locks::Mutex;
 use tokio::time::Instant;
 
 use crate::{
     MessageError,
-    background::lock,
     log::MAX_FRAME_BYTES,
     message::{self, Part},
 };
@@ -79,7 +79,7 @@ impl PartsBuffer {
                 "the message is {total} bytes long, but the limit is {MAX_TOTAL} bytes"
             )));
         }
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         all.retain(|message| message.changed.elapsed() < MAX_AGE);
         let known = all.iter().position(|message| message.from == from).and_then(|at| all.remove(at));
         let fresh = || PartialMessage {
@@ -138,7 +138,7 @@ mod tests {
         for from in 0..10 {
             assert_eq!(add(&parts, from, 0, 0, b"ab"), Ok(2));
         }
-        assert_eq!(lock(&parts.0).len(), MAX_SENDERS);
+        assert_eq!(parts.0.lock().len(), MAX_SENDERS);
         assert_eq!(add(&parts, 9, 1, 0, b"x"), Ok(1), "the next message replaces it");
         assert_eq!(add(&parts, 9, 0, 2, b"cd"), Ok(0), "the sender gave it up");
         assert_eq!(add(&parts, 9, 1, 1, b"y"), Ok(2));

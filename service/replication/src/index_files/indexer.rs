@@ -1,15 +1,16 @@
 //! Indexes complete chunks in the background, and reads their entry tables back from the index files.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use crypto::Digest;
 use disk::DiskError;
 use ledger::{LedgerError, chunk::ChunkName, merkle::Tree};
+use locks::Mutex;
 
 use super::{IndexFiles, IndexOptions};
 use crate::{
     ReplicationError, Result,
-    background::{catch_panic, lock},
+    background::catch_panic,
     history_index::{ChunkEntries, ChunkIndex, ChunkWrites, CompleteChunk, EntryTable},
     index_files,
     merkle_blocks::BlockRoots,
@@ -271,14 +272,14 @@ impl EntryTables {
             return Ok(entries);
         }
         let entries = Arc::new(self.read(chunk, digest)?);
-        insert_cached(&mut lock(&self.recent), &entries);
+        insert_cached(&mut self.recent.lock(), &entries);
         Ok(entries)
     }
 
     /// Returns a chunk's entry table if it is cached, and marks it as most recently used. Both steps happen under one
     /// lock, so concurrent queries never find the table missing.
     fn get_cached(&self, start: u64) -> Option<Arc<ChunkEntries>> {
-        let mut recent = lock(&self.recent);
+        let mut recent = self.recent.lock();
         let entries = take_cached(&mut recent, start)?;
         insert_cached(&mut recent, &entries);
         Some(entries)

@@ -58,11 +58,12 @@ mod storage;
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use crypto::Zeroizing;
 use disk::Disk;
+use locks::RwLock;
 
 use append_thread::AppendThread;
 pub use error::LogError;
@@ -159,6 +160,7 @@ pub struct TornFrame {
 /// stop.
 pub struct SegmentLog {
     memory: SharedLogMemory,
+    /// This mutex keeps its poisoning, because a panic can leave a frame partly written.
     writer: Arc<Mutex<Writer>>,
     /// This node's Raft ID, or 0 until the node starts.
     own_id: u64,
@@ -251,24 +253,24 @@ impl SegmentLog {
 
     /// Iterates over the current unpurged entries. Batch payloads are shared, not copied.
     pub fn entries(&self) -> impl Iterator<Item = LogEntry> + use<> {
-        self.memory().range(&(..)).into_iter()
+        self.memory.read().range(&(..)).into_iter()
     }
 
     /// Returns the ID of the last entry, purged or not.
     #[must_use]
     pub fn last_log_id(&self) -> Option<LogId> {
-        self.memory().last()
+        self.memory.read().last()
     }
 
     /// Returns the ID of the last purged entry.
     #[must_use]
     pub fn purged(&self) -> Option<LogId> {
-        self.memory().purged()
+        self.memory.read().purged()
     }
 
     #[must_use]
     pub fn vote(&self) -> Option<Vote> {
-        self.memory().vote()
+        self.memory.read().vote()
     }
 
     pub(crate) fn set_own_id(&mut self, own_id: u64) {
@@ -302,7 +304,7 @@ impl SegmentLog {
     fn append_entries(&mut self, mut entries: Vec<LogEntry>) -> Result {
         // Purged entries are already committed, so resent copies can be ignored.
         entries.retain(|entry| self.purged().is_none_or(|purged| entry.log_id.index > purged.index));
-        self.memory().check_entries(&entries)?;
+        self.memory.read().check_entries(&entries)?;
         let mut frame = Vec::new();
         let mut bytes = 0;
         for entry in entries {
@@ -319,14 +321,14 @@ impl SegmentLog {
 
     fn set_vote(&mut self, vote: Vote) -> Result {
         if failpoints::active(Failpoint::VoteNotPersisted) {
-            self.memory_mut().apply(Record::Vote(vote));
+            self.memory.write().apply(Record::Vote(vote));
             return Ok(());
         }
         self.write(vec![Record::Vote(vote)])
     }
 
     fn truncate_since(&mut self, index: u64) -> Result {
-        if !self.memory().truncates(index)? {
+        if !self.memory.read().truncates(index)? {
             return Ok(());
         }
         self.write(vec![Record::Truncate { since: index }])
@@ -342,23 +344,15 @@ impl SegmentLog {
 
     /// Writes the records as one durable frame, then applies them in memory.
     fn write(&mut self, records: Vec<Record>) -> Result {
-        let summary = self.memory().summary();
+        let summary = self.memory.read().summary();
         self.writer()?.write(&records, summary)?;
-        let mut memory = self.memory_mut();
+        let mut memory = self.memory.write();
         records.into_iter().for_each(|record| memory.apply(record));
         Ok(())
     }
 
     fn writer(&self) -> Result<MutexGuard<'_, Writer>> {
         self.writer.lock().map_err(|_| LogError::panicked())
-    }
-
-    fn memory(&self) -> RwLockReadGuard<'_, LogMemory> {
-        self.memory.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn memory_mut(&self) -> RwLockWriteGuard<'_, LogMemory> {
-        self.memory.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

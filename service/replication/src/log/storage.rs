@@ -1,6 +1,6 @@
 use std::fmt::Debug;
 use std::ops::RangeBounds;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
 use openraft::{AnyError, OptionalSend, RaftLogReader, StorageError, StorageIOError};
@@ -21,7 +21,7 @@ pub struct LogReader {
 
 impl LogReader {
     fn read(&self, range: &impl RangeBounds<u64>, limit: usize) -> Vec<LogEntry> {
-        let memory = self.memory.read().unwrap_or_else(PoisonError::into_inner);
+        let memory = self.memory.read();
         memory.range_limited(range, limit)
     }
 }
@@ -44,11 +44,11 @@ impl RaftLogReader<TypeConfig> for SegmentLog {
         &mut self,
         range: RB,
     ) -> Result<Vec<LogEntry>> {
-        Ok(self.memory().range(&range))
+        Ok(self.memory.read().range(&range))
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<LogEntry>> {
-        Ok(self.memory().range_limited(&(start..end), MAX_READ_BYTES))
+        Ok(self.memory.read().range_limited(&(start..end), MAX_READ_BYTES))
     }
 }
 
@@ -56,7 +56,7 @@ impl RaftLogStorage<TypeConfig> for SegmentLog {
     type LogReader = LogReader;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>> {
-        let memory = self.memory();
+        let memory = self.memory.read();
         Ok(LogState { last_purged_log_id: memory.purged(), last_log_id: memory.last() })
     }
 
@@ -74,12 +74,12 @@ impl RaftLogStorage<TypeConfig> for SegmentLog {
 
     /// The commit index is not persisted. After a restart, a node learns it from the leader.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<()> {
-        self.memory_mut().set_committed(committed);
+        self.memory.write().set_committed(committed);
         Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>> {
-        Ok(self.memory().committed())
+        Ok(self.memory.read().committed())
     }
 
     async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<()>

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Condvar, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
     time::Duration,
@@ -11,6 +11,7 @@ use std::{
 use crypto::Digest;
 use kv::TxId;
 use ledger::{secrets::LedgerSecrets, snapshot::SnapshotName};
+use locks::{Condvar, Mutex};
 use tokio::sync::watch;
 
 use crate::CommittedState;
@@ -102,13 +103,13 @@ impl SnapshotQueue {
     /// Announces a request that will be queued once its batch is committed, so that the batch's clients already see the
     /// snapshot as pending.
     pub(crate) fn announce(&self) {
-        self.waiting().is_announced = true;
+        self.waiting.lock().is_announced = true;
         self.status.send_modify(|status| status.writing = true);
     }
 
     /// Cancels an announced request, because this node will not commit its batch.
     pub(crate) fn cancel_announcement(&self) {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         if std::mem::take(&mut waiting.is_announced) {
             let writing = waiting.job.is_some() || waiting.is_working;
             self.status.send_modify(|status| status.writing = writing);
@@ -117,7 +118,7 @@ impl SnapshotQueue {
 
     /// Queues a request, replacing any request that is still waiting.
     pub(crate) fn push(&self, job: SnapshotJob) {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         if self.is_closed() {
             return;
         }
@@ -128,7 +129,7 @@ impl SnapshotQueue {
 
     /// Blocks until a request is available. Returns `None` once the queue is closed.
     pub(crate) fn wait_next(&self) -> Option<SnapshotJob> {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         loop {
             if self.is_closed() {
                 return None;
@@ -137,13 +138,13 @@ impl SnapshotQueue {
                 waiting.is_working = true;
                 return Some(job);
             }
-            waiting = self.wake.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+            waiting = self.wake.wait(waiting);
         }
     }
 
     /// Takes the queued request, if any, without blocking.
     pub(crate) fn try_next(&self) -> Option<SnapshotJob> {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         let job = waiting.job.take().filter(|_| !self.is_closed())?;
         waiting.is_working = true;
         Some(job)
@@ -163,7 +164,7 @@ impl SnapshotQueue {
     }
 
     fn done(&self, change: impl FnOnce(&mut SnapshotStatus)) {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         waiting.is_working = false;
         self.status.send_modify(|status| {
             change(status);
@@ -173,7 +174,7 @@ impl SnapshotQueue {
 
     /// Closes the queue, which also aborts any snapshot that is being written.
     pub(crate) fn close(&self) {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         self.closed.store(true, SeqCst);
         (waiting.job, waiting.is_announced) = (None, false);
         let is_working = waiting.is_working;
@@ -183,10 +184,6 @@ impl SnapshotQueue {
 
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(SeqCst)
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, SnapshotQueueState> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

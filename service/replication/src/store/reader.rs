@@ -1,11 +1,6 @@
 //! Reads whole chunks and individual entries from the ledger directory, concurrently with writes.
 
-use std::{
-    collections::BTreeMap,
-    io::Cursor,
-    path::PathBuf,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::{collections::BTreeMap, io::Cursor, path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
 use disk::{Disk, DiskFile};
@@ -14,6 +9,7 @@ use ledger::{
     chunk::{self, CHUNK_HEADER_LEN, ChunkName, ChunkReader},
     entry::{HEADER_LEN, Header},
 };
+use locks::RwLock;
 
 use crate::ReplicationError;
 
@@ -38,24 +34,24 @@ impl EntryReader {
 
     /// Returns the complete chunks that end at or before seqno `last`, in order.
     pub(crate) fn complete_chunks(&self, last: u64) -> Vec<ChunkName> {
-        let names = self.names.read().unwrap_or_else(PoisonError::into_inner);
+        let names = self.names.read();
         names.values().copied().filter(|name| name.end.is_some_and(|end| end <= last)).collect()
     }
 
     /// Returns the current file name of the chunk that starts at seqno `start`.
     pub(crate) fn name(&self, start: u64) -> Option<ChunkName> {
-        self.names.read().unwrap_or_else(PoisonError::into_inner).get(&start).copied()
+        self.names.read().get(&start).copied()
     }
 
     /// Returns whether a chunk starts at seqno `start`.
     pub(crate) fn has(&self, start: u64) -> bool {
-        self.names.read().unwrap_or_else(PoisonError::into_inner).contains_key(&start)
+        self.names.read().contains_key(&start)
     }
 
     /// Opens the chunk that starts at seqno `start`. The name map stays locked during the call, so that the file cannot
     /// be renamed concurrently.
     pub(crate) fn open(&self, start: u64) -> Result<ChunkFile, LedgerError> {
-        let names = self.names.read().unwrap_or_else(PoisonError::into_inner);
+        let names = self.names.read();
         let missing = LedgerError::NoLeaf { index: start, first: 1, size: start };
         let name = *names.get(&start).ok_or(missing)?;
         let io = |why: disk::DiskError| LedgerError::Io { file: name.to_string(), source: std::io::Error::other(why) };
@@ -64,7 +60,7 @@ impl EntryReader {
     }
 
     pub(super) fn set_name(&self, name: ChunkName) {
-        self.names.write().unwrap_or_else(PoisonError::into_inner).insert(name.start, name);
+        self.names.write().insert(name.start, name);
     }
 }
 

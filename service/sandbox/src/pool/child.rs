@@ -4,16 +4,18 @@ use std::{
     io::BufReader,
     os::unix::process::{CommandExt, ExitStatusExt},
     process::{ChildStdin, ChildStdout, Command, ExitStatus, Stdio},
-    sync::{Arc, Mutex},
+    sync::Arc,
     thread,
     time::{Duration, Instant},
 };
+
+use locks::Mutex;
 
 use super::{
     PoolOptions,
     cpu_time::CpuClock,
     protocol::{self, PrefetchHints, ProtocolError},
-    watchdog::{KillReason, Process, Watchdog, WatchdogHandle, lock},
+    watchdog::{KillReason, Process, Watchdog, WatchdogHandle},
 };
 use crate::{
     Budget, Call, ScriptError, ScriptOutcome, Tables, limits,
@@ -131,7 +133,7 @@ impl ScriptHost {
     /// Returns whether the process is still alive, meaning that it has neither exited nor been killed by an external
     /// signal.
     pub(super) fn is_running(&self) -> bool {
-        matches!(lock(&self.process).try_wait(), Ok(None))
+        matches!(self.process.lock().try_wait(), Ok(None))
     }
 
     /// Returns the error for a call that produced no valid response. A kill by the watchdog takes precedence over any
@@ -171,7 +173,7 @@ impl ScriptHost {
     /// milliseconds.
     fn exit_status(&self) -> Option<ExitStatus> {
         for _ in 0..50 {
-            if let Ok(Some(status)) = lock(&self.process).try_wait() {
+            if let Ok(Some(status)) = self.process.lock().try_wait() {
                 return Some(status);
             }
             thread::sleep(Duration::from_millis(1));

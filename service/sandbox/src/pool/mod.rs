@@ -6,15 +6,11 @@ mod protocol;
 mod queue;
 mod watchdog;
 
-use std::{
-    ffi::OsString,
-    path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{ffi::OsString, path::PathBuf, sync::Arc, time::Duration};
 
 use crate::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables, limits};
 use child::ScriptHost;
+use locks::Mutex;
 use protocol::{PrefetchHints, ProtocolError};
 use queue::Queue;
 use watchdog::Watchdog;
@@ -63,7 +59,7 @@ impl Pool {
     /// and otherwise starts a new one.
     fn acquire_host(&self, module: &Arc<str>) -> Result<ScriptHost, ScriptError> {
         let reused = {
-            let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut idle = self.idle.lock();
             // Idle hosts may have been killed, for example by a SIGHUP from log rotation or by the out-of-memory
             // killer.
             idle.retain(ScriptHost::is_running);
@@ -85,7 +81,7 @@ impl Pool {
             return;
         }
         let retired = {
-            let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut idle = self.idle.lock();
             idle.push(host);
             if idle.len() > self.options.size.saturating_add(1) {
                 let is_short =

@@ -3,9 +3,10 @@
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
-    sync::{Condvar, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
+
+use locks::{Condvar, Mutex};
 
 use super::PoolOptions;
 use crate::ScriptError;
@@ -62,7 +63,7 @@ impl Queue {
     /// Returns [`ScriptError::Busy`] if the queue is full or the timeout expires.
     pub(super) fn acquire(&self, caller: &str) -> Result<Permit<'_>, ScriptError> {
         let deadline = Instant::now() + self.timeout;
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let id = self.enqueue(&mut state, caller)?;
         state.grant_permits();
         while !state.granted.remove(&id) {
@@ -71,7 +72,7 @@ impl Queue {
                 state.cancel(caller, id);
                 return Err(ScriptError::Busy { limit: self.max_queued });
             }
-            state = self.changed.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
+            state = self.changed.wait_timeout(state, left);
         }
         Ok(Permit { queue: self, caller: caller.to_owned() })
     }
@@ -92,10 +93,6 @@ impl Queue {
             state.round_robin.push_back(caller.to_owned());
         }
         Ok(id)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -136,7 +133,7 @@ impl QueueState {
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        let mut state = self.queue.lock();
+        let mut state = self.queue.state.lock();
         state.running.remove(&self.caller);
         state.free_permits += 1;
         state.grant_permits();
@@ -173,7 +170,7 @@ mod tests {
         assert!(queue.acquire("b").is_err());
         drop(a);
         let _c = queue.acquire("c").unwrap();
-        assert!(queue.lock().queued.is_empty() && queue.lock().round_robin.is_empty());
+        assert!(queue.state.lock().queued.is_empty() && queue.state.lock().round_robin.is_empty());
     }
 
     #[test]
@@ -195,7 +192,7 @@ mod tests {
                     let _permit = queue.acquire(caller).unwrap();
                     sender.send(caller).unwrap();
                 });
-                while queue.lock().queued.values().map(VecDeque::len).sum::<usize>() <= number {
+                while queue.state.lock().queued.values().map(VecDeque::len).sum::<usize>() <= number {
                     thread::yield_now();
                 }
             }

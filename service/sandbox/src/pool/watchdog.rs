@@ -4,10 +4,12 @@ use std::{
     collections::HashMap,
     panic::{AssertUnwindSafe, catch_unwind},
     process::Child,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
+
+use locks::{Condvar, Mutex};
 
 use super::cpu_time::{CpuClock, TICK};
 use crate::ScriptError;
@@ -21,7 +23,8 @@ const REAP_INTERVAL: Duration = Duration::from_millis(20);
 /// Delay before the watchdog loop restarts after a panic.
 const RESTART_PAUSE: Duration = Duration::from_millis(100);
 
-/// A child process that both its owner and the watchdog may kill.
+/// A child process that both its owner and the watchdog may kill. Only the final reaping in [`WatchdogHandle::run`]
+/// blocks while holding the lock.
 pub(super) type Process = Arc<Mutex<Child>>;
 
 /// A thread that kills each guarded process at its deadline. Killing a process closes its pipes, so no blocked read or
@@ -106,7 +109,7 @@ impl Watchdog {
 impl Guard {
     /// Returns why the watchdog killed the process, or `None` if it has not.
     pub(super) fn kill_reason(&self) -> Option<KillReason> {
-        self.shared.lock().guarded.get(&self.id).and_then(|guarded| guarded.killed)
+        self.shared.state.lock().guarded.get(&self.id).and_then(|guarded| guarded.killed)
     }
 }
 
@@ -125,13 +128,13 @@ impl WatchdogHandle {
         time: Duration,
         patience: Duration,
     ) -> Guard {
-        let pid = lock(process).id();
+        let pid = process.lock().id();
         let latest = Instant::now() + time * WALL_CLOCK_FACTOR + patience;
         self.guard(process, Limit::Cpu { pid, before, time, latest }, time)
     }
 
     fn guard(self: &Arc<Self>, process: &Process, limit: Limit, time: Duration) -> Guard {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let id = state.next_id;
         state.next_id = id.wrapping_add(1);
         let next_check = Instant::now() + time;
@@ -149,12 +152,12 @@ impl WatchdogHandle {
     /// Kills a process and leaves it for the watchdog thread to reap.
     pub(super) fn kill(&self, process: &Process) {
         kill(process);
-        self.lock().killed.push(Arc::clone(process));
+        self.state.lock().killed.push(Arc::clone(process));
         self.changed.notify_one();
     }
 
     fn run(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         while !state.stop {
             let now = Instant::now();
             state.kill_overdue(now);
@@ -162,18 +165,14 @@ impl WatchdogHandle {
             let pause = state.next_wakeup(now);
             state.wakeup = pause.map(|pause| now + pause);
             state = match pause {
-                Some(pause) => self.changed.wait_timeout(state, pause).unwrap_or_else(PoisonError::into_inner).0,
-                None => self.changed.wait(state).unwrap_or_else(PoisonError::into_inner),
+                Some(pause) => self.changed.wait_timeout(state, pause),
+                None => self.changed.wait(state),
             };
         }
         for process in std::mem::take(&mut state.killed) {
             // Ignore the result, because `wait` fails only if the process has already been reaped.
-            let _ = lock(&process).wait();
+            let _ = process.lock().wait();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, WatchdogState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -222,29 +221,24 @@ impl Limit {
     }
 }
 
-/// Locks a process handle. Only the final reaping in [`WatchdogHandle::run`] blocks while holding this lock.
-pub(super) fn lock(process: &Process) -> MutexGuard<'_, Child> {
-    process.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn kill(process: &Process) {
     // Ignore the result, because `kill` fails only if the process has already exited.
-    let _ = lock(process).kill();
+    let _ = process.lock().kill();
 }
 
 fn is_running(process: &Process) -> bool {
-    matches!(lock(process).try_wait(), Ok(None))
+    matches!(process.lock().try_wait(), Ok(None))
 }
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.shared.lock().guarded.remove(&self.id);
+        self.shared.state.lock().guarded.remove(&self.id);
     }
 }
 
 impl Drop for Watchdog {
     fn drop(&mut self) {
-        self.shared.lock().stop = true;
+        self.shared.state.lock().stop = true;
         self.shared.changed.notify_one();
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -265,7 +259,7 @@ mod tests {
         let [patient, hasty] =
             [(), ()].map(|()| Arc::new(Mutex::new(Command::new("sleep").arg("60").spawn().unwrap())));
         let _long = shared.guard_wall_clock(&patient, Duration::from_secs(60));
-        while shared.lock().wakeup.is_none() {
+        while shared.state.lock().wakeup.is_none() {
             thread::yield_now();
         }
         let short = shared.guard_wall_clock(&hasty, Duration::from_millis(10));

@@ -6,8 +6,8 @@ use std::{
 use attestation::Bound;
 use crypto::{Zeroizing, hmac_sha256};
 use handler::{ApiError, Result};
+use locks::Mutex;
 use protocol::codes;
-use supervisor::Mutex;
 
 /// Lifetime of a nonce (D28).
 const NONCE_LIFETIME: Duration = Duration::from_secs(300);

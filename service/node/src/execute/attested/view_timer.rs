@@ -1,9 +1,8 @@
 //! Measures how long clean rooms have been able to reach the current primary, so that an outage does not end a lease.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
+
+use locks::Mutex;
 
 /// The latest view in which this process has handled an attested request, and the time of the first such request.
 #[derive(Default)]
@@ -12,7 +11,7 @@ pub(super) struct ViewTimer(Mutex<Option<(u64, Instant)>>);
 impl ViewTimer {
     /// Notes a request in `view`, and returns the time since the latest view's first request.
     pub(super) fn time_in(&self, view: u64, now: Instant) -> Duration {
-        let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.0.lock();
         latest.take_if(|(known, _)| *known < view);
         let (_, since) = latest.get_or_insert((view, now));
         now.saturating_duration_since(*since)

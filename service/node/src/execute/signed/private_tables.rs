@@ -9,8 +9,8 @@ use std::{
 use crypto::AesKey;
 use governance::service::{self, ServiceStatus};
 use kv::{State, Tx};
+use locks::Mutex;
 use replication::{PrivateTables, ReplicationError};
-use supervisor::Mutex;
 use tokio::{
     sync::oneshot,
     time::{MissedTickBehavior, interval_at, sleep},

@@ -10,9 +10,9 @@ use governance::{proposals, running_time};
 use handler::{Body, Output, Result};
 use kv::{ReadSet, State, Tx, Versioned, lossy};
 use ledger::tables;
+use locks::Mutex;
 use protocol::JsonFields;
 use serde_json::Value;
-use supervisor::Mutex;
 
 use super::Governance;
 use crate::{clock, execute::service::ReevaluationProgress};

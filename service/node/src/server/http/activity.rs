@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use limiter::Permit;
-use supervisor::Mutex;
+use locks::Mutex;
 use tokio::sync::oneshot;
 
 use super::{HttpInterface, SMALL_RESPONSE};
