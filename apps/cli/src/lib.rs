@@ -42,7 +42,7 @@ use process::logging;
 use toolkit::{
     error::Result,
     output::{self, Printer},
-    program,
+    program, python,
     runtime::async_runtime,
 };
 
@@ -51,7 +51,8 @@ use context::Context;
 
 /// Runs the command in this process's arguments, prints any error and returns the exit code.
 #[must_use]
-pub fn dispatch() -> ExitCode {
+pub fn dispatch(python_sources: python::Sources) -> ExitCode {
+    python::set_sources(python_sources);
     if let Some(exit) = cgs_node::run_if_script_host() {
         return exit;
     }

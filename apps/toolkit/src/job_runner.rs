@@ -25,7 +25,6 @@ use crate::{
 pub static JOB_RUNNER: EmbeddedPackage = EmbeddedPackage {
     title: "the job runner",
     module: "cgs_jobs",
-    sources: include!(concat!(env!("OUT_DIR"), "/cgs_jobs.rs")),
     libraries: Libraries {
         requirements: Cow::Borrowed(STANDARD_LOCK),
         beside: None,

@@ -4,11 +4,15 @@ pub(crate) mod analyst;
 mod background;
 mod libraries;
 mod reuse;
+#[cfg(test)]
+#[path = "../../../crates/cgs/python_sources.rs"]
+mod sources;
 
 use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
+    sync::OnceLock,
 };
 
 use crate::{
@@ -21,10 +25,18 @@ pub(crate) use background::BackgroundInstallation;
 pub use libraries::{KillOnDrop, Libraries, POLL_INTERVAL, data_folder};
 
 /// Source files, as pairs of relative path and contents.
-type Sources = &'static [(&'static str, &'static str)];
+pub type Sources = &'static [(&'static str, &'static str)];
 
-/// The Python SDK, which every workload imports.
-const SDK: Sources = include!(concat!(env!("OUT_DIR"), "/cgs.rs"));
+/// The module of the Python SDK, which every workload imports.
+const SDK: &str = "cgs";
+
+static SOURCES: OnceLock<Sources> = OnceLock::new();
+
+/// Supplies the sources of all embedded modules. The binary must call this at startup, because until then every
+/// package is empty.
+pub fn set_sources(sources: Sources) {
+    SOURCES.get_or_init(|| sources);
+}
 
 /// A Python workload whose sources are embedded in this binary.
 #[derive(Debug)]
@@ -33,7 +45,6 @@ pub struct EmbeddedPackage {
     pub title: &'static str,
     /// The argument of `python3 -m`.
     pub module: &'static str,
-    pub sources: Sources,
     pub libraries: Libraries,
     /// The subdirectory of the working directory in which the workload keeps unencrypted data.
     pub plaintext_directory: &'static str,
@@ -80,11 +91,14 @@ impl EmbeddedPackage {
     }
 
     pub fn files(&self) -> impl Iterator<Item = &'static (&'static str, &'static str)> {
-        self.sources.iter().chain(SDK)
+        let all = SOURCES.get().copied().unwrap_or_default();
+        let files_of = move |module| all.iter().filter(move |(path, _)| Path::new(path).starts_with(module));
+        files_of(self.module).chain(files_of(SDK))
     }
 
     #[cfg(test)]
     pub(crate) fn assert_complete(&self) {
+        tests::load_sources();
         let own = ["__main__.py", "py.typed"].map(|file| format!("{}/{file}", self.module));
         for path in own.iter().map(String::as_str).chain(["cgs/testing/__init__.py"]) {
             assert!(self.files().any(|(source, _)| *source == path), "{path}");
@@ -128,9 +142,24 @@ impl PythonWorkload {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
+    fn checkout() -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+    }
+
+    /// Supplies the files that the binary would embed, by reading them at run time.
+    pub(super) fn load_sources() {
+        let read = |(root, path): (&str, PathBuf)| {
+            let text = fs::read_to_string(checkout().join(root).join(&path)).unwrap();
+            (&*path.display().to_string().leak(), &*text.leak())
+        };
+        set_sources(sources::find(&checkout()).unwrap().into_iter().map(read).collect::<Vec<_>>().leak());
+    }
+
     #[test]
     fn generated_list_does_not_depend_on_the_location_of_the_checkout() {
-        let list = include_str!(concat!(env!("OUT_DIR"), "/cgs.rs"));
+        let list = sources::expression(&checkout()).unwrap();
         let mut paths = list.split('"').filter(|text| text.contains("packages/")).peekable();
         assert!(paths.peek().is_some());
         assert!(paths.all(|path| path.starts_with("/../../packages/")), "{list}");

@@ -7,7 +7,6 @@ use crate::python::{EmbeddedPackage, Libraries};
 pub static QUERY_ENGINE: EmbeddedPackage = EmbeddedPackage {
     title: "the query engine",
     module: "answers",
-    sources: include!(concat!(env!("OUT_DIR"), "/answers.rs")),
     libraries: Libraries {
         requirements: Cow::Borrowed(include_str!("../../../packages/answers/requirements.txt")),
         beside: None,

@@ -21,7 +21,6 @@ use crate::{
 static PACKAGE: EmbeddedPackage = EmbeddedPackage {
     title: "the SQL translator",
     module: "cgs_sql",
-    sources: include!(concat!(env!("OUT_DIR"), "/cgs_sql.rs")),
     // What a `python3` on the `PATH` needs. Otherwise the translator runs in the analyst's environment.
     libraries: Libraries {
         requirements: Cow::Borrowed(concat!(
