@@ -9,6 +9,7 @@ use ledger::{
 };
 use protocol::tables::{DELEGATES, DOCUMENT_CONSENT, EVENTS, RECOVERY_REHEARSALS};
 use serde_json::Value;
+use strict_input::visible::shorten;
 
 use super::{LogEntry, MAX_TEXT_CHARS, ProposalSummaryCache, contract_from_table_name};
 use crate::{
@@ -331,10 +332,5 @@ fn consent_statuses(record: &[u8]) -> Vec<Value> {
 }
 
 fn truncate_text(text: &str) -> String {
-    let mut characters = text.chars();
-    let mut start: String = characters.by_ref().take(MAX_TEXT_CHARS).collect();
-    if characters.next().is_some() {
-        start.push('…');
-    }
-    start
+    shorten(text, MAX_TEXT_CHARS)
 }
