@@ -3,13 +3,10 @@
 mod gate;
 
 use std::{
-    future::Future,
-    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
-    task::{Context, Poll},
     time::{Duration, Instant},
 };
 
@@ -22,7 +19,7 @@ use net::proxy::Route;
 use protocol::{custody, handover::SUCCESSOR_HEADER};
 use reqwest::{RequestBuilder, Response};
 use serde::de::DeserializeOwned;
-use tower::{Layer, Service};
+use tower::util::MapResponseLayer;
 
 use crate::{
     Answer, Body, ClientError, Identity, NodePolicy, Quote, Result, custody_head, identity::IdentityKey,
@@ -450,7 +447,7 @@ fn http_client(
 ) -> Result<reqwest::Client> {
     route
         .configure(net::proxy::client_builder())
-        .connector_layer(contact.clone())
+        .connector_layer(contact.layer())
         .tls_backend_preconfigured(tls)
         .tls_info(true)
         .https_only(true)
@@ -501,43 +498,13 @@ impl ConnectedFlag {
     pub(crate) fn is_set(&self) -> bool {
         self.0.load(SeqCst)
     }
-}
 
-impl<S> Layer<S> for ConnectedFlag {
-    type Service = TrackingConnector<S>;
-
-    fn layer(&self, connector: S) -> TrackingConnector<S> {
-        TrackingConnector { connector, contact: self.clone() }
-    }
-}
-
-/// A connector that sets the endpoint's connected flag before handing a connection to the HTTP client.
-#[derive(Debug, Clone)]
-pub(crate) struct TrackingConnector<S> {
-    connector: S,
-    contact: ConnectedFlag,
-}
-
-impl<S, Target> Service<Target> for TrackingConnector<S>
-where
-    S: Service<Target>,
-    S::Future: Send + 'static,
-{
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future = Pin<Box<dyn Future<Output = Result<S::Response, S::Error>> + Send>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.connector.poll_ready(context)
-    }
-
-    fn call(&mut self, target: Target) -> Self::Future {
-        let connecting = self.connector.call(target);
-        let contact = self.contact.clone();
-        Box::pin(async move {
-            let connection = connecting.await?;
-            contact.0.store(true, SeqCst);
-            Ok(connection)
+    /// Returns a connector layer that sets the flag before the HTTP client gets a connection.
+    fn layer<C>(&self) -> MapResponseLayer<impl FnOnce(C) -> C + Clone + use<C>> {
+        let flag = self.0.clone();
+        MapResponseLayer::new(move |connection| {
+            flag.store(true, SeqCst);
+            connection
         })
     }
 }
